@@ -26,7 +26,6 @@ const (
 	writePiece   = 64 << 10         // bytes that must be taken in that time
 	// for what is being written, for the last frame, and for the client's end: a second together
 	finishTimeout = 300 * time.Millisecond
-	expiryWarning = 5 * time.Minute
 )
 
 // requestsMax is how many requests of one connection are worked on at once, publishes apart.
@@ -48,6 +47,10 @@ type conn struct {
 	// for what is being written when the connection is ended; written before ctx is cancelled, read after
 	endBy time.Time
 	work  sync.WaitGroup
+
+	number     uint64       // rises with each connection of the server
+	welcomedMs atomic.Int64 // Unix time; 0 = not yet. Once it is set, client does not change.
+	expiry     expiry
 
 	requests, received uint64 // Owned by readLoop. Frames and their bytes.
 	sent               uint64 // Owned by writeLoop. Bytes.
@@ -94,6 +97,8 @@ func (s *Server) addConn(c *conn) *request.Error {
 	c.out.shared = account.Unsent
 	c.caller = session.New(c.ctx, s.node, c.peer, account, c.tls.RemoteAddr().String(), &c.out)
 	c.calls, c.snapshots = s.calls.Client(c.caller), manage.NewSnapshots(c.caller)
+	s.lastConn++
+	c.number = s.lastConn
 	s.conns[c] = struct{}{}
 	s.node.Metrics.Connections.Set(float64(len(s.conns)))
 	return nil
@@ -101,6 +106,7 @@ func (s *Server) addConn(c *conn) *request.Error {
 
 // removeConn removes a connection that has ended.
 func (s *Server) removeConn(c *conn) {
+	c.expiry.stop()
 	s.node.Accounts.Disconnect(c.caller)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -259,13 +265,8 @@ func frameError(err error) error {
 	return err
 }
 
-// writeLoop is the only writer: it sends what the outbox holds, warns of the certificate's
-// end, and closes when the connection is finished.
+// writeLoop is the only writer: it sends what the outbox holds, and closes when the connection is finished.
 func (c *conn) writeLoop() {
-	ends := time.NewTimer(time.Until(c.peer.NotAfter))
-	defer ends.Stop()
-	warn := time.NewTimer(time.Until(c.peer.NotAfter.Add(-expiryWarning)))
-	defer warn.Stop()
 	for {
 		select {
 		case <-c.out.wake:
@@ -273,14 +274,6 @@ func (c *conn) writeLoop() {
 			buf, _ := c.out.take()
 			c.writeLast(buf)
 			return
-		case <-warn.C:
-			c.out.Push(&protocol.Event{Type: protocol.EventExpiring, Value: uint64(c.peer.NotAfter.UnixMilli()),
-				Text: "the certificate of this connection expires soon; renew it and reconnect"}, 0)
-			continue
-		case <-ends.C:
-			c.finish(&request.Error{Code: protocol.CodeExpired,
-				Text: "the certificate has expired; renew it and reconnect"})
-			continue
 		}
 		buf, wanted := c.out.take()
 		if err := c.write(buf); err != nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -49,8 +51,10 @@ type Server struct {
 	handshakes      *handshakeLimiter
 	handshakeRate   *rate.Limiter
 	connections     sync.WaitGroup
+	admission       atomic.Pointer[policy.Policy] // whose requirements connections must fulfil
 
 	mu        sync.Mutex
+	lastConn  uint64                    // Guarded by mu.
 	closing   bool                      // Guarded by mu.
 	listeners map[net.Listener]struct{} // Guarded by mu.
 	conns     map[*conn]struct{}        // Guarded by mu.
@@ -83,7 +87,7 @@ func New(o Options) (*Server, error) {
 	}
 	wakeStreams := func() { s.eachConn(func(c *conn) { c.caller.WakeStreams() }) }
 	n.Authority = authority.New(authority.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
-		Revoked: s.recheck, Restored: wakeStreams,
+		Revoked: s.recheck, Restored: wakeStreams, Compiled: s.enforceRequirements,
 		Synced: func(view *state.View) {
 			wakeStreams()
 			n.Groups.Refresh(view)
@@ -94,7 +98,11 @@ func New(o Options) (*Server, error) {
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	s.calls = call.NewRouter(n)
-	n.Seen = s.calls.Seen
+	n.Seen, n.Clients = s.calls.Seen, s.clientPage
+	if o.Registerer != nil {
+		o.Registerer.MustRegister(expiryCollector{s})
+	}
+	s.admission.Store(n.Authority.Policy())
 	n.Authority.Sync()
 	o.Replica.ServeLinks(protocol.PeerGroup, n.Groups.ServeNode)
 	o.Replica.ServeLinks(protocol.PeerRequest, s.calls.ServeNode)

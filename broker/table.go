@@ -90,6 +90,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindAnswer: {right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
 
 	protocol.KindClusterStatus:  {right: observing, handle: on(manage.ClusterStatus)},
+	protocol.KindClientList:     {right: observing, handle: onWithID(connOf, (*conn).listClients)},
 	protocol.KindMemberJoin:     {right: admin, handle: on(manage.AddMember)},
 	protocol.KindMemberRemove:   {right: admin, handle: on(manage.RemoveMember)},
 	protocol.KindLeaderTransfer: {right: admin, handle: on(manage.TransferLeadership)},
@@ -124,6 +125,7 @@ func onWithID[P any, M protocol.Message](part func(*conn) P,
 	}
 }
 
+func connOf(c *conn) *conn                  { return c }
 func callerOf(c *conn) *session.Caller      { return c.caller }
 func callsOf(c *conn) *call.Client          { return c.calls }
 func snapshotsOf(c *conn) *manage.Snapshots { return c.snapshots }

@@ -160,8 +160,12 @@ func (c *conn) hello() *request.Error {
 			return fail
 		}
 	}
+	if fail := c.scheduleExpiry(); fail != nil {
+		return fail
+	}
 	c.frames.SetMax(c.s.node.Limits.FrameBytes())
 	c.client = session.Printable(hello.Client)
+	c.welcomedMs.Store(time.Now().UnixMilli())
 	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(), id)); err != nil {
 		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
 	}
@@ -178,7 +182,7 @@ func (c *conn) welcomeMessage() *protocol.Welcome {
 		Features: features,
 		Version:  protocol.Version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),
 		Broker:   s.node.Version,
-		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.peer.NotAfter.UnixMilli(),
+		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.expiry.unixMilli(),
 		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(),
 	}
 }

@@ -52,7 +52,8 @@ type Options struct {
 	// refuses everything else; see ErrNoQuorum.
 	WithoutQuorum bool
 
-	// Name tells the broker's log which program this is, at most 128 bytes.
+	// Name tells the broker which program this is, such as "billing/1.4", in at most 128 bytes. Default: the name and
+	// version of this library.
 	Name string
 
 	// Dialer opens the network connection that TLS then runs on. Default: a
@@ -109,6 +110,7 @@ func (o Options) withDefaults() (Options, error) {
 	if len(o.Name) > 128 {
 		return o, fmt.Errorf("%w: Name has %d bytes, at most 128 are allowed; shorten it", ErrOptions, len(o.Name))
 	}
+	setDefault(&o.Name, defaultName())
 	setDefault(&o.DialTimeout, DefaultDialTimeout)
 	setDefault(&o.RequestTimeout, DefaultRequestTimeout)
 	setDefault(&o.KeepAlive, DefaultKeepAlive)

@@ -33,7 +33,12 @@ type Decision struct {
 	Line    uint64 // of the rule in the document, 0 if none
 	Version uint64 // of the document
 	Reason  string // in words
+
+	Require Requirements // of the identity; Allow holds for connections that fulfil them
 }
+
+// Requirements are what the policy requires of every connection of an identity.
+type Requirements = protocol.Requirements
 
 // Policy reads and changes who may do what. Get it from Client.Policy.
 type Policy struct {

@@ -24,6 +24,7 @@ type Identity struct {
 	Resumed       bool   // the TLS session was resumed
 	PolicyVersion uint64
 	Rights        []Right
+	Require       Requirements
 	Node          string
 	RemoteAddr    string // the client's address as the broker sees it
 }
@@ -37,6 +38,6 @@ func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
 	return Identity{
 		Principal: m.Principal, Serial: m.Serial, Issuer: m.Issuer, SPKI: m.SPKI, NotAfter: when(m.NotAfterMs),
 		TLSVersion: m.TLSVersion, Cipher: m.Cipher, Group: m.Group, PostQuantum: m.PostQuantum, Resumed: m.Resumed,
-		PolicyVersion: m.PolicyVer, Rights: m.Rights, Node: m.Node, RemoteAddr: m.RemoteAddr,
+		PolicyVersion: m.PolicyVer, Rights: m.Rights, Node: m.Node, RemoteAddr: m.RemoteAddr, Require: m.Require,
 	}, nil
 }

@@ -1,9 +1,15 @@
 package identity
 
-import "crypto/x509"
+import (
+	"crypto/x509"
+	"time"
+)
 
 // RotateTickets does what Run does once a day.
 func (s *Source) RotateTickets() { s.rotateTickets() }
+
+// WarnExpiry does what Run does once a minute.
+func (s *Source) WarnExpiry(now time.Time) { s.warnExpiry(now) }
 
 // Identify finds the identity of a certificate.
 func Identify(c *x509.Certificate, trustDomain string, rules []Rule) (ID, error) {

@@ -1,7 +1,7 @@
 package identity
 
 import (
-	"time"
+	"math"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -11,6 +11,7 @@ type metrics struct {
 	refusals *prometheus.CounterVec
 	reloads  *prometheus.CounterVec
 	notAfter prometheus.Gauge
+	listsEnd prometheus.Gauge
 }
 
 // newMetrics registers the counters; oldLists counts revocation lists past their next update.
@@ -22,9 +23,11 @@ func newMetrics(r prometheus.Registerer, oldLists func() float64) metrics {
 			Help: "Reloads of certificate files, by result."}, []string{"result"}),
 		notAfter: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_expiry_seconds",
 			Help: "When the node's certificate ends, as unix time."}),
+		listsEnd: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
+			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
 	}
 	if r != nil {
-		r.MustRegister(m.refusals, m.reloads, m.notAfter,
+		r.MustRegister(m.refusals, m.reloads, m.notAfter, m.listsEnd,
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
 				Help: "Revocation lists in use that are past their next update."}, oldLists))
 	}
@@ -43,4 +46,14 @@ func (m *metrics) reloaded(err error) {
 	m.reloads.WithLabelValues(result).Inc()
 }
 
-func (m *metrics) expires(at time.Time) { m.notAfter.Set(float64(at.Unix())) }
+// expires notes when the certificate and the first revocation list expire.
+func (m *metrics) expires(files *material) {
+	m.notAfter.Set(float64(files.cert.Leaf.NotAfter.Unix()))
+	first := math.Inf(1)
+	for _, l := range files.lists {
+		if !l.NextUpdate.IsZero() {
+			first = min(first, float64(l.NextUpdate.Unix()))
+		}
+	}
+	m.listsEnd.Set(first)
+}

@@ -264,7 +264,7 @@ func (s *Source) installLocked(n *snapshot) {
 	}
 	s.current.Store(n)
 	s.status.NotAfter, s.status.Generation = n.files.cert.Leaf.NotAfter, n.generation
-	s.metrics.expires(n.files.cert.Leaf.NotAfter)
+	s.metrics.expires(n.files)
 }
 
 // notifyLocked tells the watchers.

@@ -6,11 +6,13 @@ type document struct {
 	bindings []*binding
 	auto     []autoRule
 	tests    []testCase
+	require  Requirements // of every identity
 }
 
 // role is a named list of rules.
 type role struct {
-	rules []*rule
+	rules   []*rule
+	require Requirements
 }
 
 // rule allows or denies verbs on what its templates match.
@@ -31,9 +33,10 @@ type binding struct {
 	line     int
 	identity identityPattern
 	roles    []roleRef
-	rules    []*rule // its own, then those of its roles
-	index    int     // in the document
-	captures bool    // some rule uses a capture
+	rules    []*rule      // its own, then those of its roles
+	require  Requirements // its own and those of its roles
+	index    int          // in the document
+	captures bool         // some rule uses a capture
 }
 
 // roleRef is a reference to a role. It is resolved when the whole document is read.

@@ -71,7 +71,7 @@ func TestDev(t *testing.T) {
 	if spec, ok := p.AutoCreate("x.y"); !ok || spec != (policy.Spec{Partitions: 1}) {
 		t.Errorf("auto-create: %+v, %v", spec, ok)
 	}
-	if err := p.LocksOut(nil, "spiffe://my.domain/client/a"); err != nil {
+	if err := p.LocksOut(nil, "spiffe://my.domain/client/a", policy.Connection{}); err != nil {
 		t.Error(err)
 	}
 }
@@ -209,7 +209,7 @@ func TestLockout(t *testing.T) {
 		if c.doc != "" {
 			doc += "bindings:\n" + c.doc
 		}
-		err := compile(t, []byte(doc)).LocksOut(old, c.caller)
+		err := compile(t, []byte(doc)).LocksOut(old, c.caller, policy.Connection{})
 		if (err != nil) != c.locks || err != nil && !errors.Is(err, policy.ErrLockout) {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -379,7 +379,7 @@ func FuzzCompile(f *testing.F) {
 			t.Errorf("compiles once, not twice: %v", err)
 		}
 		p.Test()
-		p.LocksOut(p, principal)
+		p.LocksOut(p, principal, policy.Connection{})
 		s := p.For(principal)
 		broker := p.For("spiffe://example/broker/" + principal)
 		for _, v := range policy.Verbs() {

@@ -7,14 +7,18 @@ import (
 )
 
 // LocksOut returns an error if replacing old (nil = there was none) by p would leave the cluster without an
-// administrator, or would take the verb admin from the caller ("" = an operator's tool). The error wraps ErrLockout.
-func (p *Policy) LocksOut(old *Policy, caller string) error {
+// administrator, would take the verb admin from the caller ("" = an operator's tool), or would refuse the caller's
+// connection. The error wraps ErrLockout.
+func (p *Policy) LocksOut(old *Policy, caller string, c Connection) error {
 	if !p.hasAdmin() {
 		return fmt.Errorf("%w: no identity would have the right 'admin'", ErrLockout)
 	}
 	had := caller != "" && old != nil && old.For(caller).Has(Admin).Allow
 	if d := p.For(caller).Has(Admin); had && !d.Allow {
 		return fmt.Errorf("%w: you (%s) would lose the right 'admin' (%s)", ErrLockout, caller, d.Reason)
+	}
+	if err := p.For(caller).Requirements().Check(c); had && err != nil {
+		return fmt.Errorf("%w: your own connection would be refused (%w)", ErrLockout, err)
 	}
 	return nil
 }

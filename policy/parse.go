@@ -23,6 +23,7 @@ func parse(doc []byte) (*document, error) {
 			field{"bindings", p.bindings},
 			field{"auto_create", p.autoCreate},
 			field{"tests", p.tests},
+			p.require(&p.doc.require),
 		)
 	}
 	p.resolve()
@@ -41,7 +42,7 @@ func (p *parser) roles(n *yaml.Node) {
 		}
 		r := &role{}
 		p.doc.roles[name] = r
-		p.fields(value, "a role", p.allowDeny("roles."+name, &r.rules)...)
+		p.fields(value, "a role", append(p.allowDeny("roles."+name, &r.rules), p.require(&r.require))...)
 	})
 }
 
@@ -140,7 +141,7 @@ func (p *parser) bindings(n *yaml.Node) {
 			{"roles", func(n *yaml.Node) { p.roleRefs(n, b) }},
 		}, p.allowDeny(place, &b.rules)...)
 		before := len(p.faults)
-		p.fields(item, "a binding", known...)
+		p.fields(item, "a binding", append(known, p.require(&b.require))...)
 		if len(p.faults) == before {
 			p.checkBinding(item, b)
 		}
@@ -181,7 +182,7 @@ func (p *parser) checkBinding(n *yaml.Node, b *binding) {
 	switch {
 	case b.identity.text == "":
 		p.fault(n, "a binding needs an identity")
-	case len(b.roles) == 0 && len(b.rules) == 0:
-		p.fault(n, "a binding needs roles, allow or deny")
+	case len(b.roles) == 0 && len(b.rules) == 0 && b.require == Requirements{}:
+		p.fault(n, "a binding needs roles, allow, deny or require")
 	}
 }

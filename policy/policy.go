@@ -35,6 +35,7 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		literal: map[string][]*binding{},
 		nobody:  noSubject(version, ReasonNoBinding),
 	}
+	p.nobody.require = d.require
 	for _, b := range d.bindings {
 		for _, r := range b.rules {
 			r.on.Version = version
@@ -104,6 +105,7 @@ func (p *Policy) resolve(principal string) (s *Subject, shared bool) {
 		return s, true
 	}
 	s = noSubject(p.version, ReasonNoRule)
+	s.require = p.nobody.require // those of the document
 	for _, m := range ms {
 		s.bind(m.binding, m.captured)
 	}

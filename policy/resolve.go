@@ -44,6 +44,7 @@ func (p *parser) resolveRoles(b *binding) {
 			continue
 		}
 		b.rules = append(b.rules, r.rules...)
+		b.require.tighten(r.require)
 	}
 }
 

@@ -13,6 +13,8 @@ type Subject struct {
 	groups node         // of Consume
 	plain  [verbEnd]hit // verbs without a resource
 	grants []grant      // by document order
+
+	require Requirements
 }
 
 // grant is one pattern of one rule.
@@ -31,6 +33,7 @@ func noSubject(version uint64, reason string) *Subject {
 // the binding allows nothing; its denies hold, and those with a capture deny all that
 // begins like them.
 func (s *Subject) bind(b *binding, caps captures) {
+	s.require.tighten(b.require)
 	safe := caps.safe()
 	for _, r := range b.rules {
 		if r.allow && !safe {

@@ -81,6 +81,7 @@ type Decision struct {
 	Line    uint64
 	Version uint64
 	Reason  string
+	Require Requirements // of the identity
 }
 
 func (*Decision) Kind() Kind { return KindDecision }
@@ -90,4 +91,20 @@ func (m *Decision) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Line)
 	codec.Uint(f, &m.Version)
 	f.Text(&m.Reason, textBytes)
+	f.Struct(m.Require.fields)
+}
+
+// Requirements are what the policy requires of every connection of an identity.
+type Requirements struct {
+	HybridKex  bool   // the key exchange must be hybrid post-quantum
+	KexLine    uint64 // where the document says so
+	MaxAgeMs   uint64 // of the certificate, from the start of its validity; 0 = any
+	MaxAgeLine uint64
+}
+
+func (r *Requirements) fields(f *codec.Fields) {
+	f.Bool(&r.HybridKex)
+	codec.Uint(f, &r.KexLine)
+	codec.Uint(f, &r.MaxAgeMs)
+	codec.Uint(f, &r.MaxAgeLine)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/policy"
 )
@@ -47,6 +48,9 @@ func (s *Server) denied(need access, peer identity.Peer) string {
 		return "a node's own certificate may ask for /livez and /readyz only"
 	}
 	subject := s.options.Policy().For(string(peer.Principal))
+	if err := subject.Requirements().Check(session.Connection(&peer)); err != nil {
+		return err.Error()
+	}
 	if subject.Has(policy.Observe).Allow || subject.Has(policy.Admin).Allow {
 		return ""
 	}

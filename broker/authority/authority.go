@@ -43,6 +43,9 @@ type Options struct {
 	// when it has returned does Version name the new list.
 	Revoked func()
 
+	// Compiled is called with a new policy just before it is put in force.
+	Compiled func(*policy.Policy)
+
 	// Synced is called at the end of each Sync, with the state that was read.
 	Synced func(*state.View)
 

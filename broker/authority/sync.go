@@ -45,6 +45,7 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 		return
 	}
 	a.err.Store(nil)
+	a.options.Compiled(p)
 	a.policy.Store(p)
 	a.options.Logger.Info("policy in force", "version", d.Version, "by", d.By)
 }

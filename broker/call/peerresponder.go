@@ -57,6 +57,9 @@ func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
 	case *protocol.PeerSeen:
 		l.link.Reply(id, &protocol.Revoked{Seen: l.router.seen.has(&m.Entry)})
 		return nil
+	case *protocol.ClientList:
+		l.link.Reply(id, l.clients(m))
+		return nil
 	case *protocol.PeerCall:
 		return l.onCall(id, m)
 	}

@@ -6,9 +6,7 @@ import (
 	"hash/maphash"
 	"slices"
 	"sync"
-	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -16,10 +14,7 @@ import (
 // Whoever revokes a misspelt identity must hear of it: nothing else shows that a thief reads on. So each node
 // remembers whom it has seen since it started, and the one that takes the revocation asks the others.
 
-const (
-	seenMax  = 200_000         // remembered, 8 bytes each; beyond it the node cannot say any more
-	seenWait = 2 * time.Second // for other nodes
-)
+const seenMax = 200_000 // remembered, 8 bytes each; beyond it the node cannot say any more
 
 // seenIdentities are the identities, keys and certificates that have connected to this node.
 type seenIdentities struct {
@@ -73,16 +68,14 @@ func (rt *Router) Seen(ctx context.Context, e *protocol.Revocation) (seen bool, 
 	if rt.seen.has(e) {
 		return true, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, seenWait)
-	defer cancel()
 	var mu sync.Mutex
 	var questions sync.WaitGroup
 	for _, node := range rt.node.Replica.OtherNodes() {
 		questions.Go(func() {
-			answer, ok := rt.requestSeen(ctx, node.ID, e)
+			answer, ok := rt.query(ctx, node.ID, &protocol.PeerSeen{Entry: *e}).(*protocol.Revoked)
 			mu.Lock()
 			defer mu.Unlock()
-			if seen = seen || answer; !ok {
+			if seen = seen || ok && answer.Seen; !ok {
 				silent = append(silent, node.ID)
 			}
 		})
@@ -90,20 +83,4 @@ func (rt *Router) Seen(ctx context.Context, e *protocol.Revocation) (seen bool, 
 	questions.Wait()
 	slices.Sort(silent)
 	return seen, silent
-}
-
-// requestSeen asks one node. It is not ok if the node cannot answer.
-func (rt *Router) requestSeen(ctx context.Context, node string, e *protocol.Revocation) (seen, ok bool) {
-	rt.mu.Lock()
-	var link *peer.Link
-	if a := rt.peers[node]; a != nil {
-		link = a.link
-	}
-	rt.mu.Unlock()
-	if link == nil {
-		return false, false
-	}
-	answer, err := link.Call(ctx, &protocol.PeerSeen{Entry: *e})
-	m, ok := answer.(*protocol.Revoked)
-	return ok && err == nil && m.Seen, ok && err == nil
 }

@@ -29,7 +29,7 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 	if fail != nil {
 		return nil, fail
 	}
-	if err := next.LocksOut(current, string(c.Peer.Principal)); err != nil && !m.Force {
+	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
 		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
 			Text: err.Error() + "; use force to apply it nevertheless"}
 	}
@@ -95,10 +95,11 @@ func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Messa
 	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
-	d, err := c.Node.Authority.Policy().For(who).Explain(verb, m.Resource)
+	subject := c.Node.Authority.Policy().For(who)
+	d, err := subject.Explain(verb, m.Resource)
 	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
-	return &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason},
-		nil
+	return &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
+		Require: protocol.Requirements(subject.Requirements())}, nil
 }

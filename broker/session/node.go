@@ -32,4 +32,7 @@ type Node struct {
 	// Seen reports whether any node has seen the identity, key or certificate of a revocation, and which nodes do not
 	// answer.
 	Seen func(ctx context.Context, r *protocol.Revocation) (seen bool, silent []string)
+
+	// Clients returns a page of the connections of this node.
+	Clients func(from uint64) *protocol.Clients
 }

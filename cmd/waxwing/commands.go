@@ -80,7 +80,7 @@ Exit codes:
 	add("use", pubsub.NewPubCommand(a), pubsub.NewSubCommand(a), pubsub.NewReqCommand(a), pubsub.NewReplyCommand(a),
 		about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
-		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a))
+		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),
 		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a))
 	add("cert", cert.NewPKICommand(a), cert.NewCertCommand(a), handshake.NewCommand(a), doctor.NewCommand(a))

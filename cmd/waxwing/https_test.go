@@ -50,6 +50,10 @@ const observerPolicy = `bindings:
   - identity: spiffe://site.example/client/orders
     allow:
       - {verbs: [publish], topics: [">"]}
+  - identity: spiffe://site.example/client/too-old
+    require: {max_age: 1s}
+    allow:
+      - {verbs: [observe]}
 `
 
 // TestT14T15HTTPS requests each page as an observer, as a client without the right, as the node itself and as another
@@ -57,7 +61,7 @@ const observerPolicy = `bindings:
 func TestT14T15HTTPS(t *testing.T) {
 	s := newBrokerProcess(t)
 	s.write("policy.yaml", []byte(observerPolicy))
-	for _, name := range []string{"observer", "orders"} {
+	for _, name := range []string{"observer", "orders", "too-old"} {
 		s.issue(ca.Request{Name: name})
 	}
 	s.issue(ca.Request{Name: "n2", Role: identity.RoleBroker, IPs: []net.IP{net.IPv4(127, 0, 0, 1)}})
@@ -65,6 +69,7 @@ func TestT14T15HTTPS(t *testing.T) {
 	want := map[string][4]int{ // /metrics, /livez, /readyz, /else
 		"observer": {200, 200, 200, 404},
 		"orders":   {403, 403, 403, 404},
+		"too-old":  {403, 403, 403, 404},
 		"n1":       {403, 200, 200, 404},
 		"n2":       {403, 403, 403, 404},
 	}
@@ -263,6 +268,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	s.write("policy.yaml", []byte(observerPolicy))
 	s.issue(ca.Request{Name: "observer"})
 	s.start()
+	s.dial("orders")
 	_, text, err := s.page("observer", "/metrics")
 	if err != nil {
 		t.Fatal(err)

@@ -50,13 +50,15 @@ type whoJSON struct {
 	Node          string      `json:"node"`
 	RemoteAddr    string      `json:"remote_addr"`
 	Rights        []rightJSON `json:"rights"`
+
+	Require []cli.Requirement `json:"require"`
 }
 
 func identityJSON(id *client.Identity) *whoJSON {
 	w := &whoJSON{Identity: id.Principal, Serial: id.Serial, Issuer: id.Issuer, SPKI: id.SPKI,
 		NotAfter: cli.FormatTime(id.NotAfter), TLSVersion: id.TLSVersion, Cipher: id.Cipher,
 		Group: id.Group, PostQuantum: id.PostQuantum, Resumed: id.Resumed, PolicyVersion: id.PolicyVersion,
-		Node: id.Node, RemoteAddr: id.RemoteAddr, Rights: []rightJSON{}}
+		Node: id.Node, RemoteAddr: id.RemoteAddr, Rights: []rightJSON{}, Require: cli.Requirements(id.Require)}
 	for _, r := range id.Rights {
 		w.Rights = append(w.Rights, rightJSON(r))
 	}
@@ -78,6 +80,9 @@ func identityTable(id *client.Identity) *cli.Table {
 	t.Add("policy_version", strconv.FormatUint(id.PolicyVersion, 10))
 	t.Add("node", id.Node)
 	t.Add("remote_addr", id.RemoteAddr)
+	for _, r := range cli.Requirements(id.Require) {
+		t.Add("require", r)
+	}
 	for _, r := range id.Rights {
 		word := "may"
 		if !r.Allow {

@@ -167,6 +167,7 @@ var refusals = map[protocol.Code]string{
 	protocol.CodeIdentity: "get a client's certificate, or add a rule for yours to identity.rules of the broker",
 	protocol.CodeRevoked:  "get a new certificate, or ask an admin why it was revoked",
 	protocol.CodeExpired:  "renew your certificate",
+	protocol.CodeDenied:   "use a client that offers the post-quantum key exchange X25519MLKEM768",
 	protocol.CodeLimit:    "close other connections of this identity, or ask the operator to raise the limit",
 	protocol.CodeNoQuorum: "check the cluster: waxwing cluster status",
 	protocol.CodeShutdown: "try again, or connect to another node",
@@ -215,5 +216,9 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 				"ask an admin for the right"}
 		}
 	}
-	return fmt.Sprintf("%s has %d rights", who.Principal, allowed), nil
+	finding := fmt.Sprintf("%s has %s", who.Principal, cli.Plural(allowed, "right"))
+	if required := cli.Requirements(who.Require); len(required) > 0 {
+		finding += fmt.Sprintf(" and fulfils the requirements %v", required)
+	}
+	return finding, nil
 }

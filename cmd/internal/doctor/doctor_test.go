@@ -103,7 +103,8 @@ func same(*tls.Config) {}
 func TestBrokenSetups(t *testing.T) {
 	pki := identitytest.New(t)
 	c := &clinic{t: t, pki: pki, stranger: identitytest.New(t), node: brokertest.Start(t, brokertest.Options{PKI: pki,
-		Policy: brokertest.PolicyFor("orders", "publish", "orders")})}
+		Policy: brokertest.PolicyFor("orders", "publish", "orders") +
+			`  - {identity: "spiffe://test.example/client/orders", require: {kex: hybrid, max_age: 24h}}`})}
 	name := "spiffe://test.example/client/orders"
 	for _, test := range []struct {
 		name  string
@@ -187,6 +188,10 @@ func TestBrokenSetups(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}, "broker", "ask an admin why it was revoked"},
+		{"older than the policy allows", func(s *setup) {
+			c.odd(s, identitytest.Odd{URIs: []string{name}, NotBefore: time.Now().Add(-25 * time.Hour)}, 2)
+		}, "broker", "renew your certificate"},
+		{"a classical key exchange", func(*setup) { c.t.Setenv("GODEBUG", "tlsmlkem=0") }, "broker", "post-quantum"},
 		{"no rights", func(s *setup) {
 			f := pki.ClientFiles("billing")
 			s.cert, s.key = f.Cert, f.Key

@@ -89,6 +89,8 @@ type decisionJSON struct {
 	Line    uint64 `json:"line"`
 	Version uint64 `json:"version"`
 	Reason  string `json:"reason"`
+
+	Require []cli.Requirement `json:"require"`
 }
 
 func newPolicyExplain(a *cli.App) *cobra.Command {
@@ -138,6 +140,9 @@ func decisionTable(d *decisionJSON) *cli.Table {
 	t.Add("line", cli.OrDashInt(d.Line))
 	t.Add("version", cli.OrDashInt(d.Version))
 	t.Add("reason", d.Reason)
+	for _, r := range d.Require {
+		t.Add("require", r)
+	}
 	return t
 }
 
@@ -149,7 +154,7 @@ func explain(ctx context.Context, a *cli.App, identity, action, resource, file s
 	var out *decisionJSON
 	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		d, err := c.Policy().Explain(ctx, identity, action, resource)
-		out = &decisionJSON{d.Allow, d.Rule, d.Line, d.Version, d.Reason}
+		out = &decisionJSON{d.Allow, d.Rule, d.Line, d.Version, d.Reason, cli.Requirements(d.Require)}
 		return err
 	})
 	return out, err
@@ -175,7 +180,8 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*decis
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
-	return &decisionJSON{d.Allow, d.Rule, uint64(d.Line), d.Version, d.Reason}, nil
+	return &decisionJSON{d.Allow, d.Rule, uint64(d.Line), d.Version, d.Reason,
+		cli.Requirements(client.Requirements(p.For(identity).Requirements()))}, nil
 }
 
 // policyJSON is the policy as -o json prints it.
@@ -225,7 +231,7 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")
 	c.Flags().Int64Var(&expect, "expect", -1,
 		"fail unless this version is in force (default: the version at the start of the command)")
-	c.Flags().BoolVar(&force, "force", false, "apply the policy even if it removes your own or the last 'admin' right")
+	c.Flags().BoolVar(&force, "force", false, "apply the policy even if it locks you or the last admin out")
 	return c
 }
 

@@ -1,0 +1,48 @@
+package call
+
+import (
+	"context"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// queryTimeout is how long another node may take to answer a question about its clients.
+const queryTimeout = 2 * time.Second
+
+// query asks another node about its clients. It returns nil if the node does not answer.
+func (rt *Router) query(ctx context.Context, node string, m protocol.Message) protocol.Message {
+	rt.mu.Lock()
+	var link *peer.Link
+	if a := rt.peers[node]; a != nil {
+		link = a.link
+	}
+	rt.mu.Unlock()
+	if link == nil || link.QueuedBytes() >= nodeLinkBytes {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	answer, err := link.Call(ctx, m)
+	if err != nil {
+		return nil
+	}
+	return answer
+}
+
+// Clients asks another node for a page of its connections.
+func (rt *Router) Clients(ctx context.Context, m *protocol.ClientList) *protocol.Clients {
+	if page, ok := rt.query(ctx, m.Node, m).(*protocol.Clients); ok {
+		return page
+	}
+	return &protocol.Clients{Node: m.Node, Silent: true}
+}
+
+// clients answers Router.Clients of another node, unless too much is waiting to be sent there.
+func (l *peerResponder) clients(m *protocol.ClientList) *protocol.Clients {
+	if l.link.QueuedBytes() >= nodeLinkBytes/2 {
+		return &protocol.Clients{Node: m.Node, Silent: true}
+	}
+	return l.router.node.Clients(m.From)
+}

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// clientsJSON is what the command clients prints.
+type clientsJSON struct {
+	Clients []connectionJSON `json:"clients"`
+	Silent  []string         `json:"silent_nodes"`
+}
+
+type connectionJSON struct {
+	Identity    string `json:"identity"`
+	Serial      string `json:"serial"`
+	Node        string `json:"node"`
+	RemoteAddr  string `json:"remote_addr"`
+	Version     string `json:"version"`
+	Group       string `json:"group"`
+	PostQuantum bool   `json:"post_quantum"`
+	Resumed     bool   `json:"resumed"`
+	Connected   string `json:"connected"`
+	Expires     string `json:"expires"`
+}
+
+// NewClientsCommand makes the command that lists client connections.
+func NewClientsCommand(a *cli.App) *cobra.Command {
+	return &cobra.Command{Use: "clients", Short: "List the clients that are connected to any node",
+		Long: `List the client connections of all nodes, those that expire soonest first. A connection expires with
+its certificate, or earlier if the policy sets a maximum age. This needs the right 'observe'.
+
+If a node does not answer, the clients of the others are listed and the exit code is 1.`,
+		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				list, silent, err := c.Cluster().Clients(ctx)
+				if err != nil {
+					return err
+				}
+				return showClients(a, list, silent)
+			})
+		}}
+}
+
+func showClients(a *cli.App, list []client.Connection, silent []string) error {
+	slices.SortStableFunc(list, func(a, b client.Connection) int {
+		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal))
+	})
+	out := clientsJSON{[]connectionJSON{}, append([]string{}, silent...)}
+	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES"}}
+	for _, c := range list {
+		out.Clients = append(out.Clients, connectionJSON{c.Principal, c.Serial, c.Node, c.RemoteAddr, c.Name, c.Group,
+			c.PostQuantum, c.Resumed, cli.FormatTime(c.Connected), cli.FormatTime(c.Expires)})
+		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339))
+	}
+	if err := a.Print(out, func() *cli.Table { return t }); err != nil || len(silent) == 0 {
+		return err
+	}
+	return fmt.Errorf("the list is incomplete: no answer from %s; see: waxwing cluster status", strings.Join(silent, ", "))
+}

@@ -1,0 +1,81 @@
+package policy
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// Requirements are what every connection of an identity must fulfil. The zero value requires nothing.
+type Requirements struct {
+	HybridKex  bool   // the key exchange must be hybrid post-quantum
+	KexLine    uint64 // where the document says so
+	MaxAgeMs   uint64 // of the certificate, from the start of its validity; 0 = any
+	MaxAgeLine uint64
+}
+
+// Connection is what Requirements look at.
+type Connection struct {
+	HybridKex      bool
+	CertificateAge time.Duration
+}
+
+// Errors of Requirements.Check wrap one of these.
+var (
+	ErrKeyExchange    = errors.New("the key exchange is not post-quantum")
+	ErrCertificateAge = errors.New("the certificate is too old")
+)
+
+// Requirements returns the strictest requirements of the document and of the subject's bindings and roles. Decisions
+// do not include them: whoever accepts a connection must check them.
+func (s *Subject) Requirements() Requirements { return s.require }
+
+// MaxAge is the age at which a certificate is no longer accepted; 0 = any age is accepted.
+func (r Requirements) MaxAge() time.Duration { return time.Duration(r.MaxAgeMs) * time.Millisecond }
+
+// Check returns an error if a connection does not fulfil the requirements.
+func (r Requirements) Check(c Connection) error {
+	if r.HybridKex && !c.HybridKex {
+		return fmt.Errorf("%w: line %d of the policy requires kex: hybrid; enable X25519MLKEM768 in the client",
+			ErrKeyExchange, r.KexLine)
+	}
+	if r.MaxAgeMs != 0 && c.CertificateAge >= r.MaxAge() {
+		return fmt.Errorf("%w (%v): line %d of the policy requires max_age: %v; renew the certificate",
+			ErrCertificateAge, c.CertificateAge.Round(time.Second), r.MaxAgeLine, r.MaxAge())
+	}
+	return nil
+}
+
+// tighten takes over what is stricter in other.
+func (r *Requirements) tighten(other Requirements) {
+	if !r.HybridKex {
+		r.HybridKex, r.KexLine = other.HybridKex, other.KexLine
+	}
+	if r.MaxAgeMs == 0 || other.MaxAgeMs != 0 && other.MaxAgeMs < r.MaxAgeMs {
+		r.MaxAgeMs, r.MaxAgeLine = other.MaxAgeMs, other.MaxAgeLine
+	}
+}
+
+// require is the field "require" of the document, a role or a binding.
+func (p *parser) require(into *Requirements) field {
+	return field{"require", func(n *yaml.Node) {
+		before := len(p.faults)
+		p.fields(n, "require",
+			field{"kex", func(n *yaml.Node) { into.HybridKex, into.KexLine = p.hybrid(n), uint64(n.Line) }},
+			field{"max_age", func(n *yaml.Node) { into.MaxAgeMs, into.MaxAgeLine = p.age(n), uint64(n.Line) }},
+		)
+		if len(p.faults) == before && *into == (Requirements{}) {
+			p.fault(n, "require needs kex or max_age")
+		}
+	}}
+}
+
+func (p *parser) hybrid(n *yaml.Node) bool {
+	s, ok := p.text(n, "kex")
+	if ok && s != "hybrid" {
+		p.fault(n, "kex must be hybrid, not %.32q; omit it to accept every key exchange", s)
+	}
+	return ok
+}
