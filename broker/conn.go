@@ -9,11 +9,8 @@ import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/call"
-	"github.com/waxwing-mq/waxwing/broker/manage"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -28,34 +25,22 @@ const (
 	finishTimeout = 300 * time.Millisecond
 )
 
-// requestsMax is how many requests of one connection are worked on at once, publishes apart.
-const requestsMax = 16
-
 // conn is one connection of a client that speaks the Waxwing protocol.
 type conn struct {
-	s         *Server
-	tls       *tls.Conn
-	peer      identity.Peer
-	client    string // the program's name, as it calls itself
-	caller    *session.Caller
-	calls     *call.Client
-	snapshots *manage.Snapshots
-	ctx       context.Context
-	cancel    context.CancelCauseFunc
-	out       outbox
-	slots     chan struct{} // one per request that is worked on
+	s       *Server
+	tls     *tls.Conn
+	peer    identity.Peer
+	caller  *session.Caller
+	session *Session
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	out     outbox
 	// for what is being written when the connection is ended; written before ctx is cancelled, read after
 	endBy time.Time
 	work  sync.WaitGroup
 
-	number     uint64       // rises with each connection of the server
-	welcomedMs atomic.Int64 // Unix time; 0 = not yet. Once it is set, client does not change.
-	expiry     expiry
-
 	requests, received uint64 // Owned by readLoop. Frames and their bytes.
 	sent               uint64 // Owned by writeLoop. Bytes.
-
-	allowsNoQuorum atomic.Bool // it wants to be here also while the node serves nobody: for the status of the cluster
 
 	// Owned by readLoop.
 	frames     *protocol.FrameReader
@@ -73,45 +58,36 @@ func (s *Server) newConn(t *tls.Conn, peer identity.Peer) *conn {
 	c := &conn{
 		s: s, tls: t, peer: peer,
 		out:    newOutbox(),
-		slots:  make(chan struct{}, requestsMax),
 		frames: protocol.NewFrameReader(t, protocol.HelloBytesMax),
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }
 
-// addConn registers a connection, or says which limit is reached.
-func (s *Server) addConn(c *conn) *request.Error {
+// addConn opens the session of a connection and registers it, or returns why it is refused.
+func (s *Server) addConn(c *conn) (fail *request.Error) {
+	t := session.Transport{RemoteAddr: c.tls.RemoteAddr().String(), Output: &c.out, End: c.finish}
+	if c.session, fail = s.Connect(c.ctx, c.peer, t); fail != nil {
+		return fail
+	}
+	c.caller = c.session.caller
+	c.out.countIn(c.caller.Account.Unsent)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
+		c.caller.Disconnect()
 		return request.ErrShutdown
 	}
-	if most := s.node.Limits.Connections; len(s.conns) >= most {
-		return request.LimitReached("connections", most)
-	}
-	account, fail := s.node.Accounts.Connect(c.peer.Principal)
-	if fail != nil {
-		return fail
-	}
-	c.out.shared = account.Unsent
-	c.caller = session.New(c.ctx, s.node, c.peer, account, c.tls.RemoteAddr().String(), &c.out)
-	c.calls, c.snapshots = s.calls.Client(c.caller), manage.NewSnapshots(c.caller)
-	s.lastConn++
-	c.number = s.lastConn
 	s.conns[c] = struct{}{}
-	s.node.Metrics.Connections.Set(float64(len(s.conns)))
 	return nil
 }
 
 // removeConn removes a connection that has ended.
 func (s *Server) removeConn(c *conn) {
-	c.expiry.stop()
-	s.node.Accounts.Disconnect(c.caller)
+	c.caller.Disconnect()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
-	s.node.Metrics.Connections.Set(float64(len(s.conns)))
 }
 
 // Time for the rest of a frame once it has begun: a client that drips is cut, one behind a slow line is not.
@@ -185,24 +161,18 @@ func (c *conn) endDeadlines() {
 func (c *conn) serve(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { c.finish(request.ErrShutdown) })
 	defer stop()
-	c.s.node.Logger.Debug("client connected", "identity", c.peer.Principal, "client", c.client, "remote",
-		c.tls.RemoteAddr().String(), "resumed", c.peer.Resumed)
-	began := time.Now()
-	c.caller.Audit("connect", "client", c.client, "resumed", c.peer.Resumed)
+	c.caller.Begin()
 	c.work.Go(c.writeLoop)
 	err := c.readLoop()
 	c.frames.Release()
 	c.finish(request.As(err))
-	c.calls.Leave()
-	c.work.Wait()
-	c.caller.Wait()
-	c.auditEnd(began)
+	c.session.Finish(func() session.Traffic {
+		c.work.Wait()
+		return session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent}
+	})
 	c.out.end()
-	c.snapshots.End()
 	c.tls.SetReadDeadline(time.Now().Add(finishTimeout))
 	identity.Drain(c.tls)
-	c.s.node.Logger.Debug("client gone", "identity", c.peer.Principal, "remote", c.tls.RemoteAddr().String(), "reason",
-		context.Cause(c.ctx))
 }
 
 // awaitRoom blocks the reader while the client does not read its answers, or its identity has too many unsent bytes on
@@ -256,7 +226,7 @@ func frameError(err error) error {
 	case errors.As(err, &large):
 		return &request.Error{Code: protocol.CodeTooLarge, Text: err.Error(), Limit: "frame_bytes"}
 	case errors.Is(err, protocol.ErrMalformed):
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
+		return malformed(err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return &request.Error{Code: protocol.CodeTimeout,
 			Text: fmt.Sprintf("a frame was not complete within %v after its first byte; send whole frames",

@@ -1,10 +1,10 @@
-// Package broker serves clients: it accepts connections, identifies them, checks every request
-// against the policy, and runs publishing, subscriptions, consumer groups, requests, topics, policy and revocations.
+// Package broker accepts connections of the Waxwing protocol and holds the request table (table.go), which maps each
+// kind of request to the right it needs and to its handler. Package session enforces all rules about callers. The
+// connection code only limits handshakes, reads and writes frames, and passes requests to a Session.
 //
-// Two goroutines per connection: readLoop dispatches, writeLoop is the only writer. Each subscription has one
-// more. Frame kinds, the verbs they need and their handlers are one table (table.go), the only place
-// that dispatches; every answer to a denied request is made in one place (denied).
+// Each connection has two goroutines: readLoop dispatches, and writeLoop is the only writer. Each subscription has one
+// more.
 //
-// A connection's memory is bounded: publishes by its window, deliveries by the outbox, everything else by a
-// number of requests at once. What is idle holds a few KiB.
+// A connection's memory is bounded: publishes by its window, deliveries by the outbox, and everything else by the
+// number of open requests. An idle connection needs a few KiB.
 package broker

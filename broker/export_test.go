@@ -24,8 +24,8 @@ func HoldTurns(s *Server) (release func()) {
 func RequestKinds() map[protocol.Kind]string {
 	kinds := map[protocol.Kind]string{}
 	for k, r := range requests {
-		if r.right.needs {
-			kinds[k] = r.right.verb.String()
+		if r.right.Needed {
+			kinds[k] = r.right.Verb.String()
 		} else {
 			kinds[k] = ""
 		}

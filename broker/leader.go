@@ -3,7 +3,6 @@ package broker
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -43,11 +42,7 @@ func (s *Server) followLeader(l *leadership, now time.Time) {
 		s.node.Logger.Warn("clients are served", "now", !refuses, "leader_seen", now.Sub(l.seen).Round(time.Millisecond))
 	}
 	if refuses { // also those that came in meanwhile
-		s.eachConn(func(c *conn) {
-			if !c.allowsNoQuorum.Load() {
-				c.finish(authority.ErrNoQuorum)
-			}
-		})
+		s.node.EndWithoutQuorum()
 		return
 	}
 	if now := s.leader(); now != "" && now != l.told {
@@ -58,9 +53,3 @@ func (s *Server) followLeader(l *leadership, now time.Time) {
 
 // noQuorumFeature of HELLO: the client wants to know how the cluster is doing, also from a node without a leader.
 const noQuorumFeature = "no_quorum"
-
-// allowedWithoutQuorum are the requests that such a client may send while the node serves nobody. CREDIT has no
-// answer, and gets no delivery then.
-var allowedWithoutQuorum = map[protocol.Kind]bool{
-	protocol.KindClusterStatus: true, protocol.KindPing: true, protocol.KindPong: true, protocol.KindCredit: true,
-}

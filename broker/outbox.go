@@ -29,7 +29,7 @@ type outbox struct {
 	stopped bool            // Guarded by mu. The reader waits for room.
 	drained chan struct{}   // Guarded by mu. Closed by take; nil = nobody waits in WaitRoom.
 	ended   bool            // Guarded by mu. Nothing more is taken.
-	shared  *session.Unsent // of the identity; nil = nobody counts. Written before anything is put in.
+	shared  *session.Unsent // Guarded by mu, and set once. Of the identity; nil = nobody counts yet.
 	counted int             // Guarded by mu. Bytes of buf that shared has.
 	writing int             // Guarded by mu. The same of what was taken last.
 }
@@ -49,7 +49,14 @@ func (o *outbox) Push(m protocol.Message, id uint64) {
 	o.signal()
 }
 
-// countLocked tells the identity's count what has come.
+// countIn makes waiting bytes count against the limit of an identity.
+func (o *outbox) countIn(shared *session.Unsent) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.shared = shared
+}
+
+// countLocked adds new bytes to the identity's count.
 func (o *outbox) countLocked() {
 	if n := len(o.buf) - o.counted; o.shared != nil && n >= outboxStep {
 		o.shared.Add(n)

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,7 +21,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -51,10 +49,8 @@ type Server struct {
 	handshakes      *handshakeLimiter
 	handshakeRate   *rate.Limiter
 	connections     sync.WaitGroup
-	admission       atomic.Pointer[policy.Policy] // whose requirements connections must fulfil
 
 	mu        sync.Mutex
-	lastConn  uint64                    // Guarded by mu.
 	closing   bool                      // Guarded by mu.
 	listeners map[net.Listener]struct{} // Guarded by mu.
 	conns     map[*conn]struct{}        // Guarded by mu.
@@ -85,24 +81,20 @@ func New(o Options) (*Server, error) {
 		listeners:       map[net.Listener]struct{}{},
 		conns:           map[*conn]struct{}{},
 	}
-	wakeStreams := func() { s.eachConn(func(c *conn) { c.caller.WakeStreams() }) }
 	n.Authority = authority.New(authority.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
-		Revoked: s.recheck, Restored: wakeStreams, Compiled: s.enforceRequirements,
+		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements,
 		Synced: func(view *state.View) {
-			wakeStreams()
+			n.WakeStreams()
 			n.Groups.Refresh(view)
 			s.calls.Recheck()
 		}})
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
-		Identity: o.Identity, Logger: o.Logger, Connected: wakeStreams,
+		Identity: o.Identity, Logger: o.Logger, Connected: n.WakeStreams,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	s.calls = call.NewRouter(n)
-	n.Seen, n.Clients = s.calls.Seen, s.clientPage
-	if o.Registerer != nil {
-		o.Registerer.MustRegister(expiryCollector{s})
-	}
-	s.admission.Store(n.Authority.Policy())
+	n.Seen = s.calls.Seen
+	n.EnforceRequirements(n.Authority.Policy())
 	n.Authority.Sync()
 	o.Replica.ServeLinks(protocol.PeerGroup, n.Groups.ServeNode)
 	o.Replica.ServeLinks(protocol.PeerRequest, s.calls.ServeNode)
@@ -134,11 +126,11 @@ func (s *Server) Run(ctx context.Context) error {
 			return nil
 		case now := <-look.C:
 			s.followLeader(&l, now)
-			s.lookDisk()
+			s.node.EndIfStalled()
 		case <-changed:
 			s.node.Authority.Sync()
 		case <-trust:
-			s.recheck()
+			s.node.Recheck()
 		}
 	}
 }
@@ -216,13 +208,7 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 
 // rejectConn closes a connection without a word: a TLS alert would cost what the limit saves.
 func (s *Server) rejectConn(raw net.Conn, limit string) {
-	s.node.Metrics.Refused("limit_" + limit)
-	s.node.Audit.Info("refused", "port", "client", "remote", raw.RemoteAddr().String(),
-		"code", "limit", "reason", limit)
-	if skipped, ok := s.node.LogLimiter.Allow(limit, "limit"); ok {
-		s.node.Logger.Warn("connection turned away", "limit", limit, "remote", raw.RemoteAddr().String(),
-			"suppressed", skipped)
-	}
+	s.node.RefusedByLimit(raw.RemoteAddr().String(), limit)
 	raw.Close()
 }
 

@@ -1,9 +1,6 @@
 package broker
 
 import (
-	"fmt"
-
-	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/call"
 	"github.com/waxwing-mq/waxwing/broker/manage"
 	"github.com/waxwing-mq/waxwing/broker/request"
@@ -13,50 +10,45 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// right is the verb that a request needs. Verbs with a resource are decided by the handler's
-// call of allowed, once it knows the name; the others here, before the handler runs.
-type right struct {
-	verb  policy.Verb
-	needs bool // false: every identified client may
-	named bool // the verb is on a name in the request
-}
-
+// Rights that requests need.
 var (
-	anybody     = right{}
-	publishing  = right{policy.Publish, true, true}
-	subscribing = right{policy.Subscribe, true, true}
-	consuming   = right{policy.Consume, true, true}
-	managing    = right{policy.Manage, true, true}
-	observing   = right{policy.Observe, true, false}
-	admin       = right{policy.Admin, true, false}
+	anybody     = session.Right{}
+	filtered    = session.Right{} // the handler shows only what the caller may use
+	publishing  = session.Right{Verb: policy.Publish, Needed: true, Named: true}
+	subscribing = session.Right{Verb: policy.Subscribe, Needed: true, Named: true}
+	consuming   = session.Right{Verb: policy.Consume, Needed: true, Named: true}
+	managing    = session.Right{Verb: policy.Manage, Needed: true, Named: true}
+	observing   = session.Right{Verb: policy.Observe, Needed: true}
+	admin       = session.Right{Verb: policy.Admin, Needed: true}
 )
+
+const always, never = session.LoggedAlways, session.LoggedNever
 
 // operation is one row of the table.
 type operation struct {
-	right  right
-	logged logged
-	// handle answers a request. It runs beside the reader, at most requestsMax at once. j is at most what the request
-	// is judged by.
-	handle handler
-	// inline runs in the reader, for what is hot or must keep its order. It gets the frame's body.
-	inline func(c *conn, body []byte) error
+	right  session.Right
+	logged session.Logged
+	handle handler       // runs in the background
+	inline inlineHandler // runs at once, for requests that are frequent or must keep their order
 }
 
-type handler func(c *conn, id uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error)
+type inlineHandler func(c *Session, id uint64, m protocol.Message) error
+
+type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error)
 
 // requests is the one table of what clients may send: kind -> right -> handler.
 var requests = map[protocol.Kind]operation{
-	protocol.KindPublish:       {right: publishing, inline: (*conn).onPublish},
+	protocol.KindPublish:       {right: publishing, inline: inline(callerOf, (*session.Caller).Publish)},
 	protocol.KindPublishAtomic: {right: publishing, inline: inline(callerOf, (*session.Caller).PublishAtomic)},
 	protocol.KindSchedule:      {right: publishing, inline: inline(callerOf, (*session.Caller).Schedule)},
 	protocol.KindCredit:        {right: anybody, inline: inline(callerOf, (*session.Caller).Credit)},
-	protocol.KindPing:          {right: anybody, inline: (*conn).onPing},
-	protocol.KindPong:          {right: anybody, inline: func(*conn, []byte) error { return nil }},
+	protocol.KindPing:          {right: anybody, inline: inline(callerOf, onPing)},
+	protocol.KindPong:          {right: anybody, inline: func(*Session, uint64, protocol.Message) error { return nil }},
 	protocol.KindSubscribe:     {right: subscribing, handle: onWithID(callerOf, (*session.Caller).Subscribe)},
 	protocol.KindUnsubscribe:   {right: anybody, handle: on((*session.Caller).CloseStream)},
 	protocol.KindTopicCreate:   {right: managing, handle: onJudged(manage.CreateTopic)},
-	protocol.KindTopicGet:      {right: right{policy.Manage, false, true}, handle: on(manage.GetTopic)},
-	protocol.KindTopicList:     {right: right{policy.Manage, false, true}, handle: on(manage.ListTopics)},
+	protocol.KindTopicGet:      {right: filtered, handle: on(manage.GetTopic)},
+	protocol.KindTopicList:     {right: filtered, handle: on(manage.ListTopics)},
 	protocol.KindTopicAlter:    {right: managing, handle: onJudged(manage.AlterTopic)},
 	protocol.KindTopicDelete:   {right: managing, handle: onJudged(manage.DeleteTopic)},
 	protocol.KindPolicyGet:     {right: admin, logged: never, handle: on(manage.GetPolicy)},
@@ -74,7 +66,7 @@ var requests = map[protocol.Kind]operation{
 
 	protocol.KindGroupCreate: {right: managing, handle: onJudged(manage.CreateGroup)},
 	protocol.KindGroupGet:    {right: consuming, handle: on(manage.GetGroup)},
-	protocol.KindGroupList:   {right: right{policy.Consume, false, true}, handle: on(manage.ListGroups)},
+	protocol.KindGroupList:   {right: filtered, handle: on(manage.ListGroups)},
 	protocol.KindGroupPause:  {right: managing, handle: onJudged(manage.PauseGroup)},
 	protocol.KindGroupDelete: {right: managing, handle: onJudged(manage.DeleteGroup)},
 	protocol.KindGroupReset:  {right: managing, handle: onJudged(manage.ResetGroup)},
@@ -90,7 +82,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindAnswer: {right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
 
 	protocol.KindClusterStatus:  {right: observing, handle: on(manage.ClusterStatus)},
-	protocol.KindClientList:     {right: observing, handle: onWithID(connOf, (*conn).listClients)},
+	protocol.KindClientList:     {right: observing, handle: onWithID(callsOf, (*call.Client).ListClients)},
 	protocol.KindMemberJoin:     {right: admin, handle: on(manage.AddMember)},
 	protocol.KindMemberRemove:   {right: admin, handle: on(manage.RemoveMember)},
 	protocol.KindLeaderTransfer: {right: admin, handle: on(manage.TransferLeadership)},
@@ -104,7 +96,7 @@ var requests = map[protocol.Kind]operation{
 
 // on gives a handler of one message type the table's shape.
 func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *request.Error)) handler {
-	return func(c *conn, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
+	return func(c *Session, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
 		return h(c.caller, m.(M))
 	}
 }
@@ -112,153 +104,30 @@ func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *reque
 // onJudged is on for a handler that changes something: the leader asks by what the right to do so was judged.
 func onJudged[M protocol.Message](
 	h func(*session.Caller, cluster.AuthVersion, M) (protocol.Message, *request.Error)) handler {
-	return func(c *conn, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
+	return func(c *Session, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
 		return h(c.caller, j, m.(M))
 	}
 }
 
 // onWithID is on for a handler that answers by itself. part returns the part of the connection that it belongs to.
-func onWithID[P any, M protocol.Message](part func(*conn) P,
+func onWithID[P any, M protocol.Message](part func(*Session) P,
 	h func(P, uint64, M) (protocol.Message, *request.Error)) handler {
-	return func(c *conn, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
+	return func(c *Session, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
 		return h(part(c), id, m.(M))
 	}
 }
 
-func connOf(c *conn) *conn                  { return c }
-func callerOf(c *conn) *session.Caller      { return c.caller }
-func callsOf(c *conn) *call.Client          { return c.calls }
-func snapshotsOf(c *conn) *manage.Snapshots { return c.snapshots }
+func callerOf(c *Session) *session.Caller      { return c.caller }
+func callsOf(c *Session) *call.Client          { return c.calls }
+func snapshotsOf(c *Session) *manage.Snapshots { return c.snapshots }
 
 // inline gives a handler that runs in the reader the table's shape. part is as for onWithID.
-func inline[P any, M protocol.Message](part func(*conn) P, h func(P, uint64, M) error) func(*conn, []byte) error {
-	return func(c *conn, body []byte) error {
-		id, m, err := protocol.Decode(body)
-		if err != nil {
-			return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
-		}
-		return h(part(c), id, m.(M))
-	}
-}
-
-// onPublish is inline(callerOf, (*session.Caller).Publish), but decodes into the same message each time.
-func (c *conn) onPublish(body []byte) error {
-	id, err := protocol.DecodePublish(body, &c.publish)
-	if err != nil {
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
-	}
-	return c.caller.Publish(id, &c.publish)
+func inline[P any, M protocol.Message](part func(*Session) P, h func(P, uint64, M) error) inlineHandler {
+	return func(c *Session, id uint64, m protocol.Message) error { return h(part(c), id, m.(M)) }
 }
 
 // onPing answers at once.
-func (c *conn) onPing(body []byte) error {
-	id, m, err := protocol.Decode(body)
-	if err != nil {
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
-	}
-	c.out.Push(&protocol.Pong{Payload: m.(*protocol.Ping).Payload}, id)
-	return nil
-}
-
-// dispatch looks a frame up and runs it. An error ends the connection.
-func (c *conn) dispatch(body []byte) error {
-	kind, id, err := protocol.Peek(body)
-	if err != nil {
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
-	}
-	r, ok := requests[kind]
-	if !ok {
-		return c.unknownKind(kind, id)
-	}
-	c.s.node.Metrics.Requests.WithLabelValues(kind.String()).Inc()
-	if !allowedWithoutQuorum[kind] && !c.s.node.Authority.Valid() {
-		c.caller.Answer(id, nil, &request.Error{Code: authority.ErrNoQuorum.Code, Outcome: protocol.OutcomeRejected,
-			Text: authority.ErrNoQuorum.Text})
-		return nil
-	}
-	if r.inline != nil {
-		return r.inline(c, body)
-	}
-	_, m, err := protocol.Decode(body)
-	if err != nil {
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
-	}
-	select {
-	case c.slots <- struct{}{}:
-	case <-c.ctx.Done():
-		return c.ctx.Err()
-	}
-	c.work.Go(func() {
-		defer func() { <-c.slots }()
-		answer, d, fail := c.handle(&r, id, m)
-		for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < session.StaleTries; tries++ {
-			answer, d, fail = c.handle(&r, id, m)
-		}
-		if r.changes() {
-			c.auditChange(m, d, fail)
-		}
-		if answer != nil || fail != nil {
-			c.caller.Answer(id, answer, fail)
-		}
-	})
-	return nil
-}
-
-// handle decides on a request and handles it, once this node has applied what it asks for. The decision is for the
-// audit log.
-func (c *conn) handle(r *operation, id uint64, m protocol.Message) (_ protocol.Message, d policy.Decision,
-	fail *request.Error) {
-	if fail := c.caller.After(afterOf(m)); fail != nil {
-		return nil, d, fail
-	}
-	j := c.s.node.Authority.Version()
-	if r.right.needs && !r.right.named {
-		if fail := c.caller.Has(r.right.verb); fail != nil {
-			return nil, d, fail
-		}
-	}
-	if r.changes() {
-		d = c.decide(r.right, m)
-	}
-	answer, fail := r.handle(c, id, j, m)
-	return answer, d, fail
-}
-
-// afterOf is the index that a request wants to see applied, 0 = none.
-func afterOf(m protocol.Message) uint64 {
-	switch m := m.(type) {
-	case *protocol.Subscribe:
-		return m.After
-	case *protocol.TopicGet:
-		return m.After
-	case *protocol.TopicList:
-		return m.After
-	case *protocol.GroupGet:
-		return m.After
-	case *protocol.GroupList:
-		return m.After
-	case *protocol.Consume:
-		return m.After
-	case *protocol.DeadList:
-		return m.After
-	case *protocol.ScheduleList:
-		return m.After
-	case *protocol.PolicyGet:
-		return m.After
-	case *protocol.RevokeList:
-		return m.After
-	}
-	return 0
-}
-
-// unknownKind answers a kind that clients do not send. A kind of a later version is an
-// error answer; a frame that only brokers send ends the connection.
-func (c *conn) unknownKind(kind protocol.Kind, id uint64) error {
-	if kind.Known() {
-		return &request.Error{Code: protocol.CodeMalformed,
-			Text: fmt.Sprintf("clients must not send a %v frame", kind)}
-	}
-	c.caller.Answer(id, nil, &request.Error{Code: protocol.CodeUnsupported,
-		Text: fmt.Sprintf("protocol version %d has no frame kind %d", protocol.Version, kind)})
+func onPing(c *session.Caller, id uint64, m *protocol.Ping) error {
+	c.Answer(id, &protocol.Pong{Payload: m.Payload}, nil)
 	return nil
 }

@@ -4,13 +4,10 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/request"
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -46,7 +43,7 @@ func (s *Server) greet(ctx context.Context, raw *pendingConn) *conn {
 		return nil
 	}
 	if err != nil {
-		s.refusedInTLS(raw, err)
+		s.node.RefusedInTLS(raw.RemoteAddr().String(), err)
 		return nil
 	}
 	raw.Open()
@@ -57,7 +54,6 @@ func (s *Server) greet(ctx context.Context, raw *pendingConn) *conn {
 		s.refuse(t, &peer, request.FromIdentity(err))
 		return nil
 	}
-	s.calls.AddSeen(&peer)
 	c := s.newConn(t, peer)
 	if fail := s.addConn(c); fail != nil {
 		s.refuse(t, &peer, fail)
@@ -71,11 +67,8 @@ func (s *Server) greet(ctx context.Context, raw *pendingConn) *conn {
 	return c
 }
 
-// introduce checks once more who the client is, now that a revocation would find the connection, and answers HELLO.
+// introduce answers HELLO, or returns why the client is refused.
 func (c *conn) introduce() *request.Error {
-	if err := c.s.node.Identity.Recheck(&c.peer); err != nil {
-		return request.FromIdentity(err)
-	}
 	fail := c.hello()
 	if fail == nil {
 		return nil
@@ -94,32 +87,9 @@ func handshakeKind(cs *tls.ConnectionState) string {
 	return "full"
 }
 
-// refusedInTLS logs a handshake that failed; the peer got an alert.
-func (s *Server) refusedInTLS(raw net.Conn, err error) {
-	refused := s.node.Identity.Refusal(identity.ClientPort, err)
-	reason := string(refused.Reason)
-	s.node.Metrics.Refused(reason)
-	s.node.Audit.Info("refused", "port", "client", "remote", raw.RemoteAddr().String(), "code", "tls",
-		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
-	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
-	if skipped, ok := s.node.LogLimiter.Allow(host, reason); ok {
-		s.node.Logger.Warn("handshake refused", "remote", raw.RemoteAddr().String(), "reason", reason, "identity",
-			session.Printable(refused.Identity), "error", session.Printable(refused.Detail), "suppressed", skipped)
-	}
-}
-
-// refuse tells the peer why, in a typed frame, and logs it. Not one byte of the peer's was
-// interpreted beyond its HELLO.
+// refuse tells the peer why it is refused. Nothing that the peer sent after HELLO was interpreted.
 func (s *Server) refuse(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
-	s.node.Metrics.Refused(fail.Code.String())
-	s.node.Metrics.Failed(fail)
-	who := string(peer.Principal)
-	s.node.Audit.Info("refused", append(peer.Who(), "port", "client", "remote", t.RemoteAddr().String(),
-		"code", fail.Code.String(), "reason", fail.Text)...)
-	if skipped, ok := s.node.LogLimiter.Allow(who, fail.Code.String()); ok {
-		s.node.Logger.Warn("connection refused", "identity", session.Printable(who), "remote", t.RemoteAddr().String(),
-			"code", fail.Code.String(), "reason", session.Printable(fail.Text), "suppressed", skipped)
-	}
+	s.node.Refused(t.RemoteAddr().String(), peer, fail)
 	sendRefusal(t, peer, fail)
 }
 
@@ -146,7 +116,7 @@ func (c *conn) hello() *request.Error {
 	}
 	id, m, err := protocol.Decode(body)
 	if err != nil {
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
+		return malformed(err)
 	}
 	hello := m.(*protocol.Hello)
 	if !slices.Contains(hello.Versions, protocol.Version) {
@@ -154,46 +124,31 @@ func (c *conn) hello() *request.Error {
 			Text: fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
 				"supports it", protocol.Version, hello.Versions)}
 	}
-	c.allowsNoQuorum.Store(slices.Contains(hello.Features, noQuorumFeature))
-	if !c.allowsNoQuorum.Load() {
-		if fail := c.awaitAuthority(); fail != nil {
-			return fail
-		}
-	}
-	if fail := c.scheduleExpiry(); fail != nil {
+	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
+	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
+	defer cancel()
+	if fail := c.caller.Admit(ctx, hello.Client, statusOnly); fail != nil {
 		return fail
 	}
+	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	c.frames.SetMax(c.s.node.Limits.FrameBytes())
-	c.client = session.Printable(hello.Client)
-	c.welcomedMs.Store(time.Now().UnixMilli())
-	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(), id)); err != nil {
-		return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
+	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(statusOnly), id)); err != nil {
+		return malformed(err)
 	}
 	return nil
 }
 
-func (c *conn) welcomeMessage() *protocol.Welcome {
+func (c *conn) welcomeMessage(statusOnly bool) *protocol.Welcome {
 	s := c.s
 	var features []string
-	if c.allowsNoQuorum.Load() {
+	if statusOnly {
 		features = []string{noQuorumFeature}
 	}
 	return &protocol.Welcome{
 		Features: features,
 		Version:  protocol.Version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),
 		Broker:   s.node.Version,
-		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.expiry.unixMilli(),
+		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.caller.ExpiresMs(),
 		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(),
 	}
-}
-
-// awaitAuthority holds a client back while the node starts, and refuses it if the node must not serve it.
-func (c *conn) awaitAuthority() *request.Error {
-	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
-	defer cancel()
-	if err := c.s.node.Authority.Ready(ctx); err != nil || !c.s.node.Authority.Valid() {
-		return authority.ErrNoQuorum
-	}
-	c.tls.SetDeadline(time.Now().Add(helloTimeout))
-	return nil
 }

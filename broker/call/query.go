@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -31,15 +32,18 @@ func (rt *Router) query(ctx context.Context, node string, m protocol.Message) pr
 	return answer
 }
 
-// Clients asks another node for a page of its connections.
-func (rt *Router) Clients(ctx context.Context, m *protocol.ClientList) *protocol.Clients {
-	if page, ok := rt.query(ctx, m.Node, m).(*protocol.Clients); ok {
-		return page
+// ListClients answers with a page of the connections of this node or of another one.
+func (c *Client) ListClients(_ uint64, m *protocol.ClientList) (protocol.Message, *request.Error) {
+	if n := c.router.node; m.Node == "" || m.Node == n.ID {
+		return n.Clients(m.From), nil
 	}
-	return &protocol.Clients{Node: m.Node, Silent: true}
+	if page, ok := c.router.query(c.caller.Context(), m.Node, m).(*protocol.Clients); ok {
+		return page, nil
+	}
+	return &protocol.Clients{Node: m.Node, Silent: true}, nil
 }
 
-// clients answers Router.Clients of another node, unless too much is waiting to be sent there.
+// clients answers ListClients of another node, unless too much is waiting to be sent there.
 func (l *peerResponder) clients(m *protocol.ClientList) *protocol.Clients {
 	if l.link.QueuedBytes() >= nodeLinkBytes/2 {
 		return &protocol.Clients{Node: m.Node, Silent: true}

@@ -1,11 +1,10 @@
-// Package session serves one identified caller, whatever protocol it speaks. It decides what the caller may do, holds
-// it to its limits, and runs publishing, subscriptions and consumers. Package manage has the requests that change or
-// show the cluster. No rule about callers stands anywhere else.
 package session
 
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -21,10 +20,19 @@ type Caller struct {
 	Account    *Account
 	Output     Output
 
-	ctx    context.Context
-	window window         // of publishes without an answer
-	reads  chan struct{}  // one per delivery that is being read
-	work   sync.WaitGroup // loops of streams
+	ctx      context.Context
+	window   window         // of publishes without an answer
+	reads    chan struct{}  // one per delivery that is being read
+	requests chan struct{}  // one per request that is being handled
+	work     sync.WaitGroup // requests, and loops of streams
+
+	end        func(*request.Error)
+	statusOnly atomic.Bool // it stays connected while the node has no quorum
+	began      time.Time
+	expiry     expiry
+	number     uint64       // rises with each caller of the node
+	client     string       // the program's name, as it calls itself
+	admittedMs atomic.Int64 // Unix time; 0 = not yet. Once it is set, client does not change.
 
 	mu      sync.Mutex
 	streams map[uint64]Stream // Guarded by mu. By the client's number.
@@ -51,9 +59,9 @@ type Output interface {
 	Wake()
 }
 
-// New makes a caller. ctx ends with its connection, and its cause says why.
-func New(ctx context.Context, n *Node, peer identity.Peer, account *Account, remoteAddr string, out Output) *Caller {
-	return &Caller{Node: n, Peer: peer, RemoteAddr: remoteAddr, Account: account, Output: out, ctx: ctx,
+func newCaller(ctx context.Context, n *Node, peer identity.Peer, account *Account, t Transport) *Caller {
+	return &Caller{Node: n, Peer: peer, RemoteAddr: t.RemoteAddr, Account: account, Output: t.Output, ctx: ctx,
+		end: t.End, requests: make(chan struct{}, requestsMax),
 		window: window{max: n.Limits.WindowBytes, budget: &account.publishes,
 			full: n.Metrics.Limits.WithLabelValues("in_flight_bytes"), freed: make(chan struct{}, 1)},
 		reads: make(chan struct{}, readsMax)}
@@ -61,9 +69,6 @@ func New(ctx context.Context, n *Node, peer identity.Peer, account *Account, rem
 
 // Context ends with the caller's connection.
 func (c *Caller) Context() context.Context { return c.ctx }
-
-// Wait waits until all streams have ended, which they do after the context.
-func (c *Caller) Wait() { c.work.Wait() }
 
 // Subject is what the current policy says about the caller.
 func (c *Caller) Subject() *policy.Subject {

@@ -78,7 +78,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 	if r != nil {
 		r.MustRegister(m.Connections, m.Subscriptions, m.Handshakes, m.Refusals, m.Requests, m.Errors, m.Limits,
 			m.Published, m.PublishedBytes, m.Delivered, m.DeliveredBytes, m.Denied, m.snapshots, m.SnapshotBytes,
-			m.Scheduled, m.waiting, m.Responders, m.Calls, m.CallSeconds, n.Groups.Collector())
+			m.Scheduled, m.waiting, m.Responders, m.Calls, m.CallSeconds, n.Groups.Collector(), expiryCollector{n})
 	}
 	return m
 }

@@ -3,11 +3,14 @@ package session
 import (
 	"context"
 	"log/slog"
+	"sync"
+	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/group"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -33,6 +36,9 @@ type Node struct {
 	// answer.
 	Seen func(ctx context.Context, r *protocol.Revocation) (seen bool, silent []string)
 
-	// Clients returns a page of the connections of this node.
-	Clients func(from uint64) *protocol.Clients
+	admission atomic.Pointer[policy.Policy] // whose requirements callers must fulfil
+
+	mu         sync.Mutex
+	lastCaller uint64               // Guarded by mu.
+	callers    map[*Caller]struct{} // Guarded by mu.
 }

@@ -1,11 +1,10 @@
-package broker
+package session
 
 import (
 	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -23,31 +22,33 @@ type expiry struct {
 	stopped bool
 }
 
-// enforceRequirements ends the connections that a new policy does not accept, and refuses such connections from now on.
+// EnforceRequirements ends the connections that a new policy does not accept, and refuses such connections from now on.
 // It runs before the policy is in force, so that they never get its rights.
-func (s *Server) enforceRequirements(p *policy.Policy) {
-	s.admission.Store(p)
-	s.eachConn((*conn).enforceRequirements)
+func (n *Node) EnforceRequirements(p *policy.Policy) {
+	n.admission.Store(p)
+	for _, c := range n.Callers() {
+		c.enforceRequirements()
+	}
 }
 
-func (c *conn) enforceRequirements() {
+func (c *Caller) enforceRequirements() {
 	if fail := c.scheduleExpiry(); fail != nil {
-		c.s.node.Logger.Warn("connection ended", "identity", c.peer.Principal, "remote", c.caller.RemoteAddr,
+		c.Node.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr,
 			"reason", fail.Code.String(), "detail", fail.Text)
-		c.finish(fail)
+		c.end(fail)
 	}
 }
 
 // scheduleExpiry sets the timer of a connection, and sends the warning if it is due. It fails if the connection must
 // end now.
-func (c *conn) scheduleExpiry() *request.Error {
+func (c *Caller) scheduleExpiry() *request.Error {
 	e := &c.expiry
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stopped {
 		return nil
 	}
-	at, fail := session.ValidUntil(c.s.admission.Load(), &c.peer)
+	at, fail := ValidUntil(c.Node.admission.Load(), &c.Peer)
 	if fail != nil {
 		return fail
 	}
@@ -57,7 +58,7 @@ func (c *conn) scheduleExpiry() *request.Error {
 		wait -= expiryWarning
 	} else if !e.warned.Equal(at) {
 		e.warned = at
-		c.out.Push(&protocol.Event{Type: protocol.EventExpiring, Value: uint64(at.UnixMilli()),
+		c.Output.Push(&protocol.Event{Type: protocol.EventExpiring, Value: uint64(at.UnixMilli()),
 			Text: "the certificate of this connection expires soon; renew it and reconnect"}, 0)
 	}
 	if e.timer != nil {
@@ -67,7 +68,9 @@ func (c *conn) scheduleExpiry() *request.Error {
 	return nil
 }
 
-func (e *expiry) unixMilli() int64 {
+// ExpiresMs is when the session of an admitted caller ends at the latest, in Unix milliseconds.
+func (c *Caller) ExpiresMs() int64 {
+	e := &c.expiry
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.at.UnixMilli()

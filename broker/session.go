@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/call"
+	"github.com/waxwing-mq/waxwing/broker/manage"
+	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Session joins a caller to the request table. It is all that a front end needs, whatever protocol it speaks:
+//
+//	Server.Connect, Caller.Admit, Caller.Begin, Handle for each request, Finish, Caller.Disconnect
+type Session struct {
+	caller    *session.Caller
+	calls     *call.Client
+	snapshots *manage.Snapshots
+}
+
+// Connect opens a session for a peer that has finished its handshake; see session.Node.Connect.
+func (s *Server) Connect(ctx context.Context, peer identity.Peer, t session.Transport) (*Session, *request.Error) {
+	s.calls.AddSeen(&peer)
+	caller, fail := s.node.Connect(ctx, peer, t)
+	if fail != nil {
+		return nil, fail
+	}
+	return &Session{caller: caller, calls: s.calls.Client(caller), snapshots: manage.NewSnapshots(caller)}, nil
+}
+
+// Caller returns the caller of the session.
+func (c *Session) Caller() *session.Caller { return c.caller }
+
+// Handle runs a request, whose answer goes to the session's Output under id. Call it from one goroutine. It blocks
+// while the caller is at a limit. After an error the front end must end the session.
+func (c *Session) Handle(id uint64, m protocol.Message) error {
+	r, ok := requests[m.Kind()]
+	switch {
+	case !ok:
+		return c.unknownKind(m.Kind(), id)
+	case !c.caller.Accept(m.Kind(), id):
+		return nil
+	case r.inline != nil:
+		return r.inline(c, id, m)
+	}
+	return c.caller.Serve(session.Rule{Right: r.right, Logged: r.logged}, id, m,
+		func(j cluster.AuthVersion) (protocol.Message, *request.Error) { return r.handle(c, id, j, m) })
+}
+
+// unknownKind answers a kind that clients do not send. A kind of a later version is an
+// error answer; a frame that only brokers send ends the connection.
+func (c *Session) unknownKind(kind protocol.Kind, id uint64) error {
+	if kind.Known() {
+		return &request.Error{Code: protocol.CodeMalformed,
+			Text: fmt.Sprintf("clients must not send a %v frame", kind)}
+	}
+	c.caller.Answer(id, nil, &request.Error{Code: protocol.CodeUnsupported,
+		Text: fmt.Sprintf("protocol version %d has no frame kind %d", protocol.Version, kind)})
+	return nil
+}
+
+// Finish releases what the session holds, once its context has ended. flush waits for the front end's last write.
+func (c *Session) Finish(flush func() session.Traffic) {
+	c.calls.Leave()
+	c.caller.Finish(flush())
+	c.snapshots.End()
+}

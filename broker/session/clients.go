@@ -1,0 +1,62 @@
+package session
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// admitted returns the admitted callers, from a number on.
+func (n *Node) admitted(from uint64) []*Caller {
+	return slices.DeleteFunc(n.Callers(), func(c *Caller) bool { return c.number < from || c.admittedMs.Load() == 0 })
+}
+
+// Clients describes the connections of this node, from a number on.
+func (n *Node) Clients(from uint64) *protocol.Clients {
+	page := &protocol.Clients{Node: n.ID}
+	for _, other := range n.Replica.OtherNodes() {
+		page.Others = append(page.Others, other.ID)
+	}
+	callers := n.admitted(from)
+	slices.SortFunc(callers, func(a, b *Caller) int { return cmp.Compare(a.number, b.number) })
+	if len(callers) > protocol.ClientsMax {
+		callers, page.Next = callers[:protocol.ClientsMax], callers[protocol.ClientsMax].number
+	}
+	for _, c := range callers {
+		page.Clients = append(page.Clients, protocol.ClientInfo{Principal: string(c.Peer.Principal), Serial: c.Peer.Serial,
+			RemoteAddr: c.RemoteAddr, Client: c.client, Group: c.Peer.Group, PostQuantum: c.Peer.PostQuantum,
+			Resumed: c.Peer.Resumed, ConnectedMs: c.admittedMs.Load(), ExpiresMs: c.ExpiresMs()})
+	}
+	return page
+}
+
+// expirySeriesMax bounds the identities in the metric, because clients decide how many there are.
+const expirySeriesMax = 10
+
+var clientExpiry = prometheus.NewDesc("waxwing_client_certificate_expiry_seconds",
+	"When the certificates of the connected identities that expire soonest stop being accepted, as Unix time.",
+	[]string{"identity"}, nil)
+
+// expiryCollector reports the connected identities whose certificates expire soonest.
+type expiryCollector struct{ n *Node }
+
+func (expiryCollector) Describe(to chan<- *prometheus.Desc) { to <- clientExpiry }
+
+func (e expiryCollector) Collect(to chan<- prometheus.Metric) {
+	soonest := map[string]int64{}
+	for _, c := range e.n.admitted(0) {
+		name, at := strings.ToValidUTF8(string(c.Peer.Principal), "?"), c.ExpiresMs()
+		soonest[name] = min(at, cmp.Or(soonest[name], at))
+	}
+	names := slices.SortedFunc(maps.Keys(soonest), func(a, b string) int {
+		return cmp.Or(cmp.Compare(soonest[a], soonest[b]), cmp.Compare(a, b))
+	})
+	for _, name := range names[:min(len(names), expirySeriesMax)] {
+		to <- prometheus.MustNewConstMetric(clientExpiry, prometheus.GaugeValue, float64(soonest[name]/1000), name)
+	}
+}

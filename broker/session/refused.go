@@ -1,0 +1,46 @@
+package session
+
+import (
+	"net"
+
+	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// RefusedInTLS counts, audits and logs a handshake that failed; the peer got an alert.
+func (n *Node) RefusedInTLS(remote string, err error) {
+	refused := n.Identity.Refusal(identity.ClientPort, err)
+	reason := string(refused.Reason)
+	n.Metrics.Refused(reason)
+	n.Audit.Info("refused", "port", "client", "remote", remote, "code", "tls",
+		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
+	host, _, _ := net.SplitHostPort(remote)
+	if skipped, ok := n.LogLimiter.Allow(host, reason); ok {
+		n.Logger.Warn("handshake refused", "remote", remote, "reason", reason, "identity",
+			Printable(refused.Identity), "error", Printable(refused.Detail), "suppressed", skipped)
+	}
+}
+
+// Refused counts, audits and logs a peer that was refused after its handshake.
+func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) {
+	n.Metrics.Refused(fail.Code.String())
+	n.Metrics.Failed(fail)
+	who := string(peer.Principal)
+	n.Audit.Info("refused", append(peer.Who(), "port", "client", "remote", remote,
+		"code", fail.Code.String(), "reason", fail.Text)...)
+	if skipped, ok := n.LogLimiter.Allow(who, fail.Code.String()); ok {
+		n.Logger.Warn("connection refused", "identity", Printable(who), "remote", remote,
+			"code", fail.Code.String(), "reason", Printable(fail.Text), "suppressed", skipped)
+	}
+}
+
+// RefusedByLimit counts, audits and logs a connection that a limit kept from its handshake.
+func (n *Node) RefusedByLimit(remote, limit string) {
+	n.Metrics.Refused("limit_" + limit)
+	n.Audit.Info("refused", "port", "client", "remote", remote,
+		"code", "limit", "reason", limit)
+	if skipped, ok := n.LogLimiter.Allow(limit, "limit"); ok {
+		n.Logger.Warn("connection turned away", "limit", limit, "remote", remote,
+			"suppressed", skipped)
+	}
+}
