@@ -2,7 +2,6 @@ package broker_test
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -33,17 +32,9 @@ var reads = map[protocol.Kind]bool{protocol.KindPolicyGet: true, protocol.KindRe
 func startAudited(t *testing.T, policy string) (*brokertest.Node, func() []auditLine) {
 	t.Helper()
 	var out bytes.Buffer
-	log := audit.New(audit.Options{Writer: &out})
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- log.Run(ctx) }()
-	n := brokertest.Start(t, brokertest.Options{Policy: policy, Audit: log.Logger()})
+	n := brokertest.Start(t, brokertest.Options{Policy: policy, Audit: &audit.Options{Writer: &out}})
 	return n, func() (lines []auditLine) {
 		n.Close()
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
 		for text := range strings.Lines(out.String()) {
 			var l auditLine
 			if err := json.Unmarshal([]byte(text), &l); err != nil {

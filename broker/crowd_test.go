@@ -62,9 +62,6 @@ func TestO06Topics(t *testing.T) {
 		size += len(chunk)
 	}
 	node.Close()
-	if err := node.Stop(); err != nil {
-		t.Fatal(err)
-	}
 	start = time.Now()
 	again := clustertest.Start(t, dir)
 	t.Logf("the checkpoint has %d bytes; a start from it takes %v", size, time.Since(start))

@@ -368,9 +368,6 @@ func TestNodeRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Close()
-	if err := first.Stop(); err != nil {
-		t.Fatal(err)
-	}
 	brokertest.Start(t, brokertest.Options{Dir: dir, PKI: pki,
 		Listen: func() (net.Listener, error) { return net.Listen("tcp", first.Addr) }})
 	publishOne(t, dialNode(t, nodeOptions(first, "witness")), "elsewhere") // the node is back before the load ends

@@ -3,6 +3,9 @@ package node
 import (
 	"net"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
@@ -20,6 +23,11 @@ func addr(l net.Listener) string {
 		return ""
 	}
 	return l.Addr().String()
+}
+
+// Parts returns the parts of the node, for tests that look inside.
+func (n *Node) Parts() (*Store, *broker.Server, *prometheus.Registry) {
+	return n.store, n.broker, n.registry
 }
 
 // PolicyVersion is the version of the policy in force; 0 = none.

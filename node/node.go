@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"regexp"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -71,6 +70,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if n.log == nil {
 		n.log = slog.New(slog.DiscardHandler)
 	}
+	if o.NewListener == nil {
+		n.options.NewListener = net.Listen
+	}
 	n.registry.MustRegister(collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(heapLive)),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	defer func() {
@@ -90,7 +92,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	n.cancel = cancel
-	n.run("certificates", func() error { return n.identity.Run(background) })
+	if o.Source == nil {
+		n.run("certificates", func() error { return n.identity.Run(background) })
+	}
 	n.serveHTTPS(background)
 	if err := n.startStore(ctx, background); err != nil {
 		return nil, err
@@ -110,6 +114,9 @@ func (n *Node) run(part string, f func() error) {
 }
 
 func (n *Node) openIdentity() (err error) {
+	if n.identity = n.options.Source; n.identity != nil {
+		return nil
+	}
 	o := n.options.Identity
 	o.Node, o.Logger, o.Registerer = n.options.ID, n.log, n.registry
 	if n.identity, err = identity.Open(o); err != nil {
@@ -129,7 +136,7 @@ func (n *Node) listen() (err error) {
 		if port.address == "" {
 			continue
 		}
-		if *port.to, err = net.Listen("tcp", port.address); err != nil {
+		if *port.to, err = n.options.NewListener("tcp", port.address); err != nil {
 			return fmt.Errorf("%s: %w", port.name, err)
 		}
 	}
@@ -159,11 +166,7 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 	}
 	n.opened.Store(n.store)
 	n.work.Go(func() { n.store.Run(background) })
-	if err := n.awaitReplay(ctx); err != nil {
-		return err
-	}
-	debug.FreeOSMemory() // the replay held a whole segment in memory, which nobody needs again
-	return nil
+	return n.awaitReplay(ctx)
 }
 
 // awaitReplay waits until the replica is ready. Meanwhile clients are told what the node waits for.
@@ -251,11 +254,14 @@ func (n *Node) newRefuser() *peer.Links {
 
 // Stop transfers leadership and then stops every part, in reverse, within stopTimeout. It may be called more than once.
 func (n *Node) Stop() error {
-	n.closed.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-		defer cancel()
-		n.closeErr = n.stop(ctx)
-	})
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	return n.Shutdown(ctx)
+}
+
+// Shutdown is Stop with the deadline of ctx.
+func (n *Node) Shutdown(ctx context.Context) error {
+	n.closed.Do(func() { n.closeErr = n.stop(ctx) })
 	return n.closeErr
 }
 

@@ -28,6 +28,10 @@ type Options struct {
 	Limits   session.Limits       // of clients
 	Audit    *audit.Options       // nil = no audit log
 
+	// Tests with virtual time can use neither sockets nor file watches, so they set these two.
+	NewListener func(network, address string) (net.Listener, error) // nil = net.Listen
+	Source      *identity.Source                                    // replaces Identity; the node does not watch its files
+
 	// FirstPolicy returns the document that an empty log begins with. Without one, everything is denied.
 	FirstPolicy func() ([]byte, error)
 
@@ -43,7 +47,7 @@ type Addresses struct {
 	HTTPS  string // "" = no metrics and no health checks
 }
 
-// ErrOptions matches errors that only other options can mend.
+// ErrOptions matches errors that only other options can fix.
 var ErrOptions = errors.New("invalid options")
 
 // optionsError matches ErrOptions and reads like the error in it.

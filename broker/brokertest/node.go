@@ -2,21 +2,25 @@
 package brokertest
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/audit"
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/node"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // Policy lets every client of the test trust domain do everything, and creates topics.
@@ -40,14 +44,15 @@ type Options struct {
 	PKI    *identitytest.PKI
 	Limits session.Limits
 	Logger *slog.Logger
-	Audit  *slog.Logger
+	Audit  *audit.Options
 	Listen func() (net.Listener, error)                                         // default: loopback
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error) // for Raw; default: the real network
 }
 
 // Node is a running node.
 type Node struct {
-	*clustertest.Node
+	Group    *cluster.Replica
+	Log      *storage.Log
 	PKI      *identitytest.PKI
 	Broker   *broker.Server
 	Identity *identity.Source
@@ -55,7 +60,8 @@ type Node struct {
 	Addr     string // of the client listener
 
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
-	stop func()
+	node *node.Node
+	t    testing.TB
 }
 
 // Start starts a node and stops it when the test ends.
@@ -67,65 +73,45 @@ func Start(t testing.TB, o Options) *Node {
 	if o.PKI == nil {
 		o.PKI = identitytest.New(t)
 	}
-	if o.Policy == "" {
-		o.Policy = Policy
-	}
-	if o.Listen == nil {
-		o.Listen = func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") }
-	}
 	if o.Dial == nil {
 		o.Dial = new(net.Dialer).DialContext
 	}
-	n := &Node{Node: clustertest.Start(t, o.Dir), dial: o.Dial, PKI: o.PKI, Identity: o.PKI.Source("n1"),
-		Registry: prometheus.NewRegistry()}
-	n.setPolicy(t, o.Policy)
-	var err error
-	n.Broker, err = broker.New(broker.Options{NodeID: "n1", Version: "test", Replica: n.Group, Log: n.Log,
-		Identity: n.Identity, Limits: o.Limits, Logger: o.Logger, Audit: o.Audit, Registerer: n.Registry})
+	options := node.Options{ID: "n1", DataDir: o.Dir, Listen: node.Addresses{Client: "127.0.0.1:0"},
+		Replica: cluster.Options{StallReject: clustertest.Patience, StallEnd: clustertest.Patience}}
+	if o.Listen != nil {
+		options.NewListener = func(_, _ string) (net.Listener, error) { return o.Listen() }
+	}
+	n, err := start(t, o, options)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := o.Listen()
-	if err != nil {
-		t.Fatal(err)
-	}
-	n.Addr = l.Addr().String()
-	n.run(t, l)
+	t.Cleanup(n.Close)
 	return n
 }
 
-// setPolicy puts the first policy into the log, and returns the index of that.
-func (n *Node) setPolicy(t testing.TB, doc string) uint64 {
-	t.Helper()
-	r, index, err := n.Group.ProposeAndWait(t.Context(),
-		state.AppendSetPolicy(nil, &state.SetPolicy{Reset: true, Document: []byte(doc), By: "test"}))
-	if err != nil || !r.Status.Done() {
-		t.Fatalf("set policy: %+v, %v", r, err)
+// start adds the options that all test nodes share, and returns once the node serves clients.
+func start(t testing.TB, o Options, options node.Options) (*Node, error) {
+	options.Version, options.Source = "test", o.PKI.Source(options.ID)
+	options.Limits, options.Logger, options.Audit = o.Limits, o.Logger, o.Audit
+	options.Storage.GuardBytes = storage.GuardMin(storage.SegmentBytesDefault)
+	options.FirstPolicy = func() ([]byte, error) { return []byte(cmp.Or(o.Policy, Policy)), nil }
+	options.OnFatal = func(err error) { t.Errorf("%s: fail-stop: %v", options.ID, err) }
+	n, err := node.Start(t.Context(), options)
+	if err != nil {
+		return nil, err
 	}
-	return index
+	store, server, registry := n.Parts()
+	return &Node{Group: store.Replica, Log: store.Log, PKI: o.PKI, Broker: server, Identity: options.Source,
+		Registry: registry, Addr: n.ClientAddr(), dial: o.Dial, node: n, t: t}, nil
 }
 
-// run serves until the test ends.
-func (n *Node) run(t testing.TB, l net.Listener) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() { _ = n.Broker.Run(ctx) })
-	wg.Go(func() { _ = n.Broker.Serve(ctx, l) })
-	n.stop = sync.OnceFunc(func() {
-		if err := n.Broker.Shutdown(context.Background()); err != nil {
-			t.Error(err)
-		}
-		cancel()
-		wg.Wait()
-	})
-	t.Cleanup(n.stop)
-	if err := n.Broker.Authority().Ready(t.Context()); err != nil {
-		t.Fatal(err)
+// Close stops the node before the test ends. Clients lose their connections before a leader transfers leadership.
+func (n *Node) Close() {
+	ctx := context.Background()
+	if err := errors.Join(n.Broker.Shutdown(ctx), n.node.Shutdown(ctx)); err != nil {
+		n.t.Errorf("stop node: %v", err)
 	}
 }
-
-// Close stops serving before the test ends.
-func (n *Node) Close() { n.stop() }
 
 // PolicyFor is a document that gives one client some verbs on some topics, and "admin" everything.
 func PolicyFor(client string, verbs, topics string) string {

@@ -1,20 +1,16 @@
 package brokertest
 
 import (
-	"errors"
+	"net"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/memnet"
-	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/node"
 )
 
 // Cluster is whole nodes that form a cluster over networks in memory. Use it in a synctest bubble. Its methods are for
@@ -35,7 +31,7 @@ type Cluster struct {
 // Address is where clients reach a node.
 func Address(id string) string { return id + ".client:7420" }
 
-// StartCluster starts nodes, waits until they are ready, and sets the policy through the leader.
+// StartCluster starts nodes and waits until they serve clients.
 func StartCluster(t testing.TB, ids ...string) *Cluster { return StartClusterAt(t, nil, ids...) }
 
 // StartClusterAt is StartCluster with a clock that all nodes have.
@@ -60,38 +56,24 @@ func StartClusterAt(t testing.TB, wall func() time.Time, ids ...string) *Cluster
 	if t.Failed() {
 		t.FailNow()
 	}
-	index := s.Leader().setPolicy(t, Policy)
-	for id, n := range s.Nodes {
-		if err := n.Group.WaitApplied(t.Context(), index); err != nil {
-			t.Fatalf("%s: %v", id, err)
-		}
-	}
-	for id, n := range s.Nodes {
-		s.serve(id, n)
-	}
 	return s
 }
 
-// open starts a node's group and waits until it is ready.
+// open starts a node and waits until it serves clients.
 func (s *Cluster) open(id string) (*Node, error) {
-	l, err := s.Peers.Listen(id)
-	if err != nil {
-		return nil, err
-	}
-	p := &cluster.PeerOptions{Identity: s.PKI.Source(id), Listener: l, Client: Address(id), BootstrapExpect: len(s.IDs),
-		Dial: s.Peers.From(id)}
+	p := &cluster.PeerOptions{BootstrapExpect: len(s.IDs), Dial: s.Peers.From(id)}
 	for _, other := range s.IDs {
 		p.Join = append(p.Join, cluster.Node{ID: other, Address: other})
 	}
-	fail := func(err error) { s.t.Errorf("%s: fail-stop: %v", id, err) }
-	n, err := clustertest.OpenOptions(s.t.Context(),
-		storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault), OnFatal: fail},
-		cluster.Options{WallClock: s.Wall, Dir: filepath.Join(s.root, id), NodeID: id, OnFatal: fail, Peers: p})
-	if err != nil {
-		return nil, err
+	listen := func(_, address string) (net.Listener, error) {
+		if address == id {
+			return s.Peers.Listen(address)
+		}
+		return s.Clients.Listen(address)
 	}
-	return &Node{Node: n, dial: s.Clients.DialContext, PKI: s.PKI, Identity: p.Identity,
-		Registry: prometheus.NewRegistry(), Addr: Address(id)}, nil
+	return start(s.t, Options{PKI: s.PKI, Dial: s.Clients.DialContext}, node.Options{
+		ID: id, DataDir: filepath.Join(s.root, id), Peers: p, Replica: cluster.Options{WallClock: s.Wall},
+		Listen: node.Addresses{Client: Address(id), Peer: id}, NewListener: listen})
 }
 
 // Start starts a node that was ended, on its folder, and waits until it is ready: for that it must reach a leader.
@@ -102,23 +84,6 @@ func (s *Cluster) Start(id string) {
 		s.t.Fatalf("start %s: %v", id, err)
 	}
 	s.Nodes[id] = n
-	s.serve(id, n)
-}
-
-// serve starts a node's broker.
-func (s *Cluster) serve(id string, n *Node) {
-	s.t.Helper()
-	var err error
-	n.Broker, err = broker.New(broker.Options{NodeID: id, Version: "test", AdvertiseClient: n.Addr, Replica: n.Group,
-		Log: n.Log, Identity: n.Identity, Registerer: n.Registry})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	l, err := s.Clients.Listen(n.Addr)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	n.run(s.t, l)
 }
 
 // Leader is the node that leads.
@@ -133,31 +98,19 @@ func (s *Cluster) Leader() *Node {
 	return nil
 }
 
-// Kill ends a node; a leader hands over first.
+// Kill ends a node; a leader transfers leadership first.
 func (s *Cluster) Kill(id string) {
 	s.t.Helper()
 	n := s.Nodes[id]
 	delete(s.Nodes, id)
 	n.Close()
-	if err := n.Stop(); err != nil {
-		s.t.Error(err)
-	}
 }
 
-// stop stops all groups at once: one after the other they would wait for a majority.
+// stop stops all nodes at once: one after the other, they would wait for a majority.
 func (s *Cluster) stop() {
 	var stopping sync.WaitGroup
-	errs := make([]error, 0, len(s.Nodes))
 	for _, n := range s.Nodes {
-		stopping.Go(func() {
-			err := n.Stop()
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			errs = append(errs, err)
-		})
+		stopping.Go(n.Close)
 	}
 	stopping.Wait()
-	if err := errors.Join(errs...); err != nil {
-		s.t.Error(err)
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -71,6 +72,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	if err != nil {
 		return StartError(err)
 	}
+	debug.FreeOSMemory() // the replay held a whole segment in memory
 	go reloadLoop(ctx, log, n, func() error {
 		c, err := reread()
 		if err != nil {
