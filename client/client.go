@@ -77,11 +77,9 @@ func Dial(ctx context.Context, opts Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	source, err := identity.OpenClient(identity.ClientOptions{
-		CertFile: opts.CertFile, KeyFile: opts.KeyFile, CAFile: opts.CAFile,
-		CertPEM: opts.CertPEM, KeyPEM: opts.KeyPEM, CAPEM: opts.CAPEM,
-		ServerName: opts.ServerName, TrustDomain: opts.TrustDomain, AnyKeyMode: opts.AnyKeyMode, Sessions: true,
-	})
+	own := opts.Identity()
+	own.Sessions = true
+	source, err := identity.OpenClient(own)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
 	}

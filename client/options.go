@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
 )
 
 // Defaults of Options.
@@ -36,6 +38,9 @@ type Options struct {
 	// CertPEM, KeyPEM and CAPEM hold the same as bytes and are used where the file
 	// name is empty.
 	CertPEM, KeyPEM, CAPEM []byte
+	// Provider supplies all three in place of files and bytes, and keeps them current. For the SPIFFE Workload API use
+	// workload.API of package identity/workload. Dial waits for up to 30 s for the first certificate.
+	Provider identity.Provider
 
 	// ServerName is the host name that the broker's certificate must have. Default:
 	// the host of the server's address.
@@ -91,6 +96,13 @@ type Options struct {
 	// oldest beyond that are dropped. It must not call Close, which waits for it.
 	// Default: none.
 	OnEvent func(Event)
+}
+
+// Identity returns the options that say who the client is and whom it trusts, for other TLS connections.
+func (o *Options) Identity() identity.ClientOptions {
+	return identity.ClientOptions{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile,
+		CertPEM: o.CertPEM, KeyPEM: o.KeyPEM, CAPEM: o.CAPEM, Provider: o.Provider,
+		ServerName: o.ServerName, TrustDomain: o.TrustDomain, AnyKeyMode: o.AnyKeyMode}
 }
 
 // withDefaults fills in what is zero and reports what is wrong.

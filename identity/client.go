@@ -19,6 +19,9 @@ type ClientOptions struct {
 	TrustDomain               string // of the brokers; "" = the client's own
 	AnyKeyMode                bool   // accept a key file that every user of the machine can read
 	Sessions                  bool   // keep TLS sessions, so that a reconnect is cheap
+
+	Provider Provider // in place of the files and texts
+	provided *provided
 }
 
 // ClientSource holds a client's certificate, roots and TLS sessions. Any number of goroutines may use it.
@@ -45,6 +48,11 @@ type clientFiles struct {
 // OpenClient loads and checks the files. An incomplete set is an error; the client never connects without a
 // certificate.
 func OpenClient(o ClientOptions) (*ClientSource, error) {
+	var err error
+	hasFiles := o.CertFile+o.KeyFile+o.CAFile != "" || len(o.CertPEM)+len(o.KeyPEM)+len(o.CAPEM) > 0
+	if o.provided, err = openProvider(o.Provider, hasFiles); err != nil {
+		return nil, fmt.Errorf("open client certificate: %w", err)
+	}
 	s := &ClientSource{options: o}
 	if err := s.Reload(); err != nil {
 		return nil, fmt.Errorf("open client certificate: %w", err)
@@ -80,23 +88,27 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 			return nil, err
 		}
 	}
-	certPEM, err := textOf("certificate", o.CertPEM, o.CertFile)
+	texts := &Credentials{o.CertPEM, o.KeyPEM, o.CAPEM}
+	if o.provided != nil {
+		texts = o.provided.latest.Load()
+	}
+	certPEM, err := textOf("certificate", texts.CertPEM, o.CertFile)
 	if err != nil {
 		return nil, err
 	}
-	keyPEM, err := textOf("private key", o.KeyPEM, o.KeyFile)
+	keyPEM, err := textOf("private key", texts.KeyPEM, o.KeyFile)
 	if err != nil {
 		return nil, err
 	}
-	caPEM, err := textOf("CA certificates", o.CAPEM, o.CAFile)
+	caPEM, err := textOf("CA certificates", texts.CAPEM, o.CAFile)
 	if err != nil {
 		return nil, err
 	}
-	cert, err := pair(orText(o.CertFile), certPEM, orText(o.KeyFile), keyPEM)
+	cert, err := pair(o.provided.name(o.CertFile), certPEM, o.provided.name(o.KeyFile), keyPEM)
 	if err != nil {
 		return nil, err
 	}
-	cas, err := ParseCertificates(orText(o.CAFile), caPEM)
+	cas, err := ParseCertificates(o.provided.name(o.CAFile), caPEM)
 	if err != nil {
 		return nil, err
 	}
@@ -135,14 +147,6 @@ func textOf(what string, text []byte, file string) ([]byte, error) {
 				what)
 	}
 	return readFile(file)
-}
-
-// orText names what a PEM text came from.
-func orText(file string) string {
-	if file == "" {
-		return "PEM text"
-	}
-	return file
 }
 
 // Principal is the identity in the client's own certificate; "" if that has no URI SAN.
@@ -238,20 +242,19 @@ func contains(list []string, s string) bool {
 	return slices.Contains(list, s)
 }
 
-// Run follows the files until ctx ends. onReload is called after each attempt; its error is nil if that worked or
-// nothing changed. PEM texts never change, so Run then only waits.
+// Run follows the files or the provider until ctx ends. onReload is called after each attempt; its error is nil if
+// that worked or nothing changed. PEM texts never change, so Run then only waits.
 func (s *ClientSource) Run(ctx context.Context, onReload func(error)) error {
 	o := &s.options
 	files := []string{o.CertFile, o.KeyFile, o.CAFile}
+	if onReload == nil {
+		onReload = func(error) {}
+	}
 	if len(dirsOf(files)) == 0 {
+		o.provided.follow(ctx, s.Reload, onReload)
 		<-ctx.Done()
 		return nil
 	}
-	follow(ctx, files, func(error) {}, nil, nil, func() {
-		err := s.Reload()
-		if onReload != nil {
-			onReload(err)
-		}
-	})
+	follow(ctx, files, func(error) {}, nil, nil, func() { onReload(s.Reload()) })
 	return nil
 }

@@ -32,7 +32,8 @@ func (s *Source) warnExpiry(now time.Time) {
 	s.warned = step
 	s.mu.Unlock()
 	if !again {
-		s.options.Logger.Warn("the node's certificate ends soon: renew it", "file", s.options.CertFile, "ends",
+		s.options.Logger.Warn("the node's certificate ends soon: renew it", "file",
+			s.options.provided.name(s.options.CertFile), "ends",
 			leaf.NotAfter.UTC().Format(time.RFC3339), "left", leaf.NotAfter.Sub(now).Round(time.Minute).String())
 	}
 }

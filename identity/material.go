@@ -44,7 +44,7 @@ func (o *Options) read(before *material, vouches func(ID, *validChain) error) (*
 }
 
 func (m *material) readCert(o *Options) (err error) {
-	if m.cert, err = loadPair(o.CertFile, o.KeyFile, o.AnyKeyMode); err != nil {
+	if m.cert, err = o.pair(); err != nil {
 		return err
 	}
 	m.chain = []*x509.Certificate{m.cert.Leaf}
@@ -59,9 +59,9 @@ func (m *material) readCert(o *Options) (err error) {
 }
 
 func (m *material) readCAs(o *Options) error {
-	text, err := readFile(o.CAFile)
+	text, err := o.rootsPEM()
 	if err == nil {
-		m.cas, err = ParseCertificates(o.CAFile, text)
+		m.cas, err = ParseCertificates(o.provided.name(o.CAFile), text)
 	}
 	return err
 }
@@ -90,20 +90,21 @@ func (m *material) fit(o *Options, before *material, vouches func(ID, *validChai
 
 // checkSelf returns why other nodes would refuse the node's own certificate.
 func (m *material) checkSelf(o *Options, vouches func(ID, *validChain) error) error {
+	name := o.provided.name(o.CertFile)
 	id, err := identify(m.cert.Leaf, o.TrustDomain, o.Rules)
 	if err != nil {
-		return fmt.Errorf("%s: %w", o.CertFile, err)
+		return fmt.Errorf("%s: %w", name, err)
 	}
 	if id.Role != RoleBroker {
 		return fmt.Errorf("%s: the certificate is for %s, but a broker needs one for spiffe://%s/broker/NODE; to issue "+
-			"one, run: waxwing cert issue NODE --role broker", o.CertFile, id.Principal, o.TrustDomain)
+			"one, run: waxwing cert issue NODE --role broker", name, id.Principal, o.TrustDomain)
 	}
 	if o.Node != "" && o.Node != id.Node {
-		return fmt.Errorf("node.id is %q, but the certificate %s belongs to node %q", o.Node, o.CertFile, id.Node)
+		return fmt.Errorf("node.id is %q, but the certificate %s belongs to node %q", o.Node, name, id.Node)
 	}
 	judge := func(p *validChain) error { return vouches(id, p) }
 	if _, err := verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, judge); err != nil {
-		return fmt.Errorf("%s does not chain to %s: %w", o.CertFile, o.CAFile, named(err, id))
+		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))
 	}
 	return nil
 }

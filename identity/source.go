@@ -67,6 +67,9 @@ type Options struct {
 	Rules       []Rule   // for certificates without URI SAN, in order
 	Issuers     []Issuer // identities that each issuer may certify; empty = all
 
+	Provider Provider // in place of CertFile, KeyFile and CAFile
+	provided *provided
+
 	RefuseExpiredCRLs bool // refuse clients while a revocation list of their issuer is past its next update
 
 	Logger     *slog.Logger
@@ -124,6 +127,10 @@ func Open(o Options) (*Source, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if err := o.check(); err != nil {
+		return nil, fmt.Errorf("open identity: %w", err)
+	}
+	var err error
+	if o.provided, err = openProvider(o.Provider, o.CertFile+o.KeyFile+o.CAFile != ""); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 	s := &Source{options: o, revoked: &Revocations{}, issuers: newIssuers(o.Issuers)}

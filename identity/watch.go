@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -30,12 +31,16 @@ func (s *Source) Run(ctx context.Context) error {
 	}
 	s.warnExpiry(time.Now())
 	files := []string{o.CertFile, o.KeyFile, o.CAFile, o.CRLFile}
-	follow(ctx, files, unwatched, rotate.C, s.rotateTickets, func() {
-		if err := s.Reload(); err != nil {
+	report := func(err error) {
+		if err != nil {
 			o.Logger.Error("reload of certificates failed; the ones from before stay in use", "error", err)
 		}
 		s.warnExpiry(time.Now())
-	})
+	}
+	var provider sync.WaitGroup
+	defer provider.Wait()
+	provider.Go(func() { o.provided.follow(ctx, s.Reload, report) })
+	follow(ctx, files, unwatched, rotate.C, s.rotateTickets, func() { report(s.Reload()) })
 	return nil
 }
 

@@ -30,8 +30,7 @@ type Dialer struct {
 
 // NewDialer reads the client's files.
 func NewDialer(o client.Options, kex Kex, resume bool) (*Dialer, error) {
-	source, err := identity.OpenClient(identity.ClientOptions{CertFile: o.CertFile, KeyFile: o.KeyFile,
-		CAFile: o.CAFile, CertPEM: o.CertPEM, KeyPEM: o.KeyPEM, CAPEM: o.CAPEM, TrustDomain: o.TrustDomain})
+	source, err := identity.OpenClient(o.Identity())
 	if err != nil {
 		return nil, err
 	}

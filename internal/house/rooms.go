@@ -42,6 +42,7 @@ var rooms = []room{
 	{"cluster/segment", 2.7},
 	{"cluster/recovery", 3.5},
 	{"client", 3},
+	{"identity/workload", 3}, // not below client, which must not depend on grpc-go
 	{"broker/request", 3.1},
 	{"broker/authority", 3.2},
 	{"broker/group", 3.3},
@@ -93,6 +94,8 @@ var owners = []owner{
 	{imports: "github.com/RoaringBitmap/roaring", rooms: []string{"state"}},
 	{imports: "github.com/dgraph-io/badger", rooms: []string{"storage"}},
 	{imports: "github.com/spiffe/go-spiffe", rooms: []string{"identity"}},
+	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", rooms: []string{"identity/workload"}},
+	{imports: "google.golang.org/grpc", rooms: []string{"identity/workload"}},
 	{imports: "github.com/vmihailenco/msgpack", rooms: []string{"protocol/codec"}},
 	{imports: "github.com/fsnotify/fsnotify", rooms: []string{"identity", "cmd"}},
 	{imports: "github.com/anishathalye/porcupine", rooms: []string{"internal/history"}},

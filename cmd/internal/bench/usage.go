@@ -33,7 +33,7 @@ const metricsTimeout = time.Minute
 const metricsBytesMax = 16 << 20
 
 func newMetrics(o client.Options, address string) (*metrics, error) {
-	source, err := identity.OpenClient(cli.IdentityOptions(&o))
+	source, err := identity.OpenClient(o.Identity())
 	if err != nil {
 		return nil, err
 	}

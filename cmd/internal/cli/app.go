@@ -25,6 +25,7 @@ type GlobalFlags struct {
 
 	trustDomain string
 	keyMode     string
+	workloadAPI string
 
 	Output  string
 	timeout string

@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/workload"
 )
 
 // ClientPort is the default port of brokers for clients.
@@ -59,8 +60,13 @@ func (a *App) ClientOptions() (client.Options, error) {
 	if err != nil {
 		return client.Options{}, err
 	}
-	for _, v := range []struct{ what, value string }{{"server (-s)", r.Servers.Value}, {"certificate (--cert)",
-		r.Cert.Value}, {"private key (--key)", r.Key.Value}, {"CA file (--ca)", r.CA.Value}} {
+	type required struct{ what, value string }
+	needed := []required{{"server (-s)", r.Servers.Value}}
+	if r.WorkloadAPI.Value == "" {
+		needed = append(needed, required{"certificate (--cert)", r.Cert.Value}, required{"private key (--key)", r.Key.Value},
+			required{"CA file (--ca)", r.CA.Value})
+	}
+	for _, v := range needed {
 		if v.value == "" {
 			return client.Options{}, UsageError(
 				"no %s: set the flag, or select a context with 'waxwing context use NAME'; to try a local broker, run "+
@@ -75,6 +81,7 @@ func (a *App) ClientOptions() (client.Options, error) {
 		Servers: splitServers(r.Servers.Value), CertFile: r.Cert.Value, KeyFile: r.Key.Value, CAFile: r.CA.Value,
 		ServerName: r.ServerName.Value, TrustDomain: r.TrustDomain.Value, AnyKeyMode: r.KeyMode.Value == KeyModeAny,
 		Name: "waxwing/" + a.Version, DialTimeout: timeout, RequestTimeout: timeout,
+		Provider: workload.API(r.WorkloadAPI.Value),
 	}
 	if a.Flags.Verbose {
 		o.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))
@@ -100,12 +107,6 @@ func (a *App) warnExpiry(certFile string) {
 		a.Infof("your certificate ends in %v; renew it, for example: waxwing cert renew %s --pki DIR",
 			left.Round(time.Minute), certFile)
 	}
-}
-
-// IdentityOptions returns the part of client options that says who the client is and whom it trusts.
-func IdentityOptions(o *client.Options) identity.ClientOptions {
-	return identity.ClientOptions{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile, ServerName: o.ServerName,
-		TrustDomain: o.TrustDomain, AnyKeyMode: o.AnyKeyMode}
 }
 
 // splitServers separates addresses. One without a port gets that of clients.

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/workload"
 )
 
 // ContextEntry is a named set of servers and certificates.
@@ -26,6 +27,7 @@ type ContextEntry struct {
 
 	TrustDomain string `json:"server_trust_domain,omitempty"`
 	KeyMode     string `json:"key_mode,omitempty"`
+	WorkloadAPI string `json:"workload_api,omitempty"`
 }
 
 // Who may read the file of a private key.
@@ -148,10 +150,20 @@ func (a *App) completeContexts(*cobra.Command, []string, string) ([]string, cobr
 
 func (a *App) contextAdd(name string) error {
 	f := &a.Flags
-	if len(f.Servers) == 0 || f.cert == "" || f.Key == "" || f.CA == "" {
-		return UsageError("context add: -s, --cert, --key and --ca are required")
+	if len(f.Servers) == 0 || f.workloadAPI == "" && (f.cert == "" || f.Key == "" || f.CA == "") {
+		return UsageError("context add: -s, --cert, --key and --ca are required, or -s and --workload-api")
 	}
-	e := ContextEntry{Servers: f.Servers, ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode}
+	e := ContextEntry{Servers: f.Servers, ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode,
+		WorkloadAPI: f.workloadAPI}
+	if f.workloadAPI != "" {
+		if f.cert+f.Key+f.CA != "" {
+			return UsageError("context add: --workload-api replaces --cert, --key and --ca; omit them")
+		}
+		if err := workload.CheckAddress(f.workloadAPI); err != nil {
+			return UsageError("context add: --workload-api: %w", err)
+		}
+		return a.SaveContext(name, e)
+	}
 	for _, file := range []struct {
 		from string
 		to   *string
@@ -189,7 +201,7 @@ func (a *App) contextList() error {
 			if r.Current {
 				mark = "*"
 			}
-			t.Add(mark, r.Name, strings.Join(r.Servers, ","), r.Cert)
+			t.Add(mark, r.Name, strings.Join(r.Servers, ","), cmp.Or(r.Cert, r.WorkloadAPI))
 		}
 		return t
 	})
@@ -235,6 +247,7 @@ func (a *App) contextRemove(name string) error {
 type value struct {
 	Value  string `json:"value"`
 	Origin string `json:"origin"`
+	rank   int    // of the origin; the higher one wins
 }
 
 // Target holds the settings with which a command reaches brokers, and where each one comes from.
@@ -248,6 +261,7 @@ type Target struct {
 
 	TrustDomain value `json:"server_trust_domain"`
 	KeyMode     value `json:"key_mode"`
+	WorkloadAPI value `json:"workload_api"`
 }
 
 // ResolveTarget chooses each value: flag before environment before context.
@@ -267,15 +281,15 @@ func (a *App) ResolveTarget() (*Target, error) {
 	resolve := func(flag, flagName, env, fromContext string) value {
 		switch {
 		case flag != "":
-			return value{flag, "flag " + flagName}
+			return value{flag, "flag " + flagName, 3}
 		case a.Env(env) != "":
-			return value{a.Env(env), "environment " + env}
+			return value{a.Env(env), "environment " + env, 2}
 		case fromContext != "":
-			return value{fromContext, "context " + name}
+			return value{fromContext, "context " + name, 1}
 		}
 		return value{}
 	}
-	return &Target{
+	t := &Target{
 		Context:    name,
 		Servers:    resolve(strings.Join(f.Servers, ","), "--server", "WAXWING_SERVER", strings.Join(e.Servers, ",")),
 		Cert:       resolve(f.cert, "--cert", "WAXWING_CERT", e.Cert),
@@ -285,7 +299,22 @@ func (a *App) ResolveTarget() (*Target, error) {
 
 		TrustDomain: resolve(f.trustDomain, "--server-trust-domain", "WAXWING_SERVER_TRUST_DOMAIN", e.TrustDomain),
 		KeyMode:     resolve(f.keyMode, "--key-mode", "WAXWING_KEY_MODE", e.KeyMode),
-	}, nil
+		WorkloadAPI: resolve(f.workloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
+	}
+	t.chooseSource()
+	return t, nil
+}
+
+// chooseSource decides between files and the Workload API, as between two values of one setting.
+func (t *Target) chooseSource() {
+	if t.Cert.rank > t.WorkloadAPI.rank {
+		t.WorkloadAPI = value{}
+	}
+	for _, file := range []*value{&t.Cert, &t.Key, &t.CA} {
+		if file.rank < t.WorkloadAPI.rank {
+			*file = value{}
+		}
+	}
 }
 
 func (a *App) contextShow() error {
@@ -299,7 +328,7 @@ func (a *App) contextShow() error {
 			name string
 			v    value
 		}{{"servers", r.Servers}, {"cert", r.Cert}, {"key", r.Key}, {"ca", r.CA}, {"server_name", r.ServerName},
-			{"server_trust_domain", r.TrustDomain}, {"key_mode", r.KeyMode}} {
+			{"server_trust_domain", r.TrustDomain}, {"key_mode", r.KeyMode}, {"workload_api", r.WorkloadAPI}} {
 			t.Add(row.name, OrDash(row.v.Value), OrDash(row.v.Origin))
 		}
 		return t

@@ -17,6 +17,8 @@ func (a *App) AddFlags(root *cobra.Command) {
 	p.StringVar(&f.cert, "cert", "", "client certificate, PEM file")
 	p.StringVar(&f.Key, "key", "", "private key, PEM file")
 	p.StringVar(&f.CA, "ca", "", "CA certificates, PEM file")
+	p.StringVar(&f.workloadAPI, "workload-api", "",
+		"get certificate, key and CA from the SPIFFE Workload API at this `address` (unix:///PATH)")
 	p.StringVar(&f.serverName, "server-name", "",
 		"host name in the broker's certificate (default: the host in the address)")
 	p.StringVar(&f.trustDomain, "server-trust-domain", "",

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -45,6 +46,12 @@ func (k *configChecker) fault(key, format string, values ...any) {
 func (k *configChecker) required(misread map[string]bool) {
 	for i := range settings {
 		s := &settings[i]
+		if k.c.WorkloadAPI != "" && slices.Contains([]string{"tls.cert", "tls.key", "tls.ca"}, s.key) {
+			if s.get(k.c) != "" {
+				k.fault(s.key, "tls.workload_api replaces it; remove one of the two")
+			}
+			continue
+		}
 		if s.required && s.get(k.c) == "" && !misread[s.key] {
 			k.errs = append(k.errs, &cli.ValueError{
 				Text: fmt.Sprintf("%s is missing: %s Set it in the file, by %s or by --%s", s.key, s.doc, s.env(),
@@ -146,6 +153,9 @@ func (k *configChecker) identity() {
 			k.errs = append(k.errs, &cli.ValueError{At: k.c.ruleOrigins[i], Text: fmt.Sprintf("%s: rule %d: %v",
 				rulesKey, i+1, err)})
 		}
+	}
+	if err := workload.CheckAddress(k.c.WorkloadAPI); k.c.WorkloadAPI != "" && err != nil {
+		k.fault("tls.workload_api", "%v", err)
 	}
 	if v := k.c.KeyMode; v != cli.KeyModePrivate && v != cli.KeyModeAny {
 		k.fault("tls.key_mode", "%q: use %s or %s", v, cli.KeyModePrivate, cli.KeyModeAny)

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/workload"
 )
 
 // Flags are -c and a flag for each setting.
@@ -82,7 +83,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 // Identity says who the node is and whom it trusts.
 func (c *Config) Identity() identity.Options {
 	return identity.Options{Node: c.NodeID, TrustDomain: c.TrustDomain, CertFile: c.TLSCert, KeyFile: c.TLSKey,
-		AnyKeyMode: c.KeyMode == cli.KeyModeAny, CAFile: c.TLSCA, CRLFile: c.TLSCRL,
+		AnyKeyMode: c.KeyMode == cli.KeyModeAny, CAFile: c.TLSCA, CRLFile: c.TLSCRL, Provider: workload.API(c.WorkloadAPI),
 		RefuseExpiredCRLs: c.CRLExpired == CRLRefuse, Rules: c.Rules, Issuers: c.Issuers}
 }
 

@@ -31,6 +31,7 @@ type Config struct {
 	TLSKey          string
 	TLSCA           string
 	TLSCRL          string
+	WorkloadAPI     string
 	KeyMode         string
 	CRLExpired      string
 	Rules           []identity.Rule
@@ -114,6 +115,9 @@ var settings = []setting{
 	{key: "tls.ca", doc: "Root certificates that the certificates of clients and nodes must chain to, PEM.",
 		required: true,
 		example:  "/etc/waxwing/roots.crt", text: func(c *Config) *string { return &c.TLSCA }},
+	{key: "tls.workload_api",
+		doc:     "Address of a SPIFFE Workload API, such as a SPIRE agent. It replaces tls.cert, tls.key and tls.ca.",
+		example: "unix:///run/spire/agent.sock", text: func(c *Config) *string { return &c.WorkloadAPI }},
 	{key: "tls.crl",
 		doc: "Revocation lists of these CAs and of the issuers below them, PEM or DER. Like the certificates, they are " +
 			"reloaded when the file changes.", example: "/etc/waxwing/crl.pem",

@@ -28,11 +28,18 @@ func (e *examination) settings(context.Context) (string, *problem) {
 		return "", &problem{what, cmp.Or(next, "check the settings: waxwing context show")}
 	}
 	e.options = o
+	if o.Provider != nil {
+		return fmt.Sprintf("server %s, certificate from %v", strings.Join(o.Servers, ", "), o.Provider), nil
+	}
 	return "server " + strings.Join(o.Servers, ", ") + ", certificate " + o.CertFile, nil
 }
 
 func (e *examination) certificate(context.Context) (string, *problem) {
-	source, err := identity.OpenClient(cli.IdentityOptions(&e.options))
+	source, err := identity.OpenClient(e.options.Identity())
+	if err != nil && e.options.Provider != nil {
+		what, next, _ := strings.Cut(err.Error(), "; ")
+		return "", &problem{what, cmp.Or(next, "check the agent's log")}
+	}
 	if err != nil {
 		return "", fileProblem(err)
 	}

@@ -141,6 +141,9 @@ func TestBrokenSetups(t *testing.T) {
 		{"a server's certificate", func(s *setup) {
 			c.odd(s, identitytest.Odd{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, 2)
 		}, "certificate", "clientAuth"},
+		{"no SPIFFE agent", func(s *setup) {
+			*s = setup{server: s.server, more: []string{"--workload-api", "unix:///no/agent"}}
+		}, "certificate", "check that the agent runs"},
 		{"an unknown host", func(s *setup) { s.server = "broker.invalid:7420" }, "address", "check the name broker.invalid"},
 		{"a port that is none", func(s *setup) { s.server = "localhost:waxwing" }, "address", "write HOST:PORT"},
 		{"nothing listens", func(s *setup) { s.server = "127.0.0.1:1" }, "network", "start the broker"},

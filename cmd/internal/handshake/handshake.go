@@ -128,7 +128,7 @@ func (o *options) target(a *cli.App, address string) (string, *tls.Config, time.
 	if err != nil {
 		return "", nil, 0, cli.UsageError("%q is not HOST:PORT", address)
 	}
-	source, err := identity.OpenClient(cli.IdentityOptions(&c))
+	source, err := identity.OpenClient(c.Identity())
 	if err != nil {
 		return "", nil, 0, err
 	}

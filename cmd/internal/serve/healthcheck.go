@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/workload"
 )
 
 func NewHealthcheckCommand(a *cli.App) *cobra.Command {
@@ -38,7 +39,7 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 // healthcheck requests one page and checks the answer.
 func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string) error {
 	source, err := identity.OpenClient(identity.ClientOptions{CertFile: c.TLSCert, KeyFile: c.TLSKey, CAFile: c.TLSCA,
-		TrustDomain: c.TrustDomain, AnyKeyMode: c.KeyMode == cli.KeyModeAny})
+		TrustDomain: c.TrustDomain, AnyKeyMode: c.KeyMode == cli.KeyModeAny, Provider: workload.API(c.WorkloadAPI)})
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/identity/workload/workloadtest"
+	"github.com/waxwing-mq/waxwing/internal/launch"
+)
+
+// TestWorkloadAPI runs a broker and commands without any certificate file.
+func TestWorkloadAPI(t *testing.T) {
+	d, pki := newCommandLine(t), identitytest.New(t)
+	ofNode, ofClient := workloadtest.Start(t), workloadtest.Start(t)
+	ofNode.Set(pki.Broker("n1").TLS(), pki.RootsPEM())
+	ofClient.Set(pki.Client("from-agent").TLS(), pki.RootsPEM())
+	conf := fmt.Sprintf(`node: {id: n1, data_dir: data}
+trust_domain: test.example
+listen: {client: "127.0.0.1:0", peer: "", https: "127.0.0.1:0"}
+storage: {guard_bytes: 1073741824}
+tls: {workload_api: %q}`, ofNode.Address)
+	if err := os.WriteFile(d.path("n1.yaml"), []byte(conf), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d.must("config", "check", "n1.yaml")
+	p, err := launch.Start(t.Context(), launch.Options{Args: []string{"serve", "-c", "n1.yaml"}, Env: d.env(), Dir: d.dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Kill()
+	d.must("healthcheck", "-c", "n1.yaml", "--listen-https", p.Ready.HTTPS)
+
+	f := pki.ClientFiles("from-file")
+	files := []string{"--cert", f.Cert, "--key", f.Key, "--ca", f.CA}
+	agent := []string{"--workload-api", ofClient.Address}
+	d.must(append([]string{"context", "add", "agent", "-s", p.Ready.Client}, agent...)...)
+	d.must(append([]string{"context", "add", "files", "-s", p.Ready.Client}, files...)...)
+	for _, c := range []struct {
+		context, variable string
+		flags             []string
+		want              string
+	}{
+		{"agent", "", nil, "client/from-agent"},
+		{"files", "", agent, "client/from-agent"},
+		{"files", ofClient.Address, nil, "client/from-agent"},
+		{"agent", ofClient.Address, files, "client/from-file"},
+		{"agent", "", []string{"--ca", f.CA}, "do not set them as well"},
+	} {
+		cmd := d.command(d.program, append([]string{"whoami", "--timeout", "5m", "--context", c.context}, c.flags...)...)
+		cmd.Env = append(cmd.Env, "WAXWING_WORKLOAD_API="+c.variable)
+		if out, _ := d.finish(cmd); !strings.Contains(out, c.want) {
+			t.Errorf("%+v: %s", c, out)
+		}
+	}
+}
