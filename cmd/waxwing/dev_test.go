@@ -88,6 +88,7 @@ func (d *commandLine) dev(list ...string) (*launch.Process, []string) {
 		d.t.Fatal(err)
 	}
 	defer out.Close()
+	list = append([]string{"--listen", "127.0.0.1:0"}, list...) // tests run side by side
 	p, err := launch.Start(d.t.Context(), launch.Options{Args: append([]string{"dev"}, list...), Env: d.env(),
 		Dir: d.dir, Stdout: out})
 	if err != nil {
@@ -147,14 +148,24 @@ func TestDev(t *testing.T) {
 		"may\tadmin (") {
 		t.Errorf("whoami: %s", who)
 	}
+	d.must("whoami", "--cert", ".waxwing-dev/pki/me.crt", "--key", ".waxwing-dev/pki/me.key",
+		"--ca", ".waxwing-dev/pki/roots.crt")
+	if help := d.must("dev", "--help"); !strings.Contains(help, `(default "127.0.0.1:7420")`) {
+		t.Errorf("another default port: %s", help)
+	}
+	for _, nodes := range []string{"1", "3"} {
+		if out, _ := d.run("dev", "--nodes", nodes, "--listen", p.Ready.Client); !strings.Contains(out, "another port") {
+			t.Errorf("%s nodes on a port in use: %s", nodes, out)
+		}
+	}
 	if err := p.Stop(t.Context()); err != nil {
 		t.Errorf("stopped with %v", err)
 	}
 	if left, err := os.ReadDir(d.path("tmp")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
-	if names, _ := d.contexts(); !slices.Equal(names, []string{"prod"}) {
-		t.Errorf("contexts %q, want prod selected as before", names)
+	if text, err := os.ReadFile(d.path(".waxwing-dev/.gitignore")); string(text) != "*\n" {
+		t.Errorf("git would see the keys: %q, %v", text, err)
 	}
 }
 
@@ -171,8 +182,8 @@ func TestDevKeepsItsFolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	before, _ := d.contexts()
-	if out, code := d.run("dev", "--dir", "kept"); code != cli.ExitFailure || !strings.Contains(out,
-		"another process uses it") {
+	if out, code := d.run("dev", "--dir", "kept", "--listen", "127.0.0.1:0"); code != cli.ExitFailure ||
+		!strings.Contains(out, "another process uses it") {
 		t.Errorf("a second broker on the folder: exit code %d: %s", code, out)
 	}
 	if now, server := d.contexts(); !slices.Equal(now, before) || server != p.Ready.Client {

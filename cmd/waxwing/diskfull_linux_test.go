@@ -333,7 +333,7 @@ func TestD07TooSmall(t *testing.T) {
 		!strings.Contains(words, want) || !strings.Contains(words, ": use a disk of at least ") {
 		t.Errorf("exit code %d, without %q\n%s", code, want, words)
 	}
-	if code, words := s.commandFails("dev", "--dir", s.path("data")); code != cli.ExitUsage ||
+	if code, words := s.commandFails("dev", "--dir", s.path("data"), "--listen", "127.0.0.1:0"); code != cli.ExitUsage ||
 		!strings.Contains(words, "has 64 MiB") || !strings.Contains(words, "larger disk with --dir") {
 		t.Errorf("dev: exit code %d\n%s", code, words)
 	}

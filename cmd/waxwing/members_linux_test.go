@@ -122,7 +122,10 @@ func TestR04Processes(t *testing.T) {
 
 	s.configure("n4", 4, 0, fmt.Sprintf("n1@%[1]s1:17421, n4@%[1]s4:17421", s.network))
 	s.spawn("n4")
-	s.must(readme["join"]...)
+	s.must(append(readme["join"], "--wait")...)
+	if role(s.status("any status", func(*cluster.StatusJSON) bool { return true }), "n4") == "learner" {
+		t.Error("cluster join --wait returned before the node could vote")
+	}
 	s.await("n4")
 	some()
 	c := s.status("n4 votes", func(c *cluster.StatusJSON) bool {

@@ -173,7 +173,8 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*StatusJSON) *cl
 }
 
 func newClusterJoin(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var wait bool
+	c := &cobra.Command{
 		Use:   "join NODE@HOST:PORT",
 		Short: "Add a node to the cluster, or change the address of a member",
 		Long: `Add a node to the cluster. HOST:PORT is the address at which the other nodes reach its peer port.
@@ -196,10 +197,15 @@ its data folder. The command can be repeated.`,
 					return err
 				}
 				a.Infof("node %s can now join from %s; see: waxwing cluster status", n.ID, n.Address)
-				return nil
+				if !wait {
+					return nil
+				}
+				return awaitVote(ctx, a, c, n.ID)
 			})
 		},
 	}
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the node can vote, and show its progress")
+	return c
 }
 
 func newClusterRemove(a *cli.App) *cobra.Command {

@@ -178,10 +178,11 @@ func (j *SurvivorJSON) table() *cli.Table {
 // recover prints what the folder contains and, after confirmation, makes a cluster of it.
 func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err error) {
 	cli.SetUmask()
+	progress := a.StartProgress("reading the data folder")
 	s, err := recovery.OpenSurvivor(ctx, at.dir, func(st storage.SegmentStatus) {
-		a.Infof("read: %s %s %s", st.Name,
-			st.State, st.Error)
+		progress.Infof("read: %s %s %s", st.Name, st.State, st.Error)
 	})
+	progress.Stop()
 	if err != nil {
 		return err
 	}

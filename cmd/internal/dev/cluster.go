@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"text/template"
@@ -135,6 +136,7 @@ func introduceCluster(a *cli.App, nodes *nodeList, running []*launch.Process, f 
 	if err := a.SaveContext(devContext, entry); err != nil {
 		return err
 	}
+	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
 	program := invocation()
 	a.Infof("%d brokers. The context \"dev\" is selected. ^C stops them all. If you kill one, the others continue. Try "+
 		"in other terminals:", len(running))
@@ -175,15 +177,39 @@ func loadNodes(dir, listen string, count int, held *launch.Ports) (*nodeList, er
 	return nodes, ca.WriteFile(name, append(text, '\n'), 0o600)
 }
 
-// ReservePorts finds free ports and keeps them reserved until held is closed.
+// portStep is the distance between the client ports of two nodes.
+const portStep = 10
+
+// fixedPorts gives the nodes ports from first on. It checks that they are free, because the folder keeps them.
+func fixedPorts(host, first string, count int) (nodes []Member, err error) {
+	port, err := strconv.Atoi(first)
+	if err != nil {
+		return nil, cli.UsageError("--listen: port %q is not a number", first)
+	}
+	for i, id := range NodeNames(count) {
+		n := Member{ID: id}
+		for offset, address := range []*string{&n.Client, &n.Peer} {
+			*address = net.JoinHostPort(host, strconv.Itoa(port+i*portStep+offset))
+			l, err := net.Listen("tcp", *address)
+			if err != nil {
+				return nil, explainPort(err)
+			}
+			l.Close()
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes, nil
+}
+
+// ReservePorts chooses the addresses of the nodes. For port 0 it finds free ports, and reserves them until held is
+// closed.
 func ReservePorts(listen string, count int, held *launch.Ports) (nodes []Member, err error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, err
 	}
 	if port != "0" {
-		return nil, cli.UsageError("--listen %s: with several nodes the ports are chosen automatically; omit --listen",
-			listen)
+		return fixedPorts(host, port, count)
 	}
 	for _, id := range NodeNames(count) {
 		n := Member{ID: id}

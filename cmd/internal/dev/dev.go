@@ -8,7 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +31,7 @@ const (
 	NodeName       = "dev"
 	clientName     = "me"
 	devContext     = "dev"
+	defaultDir     = ".waxwing-dev"
 	dataDir        = "data"
 	certificateTTL = 365 * 24 * time.Hour
 )
@@ -43,17 +46,18 @@ func NewCommand(a *cli.App) *cobra.Command {
 everything to all clients of that CA. Topics are created by the first publish. The command selects a context
 named "dev", so that other commands need no flags.
 
-With --dir, the data and the CA (in DIR/pki) are kept. Without --dir, they and the context are
-deleted when the command stops.
+The broker listens on localhost:7420 and keeps everything in the folder .waxwing-dev. Programs connect
+with me.crt, me.key and roots.crt in .waxwing-dev/pki. Delete the folder to start afresh.
 
-With --nodes 3, three brokers run as a cluster, each in its own process. You can kill one of them,
-and the others continue. A broker that was killed starts again with the next 'waxwing dev' on the
-same --dir.`,
+With --nodes 3, three brokers run as a cluster on ports 7420, 7430 and 7440, each in its own process,
+in the folder .waxwing-dev-3. You can kill one of them, and the others continue. A broker that was
+killed starts again with the next 'waxwing dev --nodes 3'.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error { return runDev(c.Context(), a, dir, listen, nodes) },
 	}
-	c.Flags().StringVar(&dir, "dir", "", "folder in which to keep data and certificates (default: a temporary folder)")
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "HOST:PORT for clients; it must be a loopback address")
+	c.Flags().StringVar(&dir, "dir", "", "folder for data and certificates (default .waxwing-dev, or .waxwing-dev-NODES)")
+	c.Flags().StringVar(&listen, "listen", "127.0.0.1:"+cli.ClientPort,
+		"HOST:PORT for clients; it must be a loopback address, and port 0 chooses a free one")
 	c.Flags().IntVar(&nodes, "nodes", 1, "number of brokers: 1, 3 or 5")
 	return c
 }
@@ -64,16 +68,7 @@ func runDev(ctx context.Context, a *cli.App, dir, listen string, nodes int) erro
 		return err
 	}
 	cli.SetUmask()
-	if dir == "" {
-		temporary, err := os.MkdirTemp("", "waxwing-dev-")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(temporary)
-		defer restoreContexts(a, temporary)()
-		dir = temporary
-	}
-	dir, err := filepath.Abs(dir)
+	dir, err := folder(dir, nodes)
 	if err != nil {
 		return err
 	}
@@ -88,6 +83,32 @@ func runDev(ctx context.Context, a *cli.App, dir, listen string, nodes int) erro
 		return cli.UsageError("%s belongs to a cluster; start it with --nodes", dir)
 	}
 	return serveDev(ctx, a, dir, listen, files)
+}
+
+// folder returns the absolute path of dir, or creates the default folder. That is often inside a git repository, which
+// must not get its keys.
+func folder(dir string, nodes int) (string, error) {
+	if dir != "" {
+		return filepath.Abs(dir)
+	}
+	if dir = defaultDir; nodes > 1 {
+		dir += "-" + strconv.Itoa(nodes)
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return "", fmt.Errorf("%w; choose another folder with --dir", err)
+	}
+	if err := writeOnce(filepath.Join(dir, ".gitignore"), []byte("*\n")); err != nil {
+		return "", err
+	}
+	return filepath.Abs(dir)
+}
+
+// explainPort says what to do if an error is about a port in use.
+func explainPort(err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return fmt.Errorf("%w; stop the program that uses it, or choose another port with --listen", err)
+	}
+	return err
 }
 
 // serveDev runs the broker.
@@ -108,7 +129,7 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 	if errors.Is(err, storage.ErrDiskTooSmall) {
 		err = fmt.Errorf("%w; the settings of dev are fixed: choose a folder on a larger disk with --dir", err)
 	}
-	return err
+	return explainPort(err)
 }
 
 // GuardBytes replaces the default guard of a tenth of the disk, because a developer's disk is often nearly full.
@@ -122,6 +143,7 @@ func introduceDev(a *cli.App, n *node.Node, f *Files) error {
 		return err
 	}
 	program := invocation()
+	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
 	a.Infof("Broker on %s. The context \"dev\" is selected. ^C stops the broker. Try in other terminals:", addr)
 	_, err := fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n", program, program)
 	return err
@@ -140,33 +162,6 @@ func invocation() string {
 		}
 	}
 	return "'" + strings.ReplaceAll(self, "'", `'\''`) + "'"
-}
-
-// restoreContexts remembers the current contexts. The returned function restores them if "dev" still points into dir,
-// which is then gone. A context that another dev has written meanwhile stays.
-func restoreContexts(a *cli.App, dir string) func() {
-	before, err := a.LoadContexts()
-	if err != nil {
-		return func() {}
-	}
-	return func() {
-		c, err := a.LoadContexts()
-		if err != nil || !strings.HasPrefix(c.Named[devContext].Cert, dir+string(filepath.Separator)) {
-			return
-		}
-		delete(c.Named, devContext)
-		if old, ok := before.Named[devContext]; ok {
-			c.Named[devContext] = old
-		}
-		if _, ok := c.Named[before.Current]; c.Current == devContext && ok {
-			c.Current = before.Current
-		} else if _, ok := c.Named[c.Current]; !ok {
-			c.Current = ""
-		}
-		if err := a.SaveContexts(c); err != nil {
-			a.Infof("note: the context %q refers to files that were deleted: %v", devContext, err)
-		}
-	}
 }
 
 // checkLoopback allows only loopback addresses, because everybody may do everything.

@@ -134,10 +134,13 @@ backup is not encrypted; its file mode is 0600.`,
 // saveSnapshot writes the backup and prints a summary.
 func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string, force bool) error {
 	cli.SetUmask()
+	progress := a.StartProgress("the broker prepares the backup")
+	defer progress.Stop()
 	var saved client.Snapshot
 	fill := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
-		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{})
+		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{
+			Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
 		return errors.Join(err, buffered.Flush())
 	}
 	if name == "-" {
@@ -147,18 +150,20 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		if err := fill(a.Stdout); err != nil {
 			return err
 		}
-		a.Infof("snapshot of cluster %s at index %d: %d records, %s, sha256 %s", saved.Cluster, saved.Index,
+		progress.Infof("snapshot of cluster %s at index %d: %d records, %s, sha256 %s", saved.Cluster, saved.Index,
 			saved.Records, cli.Bytes(saved.Bytes), saved.SHA256)
 		return nil
 	}
 	var report *recovery.SnapshotReport
 	err := storage.WriteBackup(name, force, fill, func(r io.Reader) (err error) {
-		if report, err = recovery.VerifySnapshot(ctx, r); err == nil && report.Digest != saved.SHA256 {
+		report, err = recovery.VerifySnapshot(ctx, progress.Reader("verifying", r))
+		if err == nil && report.Digest != saved.SHA256 {
 			err = fmt.Errorf("%w: the file has sha256 %s, the broker sent %s", snapshot.ErrCorrupt, report.Digest,
 				saved.SHA256)
 		}
 		return err
 	})
+	progress.Stop()
 	if errors.Is(err, storage.ErrExists) {
 		return cli.UsageError("%w", err)
 	}
@@ -208,7 +213,9 @@ input. Exit code 0 means that the backup can be restored.`,
 				defer f.Close()
 				in = f
 			}
-			report, err := recovery.VerifySnapshot(c.Context(), in)
+			progress := a.StartProgress("verifying")
+			report, err := recovery.VerifySnapshot(c.Context(), progress.Reader("verifying", in))
+			progress.Stop()
 			if err != nil {
 				return fmt.Errorf("%s: %w", list[0], err)
 			}
@@ -254,7 +261,10 @@ func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string) er
 		return cli.UsageError("%w", err)
 	}
 	defer f.Close()
-	restored, err := recovery.Restore(ctx, recovery.RestoreOptions{File: f, Dir: dir, NodeID: node})
+	progress := a.StartProgress("verifying")
+	backup := &restoreReader{progress.Reader("verifying", f), f, progress}
+	restored, err := recovery.Restore(ctx, recovery.RestoreOptions{File: backup, Dir: dir, NodeID: node})
+	progress.Stop()
 	if err != nil { // the folder may belong to something else and must not change
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -264,4 +274,16 @@ func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string) er
 	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", dir,
 		restored.Cluster, node, dir)
 	return showSnapshot(a, j)
+}
+
+// restoreReader shows the progress of a restore, which verifies the file and then returns to its beginning.
+type restoreReader struct {
+	io.Reader
+	file     *os.File
+	progress *cli.Progress
+}
+
+func (r *restoreReader) Seek(offset int64, whence int) (int64, error) {
+	r.Reader = r.progress.Reader("restoring", r.file)
+	return r.file.Seek(offset, whence)
 }

@@ -63,10 +63,13 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 		return err
 	}
 	list, damaged := []SegmentJSON{}, 0
+	progress := a.StartProgress("verifying")
+	defer progress.Stop()
 	for i := range info.Segments {
+		progress.Setf("verifying segment %d of %d", i+1, len(info.Segments))
 		s, err := c.Storage().Verify(ctx, info.Segments[i].Name, perSecond)
 		if errors.Is(err, client.ErrNotFound) {
-			a.Infof("%s was deleted or merged in the meantime", info.Segments[i].Name)
+			progress.Infof("%s was deleted or merged in the meantime", info.Segments[i].Name)
 			continue
 		}
 		if err != nil {
@@ -75,9 +78,10 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 		if s.Fault != "" {
 			damaged++
 		}
-		a.Infof("%d of %d: %s %s", i+1, len(info.Segments), s.Name, s.State)
+		progress.Infof("%d of %d: %s %s", i+1, len(info.Segments), s.Name, s.State)
 		list = append(list, segmentOf(&s))
 	}
+	progress.Stop()
 	out := struct {
 		Node     string        `json:"node"`
 		Damaged  int           `json:"damaged"`
@@ -116,8 +120,10 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 	}
 	defer lock.Close()
 	out := folderJSON{Dir: dir, Faults: []string{}, Segments: []SegmentJSON{}}
+	progress := a.StartProgress("verifying the segments")
+	defer progress.Stop()
 	err = storage.Verify(ctx, filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
-		a.Infof("%s %s %s", s.Name, s.State, s.Error)
+		progress.Infof("%s %s %s", s.Name, s.State, s.Error)
 		out.add(&s)
 	})
 	if ctx.Err() != nil {
@@ -129,10 +135,12 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 			out.Faults = append(out.Faults, fmt.Sprint(err))
 		}
 	}
+	progress.Setf("verifying the raft log")
 	r, err := recovery.CheckDataDir(ctx, lock, func() (storage.Head, bool) { return head, sealed })
 	if err != nil {
 		return err
 	}
+	progress.Stop()
 	out.report(&r)
 	out.Damaged += len(out.Faults)
 	if err := a.Print(out, out.table); err != nil || out.Damaged == 0 {
