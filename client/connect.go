@@ -68,7 +68,7 @@ func (c *Client) connectTo(ctx context.Context, addr string) (*session, error) {
 	}
 	if err != nil {
 		raw.Close()
-		return nil, connectFailed(addr, attemptError(ctx, err))
+		return nil, connectFailed(c.source, addr, attemptError(ctx, err))
 	}
 	return s, nil
 }

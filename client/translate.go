@@ -27,11 +27,11 @@ func definite(op, resource, principal string, m *protocol.Error) error {
 }
 
 // connectFailed translates what went wrong before WELCOME.
-func connectFailed(server string, err error) error {
+func connectFailed(source *identity.ClientSource, server string, err error) error {
 	if r, ok := errors.AsType[*RefusedError](err); ok {
 		return r
 	}
-	if t := identity.Explain(err); t != nil {
+	if t := source.Explain(err); t != nil {
 		return fmt.Errorf("connect to %s: %w", server, t)
 	}
 	return &ConnectError{Server: server, Err: err}

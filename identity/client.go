@@ -38,6 +38,7 @@ type ClientSource struct {
 // clientFiles is one consistent set of files.
 type clientFiles struct {
 	cert        *tls.Certificate
+	cas         []*x509.Certificate
 	trust       trust
 	trustDomain string
 	principal   Principal
@@ -112,7 +113,7 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &clientFiles{cert: cert, trust: trust{roots: x509.NewCertPool()}, trustDomain: o.TrustDomain,
+	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: x509.NewCertPool()}, trustDomain: o.TrustDomain,
 		hash: sha256.Sum256(bytes.Join([][]byte{certPEM, keyPEM, caPEM}, []byte{0}))}
 	for _, c := range cas {
 		f.trust.roots.AddCert(c)

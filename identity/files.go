@@ -38,8 +38,8 @@ func checkKeyMode(name string) error {
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0 {
 		return fmt.Errorf("%s: all users of this machine can read the private key (mode %04o); run: chmod 600 %s. If a "+
-			"container mounts it read-only, set the key mode to \"any\"", name,
-			info.Mode().Perm(), name)
+			"container mounts it read-only, use --key-mode any, or tls.key_mode: any for a broker",
+			name, info.Mode().Perm(), name)
 	}
 	return nil
 }

@@ -8,6 +8,8 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"math/big"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -138,11 +140,15 @@ func FuzzFiles(f *testing.F) {
 	for _, s := range seeds {
 		f.Add(s)
 	}
+	caFile := filepath.Join(f.TempDir(), "roots.crt")
+	if err := os.WriteFile(caFile, pemOf("CERTIFICATE", root.cert.Raw), 0o600); err != nil {
+		f.Fatal(err)
+	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_ = identity.ParseKey(b)
 		identity.ParseCRLs(b, issuers)
-		for _, roots := range [][]byte{nil, pemOf("CERTIFICATE", root.cert.Raw)} {
-			r, err := identity.Inspect("file", b, "test.example", nil, roots)
+		for _, roots := range []string{"", caFile} {
+			r, err := identity.Inspect("file", b, identity.Options{TrustDomain: "test.example", CAFile: roots})
 			if err == nil && r.Identity == "" && len(r.Faults) == 0 {
 				t.Error("a certificate without identity is nobody's fault")
 			}

@@ -3,7 +3,9 @@ package identity
 import (
 	"crypto/x509"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -25,9 +27,10 @@ type Report struct {
 	Faults    []string  `json:"faults"` // why a broker would refuse it; empty = it would not
 }
 
-// Inspect reads the first certificate of a PEM text and applies a broker's rules for a trust domain. It verifies the
-// chain only if roots is not empty.
-func Inspect(where string, text []byte, trustDomain string, rules []Rule, roots []byte) (Report, error) {
+// Inspect reads the first certificate of a PEM text and applies the rules of a node with these options, except for the
+// replicated revocations. It verifies the chain if there are roots, and that KeyFile is its key if that is set. It
+// ignores Node and CertFile.
+func Inspect(where string, text []byte, o Options) (Report, error) {
 	certs, err := ParseCertificates(where, text)
 	if err != nil {
 		return Report{}, err
@@ -44,10 +47,16 @@ func Inspect(where string, text []byte, trustDomain string, rules []Rule, roots 
 	for _, u := range leaf.ExtKeyUsage {
 		r.Usages = append(r.Usages, usageText(u))
 	}
-	id, err := identify(leaf, trustDomain, rules)
+	id, err := identify(leaf, o.TrustDomain, o.Rules)
 	r.fault(err)
 	r.Identity, r.Role = string(id.Principal), id.Role.String()
-	return r, r.verify(certs, id, roots)
+	if id.Role == RoleBroker && len(hostNames(leaf)) == 0 {
+		r.fault(errors.New("clients refuse it, because it has no DNS name and no IP address"))
+	}
+	if o.KeyFile != "" {
+		r.checkKeyFile(where, text, &o)
+	}
+	return r, r.verify(where, certs, id, &o)
 }
 
 func (r *Report) fault(err error) {
@@ -56,31 +65,72 @@ func (r *Report) fault(err error) {
 	}
 }
 
-// verify adds the errors of leaf and chain.
-func (r *Report) verify(certs []*x509.Certificate, id ID, rootsPEM []byte) error {
-	usages := clientUsages
-	if id.Role == RoleBroker {
-		usages = peerUsages
+// checkKeyFile adds the errors of the private key.
+func (r *Report) checkKeyFile(where string, text []byte, o *Options) {
+	key, err := readFile(o.KeyFile)
+	if err != nil {
+		r.fault(err)
+		return
 	}
-	if rootsPEM == nil {
-		r.fault(checkLeaf(certs[0], usages))
-		if now := time.Now(); now.After(certs[0].NotAfter) || now.Before(certs[0].NotBefore) {
-			r.Faults = append(r.Faults,
-				fmt.Sprintf("it is valid from %s to %s, and not now", certs[0].NotBefore.UTC().Format(time.RFC3339),
-					certs[0].NotAfter.UTC().Format(time.RFC3339)))
-		}
+	if !o.AnyKeyMode {
+		r.fault(checkKeyMode(o.KeyFile))
+	}
+	_, err = pair(where, text, o.KeyFile, key)
+	r.fault(err)
+}
+
+// verify adds the errors of leaf and chain.
+func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Options) error {
+	port, usages := ClientPort, clientUsages
+	if id.Role == RoleBroker {
+		port, usages = PeerPort, peerUsages
+	}
+	before := len(r.Faults)
+	r.fault(checkLeaf(certs[0], usages))
+	if now := time.Now(); now.After(r.NotAfter) || now.Before(r.NotBefore) {
+		r.fault(fmt.Errorf("it is valid from %s to %s, and not now", r.NotBefore.UTC().Format(time.RFC3339),
+			r.NotAfter.UTC().Format(time.RFC3339)))
+	}
+	if o.CAFile == "" && o.Provider == nil {
 		return nil
 	}
-	cas, err := ParseCertificates("CA file", rootsPEM)
+	n, err := o.trustFor(certs)
 	if err != nil {
 		return err
 	}
-	pool := x509.NewCertPool()
-	for _, c := range cas {
-		pool.AddCert(c)
+	if missing := missingIntermediate(where, certs, o.provided.name(o.CAFile), n.files.cas); missing != nil {
+		r.fault(missing)
+	} else if len(r.Faults) == before { // or it would repeat the first of them
+		_, err = n.chain(port, id, certs)
+		r.fault(err)
 	}
-	_, err = (&trust{roots: pool}).verify(certs, usages, time.Now())
-	r.fault(err)
+	return nil
+}
+
+// trustFor reads what a node verifies a chain against. It does not need the node's key.
+func (o *Options) trustFor(chain []*x509.Certificate) (_ *snapshot, err error) {
+	if o.provided, err = openProvider(o.Provider, o.CAFile != ""); err != nil {
+		return nil, err
+	}
+	m := &material{chain: chain}
+	if err := errors.Join(m.readCAs(o), m.readLists(o, nil)); err != nil {
+		return nil, err
+	}
+	return &snapshot{files: m, trust: m.trust(), issuers: newIssuers(o.Issuers), refuseExpired: o.RefuseExpiredCRLs,
+		revoked: &Revocations{}, clients: &chainCache{}, brokers: &chainCache{}}, nil
+}
+
+// CheckHost returns an error if clients that expect this host name refuse the node's certificate. For "" any name will
+// do.
+func (s *Source) CheckHost(host string) error {
+	leaf, name := s.current.Load().files.cert.Leaf, s.options.provided.name(s.options.CertFile)
+	switch names := hostNames(leaf); {
+	case len(names) == 0:
+		return fmt.Errorf("%s has no DNS name and no IP address, so clients refuse it; get a certificate with one", name)
+	case host != "" && leaf.VerifyHostname(host) != nil:
+		return fmt.Errorf("%s is for %s, not for %s; add that name, or let clients set the server name", name,
+			strings.Join(names, ", "), host)
+	}
 	return nil
 }
 

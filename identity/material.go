@@ -102,6 +102,9 @@ func (m *material) checkSelf(o *Options, vouches func(ID, *validChain) error) er
 	if o.Node != "" && o.Node != id.Node {
 		return fmt.Errorf("node.id is %q, but the certificate %s belongs to node %q", o.Node, name, id.Node)
 	}
+	if missing := missingIntermediate(name, m.chain, o.provided.name(o.CAFile), m.cas); missing != nil {
+		return missing
+	}
 	judge := func(p *validChain) error { return vouches(id, p) }
 	if _, err := verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, judge); err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))

@@ -2,10 +2,13 @@ package main
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/identity/workload/workloadtest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
@@ -15,7 +18,8 @@ import (
 func TestWorkloadAPI(t *testing.T) {
 	d, pki := newCommandLine(t), identitytest.New(t)
 	ofNode, ofClient := workloadtest.Start(t), workloadtest.Start(t)
-	ofNode.Set(pki.Broker("n1").TLS(), pki.RootsPEM())
+	ofNode.Set(pki.Must(ca.Request{Name: "n1", Role: identity.RoleBroker, IPs: []net.IP{{127, 0, 0, 1}}}).TLS(),
+		pki.RootsPEM())
 	ofClient.Set(pki.Client("from-agent").TLS(), pki.RootsPEM())
 	conf := fmt.Sprintf(`node: {id: n1, data_dir: data}
 trust_domain: test.example
@@ -31,7 +35,7 @@ tls: {workload_api: %q}`, ofNode.Address)
 		t.Fatal(err)
 	}
 	defer p.Kill()
-	d.must("healthcheck", "-c", "n1.yaml", "--listen-https", p.Ready.HTTPS)
+	d.must("healthcheck", "-c", "n1.yaml", "--listen-https", strings.TrimPrefix(p.Ready.HTTPS, "127.0.0.1"))
 
 	f := pki.ClientFiles("from-file")
 	files := []string{"--cert", f.Cert, "--key", f.Key, "--ca", f.CA}

@@ -127,9 +127,3 @@ func configsTLS12() (client, server *tls.Config, err error) {
 		ClientAuth: tls.RequireAndVerifyClientCert, Certificates: []tls.Certificate{broker.TLS()}}
 	return client, server, nil
 }
-
-// PublicConfig is for a server on the internet: its certificate must be from a CA that this machine trusts, and the
-// client shows none.
-func PublicConfig(host string) *tls.Config {
-	return &tls.Config{MinVersion: tls.VersionTLS13, ServerName: host}
-}

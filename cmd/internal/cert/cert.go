@@ -2,7 +2,6 @@ package cert
 
 import (
 	"bytes"
-	"cmp"
 	"math/big"
 	"net"
 	"os"
@@ -14,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 )
@@ -172,94 +170,6 @@ func writeRoots(file string, text []byte, force bool) error {
 			file)
 	}
 	return ca.WriteFile(file, text, 0o644)
-}
-
-func newCertInspect(a *cli.App) *cobra.Command {
-	var onlyIdentity bool
-	var trustDomain, configFile string
-	c := &cobra.Command{Use: "inspect FILE",
-		Short: "Show which identity a broker reads from a certificate, or why it refuses the certificate",
-		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			text, err := os.ReadFile(list[0])
-			if err != nil {
-				return cli.UsageError("cert inspect: %w", err)
-			}
-			var rules []identity.Rule
-			caFile := a.Flags.CA
-			if configFile != "" {
-				conf, err := config.Load(configFile, func(string) string { return "" }, nil)
-				if err != nil {
-					return err
-				}
-				rules, caFile, trustDomain = conf.Rules, cmp.Or(caFile, conf.TLSCA), cmp.Or(trustDomain, conf.TrustDomain)
-			}
-			var roots []byte
-			if caFile != "" {
-				if roots, err = os.ReadFile(caFile); err != nil {
-					return cli.UsageError("cert inspect: %w", err)
-				}
-			}
-			r, err := inspect(list[0], text, trustDomain, rules, roots)
-			if err != nil {
-				return cli.UsageError("cert inspect: %w", err)
-			}
-			if err := showReport(a, &r, onlyIdentity); err != nil {
-				return err
-			}
-			if len(r.Faults) > 0 {
-				return &cli.ExitError{Code: cli.ExitFailure, Err: nil}
-			}
-			return nil
-		}}
-	c.Flags().BoolVar(&onlyIdentity, "identity", false,
-		"show only the identity, its role, and the reasons for a refusal")
-	c.Flags().StringVar(&trustDomain, "trust-domain", "",
-		"trust domain of the broker (default: that of the certificate)")
-	c.Flags().StringVarP(&configFile, "config", "c", "",
-		"use the trust domain, CAs and identity rules of this broker configuration")
-	return c
-}
-
-// inspect reports on a certificate. Without a trust domain it takes the one in the certificate.
-func inspect(name string, text []byte, trustDomain string, rules []identity.Rule, roots []byte,
-) (identity.Report, error) {
-	if trustDomain == "" {
-		first, err := identity.Inspect(name, text, "example.invalid", nil, nil)
-		if err != nil {
-			return first, err
-		}
-		if len(first.URIs) > 0 {
-			rest, _ := strings.CutPrefix(first.URIs[0], "spiffe://")
-			trustDomain, _, _ = strings.Cut(rest, "/")
-		}
-	}
-	return identity.Inspect(name, text, trustDomain, rules, roots)
-}
-
-func showReport(a *cli.App, r *identity.Report, onlyIdentity bool) error {
-	return a.Print(r, func() *cli.Table {
-		t := &cli.Table{}
-		t.Add("identity", cli.OrDash(r.Identity))
-		t.Add("role", r.Role)
-		for _, f := range r.Faults {
-			t.Add("refused", f)
-		}
-		if onlyIdentity {
-			return t
-		}
-		t.Add("subject", r.Subject)
-		t.Add("issuer", r.Issuer)
-		t.Add("serial", r.Serial)
-		t.Add("spki_sha256", r.SPKI)
-		t.Add("key", r.Key)
-		t.Add("not_before", r.NotBefore.UTC().Format(time.RFC3339))
-		t.Add("not_after", r.NotAfter.UTC().Format(time.RFC3339))
-		t.Add("uris", cli.OrDash(strings.Join(r.URIs, " ")))
-		t.Add("dns", cli.OrDash(strings.Join(r.DNS, " ")))
-		t.Add("ips", cli.OrDash(strings.Join(r.IPs, " ")))
-		t.Add("usages", cli.OrDash(strings.Join(r.Usages, " ")))
-		return t
-	})
 }
 
 func newCertRevoke(a *cli.App) *cobra.Command {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,7 +38,7 @@ func (a *App) CompleteGroups() Completion {
 // CompleteGroupFlag offers the same groups for a flag.
 func (a *App) CompleteGroupFlag() Completion {
 	return func(c *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-		return a.complete(c.Context(), a.groups)
+		return a.complete(c.Context(), typed, a.groups)
 	}
 }
 
@@ -54,22 +55,24 @@ func (a *App) groups(ctx context.Context, c *client.Client, add func(string) boo
 type lister = func(ctx context.Context, c *client.Client, add func(string) bool) error
 
 func (a *App) completeFirst(list lister) Completion {
-	return func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveDefault // files, as without a completion
 		}
-		return a.complete(c.Context(), list)
+		return a.complete(c.Context(), typed, list)
 	}
 }
 
 // complete asks the broker. Without one there is nothing to offer, and the shell shows no error.
-func (a *App) complete(ctx context.Context, list lister) (names []string, _ cobra.ShellCompDirective) {
+func (a *App) complete(ctx context.Context, typed string, list lister) (names []string, _ cobra.ShellCompDirective) {
 	a.Flags.Quiet = true
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
 	_ = a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		return list(ctx, c, func(name string) bool {
-			names = append(names, name)
+			if strings.HasPrefix(name, typed) {
+				names = append(names, name)
+			}
 			return len(names) < completionsMax
 		})
 	})

@@ -109,6 +109,14 @@ func (a *App) warnExpiry(certFile string) {
 	}
 }
 
+// IdentityFlags returns the certificate, key and roots of the flags alone. Those of the environment and the context
+// are meant for brokers.
+func (a *App) IdentityFlags() *identity.ClientOptions {
+	f := &a.Flags
+	return &identity.ClientOptions{CertFile: f.cert, KeyFile: f.Key, CAFile: f.CA, ServerName: f.serverName,
+		AnyKeyMode: f.keyMode == KeyModeAny}
+}
+
 // splitServers separates addresses. One without a port gets that of clients.
 func splitServers(list string) (servers []string) {
 	for text := range strings.SplitSeq(list, ",") {

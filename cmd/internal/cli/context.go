@@ -301,6 +301,9 @@ func (a *App) ResolveTarget() (*Target, error) {
 		KeyMode:     resolve(f.keyMode, "--key-mode", "WAXWING_KEY_MODE", e.KeyMode),
 		WorkloadAPI: resolve(f.workloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
 	}
+	if mode := t.KeyMode; !slices.Contains([]string{"", KeyModePrivate, KeyModeAny}, mode.Value) {
+		return nil, UsageError("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
+	}
 	t.chooseSource()
 	return t, nil
 }

@@ -33,6 +33,7 @@ func (a *App) AddFlags(root *cobra.Command) {
 	p.BoolVarP(&f.Verbose, "verbose", "v", false, "also print progress")
 	p.BoolVar(&f.noInput, "no-input", false, "fail instead of asking for confirmation")
 	p.BoolVarP(&f.yes, "yes", "y", false, "confirm without asking")
+	cobra.CheckErr(root.RegisterFlagCompletionFunc("context", a.completeContexts))
 }
 
 // outputs are the values of -o.

@@ -2,14 +2,12 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 	"unicode/utf8"
 
@@ -54,38 +52,75 @@ func (t *Table) writeFields(w io.Writer) error {
 	return nil
 }
 
+// Widths in a table.
+const (
+	columnGap = 2
+	wrapMin   = 40 // the last column is wrapped if it has this much room
+)
+
 // write prints the table for people. A width of 0 means that any width fits.
 func (t *Table) write(w io.Writer, width int) error {
-	var all bytes.Buffer
-	columns := tabwriter.NewWriter(&all, 0, 0, 2, ' ', 0)
+	var rows [][]string
 	if len(t.Head) > 0 {
-		fmt.Fprintln(columns, strings.Join(t.Head, "\t"))
+		rows = append(rows, t.Head)
 	}
 	for _, r := range t.rows {
-		fmt.Fprintln(columns, strings.Join(printable(r), "\t"))
+		rows = append(rows, printable(r))
 	}
-	if err := columns.Flush(); err != nil {
-		return err
+	text := align(rows, width)
+	if width > 0 && len(t.Head) > 0 && widest(text) > width {
+		text = align(t.long(), width)
 	}
-	if width > 0 && len(t.Head) > 0 && widest(all.String()) > width {
-		return t.writeLong(w)
-	}
-	_, err := all.WriteTo(w)
+	_, err := io.WriteString(w, text)
 	return err
 }
 
-// writeLong prints a line for each cell, and an empty line between rows.
-func (t *Table) writeLong(w io.Writer) error {
-	columns := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+// long returns a row for each cell, and an empty one between the rows of the table.
+func (t *Table) long() (rows [][]string) {
 	for n, r := range t.rows {
 		if n > 0 {
-			fmt.Fprintln(columns)
+			rows = append(rows, []string{""})
 		}
 		for i, c := range printable(r) {
-			fmt.Fprintf(columns, "%s\t%s\n", t.Head[i], c)
+			rows = append(rows, []string{t.Head[i], c})
 		}
 	}
-	return columns.Flush()
+	return rows
+}
+
+// align puts cells into columns, and wraps the last cell of each row.
+func align(rows [][]string, width int) string {
+	widths := map[int]int{}
+	for _, r := range rows {
+		for i, c := range r[:len(r)-1] {
+			widths[i] = max(widths[i], utf8.RuneCountInString(c)+columnGap)
+		}
+	}
+	var text strings.Builder
+	for _, r := range rows {
+		indent := 0
+		for i, c := range r[:len(r)-1] {
+			fmt.Fprintf(&text, "%-*s", widths[i], c)
+			indent += widths[i]
+		}
+		fmt.Fprintln(&text, strings.Join(wrap(r[len(r)-1], width-indent), "\n"+strings.Repeat(" ", indent)))
+	}
+	return text.String()
+}
+
+// wrap breaks a text at spaces. It never breaks a word, so that paths and hashes can be copied.
+func wrap(text string, room int) (lines []string) {
+	if room < wrapMin {
+		return []string{text}
+	}
+	for word := range strings.SplitSeq(text, " ") {
+		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < room {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return lines
 }
 
 func widest(text string) int {

@@ -35,3 +35,14 @@ func TestBytes(t *testing.T) {
 		}
 	}
 }
+
+// TestTableWrapsSentences: a sentence in the last column continues in that column.
+func TestTableWrapsSentences(t *testing.T) {
+	table := &Table{Head: []string{"CHECK", "FINDING"}}
+	table.Add("tls", "the broker does not trust the CA that issued your certificate")
+	want := "CHECK  FINDING\ntls    the broker does not trust the CA that\n       issued your certificate\n"
+	var out strings.Builder
+	if err := table.write(&out, 50); err != nil || out.String() != want {
+		t.Errorf("%v\n%s", err, out.String())
+	}
+}

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -46,12 +47,12 @@ func NewCommand(a *cli.App) *cobra.Command {
 	check := &cobra.Command{Use: "check FILE",
 		Short: "Check a configuration file, the certificates and the policy that it names",
 		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			c, err := Load(list[0], func(string) string { return "" }, nil)
+			c, err := Load(list[0], a.Env, nil)
 			if err != nil {
 				return err
 			}
 			if !settingsOnly {
-				if err := errors.Join(checkFiles(c), checkPolicyFile(a, c)); err != nil {
+				if err := errors.Join(checkFiles(a, c), checkPolicyFile(a, c)); err != nil {
 					return err
 				}
 			}
@@ -87,10 +88,18 @@ func (c *Config) Identity() identity.Options {
 		RefuseExpiredCRLs: c.CRLExpired == CRLRefuse, Rules: c.Rules, Issuers: c.Issuers}
 }
 
-// checkFiles reads the certificate files as a start would.
-func checkFiles(c *Config) error {
-	if _, err := identity.Open(c.Identity()); err != nil {
+// checkFiles reads the certificate files as a start would, and checks the names that clients look for.
+func checkFiles(a *cli.App, c *Config) error {
+	source, err := identity.Open(c.Identity())
+	if err == nil {
+		err = source.CheckHost("")
+	}
+	if err != nil {
 		return cli.UsageError("%w", err)
+	}
+	host, _, _ := net.SplitHostPort(c.AdvertiseClient) // checked with the rest of the configuration
+	if err := source.CheckHost(host); err != nil {
+		a.Infof("warning: advertise.client: %v", err)
 	}
 	return nil
 }

@@ -130,7 +130,7 @@ func (d *Demo) checkCertificates() error {
 		if err != nil {
 			return err
 		}
-		r, err := identity.Inspect(name, text, demoTrustDomain, nil, d.Authority.RootsPEM())
+		r, err := identity.Inspect(name, text, identity.Options{TrustDomain: demoTrustDomain, CAFile: d.File("roots.crt")})
 		if err != nil {
 			return err
 		}

@@ -126,10 +126,7 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 	if err == nil {
 		return c.Trace.Version + ", " + c.Trace.CipherSuite, nil
 	}
-	if p := e.intermediate(err); p != nil {
-		return "", p
-	}
-	if explained := identity.Explain(err); explained != nil {
+	if explained := e.source.Explain(err); explained != nil {
 		next := explained.Next
 		explained.Next = ""
 		return "", &problem{explained.Error(), next}
@@ -143,30 +140,6 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 			"check the port; if it is right, restart the broker"}
 	}
 	return "", &problem{err.Error(), "examine the handshake: waxwing handshake"}
-}
-
-// intermediate explains why a broker does not know the client's CA: often the file lacks the certificate in the middle.
-func (e *examination) intermediate(err error) *problem {
-	if !strings.Contains(err.Error(), "unknown certificate authority") {
-		return nil
-	}
-	own, ownErr := os.ReadFile(e.options.CertFile)
-	roots, rootsErr := os.ReadFile(e.options.CAFile)
-	if ownErr != nil || rootsErr != nil {
-		return nil
-	}
-	chain, chainErr := identity.ParseCertificates(e.options.CertFile, own)
-	cas, casErr := identity.ParseCertificates(e.options.CAFile, roots)
-	if chainErr != nil || casErr != nil || len(chain) > 1 {
-		return nil
-	}
-	issuer := chain[0].Issuer.String()
-	if slices.ContainsFunc(cas, func(c *x509.Certificate) bool { return c.Subject.String() == issuer }) {
-		return nil
-	}
-	return &problem{fmt.Sprintf("the broker cannot verify your certificate, because the certificate of its issuer %s "+
-		"is not in %s", issuer,
-		e.options.CertFile), "append the certificate of the intermediate CA to " + e.options.CertFile}
 }
 
 // refusals are what to do when the broker refuses a client, by code.

@@ -175,6 +175,11 @@ func TestBrokenSetups(t *testing.T) {
 		}, "tls", "use a certificate of the broker's CA"},
 		{"the intermediate is missing", func(s *setup) { c.odd(s, identitytest.Odd{URIs: []string{name}}, 1) }, "tls",
 			"append the certificate of the intermediate CA"},
+		{"the broker's intermediate is missing", func(s *setup) {
+			s.server = c.tls(pki.Broker("n1"), func(conf *tls.Config) {
+				conf.Certificates[0].Certificate = conf.Certificates[0].Certificate[:1]
+			})
+		}, "tls", "to the broker's tls.cert"},
 		{"no identity", func(s *setup) { c.odd(s, identitytest.Odd{URIs: []string{}, DNS: []string{"a.example"}}, 2) },
 			"broker",
 			"identity.rules"},

@@ -18,6 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/tlstrace"
 )
 
+const publicHint = "if the server is not a Waxwing broker, add --public"
+
 // options are the command's flags.
 type options struct {
 	tls12, resume, public bool
@@ -51,7 +53,7 @@ connection after the handshake.`,
 		"show a handshake of mutual TLS 1.2 with a local test server; brokers only support TLS 1.3")
 	c.Flags().BoolVar(&o.resume, "resume", false, "connect twice, and compare the full handshake with the resumed one")
 	c.Flags().BoolVar(&o.public, "public", false,
-		"trust the CAs of this machine and send no client certificate")
+		"the server is no broker: trust --ca or the CAs of this machine, and send only a certificate given by --cert")
 	c.Flags().StringVar(&o.pcap, "pcap", "", "save the handshake with its keys to this `file`, for Wireshark")
 	c.MarkFlagsMutuallyExclusive("tls12", "public")
 	c.MarkFlagsMutuallyExclusive("tls12", "resume")
@@ -73,6 +75,9 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 	}
 	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	first, err := connect(ctx, address, conf, timeout)
+	if err != nil && first != nil && !o.public {
+		err = fmt.Errorf("%w; %s", err, publicHint)
+	}
 	if err != nil || !o.resume {
 		return present(first), err
 	}
@@ -111,19 +116,18 @@ func (o *options) target(a *cli.App, address string) (string, *tls.Config, time.
 		if err != nil {
 			return "", nil, 0, cli.UsageError("--public needs HOST:PORT, such as example.com:443: %w", err)
 		}
-		timeout, err := a.Timeout()
-		return address, tlstrace.PublicConfig(host), timeout, err
+		timeout, timeoutErr := a.Timeout()
+		conf, err := a.IdentityFlags().AnyServerConfig(host)
+		return address, conf, timeout, errors.Join(timeoutErr, err)
+	}
+	if address != "" {
+		a.Flags.Servers = []string{address}
 	}
 	c, err := a.ClientOptions()
 	if err != nil {
-		return "", nil, 0, err
+		return "", nil, 0, fmt.Errorf("%w; %s", err, publicHint)
 	}
-	if address == "" {
-		address = c.Servers[0]
-	}
-	if _, _, err := net.SplitHostPort(address); err != nil {
-		address = net.JoinHostPort(strings.Trim(address, "[]"), cli.ClientPort)
-	}
+	address = c.Servers[0]
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", nil, 0, cli.UsageError("%q is not HOST:PORT", address)

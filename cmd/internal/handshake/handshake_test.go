@@ -2,7 +2,9 @@ package handshake_test
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/json"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/handshake"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
 
@@ -44,6 +47,11 @@ func TestHandshake(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		for line := range strings.Lines(out) {
+			if test.flags[0] == "--resume" && len(line) > 80 {
+				t.Errorf("not side by side in 80 columns: %s", line)
+			}
+		}
 		for _, w := range test.want {
 			if !strings.Contains(out, w) {
 				t.Errorf("%v: no %q in\n%s", test.flags, w, out)
@@ -56,6 +64,22 @@ func TestHandshake(t *testing.T) {
 	out, err := run(t, b, "json")
 	var traces []struct{ Messages []struct{ Name string } }
 	if err != nil || json.Unmarshal([]byte(out), &traces) != nil || traces[0].Messages[0].Name != "ClientHello" {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
+// TestOtherServer: the command works with a web server that has a private CA and wants a client certificate.
+func TestOtherServer(t *testing.T) {
+	pki, web := identitytest.New(t), httptest.NewUnstartedServer(nil)
+	web.TLS = &tls.Config{Certificates: []tls.Certificate{pki.Broker("web").TLS()}, ClientAuth: tls.RequireAnyClientCert}
+	web.StartTLS()
+	defer web.Close()
+	b, flags := waxwingtest.New(t), []string{web.Listener.Addr().String(), "--ca", pki.ClientFiles("any").CA}
+	if _, err := run(t, b, "table", flags...); err == nil || !strings.Contains(err.Error(), "add --public") {
+		t.Errorf("taken for a broker: %v", err)
+	}
+	out, err := run(t, b, "table", append(flags, "--public")...)
+	if err != nil || !strings.Contains(out, "client/orders") {
 		t.Errorf("%v: %s", err, out)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -87,13 +88,13 @@ func Print(w io.Writer, t *tlstrace.Trace) error {
 		}
 		fmt.Fprintf(w, "%13sproves %s\n", "", m.Proves)
 	}
-	_, err := fmt.Fprintf(w, "\n%s, %s: %s\n", t.Version, t.CipherSuite, summary(t))
+	_, err := fmt.Fprintf(w, "\n%s, %s: %s\n", t.Version, t.CipherSuite, strings.Join(totals(t), ", "))
 	return err
 }
 
-func summary(t *tlstrace.Trace) string {
-	return fmt.Sprintf("%d messages, %d bytes from the client, %d from the server, %s", len(t.Messages), t.Bytes(true),
-		t.Bytes(false), milliseconds(t.Duration()))
+func totals(t *tlstrace.Trace) []string {
+	return []string{fmt.Sprint(len(t.Messages), " messages"), fmt.Sprint(t.Bytes(true), " bytes from the client"),
+		fmt.Sprint(t.Bytes(false), " from the server"), milliseconds(t.Duration())}
 }
 
 func milliseconds(d time.Duration) string {
@@ -120,7 +121,10 @@ func compare(a *cli.App, full, resumed *tlstrace.Trace) error {
 	for i := range max(len(full.Messages), len(resumed.Messages)) {
 		t.Add(cell(full, i), cell(resumed, i))
 	}
-	t.Add(summary(full), summary(resumed))
+	t.Add("", "")
+	for i, total := range totals(full) {
+		t.Add(total, totals(resumed)[i])
+	}
 	return a.Print(nil, func() *cli.Table { return t })
 }
 

@@ -1,0 +1,111 @@
+package cert
+
+import (
+	"cmp"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+func newCertInspect(a *cli.App) *cobra.Command {
+	var onlyIdentity bool
+	var trustDomain, configFile string
+	c := &cobra.Command{Use: "inspect FILE",
+		Short: "Show which identity a broker reads from a certificate, or why it refuses the certificate",
+		Long: `Show which identity a broker reads from a certificate, or why it refuses the certificate. With --ca
+or -c the command verifies the chain, and with --key it checks the private key and its permissions.`,
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
+			o, err := inspectOptions(a, list[0], configFile)
+			if err != nil {
+				return err
+			}
+			o.TrustDomain = cmp.Or(trustDomain, o.TrustDomain)
+			r, err := inspect(list[0], o)
+			if err != nil {
+				return cli.UsageError("cert inspect: %w", err)
+			}
+			if err := showReport(a, &r, onlyIdentity); err != nil || len(r.Faults) == 0 {
+				return err
+			}
+			return &cli.ExitError{Code: cli.ExitFailure}
+		}}
+	c.Flags().BoolVar(&onlyIdentity, "identity", false, "show only the identity, its role, and the reasons for a refusal")
+	c.Flags().StringVar(&trustDomain, "trust-domain", "", "trust domain of the broker (default: that of the certificate)")
+	c.Flags().StringVarP(&configFile, "config", "c", "",
+		"use the trust domain, CAs, CRLs, identity rules and issuers of this broker configuration")
+	return c
+}
+
+// inspectOptions returns what a certificate is judged by. Flags override the configuration.
+func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options, err error) {
+	if configFile != "" {
+		conf, err := config.Load(configFile, a.Env, nil)
+		if err != nil {
+			return o, err
+		}
+		o = conf.Identity()
+	}
+	if a.Flags.CA != "" {
+		o.CAFile, o.Provider = a.Flags.CA, nil
+	}
+	if a.Flags.Key != "" {
+		target, err := a.ResolveTarget()
+		if err != nil {
+			return o, err
+		}
+		o.KeyFile, o.AnyKeyMode = a.Flags.Key, target.KeyMode.Value == cli.KeyModeAny
+	} else if !sameFile(certFile, o.CertFile) {
+		o.KeyFile = ""
+	}
+	return o, nil
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+// inspect reports on a certificate. Without a trust domain it takes the one in the certificate.
+func inspect(file string, o identity.Options) (identity.Report, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return identity.Report{}, err
+	}
+	if certs, err := identity.ParseCertificates(file, text); err == nil && len(certs[0].URIs) > 0 {
+		o.TrustDomain = cmp.Or(o.TrustDomain, certs[0].URIs[0].Host)
+	}
+	return identity.Inspect(file, text, o)
+}
+
+func showReport(a *cli.App, r *identity.Report, onlyIdentity bool) error {
+	return a.Print(r, func() *cli.Table {
+		t := &cli.Table{}
+		t.Add("identity", cli.OrDash(r.Identity))
+		t.Add("role", r.Role)
+		for _, f := range r.Faults {
+			t.Add("refused", f)
+		}
+		if onlyIdentity {
+			return t
+		}
+		t.Add("subject", r.Subject)
+		t.Add("issuer", r.Issuer)
+		t.Add("serial", r.Serial)
+		t.Add("spki_sha256", r.SPKI)
+		t.Add("key", r.Key)
+		t.Add("not_before", r.NotBefore.UTC().Format(time.RFC3339))
+		t.Add("not_after", r.NotAfter.UTC().Format(time.RFC3339))
+		t.Add("uris", cli.OrDash(strings.Join(r.URIs, " ")))
+		t.Add("dns", cli.OrDash(strings.Join(r.DNS, " ")))
+		t.Add("ips", cli.OrDash(strings.Join(r.IPs, " ")))
+		t.Add("usages", cli.OrDash(strings.Join(r.Usages, " ")))
+		return t
+	})
+}
