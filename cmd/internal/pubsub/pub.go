@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"time"
 
@@ -65,10 +64,6 @@ appear once, or never.`,
 		Args: cli.Args(cobra.MaximumNArgs(2)),
 		RunE: func(c *cobra.Command, list []string) error {
 			o.hasKey = c.Flags().Changed("record-key")
-			if _, err := os.Stat(a.Flags.Key); a.Flags.Key != "" && errors.Is(err, os.ErrNotExist) {
-				return cli.UsageError("pub: --key %s: there is no such file of a private key; the key of a record is -k %s",
-					a.Flags.Key, a.Flags.Key)
-			}
 			if len(list) > 0 {
 				o.topic, list = list[0], list[1:]
 			}

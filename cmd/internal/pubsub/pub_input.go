@@ -42,6 +42,10 @@ type input struct {
 
 // newInput checks the flags and opens the input.
 func newInput(a *cli.App, o *pubOptions, body []string) (*input, error) {
+	if _, err := os.Stat(a.Flags.Key); a.Flags.Key != "" && errors.Is(err, os.ErrNotExist) {
+		return nil, cli.UsageError("--key %s: there is no such file of a private key; the key of a record is -k %s",
+			a.Flags.Key, a.Flags.Key)
+	}
 	if err := o.check(body); err != nil {
 		return nil, err
 	}
@@ -72,7 +76,7 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 		})
 	case o.jsonl || o.atomic:
 		in.read = byLine(r, func(n int, line []byte) (*item, error) {
-			i, err := jsonItem(n, line, base, o.partition)
+			i, err := jsonItem(n, line, base, o)
 			if err == nil && i.expect >= 0 && !o.atomic {
 				return nil, cli.UsageError("pub: line %d: expect_offset requires --atomic", n)
 			}
@@ -142,7 +146,7 @@ type jsonRecord struct {
 	BodyBase64 *string           `json:"body_base64"`
 	TTL        string            `json:"ttl"`
 	Partition  *int              `json:"partition"`
-	Topic      string            `json:"topic"`         // printed by sub; used only with --atomic
+	Topic      string            `json:"topic"`         // printed by sub; the target only with --atomic
 	Expect     *int64            `json:"expect_offset"` // with --atomic
 
 	// Printed by sub and ignored here.
@@ -156,7 +160,7 @@ type jsonRecord struct {
 }
 
 // jsonItem parses one line of --jsonl. Its fields take precedence over the flags, except --partition.
-func jsonItem(n int, line []byte, base client.Record, partition int) (*item, error) {
+func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, error) {
 	where := fmt.Sprintf("line %d", n)
 	var j jsonRecord
 	d := json.NewDecoder(bytes.NewReader(line))
@@ -183,7 +187,9 @@ func jsonItem(n int, line []byte, base client.Record, partition int) (*item, err
 			return nil, cli.UsageError("pub: %s: ttl: %w", where, err)
 		}
 	}
-	if j.Partition != nil && partition < 0 {
+	// The partition that a record had in another topic may not exist here, or may not be that of its key.
+	partition, sameTopic := o.partition, o.atomic || j.Topic == "" || j.Topic == o.topic
+	if j.Partition != nil && partition < 0 && sameTopic {
 		partition = *j.Partition
 	}
 	i := &item{number: n, record: r, partition: partition, topic: j.Topic, expect: -1}
