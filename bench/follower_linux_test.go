@@ -20,7 +20,7 @@ func BenchmarkFollower(b *testing.B) {
 		name   string
 		spec   client.GroupSpec
 		window int
-	}{{"hold-1", client.GroupSpec{}, 1}, {"order-key", client.GroupSpec{KeyOrder: true}, 100},
+	}{{"hold-1", client.GroupSpec{}, 1}, {"order-key", client.GroupSpec{Order: client.OrderKey}, 100},
 		{"max-in-flight-1", client.GroupSpec{MaxInFlight: 1}, 100}}
 	for _, g := range groups {
 		b.Run("group/"+g.name, func(b *testing.B) {

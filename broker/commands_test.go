@@ -7,6 +7,7 @@ import (
 	"sort"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
@@ -18,8 +19,8 @@ import (
 // is the partition of the first topic, from 1 on.
 func commandFrames(id uint64) []protocol.Message {
 	one := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: []byte("b")})
-	spec := protocol.GroupSpec{Topics: []string{"orders"}, AckWaitMs: 3_600_000, MaxDeliver: 1 << 20,
-		BackoffMs: []uint64{365 * 24 * 3_600_000}, DeadLetter: "dead", MaxInFlight: 9_000,
+	spec := protocol.GroupSpec{Topics: []string{"orders"}, AckWait: time.Hour, MaxDeliver: 1 << 20,
+		Backoff: []time.Duration{365 * 24 * time.Hour}, DeadLetter: "dead", MaxInFlight: 9_000,
 		Filters: []protocol.HeaderFilter{{Name: "a", Value: "b"}}}
 	all := spec
 	all.Filters, all.DeadLetter = nil, ""
@@ -234,7 +235,10 @@ func limit(m protocol.Message, v reflect.Value, n int) bool {
 		return n < 2
 	case reflect.Int64, reflect.Int32:
 		values := []int64{math.MaxInt64, 0, -1, math.MinInt64}
-		v.SetInt(values[min(n, 3)])
+		if v.Type() == reflect.TypeFor[time.Duration]() {
+			values = append(values, int64(365*24*time.Hour), int64(2*time.Millisecond), int64(time.Millisecond))
+		}
+		v.SetInt(values[min(n, len(values)-1)])
 		return n < len(values)
 	}
 	values := []uint64{math.MaxUint64, math.MaxInt64, 365 * 24 * 3_600_000, math.MaxUint32, math.MaxUint16, 2, 1, 0}

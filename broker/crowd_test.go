@@ -40,7 +40,7 @@ func TestO06Topics(t *testing.T) {
 	}
 	for _, m := range []protocol.Message{
 		admin.Publish("one.more", 0, "x"),
-		admin.Request(&protocol.TopicAlter{Name: "one.more", Mask: state.AlterPartitions,
+		admin.Request(&protocol.TopicAlter{Name: "one.more", Mask: protocol.AlterPartitions,
 			Spec: protocol.TopicSpec{Partitions: 3}}),
 		admin.Request(&protocol.TopicDelete{Name: "one.more"}),
 	} {

@@ -53,7 +53,7 @@ func TestStorageRequests(t *testing.T) {
 	}
 	for i, s := range list[:segments] {
 		if s.State != protocol.SegmentSealed || s.First != uint64(i+1) || s.Records != topics ||
-			s.Partitions != topics || len(s.Digest) != 32 || s.CheckedMs == 0 || len(s.Files) < 4 || s.From == 0 ||
+			s.Partitions != topics || len(s.Digest) != 32 || s.Checked.IsZero() || len(s.Files) < 4 || s.From == 0 ||
 			s.Index <= s.From {
 			t.Errorf("segment %d: %+v", i, s)
 		}
@@ -78,7 +78,7 @@ func TestStorageRequests(t *testing.T) {
 		t.Errorf("%d extents: %+v", len(extents), extents)
 	}
 	for _, e := range extents {
-		if e.Base != 1 || e.Next != 2 || e.Bytes < 3000 || e.FirstMs == 0 {
+		if e.Base != 1 || e.Next != 2 || e.Bytes < 3000 || e.First.IsZero() {
 			t.Errorf("extent %+v", e)
 		}
 	}
@@ -94,7 +94,7 @@ func TestStorageRequests(t *testing.T) {
 		t.Errorf("one byte a second: %#v", m)
 	}
 	if m, ok := c.Request(&protocol.StorageVerify{Segment: list[0].Name}).(*protocol.StorageVerified); !ok ||
-		m.Segment.Fault != "" || m.Segment.CheckedMs < list[0].CheckedMs {
+		m.Segment.Fault != "" || m.Segment.Checked.Before(list[0].Checked) {
 		t.Errorf("verify: %#v", m)
 	}
 	name := filepath.Join(list[1].Dir, "MANIFEST")
@@ -111,7 +111,7 @@ func TestStorageRequests(t *testing.T) {
 		t.Errorf("verify of a damaged one: %#v", m)
 	}
 	if m, ok := c.Request(&protocol.StorageScrub{Start: true}).(*protocol.StorageScrubbed); !ok ||
-		m.Scrub.AskedMs == 0 || m.Scrub.Damaged != 1 || m.Scrub.Sealed != segments {
+		m.Scrub.Asked.IsZero() || m.Scrub.Damaged != 1 || m.Scrub.Sealed != segments {
 		t.Errorf("scrub: %#v", m)
 	}
 }

@@ -106,16 +106,9 @@ func (m *Cluster) AcceptClock(ctx context.Context) error {
 }
 
 func (m *Cluster) change(ctx context.Context, op, node string, r repeat, request protocol.Message) error {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, changeTimeout)
-		defer cancel()
-	}
-	answer, err := call[*protocol.OK](ctx, m.c, op, node, r, request)
-	if err == nil {
-		m.c.sawApplied(answer.Applied)
-	}
-	return err
+	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
+	defer cancel()
+	return m.c.change(ctx, op, node, r, request)
 }
 
 // memberRoles are the words for the wire's roles.

@@ -88,7 +88,7 @@ func publishKeys(t *testing.T, c *client.Client, records, keys int) {
 // when members come and go.
 func TestGroupKeyOrder(t *testing.T) {
 	const records, keys = 400, 7
-	node, c := groupWorld(t, 0, client.GroupSpec{KeyOrder: true})
+	node, c := groupWorld(t, 0, client.GroupSpec{Order: client.OrderKey})
 	publishKeys(t, c, records, keys)
 	l := &ledger{t: t, busy: map[string]bool{}, done: map[string]int{}}
 	l.left.Add(records)
@@ -107,7 +107,7 @@ func TestGroupKeyOrder(t *testing.T) {
 		defer k.Close()
 	}
 	l.left.Wait()
-	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || !info.Spec.KeyOrder ||
+	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Spec.Order != client.OrderKey ||
 		info.Positions[0].Pending != 0 {
 		t.Errorf("%+v, %v", info, err)
 	}
@@ -139,7 +139,8 @@ func TestGroupFilter(t *testing.T) {
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
-		spec := client.GroupSpec{Topics: []string{"orders"}, Headers: map[string]string{"region": "eu", "size": "l"}}
+		spec := client.GroupSpec{Topics: []string{"orders"},
+			Filters: []client.HeaderFilter{{Name: "size", Value: "l"}, {Name: "region", Value: "eu"}}}
 		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}

@@ -15,13 +15,7 @@ type GroupReset struct {
 }
 
 // ResetMove says how a reset moves a group in one partition.
-type ResetMove struct {
-	Topic     string
-	Partition uint32
-	From      int64 // every record below was settled
-	To        int64 // every record from here on is delivered
-	End       int64 // next offset to be written
-}
+type ResetMove = protocol.GroupMove
 
 // ResetPlan is the effect of a reset that has not happened yet. Pass it to Reset.
 type ResetPlan struct {
@@ -44,7 +38,7 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 		return nil, err
 	}
 	m.Dry, m.Resets = false, answer.Resets
-	return &ResetPlan{name, movesOf(answer), m, time.Now()}, nil
+	return &ResetPlan{name, answer.Moves, m, time.Now()}, nil
 }
 
 // Reset carries out a plan and returns what it did, which can differ if new records have arrived. Members continue by
@@ -60,13 +54,5 @@ func (g *Groups) Reset(ctx context.Context, plan *ResetPlan) ([]ResetMove, error
 		return nil, err
 	}
 	g.c.sawApplied(answer.Applied)
-	return movesOf(answer), nil
-}
-
-func movesOf(m *protocol.GroupPlan) []ResetMove {
-	list := make([]ResetMove, len(m.Moves))
-	for i, move := range m.Moves {
-		list[i] = ResetMove(move)
-	}
-	return list
+	return answer.Moves, nil
 }

@@ -86,7 +86,8 @@ func TestGroupAlter(t *testing.T) {
 	most, dead, backoff := uint64(2), "orders.dead", []time.Duration{time.Millisecond}
 	held := next(t, k)
 	info, err := c.Groups().Alter(t.Context(), "billing",
-		client.GroupChange{MaxDeliver: &most, DeadLetter: &dead, Backoff: &backoff})
+		client.GroupSpec{MaxDeliver: most, DeadLetter: dead, Backoff: backoff},
+		client.AlterMaxDeliver|client.AlterDeadLetter|client.AlterBackoff)
 	if err != nil || info.Spec.MaxDeliver != most || info.Spec.DeadLetter != dead || len(info.Spec.Backoff) != 1 ||
 		info.Spec.AckWait != 30*time.Second {
 		t.Fatalf("%+v, %v", info, err)
@@ -96,7 +97,7 @@ func TestGroupAlter(t *testing.T) {
 	if list := deadOf(t, c); len(list) != 1 || list[0].DeadLetterTopic != dead || list[0].Attempts != 2 {
 		t.Errorf("%+v", list)
 	}
-	if _, err := c.Groups().Alter(t.Context(), "billing", client.GroupChange{}); err == nil {
+	if _, err := c.Groups().Alter(t.Context(), "billing", client.GroupSpec{}, 0); err == nil {
 		t.Error("nothing to change: no error")
 	}
 }

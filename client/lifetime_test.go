@@ -23,7 +23,10 @@ func lifetimes(t *testing.T, keyOrder bool) {
 	const ttl = time.Minute
 	_, c := memoryNode(t)
 	publishEach(t, c, ttl, 0, 1, 2)
-	spec := client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "orders.dead", KeyOrder: keyOrder}
+	spec := client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "orders.dead"}
+	if keyOrder {
+		spec.Order = client.OrderKey
+	}
 	if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 		t.Fatal(err)
 	}

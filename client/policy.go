@@ -27,15 +27,7 @@ type PolicyChange struct {
 }
 
 // Decision is what the policy says and which rule says so.
-type Decision struct {
-	Allow   bool
-	Rule    string // "" means no rule allows it
-	Line    uint64 // of the rule in the document, 0 if none
-	Version uint64 // of the document
-	Reason  string // in words
-
-	Require Requirements // of the identity; Allow holds for connections that fulfil them
-}
+type Decision = protocol.Decision
 
 // Requirements are what the policy requires of every connection of an identity.
 type Requirements = protocol.Requirements
@@ -85,7 +77,7 @@ func (p *Policy) Explain(ctx context.Context, identity, action, resource string)
 	if err != nil {
 		return Decision{}, err
 	}
-	return Decision(*answer), nil
+	return *answer, nil
 }
 
 func policyDocument(m *protocol.Policy) PolicyDocument {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // repeat says what a lost connection means for a request that was sent.
@@ -33,6 +34,15 @@ func call[T protocol.Message](ctx context.Context, c *Client, op, resource strin
 		return none, fmt.Errorf("%s: %w: %v", where(op, resource), errUnwelcome, answer.Kind())
 	}
 	return t, nil
+}
+
+// change is call for a request whose answer is OK.
+func (c *Client) change(ctx context.Context, op, resource string, r repeat, m protocol.Message) error {
+	answer, err := call[*protocol.OK](ctx, c, op, resource, r, m)
+	if err == nil {
+		c.sawApplied(answer.Applied)
+	}
+	return err
 }
 
 // callLoop is call's loop over attempts.
@@ -97,10 +107,15 @@ func (s *session) ask(ctx context.Context, m protocol.Message) (protocol.Message
 
 // bounded gives a context without a deadline that of Options.RequestTimeout.
 func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok || c.opts.RequestTimeout < 0 {
+	return withDefaultTimeout(ctx, c.opts.RequestTimeout)
+}
+
+// withDefaultTimeout limits a context that has no deadline. A negative d means no limit.
+func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok || d < 0 {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, c.opts.RequestTimeout)
+	return context.WithTimeout(ctx, d)
 }
 
 // after is what a read must show: everything that was acknowledged to anybody before the read or, of a local one, what
@@ -142,10 +157,5 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// when is a wire time; 0 is no time.
-func when(ms int64) time.Time {
-	if ms == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(ms)
-}
+// when converts a time of the wire.
+func when(ms int64) time.Time { return codec.TimeOf(ms) }

@@ -22,18 +22,7 @@ func Delay(d time.Duration) When { return When{delay: d} }
 func DueAt(t time.Time) When { return When{at: t} }
 
 // Scheduled is a scheduled record.
-type Scheduled struct {
-	ID        uint64
-	Topic     string // "" = it was deleted, and the record goes when it is due
-	Partition uint32
-	Due       time.Time
-	Created   time.Time
-	Publisher string
-	// Postponed says why the record could not be published when it was due, for example because its publisher has lost
-	// the right. The broker tries again at Next.
-	Postponed string
-	Next      time.Time
-}
+type Scheduled = protocol.ScheduledRecord
 
 // Schedule publishes a record later, within a year. The broker checks the right to publish now and again when the
 // record is due; if the publisher has lost it, the record is postponed. The result has only ID, Topic, Partition and
@@ -74,8 +63,7 @@ func (c *Client) Schedules(ctx context.Context, all bool) iter.Seq2[Scheduled, e
 			}
 			for _, r := range page.Records {
 				from = r.ID + 1
-				if !yield(Scheduled{r.ID, r.Topic, r.Partition, when(r.DueMs), when(r.CreatedMs), r.Publisher,
-					r.Postponed, when(r.NextMs)}, nil) {
+				if !yield(r, nil) {
 					return
 				}
 			}
@@ -87,11 +75,6 @@ func (c *Client) Schedules(ctx context.Context, all bool) iter.Seq2[Scheduled, e
 // CancelScheduled removes a scheduled record. If it was published or cancelled before, the error is ErrNotFound.
 // Records of other publishers need the right "admin".
 func (c *Client) CancelScheduled(ctx context.Context, id uint64) error {
-	answer, err := call[*protocol.OK](ctx, c, "cancel scheduled record", strconv.FormatUint(id, 10), once,
+	return c.change(ctx, "cancel scheduled record", strconv.FormatUint(id, 10), once,
 		&protocol.ScheduleCancel{ID: id})
-	if err != nil {
-		return err
-	}
-	c.sawApplied(answer.Applied)
-	return nil
 }

@@ -64,11 +64,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 // ask sends one request over a session; d bounds it if ctx has no deadline.
 func ask[T protocol.Message](ctx context.Context, s *session, d time.Duration, m protocol.Message) (T, error) {
 	var none T
-	if _, ok := ctx.Deadline(); !ok {
-		bounded, cancel := context.WithTimeout(ctx, d)
-		defer cancel()
-		ctx = bounded
-	}
+	ctx, cancel := withDefaultTimeout(ctx, d)
+	defer cancel()
 	answer, err := s.ask(ctx, m)
 	if err != nil {
 		return none, err

@@ -2,70 +2,34 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // SegmentState is where a segment of a node's log is in its life.
-type SegmentState string
+type SegmentState = protocol.SegmentState
 
 // States of segments.
 const (
-	SegmentActive    SegmentState = "active"    // being filled
-	SegmentSealing   SegmentState = "sealing"   // cut, on its way to the disk
-	SegmentSealed    SegmentState = "sealed"    // immutable
-	SegmentDamaged   SegmentState = "damaged"   // sealed, and known to be damaged: Fault says how
-	SegmentRepairing SegmentState = "repairing" // damaged, and being fetched from another node
+	SegmentActive    = protocol.SegmentActive
+	SegmentSealing   = protocol.SegmentSealing
+	SegmentSealed    = protocol.SegmentSealed
+	SegmentDamaged   = protocol.SegmentDamaged
+	SegmentRepairing = protocol.SegmentRepairing
 )
 
 // SegmentInfo describes a segment of a node's log.
-type SegmentInfo struct {
-	Name        string
-	Dir         string // its folder on the node
-	State       SegmentState
-	First, Last uint64 // first and last segment number that it covers
-	From, Index uint64 // raft indexes of its first and last entry; 0 = not sealed yet
-	Partitions  int    // with records in the segment
-	Values      uint64 // 0 = not sealed yet
-	Batches     uint64 // 0 = not sealed yet
-	Records     uint64
-	Bytes       uint64    // of stored batches
-	DiskBytes   uint64    // of its files
-	Digest      string    // of its batches, whatever their order; "" = not sealed yet
-	Checked     time.Time // when it was read whole the last time; zero = never
-	Fault       string    // what is wrong with it; "" = nothing known
-	Files       []SegmentFile
-}
+type SegmentInfo = protocol.SegmentInfo
 
 // SegmentFile is one file of a segment.
-type SegmentFile struct {
-	Name string
-	Size uint64
-	Sum  uint32 // CRC-32C; 0 = not kept: batches carry their own
-}
+type SegmentFile = protocol.SegmentFile
 
 // SegmentExtent is what a segment holds of one partition: records Base to Next-1.
-type SegmentExtent struct {
-	Partition   uint64 // id
-	Base, Next  int64
-	Bytes       uint64
-	First, Last time.Time // append times
-}
+type SegmentExtent = protocol.ExtentInfo
 
 // ScrubInfo is how far a node's scrub is, which reads sealed segments again.
-type ScrubInfo struct {
-	Segment        string    // being read; "" = none
-	Asked          time.Time // when a pass was requested; zero = never since the node started
-	Oldest         time.Time // of the last checks; zero = nothing is sealed
-	Due            int       // segments that wait to be read
-	DueBytes       uint64
-	Sealed         int
-	Damaged        int
-	BytesPerSecond uint64
-	Interval       time.Duration
-}
+type ScrubInfo = protocol.ScrubInfo
 
 // StorageInfo is what a node has on its disk.
 type StorageInfo struct {
@@ -94,9 +58,9 @@ func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 		}
 		segments := info.Segments
 		info = StorageInfo{Node: page.Node, Free: page.Space.Free, Total: page.Space.Total, Guard: page.Space.Guard,
-			LogFirst: page.LogFirst, LogLast: page.LogLast, Scrub: scrubInfo(&page.Scrub), Segments: segments}
+			LogFirst: page.LogFirst, LogLast: page.LogLast, Scrub: page.Scrub, Segments: segments}
 		for i := range page.Segments {
-			info.Segments = append(info.Segments, segmentInfo(&page.Segments[i]))
+			info.Segments = append(info.Segments, page.Segments[i])
 			after = page.Segments[i].Last
 		}
 		if !page.More || len(page.Segments) == 0 {
@@ -116,9 +80,7 @@ func (s *Storage) Extents(ctx context.Context, segment string) ([]SegmentExtent,
 			return nil, err
 		}
 		for _, e := range page.Extents {
-			list = append(list,
-				SegmentExtent{Partition: e.Partition, Base: e.Base, Next: e.Next, Bytes: e.Bytes,
-					First: when(e.FirstMs), Last: when(e.LastMs)})
+			list = append(list, e)
 			from = e.Partition + 1
 		}
 		if !page.More || len(page.Extents) == 0 {
@@ -134,17 +96,14 @@ const verifyTimeout = 30 * time.Minute
 // wrong. A segment that is not sealed is described, but not read. Verify needs the right "admin", because it loads the
 // disk. ErrNotFound means that the segment was deleted or merged.
 func (s *Storage) Verify(ctx context.Context, segment string, bytesPerSecond uint64) (SegmentInfo, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, verifyTimeout)
-		defer cancel()
-	}
+	ctx, cancel := withDefaultTimeout(ctx, verifyTimeout)
+	defer cancel()
 	answer, err := call[*protocol.StorageVerified](ctx, s.c, "storage verify", segment, again,
 		&protocol.StorageVerify{Segment: segment, BytesPerSecond: bytesPerSecond})
 	if err != nil {
 		return SegmentInfo{}, err
 	}
-	return segmentInfo(&answer.Segment), nil
+	return answer.Segment, nil
 }
 
 // Scrub tells how far the scrub is; with start all sealed segments are due now, and are read again in the background.
@@ -155,32 +114,5 @@ func (s *Storage) Scrub(ctx context.Context, start bool) (ScrubInfo, error) {
 	if err != nil {
 		return ScrubInfo{}, err
 	}
-	return scrubInfo(&answer.Scrub), nil
-}
-
-// segmentStates are the words for the wire's states.
-var segmentStates = map[protocol.SegmentState]SegmentState{
-	protocol.SegmentActive: SegmentActive, protocol.SegmentSealing: SegmentSealing,
-	protocol.SegmentSealed: SegmentSealed, protocol.SegmentDamaged: SegmentDamaged,
-	protocol.SegmentRepairing: SegmentRepairing,
-}
-
-func segmentInfo(m *protocol.SegmentInfo) SegmentInfo {
-	state, ok := segmentStates[m.State]
-	if !ok {
-		state = SegmentState(fmt.Sprintf("state %d", m.State))
-	}
-	s := SegmentInfo{Name: m.Name, Dir: m.Dir, State: state, First: m.First, Last: m.Last, From: m.From, Index: m.Index,
-		Partitions: int(m.Partitions), Values: m.Values, Batches: m.Batches, Records: m.Records,
-		Bytes: m.Bytes, DiskBytes: m.DiskBytes, Digest: m.Digest, Checked: when(m.CheckedMs), Fault: m.Fault}
-	for _, f := range m.Files {
-		s.Files = append(s.Files, SegmentFile{f.Name, f.Size, f.Sum})
-	}
-	return s
-}
-
-func scrubInfo(m *protocol.ScrubInfo) ScrubInfo {
-	return ScrubInfo{Segment: m.Segment, Asked: when(m.AskedMs), Oldest: when(m.OldestMs), Due: int(m.Due),
-		DueBytes: m.DueBytes, Sealed: int(m.Sealed), Damaged: int(m.Damaged),
-		BytesPerSecond: m.BytesPerSecond, Interval: time.Duration(min(m.IntervalMs, 1<<40)) * time.Millisecond}
+	return answer.Scrub, nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // TopicSpec are the settings of a topic. For the Max fields 0 means unlimited.
@@ -28,11 +29,7 @@ type TopicChange struct {
 
 // PartitionInfo is the range of one partition: its records have offsets from Low up
 // to, not including, Next.
-type PartitionInfo struct {
-	ID   uint64 // never reused, also not by a topic of the same name
-	Low  int64
-	Next int64
-}
+type PartitionInfo = protocol.PartitionInfo
 
 // TopicInfo describes a topic.
 type TopicInfo struct {
@@ -152,12 +149,7 @@ func (t *Topics) Alter(ctx context.Context, name string, change TopicChange) (To
 
 // Delete removes a topic and its records.
 func (t *Topics) Delete(ctx context.Context, name string) error {
-	answer, err := call[*protocol.OK](ctx, t.c, "delete topic", name, once, &protocol.TopicDelete{Name: name})
-	if err != nil {
-		return err
-	}
-	t.c.sawApplied(answer.Applied)
-	return nil
+	return t.c.change(ctx, "delete topic", name, once, &protocol.TopicDelete{Name: name})
 }
 
 // settingMax is the largest number that a topic's setting can have.
@@ -187,17 +179,13 @@ func (s TopicSpec) wire() protocol.TopicSpec {
 }
 
 func topicInfo(m *protocol.TopicInfo) TopicInfo {
-	info := TopicInfo{
+	return TopicInfo{
 		Name: m.Name, Incarnation: m.Incarnation,
 		Created: when(m.CreatedMs), CreatedBy: m.CreatedBy,
 		Spec: TopicSpec{
-			Partitions: m.Spec.Partitions, MaxAge: time.Duration(m.Spec.MaxAgeMs) * time.Millisecond,
+			Partitions: m.Spec.Partitions, MaxAge: codec.DurationOf(m.Spec.MaxAgeMs),
 			MaxBytes: m.Spec.MaxBytes, MaxRecords: m.Spec.MaxRecords,
 		},
-		Partitions: make([]PartitionInfo, len(m.Partitions)),
+		Partitions: m.Partitions,
 	}
-	for i, p := range m.Partitions {
-		info.Partitions[i] = PartitionInfo(p)
-	}
-	return info
 }

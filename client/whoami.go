@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -11,23 +10,7 @@ import (
 type Right = protocol.Right
 
 // Identity is how the broker sees this connection.
-type Identity struct {
-	Principal     string
-	Serial        string // lower-case hex
-	Issuer        string
-	SPKI          string // SHA-256 of the public key, hex
-	NotAfter      time.Time
-	TLSVersion    string
-	Cipher        string
-	Group         string // key exchange
-	PostQuantum   bool   // the key exchange resists quantum computers
-	Resumed       bool   // the TLS session was resumed
-	PolicyVersion uint64
-	Rights        []Right
-	Require       Requirements
-	Node          string
-	RemoteAddr    string // the client's address as the broker sees it
-}
+type Identity = protocol.Identity
 
 // WhoAmI asks the broker how it sees this connection.
 func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
@@ -35,9 +18,5 @@ func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	return Identity{
-		Principal: m.Principal, Serial: m.Serial, Issuer: m.Issuer, SPKI: m.SPKI, NotAfter: when(m.NotAfterMs),
-		TLSVersion: m.TLSVersion, Cipher: m.Cipher, Group: m.Group, PostQuantum: m.PostQuantum, Resumed: m.Resumed,
-		PolicyVersion: m.PolicyVer, Rights: m.Rights, Node: m.Node, RemoteAddr: m.RemoteAddr, Require: m.Require,
-	}, nil
+	return *m, nil
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -139,7 +140,7 @@ func makeGolden(t *testing.T, to string) {
 		t.Fatal(err)
 	}
 	fill(3, full, trimmed) // these are in the raft log, and in a segment that is not sealed
-	do(state.AppendAlterTopic(nil, &state.AlterTopic{Name: "golden.full", Mask: state.AlterPartitions,
+	do(state.AppendAlterTopic(nil, &state.AlterTopic{Name: "golden.full", Mask: protocol.AlterPartitions,
 		Spec: state.Spec{Partitions: 2}, By: "golden"}))
 	copied := t.TempDir()
 	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil { // as a kill leaves it: nothing is closed

@@ -74,7 +74,7 @@ func (d documented) fields(title string, v reflect.Value, whole func() protocol.
 	}
 	for i, r := range rows {
 		f := v.Type().Field(i)
-		if r.name != wireName(f.Name) {
+		if r.name != wireName(f) {
 			d.t.Errorf("%s: field %d is %s in the table, %s in the code", title, i, r.name, f.Name)
 		}
 		d.value(title+"."+r.name, r.kind, v.Field(i), whole)
@@ -86,7 +86,7 @@ func (d documented) value(place, kind string, v reflect.Value, whole func() prot
 	list := listOf.FindStringSubmatch(kind)
 	blob := strings.HasPrefix(kind, "bin")
 	ok := false
-	switch v.Kind() {
+	switch v = onWire(v); v.Kind() {
 	case reflect.Struct:
 		name := v.Type().Name()
 		if ok = kind == "array "+name || kind == name; ok {

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"time"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -44,46 +46,6 @@ const (
 	leasedBytes    = RecordBytesMax
 	originsMax     = 3 // one, so far
 )
-
-// GroupSpec are the settings of a consumer group.
-type GroupSpec struct {
-	Topics      []string // names or patterns
-	AckWaitMs   uint64   // how long a member may hold a record; 0 = 30 s
-	MaxDeliver  uint64   // deliveries before a record is dead; 0 = no limit
-	BackoffMs   []uint64 // delay before delivery 2, 3, ...; the last one stays; none = at once
-	MaxInFlight uint64   // records that all members together hold; 0 = no limit of its own
-	Order       Order
-	DeadLetter  string         // topic for copies of dead records; "" = they are parked
-	Filters     []HeaderFilter // all must match; others are settled without a delivery
-}
-
-func (s *GroupSpec) fields(f *codec.Fields) {
-	codec.List(f, &s.Topics, patternsMax, func(f *codec.Fields, v *string) { codec.Str(f, v, topic.MaxBytes) })
-	codec.Uint(f, &s.AckWaitMs)
-	codec.Uint(f, &s.MaxDeliver)
-	codec.List(f, &s.BackoffMs, backoffsMax, codec.Uint[uint64])
-	codec.Uint(f, &s.MaxInFlight)
-	codec.Uint(f, &s.Order)
-	codec.Str(f, &s.DeadLetter, topic.MaxBytes)
-	codec.Structs(f, &s.Filters, filtersMax, (*HeaderFilter).fields)
-}
-
-// Order says in which order records of a group are delivered.
-type Order uint8
-
-// Orders.
-const (
-	OrderNone Order = 0
-	OrderKey  Order = 1 // records of one key go to one member at a time, one after the other
-)
-
-// HeaderFilter is a header that a record must have to be delivered.
-type HeaderFilter struct{ Name, Value string }
-
-func (r *HeaderFilter) fields(f *codec.Fields) {
-	codec.Str(f, &r.Name, filterBytes)
-	codec.Str(f, &r.Value, filterBytes)
-}
 
 // GroupCreate creates a group. If a group with the same settings exists, it succeeds. Start and Value are as in
 // Subscribe.
@@ -150,15 +112,15 @@ func (m *GroupDelete) fields(f *codec.Fields) { codec.Str(f, &m.Name, topic.MaxB
 type GroupPosition struct {
 	Topic     string
 	Partition uint32
-	AckFloor  int64  // every record below is settled
-	End       int64  // next offset to be written
-	Pending   uint64 // records that are not settled
-	Retries   uint64 // deliveries that failed
-	Parked    uint64 // parked records
-	Lost      uint64 // records that retention took before they were settled
-	Replayed  uint64 // dead records that are to be delivered again; also below the ack floor
-	OldestMs  int64  // append time of the record at the ack floor; 0 = none, or not looked up
-	AgeMs     int64  // how long ago that was
+	AckFloor  int64     // every record below is settled
+	End       int64     // next offset to be written
+	Pending   uint64    // records that are not settled
+	Retries   uint64    // deliveries that failed
+	Parked    uint64    // parked records
+	Lost      uint64    // records that retention took before they were settled
+	Replayed  uint64    // dead records that are to be delivered again; also below the ack floor
+	Oldest    time.Time // append time of the record at the ack floor; zero = none, or not looked up
+	AgeMs     int64     // how long ago that was
 }
 
 func (p *GroupPosition) fields(f *codec.Fields) {
@@ -169,14 +131,14 @@ func (p *GroupPosition) fields(f *codec.Fields) {
 	for _, v := range []*uint64{&p.Pending, &p.Retries, &p.Parked, &p.Lost, &p.Replayed} {
 		codec.Uint(f, v)
 	}
-	f.Int(&p.OldestMs)
+	f.Time(&p.Oldest)
 	f.Int(&p.AgeMs)
 }
 
 // GroupInfo describes a group.
 type GroupInfo struct {
 	Name      string
-	CreatedMs int64
+	Created   time.Time
 	CreatedBy string
 	Spec      GroupSpec
 	Paused    bool
@@ -185,7 +147,7 @@ type GroupInfo struct {
 
 func (g *GroupInfo) fields(f *codec.Fields) {
 	codec.Str(f, &g.Name, topic.MaxBytes)
-	f.Int(&g.CreatedMs)
+	f.Time(&g.Created)
 	codec.Str(f, &g.CreatedBy, identityBytes)
 	f.Struct(g.Spec.fields)
 	f.Bool(&g.Paused)
@@ -264,15 +226,6 @@ func (m *GroupAlter) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Mask)
 	f.Struct(m.Spec.fields)
 }
-
-// Bits of GroupAlter.Mask.
-const (
-	AlterAckWait uint8 = 1 << iota
-	AlterMaxDeliver
-	AlterBackoff
-	AlterDeadLetter
-	AlterMaxInFlight
-)
 
 // GroupReset moves a group to other positions. Start and Value are as in Subscribe.
 type GroupReset struct {

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"time"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -45,21 +47,21 @@ func (r *Right) fields(f *codec.Fields) {
 
 // Identity answers WhoAmI.
 type Identity struct {
-	Principal   string
-	Serial      string // lower-case hex
-	Issuer      string
-	SPKI        string // hex SHA-256
-	NotAfterMs  int64
-	TLSVersion  string
-	Cipher      string
-	Group       string // key-exchange group
-	PostQuantum bool
-	Resumed     bool
-	PolicyVer   uint64
-	Rights      []Right
-	Node        string
-	RemoteAddr  string
-	Require     Requirements
+	Principal     string
+	Serial        string // lower-case hex
+	Issuer        string
+	SPKI          string // hex SHA-256
+	NotAfter      time.Time
+	TLSVersion    string
+	Cipher        string
+	Group         string // key-exchange group
+	PostQuantum   bool
+	Resumed       bool
+	PolicyVersion uint64
+	Rights        []Right
+	Node          string
+	RemoteAddr    string
+	Require       Requirements
 }
 
 func (*Identity) Kind() Kind { return KindIdentity }
@@ -68,13 +70,13 @@ func (m *Identity) fields(f *codec.Fields) {
 	codec.Str(f, &m.Serial, fingerprintBytes)
 	f.Text(&m.Issuer, issuerBytes)
 	codec.Str(f, &m.SPKI, fingerprintBytes)
-	f.Int(&m.NotAfterMs)
+	f.Time(&m.NotAfter)
 	codec.Str(f, &m.TLSVersion, nameBytes)
 	codec.Str(f, &m.Cipher, nameBytes)
 	codec.Str(f, &m.Group, nameBytes)
 	f.Bool(&m.PostQuantum)
 	f.Bool(&m.Resumed)
-	codec.Uint(f, &m.PolicyVer)
+	codec.Uint(f, &m.PolicyVersion)
 	codec.Structs(f, &m.Rights, rightsMax, (*Right).fields)
 	codec.Str(f, &m.Node, nameBytes)
 	f.Text(&m.RemoteAddr, addressBytes)

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // fill says what stands in each number, text and list of a message.
@@ -41,6 +43,14 @@ func (f fill) message(k protocol.Kind) protocol.Message {
 }
 
 func (f fill) value(v reflect.Value) {
+	switch p := v.Addr().Interface().(type) {
+	case *time.Time:
+		*p = codec.TimeOf(f.int())
+		return
+	case *time.Duration:
+		*p = codec.DurationOf(f.uint())
+		return
+	}
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"math"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -91,22 +92,22 @@ type ScheduledRecord struct {
 	ID        uint64
 	Topic     string // "" = it was deleted, and the record goes when it is due
 	Partition uint32
-	DueMs     int64
-	CreatedMs int64
+	Due       time.Time
+	Created   time.Time
 	Publisher string
-	Postponed string // why it was not delivered when it was due
-	NextMs    int64  // when delivery is tried
+	Postponed string    // why it was not delivered when it was due
+	Next      time.Time // when delivery is tried
 }
 
 func (r *ScheduledRecord) fields(f *codec.Fields) {
 	codec.Uint(f, &r.ID)
 	codec.Str(f, &r.Topic, topic.MaxBytes)
 	codec.Uint(f, &r.Partition)
-	f.Int(&r.DueMs)
-	f.Int(&r.CreatedMs)
+	f.Time(&r.Due)
+	f.Time(&r.Created)
 	codec.Str(f, &r.Publisher, identityBytes)
 	f.Text(&r.Postponed, textBytes)
-	f.Int(&r.NextMs)
+	f.Time(&r.Next)
 }
 
 // Schedules answers ScheduleList. More is set when the list goes on behind the last id.

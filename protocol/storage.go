@@ -1,6 +1,10 @@
 package protocol
 
 import (
+	"cmp"
+	"fmt"
+	"time"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -90,11 +94,18 @@ type SegmentState uint8
 // States of segments.
 const (
 	SegmentActive    SegmentState = 1 // being filled
-	SegmentSealing   SegmentState = 2 // cut, on its way to the disk
+	SegmentSealing   SegmentState = 2 // complete, but not sealed yet
 	SegmentSealed    SegmentState = 3 // immutable
 	SegmentDamaged   SegmentState = 4 // sealed, and known to be damaged: Fault says how
 	SegmentRepairing SegmentState = 5 // damaged, and being fetched from another node
 )
+
+var segmentStateNames = map[SegmentState]string{SegmentActive: "active", SegmentSealing: "sealing",
+	SegmentSealed: "sealed", SegmentDamaged: "damaged", SegmentRepairing: "repairing"}
+
+func (s SegmentState) String() string {
+	return cmp.Or(segmentStateNames[s], fmt.Sprintf("state %d", uint8(s)))
+}
 
 // SegmentInfo describes a segment.
 type SegmentInfo struct {
@@ -111,9 +122,9 @@ type SegmentInfo struct {
 	Records    uint64
 	Bytes      uint64 // of stored batches
 	DiskBytes  uint64
-	Digest     string // of its batches, whatever their order, hex; the same on every replica
-	CheckedMs  int64  // when it was read whole the last time, unix ms; 0 = never
-	Fault      string // what that found; "" = nothing
+	Digest     string    // of its batches, whatever their order, hex; the same on every replica
+	Checked    time.Time // when it was read whole the last time; zero = never
+	Fault      string    // what that found; "" = nothing
 	Files      []SegmentFile
 }
 
@@ -132,7 +143,7 @@ func (s *SegmentInfo) fields(f *codec.Fields) {
 	codec.Uint(f, &s.Bytes)
 	codec.Uint(f, &s.DiskBytes)
 	codec.Str(f, &s.Digest, digestBytes)
-	f.Int(&s.CheckedMs)
+	f.Time(&s.Checked)
 	f.Text(&s.Fault, textBytes)
 	codec.Structs(f, &s.Files, filesMax, (*SegmentFile).fields)
 }
@@ -182,8 +193,8 @@ type ExtentInfo struct {
 	Base      int64
 	Next      int64
 	Bytes     uint64
-	FirstMs   int64 // append times of the first and the last batch
-	LastMs    int64
+	First     time.Time // append times of the first and the last batch
+	Last      time.Time
 }
 
 func (e *ExtentInfo) fields(f *codec.Fields) {
@@ -191,8 +202,8 @@ func (e *ExtentInfo) fields(f *codec.Fields) {
 	f.Int(&e.Base)
 	f.Int(&e.Next)
 	codec.Uint(f, &e.Bytes)
-	f.Int(&e.FirstMs)
-	f.Int(&e.LastMs)
+	f.Time(&e.First)
+	f.Time(&e.Last)
 }
 
 // StorageVerify asks to read a segment whole now and to compare it with what was sealed, at most so many bytes a
@@ -229,25 +240,25 @@ func (m *StorageScrubbed) fields(f *codec.Fields) { f.Struct(m.Scrub.fields) }
 
 // ScrubInfo is how far the scrub is.
 type ScrubInfo struct {
-	Segment        string // being read; "" = none
-	AskedMs        int64  // when a pass was asked for; 0 = never since the start
-	OldestMs       int64  // of the last checks; 0 = nothing is sealed
-	Due            uint32 // sealed segments that wait to be read
+	Segment        string    // being read; "" = none
+	Asked          time.Time // when a pass was asked for; zero = never since the start
+	Oldest         time.Time // of the last checks; zero = nothing is sealed
+	Due            uint32    // sealed segments that wait to be read
 	DueBytes       uint64
 	Sealed         uint32
 	Damaged        uint32
 	BytesPerSecond uint64
-	IntervalMs     uint64
+	Interval       time.Duration
 }
 
 func (s *ScrubInfo) fields(f *codec.Fields) {
 	codec.Str(f, &s.Segment, segmentNameBytes)
-	f.Int(&s.AskedMs)
-	f.Int(&s.OldestMs)
+	f.Time(&s.Asked)
+	f.Time(&s.Oldest)
 	codec.Uint(f, &s.Due)
 	codec.Uint(f, &s.DueBytes)
 	codec.Uint(f, &s.Sealed)
 	codec.Uint(f, &s.Damaged)
 	codec.Uint(f, &s.BytesPerSecond)
-	codec.Uint(f, &s.IntervalMs)
+	f.Duration(&s.Interval)
 }

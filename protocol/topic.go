@@ -109,6 +109,7 @@ const (
 	AlterMaxAge
 	AlterMaxBytes
 	AlterMaxRecords
+	AlterTopicAll = AlterMaxRecords<<1 - 1
 )
 
 // TopicDelete removes a topic and its records. Incarnation 0 = any.

@@ -5,11 +5,13 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"flag"
+	"math"
 	"os"
 	"reflect"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -37,14 +39,35 @@ type field struct {
 
 var capital = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])`)
 
-// wireName turns PolicyVer into policy_ver.
-func wireName(s string) string {
-	return strings.ToLower(capital.ReplaceAllString(s, "${1}${3}_${2}${4}"))
+// wireName is the name of a field in PROTOCOL.md.
+func wireName(f reflect.StructField) string {
+	name := strings.ToLower(capital.ReplaceAllString(f.Name, "${1}${3}_${2}${4}"))
+	if strings.Contains(f.Type.String(), "time.") {
+		name += "_ms"
+	}
+	return strings.Replace(name, "policy_version", "policy_ver", 1)
+}
+
+// onWire returns the number that stands for a time or a duration, and other values unchanged.
+func onWire(v reflect.Value) reflect.Value {
+	switch x := v.Interface().(type) {
+	case time.Time:
+		if x.IsZero() {
+			return reflect.ValueOf(int64(0))
+		}
+		return reflect.ValueOf(x.UnixMilli())
+	case time.Duration:
+		if x == math.MaxInt64 {
+			return reflect.ValueOf(uint64(math.MaxUint64))
+		}
+		return reflect.ValueOf(uint64(x.Milliseconds()))
+	}
+	return v
 }
 
 // describe puts a value in words.
 func describe(name string, v reflect.Value) field {
-	switch v.Kind() {
+	switch v = onWire(v); v.Kind() {
 	case reflect.Struct:
 		return field{name, "array", describeFields(v)}
 	case reflect.String:
@@ -71,7 +94,7 @@ func describe(name string, v reflect.Value) field {
 func describeFields(v reflect.Value) []field {
 	fs := []field{}
 	for i := range v.NumField() {
-		fs = append(fs, describe(wireName(v.Type().Field(i).Name), v.Field(i)))
+		fs = append(fs, describe(wireName(v.Type().Field(i)), v.Field(i)))
 	}
 	return fs
 }

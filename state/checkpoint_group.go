@@ -59,7 +59,7 @@ func appendGroupItem(dst []byte, g *Group) []byte {
 	dst = codec.AppendUint(codec.AppendUint(dst, uint64(g.ID)), uint64(g.CreatedMs))
 	dst = codec.AppendStr(codec.AppendStr(dst, g.CreatedBy), g.DeadLetterBy)
 	dst = codec.AppendUint(codec.AppendBool(dst, g.Paused), g.Resets)
-	return codec.AppendFields(dst, g.Spec.fields)
+	return codec.AppendFields(dst, g.Spec.StoredFields)
 }
 
 // items writes the cursor and what is known of its records.

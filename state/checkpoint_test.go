@@ -123,7 +123,7 @@ func TestCheckpointGolden(t *testing.T) {
 
 // goldenGroups makes groups of which every kind of item is in a checkpoint.
 func goldenGroups(t *testing.T) [][]byte {
-	all := groupSpec(t, ">")
+	all := groupSpec(">")
 	all.Topics = fullSpec().Topics
 	settle := state.Settle{Group: "billing", ID: 1, Items: []state.Settlement{
 		{Op: state.SettleAck, Partition: 2, Offset: 0, Count: 2},

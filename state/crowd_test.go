@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -78,7 +79,7 @@ func growAll(t *testing.T, m *state.Machine, n int) {
 		at++
 		e.Reset()
 		cmd := state.AppendAlterTopic(nil,
-			&state.AlterTopic{Name: crowdName(i), Mask: state.AlterPartitions, Spec: state.Spec{Partitions: 2},
+			&state.AlterTopic{Name: crowdName(i), Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: 2},
 				By: "spiffe://example.org/client/maker"})
 		if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
 			t.Fatal(err, e.Results)

@@ -14,6 +14,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -124,7 +126,7 @@ func (r *randomLog) group() []byte {
 	}
 	spec := fullSpec()
 	p, _ := topic.ParsePattern([]string{"*", "t1", "t2"}[r.IntN(3)])
-	if spec.Topics[0] = p; !p.Match("t3") {
+	if spec.Topics[0] = p.String(); !p.Match("t3") {
 		spec.DeadLetter = "t3"
 	}
 	g, ok := r.view.Group(name)
@@ -133,7 +135,8 @@ func (r *randomLog) group() []byte {
 		return state.AppendCreateGroup(nil, &state.CreateGroup{Name: name, Spec: spec, Starts: starts, By: "x"})
 	case n == 1:
 		return state.AppendAlterGroup(nil,
-			&state.AlterGroup{Name: name, Mask: uint8(r.IntN(64)), Spec: state.GroupSpec{AckWaitMs: r.Uint64N(3)},
+			&state.AlterGroup{Name: name, Mask: uint8(r.IntN(64)),
+				Spec:   state.GroupSpec{AckWait: codec.DurationOf(r.Uint64N(3))},
 				Paused: r.IntN(2) == 0})
 	case n == 2:
 		return state.AppendResetGroup(nil, &state.ResetGroup{Name: name, ID: g.ID, Resets: g.Resets, Starts: starts})
@@ -154,7 +157,7 @@ func (r *randomLog) dead(g *state.Group) []byte {
 	if r.IntN(3) == 0 {
 		c := state.PurgeDead{Group: g.Name, ID: g.ID, Items: []state.Span{{Position: place(), Count: r.Uint64N(9)}}}
 		if r.IntN(2) == 0 {
-			c.DeadLetter = g.Spec.DeadLetter
+			c.DeadLetter = g.Spec.DeadLetterTopic()
 		}
 		return state.AppendPurgeDead(nil, &c)
 	}
@@ -440,8 +443,8 @@ func TestDigestSeesEverything(t *testing.T) {
 	add("member with a key", base[9], base[11])
 	add("group", base[1], base[14])
 	for _, value := range []string{"eu", "us"} {
-		spec := groupSpec(t, "orders.eu")
-		spec.Filters = []state.HeaderFilter{{Name: "region", Value: value}}
+		spec := groupSpec("orders.eu")
+		spec.Filters = []protocol.HeaderFilter{{Name: "region", Value: value}}
 		add("group with a filter on "+value, base[1],
 			state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: spec}))
 	}
@@ -456,7 +459,7 @@ func TestDigestSeesEverything(t *testing.T) {
 	} {
 		s.Partition, s.Count = 1, 1
 		add(fmt.Sprintf("settlement %d", i), base[1], publish(1, "w", 1, 0, 0, 2),
-			state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(t, "orders.eu")}),
+			state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("orders.eu")}),
 			state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}}))
 	}
 	add("ticket key", base[9], base[11], base[12])

@@ -9,10 +9,11 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // every is one command of each kind, with every field set.
@@ -109,17 +110,10 @@ func every() [][]byte {
 }
 
 func fullSpec() state.GroupSpec {
-	var list []topic.Pattern
-	for _, s := range []string{"orders.eu", "bills.>"} {
-		p, err := topic.ParsePattern(s)
-		if err != nil {
-			panic(err)
-		}
-		list = append(list, p)
-	}
-	return state.GroupSpec{Topics: list, KeyOrder: true, AckWaitMs: 30_000, MaxDeliver: 5,
-		BackoffMs: []uint64{1_000, 30_000}, DeadLetter: "dead.billing", MaxInFlight: 1_000,
-		Filters: []state.HeaderFilter{{Name: "region", Value: "eu"}, {Name: "size", Value: ""}}}
+	return state.GroupSpec{Topics: []string{"orders.eu", "bills.>"}, Order: protocol.OrderKey,
+		AckWait: 30 * time.Second, MaxDeliver: 5,
+		Backoff: []time.Duration{time.Second, 30 * time.Second}, DeadLetter: "dead.billing", MaxInFlight: 1_000,
+		Filters: []protocol.HeaderFilter{{Name: "region", Value: "eu"}, {Name: "size", Value: ""}}}
 }
 
 func entryOf(cmds ...[]byte) []byte {

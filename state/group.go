@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -13,80 +14,19 @@ import (
 // GroupID identifies one creation of a group; ids are never reused.
 type GroupID uint64
 
-// GroupSpec are the settings of a group.
-type GroupSpec struct {
-	Topics      []topic.Pattern // whose partitions it consumes; no two are equal
-	KeyOrder    bool            // records of one key go to one member at a time
-	AckWaitMs   uint64          // how long a member may hold a record
-	MaxDeliver  uint64          // deliveries of a record before it is dead; 0 = no end
-	BackoffMs   []uint64        // delay before delivery 2, 3, ...; the last one stays; none = at once
-	DeadLetter  topic.Name      // topic for copies of dead records; "" = they are parked
-	MaxInFlight uint64          // records that all members together hold at most; 0 = no limit of its own
-	Filters     []HeaderFilter  // all must match; by name, none twice
-}
-
-// fields lists the settings for commands and checkpoints.
-func (s *GroupSpec) fields(f *codec.Fields) {
-	codec.List(f, &s.Topics, groupTopicsMax, patternField)
-	f.Bool(&s.KeyOrder)
-	codec.Uint(f, &s.AckWaitMs)
-	codec.Uint(f, &s.MaxDeliver)
-	codec.List(f, &s.BackoffMs, groupBackoffMax, codec.Uint[uint64])
-	codec.Str(f, &s.DeadLetter, topic.MaxBytes)
-	codec.Uint(f, &s.MaxInFlight)
-	codec.Pairs(f, &s.Filters, groupFilterMax, func(f *codec.Fields, h *HeaderFilter) {
-		codec.Str(f, &h.Name, filterBytesMax)
-		codec.Str(f, &h.Value, filterBytesMax)
-	})
-}
-
-func patternField(f *codec.Fields, p *topic.Pattern) {
-	text := p.String()
-	codec.Str(f, &text, topic.MaxBytes)
-	if f.Reading() {
-		parsed, err := topic.ParsePattern(text)
-		f.Require(err == nil, err)
-		*p = parsed
-	}
-}
-
-// HeaderFilter is a header that a record must have to be delivered.
-type HeaderFilter = protocol.HeaderFilter
-
-func (s *GroupSpec) equal(o *GroupSpec) bool {
-	return slices.Equal(s.Topics, o.Topics) && s.KeyOrder == o.KeyOrder && s.AckWaitMs == o.AckWaitMs &&
-		s.MaxDeliver == o.MaxDeliver &&
-		slices.Equal(s.BackoffMs, o.BackoffMs) && s.DeadLetter == o.DeadLetter && s.MaxInFlight == o.MaxInFlight &&
-		slices.Equal(s.Filters, o.Filters)
-}
-
-// Matches reports whether the group consumes a topic.
-func (s *GroupSpec) Matches(name topic.Name) bool {
-	return name != scheduleTopic && slices.ContainsFunc(s.Topics, func(p topic.Pattern) bool { return p.Match(name) })
-}
-
-// Knows reports whether the group has a cursor for partitions of a topic: one that it consumes, or its dead-letter
-// topic.
-func (s *GroupSpec) Knows(name topic.Name) bool { return name == s.DeadLetter || s.Matches(name) }
-
-// Limits of a group's settings.
-const (
-	groupTopicsMax  = 64
-	groupBackoffMax = 32
-	groupFilterMax  = 16
-	filterBytesMax  = 255
-	durationMsMax   = DelayMsMax
-)
+// GroupSpec holds the settings of a group. In the state, the ack wait is set and the filters are sorted by name.
+type GroupSpec = protocol.GroupSpec
 
 // DelayMsMax is the longest delay of a delivery, and the longest time to acknowledge one: a year.
 const DelayMsMax = 365 * 24 * 3_600_000
 
-// Fault returns what is wrong with the settings, or "".
-func (s *GroupSpec) Fault() string {
+// GroupProblem returns what is wrong with the settings, or "".
+func GroupProblem(s *GroupSpec) string {
+	tooLong := func(d time.Duration) bool { return d.Milliseconds() > DelayMsMax }
 	switch {
 	case len(s.Topics) == 0:
 		return "a group needs a topic"
-	case s.AckWaitMs == 0 || s.AckWaitMs > durationMsMax:
+	case s.AckWait == 0 || tooLong(s.AckWait):
 		return "the ack wait must be from 1 ms to a year"
 	}
 	for i, p := range s.Topics {
@@ -94,7 +34,7 @@ func (s *GroupSpec) Fault() string {
 			return fmt.Sprintf("topic %s is listed twice", p)
 		}
 	}
-	if slices.ContainsFunc(s.BackoffMs, func(ms uint64) bool { return ms > durationMsMax }) {
+	if slices.ContainsFunc(s.Backoff, tooLong) {
 		return "a delay is longer than a year"
 	}
 	for i, f := range s.Filters {
@@ -105,10 +45,10 @@ func (s *GroupSpec) Fault() string {
 	if s.DeadLetter == "" {
 		return ""
 	}
-	if _, err := topic.ParseName(string(s.DeadLetter)); err != nil {
+	if _, err := topic.ParseName(s.DeadLetter); err != nil {
 		return err.Error()
 	}
-	if s.Matches(s.DeadLetter) {
+	if s.Matches(s.DeadLetterTopic()) {
 		return fmt.Sprintf("the group would consume its own dead letters in %s", s.DeadLetter)
 	}
 	return ""
@@ -166,24 +106,15 @@ func AppendCreateGroup(dst []byte, c *CreateGroup) []byte { return encode(dst, k
 
 func (c *CreateGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
-	c.Spec.fields(f)
+	c.Spec.StoredFields(f)
 	codec.UintMax(f, &c.Start, uint64(StartAtEarliest))
 	codec.Packed(f, &c.Starts, PositionsMax, (*Position).fields)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.GroupsMax)
 }
 
-// Bits of AlterGroup.Mask: those of protocol.GroupAlter, and one for Paused.
-const (
-	AlterAckWait     = protocol.AlterAckWait
-	AlterMaxDeliver  = protocol.AlterMaxDeliver
-	AlterBackoff     = protocol.AlterBackoff
-	AlterDeadLetter  = protocol.AlterDeadLetter
-	AlterMaxInFlight = protocol.AlterMaxInFlight
-	AlterPaused      = protocol.AlterMaxInFlight << 1
-
-	alterGroupAll = AlterAckWait | AlterMaxDeliver | AlterBackoff | AlterDeadLetter | AlterMaxInFlight | AlterPaused
-)
+// AlterPaused is the bit of AlterGroup.Mask for Paused. The others are those of protocol.GroupAlter.
+const AlterPaused uint8 = 1 << 5
 
 // AlterGroup changes the settings in Mask. Topics, order and filters cannot change.
 type AlterGroup struct {
@@ -199,8 +130,8 @@ func AppendAlterGroup(dst []byte, c *AlterGroup) []byte { return encode(dst, kin
 
 func (c *AlterGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
-	codec.UintMax(f, &c.Mask, uint64(alterGroupAll))
-	c.Spec.fields(f)
+	codec.UintMax(f, &c.Mask, uint64(protocol.AlterGroupAll|AlterPaused))
+	c.Spec.StoredFields(f)
 	f.Bool(&c.Paused)
 	codec.Str(f, &c.By, principalBytesMax)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -75,11 +76,11 @@ func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 }
 
 // literals returns the names, sorted, if no pattern has a wildcard.
-func literals(patterns []topic.Pattern) ([]topic.Name, bool) {
+func literals(patterns []string) ([]topic.Name, bool) {
 	names := make([]topic.Name, 0, len(patterns))
 	for _, p := range patterns {
-		name, ok := p.Literal()
-		if !ok {
+		name, err := topic.ParseName(p)
+		if err != nil {
 			return nil, false
 		}
 		names = append(names, name)
@@ -92,11 +93,11 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
-	if fault := c.Spec.Fault(); fault != "" {
+	if fault := GroupProblem(&c.Spec); fault != "" {
 		return Result{Status: StatusInvalid, Text: fault}
 	}
 	if g, ok := m.next.Group(c.Name); ok {
-		if g.Spec.equal(&c.Spec) {
+		if g.Spec.Same(&c.Spec) {
 			return Result{Status: StatusOK}
 		}
 		return Result{Status: StatusExists,
@@ -146,43 +147,24 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 		return r
 	}
 	g := *old
-	c.merge(&g)
-	if fault := g.Spec.Fault(); fault != "" {
-		return Result{Status: StatusInvalid, Text: fault}
-	}
-	if c.Mask&AlterDeadLetter != 0 {
-		g.DeadLetterBy = c.By
-	}
-	if g.Spec.DeadLetter != old.Spec.DeadLetter {
-		m.flushCursors()
-		m.forgetDeadLetters(old)
-	}
-	if g.Paused != old.Paused || g.DeadLetterBy != old.DeadLetterBy || !g.Spec.equal(&old.Spec) {
-		m.setGroup(&g, e)
-	}
-	return r
-}
-
-// merge replaces the masked settings.
-func (c *AlterGroup) merge(g *Group) {
-	if c.Mask&AlterAckWait != 0 {
-		g.Spec.AckWaitMs = c.Spec.AckWaitMs
-	}
-	if c.Mask&AlterMaxDeliver != 0 {
-		g.Spec.MaxDeliver = c.Spec.MaxDeliver
-	}
-	if c.Mask&AlterBackoff != 0 {
-		g.Spec.BackoffMs = c.Spec.BackoffMs
-	}
-	if c.Mask&AlterDeadLetter != 0 {
-		g.Spec.DeadLetter = c.Spec.DeadLetter
-	}
-	if c.Mask&AlterMaxInFlight != 0 {
-		g.Spec.MaxInFlight = c.Spec.MaxInFlight
-	}
+	g.Spec.Merge(&c.Spec, c.Mask)
 	if c.Mask&AlterPaused != 0 {
 		g.Paused = c.Paused
 	}
+	if fault := GroupProblem(&g.Spec); fault != "" {
+		return Result{Status: StatusInvalid, Text: fault}
+	}
+	if c.Mask&protocol.AlterDeadLetter != 0 {
+		g.DeadLetterBy = c.By
+	}
+	if g.Spec.DeadLetterTopic() != old.Spec.DeadLetterTopic() {
+		m.flushCursors()
+		m.forgetDeadLetters(old)
+	}
+	if g.Paused != old.Paused || g.DeadLetterBy != old.DeadLetterBy || !g.Spec.Same(&old.Spec) {
+		m.setGroup(&g, e)
+	}
+	return r
 }
 
 func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
@@ -243,7 +225,7 @@ func (m *Machine) forget(g *Group, t *Topic) {
 
 // forgetDeadLetters drops the group's cursors in its dead-letter topic.
 func (m *Machine) forgetDeadLetters(g *Group) {
-	if t, ok := m.next.Topic(g.Spec.DeadLetter); ok {
+	if t, ok := m.next.Topic(g.Spec.DeadLetterTopic()); ok {
 		m.forget(g, t)
 	}
 }

@@ -5,26 +5,18 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-func patterns(t testing.TB, list ...string) (out []topic.Pattern) {
-	for _, s := range list {
-		p, err := topic.ParsePattern(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		out = append(out, p)
-	}
-	return out
-}
-
-func groupSpec(t testing.TB, topics ...string) state.GroupSpec {
-	return state.GroupSpec{Topics: patterns(t, topics...), AckWaitMs: 30_000}
+func groupSpec(topics ...string) state.GroupSpec {
+	return state.GroupSpec{Topics: topics, AckWait: 30 * time.Second}
 }
 
 // settlement reads one settlement: "ack|retry|dead PARTITION OFFSET [count=N attempt=N delay=N reason=S target=P]".
@@ -52,16 +44,16 @@ func (s *scene) settlement(a args) state.Settlement {
 
 // group are the lines about groups.
 func (s *scene) group(name string, a args) []byte {
-	spec := state.GroupSpec{AckWaitMs: a.num("wait", 30_000), MaxDeliver: a.num("max", 0),
-		DeadLetter: topic.Name(a.text("dead", "")), MaxInFlight: a.num("flight", 0)}
+	spec := state.GroupSpec{AckWait: codec.DurationOf(a.num("wait", 30_000)), MaxDeliver: a.num("max", 0),
+		DeadLetter: a.text("dead", ""), MaxInFlight: a.num("flight", 0)}
 	if text, ok := a.vals["filters"]; ok {
 		for pair := range strings.SplitSeq(text, ",") {
 			header, value, _ := strings.Cut(pair, ":")
-			spec.Filters = append(spec.Filters, state.HeaderFilter{Name: header, Value: value})
+			spec.Filters = append(spec.Filters, protocol.HeaderFilter{Name: header, Value: value})
 		}
 	}
 	if list, ok := a.vals["topics"]; ok {
-		spec.Topics = patterns(s.t, strings.Split(list, ",")...)
+		spec.Topics = strings.Split(list, ",")
 	}
 	switch name {
 	case "group":
@@ -70,10 +62,10 @@ func (s *scene) group(name string, a args) []byte {
 	case "altergroup":
 		mask := state.AlterPaused
 		if _, ok := a.vals["max"]; ok {
-			mask |= state.AlterMaxDeliver
+			mask |= protocol.AlterMaxDeliver
 		}
 		if _, ok := a.vals["dead"]; ok {
-			mask |= state.AlterDeadLetter
+			mask |= protocol.AlterDeadLetter
 		}
 		return state.AppendAlterGroup(nil,
 			&state.AlterGroup{Name: topic.Name(a.pos[0]), Mask: mask, Spec: spec, Paused: a.text("paused", "") == "yes",
@@ -162,7 +154,7 @@ func TestDeadLetter(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	from, to := l.create("orders", 1)[0], l.create("dead", 1)[0]
 	l.apply(publish(from, "w", 1, 0, 0, 3))
-	spec := groupSpec(t, "orders")
+	spec := groupSpec("orders")
 	spec.DeadLetter = "dead"
 	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: spec, By: "test"}))
 	records, info := blob(1, "poison")
@@ -200,7 +192,7 @@ func TestGroupsWhileApplying(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	part := l.create("t", 1)[0]
 	rounds := uint64(lane.Pick(300, 1_000, 30_000))
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(t, "t"), By: "test"}))
+	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	l.apply(publish(part, "p", 1, 0, 0, 1))
 	done := make(chan error, 1)
 	go func() {
@@ -237,7 +229,7 @@ func TestFloorAtBlocks(t *testing.T) {
 		for seq := range uint64(5) {
 			l.apply(publish(part, "p", 1, 0, seq*30_000, 30_000))
 		}
-		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(t, "t"), By: "test"}))
+		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 		for _, ack := range []state.Settlement{{Offset: 1, Count: uint32(end - 1)}, {Offset: 0, Count: 1}} {
 			ack.Op, ack.Partition = state.SettleAck, part
 			l.apply(state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
@@ -261,7 +253,7 @@ func manyGroups(t testing.TB, n int) *log {
 		}
 		name := topic.Name(fmt.Sprintf("group.number.%d", i))
 		for _, r := range l.apply(state.AppendCreateGroup(nil,
-			&state.CreateGroup{Name: name, Spec: groupSpec(t, "t"), By: "spiffe://example.org/client/maker"}),
+			&state.CreateGroup{Name: name, Spec: groupSpec("t"), By: "spiffe://example.org/client/maker"}),
 			state.AppendSettle(nil, &state.Settle{Group: name, ID: state.GroupID(i + 1), Items: items})) {
 			if r.Status != state.StatusOK {
 				t.Fatal(r)
@@ -311,7 +303,7 @@ func TestManyGroups(t *testing.T) {
 func TestGroupsOutliveTopics(t *testing.T) {
 	for n := range uint32(16) {
 		l := newLog(t, state.Limits{})
-		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(t, ">")}))
+		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
 		for _, id := range append(l.create("gone", 1+n%4), l.create("stays", 1+n/4)...) {
 			if n < 4 && id > topic.PartitionID(1+n%4) {
 				break // of the topic that stays nothing was settled
@@ -341,7 +333,7 @@ func TestGroupStart(t *testing.T) {
 		floor topic.Offset
 	}{{state.StartAtEnd, 5}, {state.StartAtEarliest, 2}} {
 		l.apply(state.AppendCreateGroup(nil,
-			&state.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: groupSpec(t, ">"), Start: c.start}))
+			&state.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: groupSpec(">"), Start: c.start}))
 		for n, want := range []topic.Offset{c.floor, 0} {
 			if cur, _ := l.m.View().Cursor(state.GroupID(i+1), parts[n]); cur.AckFloor != want || cur.Lost != 0 {
 				t.Errorf("start %d: partition %d begins with %s, want %d", c.start, n, describeCursor(cur), want)

@@ -57,7 +57,7 @@ func TestGroupModel(t *testing.T) {
 				records: map[topic.Offset]*naiveRecord{}}
 			g.part = g.log.create("t", 1)[0]
 			g.log.apply(state.AppendCreateGroup(nil,
-				&state.CreateGroup{Name: "g", Spec: groupSpec(t, "t"), By: "test"}))
+				&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 			floor := topic.Offset(0)
 			rt.Repeat(map[string]func(*rapid.T){
 				"publish": g.publish,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -272,7 +273,7 @@ func (r *modelRun) growTopic(rt *rapid.T) {
 	r.tick(rt)
 	parts := uint32(len(t.parts)) + rapid.Uint32Range(0, 2).Draw(rt, "more")
 	res := r.apply(state.AppendAlterTopic(nil,
-		&state.AlterTopic{Name: n, Mask: state.AlterPartitions, Spec: state.Spec{Partitions: parts}}))[0]
+		&state.AlterTopic{Name: n, Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: parts}}))[0]
 	if res.Status != state.StatusOK {
 		rt.Fatalf("grow %s: %+v", n, res)
 	}

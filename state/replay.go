@@ -133,7 +133,7 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 		return cur.replayParked(at)
 	}
 	letters := m.parts[item.DeadLetter.Partition]
-	if letters == nil || letters.name != g.Spec.DeadLetter ||
+	if letters == nil || letters.name != g.Spec.DeadLetterTopic() ||
 		m.settleDeadLetters(g, letters, item.DeadLetter.Offset, 1) == 0 {
 		return false
 	}
@@ -158,7 +158,7 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 	if !ok {
 		return r
 	}
-	if c.DeadLetter != "" && c.DeadLetter != g.Spec.DeadLetter {
+	if c.DeadLetter != "" && c.DeadLetter != g.Spec.DeadLetterTopic() {
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s has another dead-letter topic by now; look at its dead records again", c.Group)}
 	}

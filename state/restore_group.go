@@ -79,13 +79,13 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 	g := &Group{Name: topic.Name(c.Str(topic.MaxBytes)), ID: GroupID(c.Uint()), CreatedMs: int64(c.UintMax(timeMsMax)),
 		CreatedBy: string(c.Str(principalBytesMax)), DeadLetterBy: string(c.Str(principalBytesMax)),
 		Paused: c.Bool(), Resets: c.Uint()}
-	if codec.ReadFields(c, g.Spec.fields); c.Err() != nil {
+	if codec.ReadFields(c, g.Spec.StoredFields); c.Err() != nil {
 		return nil
 	}
 	if _, err := topic.ParseName(string(g.Name)); err != nil {
 		return checkpointError("%w", err)
 	}
-	if fault := g.Spec.Fault(); fault != "" {
+	if fault := GroupProblem(&g.Spec); fault != "" {
 		return checkpointError("group %q: %s", g.Name, fault)
 	}
 	at := r.groups
@@ -108,8 +108,8 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 	}
 	at, part := r.groups, r.m.parts[key.partition]
 	g := at.ids[key.group]
-	if part == nil || g == nil || !g.Spec.Knows(part.name) || cur.AckFloor > part.next || at.cursors == 0 ||
-		!at.lastKey.before(key) {
+	if part == nil || g == nil || !g.Spec.Matches(part.name) && part.name != g.Spec.DeadLetterTopic() ||
+		cur.AckFloor > part.next || at.cursors == 0 || !at.lastKey.before(key) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
@@ -156,7 +156,7 @@ func (r *restorer) replay(c *codec.Cursor) error {
 }
 
 func (r *restorer) attempt(c *codec.Cursor) error {
-	at, a := readOffset(c), Attempt{Count: c.Uint(), DueMs: int64(c.UintMax(timeMsMax + durationMsMax))}
+	at, a := readOffset(c), Attempt{Count: c.Uint(), DueMs: int64(c.UintMax(timeMsMax + DelayMsMax))}
 	if c.Err() != nil {
 		return nil
 	}

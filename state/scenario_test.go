@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -236,8 +237,8 @@ func ticketCommand(t testing.TB, words []string) []byte {
 
 func mask(a args) (m uint8) {
 	for key, bit := range map[string]uint8{
-		"partitions": state.AlterPartitions, "max_age": state.AlterMaxAge,
-		"max_bytes": state.AlterMaxBytes, "max_records": state.AlterMaxRecords,
+		"partitions": protocol.AlterPartitions, "max_age": protocol.AlterMaxAge,
+		"max_bytes": protocol.AlterMaxBytes, "max_records": protocol.AlterMaxRecords,
 	} {
 		if _, ok := a.vals[key]; ok {
 			m |= bit

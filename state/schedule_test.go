@@ -73,7 +73,7 @@ func TestScheduled(t *testing.T) {
 		}
 		return true
 	})
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(t, ">")}))
+	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
 	expect("a group reads what waits",
 		state.AppendSettle(nil,
 			&state.Settle{Group: "g", ID: 1,

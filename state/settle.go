@@ -40,7 +40,7 @@ func (s *Settlement) fields(f *codec.Fields) {
 	switch s.Op {
 	case SettleAck:
 	case SettleRetry:
-		codec.UintMax(f, &s.DelayMs, durationMsMax)
+		codec.UintMax(f, &s.DelayMs, DelayMsMax)
 		f.Require(s.Count <= countMax, codec.ErrCount)
 	case SettleDead:
 		if f.Reading() {

@@ -105,7 +105,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 // deadLetterPartition returns the partition for a dead letter. It is nil if the topic was deleted, or if the group has
 // another dead-letter topic by now.
 func (m *Machine) deadLetterPartition(g *Group, l *DeadLetter) *partition {
-	if part := m.parts[l.Target]; part != nil && part.name == g.Spec.DeadLetter {
+	if part := m.parts[l.Target]; part != nil && part.name == g.Spec.DeadLetterTopic() {
 		return part
 	}
 	return nil

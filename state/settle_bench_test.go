@@ -12,7 +12,7 @@ func BenchmarkSettle(b *testing.B) {
 	const run = 100
 	l := newLog(b, state.Limits{})
 	part := l.create("t", 1)[0]
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(b, "t"), By: "test"}))
+	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	published, at := uint64(0), topic.Offset(0)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -80,7 +80,7 @@ func TestCreatorsAreLimited(t *testing.T) {
 		}},
 		state.LimitGroups: {state.Limits{Groups: 60}, func(by string) func(topic.Name) []byte {
 			return func(name topic.Name) []byte {
-				return state.AppendCreateGroup(nil, &state.CreateGroup{Name: name, Spec: groupSpec(t, "t"), By: by})
+				return state.AppendCreateGroup(nil, &state.CreateGroup{Name: name, Spec: groupSpec("t"), By: by})
 			}
 		}},
 	} {
@@ -132,7 +132,7 @@ func TestGroupsAreLimited(t *testing.T) {
 			l.apply(publish(part, "p", 1, 0, 0, 1000))
 			for i, by := range []string{"a", "b"} {
 				if r := l.apply(state.AppendCreateGroup(nil,
-					&state.CreateGroup{Name: topic.Name(by), Spec: groupSpec(t, "t"),
+					&state.CreateGroup{Name: topic.Name(by), Spec: groupSpec("t"),
 						By: by}))[0]; r.Status != state.StatusOK {
 					t.Fatal(i, r)
 				}

@@ -54,16 +54,6 @@ func (c *CreateTopic) fields(f *codec.Fields) {
 	codec.Uint(f, &c.PartitionsMax)
 }
 
-// Bits of AlterTopic.Mask, which are those of protocol.TopicAlter.
-const (
-	AlterPartitions = protocol.AlterPartitions
-	AlterMaxAge     = protocol.AlterMaxAge
-	AlterMaxBytes   = protocol.AlterMaxBytes
-	AlterMaxRecords = protocol.AlterMaxRecords
-
-	alterAll = AlterPartitions | AlterMaxAge | AlterMaxBytes | AlterMaxRecords
-)
-
 // AlterTopic changes the settings in Mask. The number of partitions can only grow; records with the same key may then
 // go to another partition.
 type AlterTopic struct {
@@ -81,7 +71,7 @@ func AppendAlterTopic(dst []byte, c *AlterTopic) []byte { return encode(dst, kin
 func (c *AlterTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.Uint(f, &c.Incarnation)
-	codec.UintMax(f, &c.Mask, uint64(alterAll))
+	codec.UintMax(f, &c.Mask, uint64(protocol.AlterTopicAll))
 	c.Spec.fields(f)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.PartitionsMax)

@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -76,16 +77,16 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 
 // merge returns old with the masked fields replaced.
 func (c *AlterTopic) merge(old Spec) Spec {
-	if c.Mask&AlterPartitions != 0 {
+	if c.Mask&protocol.AlterPartitions != 0 {
 		old.Partitions = c.Spec.Partitions
 	}
-	if c.Mask&AlterMaxAge != 0 {
+	if c.Mask&protocol.AlterMaxAge != 0 {
 		old.MaxAgeMs = c.Spec.MaxAgeMs
 	}
-	if c.Mask&AlterMaxBytes != 0 {
+	if c.Mask&protocol.AlterMaxBytes != 0 {
 		old.MaxBytes = c.Spec.MaxBytes
 	}
-	if c.Mask&AlterMaxRecords != 0 {
+	if c.Mask&protocol.AlterMaxRecords != 0 {
 		old.MaxRecords = c.Spec.MaxRecords
 	}
 	return old

@@ -27,6 +27,9 @@ func (p Pattern) Literal() (Name, bool) {
 // Match reports whether p matches n. It does not allocate.
 func (p Pattern) Match(n Name) bool { return match(p.text, string(n)) }
 
+// Match is Pattern.Match for the text of a pattern that ParsePattern has accepted.
+func Match(pattern string, n Name) bool { return match(pattern, string(n)) }
+
 // match compares segment by segment; a segment of name that is a witness (see Covered)
 // equals only wildcards.
 func match(pattern, name string) bool {

@@ -263,7 +263,7 @@ func earlier(a, b time.Time) time.Time {
 }
 
 func settingsOf(g *state.Group) (ackWait time.Duration, maxInFlight int) {
-	return time.Duration(g.Spec.AckWaitMs) * time.Millisecond, int(min(g.Spec.MaxInFlight, 1<<30))
+	return g.Spec.AckWait, int(min(g.Spec.MaxInFlight, 1<<30))
 }
 
 // watchPartitions requests a signal for new records, and reports whether the set of partitions has changed.

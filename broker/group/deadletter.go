@@ -35,13 +35,13 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 	}
 	view := l.options.Replica.View()
 	g, fail := l.group(view)
-	if fail != nil || g.Spec.DeadLetter == "" {
+	if fail != nil || g.Spec.DeadLetterTopic() == "" {
 		return nil
 	}
 	w := &deadLetterWriter{options: l.options, view: view, group: g, records: RecordReader{Log: l.options.Store}}
 	// Who chose the topic must still have the right to publish there.
 	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
-	if t, ok := view.Topic(g.Spec.DeadLetter); ok && subject.Decide(policy.Publish, t.Name).Allow {
+	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && subject.Decide(policy.Publish, t.Name).Allow {
 		w.target = t
 	}
 	return w

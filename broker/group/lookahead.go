@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/group/lease"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -18,7 +19,9 @@ const (
 )
 
 // needsLookahead reports whether the coordinator must read a group's records before it assigns them.
-func needsLookahead(spec *state.GroupSpec) bool { return spec.KeyOrder || len(spec.Filters) > 0 }
+func needsLookahead(spec *state.GroupSpec) bool {
+	return spec.Order == protocol.OrderKey || len(spec.Filters) > 0
+}
 
 // lookahead is the state of a coordinator's reads: it decides by keys and headers. The loop owns it.
 type lookahead struct {
@@ -104,7 +107,7 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 				continue
 			case b.Expired(&r, now) && !known.Redelivered(at), !matches(spec.Filters, r.Headers):
 				marks = append(marks, lease.Skipped)
-			case spec.KeyOrder && r.Key != nil:
+			case spec.Order == protocol.OrderKey && r.Key != nil:
 				marks = append(marks, l.table.KeyMark(r.Key))
 			default:
 				marks = append(marks, lease.Free)
@@ -120,7 +123,7 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 	return marks, nil
 }
 
-func matches(filters []state.HeaderFilter, headers []batch.Header) bool {
+func matches(filters []protocol.HeaderFilter, headers []batch.Header) bool {
 	for _, f := range filters {
 		if !slices.Contains(headers, batch.Header(f)) {
 			return false

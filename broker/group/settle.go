@@ -141,10 +141,10 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
 
 // backoff returns the delay after a delivery attempt: the group's setting, give or take a tenth, up to the maximum.
 func backoff(spec *state.GroupSpec, attempt uint64) uint64 {
-	if len(spec.BackoffMs) == 0 {
+	if len(spec.Backoff) == 0 {
 		return 0
 	}
-	ms := spec.BackoffMs[min(attempt-1, uint64(len(spec.BackoffMs)-1))]
+	ms := uint64(spec.Backoff[min(attempt-1, uint64(len(spec.Backoff)-1))].Milliseconds())
 	return min(ms-ms/10+rand.Uint64N(ms/5+1), state.DelayMsMax)
 }
 

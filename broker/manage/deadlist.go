@@ -57,8 +57,8 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	if p.most == 0 || p.most > deadPageMax {
 		p.most = deadPageMax
 	}
-	for _, pattern := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
-		if !p.subject.DecidePattern(policy.Consume, pattern).Allow {
+	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
+		if pattern, err := topic.ParsePattern(text); err != nil || !p.subject.DecidePattern(policy.Consume, pattern).Allow {
 			p.answer.Hidden = true
 		}
 	}
@@ -82,7 +82,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 // deadPartitions are those in which a group can have dead records, by id.
 func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
 	ids := group.Partitions(view, g)
-	if t, ok := view.Topic(g.Spec.DeadLetter); ok {
+	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok {
 		ids = append(ids, t.Partitions...)
 	}
 	slices.Sort(ids)
@@ -93,7 +93,7 @@ func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
 func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, err error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
-	letters := part.Topic == p.group.Spec.DeadLetter
+	letters := part.Topic == p.group.Spec.DeadLetterTopic()
 	switch {
 	case !letters && cur.ParkedCount() == 0:
 		return false, nil

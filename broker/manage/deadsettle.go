@@ -35,10 +35,10 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 		spans, letters := spansOf(m.Items)
 		purge := state.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
 		if letters { // they are deleted from a topic
-			if fail := c.Allowed(policy.Manage, g.Spec.DeadLetter); fail != nil {
+			if fail := c.Allowed(policy.Manage, g.Spec.DeadLetterTopic()); fail != nil {
 				return nil, fail
 			}
-			purge.DeadLetter = g.Spec.DeadLetter
+			purge.DeadLetter = g.Spec.DeadLetterTopic()
 		}
 		cmd = state.AppendPurgeDead(nil, &purge)
 	default:

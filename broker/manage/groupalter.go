@@ -16,12 +16,10 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	if fail != nil {
 		return nil, fail
 	}
-	const known = protocol.AlterAckWait | protocol.AlterMaxDeliver | protocol.AlterBackoff |
-		protocol.AlterDeadLetter | protocol.AlterMaxInFlight
-	if m.Mask == 0 || m.Mask&^known != 0 {
+	if m.Mask == 0 || m.Mask&^protocol.AlterGroupAll != 0 {
 		return nil, request.Invalid("the mask of changes %#02x is empty or has unknown bits", m.Mask)
 	}
-	spec, fail := groupSpecOf(c, &m.Spec)
+	spec, fail := normalized(c, m.Spec)
 	if fail != nil {
 		return nil, fail
 	}
@@ -29,8 +27,8 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	if !ok {
 		return nil, group.NotFound(name)
 	}
-	if m.Mask&protocol.AlterDeadLetter != 0 && !g.Spec.Matches(spec.DeadLetter) { // else the machine says why not
-		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetter); fail != nil {
+	if m.Mask&protocol.AlterDeadLetter != 0 && !g.Spec.Matches(spec.DeadLetterTopic()) { // else the state refuses it
+		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -20,7 +21,7 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	if fail != nil {
 		return nil, fail
 	}
-	spec, fail := groupSpecOf(c, &m.Spec)
+	spec, fail := normalized(c, m.Spec)
 	if fail != nil {
 		return nil, fail
 	}
@@ -28,8 +29,8 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
 	}
-	if spec.Fault() == "" { // otherwise the state machine rejects it
-		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetter); fail != nil {
+	if state.GroupProblem(&spec) == "" { // otherwise the state machine rejects it
+		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}
 	}
@@ -107,10 +108,7 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 
 // ListGroups lists the groups that the client may consume, a page at a time.
 func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *request.Error) {
-	most := int(m.Max)
-	if most == 0 || most > pageEntriesMax {
-		most = pageEntriesMax
-	}
+	most := pageOf(m.Max, pageEntriesMax)
 	answer, subject := &protocol.ConsumerGroups{}, c.Subject()
 	c.Node.Replica.View().Groups(m.From, func(g *state.Group) bool {
 		if !subject.DecideGroup(g.Name).Allow {
@@ -184,8 +182,8 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 }
 
 func groupInfo(g *state.Group) protocol.GroupInfo {
-	return protocol.GroupInfo{Name: string(g.Name), CreatedMs: g.CreatedMs, CreatedBy: g.CreatedBy, Paused: g.Paused,
-		Spec: groupSpecInfo(&g.Spec)}
+	return protocol.GroupInfo{Name: string(g.Name), Created: codec.TimeOf(g.CreatedMs), CreatedBy: g.CreatedBy,
+		Paused: g.Paused, Spec: g.Spec}
 }
 
 // oldestReads is the number of partitions whose oldest unsettled record is read for one answer.
@@ -211,7 +209,7 @@ func addOldestTimes(n *session.Node, view *state.View, g *state.Group, list []pr
 				continue
 			}
 			if _, err := batch.Parse(buf, &b); err == nil {
-				p.OldestMs, p.AgeMs = b.TimeMs, max(n.Replica.LogTimeMs()-b.TimeMs, 0)
+				p.Oldest, p.AgeMs = codec.TimeOf(b.TimeMs), max(n.Replica.LogTimeMs()-b.TimeMs, 0)
 			}
 		}
 		return true

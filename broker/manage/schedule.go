@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -17,10 +18,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 			return nil, fail
 		}
 	}
-	most := int(m.Max)
-	if most == 0 || most > pageEntriesMax {
-		most = pageEntriesMax
-	}
+	most := pageOf(m.Max, pageEntriesMax)
 	answer, bytes, view := &protocol.Schedules{}, 0, c.Node.Replica.View()
 	view.Schedule(topic.Offset(min(m.From, 1<<62)), func(s *state.Scheduled) bool {
 		if !m.All && s.By != string(c.Peer.Principal) {
@@ -34,7 +32,8 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 		bytes += 128 + len(target.Topic) + len(s.By) + len(s.Postponed)
 		answer.Records = append(answer.Records, protocol.ScheduledRecord{ID: uint64(s.ID), Topic: string(target.Topic),
 			Partition: target.Index,
-			DueMs:     s.DueMs, CreatedMs: s.CreatedMs, Publisher: s.By, Postponed: s.Postponed, NextMs: s.NextMs})
+			Due:       codec.TimeOf(s.DueMs), Created: codec.TimeOf(s.CreatedMs),
+			Publisher: s.By, Postponed: s.Postponed, Next: codec.TimeOf(s.NextMs)})
 		return true
 	})
 	return answer, nil

@@ -2,11 +2,11 @@ package manage
 
 import (
 	"errors"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -59,7 +59,7 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 			break
 		}
 		answer.Extents = append(answer.Extents, protocol.ExtentInfo{Partition: uint64(e.Partition), Base: int64(e.Base),
-			Next: int64(e.Next), Bytes: e.Bytes, FirstMs: e.FirstMs, LastMs: e.LastMs})
+			Next: int64(e.Next), Bytes: e.Bytes, First: codec.TimeOf(e.FirstMs), Last: codec.TimeOf(e.LastMs)})
 	}
 	return answer, nil
 }
@@ -109,7 +109,7 @@ func segmentInfo(st *storage.SegmentStatus) protocol.SegmentInfo {
 	info := protocol.SegmentInfo{Name: st.Name, Dir: st.Dir, State: segmentStates[st.State], First: st.First,
 		Last: st.Last, From: st.From, Index: st.Index,
 		Partitions: uint32(len(st.Extents)), Values: n.Values, Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
-		DiskBytes: uint64(st.DiskBytes()), CheckedMs: unixMs(st.Checked), Fault: st.Error}
+		DiskBytes: uint64(st.DiskBytes()), Checked: st.Checked, Fault: st.Error}
 	if st.State == storage.StateSealed {
 		info.Digest = n.Digest.String()
 		if st.Error != "" {
@@ -129,15 +129,7 @@ func segmentInfo(st *storage.SegmentStatus) protocol.SegmentInfo {
 }
 
 func scrubInfo(st storage.ScrubStatus) protocol.ScrubInfo {
-	return protocol.ScrubInfo{Segment: st.Segment, AskedMs: unixMs(st.Asked), OldestMs: unixMs(st.Oldest),
+	return protocol.ScrubInfo{Segment: st.Segment, Asked: st.Asked, Oldest: st.Oldest,
 		Due: uint32(st.Due), DueBytes: uint64(st.DueBytes), Sealed: uint32(st.Sealed), Damaged: uint32(st.Damaged),
-		BytesPerSecond: uint64(st.BytesPerSecond), IntervalMs: uint64(st.Interval.Milliseconds())}
-}
-
-// unixMs converts a time for the protocol. The zero time is 0.
-func unixMs(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
+		BytesPerSecond: uint64(st.BytesPerSecond), Interval: st.Interval}
 }

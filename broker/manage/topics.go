@@ -24,7 +24,7 @@ func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCrea
 	if fail := c.Allowed(policy.Manage, name); fail != nil {
 		return nil, fail
 	}
-	r, index, fail := c.CreateTopic(j, name, specOf(&m.Spec), m.IfNotExists)
+	r, index, fail := c.CreateTopic(j, name, state.Spec(m.Spec), m.IfNotExists)
 	if fail != nil {
 		return nil, fail
 	}
@@ -72,10 +72,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 	if err != nil {
 		return nil, request.From(c.Node.Logger, err)
 	}
-	most := int(m.Max)
-	if most == 0 || most > pageEntriesMax {
-		most = pageEntriesMax
-	}
+	most := pageOf(m.Max, pageEntriesMax)
 	answer, bytes := &protocol.Topics{}, 0
 	subject := c.Subject()
 	c.Node.Replica.View().Topics(m.From, func(t *state.Topic) bool {
@@ -102,12 +99,11 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 	if fail := c.Allowed(policy.Manage, name); fail != nil {
 		return nil, fail
 	}
-	const known = protocol.AlterPartitions | protocol.AlterMaxAge | protocol.AlterMaxBytes | protocol.AlterMaxRecords
-	if m.Mask == 0 || m.Mask&^known != 0 {
+	if m.Mask == 0 || m.Mask&^protocol.AlterTopicAll != 0 {
 		return nil, request.Invalid("the mask of changes %#02x is empty or has unknown bits", m.Mask)
 	}
 	r, index, fail := c.Do(j, state.AppendAlterTopic(nil,
-		&state.AlterTopic{Name: name, Mask: m.Mask, Spec: specOf(&m.Spec), By: string(c.Peer.Principal),
+		&state.AlterTopic{Name: name, Mask: m.Mask, Spec: state.Spec(m.Spec), By: string(c.Peer.Principal),
 			PartitionsMax: uint64(c.Node.Limits.Partitions)}))
 	if fail != nil {
 		return nil, fail
@@ -133,10 +129,6 @@ func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDele
 	return &protocol.OK{Applied: index}, nil
 }
 
-func specOf(s *protocol.TopicSpec) state.Spec {
-	return state.Spec{Partitions: s.Partitions, MaxAgeMs: s.MaxAgeMs, MaxBytes: s.MaxBytes, MaxRecords: s.MaxRecords}
-}
-
 func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) *protocol.Topic {
 	return &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
 }
@@ -144,8 +136,7 @@ func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) 
 func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation), CreatedMs: t.CreatedMs,
 		CreatedBy: t.CreatedBy,
-		Spec: protocol.TopicSpec{Partitions: uint32(len(t.Partitions)), MaxAgeMs: t.Spec.MaxAgeMs,
-			MaxBytes: t.Spec.MaxBytes, MaxRecords: t.Spec.MaxRecords}}
+		Spec:      protocol.TopicSpec(t.Spec)}
 	view := c.Node.Replica.View()
 	for _, id := range t.Partitions {
 		p, _ := view.Partition(id)

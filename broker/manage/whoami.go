@@ -16,9 +16,9 @@ func WhoAmI(c *session.Caller, _ *protocol.WhoAmI) (protocol.Message, *request.E
 	p := &c.Peer
 	m := &protocol.Identity{
 		Principal: string(p.Principal), Serial: p.Serial, Issuer: p.Issuer, SPKI: hex.EncodeToString(p.SPKI[:]),
-		NotAfterMs: p.NotAfter.UnixMilli(),
+		NotAfter:   p.NotAfter,
 		TLSVersion: p.TLSVersion, Cipher: p.Cipher, Group: p.Group, PostQuantum: p.PostQuantum, Resumed: p.Resumed,
-		PolicyVer: c.Node.Authority.Policy().Version(), Node: c.Node.ID, RemoteAddr: c.RemoteAddr,
+		PolicyVersion: c.Node.Authority.Policy().Version(), Node: c.Node.ID, RemoteAddr: c.RemoteAddr,
 		Require: protocol.Requirements(c.Subject().Requirements()),
 	}
 	for _, r := range c.Subject().Rights() {

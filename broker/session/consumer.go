@@ -199,7 +199,7 @@ func (k *consumer) putBack(g pendingLease, from group.Registration) {
 }
 
 func ackWaitOf(g *state.Group) time.Duration {
-	return time.Duration(g.Spec.AckWaitMs) * time.Millisecond
+	return g.Spec.AckWait
 }
 
 // ackWait is how long the client may hold a record, according to this node's state.

@@ -92,9 +92,9 @@ func (s *threeNodes) awaitSealed(node string, most int) (sealed []storage.Segmen
 		bad := 0
 		for _, seg := range status.Segments {
 			switch seg.State {
-			case string(client.SegmentSealed):
+			case client.SegmentSealed.String():
 				sealed = append(sealed, seg)
-			case string(client.SegmentActive):
+			case client.SegmentActive.String():
 			default:
 				bad++
 			}

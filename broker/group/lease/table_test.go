@@ -120,13 +120,8 @@ func checkLeases(t *testing.T, rules rules) {
 func newWorld(rt *rapid.T, rules rules) *world {
 	w := &world{t: rt, rules: rules, m: state.New(state.Limits{}), now: time.UnixMilli(1_000_000), part: 1}
 	w.apply(state.AppendCreateTopic(nil, &state.CreateTopic{Name: "t"}))
-	p, err := topic.ParsePattern("t")
-	if err != nil {
-		rt.Fatal(err)
-	}
 	w.apply(state.AppendCreateGroup(nil,
-		&state.CreateGroup{Name: "g", Spec: state.GroupSpec{Topics: []topic.Pattern{p},
-			AckWaitMs: uint64(ackWait.Milliseconds())}}))
+		&state.CreateGroup{Name: "g", Spec: state.GroupSpec{Topics: []string{"t"}, AckWait: ackWait}}))
 	w.failover(rt)
 	return w
 }

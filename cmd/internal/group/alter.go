@@ -2,7 +2,6 @@ package group
 
 import (
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,60 +10,30 @@ import (
 )
 
 func newGroupAlter(a *cli.App) *cobra.Command {
-	var f groupFlags
+	var spec client.GroupSpec
 	c := &cobra.Command{Use: "alter GROUP", Short: "Change settings of a group; they apply to its members at once",
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			change, err := f.change(cmd.Flags().Changed)
-			if err != nil {
-				return err
+			var which uint8
+			for _, s := range spec.Settings() {
+				if cmd.Flags().Changed(s.Flag) {
+					which |= s.Alter
+				}
+			}
+			if which == 0 {
+				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, err := c.Groups().Alter(ctx, list[0], change)
+				info, err := c.Groups().Alter(ctx, list[0], spec, which)
 				if err != nil {
 					return err
 				}
 				return showGroup(a, &info)
 			})
 		}}
-	p := c.Flags()
-	p.DurationVar(&f.AckWait, "ack-wait", 0, "how long a member has to acknowledge a record before it is redelivered")
-	p.Uint64Var(&f.MaxDeliver, "max-deliver", 0, "a record is dead after `N` deliveries; 0 means no limit")
-	p.StringSliceVar(&f.backoff, "backoff", nil,
-		"delays between deliveries of a record, such as 1s,5s,30s; '' means none")
-	p.StringVar(&f.DeadLetter, "dead-letter", "",
-		"`topic` for copies of dead records; '' parks them in their own topic")
-	p.Uint64Var(&f.MaxInFlight, "max-in-flight", 0,
-		"at most `N` unacknowledged records in the whole group; 0 means no limit")
+	for _, s := range spec.Settings() {
+		if s.Alter != 0 {
+			c.Flags().Var(setting(s), s.Flag, s.Usage)
+		}
+	}
 	return c
-}
-
-// change collects the flags that were set.
-func (f *groupFlags) change(given func(string) bool) (c client.GroupChange, err error) {
-	if given("ack-wait") {
-		if f.AckWait < time.Millisecond {
-			return c, cli.UsageError("--ack-wait %v: give a duration from 1ms", f.AckWait)
-		}
-		c.AckWait = &f.AckWait
-	}
-	if given("max-deliver") {
-		c.MaxDeliver = &f.MaxDeliver
-	}
-	if given("backoff") {
-		delays, err := parseBackoff(f.backoff)
-		if err != nil {
-			return c, err
-		}
-		c.Backoff = &delays
-	}
-	if given("dead-letter") {
-		c.DeadLetter = &f.DeadLetter
-	}
-	if given("max-in-flight") {
-		c.MaxInFlight = &f.MaxInFlight
-	}
-	if c == (client.GroupChange{}) {
-		return c, cli.UsageError("group alter: nothing to change; give --ack-wait, --max-deliver, --backoff, --dead-letter " +
-			"or --max-in-flight")
-	}
-	return c, nil
 }

@@ -92,7 +92,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 					for _, r := range rows {
 						t.Add(r.Topic, strconv.FormatUint(uint64(r.Partition), 10), strconv.FormatInt(r.Offset, 10),
 							strconv.FormatUint(r.Attempts, 10), r.Died, cli.Printable(r.Reason),
-							cli.Printable(r.Publisher), cli.OrDash(r.Letter))
+							cli.Printable(r.Publisher), cli.OrDash(r.DeadLetter))
 					}
 					return t
 				})
@@ -193,7 +193,7 @@ type deadJSON struct {
 	Time       string            `json:"time"`
 	Publisher  string            `json:"publisher"`
 	SPKI       string            `json:"publisher_spki"`
-	Letter     string            `json:"dead_letter,omitempty"`
+	DeadLetter string            `json:"dead_letter,omitempty"`
 	Gone       bool              `json:"gone,omitempty"`
 	Key        *string           `json:"key,omitempty"`
 	KeyBase64  *string           `json:"key_base64,omitempty"`
@@ -205,7 +205,7 @@ type deadJSON struct {
 func deadOf(r *client.DeadRecord) *deadJSON {
 	return &deadJSON{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Attempts: r.Attempts,
 		Died: cli.FormatTime(r.Died), Reason: r.Reason, Time: cli.FormatTime(r.Published),
-		Publisher: r.Publisher, SPKI: hex.EncodeToString(r.PublisherSPKI[:]), Letter: r.DeadLetterTopic, Gone: r.Gone}
+		Publisher: r.Publisher, SPKI: hex.EncodeToString(r.PublisherSPKI[:]), DeadLetter: r.DeadLetterTopic, Gone: r.Gone}
 }
 
 // dead prints a dead record with its body.

@@ -2,26 +2,15 @@ package group
 
 import (
 	"context"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
-
-// groupFlags are the flags for a group's settings.
-type groupFlags struct {
-	client.GroupSpec // target of the flags that need no conversion
-
-	from    string
-	backoff []string
-	order   string
-	headers []string
-}
 
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("group", "Create, list, show, alter, reset, pause and remove consumer groups",
@@ -30,7 +19,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 }
 
 func newGroupCreate(a *cli.App) *cobra.Command {
-	var f groupFlags
+	var start string
+	spec := client.GroupSpec{AckWait: protocol.DefaultAckWait}
 	c := &cobra.Command{Use: "create GROUP --topic PATTERN... | create TOPIC GROUP", Short: "Create a group",
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
 		Long: `Create a consumer group. Repeating the command with the same settings succeeds; different settings
@@ -42,13 +32,12 @@ there is only one partition), -1h for records of the last hour, or a time such a
 		RunE: func(cmd *cobra.Command, list []string) error {
 			name := list[len(list)-1]
 			if len(list) == 2 {
-				f.Topics = append(f.Topics, list[0])
+				spec.Topics = append(spec.Topics, list[0])
 			}
-			spec, err := f.spec()
-			if err != nil {
-				return err
+			if len(spec.Topics) == 0 {
+				return cli.UsageError("group create: name at least one topic, with --topic")
 			}
-			from, err := pubsub.ParseFrom(f.from)
+			from, err := pubsub.ParseFrom(start)
 			if err != nil {
 				return err
 			}
@@ -63,83 +52,27 @@ there is only one partition), -1h for records of the last hour, or a time such a
 				return showGroup(a, &info)
 			})
 		}}
-	p := c.Flags()
-	p.StringArrayVar(&f.Topics, "topic", nil, "topic or pattern that the group consumes; repeatable")
-	p.StringVar(&f.from, "from", "earliest", "where to start: earliest, latest, OFFSET, -1h or a time")
-	p.DurationVar(&f.AckWait, "ack-wait", 30*time.Second,
-		"how long a member has to acknowledge a record before it is redelivered")
-	p.Uint64Var(&f.MaxDeliver, "max-deliver", 0, "a record is dead after `N` deliveries (default: no limit)")
-	p.StringSliceVar(&f.backoff, "backoff", nil,
-		"delays between deliveries of a record, such as 1s,5s,30s; the last one repeats (default: none)")
-	p.Uint64Var(&f.MaxInFlight, "max-in-flight", 0,
-		"at most `N` unacknowledged records in the whole group (default: no limit)")
-	p.StringVar(&f.DeadLetter, "dead-letter", "",
-		"`topic` for copies of dead records, created if it is missing (default: dead records are parked in their own topic)")
-	p.StringVar(&f.order, "order", "none",
-		"none or key; with key, records with the same key are delivered one at a time and in order")
-	p.StringArrayVar(&f.headers, "filter-header", nil,
-		"deliver only records with the header `NAME=VALUE`; repeatable")
+	c.Flags().StringVar(&start, "from", "earliest", "where to start: earliest, latest, OFFSET, -1h or a time")
+	for _, s := range spec.Settings() {
+		c.Flags().Var(setting(s), s.Flag, s.Usage)
+	}
 	return c
-}
-
-func (f *groupFlags) spec() (client.GroupSpec, error) {
-	s := f.GroupSpec
-	if len(s.Topics) == 0 {
-		return s, cli.UsageError("group create: name at least one topic, with --topic")
-	}
-	if f.AckWait < time.Millisecond {
-		return s, cli.UsageError("--ack-wait %v: the minimum is 1ms", f.AckWait)
-	}
-	var err error
-	if s.Backoff, err = parseBackoff(f.backoff); err != nil {
-		return s, err
-	}
-	if f.order != "none" && f.order != "key" {
-		return s, cli.UsageError("--order %q: use none or key", f.order)
-	}
-	s.KeyOrder = f.order == "key"
-	for _, text := range f.headers {
-		name, value, ok := strings.Cut(text, "=")
-		if _, twice := s.Headers[name]; !ok || twice {
-			return s, cli.UsageError("--filter-header %q: use NAME=VALUE, and each name only once", text)
-		}
-		if s.Headers == nil {
-			s.Headers = map[string]string{}
-		}
-		s.Headers[name] = value
-	}
-	return s, nil
-}
-
-func parseBackoff(list []string) (delays []time.Duration, err error) {
-	for _, text := range list {
-		d, err := time.ParseDuration(text)
-		if err != nil || d < 0 {
-			return nil, cli.UsageError("--backoff %q: give durations such as 1s,5s,30s", text)
-		}
-		delays = append(delays, d)
-	}
-	return delays, nil
 }
 
 func newGroupList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the groups that you may consume", Args: cli.Args(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				groups := []*groupJSON{}
+				groups := []map[string]any{}
+				t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED"}}
 				for info, err := range c.Groups().List(ctx) {
 					if err != nil {
 						return err
 					}
 					groups = append(groups, groupOf(&info))
+					t.Add(info.Name, strings.Join(info.Spec.Topics, " "), info.Spec.AckWait, info.Paused)
 				}
-				return a.Print(groups, func() *cli.Table {
-					t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED"}}
-					for _, g := range groups {
-						t.Add(g.Name, strings.Join(g.Topics, " "), g.AckWait, strconv.FormatBool(g.Paused))
-					}
-					return t
-				})
+				return a.Print(groups, func() *cli.Table { return t })
 			})
 		}}
 }
@@ -190,32 +123,14 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 		}}
 }
 
-// groupJSON is a group as -o json prints it.
-type groupJSON struct {
-	Name        string            `json:"name"`
-	Topics      []string          `json:"topics"`
-	AckWait     string            `json:"ack_wait"`
-	MaxDeliver  uint64            `json:"max_deliver,omitempty"`
-	Backoff     []string          `json:"backoff,omitempty"`
-	MaxInFlight uint64            `json:"max_in_flight,omitempty"`
-	Order       string            `json:"order,omitempty"`
-	DeadLetter  string            `json:"dead_letter,omitempty"`
-	Headers     map[string]string `json:"filter_headers,omitempty"`
-	Paused      bool              `json:"paused"`
-	CreatedBy   string            `json:"created_by"`
-	Positions   []positionJSON    `json:"positions,omitempty"`
-	Lag         *lagJSON          `json:"lag,omitempty"`
-	Members     *membersJSON      `json:"members,omitempty"`
-}
-
 type positionJSON struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
-	Floor     int64  `json:"ack_floor"`
+	AckFloor  int64  `json:"ack_floor"`
 	End       int64  `json:"end"`
 	Pending   uint64 `json:"pending"`
 	Retries   uint64 `json:"retries"`
-	Aside     uint64 `json:"parked"`
+	Parked    uint64 `json:"parked"`
 	Lost      uint64 `json:"lost"`
 	Oldest    string `json:"oldest,omitempty"`
 }
@@ -230,46 +145,42 @@ type lagJSON struct {
 type membersJSON struct {
 	InFlight uint64       `json:"in_flight"`
 	Count    uint64       `json:"count"`
-	List     []holderJSON `json:"list"`
+	List     []memberJSON `json:"list"`
 }
 
-type holderJSON struct {
+type memberJSON struct {
 	Identity string `json:"identity"`
 	Node     string `json:"node"`
 	Held     uint64 `json:"held"`
 }
 
-func groupOf(i *client.GroupInfo) *groupJSON {
-	g := &groupJSON{Name: i.Name, Topics: i.Spec.Topics, AckWait: i.Spec.AckWait.String(),
-		MaxDeliver: i.Spec.MaxDeliver, MaxInFlight: i.Spec.MaxInFlight,
-		DeadLetter: i.Spec.DeadLetter, Headers: i.Spec.Headers, Paused: i.Paused, CreatedBy: i.CreatedBy}
-	if i.Spec.KeyOrder {
-		g.Order = "key"
+// groupOf returns a group as -o json prints it.
+func groupOf(i *client.GroupInfo) map[string]any {
+	g := map[string]any{"name": i.Name, "paused": i.Paused, "created_by": i.CreatedBy}
+	for _, s := range i.Spec.Settings() {
+		if v := setting(s).value(); v != nil {
+			g[s.JSON] = v
+		}
 	}
-	for _, d := range i.Spec.Backoff {
-		g.Backoff = append(g.Backoff, d.String())
-	}
+	var positions []positionJSON
 	for _, p := range i.Positions {
-		j := positionJSON{Topic: p.Topic, Partition: p.Partition, Floor: p.AckFloor, End: p.End, Pending: p.Pending,
-			Retries: p.Retries, Aside: p.Parked, Lost: p.Lost}
+		j := positionJSON{Topic: p.Topic, Partition: p.Partition, AckFloor: p.AckFloor, End: p.End, Pending: p.Pending,
+			Retries: p.Retries, Parked: p.Parked, Lost: p.Lost}
 		if !p.Oldest.IsZero() {
 			j.Oldest = cli.FormatTime(p.Oldest)
 		}
-		g.Positions = append(g.Positions, j)
+		positions = append(positions, j)
+		g["positions"] = positions
 	}
 	return g
 }
 
 func showGroup(a *cli.App, i *client.GroupInfo) error {
-	g := groupOf(i)
-	return a.Print(g, func() *cli.Table {
+	return a.Print(groupOf(i), func() *cli.Table {
 		t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
 			"LOST"}}
-		for _, p := range g.Positions {
-			t.Add(p.Topic, strconv.FormatUint(uint64(p.Partition), 10), strconv.FormatInt(p.Floor, 10),
-				strconv.FormatInt(p.End, 10),
-				strconv.FormatUint(p.Pending, 10), strconv.FormatUint(p.Retries, 10), strconv.FormatUint(p.Aside, 10),
-				strconv.FormatUint(p.Lost, 10))
+		for _, p := range i.Positions {
+			t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost)
 		}
 		return t
 	})

@@ -1,9 +1,6 @@
 package group
 
 import (
-	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,13 +10,14 @@ import (
 
 // showMembers prints a group with its lag and its members.
 func showMembers(a *cli.App, i *client.GroupInfo) error {
-	g := groupOf(i)
-	g.Lag = lagOf(i)
+	g, lag := groupOf(i), lagOf(i)
+	g["lag"] = lag
 	if i.LeasesKnown {
-		g.Members = &membersJSON{InFlight: i.InFlight, Count: i.MemberCount, List: []holderJSON{}}
+		members := &membersJSON{InFlight: i.InFlight, Count: i.MemberCount, List: []memberJSON{}}
 		for _, m := range i.Members {
-			g.Members.List = append(g.Members.List, holderJSON(m))
+			members.List = append(members.List, memberJSON(m))
 		}
+		g["members"] = members
 	}
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(g)
@@ -27,9 +25,9 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	if err := showGroup(a, i); err != nil {
 		return err
 	}
-	a.Infof("%s", g.settings())
-	a.Infof("lag: %d records, the oldest is %v old", g.Lag.Records,
-		time.Duration(g.Lag.Seconds*float64(time.Second)).Round(time.Millisecond))
+	a.Infof("%s", describe(i))
+	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
+		time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond))
 	if !i.LeasesKnown {
 		a.Infof("members are unknown, because the leader did not answer")
 		return nil
@@ -41,23 +39,17 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	return nil
 }
 
-// settings describes the settings that differ from the defaults.
-func (g *groupJSON) settings() string {
-	words := []string{"consumes " + strings.Join(g.Topics, " "), "ack wait " + g.AckWait}
-	add := func(there bool, format string, args ...any) {
-		if there {
-			words = append(words, fmt.Sprintf(format, args...))
+// describe lists the settings that are set.
+func describe(i *client.GroupInfo) string {
+	var words []string
+	for _, s := range i.Spec.Settings() {
+		if text := setting(s).String(); text != "" {
+			words = append(words, s.Flag+" "+text)
 		}
 	}
-	add(g.MaxDeliver > 0, "at most %d deliveries", g.MaxDeliver)
-	add(len(g.Backoff) > 0, "back-off %s", strings.Join(g.Backoff, " "))
-	add(g.DeadLetter != "", "dead letters to %s", g.DeadLetter)
-	add(g.Order != "", "order by %s", g.Order)
-	add(g.MaxInFlight > 0, "at most %d in flight", g.MaxInFlight)
-	for _, name := range slices.Sorted(maps.Keys(g.Headers)) {
-		add(true, "only with %q", name+"="+g.Headers[name])
+	if i.Paused {
+		words = append(words, "paused")
 	}
-	add(g.Paused, "paused")
 	return strings.Join(words, ", ")
 }
 
@@ -65,7 +57,7 @@ func lagOf(i *client.GroupInfo) *lagJSON {
 	lag := &lagJSON{}
 	for _, p := range i.Positions {
 		lag.Records += p.Pending
-		lag.Seconds = max(lag.Seconds, p.Age.Seconds())
+		lag.Seconds = max(lag.Seconds, float64(p.AgeMs)/1000)
 	}
 	return lag
 }

@@ -74,8 +74,8 @@ func crcText(sum uint32) string {
 }
 
 func segmentOf(s *client.SegmentInfo) SegmentJSON {
-	j := SegmentJSON{Name: s.Name, Dir: s.Dir, State: string(s.State), First: s.First, Last: s.Last, From: s.From,
-		Index: s.Index, Partitions: s.Partitions, Batches: s.Batches, Records: s.Records,
+	j := SegmentJSON{Name: s.Name, Dir: s.Dir, State: s.State.String(), First: s.First, Last: s.Last, From: s.From,
+		Index: s.Index, Partitions: int(s.Partitions), Batches: s.Batches, Records: s.Records,
 		Bytes: s.Bytes, DiskBytes: s.DiskBytes, Digest: s.Digest, Checked: cli.FormatTime(s.Checked), Fault: s.Fault,
 		Files: []fileJSON{}}
 	for _, f := range s.Files {
@@ -89,10 +89,10 @@ type scrubJSON struct {
 	Segment        string `json:"segment"` // being read
 	Asked          string `json:"asked"`
 	Oldest         string `json:"oldest"`
-	Due            int    `json:"due"`
+	Due            uint32 `json:"due"`
 	DueBytes       uint64 `json:"due_bytes"`
-	Sealed         int    `json:"sealed"`
-	Damaged        int    `json:"damaged"`
+	Sealed         uint32 `json:"sealed"`
+	Damaged        uint32 `json:"damaged"`
 	BytesPerSecond uint64 `json:"bytes_per_second"`
 	IntervalMs     int64  `json:"interval_ms"`
 }

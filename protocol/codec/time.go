@@ -1,0 +1,47 @@
+package codec
+
+import (
+	"math"
+	"time"
+)
+
+// durationMsMax is the longest time.Duration in milliseconds: 292 years.
+const durationMsMax = math.MaxInt64 / int64(time.Millisecond)
+
+// TimeOf converts Unix milliseconds. 0 is the zero time.
+func TimeOf(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
+
+// DurationOf converts milliseconds. Too large a value becomes the longest duration.
+func DurationOf(ms uint64) time.Duration {
+	if ms >= uint64(durationMsMax) {
+		return math.MaxInt64
+	}
+	return time.Duration(ms) * time.Millisecond
+}
+
+// Time visits a time as Unix milliseconds. 0 is the zero time.
+func (f *Fields) Time(v *time.Time) {
+	var ms int64
+	if !v.IsZero() {
+		ms = v.UnixMilli()
+	}
+	if f.Int(&ms); f.reading {
+		*v = TimeOf(ms)
+	}
+}
+
+// Duration visits a duration as unsigned milliseconds. The longest duration stands for all larger numbers.
+func (f *Fields) Duration(v *time.Duration) {
+	ms := uint64(v.Milliseconds())
+	if *v == math.MaxInt64 {
+		ms = math.MaxUint64
+	}
+	if Uint(f, &ms); f.reading {
+		*v = DurationOf(ms)
+	}
+}
