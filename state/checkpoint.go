@@ -63,21 +63,6 @@ const (
 	chunkTime        chunkKind = 15 // comes before the end; always one chunk
 )
 
-// Numbers of fields of items.
-const (
-	headItemFields          = 14
-	policyItemFields        = 4
-	topicItemFields         = 9
-	partitionItemFields     = 3
-	revocationFields        = 6
-	producerItemFields      = 4
-	windowItemFields        = 5
-	memberItemFields        = 8
-	ticketsHeadFields       = 3
-	encryptionKeyItemFields = 3
-	ticketKeyItemFields     = 4
-)
-
 // Tags of items in a chunk of producers.
 const (
 	producerTag = 0
@@ -141,15 +126,17 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		w := chunkWriter{yield: yield, buf: make([]byte, 0, CheckpointChunkBytes+4096)}
 		w.begin(chunkHead)
-		w.buf = c.appendHead(w.buf)
+		v := c.view
+		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.Len()),
+			uint64(len(c.producers)), uint64(len(c.windows)), uint64(v.members.Len())}))
 		w.begin(chunkPolicy)
-		w.buf = appendPolicyItem(w.buf, &c.view.policy)
-		c.topics(&w)
+		w.put(v.policy.item)
+		w.begin(chunkTopics)
+		v.allTopics(func(t *Topic) bool { return w.add(t.item) })
 		c.parts(&w)
 		w.begin(chunkRevocations)
 		for _, r := range c.view.Revocations() {
-			w.buf = appendRevocationItem(w.buf, &r)
-			w.split()
+			w.add(r.item)
 		}
 		c.writeProducers(&w)
 		c.members(&w)
@@ -159,74 +146,18 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.skipped(&w)
 		c.writeAdvances(&w)
 		w.begin(chunkEnd)
-		w.buf = codec.AppendUint(codec.AppendArray(w.buf, 1), w.count)
+		w.put(numbers(&w.count))
 		w.flush()
 	}
-}
-
-func (c *Checkpoint) appendHead(dst []byte) []byte {
-	v := c.view
-	dst = codec.AppendArray(dst, headItemFields)
-	for _, n := range []uint64{v.applied, uint64(v.timeMs), v.generation, uint64(v.nextPartition),
-		uint64(v.nextIncarnation), v.segment, v.revVersion,
-		uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.Len()), uint64(len(c.producers)),
-		uint64(len(c.windows)), uint64(v.members.Len())} {
-		dst = codec.AppendUint(dst, n)
-	}
-	return codec.AppendStr(dst, v.clusterID)
-}
-
-func appendPolicyItem(dst []byte, p *PolicyDoc) []byte {
-	dst = codec.AppendArray(dst, policyItemFields)
-	dst = codec.AppendUint(dst, p.Version)
-	dst = codec.AppendUint(dst, uint64(p.AtMs))
-	dst = codec.AppendStr(dst, p.By)
-	return codec.AppendBin(dst, p.Document)
-}
-
-func (c *Checkpoint) topics(w *chunkWriter) {
-	w.begin(chunkTopics)
-	c.view.allTopics(func(t *Topic) bool {
-		w.buf = appendTopicItem(w.buf, t)
-		return w.split()
-	})
-}
-
-func appendTopicItem(dst []byte, t *Topic) []byte {
-	dst = codec.AppendArray(dst, topicItemFields)
-	dst = codec.AppendStr(dst, string(t.Name))
-	dst = codec.AppendUint(dst, uint64(t.Incarnation))
-	dst = codec.AppendUint(dst, uint64(t.CreatedMs))
-	dst = codec.AppendStr(dst, t.CreatedBy)
-	dst = codec.AppendFields(dst, t.Spec.fields)
-	dst = codec.AppendArray(dst, len(t.Partitions))
-	for _, id := range t.Partitions {
-		dst = codec.AppendUint(dst, uint64(id))
-	}
-	return dst
 }
 
 func (c *Checkpoint) parts(w *chunkWriter) {
 	w.begin(chunkPartitions)
 	for p := range c.view.Partitions() {
-		b := codec.AppendArray(w.buf, partitionItemFields)
-		b = codec.AppendUint(b, uint64(p.ID))
-		b = codec.AppendUint(b, uint64(p.Low))
-		w.buf = codec.AppendUint(b, uint64(p.Next))
-		if !w.split() {
+		if !w.add(p.item) {
 			return
 		}
 	}
-}
-
-func appendRevocationItem(dst []byte, r *Revocation) []byte {
-	dst = codec.AppendArray(dst, revocationFields)
-	dst = codec.AppendUint(dst, uint64(r.Kind))
-	dst = codec.AppendStr(dst, r.Value)
-	dst = codec.AppendStr(dst, r.Issuer)
-	dst = codec.AppendStr(dst, r.Reason)
-	dst = codec.AppendStr(dst, r.By)
-	return codec.AppendUint(dst, uint64(r.AtMs))
 }
 
 func (c *Checkpoint) writeProducers(w *chunkWriter) {
@@ -234,11 +165,7 @@ func (c *Checkpoint) writeProducers(w *chunkWriter) {
 	windows := c.windows
 	for i := range c.producers {
 		p := &c.producers[i]
-		b := codec.AppendArray(w.buf, producerItemFields)
-		b = codec.AppendUint(b, producerTag)
-		b = codec.AppendStr(b, p.key.principal)
-		b = codec.AppendBin(b, p.key.id[:])
-		w.buf = codec.AppendUint(b, uint64(p.usedMs))
+		w.put(p.item)
 		own := slices.Clone(windows[:p.count])
 		windows = windows[p.count:]
 		slices.SortFunc(own, func(a, b checkpointWindow) int { return cmp.Compare(a.partition, b.partition) })
@@ -262,38 +189,24 @@ func (c *Checkpoint) members(w *chunkWriter) {
 	}
 	w.begin(chunkMembers)
 	for i := range list {
-		m := &list[i]
-		w.buf = codec.AppendFields(codec.AppendArray(w.buf, memberItemFields), m.fields)
-		w.buf = codec.AppendBool(codec.AppendUint(w.buf, uint64(m.AtMs)), m.Removed)
-		if !w.split() {
-			return
-		}
+		w.add(list[i].item)
 	}
 }
 
 // tickets writes no chunk if it would be empty: older programs cannot read one.
 func (c *Checkpoint) tickets(w *chunkWriter) {
-	v, sealing := c.view, c.view.membersWithKeys()
-	if v.ticketNumber == 0 && len(sealing) == 0 {
+	v, members := c.view, c.view.membersWithKeys()
+	if v.ticketNumber == 0 && len(members) == 0 {
 		return
 	}
 	w.begin(chunkTickets)
-	b := codec.AppendArray(w.buf, ticketsHeadFields)
-	for _, n := range []uint64{v.ticketNumber, uint64(len(sealing)), uint64(len(v.tickets))} {
-		b = codec.AppendUint(b, n)
-	}
-	for i := range sealing {
-		b = codec.AppendUint(codec.AppendArray(b, encryptionKeyItemFields), encryptionKeyTag)
-		b = codec.AppendBin(codec.AppendStr(b, sealing[i].Node), sealing[i].EncryptionKey[:])
+	w.put(numbers(&v.ticketNumber, new(uint64(len(members))), new(uint64(len(v.tickets)))))
+	for _, m := range members {
+		w.put((&SetEncryptionKey{m.Node, m.EncryptionKey}).item)
 	}
 	for i := range v.tickets {
-		k := &v.tickets[i]
-		b = codec.AppendUint(codec.AppendArray(b, ticketKeyItemFields), ticketKeyTag)
-		b = codec.AppendUint(codec.AppendUint(b, k.Number), uint64(k.AtMs))
-		b = codec.AppendFields(b,
-			func(f *codec.Fields) { codec.Packed(f, &k.Copies, TicketCopiesMax, (*TicketCopy).fields) })
+		w.put(v.tickets[i].item)
 	}
-	w.buf = b
 }
 
 // membersWithKeys returns the nodes that have an encryption key.
@@ -301,6 +214,9 @@ func (v *View) membersWithKeys() []Member {
 	return slices.DeleteFunc(v.Members(), func(m Member) bool { return m.EncryptionKey == EncryptionKey{} })
 }
 
+const windowItemFields = 5
+
+// appendItem does not use the field visitor, because a checkpoint can have millions of batches.
 func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 	dst = codec.AppendArray(dst, windowItemFields)
 	dst = codec.AppendUint(dst, windowTag)

@@ -1,7 +1,10 @@
 package state
 
 import (
+	"math"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // Tags of items in chunks of groups, behind their first.
@@ -15,17 +18,6 @@ const (
 	countTag   = 6 // the last item: the number of items after the first
 )
 
-const (
-	groupsHeadFields  = 3
-	groupItemFields   = 16
-	cursorItemFields  = 8
-	settledItemFields = 2
-	attemptItemFields = 4
-	parkedItemFields  = 5
-	replayItemFields  = 2
-	countItemFields   = 2
-)
-
 // settledItemBytes is where an item of settled ranges ends.
 const settledItemBytes = 64 << 10
 
@@ -36,57 +28,79 @@ func (c *Checkpoint) groups(w *chunkWriter) {
 		return
 	}
 	w.begin(chunkGroups)
-	b := codec.AppendArray(w.buf, groupsHeadFields)
-	for _, n := range []uint64{uint64(v.nextGroup), uint64(v.groups.Len()), uint64(v.cursors.Len())} {
-		b = codec.AppendUint(b, n)
-	}
-	w.buf, w.items = b, 0
-	v.Groups("", func(g *Group) bool {
-		w.buf = appendGroupItem(w.buf, g)
-		return w.split()
-	})
+	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.Len())), new(uint64(v.cursors.Len()))))
+	w.items = 0
+	v.Groups("", func(g *Group) bool { return w.add(g.item) })
 	it := v.cursors.Root().Iterator()
 	for key, cur, ok := it.Next(); ok && !w.ended; key, cur, ok = it.Next() {
 		cur.items(w, readCursorKey(key))
 	}
-	w.buf = codec.AppendUint(codec.AppendUint(codec.AppendArray(w.buf, countItemFields), countTag), w.items)
+	w.put(numbers(new(uint64(countTag)), &w.items))
 }
 
-func appendGroupItem(dst []byte, g *Group) []byte {
-	dst = codec.AppendArray(dst, groupItemFields)
-	dst = codec.AppendUint(dst, groupTag)
-	dst = codec.AppendStr(dst, string(g.Name))
-	dst = codec.AppendUint(codec.AppendUint(dst, uint64(g.ID)), uint64(g.CreatedMs))
-	dst = codec.AppendStr(codec.AppendStr(dst, g.CreatedBy), g.DeadLetterBy)
-	dst = codec.AppendUint(codec.AppendBool(dst, g.Paused), g.Resets)
-	return codec.AppendFields(dst, g.Spec.StoredFields)
+func (g *Group) item(f *codec.Fields) {
+	tag(f, groupTag)
+	codec.Str(f, &g.Name, topic.MaxBytes)
+	codec.Uint(f, &g.ID)
+	codec.UintMax(f, &g.CreatedMs, timeMsMax)
+	codec.Str(f, &g.CreatedBy, principalBytesMax)
+	codec.Str(f, &g.DeadLetterBy, principalBytesMax)
+	f.Bool(&g.Paused)
+	codec.Uint(f, &g.Resets)
+	g.Spec.StoredFields(f)
+}
+
+func (c *Cursor) item(key *cursorKey) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, cursorTag)
+		codec.Uint(f, &key.partition)
+		codec.Uint(f, &key.group)
+		codec.UintMax(f, &c.AckFloor, math.MaxInt64)
+		numbers(&c.Lost, &c.Retries, &c.Dead, &c.Replays)(f)
+	}
+}
+
+// recordItem is an item about the record at an offset.
+func recordItem(kind uint64, at *topic.Offset, rest itemFields) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, kind)
+		codec.UintMax(f, at, math.MaxInt64)
+		rest(f)
+	}
+}
+
+func (replayMark) fields(*codec.Fields) {}
+
+func (a *Attempt) fields(f *codec.Fields) {
+	codec.Uint(f, &a.Count)
+	codec.UintMax(f, &a.DueMs, timeMsMax+DelayMsMax)
+}
+
+func (p *ParkedRecord) fields(f *codec.Fields) {
+	codec.Uint(f, &p.Count)
+	codec.UintMax(f, &p.AtMs, timeMsMax)
+	codec.Str(f, &p.Reason, reasonBytesMax)
+}
+
+func settledItem(packed *[]byte) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, settledTag)
+		f.BinInPlace(packed, 2*settledItemBytes)
+	}
 }
 
 // items writes the cursor and what is known of its records.
 func (c *Cursor) items(w *chunkWriter, key cursorKey) {
-	b := codec.AppendUint(codec.AppendArray(w.buf, cursorItemFields), cursorTag)
-	for _, n := range []uint64{uint64(key.partition), uint64(key.group), uint64(c.AckFloor), c.Lost, c.Retries, c.Dead,
-		c.Replays} {
-		b = codec.AppendUint(b, n)
-	}
-	w.buf = b
-	w.split()
+	w.add(c.item(&key))
 	c.settledItems(w)
 	for at := range c.PendingReplays() {
-		b := codec.AppendUint(codec.AppendArray(w.buf, replayItemFields), replayTag)
-		w.buf = codec.AppendUint(b, uint64(at))
-		w.split()
+		w.add(recordItem(replayTag, &at, replayMark{}.fields))
 	}
 	for at, a := range c.Attempts() {
-		b := codec.AppendUint(codec.AppendArray(w.buf, attemptItemFields), attemptTag)
-		w.buf = codec.AppendUint(codec.AppendUint(codec.AppendUint(b, uint64(at)), a.Count), uint64(a.DueMs))
-		w.split()
+		w.add(recordItem(attemptTag, &at, a.fields))
 	}
 	for at, p := range c.Parked() {
-		b := codec.AppendUint(codec.AppendArray(w.buf, parkedItemFields), parkedTag)
-		b = codec.AppendUint(codec.AppendUint(codec.AppendUint(b, uint64(at)), p.Count), uint64(p.AtMs))
-		w.buf = codec.AppendStr(b, p.Reason)
-		w.split()
+		w.add(recordItem(parkedTag, &at, p.fields))
 	}
 }
 
@@ -95,10 +109,8 @@ func (c *Cursor) settledItems(w *chunkWriter) {
 	var packed []byte
 	flush := func() {
 		if len(packed) > 0 {
-			b := codec.AppendUint(codec.AppendArray(w.buf, settledItemFields), settledTag)
-			w.buf = codec.AppendBin(b, packed)
+			w.add(settledItem(&packed))
 			packed = packed[:0]
-			w.split()
 		}
 	}
 	last := c.AckFloor

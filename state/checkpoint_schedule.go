@@ -9,10 +9,17 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-const (
-	scheduleHeadFields  = 1
-	scheduledItemFields = 9
-)
+func (s *Scheduled) item(f *codec.Fields) {
+	codec.UintMax(f, &s.ID, math.MaxInt64)
+	codec.UintMax(f, &s.At, math.MaxInt64)
+	codec.UintMax(f, &s.DueMs, timeMsMax)
+	codec.UintMax(f, &s.NextMs, timeMsMax)
+	codec.UintMax(f, &s.CreatedMs, timeMsMax)
+	codec.UintMax(f, &s.Bytes, math.MaxInt32)
+	codec.Uint(f, &s.Target)
+	codec.Str(f, &s.By, principalBytesMax)
+	codec.Str(f, &s.Postponed, reasonBytesMax)
+}
 
 // schedule writes no chunk if no record is scheduled: older programs cannot read one.
 func (c *Checkpoint) schedule(w *chunkWriter) {
@@ -20,16 +27,8 @@ func (c *Checkpoint) schedule(w *chunkWriter) {
 		return
 	}
 	w.begin(chunkSchedule)
-	w.buf = codec.AppendUint(codec.AppendArray(w.buf, scheduleHeadFields), uint64(c.view.ScheduleCount()))
-	c.view.Schedule(0, func(s *Scheduled) bool {
-		b := codec.AppendArray(w.buf, scheduledItemFields)
-		for _, n := range []uint64{uint64(s.ID), uint64(s.At), uint64(s.DueMs), uint64(s.NextMs), uint64(s.CreatedMs),
-			uint64(s.Bytes), uint64(s.Target)} {
-			b = codec.AppendUint(b, n)
-		}
-		w.buf = codec.AppendStr(codec.AppendStr(b, s.By), s.Postponed)
-		return w.split()
-	})
+	w.put(numbers(new(uint64(c.view.ScheduleCount()))))
+	c.view.Schedule(0, func(s *Scheduled) bool { return w.add(s.item) })
 }
 
 // restoredSchedule counts what is still missing of the schedule.
@@ -42,19 +41,11 @@ type restoredSchedule struct {
 func (r *restorer) scheduled(c *codec.Cursor) error {
 	if r.schedule == nil {
 		r.schedule = &restoredSchedule{}
-		if fieldsOf(c, scheduleHeadFields) {
-			r.schedule.left = c.Uint()
-		}
+		read(c, numbers(&r.schedule.left))
 		return nil
 	}
-	if !fieldsOf(c, scheduledItemFields) {
-		return nil
-	}
-	s := &Scheduled{ID: readOffset(c), At: readOffset(c), DueMs: int64(c.UintMax(timeMsMax)),
-		NextMs: int64(c.UintMax(timeMsMax)), CreatedMs: int64(c.UintMax(timeMsMax)),
-		Bytes: int(c.UintMax(math.MaxInt32)), Target: topic.PartitionID(c.Uint()),
-		By: string(c.Str(principalBytesMax)), Postponed: string(c.Str(reasonBytesMax))}
-	if c.Err() != nil {
+	s := new(Scheduled)
+	if !read(c, s.item) {
 		return nil
 	}
 	home := r.home

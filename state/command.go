@@ -133,7 +133,7 @@ func decode(body []byte, k kind, c command) error {
 	err := codec.Scan(body, 2)
 	if err == nil {
 		in := codec.NewCursor(body)
-		codec.ReadFields(&in, func(f *codec.Fields) { f.Require(f.Struct(c.fields) == 0, codec.ErrCount) })
+		read(&in, c.fields)
 		err = in.Err()
 	}
 	if err != nil {

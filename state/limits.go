@@ -11,6 +11,9 @@ import (
 // at most that many unacknowledged.
 const WindowBatches = 64
 
+// topicPartitionsMax is the most partitions of one topic.
+const topicPartitionsMax = 4_096
+
 // ProducerTTL is the log time after which an unused producer is forgotten.
 const ProducerTTL = 24 * time.Hour
 
@@ -60,7 +63,7 @@ func (l Limits) withDefaults() Limits {
 	}
 	fill(&l.Topics, 200_000)
 	fill(&l.Partitions, 200_000)
-	fill(&l.TopicPartitions, 4_096)
+	fill(&l.TopicPartitions, topicPartitionsMax)
 	fill(&l.Producers, 100_000)
 	fill(&l.PrincipalProducers, 10_000)
 	fill(&l.Windows, 250_000)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
@@ -18,7 +19,7 @@ var ErrCheckpoint = errors.New("the checkpoint is damaged")
 // restorer builds a machine from chunks.
 type restorer struct {
 	m     *Machine
-	want  struct{ topics, parts, revocations, producers, windows, members uint64 }
+	want  itemCounts
 	kind  chunkKind // of the last chunk
 	count uint64    // chunks so far
 
@@ -36,7 +37,6 @@ type restorer struct {
 	home        *partition // partition of the schedule; nil = none
 	cursors     *iradix.Txn[*Cursor]
 	producer    *producer
-	ended       bool
 }
 
 // Restore makes a machine from the chunks of a checkpoint. It checks everything: malformed, missing, misplaced or
@@ -74,14 +74,15 @@ func (r *restorer) chunk(b []byte) error {
 		return versionError("checkpoint", b[0])
 	}
 	k := chunkKind(b[1])
-	if r.ended || !follows(k, r.kind) {
+	spec := specAfter(k, r.kind)
+	if spec == nil {
 		return checkpointError("kind %d behind kind %d", k, r.kind)
 	}
 	r.kind = k
 	c := codec.NewCursor(b[2:])
 	items := 0
 	for c.More() {
-		if err := r.item(&c); err != nil {
+		if err := spec.read(r, &c); err != nil {
 			return err
 		}
 		if err := c.Err(); err != nil {
@@ -89,133 +90,85 @@ func (r *restorer) chunk(b []byte) error {
 		}
 		items++
 	}
-	if single := k == chunkHead || k == chunkPolicy || k == chunkEnd; single && items != 1 ||
-		(k == chunkTickets || k == chunkGroups || k == chunkSchedule || k == chunkSkipped || k == chunkTime) &&
-			items == 0 {
+	if spec.optional && items == 0 || !spec.optional && spec.once && items != 1 {
 		return checkpointError("kind %d with %d items", k, items)
 	}
 	return nil
 }
 
-// follows reports whether a chunk of kind k may come after one of kind last.
-func follows(k, last chunkKind) bool {
-	switch {
-	case k == chunkMembers:
-		return last == chunkProducers || last == chunkMembers
-	case k == chunkTickets:
-		return last == chunkProducers || last == chunkMembers
-	case k == chunkGroups:
-		return last == chunkProducers || last == chunkMembers || last == chunkTickets || last == chunkGroups
-	case k == chunkSchedule, k == chunkSkipped, k == chunkTime:
-		return last == chunkProducers || last == chunkMembers || last == chunkTickets || last == chunkGroups ||
-			last == chunkSchedule || last == chunkSkipped && k != chunkSchedule
-	case k == chunkEnd:
-		return last == chunkTime || follows(chunkTime, last)
-	case k == last:
-		return k >= chunkTopics && k <= chunkProducers
-	}
-	return k == last+1 && k <= chunkProducers
+// chunkSpec says how the chunks of one kind are read.
+type chunkSpec struct {
+	kind     chunkKind
+	read     func(*restorer, *codec.Cursor) error // one item
+	optional bool                                 // the kind is left out if it has no items
+	once     bool                                 // there is only one chunk; if it is not optional, it has one item
 }
 
-func (r *restorer) item(c *codec.Cursor) error {
-	switch r.kind {
-	case chunkHead:
-		return r.head(c)
-	case chunkPolicy:
-		return r.policy(c)
-	case chunkTopics:
-		return r.topic(c)
-	case chunkPartitions:
-		return r.partition(c)
-	case chunkRevocations:
-		return r.revocation(c)
-	case chunkProducers:
-		return r.ofProducer(c)
-	case chunkMembers:
-		return r.member(c)
-	case chunkTickets:
-		return r.ticket(c)
-	case chunkGroups:
-		return r.group(c)
-	case chunkSchedule:
-		return r.scheduled(c)
-	case chunkSkipped:
-		return r.skipped(c)
-	case chunkTime:
-		return r.advances(c)
-	case chunkEnd:
-		return r.last(c)
-	}
-	return checkpointError("kind %d is unknown", r.kind)
+// chunkSpecs has the kinds in the order of a checkpoint.
+var chunkSpecs = []chunkSpec{
+	{kind: chunkHead, read: (*restorer).head, once: true},
+	{kind: chunkPolicy, read: (*restorer).policy, once: true},
+	{kind: chunkTopics, read: (*restorer).topic},
+	{kind: chunkPartitions, read: (*restorer).partition},
+	{kind: chunkRevocations, read: (*restorer).revocation},
+	{kind: chunkProducers, read: (*restorer).producerItem},
+	{kind: chunkMembers, read: (*restorer).member, optional: true},
+	{kind: chunkTickets, read: (*restorer).ticket, optional: true, once: true},
+	{kind: chunkGroups, read: (*restorer).group, optional: true},
+	{kind: chunkSchedule, read: (*restorer).scheduled, optional: true},
+	{kind: chunkSkipped, read: (*restorer).skipped, optional: true},
+	{kind: chunkTime, read: (*restorer).advances, optional: true, once: true},
+	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 
-// fields opens an item of n fields.
-func fieldsOf(c *codec.Cursor, n int) bool {
-	if c.Array(n) != n {
-		c.Fail(codec.ErrCount)
+// specAfter returns the spec of kind k, or nil if k may not follow kind last.
+func specAfter(k, last chunkKind) *chunkSpec {
+	i := slices.IndexFunc(chunkSpecs, func(s chunkSpec) bool { return s.kind == last })
+	if k == last && i >= 0 && !chunkSpecs[i].once {
+		return &chunkSpecs[i]
 	}
-	return c.Err() == nil
+	for _, s := range chunkSpecs[i+1:] {
+		if s.kind == k {
+			return &s
+		}
+		if !s.optional {
+			break
+		}
+	}
+	return nil
 }
 
 func (r *restorer) head(c *codec.Cursor) error {
-	if !fieldsOf(c, headItemFields) {
-		return nil
-	}
 	v := &r.m.next
-	v.applied, v.timeMs, v.generation = c.Uint(), int64(c.UintMax(timeMsMax)), c.Uint()
-	v.nextPartition, v.nextIncarnation = topic.PartitionID(c.Uint()), topic.Incarnation(c.Uint())
-	v.segment, v.revVersion = c.Uint(), c.Uint()
-	r.want.topics, r.want.parts, r.want.revocations, r.want.producers, r.want.windows = c.Uint(), c.Uint(), c.Uint(),
-		c.Uint(), c.Uint()
-	r.want.members = c.UintMax(membersMax)
-	v.clusterID = string(c.Str(clusterIDBytesMax))
-	if c.Err() == nil && (v.segment == 0 || v.applied == 0) {
+	if read(c, v.headItem(&r.want)) && (v.segment == 0 || v.applied == 0) {
 		return checkpointError("entry %d, segment %d", v.applied, v.segment)
 	}
 	return nil
 }
 
 func (r *restorer) policy(c *codec.Cursor) error {
-	if !fieldsOf(c, policyItemFields) {
-		return nil
+	p := &r.m.next.policy
+	if read(c, p.item) && len(p.Document) > r.m.limits.PolicyBytes {
+		return checkpointError("a policy of %d bytes", len(p.Document))
 	}
-	p := PolicyDoc{Version: c.Uint(), AtMs: int64(c.UintMax(timeMsMax)), By: string(c.Str(principalBytesMax))}
-	p.Document = append([]byte(nil), c.Bin(r.m.limits.PolicyBytes)...)
-	r.m.next.policy = p
+	p.Document = append([]byte(nil), p.Document...)
 	return nil
-}
-
-// readTopic reads the fields of a topic, after their count.
-func readTopic(c *codec.Cursor, partitionsMax int) *Topic {
-	t := &Topic{Name: topic.Name(c.Str(topic.MaxBytes)), Incarnation: topic.Incarnation(c.Uint()),
-		CreatedMs: int64(c.UintMax(timeMsMax)), CreatedBy: string(c.Str(principalBytesMax))}
-	t.Spec = Spec{Partitions: uint32(c.UintMax(math.MaxUint32)), MaxAgeMs: c.Uint(), MaxBytes: c.Uint(),
-		MaxRecords: c.Uint()}
-	n := c.Array(partitionsMax)
-	t.Partitions = make([]topic.PartitionID, 0, n)
-	for range n {
-		t.Partitions = append(t.Partitions, topic.PartitionID(c.Uint()))
-	}
-	return t
 }
 
 // topic adds a topic and its partitions, whose offsets come later.
 func (r *restorer) topic(c *codec.Cursor) error {
-	if !fieldsOf(c, topicItemFields) {
+	t := new(Topic)
+	if !read(c, t.item) {
 		return nil
 	}
-	t := readTopic(c, r.m.limits.TopicPartitions)
 	n := len(t.Partitions)
-	if c.Err() != nil {
-		return nil
-	}
 	if _, err := topic.ParseName(string(t.Name)); err != nil && (t.Name != scheduleTopic || n != 1) {
 		return checkpointError("%w", err)
 	}
 	switch {
 	case string(t.Name) <= r.lastName:
 		return checkpointError("topic %q behind %q", t.Name, r.lastName)
-	case uint32(n) != t.Spec.Partitions || n == 0:
+	case uint32(n) != t.Spec.Partitions || n == 0 || n > r.m.limits.TopicPartitions:
 		return checkpointError("topic %q has %d partitions and settings for %d", t.Name, n, t.Spec.Partitions)
 	case t.Incarnation == 0 || t.Incarnation >= r.m.next.nextIncarnation:
 		return checkpointError("topic %q has incarnation %d, the next is %d", t.Name, t.Incarnation,
@@ -234,14 +187,11 @@ func (r *restorer) topic(c *codec.Cursor) error {
 }
 
 func (r *restorer) partition(c *codec.Cursor) error {
-	if !fieldsOf(c, partitionItemFields) {
+	var p Partition
+	if !read(c, p.item) {
 		return nil
 	}
-	id, low, next := topic.PartitionID(c.Uint()), topic.Offset(c.UintMax(math.MaxInt64)),
-		topic.Offset(c.UintMax(math.MaxInt64))
-	if c.Err() != nil {
-		return nil
-	}
+	id, low, next := p.ID, p.Low, p.Next
 	part := r.homes[id]
 	if part == nil || id <= r.lastID || low > next {
 		return checkpointError("partition %d from %d to %d, behind partition %d: it has no topic, or it is out of order",
@@ -257,13 +207,8 @@ func (r *restorer) partition(c *codec.Cursor) error {
 }
 
 func (r *restorer) revocation(c *codec.Cursor) error {
-	if !fieldsOf(c, revocationFields) {
-		return nil
-	}
-	v := Revocation{Kind: RevocationKind(c.UintMax(math.MaxUint8)), Value: string(c.Str(principalBytesMax)),
-		Issuer: string(c.Str(issuerBytesMax)),
-		Reason: string(c.Str(reasonBytesMax)), By: string(c.Str(principalBytesMax)), AtMs: int64(c.UintMax(timeMsMax))}
-	if c.Err() != nil {
+	var v Revocation
+	if !read(c, v.item) {
 		return nil
 	}
 	key := v.key()
@@ -275,38 +220,28 @@ func (r *restorer) revocation(c *codec.Cursor) error {
 	return nil
 }
 
-// ofProducer reads a producer, or a window of the last producer.
-func (r *restorer) ofProducer(c *codec.Cursor) error {
-	n := c.Array(windowItemFields)
-	switch tag := c.UintMax(windowTag); {
-	case c.Err() != nil:
-		return nil
-	case tag == producerTag && n == producerItemFields:
-		return r.newProducer(c)
-	case tag == windowTag && n == windowItemFields:
+// producerItem reads a producer, or a window of the last producer.
+func (r *restorer) producerItem(c *codec.Cursor) error {
+	if tagOf(*c) == windowTag {
 		return r.window(c)
 	}
-	c.Fail(codec.ErrCount)
-	return nil
-}
-
-func (r *restorer) newProducer(c *codec.Cursor) error {
-	key := producerKey{principal: string(c.Str(principalBytesMax))}
-	c.Fixed(key.id[:])
-	usedMs := int64(c.UintMax(timeMsMax))
-	if c.Err() != nil {
+	var p checkpointProducer
+	if !read(c, p.item) {
 		return nil
 	}
-	ps := r.m.producers
+	ps, key := r.m.producers, p.key
 	if key.principal == "" || ps.byKey[key] != nil || uint64(len(ps.byKey)) >= r.want.producers {
 		return checkpointError("producer %x of %q appears twice, or is one too many", key.id, key.principal)
 	}
 	r.producer = ps.link(key)
-	r.producer.usedMs = usedMs
+	r.producer.usedMs = p.usedMs
 	return nil
 }
 
 func (r *restorer) window(c *codec.Cursor) error {
+	if c.Array(windowItemFields) != windowItemFields || c.Uint() != windowTag {
+		c.Fail(codec.ErrCount)
+	}
 	id := topic.PartitionID(c.Uint())
 	w := &window{epoch: c.Uint(), next: c.Uint()}
 	n := c.Array(3 * WindowBatches)
@@ -330,13 +265,8 @@ func (r *restorer) window(c *codec.Cursor) error {
 }
 
 func (r *restorer) member(c *codec.Cursor) error {
-	if !fieldsOf(c, memberItemFields) {
-		return nil
-	}
 	var m Member
-	codec.ReadFields(c, m.fields)
-	m.AtMs, m.Removed = int64(c.UintMax(timeMsMax)), c.Bool()
-	if c.Err() != nil {
+	if !read(c, m.item) {
 		return nil
 	}
 	if m.Node <= r.lastNode {
@@ -348,16 +278,16 @@ func (r *restorer) member(c *codec.Cursor) error {
 }
 
 func (r *restorer) last(c *codec.Cursor) error {
-	if fieldsOf(c, 1) && c.Uint() != r.count {
+	var count uint64
+	if read(c, numbers(&count)) && count != r.count {
 		return checkpointError("it is the end of another number of chunks")
 	}
-	r.ended = true
 	return nil
 }
 
 // end compares the counts and builds the trees.
 func (r *restorer) end() error {
-	if !r.ended {
+	if r.kind != chunkEnd {
 		return checkpointError("it ends after %d chunks, in kind %d", r.count, r.kind)
 	}
 	if err := r.tickets.end(); err != nil {

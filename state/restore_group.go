@@ -1,8 +1,6 @@
 package state
 
 import (
-	"math"
-
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -24,39 +22,37 @@ func (r *restorer) group(c *codec.Cursor) error {
 	if r.groups == nil {
 		return r.groupsHead(c)
 	}
-	n := c.Array(groupItemFields)
-	tag := c.UintMax(countTag)
+	tag := tagOf(*c)
 	switch {
-	case c.Err() != nil:
-		return nil
 	case r.groups.counted:
 		return checkpointError("an item behind the last one of groups")
-	case tag == countTag && n == countItemFields:
-		if r.groups.counted = c.Uint() == r.groups.items; !r.groups.counted {
+	case tag == countTag:
+		var count uint64
+		if r.groups.counted = read(c, numbers(&tag, &count)) && count == r.groups.items; !r.groups.counted {
 			return checkpointError("%d items of groups are not all", r.groups.items)
 		}
 		return nil
 	}
 	r.groups.items++
-	return r.ofGroup(c, tag, n)
+	return r.ofGroup(c, tag)
 }
 
-// ofGroup reads an item of n fields after its tag.
-func (r *restorer) ofGroup(c *codec.Cursor, tag uint64, n int) error {
+// ofGroup reads an item with this tag.
+func (r *restorer) ofGroup(c *codec.Cursor, tag uint64) error {
 	switch {
-	case tag == groupTag && n == groupItemFields:
+	case tag == groupTag:
 		return r.newGroup(c)
-	case tag == cursorTag && n == cursorItemFields:
+	case tag == cursorTag:
 		return r.newCursor(c)
 	case r.groups.cursor == nil:
 		return checkpointError("item %d of a cursor without a cursor", tag)
-	case tag == settledTag && n == settledItemFields:
+	case tag == settledTag:
 		return r.settled(c)
-	case tag == attemptTag && n == attemptItemFields:
+	case tag == attemptTag:
 		return r.attempt(c)
-	case tag == parkedTag && n == parkedItemFields:
+	case tag == parkedTag:
 		return r.parked(c)
-	case tag == replayTag && n == replayItemFields:
+	case tag == replayTag:
 		return r.replay(c)
 	}
 	c.Fail(codec.ErrCount)
@@ -65,21 +61,16 @@ func (r *restorer) ofGroup(c *codec.Cursor, tag uint64, n int) error {
 
 func (r *restorer) groupsHead(c *codec.Cursor) error {
 	r.groups = &restoredGroups{ids: map[GroupID]*Group{}}
-	if !fieldsOf(c, groupsHeadFields) {
-		return nil
-	}
-	r.m.next.nextGroup, r.groups.groups, r.groups.cursors = GroupID(c.Uint()), c.Uint(), c.Uint()
-	if c.Err() == nil && r.m.next.nextGroup < 2 {
+	next := (*uint64)(&r.m.next.nextGroup)
+	if read(c, numbers(next, &r.groups.groups, &r.groups.cursors)) && *next < 2 {
 		return checkpointError("a chunk of groups, and there never was one")
 	}
 	return nil
 }
 
 func (r *restorer) newGroup(c *codec.Cursor) error {
-	g := &Group{Name: topic.Name(c.Str(topic.MaxBytes)), ID: GroupID(c.Uint()), CreatedMs: int64(c.UintMax(timeMsMax)),
-		CreatedBy: string(c.Str(principalBytesMax)), DeadLetterBy: string(c.Str(principalBytesMax)),
-		Paused: c.Bool(), Resets: c.Uint()}
-	if codec.ReadFields(c, g.Spec.StoredFields); c.Err() != nil {
+	g := new(Group)
+	if !read(c, g.item) {
 		return nil
 	}
 	if _, err := topic.ParseName(string(g.Name)); err != nil {
@@ -100,10 +91,8 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 }
 
 func (r *restorer) newCursor(c *codec.Cursor) error {
-	key := cursorKey{topic.PartitionID(c.Uint()), GroupID(c.Uint())}
-	cur := &Cursor{AckFloor: readOffset(c), Lost: c.Uint(), Retries: c.Uint(), Dead: c.Uint(), Replays: c.Uint(),
-		edit: new(edit)}
-	if c.Err() != nil {
+	key, cur := cursorKey{}, &Cursor{edit: new(edit)}
+	if !read(c, cur.item(&key)) {
 		return nil
 	}
 	at, part := r.groups, r.m.parts[key.partition]
@@ -121,7 +110,9 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 
 // settled reads ranges. They must not touch the ack floor or each other, so that equal states make equal chunks.
 func (r *restorer) settled(c *codec.Cursor) error {
-	pairs := codec.NewCursor(c.Bin(2 * settledItemBytes))
+	var packed []byte
+	read(c, settledItem(&packed))
+	pairs := codec.NewCursor(packed)
 	at, next := r.groups, r.m.parts[r.groups.lastKey.partition].next
 	if c.Err() == nil && !pairs.More() {
 		return checkpointError("no range of settled records")
@@ -143,8 +134,8 @@ func (r *restorer) settled(c *codec.Cursor) error {
 }
 
 func (r *restorer) replay(c *codec.Cursor) error {
-	at := readOffset(c)
-	if c.Err() != nil {
+	var at topic.Offset
+	if !read(c, recordItem(replayTag, &at, replayMark{}.fields)) {
 		return nil
 	}
 	cur := r.groups.cursor
@@ -156,8 +147,8 @@ func (r *restorer) replay(c *codec.Cursor) error {
 }
 
 func (r *restorer) attempt(c *codec.Cursor) error {
-	at, a := readOffset(c), Attempt{Count: c.Uint(), DueMs: int64(c.UintMax(timeMsMax + DelayMsMax))}
-	if c.Err() != nil {
+	at, a := topic.Offset(0), Attempt{}
+	if !read(c, recordItem(attemptTag, &at, a.fields)) {
 		return nil
 	}
 	cur := r.groups.cursor
@@ -170,9 +161,8 @@ func (r *restorer) attempt(c *codec.Cursor) error {
 }
 
 func (r *restorer) parked(c *codec.Cursor) error {
-	at, p := readOffset(c), ParkedRecord{Count: c.Uint(), AtMs: int64(c.UintMax(timeMsMax)),
-		Reason: string(c.Str(reasonBytesMax))}
-	if c.Err() != nil {
+	at, p := topic.Offset(0), ParkedRecord{}
+	if !read(c, recordItem(parkedTag, &at, p.fields)) {
 		return nil
 	}
 	cur := r.groups.cursor
@@ -190,8 +180,6 @@ func (g *restoredGroups) end() error {
 	}
 	return nil
 }
-
-func readOffset(c *codec.Cursor) topic.Offset { return topic.Offset(c.UintMax(math.MaxInt64)) }
 
 // isAbove reports whether at is above everything in s.
 func isAbove[T sized](s *sparse[T], at topic.Offset) bool { return s.len() == 0 || s.last() < at }

@@ -15,39 +15,27 @@ func (r *restorer) ticket(c *codec.Cursor) error {
 	if r.tickets == nil {
 		return r.ticketsHead(c)
 	}
-	n := c.Array(ticketKeyItemFields)
-	switch tag := c.UintMax(ticketKeyTag); {
-	case c.Err() != nil:
-		return nil
-	case tag == encryptionKeyTag && n == encryptionKeyItemFields:
-		return r.nodeKey(c)
-	case tag == ticketKeyTag && n == ticketKeyItemFields:
+	if tagOf(*c) == ticketKeyTag {
 		return r.ticketKey(c)
 	}
-	c.Fail(codec.ErrCount)
-	return nil
+	return r.nodeKey(c)
 }
 
 func (r *restorer) ticketsHead(c *codec.Cursor) error {
-	r.tickets = &restoredTickets{}
-	if !fieldsOf(c, ticketsHeadFields) {
-		return nil
-	}
-	r.m.next.ticketNumber = c.Uint()
-	r.tickets.nodeKeys, r.tickets.keys = c.UintMax(membersMax), c.UintMax(ticketKeysMax)
-	if c.Err() == nil && r.m.next.ticketNumber == 0 && r.tickets.nodeKeys == 0 {
-		return checkpointError("a chunk of tickets with nothing in it")
+	t, number := &restoredTickets{}, &r.m.next.ticketNumber
+	r.tickets = t
+	if read(c, numbers(number, &t.nodeKeys, &t.keys)) && (*number == 0 && t.nodeKeys == 0 || t.keys > ticketKeysMax) {
+		return checkpointError("a chunk of tickets with %d keys", t.keys)
 	}
 	return nil
 }
 
 func (r *restorer) nodeKey(c *codec.Cursor) error {
-	node := string(c.Str(nodeBytesMax))
-	var key EncryptionKey
-	c.Fixed(key[:])
-	if c.Err() != nil {
+	var k SetEncryptionKey
+	if !read(c, k.item) {
 		return nil
 	}
+	node, key := k.Node, k.Key
 	m, there := r.members.Get([]byte(node))
 	if !there || m.Removed || key == (EncryptionKey{}) || node <= r.tickets.lastNode || r.tickets.nodeKeys == 0 ||
 		len(r.m.next.tickets) > 0 {
@@ -61,9 +49,8 @@ func (r *restorer) nodeKey(c *codec.Cursor) error {
 }
 
 func (r *restorer) ticketKey(c *codec.Cursor) error {
-	k := TicketKey{Number: c.Uint(), AtMs: int64(c.UintMax(timeMsMax))}
-	codec.ReadFields(c, func(f *codec.Fields) { codec.Packed(f, &k.Copies, TicketCopiesMax, (*TicketCopy).fields) })
-	if c.Err() != nil {
+	var k TicketKey
+	if !read(c, k.item) {
 		return nil
 	}
 	before := r.m.next.ticketNumber + 1

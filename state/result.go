@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -16,7 +17,6 @@ import (
 //	+---------+------------------------------------------------------------------+
 const (
 	resultVersion   = 1
-	resultFields    = 10
 	limitNameBytes  = 64
 	resultTextBytes = 4 << 10 // words for people: a longer text is cut
 )
@@ -26,25 +26,28 @@ const ResultBytesMax = 64 << 10
 
 // AppendResult encodes r.
 func AppendResult(dst []byte, r *Result) []byte {
-	dst = codec.AppendArray(append(dst, resultVersion), resultFields)
-	dst = codec.AppendUint(dst, uint64(r.Status))
-	dst = codec.AppendBool(dst, r.Created)
-	dst = codec.AppendInt(dst, int64(r.Offset))
-	dst = codec.AppendInt(dst, r.TimeMs)
-	dst = codec.AppendUint(dst, uint64(r.Incarnation))
-	dst = codec.AppendUint(dst, r.Version)
-	dst = codec.AppendStr(dst, codec.CutText(r.Text, resultTextBytes))
-	dst = codec.AppendStr(dst, r.Limit)
-	if r.Topic == nil {
-		dst = codec.AppendArray(dst, 0)
-	} else {
-		dst = appendTopicItem(dst, r.Topic)
-	}
-	dst = codec.AppendArray(dst, len(r.Offsets))
-	for _, at := range r.Offsets {
-		dst = codec.AppendInt(dst, int64(at))
-	}
-	return dst
+	return codec.AppendFields(append(dst, resultVersion), func(f *codec.Fields) { f.Struct(r.fields) })
+}
+
+func (r *Result) fields(f *codec.Fields) {
+	codec.UintMax(f, &r.Status, math.MaxUint8)
+	f.Bool(&r.Created)
+	f.Int((*int64)(&r.Offset))
+	f.Int(&r.TimeMs)
+	codec.Uint(f, &r.Incarnation)
+	codec.Uint(f, &r.Version)
+	f.Text(&r.Text, resultTextBytes)
+	codec.Str(f, &r.Limit, limitNameBytes)
+	extra := f.Struct(func(f *codec.Fields) {
+		if f.Reading() && !f.Missing() {
+			r.Topic = new(Topic)
+		}
+		if r.Topic != nil {
+			r.Topic.item(f)
+		}
+	})
+	f.Require(extra == 0, codec.ErrCount)
+	codec.List(f, &r.Offsets, SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
 }
 
 // DecodeResult decodes what AppendResult wrote; the result shares no memory with b. Errors wrap ErrMalformed or
@@ -57,24 +60,9 @@ func DecodeResult(b []byte) (Result, error) {
 		return Result{}, versionError("result", b[0])
 	}
 	c := codec.NewCursor(b[1:])
-	if c.Array(resultFields) != resultFields {
-		c.Fail(codec.ErrCount)
-	}
-	r := Result{Status: Status(c.UintMax(255)), Created: c.Bool(), Offset: topic.Offset(c.Int()), TimeMs: c.Int(),
-		Incarnation: topic.Incarnation(c.Uint()), Version: c.Uint(), Text: string(c.Str(resultTextBytes)),
-		Limit: string(c.Str(limitNameBytes))}
-	switch n := c.Array(topicItemFields); n {
-	case 0:
-	case topicItemFields:
-		r.Topic = readTopic(&c, Limits{}.withDefaults().TopicPartitions)
-	default:
-		c.Fail(codec.ErrCount)
-	}
-	for range c.Array(SettleItemsMax) {
-		r.Offsets = append(r.Offsets, topic.Offset(c.Int()))
-	}
-	if err := c.Err(); err != nil {
-		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, err)
+	var r Result
+	if !read(&c, r.fields) {
+		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, c.Err())
 	}
 	if left := len(c.Rest()); left > 0 {
 		return Result{}, fmt.Errorf("%w: result: %d bytes after its fields", ErrMalformed, left)

@@ -29,7 +29,10 @@ func (m *Machine) Skip(index uint64, b []byte) error {
 // Skipped lists the skipped entries, in order. The result is read-only.
 func (v *View) Skipped() []Skipped { return v.skipped }
 
-const skippedItemFields = 2
+func (s *Skipped) item(f *codec.Fields) {
+	codec.Uint(f, &s.Index)
+	f.Fixed(s.Sum[:])
+}
 
 // skipped writes no chunk if there are no skipped entries.
 func (c *Checkpoint) skipped(w *chunkWriter) {
@@ -38,20 +41,14 @@ func (c *Checkpoint) skipped(w *chunkWriter) {
 	}
 	w.begin(chunkSkipped)
 	for i := range c.view.skipped {
-		s := &c.view.skipped[i]
-		w.buf = codec.AppendBin(codec.AppendUint(codec.AppendArray(w.buf, skippedItemFields), s.Index), s.Sum[:])
-		w.split()
+		w.add(c.view.skipped[i].item)
 	}
 }
 
 func (r *restorer) skipped(c *codec.Cursor) error {
-	if !fieldsOf(c, skippedItemFields) {
-		return nil
-	}
-	s := Skipped{Index: c.Uint()}
-	c.Fixed(s.Sum[:])
+	var s Skipped
 	v := &r.m.next
-	if last := len(v.skipped) - 1; c.Err() == nil &&
+	if last := len(v.skipped) - 1; read(c, s.item) &&
 		(s.Index == 0 || s.Index > v.applied || last >= 0 && s.Index <= v.skipped[last].Index) {
 		return checkpointError("entry %d was skipped, and it is out of order", s.Index)
 	}

@@ -106,7 +106,7 @@ func (f *Fields) Require(ok bool, err error) {
 func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](f *Fields, v *T) { UintMax(f, v, uint64(^T(0))) }
 
 // UintMax visits an integer from 0 to most. Only the reader checks the limit.
-func UintMax[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int64](f *Fields, v *T, most uint64) {
+func UintMax[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int | ~int64](f *Fields, v *T, most uint64) {
 	f.next()
 	if !f.reading {
 		f.out = AppendUint(f.out, uint64(*v))
