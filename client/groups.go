@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"iter"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -60,9 +62,23 @@ func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
 // other settings the error is ErrExists. from says where the group starts in existing partitions. It consumes new
 // partitions from their first record.
 func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool, error) {
+	if err := checkDurations("create group", name, &spec); err != nil {
+		return GroupInfo{}, false, err
+	}
 	m := &protocol.GroupCreate{Name: name, Spec: spec}
 	m.Start, m.Value = from.wire()
 	return g.call(ctx, "create group", name, m)
+}
+
+// checkDurations refuses durations that would get another meaning as unsigned milliseconds.
+func checkDurations(op, name string, spec *GroupSpec) error {
+	for _, d := range append([]time.Duration{spec.AckWait}, spec.Backoff...) {
+		if d != 0 && d < time.Millisecond {
+			return &RejectedError{Op: op, Resource: name, Code: protocol.CodeInvalid,
+				Text: fmt.Sprintf("an acknowledgement time or backoff of %v; give at least 1ms, or 0", d)}
+		}
+	}
+	return nil
 }
 
 // call sends a request that is answered with a group, and reports whether the group is new.
@@ -79,6 +95,9 @@ func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) 
 // Alter takes the settings that which selects, such as AlterAckWait|AlterBackoff, from spec. They apply to the members
 // at once. It returns the group with its new settings.
 func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, which uint8) (GroupInfo, error) {
+	if err := checkDurations("alter group", name, &spec); err != nil {
+		return GroupInfo{}, err
+	}
 	info, _, err := g.call(ctx, "alter group", name, &protocol.GroupAlter{Name: name, Mask: which, Spec: spec})
 	return info, err
 }
