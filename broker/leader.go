@@ -9,15 +9,16 @@ import (
 // Every node serves clients; what they write goes to the leader.
 
 const (
-	leaderEvery = 100 * time.Millisecond // how often a node looks who leads
-	quorumWait  = 10 * time.Second       // without a leader for so long a node serves nobody (docs/design.md section 3)
+	servingEvery = 100 * time.Millisecond // how often a node checks that its authority and its disk let it serve
+	quorumWait   = 10 * time.Second       // without a leader for so long a node serves nobody (docs/design.md section 3)
 )
 
 // leadership is what a node knows of the leader. Owned by Run.
 type leadership struct {
-	seen    time.Time // when there was one
-	told    string    // what clients were told
-	refuses bool      // this node serves nobody
+	changed <-chan struct{}  // closed when the leader changes
+	lost    <-chan time.Time // fires after quorumWait without a leader; nil = there is one
+	told    string           // what clients were told
+	refuses bool             // this node serves nobody
 }
 
 // leader is where clients reach the leader, "" if that is not known.
@@ -28,26 +29,29 @@ func (s *Server) leader() string {
 	return s.node.Replica.LeaderClient()
 }
 
-// followLeader tells clients of a new leader, and ends their connections when this node may not serve them any more.
-func (s *Server) followLeader(l *leadership, now time.Time) {
-	if id, _ := s.node.Replica.Leader(); id != "" {
-		l.seen = now
-	}
-	if now.Sub(l.seen) >= quorumWait { // what was confirmed before is not enough once there is a leader again
-		s.node.Authority.Expire()
-	}
-	refuses := s.node.Authority.Started() && !s.node.Authority.Valid()
-	if refuses != l.refuses {
-		l.refuses = refuses
-		s.node.Logger.Warn("clients are served", "now", !refuses, "leader_seen", now.Sub(l.seen).Round(time.Millisecond))
-	}
-	if refuses { // also those that came in meanwhile
-		s.node.EndWithoutQuorum()
-		return
+// followLeader tells clients of a new leader, or of its new address.
+func (s *Server) followLeader(l *leadership) {
+	now, changed := s.node.Replica.Leadership().Watch()
+	if l.changed = changed; now.ID != "" {
+		l.lost = nil
+	} else if l.lost == nil {
+		l.lost = time.After(quorumWait)
 	}
 	if now := s.leader(); now != "" && now != l.told {
 		l.told = now
 		s.eachConn(func(c *conn) { c.out.Push(&protocol.Event{Type: protocol.EventLeader, Text: now}, 0) })
+	}
+}
+
+// checkAuthority ends the connections of clients when this node may not serve them any more.
+func (s *Server) checkAuthority(l *leadership) {
+	refuses := s.node.Authority.Started() && !s.node.Authority.Valid()
+	if refuses != l.refuses {
+		l.refuses = refuses
+		s.node.Logger.Warn("clients are served", "now", !refuses, "leader_known", l.lost == nil)
+	}
+	if refuses { // also those that came in meanwhile
+		s.node.EndWithoutQuorum()
 	}
 }
 

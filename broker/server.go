@@ -110,25 +110,32 @@ func (s *Server) Run(ctx context.Context) error {
 	defer cancel()
 	trust, cancelTrust := s.node.Identity.Changed()
 	defer cancelTrust()
-	look := time.NewTicker(leaderEvery)
+	look := time.NewTicker(servingEvery)
 	defer look.Stop()
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
-	l := leadership{seen: time.Now(), told: s.leader()}
+	l := leadership{told: s.leader()}
+	s.followLeader(&l)
 	s.node.Authority.Sync()
 	work.Go(func() { schedule.New(s.node).Run(ctx) })
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case now := <-look.C:
-			s.followLeader(&l, now)
+		case <-l.changed:
+			s.followLeader(&l)
+		case <-l.lost: // what was confirmed before is not enough once there is a leader again
+			s.node.Authority.Expire()
+			s.checkAuthority(&l)
+		case <-look.C:
+			s.checkAuthority(&l)
 			s.node.EndIfStalled()
 		case <-changed:
 			s.node.Authority.Sync()
+			s.followLeader(&l)
 		case <-trust:
 			s.node.Recheck()
 		}

@@ -3,12 +3,13 @@ package cluster
 import (
 	"errors"
 	"fmt"
-	"sync"
+	"log/slog"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/membership"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/state"
@@ -17,81 +18,66 @@ import (
 // enqueueTimeout is how long raft may take to accept an entry.
 const enqueueTimeout = 5 * time.Second
 
-// committer hands the commands of the queue to raft, and answers them.
-type committer struct {
-	queue   *propose.Queue
-	node    *raftnode.Node
-	clock   *logtime.Clock
-	stall   *stallMonitor
-	metrics *metrics
+// appender is the raft log as a destination of the queue.
+type appender struct {
+	node      *raftnode.Node
+	directory *membership.Directory
+	clock     *logtime.Clock
+	stall     *stallMonitor
+	queue     *propose.Queue
+	metrics   *metrics
+	logger    *slog.Logger
 }
 
-// run commits until the queue is closed and everything is answered.
-func (c *committer) run() {
-	pending := make(chan entry, propose.EntriesInFlightMax)
-	var answering sync.WaitGroup
-	answering.Go(func() { c.answerLoop(pending) })
-	c.commitLoop(pending)
-	answering.Wait()
+// check guards the one way into the log of a running cluster: it passes only what every node can apply.
+func (a *appender) check(cmd []byte) error {
+	kind := state.CommandKind(cmd)
+	if kind == state.CommandRecover {
+		return errRecoverRunning
+	}
+	if err := state.Check(cmd); err != nil {
+		a.logger.Error("a command was not proposed: no node could apply it", "kind", kind, "error", err)
+		return err
+	}
+	return a.directory.CheckCommand(kind)
 }
 
-// entry is a raft entry without an answer, with the commands that it carries.
-type entry struct {
-	proposals []propose.Command
-	future    raft.ApplyFuture
-	start     time.Time
-}
-
-// commitLoop turns waiting commands into entries and hands them to raft.
-func (c *committer) commitLoop(pending chan<- entry) {
-	defer close(pending)
-	for {
-		taken, size, ok := c.queue.Next()
-		if !ok {
-			return
+// append hands commands to raft as one entry. wait returns their replies.
+func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
+	start, size := time.Now(), state.EntryHeaderBytes
+	for _, cmd := range cmds {
+		size += state.CommandOverheadBytes + len(cmd)
+	}
+	data := state.AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
+	for _, cmd := range cmds {
+		data = state.AppendCommand(data, cmd)
+	}
+	a.metrics.commands.Add(float64(len(cmds)))
+	a.metrics.queue.Set(float64(a.queue.Bytes()))
+	future := a.node.Raft().Apply(data, enqueueTimeout)
+	return func() []propose.Reply {
+		if err := a.node.Await(future, a.stall.began()); err != nil {
+			return propose.Failed(len(cmds), outcomeOf(err))
 		}
-		now := time.Now()
-		data := state.AppendEntryHeader(make([]byte, 0, size), c.clock.NowMs())
-		for _, p := range taken {
-			data = state.AppendCommand(data, p.Cmd)
-		}
-		c.metrics.commands.Add(float64(len(taken)))
-		c.metrics.queue.Set(float64(c.queue.Bytes()))
-		pending <- entry{proposals: taken, future: c.node.Raft().Apply(data, enqueueTimeout), start: now}
+		a.metrics.commit.Observe(time.Since(start).Seconds())
+		return repliesOf(future.Response(), len(cmds))
 	}
 }
 
-// answerLoop waits for entries in the order in which raft got them, and answers their commands.
-func (c *committer) answerLoop(pending <-chan entry) {
-	for e := range pending {
-		err := c.node.Await(e.future, c.stall.began())
-		c.queue.Answered()
-		if err != nil {
-			answerAll(e.proposals, outcomeOf(err))
-			continue
-		}
-		c.metrics.commit.Observe(time.Since(e.start).Seconds())
-		switch answer := e.future.Response().(type) {
-		case applied:
-			for i, p := range e.proposals {
-				p.Done(answer.results[i], answer.index, nil)
-			}
-		case error:
-			answerAll(e.proposals, propose.UnknownAfter(fmt.Errorf("%w: %w", ErrFailed, answer)))
-		default:
-			panic(fmt.Sprintf("cluster: the state machine answered %T", answer))
-		}
+// repliesOf converts the state machine's response to an entry with n commands.
+func repliesOf(response any, n int) []propose.Reply {
+	if err, failed := response.(error); failed {
+		return propose.Failed(n, propose.UnknownAfter(fmt.Errorf("%w: %w", ErrFailed, err)))
 	}
-}
-
-func answerAll(ps []propose.Command, err error) {
-	for _, p := range ps {
-		p.Done(state.Result{}, 0, err)
+	entry, replies := response.(applied), make([]propose.Reply, n)
+	for i := range replies {
+		replies[i] = propose.Reply{Result: entry.results[i], Index: entry.index}
 	}
+	return replies
 }
 
 // outcomeOf sorts what raft says about a proposal. Only what raft answers before it writes
-// the entry is a rejection; everything else may still be committed (hazards R5).
+// the entry is a rejection; everything else may still be committed.
 func outcomeOf(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):

@@ -8,7 +8,8 @@
 //
 // Replica connects the parts. Most of them are packages below this one:
 //
-//	raftnode    hashicorp/raft on this node: who leads, which servers there are
+//	raftnode    hashicorp/raft on this node: its servers, how far the log is committed
+//	leader      who leads: a value that announces its changes
 //	raftlog     the raft log on disk
 //	transport   raft's requests between nodes
 //	propose     the queue of commands, and the way to the leader

@@ -58,21 +58,6 @@ func OpenWAL(dir string) (*wal.WAL, error) {
 // OutcomeOf is how an error of raft becomes an answer.
 func OutcomeOf(err error) error { return outcomeOf(err) }
 
-// Proposer is group commit without raft.
-type Proposer struct{ p *propose.Queue }
-
-func NewProposer(max int) *Proposer { return &Proposer{propose.NewQueue(max)} }
-
-func (p *Proposer) Add(size int) error { return p.p.Add(propose.Command{Cmd: make([]byte, size)}) }
-func (p *Proposer) Landed()            { p.p.Answered() }
-func (p *Proposer) Close() int         { return len(p.p.Close()) }
-
-// Next returns how many commands the next entry carries, and whether there is one.
-func (p *Proposer) Next() (int, bool) {
-	taken, _, ok := p.p.Next()
-	return len(taken), ok
-}
-
 // Snapshots is raft's view of a log's sealed segments.
 func Snapshots(log *storage.Log) raft.SnapshotStore { return segment.SnapshotStore{Log: log} }
 
@@ -166,9 +151,12 @@ func (p *PeerOptions) SetLog(f func(raft.LogStore) raft.LogStore) { p.logs = f }
 
 // ProposeUnchecked is Propose of a program that does not look at what it proposes.
 func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
-	if err := g.queue.Add(propose.Command{Cmd: cmd, Done: done}); err != nil {
-		done(state.Result{}, 0, err)
-	}
+	a := appender{node: g.node, clock: &g.clock, stall: g.stall, queue: g.queue, metrics: g.metrics}
+	wait := a.append([][]byte{cmd})
+	go func() {
+		r := wait()[0]
+		done(r.Result, r.Index, r.Err)
+	}()
 }
 
 // ApplyRetention applies the limits of topics now.

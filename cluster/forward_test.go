@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -36,11 +37,11 @@ type postal struct {
 
 // post is forwarding on one node.
 type post struct {
-	*propose.Forwarder
+	*propose.Queue
+	source leader.Source
 	p      *postal
 	id     raft.ServerID
 	links  *peer.Links
-	intake *propose.ForwardServer
 
 	mu sync.Mutex
 	// Guarded by mu. What this node judges by.
@@ -57,7 +58,7 @@ func inPostal(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *post
 	synctest.Test(t, func(t *testing.T) {
 		p := &postal{crew: newCrew(t, ids...), pki: identitytest.New(t), posts: map[raft.ServerID]*post{}}
 		for _, id := range ids {
-			p.setUp(id, 0)
+			p.setUp(id, 64<<20)
 		}
 		test(t, p)
 	})
@@ -84,13 +85,14 @@ func (p *postal) setUp(id raft.ServerID, queueBytes int) *post {
 		defer n.mu.Unlock()
 		return n.judged, group().View().Applied()
 	}
-	n.intake = propose.NewForwardServer(propose.ForwardServerOptions{Propose: toGroup, CurrentAuth: fresh,
-		CheckLeader: n.lead})
+	server := forwardServer(toGroup)
+	server.CurrentAuth, server.AwaitReady = fresh, func(context.Context) bool { return n.lead() == nil }
 	n.links = peer.New(peer.Options{Node: string(id), Identity: p.pki.Source(string(id)), Dial: n.dial,
 		Member:   func(*protocol.PeerHello) error { return nil },
-		Handlers: map[peer.Key]func(*peer.Conn){propose.ForwardLink: n.intake.Handle}})
-	n.Forwarder = propose.NewForwarder(propose.ForwarderOptions{Links: n.links, Propose: toGroup, CurrentAuth: fresh,
-		QueueBytes: queueBytes})
+		Handlers: map[peer.Key]func(*peer.Conn){propose.ForwardLink: server.Handle}})
+	o := queueOptions(&n.source, queueBytes)
+	o.Links, o.CurrentAuth, o.Append = n.links, fresh, appendEach(toGroup)
+	n.Queue = propose.NewQueue(o)
 	l, err := p.network.Listen(address(id))
 	if err != nil {
 		p.t.Fatal(err)
@@ -98,7 +100,7 @@ func (p *postal) setUp(id raft.ServerID, queueBytes int) *post {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
 	go func() { done <- n.links.Serve(ctx, l) }()
-	go func() { done <- n.Run(ctx) }()
+	go func() { n.Run(ctx); done <- nil }()
 	p.t.Cleanup(func() {
 		cancel()
 		if err := errors.Join(n.links.Shutdown(context.Background()), <-done, <-done); err != nil {
@@ -150,8 +152,35 @@ func (n *post) set(change func(n *post)) {
 }
 
 // follow tells a node that another leads.
-func (n *post) follow(leader raft.ServerID) {
-	n.SetLeader(propose.Leader{Node: string(leader), Address: address(leader), Self: leader == n.id})
+func (n *post) follow(id raft.ServerID) { n.followAt(id, address(id)) }
+
+func (n *post) followAt(id raft.ServerID, address string) {
+	n.source.Set(leader.Info{Node: peer.Node{ID: string(id), Address: address}, Self: id == n.id, Ready: id == n.id})
+}
+
+func (n *post) loseLeader() { n.source.Set(leader.Info{}) }
+
+// appendEach proposes the commands of a batch one by one.
+func appendEach(to func([]byte, propose.Done)) func([][]byte) func() []propose.Reply {
+	return func(cmds [][]byte) func() []propose.Reply {
+		list := make([]propose.Reply, len(cmds))
+		var answers sync.WaitGroup
+		for i, cmd := range cmds {
+			answers.Add(1)
+			to(cmd, func(r state.Result, index uint64, err error) {
+				list[i] = propose.Reply{Result: r, Index: index, Err: err}
+				answers.Done()
+			})
+		}
+		return func() []propose.Reply { answers.Wait(); return list }
+	}
+}
+
+// forwardServer refuses nothing.
+func forwardServer(to func([]byte, propose.Done)) *propose.ForwardServer {
+	o := queueOptions(nil, 0)
+	return &propose.ForwardServer{Propose: to, AwaitReady: func(context.Context) bool { return true },
+		CurrentAuth: o.CurrentAuth, CheckSpace: func() error { return nil }, Logger: o.Logger, Metrics: o.Metrics}
 }
 
 // pair is the leader, and a follower that follows it.
@@ -379,17 +408,17 @@ func TestForwardNoLeader(t *testing.T) {
 		before, after func(p *postal, leader, follower *post) // at once, and after 9 s
 		want          string
 	}{
-		"nobody leads": {func(_ *postal, _, f *post) { f.SetLeader(propose.Leader{}) }, nil,
+		"nobody leads": {func(_ *postal, _, f *post) { f.loseLeader() }, nil,
 			"rejected: no leader"},
 		"it cannot be reached": {
-			func(_ *postal, l, f *post) { f.SetLeader(propose.Leader{Node: string(l.id), Address: "nowhere"}) }, nil,
+			func(_ *postal, l, f *post) { f.followAt(l.id, "nowhere") }, nil,
 			"rejected: no leader"},
 		"its links are suspended": {func(_ *postal, l, f *post) { l.links.Suspend(errors.New("test")); f.cut() },
 			nil, "rejected: no leader"},
 		"it says that it does not lead": {
 			func(_ *postal, l, f *post) { l.set(func(l *post) { l.refuse = propose.ErrNotLeader }) }, nil,
 			"rejected: no leader"},
-		"one is elected": {func(_ *postal, _, f *post) { f.SetLeader(propose.Leader{}) },
+		"one is elected": {func(_ *postal, _, f *post) { f.loseLeader() },
 			func(_ *postal, l, f *post) { f.follow(l.id) }, "ok"},
 		"it comes back": {func(_ *postal, l, f *post) { l.links.Suspend(errors.New("test")); f.cut() },
 			func(_ *postal, l, f *post) { l.links.Resume() }, "ok"},
@@ -397,7 +426,7 @@ func TestForwardNoLeader(t *testing.T) {
 			func(_ *postal, l, f *post) { l.set(func(l *post) { l.refuse = propose.ErrNotLeader }) },
 			func(_ *postal, l, f *post) { l.set(func(l *post) { l.refuse = nil }) }, "ok"},
 		"another leads": {
-			func(_ *postal, l, f *post) { f.SetLeader(propose.Leader{Node: string(l.id), Address: "nowhere"}) },
+			func(_ *postal, l, f *post) { f.followAt(l.id, "nowhere") },
 			func(_ *postal, l, f *post) { f.follow(l.id) }, "ok"},
 	}
 	for name, test := range tests {
@@ -467,7 +496,7 @@ func TestForwardStale(t *testing.T) {
 
 		// The same for what waited for a leader, when this node becomes it.
 		follower.set(func(n *post) { n.judged = propose.AuthVersion{Policy: 4, Revocations: 6} })
-		follower.SetLeader(propose.Leader{})
+		follower.loseLeader()
 		synctest.Wait()
 		var r replies
 		follower.Submit(propose.AuthVersion{Policy: 3, Revocations: 6}, publish(part, 1, 2, smallBody(2)), r.done(0))
@@ -485,7 +514,7 @@ func TestForwardBadCommands(t *testing.T) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		good := func(i int) []byte { return publish(part, 1, uint64(i), smallBody(i)) }
-		follower.SetLeader(propose.Leader{}) // so that all are one batch
+		follower.loseLeader() // so that all are one batch
 		var r replies
 		for i, cmd := range [][]byte{good(0), {}, {1}, good(1)[:20], append(good(1), 0), {1, 200, 0x90}, {9, 2},
 			good(1), make([]byte, protocol.ForwardCommandBytesMax+1)} {
@@ -550,16 +579,15 @@ func TestForwardGarbage(t *testing.T) {
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		proposed, release := leader.withhold()
 		release()
-		good := protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{publish(part, 1, 0, smallBody(0))}}, 1)
+		good := protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{publish(part, 1, 0, smallBody(0))}}, 0)
 		for name, bytes := range map[string][]byte{
 			"noise":                  []byte("GET / HTTP/1.1\r\n\r\n"),
 			"a length that lies":     {0xff, 0xff, 0xff, 0xff},
 			"an empty frame":         {0, 0, 0, 0},
-			"another kind":           protocol.AppendFrame(nil, &protocol.Ping{}, 1),
-			"an answer":              protocol.AppendFrame(nil, &protocol.Forwarded{}, 1),
-			"no commands":            protocol.AppendFrame(nil, &protocol.Forward{}, 1),
-			"a number too high":      protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{{1}}}, 2),
-			"number 0":               protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{{1}}}, 0),
+			"another kind":           protocol.AppendFrame(nil, &protocol.OK{}, 0),
+			"an answer":              protocol.AppendFrame(nil, &protocol.Forwarded{}, 0),
+			"no commands":            protocol.AppendFrame(nil, &protocol.Forward{}, 0),
+			"a request ID":           protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{{1}}}, 2),
 			"half a frame, then not": good[:len(good)-1],
 		} {
 			c, err := follower.links.Dial(t.Context(), string(leader.id), address(leader.id), propose.ForwardLink)
@@ -600,9 +628,9 @@ func fake(t *testing.T, bytes []byte) (forwarder *post, end func()) {
 	}
 	served := make(chan error, 1)
 	go func() { served <- links.Serve(context.Background(), l) }()
-	f := p.setUp("n2", 0)
+	f := p.setUp("n2", 64<<20)
 	return f, func() {
-		f.SetLeader(propose.Leader{})
+		f.loseLeader()
 		if err := errors.Join(links.Shutdown(context.Background()), <-served); err != nil {
 			t.Error(err)
 		}
@@ -616,37 +644,38 @@ func TestForwardAnswers(t *testing.T) {
 	ok := protocol.ForwardResult{Index: 7, Result: state.AppendResult(nil, &state.Result{})}
 	no := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeNotLeader}
 	stops := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeShutdown}
-	frame := func(id uint64, answers ...protocol.ForwardResult) []byte {
-		return protocol.AppendFrame(nil, &protocol.Forwarded{Answers: answers}, id)
+	frame := func(answers ...protocol.ForwardResult) []byte {
+		return protocol.AppendFrame(nil, &protocol.Forwarded{Answers: answers}, 0)
 	}
 	lost := []string{"unknown: link lost", "unknown: link lost"}
 	for name, test := range map[string]struct {
 		bytes []byte
 		want  []string
 	}{
-		"noise":                  {[]byte("HTTP/1.1 400 Bad Request\r\n\r\n"), lost},
-		"a length that lies":     {[]byte{0x7f, 0xff, 0xff, 0xff}, lost},
-		"another kind":           {protocol.AppendFrame(nil, &protocol.OK{}, 1), lost},
-		"to another batch":       {frame(2, ok), lost},
-		"too many":               {frame(1, ok, ok, ok), lost},
-		"none":                   {frame(1), lost},
-		"a result cut short":     {frame(1, protocol.ForwardResult{Result: []byte{1}}), lost},
-		"no result":              {frame(1, protocol.ForwardResult{}), lost},
-		"an unknown outcome":     {frame(1, protocol.ForwardResult{Outcome: 3}), lost},
-		"a second that is wrong": {frame(1, ok, protocol.ForwardResult{Result: []byte{2}}), lost},
+		"noise":              {[]byte("HTTP/1.1 400 Bad Request\r\n\r\n"), lost},
+		"a length that lies": {[]byte{0x7f, 0xff, 0xff, 0xff}, lost},
+		"another kind":       {protocol.AppendFrame(nil, &protocol.OK{}, 0), lost},
+		"with a request ID": {
+			protocol.AppendFrame(nil, &protocol.Forwarded{Answers: []protocol.ForwardResult{ok}}, 2), lost},
+		"too many":               {frame(ok, ok, ok), lost},
+		"none":                   {frame(), lost},
+		"a result cut short":     {frame(protocol.ForwardResult{Result: []byte{1}}), lost},
+		"no result":              {frame(protocol.ForwardResult{}), lost},
+		"an unknown outcome":     {frame(protocol.ForwardResult{Outcome: 3}), lost},
+		"a second that is wrong": {frame(ok, protocol.ForwardResult{Result: []byte{2}}), lost},
 		"the end":                {nil, lost},
-		"one, then noise": {append(frame(1, ok), frame(9, ok)...),
+		"one, then noise": {append(frame(ok), frame(ok, ok)...),
 			[]string{"ok", "unknown: link lost"}},
-		"one, then silence":     {frame(1, ok), []string{"ok", "unknown: link lost"}},
-		"one after the other":   {append(frame(1, ok), frame(1, ok)...), []string{"ok", "ok"}},
-		"refused, then applied": {frame(1, no, ok), []string{"rejected: not leader", "ok"}},
-		"refused, then noise": {append(frame(1, no), frame(9, ok)...),
+		"one, then silence":     {frame(ok), []string{"ok", "unknown: link lost"}},
+		"one after the other":   {append(frame(ok), frame(ok)...), []string{"ok", "ok"}},
+		"refused, then applied": {frame(no, ok), []string{"rejected: not leader", "ok"}},
+		"refused, then noise": {append(frame(no), frame(ok, ok)...),
 			[]string{"rejected: not leader", "unknown: link lost"}},
-		"both refused": {frame(1, no, no), []string{"rejected: no leader", "rejected: no leader"}},
-		"both refused by a node that stops": {frame(1, stops, stops),
+		"both refused": {frame(no, no), []string{"rejected: no leader", "rejected: no leader"}},
+		"both refused by a node that stops": {frame(stops, stops),
 			[]string{"rejected: no leader", "rejected: no leader"}},
 		"a reason of a later version": {
-			frame(1, protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: 9999}, ok),
+			frame(protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: 9999}, ok),
 			[]string{"rejected: refused", "ok"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -658,7 +687,7 @@ func TestForwardAnswers(t *testing.T) {
 				}
 				f.follow("n1")
 				time.Sleep(time.Second)
-				f.SetLeader(propose.Leader{})
+				f.loseLeader()
 				time.Sleep(10 * time.Second)
 				var got []string
 				for i, a := range r.all() {
@@ -691,7 +720,7 @@ func TestForwardDialHangs(t *testing.T) {
 				t.Cleanup(func() { c.Close() })
 			}
 		}()
-		follower.SetLeader(propose.Leader{Node: string(leader.id), Address: "silent"})
+		follower.followAt(leader.id, "silent")
 		var r replies
 		follower.submit(&r, part, 0)
 		time.Sleep(time.Second)
@@ -704,10 +733,9 @@ func TestForwardDialHangs(t *testing.T) {
 // TestForwardShutdown: what was not sent when the node stops is rejected, and what comes later, too.
 func TestForwardShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := propose.NewForwarder(propose.ForwarderOptions{QueueBytes: 1000})
+		f := propose.NewQueue(queueOptions(new(leader.Source), 1000))
 		ctx, cancel := context.WithCancel(t.Context())
-		ran := make(chan error)
-		go func() { ran <- f.Run(ctx) }()
+		go f.Run(ctx)
 		var r replies
 		submitted := make(chan int, 20)
 		go func() {
@@ -721,9 +749,6 @@ func TestForwardShutdown(t *testing.T) {
 			t.Errorf("%d commands fit", n)
 		}
 		cancel()
-		if err := <-ran; err != nil {
-			t.Error(err)
-		}
 		synctest.Wait()
 		list := r.all()
 		if len(list) != 20 {
@@ -824,7 +849,7 @@ func TestForwardToItself(t *testing.T) {
 		for i := range 5 {
 			leader.submit(&r, part, i)
 		}
-		leader.SetLeader(propose.Leader{})
+		leader.loseLeader()
 		synctest.Wait()
 		for i := 5; i < 10; i++ {
 			leader.submit(&r, part, i)
@@ -842,7 +867,7 @@ func TestForwardToItself(t *testing.T) {
 			leader.submit(&r, part, i)
 		}
 		synctest.Wait()
-		leader.SetLeader(propose.Leader{})
+		leader.loseLeader()
 		for i := 15; i < 20; i++ {
 			leader.submit(&r, part, i)
 		}
@@ -858,5 +883,25 @@ func TestForwardToItself(t *testing.T) {
 		r.wantInOrder(t, 20)
 		p.settle(p.nodes[other.id])
 		p.nodes[other.id].holds(t, part, 20)
+	})
+}
+
+// TestProposeIsNotForwarded: what a node has decided as leader never reaches the next leader, although it shares the
+// queue with commands that do.
+func TestProposeIsNotForwarded(t *testing.T) {
+	inPostal(t, three, func(t *testing.T, p *postal) {
+		next, former := p.pair()
+		part := createTopic(t, p.nodes[next.id].Group, "orders")
+		former.source.Set(leader.Info{Self: true}) // elected and not ready: commands wait
+		var submitted, proposed replies
+		former.submit(&submitted, part, 0)
+		former.Propose(publish(part, 2, 0, smallBody(0)), proposed.done(0))
+		former.submit(&submitted, part, 1)
+		former.follow(next.id)
+		time.Sleep(time.Second)
+		submitted.wantInOrder(t, 2)
+		if list := proposed.all(); len(list) != 1 || became(list[0].err) != "rejected: not leader" {
+			t.Errorf("%+v", list)
+		}
 	})
 }

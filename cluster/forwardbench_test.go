@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -17,13 +18,10 @@ import (
 )
 
 // benchForwarder makes a node that forwards to g, over mutual TLS on loopback.
-func benchForwarder(b *testing.B, g *cluster.Replica) *propose.Forwarder {
+func benchForwarder(b *testing.B, g *cluster.Replica) *propose.Queue {
 	b.Helper()
 	pki := identitytest.New(b)
-	in := propose.NewForwardServer(propose.ForwardServerOptions{Propose: g.Propose,
-		CheckLeader: func() error { return nil }, CurrentAuth: func() (propose.AuthVersion, uint64) {
-			return propose.AuthVersion{}, 0
-		}})
+	in := forwardServer(g.Propose)
 	member := func(*protocol.PeerHello) error { return nil }
 	there := peer.New(peer.Options{Node: "n1", Identity: pki.Source("n1"), Member: member,
 		Handlers: map[peer.Key]func(*peer.Conn){propose.ForwardLink: in.Handle}})
@@ -32,12 +30,14 @@ func benchForwarder(b *testing.B, g *cluster.Replica) *propose.Forwarder {
 	if err != nil {
 		b.Fatal(err)
 	}
-	f := propose.NewForwarder(propose.ForwarderOptions{Links: here})
-	f.SetLeader(propose.Leader{Node: "n1", Address: l.Addr().String()})
+	o := queueOptions(new(leader.Source), 64<<20)
+	o.Links = here
+	o.Leader.Set(leader.Info{Node: peer.Node{ID: "n1", Address: l.Addr().String()}})
+	f := propose.NewQueue(o)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
 	go func() { done <- there.Serve(ctx, l) }()
-	go func() { done <- f.Run(ctx) }()
+	go func() { f.Run(ctx); done <- nil }()
 	b.Cleanup(func() {
 		cancel()
 		if err := errors.Join(there.Shutdown(context.Background()), here.Shutdown(context.Background()), <-done,

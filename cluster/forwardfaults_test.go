@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -61,31 +62,17 @@ func (a *author) write(count int, random *rand.Rand) {
 	}
 }
 
-// keepTold tells every node who leads, as its own raft sees it, until stop is closed.
-func (p *postal) keepTold(stop <-chan struct{}) (wait func()) {
+// keepTold tells every node who leads, as its own replica sees it, until ctx ends.
+func (p *postal) keepTold(ctx context.Context) (wait func()) {
 	var work sync.WaitGroup
 	for _, id := range p.ids {
-		r := p.nodes[id].Group.Raft()
 		work.Go(func() {
-			var led raft.ServerID
-			for {
-				_, leader := r.LeaderWithID()
-				switch {
-				case leader == "":
-					p.posts[id].SetLeader(propose.Leader{})
-				case leader != id:
-					p.posts[id].follow(leader)
-				case led != id && r.Barrier(time.Second).Error() == nil:
-					p.posts[id].follow(id)
-				case led != id:
-					leader = ""
+			for l := range p.nodes[id].Group.Leadership().Changes(ctx) {
+				time.Sleep(10 * time.Millisecond) // meanwhile commands go to a node that no longer leads
+				if l.ID != "" {
+					l.Address = address(raft.ServerID(l.ID))
 				}
-				led = leader
-				select {
-				case <-time.After(20 * time.Millisecond):
-				case <-stop:
-					return
-				}
+				p.posts[id].source.Set(l)
 			}
 		})
 	}
@@ -105,8 +92,8 @@ func TestR01Forwarding(t *testing.T) {
 func forwardUnderFaults(t *testing.T, p *postal, seed uint64) {
 	const count = 150
 	part := createTopic(t, p.leader().Group, "orders")
-	stop := make(chan struct{})
-	told := p.keepTold(stop)
+	ctx, stop := context.WithCancel(t.Context())
+	told := p.keepTold(ctx)
 	var authors []*author
 	var work sync.WaitGroup
 	for i, id := range p.ids {
@@ -126,7 +113,7 @@ func forwardUnderFaults(t *testing.T, p *postal, seed uint64) {
 		close(written)
 	}()
 	p.disturb(rand.New(rand.NewPCG(seed, 100)), written)
-	close(stop)
+	stop()
 	told()
 	for _, a := range authors {
 		t.Logf("seed %d, producer %d: %v", seed, a.producer, a.outcomes)

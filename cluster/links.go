@@ -45,13 +45,6 @@ func (g *Replica) OpenLink(ctx context.Context, to Node, p protocol.PeerPurpose)
 	return g.network.links.Dial(ctx, to.ID, to.Address, peer.Key{Group: peer.GroupName, Purpose: p})
 }
 
-// RemoteLeader is the leader, if it is another node.
-func (g *Replica) RemoteLeader() (Node, bool) {
-	address, id := g.node.Raft().LeaderWithID()
-	node, hostPort, err := raftnode.SplitAddress(address)
-	return Node{ID: node, Address: hostPort}, err == nil && g.network.links != nil && string(id) != g.options.NodeID
-}
-
 // OtherNodes are the other nodes that raft knows; a group of one has none.
 func (g *Replica) OtherNodes() (nodes []Node) {
 	if g.network.links == nil {

@@ -138,9 +138,6 @@ type network struct {
 	promises  *transport.Promises // of other nodes
 	commits   *transport.CommitWatch
 
-	forwarder     *propose.Forwarder
-	forwardServer *propose.ForwardServer
-
 	directory    *membership.Directory
 	bootstrapper *membership.Bootstrapper
 	discovery    *membership.Discovery
@@ -186,15 +183,8 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,
 		Logger: c.Logger})
-	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links)
+	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
 	g.fsm.written, g.fsm.committed = g.node.WaitWritten, n.transport.OnCommit
-
-	n.forwarder = propose.NewForwarder(propose.ForwarderOptions{Links: n.links, Propose: g.Propose,
-		CurrentAuth: g.fsm.authVersion, QueueBytes: g.options.QueueBytes, Logger: log,
-		Registerer: g.options.Registerer})
-	n.forwardServer = propose.NewForwardServer(propose.ForwardServerOptions{Propose: g.Propose,
-		CheckLeader: g.node.CheckLeader, CurrentAuth: g.fsm.authVersion, CheckSpace: g.CheckSpace, Logger: log,
-		Registerer: g.options.Registerer})
 
 	members.Control = n.control
 	n.removal = membership.NewRemoval(members, g.dir, g.fail)
@@ -220,7 +210,7 @@ func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
 	list := map[peer.Key]func(*peer.Conn){
 		transport.RaftLink:   func(c *peer.Conn) { n.transport.Handle(c) },
 		transport.CommitLink: func(c *peer.Conn) { n.transport.HandleCommitLink(c) },
-		propose.ForwardLink:  func(c *peer.Conn) { n.forwardServer.Handle(c) },
+		propose.ForwardLink:  func(c *peer.Conn) { g.forwarded.Handle(c) },
 		segment.LinkKey:      func(c *peer.Conn) { g.segments.Handle(c) },
 		readindex.LinkKey:    func(c *peer.Conn) { g.reads.Handle(c) },
 		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, g.options.Logger, g.handleControl) },
@@ -249,12 +239,10 @@ func (g *Replica) runNetwork(ctx context.Context) {
 		context.AfterFunc(ctx, func() { l.Close() })
 		run("peers", func() error { return n.links.Serve(ctx, l) })
 	}
-	run("forwarding", func() error { return n.forwarder.Run(ctx) })
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, g.reconciler.Run, n.promises.Run, n.early.Run, n.health.Run, n.commits.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
-	n.work.Go(func() { n.leaderLoop(ctx, g.node, g.reads) })
 	n.work.Go(func() {
 		changed, stop := g.WatchMetadata()
 		defer stop()
@@ -265,30 +253,6 @@ func (g *Replica) runNetwork(ctx context.Context) {
 		defer stop()
 		n.directory.RecheckLinks(ctx, changed, n.links, g.options.Peers.Identity)
 	})
-}
-
-// leaderInterval is how often leaderLoop looks who leads, besides being told by raft.
-const leaderInterval = 100 * time.Millisecond
-
-// leaderLoop tells everything that sends requests to the leader who that is. This node counts as leader once it has
-// applied what earlier leaders committed.
-func (n *network) leaderLoop(ctx context.Context, node *raftnode.Node, reads *readindex.Finder) {
-	changed, stop := node.WatchLeader()
-	defer stop()
-	tick := time.NewTicker(leaderInterval)
-	defer tick.Stop()
-	for {
-		l := node.Target()
-		n.forwarder.SetLeader(l)
-		reads.SetLeader(l)
-		n.commits.SetLeader(l)
-		select {
-		case <-changed:
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // nodeStart returns what this node tells others of its start: the last entry of its log, or the end of the newest

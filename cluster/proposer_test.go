@@ -2,13 +2,17 @@ package cluster_test
 
 import (
 	"errors"
+	"log/slog"
+	"slices"
 	"testing"
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
+	"github.com/waxwing-mq/waxwing/state"
 )
 
 // TestOutcomes: a rejection is only what raft answers before it writes (docs/design.md section 4).
@@ -29,86 +33,76 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-func add(t *testing.T, p *cluster.Proposer, sizes ...int) {
-	t.Helper()
-	for _, size := range sizes {
-		if err := p.Add(size); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func wantNext(t *testing.T, p *cluster.Proposer, want int) {
-	t.Helper()
-	if n, ok := p.Next(); n != want || !ok {
-		t.Errorf("entry of %d commands, %v; want %d", n, ok, want)
-	}
+// queueOptions are those of a queue that refuses no command.
+func queueOptions(source *leader.Source, bytesMax int) propose.Options {
+	return propose.Options{Leader: source, BytesMax: bytesMax, Check: func([]byte) error { return nil },
+		CurrentAuth: func() (propose.AuthVersion, uint64) { return propose.AuthVersion{}, 0 },
+		Logger:      slog.New(slog.DiscardHandler), Metrics: propose.NewMetrics(nil)}
 }
 
 // TestGroupCommit is the rule of docs/design.md section 6, in a bubble: what waits is seen to wait.
 func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := cluster.NewProposer(64 << 20)
-		for range 4 { // below four in flight everything leaves at once
-			add(t, p, 10)
-			wantNext(t, p, 1)
+		entries, commit := make(chan int, 100), make(chan struct{})
+		defer close(commit)
+		o := queueOptions(new(leader.Source), 64<<20)
+		o.Leader.Set(leader.Info{Self: true, Ready: true})
+		o.Append = func(cmds [][]byte) func() []propose.Reply {
+			entries <- len(cmds)
+			return func() []propose.Reply { <-commit; return make([]propose.Reply, len(cmds)) }
 		}
-		add(t, p, 10, 20, 30)
-		took := make(chan int, 1)
-		go func() { n, _ := p.Next(); took <- n }()
-		synctest.Wait()
-		if len(took) != 0 {
-			t.Error("a fifth small entry left with four in flight")
-		}
-		p.Landed()
-		if n := <-took; n != 3 {
-			t.Errorf("%d commands shared the entry, want 3", n)
-		}
-		add(t, p, 100<<10, 100<<10, 100<<10) // full: leaves whatever is in flight
-		wantNext(t, p, 2)
-		p.Landed()
-		p.Landed()
-		wantNext(t, p, 1)
-		p.Landed()
-		add(t, p, 10, 900<<10, 10) // a large command is an entry of its own
-		for range 3 {
-			p.Landed()
-			wantNext(t, p, 1)
-		}
-		add(t, p, 1)
-		if left := p.Close(); left != 1 {
-			t.Errorf("%d commands given back, want 1", left)
-		}
-		if _, ok := p.Next(); ok {
-			t.Error("an entry after close")
+		q := propose.NewQueue(o)
+		go q.Run(t.Context())
+		for _, step := range []struct {
+			rule        string
+			commits     int
+			sizes, want []int // of new commands; commands in each entry that leaves
+		}{
+			{"with fewer than four in flight everything leaves", 0, []int{10, 10, 10, 10}, []int{1, 1, 1, 1}},
+			{"a fifth small entry waits", 0, []int{10, 20, 30}, nil},
+			{"waiting commands share an entry", 1, nil, []int{3}},
+			{"a full entry leaves", 0, []int{100 << 10, 100 << 10, 100 << 10}, []int{2}},
+			{"the rest follows", 2, nil, []int{1}},
+			{"a large command is an entry of its own", 0, []int{10, 900 << 10}, []int{1, 1}},
+			{"at most 16 are in flight", 0, slices.Repeat([]int{300 << 10}, 12), slices.Repeat([]int{1}, 10)},
+		} {
+			for range step.commits {
+				commit <- struct{}{}
+				synctest.Wait()
+			}
+			for _, size := range step.sizes {
+				q.Propose(make([]byte, size), func(state.Result, uint64, error) {})
+				synctest.Wait()
+			}
+			var got []int
+			for len(entries) > 0 {
+				got = append(got, <-entries)
+			}
+			if !slices.Equal(got, step.want) {
+				t.Errorf("%s: entries of %v commands, want %v", step.rule, got, step.want)
+			}
 		}
 	})
 }
 
-// TestProposerWaits fills the queue by bytes and by count; Add then waits, and close ends the wait.
+// TestProposerWaits fills the queue by bytes and by count; Propose then waits, and Close ends the wait.
 func TestProposerWaits(t *testing.T) {
 	for name, c := range map[string]struct{ size, fit int }{"bytes": {1000, 9}, "count": {0, 156}} {
 		synctest.Test(t, func(t *testing.T) {
-			p := cluster.NewProposer(10_000)
-			var added int
-			ended := make(chan error)
+			o := queueOptions(new(leader.Source), 10_000)
+			o.Leader.Set(leader.Info{Self: true})
+			q := propose.NewQueue(o)
+			var r replies
 			go func() {
-				for {
-					if err := p.Add(c.size); err != nil {
-						ended <- err
-						return
-					}
-					added++
+				for i := 0; len(r.all()) == 0; i++ {
+					q.Propose(make([]byte, c.size), r.done(i))
 				}
 			}()
 			synctest.Wait()
-			if added != c.fit {
-				t.Errorf("%s: %d commands fit, want %d", name, added, c.fit)
-			}
-			p.Close()
-			var outcome *propose.OutcomeError
-			if err := <-ended; !errors.As(err, &outcome) || outcome.Outcome != propose.Rejected {
-				t.Errorf("%s: %v, want a rejection", name, err)
+			q.Close()
+			synctest.Wait()
+			if list := r.all(); len(list) != 1 || list[0].n != c.fit || became(list[0].err) != "rejected: shutdown" {
+				t.Errorf("%s: %+v, want that %d commands fit and the next is rejected", name, list, c.fit)
 			}
 		})
 	}

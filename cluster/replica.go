@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/membership"
@@ -38,8 +39,10 @@ type Replica struct {
 	reserve *raftlog.Reserve
 	node    *raftnode.Node
 	fsm     *fsm
-	queue   *propose.Queue
-	stall   *stallMonitor
+
+	queue     *propose.Queue
+	forwarded propose.ForwardServer
+	stall     *stallMonitor
 
 	clock    logtime.Clock
 	timeSync *logtime.Synchronizer
@@ -77,7 +80,6 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 		stopped: make(chan struct{})}
 	var once sync.Once
 	g.fail = func(err error) { once.Do(func() { o.OnFatal(err) }) }
-	g.queue = propose.NewQueue(o.QueueBytes)
 	if err := g.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open group: %w", err), g.close())
 	}
@@ -155,12 +157,19 @@ func (g *Replica) startRaft() (err error) {
 		}
 		timeOptions.AheadMs = n.control.ClockAheadMs
 	case p == nil:
-		propose.RegisterForwardMetrics(g.options.Registerer)
 		p = singlePeers(conf, cmp.Or(g.options.Election, singleElection))
 	}
+	appender := &appender{node: g.node, directory: n.directory, clock: &g.clock, metrics: g.metrics, logger: log}
+	forwarding := propose.NewMetrics(g.options.Registerer)
+	g.queue = propose.NewQueue(propose.Options{Leader: g.node.Leader(), Links: n.links, Check: appender.check,
+		Append: appender.append, CurrentAuth: g.fsm.authVersion, BytesMax: g.options.QueueBytes, Logger: log,
+		Metrics: forwarding})
+	g.forwarded = propose.ForwardServer{Propose: g.Propose, AwaitReady: g.node.Leader().AwaitReady,
+		CurrentAuth: g.fsm.authVersion, CheckSpace: g.CheckSpace, Logger: log, Metrics: forwarding}
 	g.stall = &stallMonitor{writes: &g.log.Writes, reject: g.options.StallReject, end: g.options.StallEnd,
 		queue: g.queue, links: n.links, stalls: g.metrics.stalls, logger: log, fail: g.fail,
 		stalled: make(chan struct{})}
+	appender.queue, appender.stall = g.queue, g.stall
 	g.timeSync = logtime.NewSynchronizer(timeOptions)
 	g.reads = readindex.New(readindex.Options{Node: g.node, Progress: n.progress, Links: n.links,
 		CurrentAuth: g.fsm.authVersion, Applied: g.fsm.applied, Logger: log, Registerer: g.options.Registerer})
@@ -216,12 +225,12 @@ func (g *Replica) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	})
-	commits := committer{queue: g.queue, node: g.node, clock: &g.clock, stall: g.stall, metrics: g.metrics}
-	wg.Go(commits.run)
+	wg.Go(func() { g.queue.Run(ctx) })
 	wg.Go(func() { g.stall.run(ctx) })
 	wg.Go(func() { g.reads.Run(ctx) })
 	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
-		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened}
+		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1)}
+	wg.Go(func() { g.node.Run(ctx, start.onBarrierError) })
 	err := start.run(ctx)
 	if err != nil {
 		g.refused <- err
@@ -235,7 +244,6 @@ func (g *Replica) Run(ctx context.Context) error {
 		g.runLoops(ctx, &wg)
 		<-ctx.Done()
 	}
-	answerAll(g.queue.Close(), propose.RejectedBy(ErrShutdown))
 	stop()
 	wg.Wait()
 	stopServing()
@@ -257,44 +265,6 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	for _, loop := range loops {
 		wg.Go(func() { loop(ctx) })
 	}
-}
-
-// Propose queues a command (package state) and returns; done gets its answer. Only the leader takes it: Submit is for
-// requests of clients. The group owns cmd from now on. Propose waits while the queue is full. It is the one way into
-// the log of a running cluster, and takes only what every node can apply.
-func (g *Replica) Propose(cmd []byte, done Done) {
-	if g.stall.isStalled() {
-		done(state.Result{}, 0, propose.RejectedBy(ErrStalled))
-		return
-	}
-	if state.CommandKind(cmd) == state.CommandRecover {
-		done(state.Result{}, 0, propose.RejectedBy(errRecoverRunning))
-		return
-	}
-	if _, self := g.Leader(); !self && !g.SingleNode() {
-		done(state.Result{}, 0, propose.RejectedBy(ErrNotLeader))
-		return
-	}
-	if err := state.Check(cmd); err != nil {
-		g.options.Logger.Error("a command was not proposed: no node could apply it", "kind", state.CommandKind(cmd),
-			"error", err)
-		done(state.Result{}, 0, propose.RejectedBy(err))
-		return
-	}
-	if kind := state.CommandKind(cmd); kind > state.FirstCommands {
-		if err := g.network.directory.CheckCommand(kind); err != nil {
-			done(state.Result{}, 0, propose.RejectedBy(err))
-			return
-		}
-	}
-	if err := g.queue.Add(propose.Command{Cmd: cmd, Done: done}); err != nil {
-		done(state.Result{}, 0, err)
-	}
-}
-
-// ProposeAndWait proposes a command and waits for its answer. When ctx ends first the outcome is unknown.
-func (g *Replica) ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error) {
-	return propose.AwaitReply(ctx, func(done Done) { g.Propose(cmd, done) })
 }
 
 // Rotate ends the active segment, if this node leads, and returns once that is applied.
@@ -332,7 +302,10 @@ func (g *Replica) ReadIndex(ctx context.Context) (uint64, error) {
 // checks that it leads.
 func (g *Replica) ConfirmAuthVersion(ctx context.Context, j AuthVersion) error {
 	if g.SingleNode() {
-		return g.node.CheckLeader()
+		if !g.node.Leader().AwaitReady(ctx) {
+			return ErrNotLeader
+		}
+		return nil
 	}
 	p, err := g.reads.Get(ctx)
 	if err == nil && j.OlderThan(p.AuthVersion) {
@@ -356,12 +329,17 @@ func (g *Replica) LogTimeMs() int64 { return g.clock.NowMs() }
 // at View then. Several changes may share a signal. cancel ends it.
 func (g *Replica) WatchMetadata() (changed <-chan struct{}, cancel func()) { return g.fsm.watch() }
 
-// Leader returns the ID of the leader, "" if there is none, and says whether it is this node.
-func (g *Replica) Leader() (id string, self bool) { return g.node.Leader() }
+// Leadership is the source for who leads.
+func (g *Replica) Leadership() *leader.Source { return g.node.Leader() }
 
-// IsLeader says whether this node leads and has applied everything that earlier leaders committed. Without a majority
-// it waits until it is known that it does not.
-func (g *Replica) IsLeader() bool { return g.node.CheckLeader() == nil }
+// Leader returns the ID of the leader, "" if there is none, and says whether it is this node.
+func (g *Replica) Leader() (id string, self bool) {
+	l := g.node.Leader().Get()
+	return l.ID, l.Self
+}
+
+// IsLeader says whether this node leads and has applied everything that earlier leaders committed. It never waits.
+func (g *Replica) IsLeader() bool { return g.node.Leader().Get().Ready }
 
 // SingleNode says that the cluster has no other node: nobody else changes its state.
 func (g *Replica) SingleNode() bool { return g.options.Peers == nil && g.options.peers == nil }
@@ -388,7 +366,7 @@ func (g *Replica) WaitReady(ctx context.Context) error {
 func (g *Replica) Shutdown(ctx context.Context) error {
 	g.stopOnce.Do(func() {
 		close(g.stopped)
-		answerAll(g.queue.Close(), propose.RejectedBy(ErrShutdown))
+		g.queue.Close()
 		done := make(chan error, 1)
 		go func() {
 			g.TransferLeadership(ctx)

@@ -80,7 +80,7 @@ func (m *stallMonitor) update(stalled bool, took time.Duration) {
 	case changed && stalled:
 		m.stalls.Inc()
 		m.logger.Error("the disk does not answer: commands are refused", "write_took", took.Round(time.Millisecond))
-		answerAll(m.queue.Drain(), propose.RejectedBy(ErrStalled))
+		m.queue.RejectWaiting(ErrStalled)
 		if m.links != nil {
 			m.links.Suspend(ErrStalled) // this node cannot step down, but the others can miss it
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// startupInterval is how often a starting node checks its progress.
+// startupInterval is how often a starting node checks how far it has applied the log.
 const startupInterval = 50 * time.Millisecond
 
 // startup brings a node from the start of raft to the first client.
@@ -24,6 +24,7 @@ type startup struct {
 	timeSync  *logtime.Synchronizer
 	canRepair bool // other nodes have the records that are missing here
 	opened    time.Time
+	failed    chan error // cap 1: why a single node cannot replay its log
 
 	goal uint64 // on a follower: the last committed entry when it first heard of one
 }
@@ -35,6 +36,7 @@ func (s *startup) run(ctx context.Context) error {
 	defer tick.Stop()
 	for _, step := range []func(context.Context) (bool, error){s.replayed, s.covered, s.named, s.timed} {
 		for {
+			_, changed := s.node.Leader().Watch()
 			done, err := step(ctx)
 			if err != nil {
 				return err
@@ -43,7 +45,9 @@ func (s *startup) run(ctx context.Context) error {
 				break
 			}
 			select {
-			case <-s.node.Raft().LeaderCh():
+			case err := <-s.failed:
+				return fmt.Errorf("replay the log: %w", err)
+			case <-changed:
 			case <-tick.C:
 			case <-ctx.Done():
 				return ctx.Err()
@@ -53,20 +57,20 @@ func (s *startup) run(ctx context.Context) error {
 	return nil
 }
 
-// replayed says whether everything that was committed before is applied. On a single node every error is final, since
-// waiting cannot help.
-func (s *startup) replayed(context.Context) (bool, error) {
-	leads, err := s.node.Barrier()
-	switch {
-	case err != nil && s.single:
-		return false, fmt.Errorf("replay the log: %w", err)
-	case err != nil:
-		return false, nil
-	case leads:
-		return true, nil
+// onBarrierError ends the start of a single node: waiting cannot help there.
+func (s *startup) onBarrierError(err error) {
+	if s.single && len(s.failed) == 0 {
+		s.failed <- err
 	}
-	leader, self := s.node.Leader()
-	if s.goal == 0 && leader != "" && !self {
+}
+
+// replayed says whether everything that was committed before is applied.
+func (s *startup) replayed(context.Context) (bool, error) {
+	l := s.node.Leader().Get()
+	if l.Self {
+		return l.Ready, nil
+	}
+	if s.goal == 0 && l.ID != "" {
 		s.goal = s.node.LastApplicable(s.node.CommitIndex())
 	}
 	return s.goal > 0 && s.fsm.applied() >= s.goal, nil
@@ -99,7 +103,7 @@ func (s *startup) named(ctx context.Context) (bool, error) {
 	if s.fsm.machine.View().ClusterID() != "" {
 		return true, nil
 	}
-	if leads, err := s.node.Barrier(); !s.single && (err != nil || !leads) {
+	if !s.node.Leader().Get().Ready {
 		return false, nil
 	}
 	if err := s.timeSync.Begin(ctx); err != nil {

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/state"
 )
 
 const (
 	policyTimeout = 30 * time.Second       // for another node to set the first policy
-	policyRetry   = 100 * time.Millisecond // between two attempts
+	policyRetry   = 100 * time.Millisecond // between two attempts of the leader
 )
 
 // ensurePolicy sets the first policy. In a cluster only the leader can; the other nodes wait for it up to
@@ -20,13 +21,20 @@ const (
 func (n *Node) ensurePolicy(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, policyTimeout)
 	defer cancel()
+	applied, stop := n.store.Replica.WatchMetadata()
+	defer stop()
 	for {
+		leader, changed := n.store.Replica.Leadership().Watch()
 		err := n.setFirstPolicy(ctx)
 		if _, notLeader := errors.AsType[*cluster.OutcomeError](err); !notLeader || n.options.Peers == nil {
 			return err
 		}
+		if leader.Self && tick.Pause(waiting, policyRetry) {
+			continue
+		}
 		select {
-		case <-time.After(policyRetry):
+		case <-changed:
+		case <-applied:
 		case <-waiting.Done():
 			n.log.Warn("the leader has set no policy yet: the node denies everything until there is one")
 			return context.Cause(ctx)

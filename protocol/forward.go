@@ -1,8 +1,6 @@
 package protocol
 
-import (
-	"github.com/waxwing-mq/waxwing/protocol/codec"
-)
+import "github.com/waxwing-mq/waxwing/protocol/codec"
 
 // Kinds of messages in this file. A comment names the answer.
 const (
@@ -30,7 +28,7 @@ const (
 )
 
 // Forward carries commands to the leader, which proposes them in this order. The sender has authorized them under the
-// two versions. Request ids on a link start at 1 and rise by one.
+// two versions.
 type Forward struct {
 	PolicyVer     uint64
 	RevocationVer uint64
@@ -45,7 +43,7 @@ func (m *Forward) fields(f *codec.Fields) {
 		func(f *codec.Fields, v *[]byte) { f.Bin(v, ForwardCommandBytesMax) })
 }
 
-// Forwarded answers the next commands of the Forward with the same request id, in order. One Forward may get several of
+// Forwarded answers the next commands of the oldest unanswered Forward, in order. One Forward may get several of
 // them; all of them come before the first answer to the next Forward.
 type Forwarded struct {
 	Answers []ForwardResult

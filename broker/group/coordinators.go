@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,8 +23,6 @@ const (
 	// registerWait is how long after an election no records are leased, so that members can register the records that
 	// they hold.
 	registerWait = 2 * time.Second
-
-	leaderInterval = 100 * time.Millisecond // between two looks at who leads
 )
 
 // RetryDelay is the time between two tries to reach a coordinator, or to read records that this node could not read.
@@ -54,7 +53,6 @@ type Coordinators struct {
 
 	connector  *peer.Reconnector
 	linkNeeded atomic.Bool                // a member wants to register with another node
-	leader     atomic.Pointer[peer.Node]  // another node that leads; nil = none
 	link       atomic.Pointer[leaderLink] // nil = none is open
 
 	mu      sync.Mutex
@@ -83,31 +81,27 @@ func New(o Options) *Coordinators {
 func (c *Coordinators) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
-	work.Go(func() { c.connector.Run(ctx) })
-	ticker := time.NewTicker(leaderInterval)
-	defer ticker.Stop()
-	for now := time.Now(); ; {
-		c.followLeader()
-		c.followTerm(now)
-		select {
-		case now = <-ticker.C:
-		case <-ctx.Done():
-			return
+	source := c.options.Replica.Leadership()
+	work.Go(func() { source.Follow(ctx, c.connector) })
+	for l := range source.Changes(ctx) {
+		c.followTerm(l)
+		if l.Ready {
+			c.options.Connected()
 		}
 	}
 }
 
 // followTerm starts with no coordinators in each term: leases are valid for one term only.
-func (c *Coordinators) followTerm(now time.Time) {
+func (c *Coordinators) followTerm(l leader.Info) {
 	term := uint64(0)
-	if _, self := c.options.Replica.Leader(); self {
-		term = c.options.Replica.Status().Term
+	if l.Ready {
+		term = l.Term
 	}
 	c.mu.Lock()
 	var old map[state.GroupID]*coordinator
 	if term != c.term && !c.closed {
 		old = c.byGroup
-		c.term, c.since, c.sinceMs, c.byGroup = term, now, c.options.Replica.LogTimeMs(),
+		c.term, c.since, c.sinceMs, c.byGroup = term, time.Now(), c.options.Replica.LogTimeMs(),
 			map[state.GroupID]*coordinator{}
 	}
 	c.mu.Unlock()

@@ -37,22 +37,10 @@ type remoteRegistration struct {
 	receiver Receiver
 }
 
-// followLeader notes which node leads, and moves the link when another one does.
-func (c *Coordinators) followLeader() {
-	var leader *peer.Node
-	if node, ok := c.options.Replica.RemoteLeader(); ok {
-		leader = &node
-	}
-	old := c.leader.Swap(leader)
-	if (old == nil) != (leader == nil) || old != nil && *old != *leader {
-		c.connector.Wake()
-	}
-}
-
 // linkTarget is the leader, once a member on this node needs a link to it.
 func (c *Coordinators) linkTarget() peer.Node {
-	if leader := c.leader.Load(); leader != nil && c.linkNeeded.Load() {
-		return *leader
+	if c.linkNeeded.Load() {
+		return c.options.Replica.Leadership().Get().Remote()
 	}
 	return peer.Node{}
 }

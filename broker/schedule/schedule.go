@@ -29,7 +29,9 @@ func New(n *session.Node) *Deliverer { return &Deliverer{n} }
 
 // Run delivers what is due, while this node leads. What two leaders do, or one twice, counts once: the record
 // waits until one command has taken it.
-func (d *Deliverer) Run(ctx context.Context) {
+func (d *Deliverer) Run(ctx context.Context) { d.node.Replica.Leadership().Lead(ctx, d.deliverLoop) }
+
+func (d *Deliverer) deliverLoop(ctx context.Context) {
 	for range tick.Every(ctx, dueEvery) {
 		for ctx.Err() == nil && d.deliverDue(d.node.Replica.LogTimeMs()) {
 		}
@@ -39,7 +41,7 @@ func (d *Deliverer) Run(ctx context.Context) {
 
 // deliverDue delivers some of what is due at a log time. It says whether there may be more, and all is well.
 func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
-	if _, self := d.node.Replica.Leader(); !self || d.node.Authority.PolicyError() != nil {
+	if d.node.Authority.PolicyError() != nil {
 		return false
 	}
 	d.node.Authority.CatchUp()
@@ -66,11 +68,8 @@ func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 // movedAtOnce is how many records are moved together; each may be as large as a record can be.
 const movedAtOnce = 16
 
-// moveStuck copies records that wait for long out of the way of others that were delivered, while this node leads.
+// moveStuck copies records that wait for long out of the way of others that were delivered.
 func (d *Deliverer) moveStuck() {
-	if _, self := d.node.Replica.Leader(); !self {
-		return
-	}
 	view, moving := d.node.Replica.View(), 0
 	answers := make(chan struct{}, movedAtOnce)
 	view.StaleScheduled(func(r *state.Scheduled) bool {

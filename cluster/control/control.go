@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
@@ -29,23 +30,29 @@ func Serve(c *peer.Conn, log *slog.Logger,
 	handle func(ctx context.Context, from string, m protocol.Message) protocol.Message) {
 	ctx, cancel := context.WithTimeout(context.Background(), serveTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
-	body, err := protocol.NewFrameReader(c, frameBytesMax).Next()
-	if err != nil {
-		return
-	}
-	id, m, err := protocol.Decode(body)
-	if err != nil {
+	var link *peer.Link
+	var handling sync.WaitGroup
+	defer handling.Wait()
+	asked := false
+	link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax,
+		OnMessage: func(id uint64, m protocol.Message) error {
+			if asked {
+				return errors.New("the other node sent a second request")
+			}
+			asked = true
+			handling.Go(func() { // the link answers pings meanwhile; these requests keep no bytes of its buffer
+				if answer := handle(ctx, c.Node(), m); answer != nil {
+					link.Reply(id, answer)
+					return
+				}
+				log.Warn("a link for control ended: unexpected request", "peer", c.Node(), "kind", m.Kind().String())
+				link.Close()
+			})
+			return nil
+		}})
+	if err := link.Run(ctx); errors.Is(err, protocol.ErrMalformed) {
 		log.Warn("a link for control ended", "peer", c.Node(), "error", err)
-		return
 	}
-	answer := handle(ctx, c.Node(), m)
-	if answer == nil {
-		log.Warn("a link for control ended: the other node asked for something else", "peer", c.Node(), "kind",
-			m.Kind().String())
-		return
-	}
-	c.Write(protocol.AppendFrame(nil, answer, id))
 }
 
 // ErrSent says that a request reached the other node, and that no answer came.
@@ -65,23 +72,18 @@ func (c *Client) Request(ctx context.Context, node, address string, m protocol.M
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
 	return exchange(ctx, conn, m)
 }
 
+// exchange makes one call and closes the link.
 func exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.Message, error) {
-	defer context.AfterFunc(ctx, func() { c.Close() })()
-	node := c.Node()
-	if _, err := c.Write(protocol.AppendFrame(nil, m, 1)); err != nil {
-		return nil, fmt.Errorf("node %s: %w: %w", node, ErrSent, err)
-	}
-	body, err := protocol.NewFrameReader(c, frameBytesMax).Next()
-	if err != nil {
-		return nil, fmt.Errorf("node %s: %w: %w", node, ErrSent, errors.Join(context.Cause(ctx), err))
-	}
-	_, answer, err := protocol.Decode(body)
-	if err != nil {
-		return nil, fmt.Errorf("node %s: %w: %w", node, ErrSent, err)
+	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax})
+	ended := make(chan error, 1)
+	go func() { ended <- link.Run(ctx) }()
+	answer, err := link.Call(context.Background(), m) // it ends with the link
+	link.Close()
+	if why := <-ended; err != nil {
+		return nil, fmt.Errorf("node %s: %w: %w", c.Node(), ErrSent, why)
 	}
 	return answer, nil
 }
@@ -94,7 +96,6 @@ func (c *Client) State(ctx context.Context, node, address string) (*protocol.Nod
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()
 	m, sent := protocol.NodeStatus{}, time.Now() // without the time to dial: the answer's clock is compared with it
 	if c.Node.IsLeader() {
 		m.TimeMs = c.Clock.NowMs()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/transport"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Timeouts are raft's, all derived from one setting.
@@ -50,8 +51,6 @@ type EarlyElection struct {
 // Run waits for closed links until ctx ends.
 func (e *EarlyElection) Run(ctx context.Context) {
 	defer e.requests.Wait()
-	changed, stop := e.Node.WatchLeader()
-	defer stop()
 	var term uint64
 	var until time.Time
 	for {
@@ -60,9 +59,9 @@ func (e *EarlyElection) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		leader, self := e.Node.Leader()
-		now := e.Node.Raft().CurrentTerm()
-		if self || !e.isDisconnected(leader) || now == term && time.Now().Before(until) {
+		l := e.Node.Leader().Get()
+		leader, now := l.ID, l.Term
+		if l.Self || !e.isDisconnected(leader) || now == term && time.Now().Before(until) {
 			continue
 		}
 		term, until = now, time.Now().Add(earlyPause*e.Timeouts.Election)
@@ -71,15 +70,14 @@ func (e *EarlyElection) Run(ctx context.Context) {
 		}
 		rank := time.Duration(e.Rank(leader, time.Until(e.Node.Raft().LastContact().Add(e.Timeouts.Early))))
 		if e.awaitSilence(ctx, leader, e.Timeouts.Early+rank*e.Timeouts.stagger) {
-			e.shortenTimeouts(ctx, leader, changed)
+			e.shortenTimeouts(ctx, leader)
 		}
 	}
 }
 
 // isDisconnected says whether a node still counts as leader and has no link to this node any more.
 func (e *EarlyElection) isDisconnected(leader string) bool {
-	now, _ := e.Node.Leader()
-	return leader != "" && now == leader && e.Transport.Open(leader) == 0
+	return leader != "" && e.Node.Leader().Get().ID == leader && e.Transport.Open(leader) == 0
 }
 
 // awaitSilence waits until this node has heard nothing of the leader for d. It returns false if the leader is back.
@@ -89,9 +87,7 @@ func (e *EarlyElection) awaitSilence(ctx context.Context, leader string, d time.
 		if left <= 0 || !e.isDisconnected(leader) {
 			return e.isDisconnected(leader)
 		}
-		select {
-		case <-time.After(left):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, left) {
 			return false
 		}
 	}
@@ -137,23 +133,16 @@ func (e *EarlyElection) Rank(leader string, wait time.Duration) (rank int) {
 }
 
 // shortenTimeouts shortens raft's timeouts until another node leads, or for two election timeouts.
-func (e *EarlyElection) shortenTimeouts(ctx context.Context, leader string, changed <-chan raft.Observation) {
+func (e *EarlyElection) shortenTimeouts(ctx context.Context, leader string) {
 	e.Logger.Info("the leader has closed its links: asking to be elected", "leader", leader, "silent",
 		time.Since(e.Node.Raft().LastContact()).Round(time.Millisecond))
 	e.Count.Inc()
 	e.setTimeouts(e.Timeouts.Early)
 	defer e.setTimeouts(e.Timeouts.Election)
-	end := time.NewTimer(2 * e.Timeouts.Election)
-	defer end.Stop()
-	for {
-		if now, _ := e.Node.Leader(); now != "" && now != leader {
-			return
-		}
-		select {
-		case <-changed:
-		case <-end.C:
-			return
-		case <-ctx.Done():
+	ctx, cancel := context.WithTimeout(ctx, 2*e.Timeouts.Election)
+	defer cancel()
+	for l := range e.Node.Leader().Changes(ctx) {
+		if l.ID != "" && l.ID != leader {
 			return
 		}
 	}

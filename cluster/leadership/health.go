@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/control"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -139,23 +140,20 @@ func (h *HealthMonitor) isFull(node string) bool {
 
 // diskReport is what this node last told a leader.
 type diskReport struct {
-	leader raft.ServerID
-	term   uint64
-	full   bool
+	to   leader.Info
+	full bool
 }
 
 // reportDisk tells the leader whether the disk is full, once in each term and after each change.
 func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, full bool) {
-	r := h.options.Node.Raft()
-	address, leader := r.LeaderWithID()
-	next := diskReport{leader, r.CurrentTerm(), full}
-	node, hostPort, err := raftnode.SplitAddress(address)
-	if next == *sent || err != nil || node == h.options.Node.ID() {
+	l := h.options.Node.Leader().Get()
+	next := diskReport{l, full}
+	if next == *sent || l.Remote().ID == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, control.StatusTimeout)
 	defer cancel()
-	answer, err := h.options.Control.Request(ctx, node, hostPort, &protocol.NodeFull{Full: full})
+	answer, err := h.options.Control.Request(ctx, l.ID, l.Address, &protocol.NodeFull{Full: full})
 	if err == nil && answer.Kind() == protocol.KindOK {
 		*sent = next
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/control"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/transport"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 const (
@@ -89,22 +90,16 @@ func (t *Transferer) StepDown(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	changed, stop := t.Node.WatchLeader()
-	defer stop()
 	for ctx.Err() == nil && t.Node.IsLeader() {
 		if err := t.try(ctx); errors.Is(err, ErrNoVoter) || err != nil && t.Control == nil {
 			t.Logger.Info("leadership is not handed over: no other voter answers")
 			return
 		}
 	}
-	for ctx.Err() == nil {
-		if leader, self := t.Node.Leader(); leader != "" && !self {
-			t.Logger.Info("leadership handed over", "leader", leader)
+	for l := range t.Node.Leader().Changes(ctx) {
+		if l.ID != "" && !l.Self {
+			t.Logger.Info("leadership handed over", "leader", l.ID)
 			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
 		}
 	}
 	t.Logger.Warn("leadership was not handed over in time")
@@ -124,10 +119,7 @@ func (t *Transferer) try(ctx context.Context) error {
 		return err
 	}
 	t.Logger.Info("leadership was not handed over; it is tried again", "error", err)
-	select {
-	case <-time.After(transferPause):
-	case <-ctx.Done():
-	}
+	tick.Pause(ctx, transferPause)
 	return err
 }
 
@@ -207,9 +199,7 @@ func (t *Transferer) awaitEntries(ctx context.Context, node string, last, round 
 		if t.Progress.Of(node).Matches(last, t.Node.Raft().CurrentTerm(), round) {
 			return nil
 		}
-		select {
-		case <-time.After(candidatePause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, candidatePause) {
 			return context.Cause(ctx)
 		}
 	}

@@ -53,23 +53,17 @@ func NewSynchronizer(o Options) *Synchronizer { return &Synchronizer{options: o}
 
 // Run synchronizes until ctx ends: in each term once at its beginning, and then at intervals.
 func (s *Synchronizer) Run(ctx context.Context) {
-	var compared time.Time
-	term, logged := uint64(0), ""
-	for range tick.Every(ctx, time.Second) {
-		leads, err := s.options.Node.Barrier()
-		now := s.options.Node.Raft().CurrentTerm()
-		if err != nil || !leads || now == term && time.Since(compared) < syncInterval {
-			continue
-		}
-		term, compared = now, time.Now()
-		err = s.Synchronize(ctx)
-		if text := fmt.Sprint(err); text != logged {
-			if logged = text; err != nil {
+	logged := ""
+	s.options.Node.Leader().Lead(ctx, func(ctx context.Context) {
+		for pause := time.Second; tick.Pause(ctx, pause); pause = syncInterval {
+			err := s.Synchronize(ctx)
+			if err != nil && ctx.Err() == nil && err.Error() != logged {
 				s.options.Logger.Warn("log time was not compared with the clocks of the nodes; it goes on by elapsed time",
 					"error", err)
 			}
+			logged = fmt.Sprint(err)
 		}
-	}
+	})
 }
 
 // Synchronize brings log time nearer to what a majority of the voters' clocks say.
@@ -191,7 +185,7 @@ func agreed(ahead []int64, voters int) int64 {
 
 // OnLeaderTime sets the clock to the log time that another node sent, if that node leads.
 func (s *Synchronizer) OnLeaderTime(from string, ms int64) {
-	if leader, self := s.options.Node.Leader(); ms > 0 && !self && from == leader {
+	if ms > 0 && from == s.options.Node.Leader().Get().Remote().ID {
 		s.options.Clock.Set(ms)
 		s.checkWallClock()
 	}

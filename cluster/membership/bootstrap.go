@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/transport"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -54,9 +55,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 			}
 			b.options.Logger.Log(ctx, level, "the cluster has not begun here", "waiting_for", err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, pause) {
 			return
 		}
 		pause = min(2*pause, bootstrapPauseMax)

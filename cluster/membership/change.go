@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/control"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
@@ -70,10 +71,12 @@ func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *proto
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	for {
-		if index, err = c.try(ctx, &m); !errors.Is(err, propose.ErrNotLeader) {
+		l, changed := c.options.Node.Leader().Watch()
+		if index, err = c.try(ctx, l, &m); !errors.Is(err, propose.ErrNotLeader) {
 			return index, err
 		}
 		select {
+		case <-changed:
 		case <-time.After(leaderPause):
 		case <-c.options.Stopped:
 			return 0, propose.RejectedBy(propose.ErrShutdown)
@@ -84,15 +87,14 @@ func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *proto
 }
 
 // try makes a change on the current leader.
-func (c *Changer) try(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
-	l := c.options.Node.Target()
+func (c *Changer) try(ctx context.Context, l leader.Info, m *protocol.MemberChange) (uint64, error) {
 	if l.Self {
 		return c.change(ctx, m)
 	}
-	if l.Node == "" {
+	if l.ID == "" {
 		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
-	answer, err := c.options.Control.Request(ctx, l.Node, l.Address, m)
+	answer, err := c.options.Control.Request(ctx, l.ID, l.Address, m)
 	switch {
 	case errors.Is(err, control.ErrSent) && m.Action == protocol.ActionTransfer:
 		return 0, propose.UnknownAfter(err)
@@ -103,15 +105,14 @@ func (c *Changer) try(ctx context.Context, m *protocol.MemberChange) (uint64, er
 	case *protocol.OK:
 		return a.Applied, nil
 	case *protocol.Error:
-		return 0, changeError(l.Node, a)
+		return 0, changeError(l.ID, a)
 	}
-	return 0, propose.UnknownAfter(fmt.Errorf("node %s answers with %v", l.Node, answer.Kind()))
+	return 0, propose.UnknownAfter(fmt.Errorf("node %s answers with %v", l.ID, answer.Kind()))
 }
 
 // changeError converts an error of the leader.
 func changeError(leader string, e *protocol.Error) error {
-	switch {
-	case e.Outcome == protocol.OutcomeNone:
+	if e.Outcome == protocol.OutcomeNone {
 		return &ChangeError{e.Code, e.Text}
 	}
 	_, err, bad := propose.DecodeAnswer(leader, &protocol.ForwardResult{Outcome: e.Outcome, Code: e.Code, Text: e.Text})
@@ -141,8 +142,8 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
 	defer c.options.Lock.Release()
-	if err := c.options.Node.CheckLeader(); err != nil {
-		return 0, propose.RejectedBy(err)
+	if !c.options.Node.Leader().AwaitReady(ctx) {
+		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
 	if own, _ := c.options.CurrentAuth(); m.PolicyVer < own.Policy || m.RevocationVer < own.Revocations {
 		return 0, propose.RejectedBy(propose.ErrStaleAuth)
@@ -263,9 +264,7 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 	}
 	c.options.Logger.Info("a node is removed", "removed", m.Node, "force", m.Force)
 	for err == nil && raftnode.Contains(c.options.Node.Servers(), m.Node) {
-		if err = c.options.Node.CheckLeader(); err == nil {
-			err = c.options.Reconciler.reconcile(ctx)
-		}
+		err = c.options.Reconciler.reconcile(ctx)
 	}
 	if err != nil {
 		c.options.Logger.Warn("the node is to be removed, but still in raft's configuration; it is tried again",

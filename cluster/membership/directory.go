@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/transport"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -150,9 +151,7 @@ func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, l
 		case <-ctx.Done():
 			return
 		}
-		select {
-		case <-time.After(recheckDelay):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, recheckDelay) {
 			return
 		}
 	}

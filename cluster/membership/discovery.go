@@ -27,16 +27,19 @@ func NewDiscovery(o Options, d *Directory) *Discovery { return &Discovery{option
 // Run asks until ctx ends.
 func (d *Discovery) Run(ctx context.Context) {
 	logged := ""
-	for range tick.Every(ctx, discoveryInterval) {
-		if leader, _ := d.options.Node.Leader(); leader != "" || d.directory.join.Bootstrap(d.options.Node) != "" {
-			continue
-		}
-		err := d.discover(ctx)
-		if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != logged {
-			logged = text
-			d.options.Logger.Warn("this node hears of no leader, and no member tells it who belongs to the cluster; a new "+
-				"node is let in by: waxwing cluster join "+
-				string(raftnode.Address(d.options.Node.ID(), d.directory.join.Address(d.options.Node.ID()))), "error", err)
+	source := d.options.Node.Leader()
+	for l := range source.Changes(ctx) {
+		for l.ID == "" && tick.Pause(ctx, discoveryInterval) && source.Get() == l {
+			if d.directory.join.Bootstrap(d.options.Node) != "" {
+				continue
+			}
+			err := d.discover(ctx)
+			if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != logged {
+				logged = text
+				d.options.Logger.Warn("this node hears of no leader, and no member tells it who belongs to the cluster; "+
+					"a new node is let in by: waxwing cluster join "+
+					string(raftnode.Address(d.options.Node.ID(), d.directory.join.Address(d.options.Node.ID()))), "error", err)
+			}
 		}
 	}
 }

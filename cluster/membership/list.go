@@ -34,7 +34,7 @@ func NewLister(o Options, c *logtime.Clock, s *logtime.Synchronizer,
 func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 	c := &protocol.Cluster{Cluster: l.options.View().ClusterID(), Node: l.options.Node.ID(),
 		Members: allMembers(l.options.Node.Servers(), l.options.View())}
-	c.Leader, _ = l.options.Node.Leader()
+	c.Leader = l.options.Node.Leader().Get().ID
 	var requests sync.WaitGroup
 	for i := range c.Members {
 		if m := &c.Members[i]; m.Role != protocol.MemberRemoved {

@@ -10,7 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/leadership"
+	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/state"
 )
 
@@ -48,27 +50,8 @@ func NewReconciler(o Options, t *leadership.Transferer, lock leadership.Lock) *R
 
 // Run reconciles until ctx ends.
 func (r *Reconciler) Run(ctx context.Context) {
-	tick := time.NewTicker(reconcileInterval)
-	defer tick.Stop()
-	logged := ""
-	for {
-		select {
-		case <-tick.C:
-		case <-r.wake:
-		case <-ctx.Done():
-			return
-		}
-		if r.lock.Acquire(ctx) != nil {
-			return
-		}
-		err := r.reconcile(ctx)
-		r.lock.Release()
-		if text := fmt.Sprint(err); err != nil && text != logged {
-			logged = text
-			r.options.Logger.Warn("raft's configuration does not follow the members yet; it is tried again", "error",
-				err)
-		}
-	}
+	leaderTask{r.lock, r.wake, r.reconcile,
+		"raft's configuration does not follow the members yet; it is tried again"}.run(ctx, r.options)
 }
 
 // Wake makes Run reconcile now.
@@ -86,10 +69,8 @@ const anyIndex = 0
 
 // reconcile makes at most one change to raft's configuration. The caller holds the lock.
 func (r *Reconciler) reconcile(ctx context.Context) error {
-	leads, err := r.options.Node.Barrier()
-	if !leads || err != nil {
-		r.caughtUp = nonvoters{}
-		return err
+	if !r.options.Node.Leader().Get().Ready {
+		return propose.ErrNotLeader
 	}
 	servers := r.options.Node.Servers()
 	step := nextStep(servers, r.options.View().Members())
@@ -163,9 +144,7 @@ func (r *Reconciler) notifyRemoved(ctx context.Context, servers []raft.Server, g
 		if err != nil || s.Figures.Applied >= applied {
 			return
 		}
-		select {
-		case <-time.After(notifyPause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, notifyPause) {
 			return
 		}
 	}

@@ -5,16 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/state"
 )
-
-// registerInterval is how often the leader checks that the replicated state knows all nodes.
-const registerInterval = time.Second
 
 // Registrar writes into the replicated state what the nodes say of themselves, while this node leads.
 type Registrar struct {
@@ -31,33 +27,14 @@ func NewRegistrar(o Options, d *Directory, c *logtime.Clock, lock leadership.Loc
 
 // Run registers nodes until ctx ends.
 func (r *Registrar) Run(ctx context.Context) {
-	tick := time.NewTicker(registerInterval)
-	defer tick.Stop()
-	logged := ""
-	for {
-		select {
-		case <-tick.C:
-		case <-r.directory.changed:
-		case <-ctx.Done():
-			return
-		}
-		err := r.registerAll(ctx)
-		if text := fmt.Sprint(err); err != nil && text != logged {
-			logged = text
-			r.options.Logger.Warn("what other nodes say of themselves was not noted; it is tried again", "error", err)
-		}
-	}
+	leaderTask{r.lock, r.directory.changed, r.registerAll,
+		"what other nodes say of themselves was not noted; it is tried again"}.run(ctx, r.options)
 }
 
 // registerAll registers the nodes in raft's configuration.
-func (r *Registrar) registerAll(ctx context.Context) error {
-	if err := r.lock.Acquire(ctx); err != nil {
-		return err
-	}
-	defer r.lock.Release()
-	leads, err := r.options.Node.Barrier()
-	if !leads || err != nil || r.clock.NowMs() == 0 {
-		return err
+func (r *Registrar) registerAll(ctx context.Context) (err error) {
+	if r.clock.NowMs() == 0 {
+		return nil
 	}
 	var errs []error
 	for _, s := range r.options.Node.Servers() {

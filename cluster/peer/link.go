@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +20,10 @@ const (
 	linkTimeout  = 3 * pingInterval // either end closes a link if it cannot read or write anything for this long
 )
 
-// keepBufferBytes is the largest send buffer that an idle link keeps.
-const keepBufferBytes = 4 << 10
+const (
+	keepBufferBytes = 512 << 10 // the largest send buffer that an idle link keeps; a node has few links
+	writeBytesMax   = 512 << 10 // what must be written within linkTimeout
+)
 
 var (
 	// ErrLinkLost answers requests that were under way when their link ended. The other node may have handled them.
@@ -218,7 +221,7 @@ func (l *Link) pingLoop(ctx context.Context) {
 	}
 }
 
-// writeLoop sends everything that waits with one write.
+// writeLoop sends everything that waits, in few writes.
 func (l *Link) writeLoop(ctx context.Context) error {
 	for {
 		select {
@@ -234,9 +237,11 @@ func (l *Link) writeLoop(ctx context.Context) error {
 		if len(buf) == 0 {
 			continue
 		}
-		l.conn.SetWriteDeadline(time.Now().Add(linkTimeout))
-		if _, err := l.conn.Write(buf); err != nil {
-			return fmt.Errorf("send: %w", err)
+		for part := range slices.Chunk(buf, writeBytesMax) {
+			l.conn.SetWriteDeadline(time.Now().Add(linkTimeout))
+			if _, err := l.conn.Write(part); err != nil {
+				return fmt.Errorf("send: %w", err)
+			}
 		}
 		l.recycle(buf)
 	}

@@ -117,12 +117,9 @@ func TestReconnector(t *testing.T) {
 		to := peer.Node{}
 		r := peer.NewReconnector(peer.ReconnectorOptions{
 			Target: func() peer.Node { return to }, PauseMin: time.Second, PauseMax: 4 * time.Second,
-			Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
-				return n1.Links.Dial(ctx, to.ID, to.Address, raftLinks)
-			},
-			Serve: func(_ context.Context, c *peer.Conn) error {
-				_, err := c.Read(make([]byte, 1))
-				return err
+			Dial: n1.Links.Dialer(raftLinks),
+			Serve: func(ctx context.Context, c *peer.Conn) error {
+				return peer.NewLink(c, peer.LinkOptions{}).Run(ctx)
 			}})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -181,10 +182,7 @@ func (l *Links) Serve(ctx context.Context, listener net.Listener) error {
 			return fmt.Errorf("accept peers: %w", err)
 		default:
 			l.log.Error("accept failed; trying again", "error", err)
-			select {
-			case <-time.After(acceptPause):
-			case <-ctx.Done():
-			}
+			tick.Pause(ctx, acceptPause)
 		}
 	}
 }

@@ -27,7 +27,7 @@ type ReconnectorOptions struct {
 	// the answer has changed, the open link is closed.
 	Target func() Node
 
-	// Serve uses a link until the link fails or ctx ends; then the link is closed.
+	// Serve uses a link until the link fails or ctx ends. The link is closed when Serve returns.
 	Serve func(ctx context.Context, c *Conn) error
 
 	// Failed hears why there is no link any more, unless the target has changed. nil = nobody wants to know.
@@ -36,6 +36,11 @@ type ReconnectorOptions struct {
 	// PauseMin is the pause after a failure. It doubles up to PauseMax while failures follow each other. A Wake ends
 	// it.
 	PauseMin, PauseMax time.Duration
+}
+
+// Dialer returns a ReconnectorOptions.Dial for links with a key.
+func (l *Links) Dialer(key Key) func(context.Context, Node) (*Conn, error) {
+	return func(ctx context.Context, to Node) (*Conn, error) { return l.Dial(ctx, to.ID, to.Address, key) }
 }
 
 // NewReconnector makes a reconnector; nothing is dialed before Run.
@@ -116,6 +121,5 @@ func (r *Reconnector) serve(ctx context.Context, to Node) error {
 		return err
 	}
 	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
 	return r.options.Serve(ctx, c)
 }

@@ -30,20 +30,21 @@ func EncodeAnswer(r *state.Result, index uint64, err error) protocol.ForwardResu
 	if err == nil {
 		return protocol.ForwardResult{Index: index, Result: state.AppendResult(nil, r)}
 	}
-	var o *OutcomeError
-	if !errors.As(err, &o) || o.Outcome != Rejected {
+	if !isRejected(err) {
 		return protocol.ForwardResult{Outcome: protocol.OutcomeUnknown, Code: protocol.CodeUnknownOutcome,
 			Text: reason(err), Index: index}
 	}
-	a := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeOverloaded, Text: reason(err),
-		Index: index}
+	return protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: codeOf(err), Text: reason(err), Index: index}
+}
+
+// codeOf is the code of a rejection.
+func codeOf(err error) protocol.Code {
 	for _, c := range forwardCodes {
-		if errors.Is(o.Err, c.err) {
-			a.Code = c.code
-			break
+		if errors.Is(err, c.err) {
+			return c.code
 		}
 	}
-	return a
+	return protocol.CodeOverloaded
 }
 
 // reason is an error's text without its outcome, which travels beside it.
@@ -69,17 +70,17 @@ func DecodeAnswer(leader string, a *protocol.ForwardResult) (r state.Result, err
 	return r, nil, fmt.Errorf("an outcome %d", a.Outcome)
 }
 
-// toldError is a reason that another node gave.
-type toldError struct {
+// remoteError is a reason that another node gave.
+type remoteError struct {
 	text   string
 	reason error // what to branch on
 }
 
-func (e *toldError) Error() string { return e.text }
-func (e *toldError) Unwrap() error { return e.reason }
+func (e *remoteError) Error() string { return e.text }
+func (e *remoteError) Unwrap() error { return e.reason }
 
 func leaderError(leader string, a *protocol.ForwardResult) error {
-	e := &toldError{fmt.Sprintf("node %s: %s", leader, a.Text), ErrRefused}
+	e := &remoteError{fmt.Sprintf("node %s: %s", leader, a.Text), ErrRefused}
 	if a.Outcome == protocol.OutcomeUnknown {
 		e.reason = ErrLeadershipLost
 		return e
@@ -92,12 +93,12 @@ func leaderError(leader string, a *protocol.ForwardResult) error {
 	return e
 }
 
-// notSent says whether a command is known not to be in the log, now or later.
-func notSent(err error) bool {
+// isRejected says whether a command is known not to be in the log, now or later.
+func isRejected(err error) bool {
 	o, ok := errors.AsType[*OutcomeError](err)
 	return ok && o.Outcome == Rejected
 }
 
 // notLeader says whether a command was refused only because the node does not lead: it may be sent to the one that
 // does.
-func notLeader(err error) bool { return notSent(err) && errors.Is(err, ErrNotLeader) }
+func notLeader(err error) bool { return isRejected(err) && errors.Is(err, ErrNotLeader) }

@@ -1,9 +1,10 @@
-// Package propose takes commands to the raft log, wherever the leader is. Commands wait in one of two places: Queue
-// gathers them into raft entries on the leader; Forwarder sends them to the leader from another node, where a
-// ForwardServer proposes them. Both send few small batches or more full ones, by the same rule (mayLeave).
+// Package propose takes commands to the raft log, wherever the leader is. They wait in one Queue and leave it in
+// batches for one of two destinations: the log of this node while it leads (commit.go), or else a link to the leader
+// (forward.go), where a ForwardServer adds them to the leader's queue.
 //
-// Invariants: each command gets exactly one answer, in the order in which it was submitted; a command is reported as
-// rejected only if it can never be applied, and as unknown if it may have reached the log.
+// Invariants: each command gets exactly one answer; a destination has answered everything before the next one gets
+// anything, so answers keep the order of the queue; a command is reported as rejected only if it can never be applied,
+// and as unknown if it may have reached the log.
 //
 // It does not know raft.
 package propose

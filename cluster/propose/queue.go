@@ -2,151 +2,201 @@ package propose
 
 import (
 	"context"
+	"fmt"
+	"log/slog"
 	"sync"
+	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// Sizes of group commit (docs/design.md section 6, measured).
 const (
-	entryBytesMax      = 256 << 10 // a full entry; a larger command is an entry of its own
-	inFlightMax        = 4         // entries of any size leave while fewer are in flight
-	EntriesInFlightMax = 16        // full entries leave while fewer are in flight
-	commandOverhead    = 64        // memory of a waiting command besides its bytes, so that tiny ones are bounded too
+	leaderWait = 10 * time.Second      // how long a command waits for a leader, and a link for an answer
+	retryPause = 50 * time.Millisecond // after a destination has failed
 )
 
-// Done gets the answer to a command, exactly once, in log order: the result and the index of its entry, or an
-// *OutcomeError. It must not block. With ErrStaleAuth the index is the entry that must be applied before the request is
-// decided again.
-type Done func(r state.Result, index uint64, err error)
+// Options of a Queue.
+type Options struct {
+	Leader *leader.Source
+	Links  *peer.Links // nil = single node
 
-// Command is a command that waits, encoded by package state.
-type Command struct {
-	Cmd  []byte
-	Done Done
+	// Check says why a command must not enter the log of this node, or returns nil.
+	Check func(cmd []byte) error
+
+	// Append hands commands to raft as one entry. wait returns a reply for each, within limits of its own.
+	Append func(cmds [][]byte) (wait func() []Reply)
+
+	// CurrentAuth is what this node decides by now, and the last entry that it has applied.
+	CurrentAuth func() (AuthVersion, uint64)
+
+	BytesMax int // of commands without an answer; then Submit and Propose wait
+	Logger   *slog.Logger
+	Metrics  *Metrics
 }
 
-// Queue gathers the commands of many connections into raft entries (group commit).
+// Queue holds the commands of all connections until they are answered. It owns their bytes. Its methods may be called
+// from many goroutines.
 type Queue struct {
-	max int
+	options Options
+	turn    chan struct{} // semaphore of size 1, held by the destination; while it is free nothing is in flight
 
-	mu       sync.Mutex
-	change   *sync.Cond
-	queue    []Command // Guarded by mu.
-	queued   int       // Guarded by mu. Bytes of queue.
-	inFlight int       // Guarded by mu. Entries that raft has.
-	closed   bool      // Guarded by mu.
+	mu     sync.Mutex
+	change *sync.Cond
+
+	// Guarded by mu.
+	waiting      []command
+	inFlight     [][]command // batches that have left, without the commands that were answered
+	returned     []command   // refused by a node that does not lead: they go back to the front
+	waitingBytes int
+	bytes        int       // of all three
+	lastAnswer   time.Time // or when a batch left while none was in flight
+	closed       bool
 }
 
-// NewQueue makes a queue of at most max bytes.
-func NewQueue(max int) *Queue {
-	p := &Queue{max: max}
-	p.change = sync.NewCond(&p.mu)
-	return p
+// NewQueue makes a queue; Run keeps it going.
+func NewQueue(o Options) *Queue {
+	q := &Queue{options: o, turn: make(chan struct{}, 1)}
+	q.change = sync.NewCond(&q.mu)
+	return q
 }
 
-// Add queues a command; it waits while the queue is full.
-func (p *Queue) Add(c Command) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for len(p.queue) > 0 && p.queued+len(c.Cmd)+(len(p.queue)+1)*commandOverhead > p.max && !p.closed {
-		p.change.Wait()
+// Submit queues a command for whichever node leads; auth is what its request was allowed under. Without a leader it is
+// rejected after 10 s.
+func (q *Queue) Submit(auth AuthVersion, cmd []byte, done Done) {
+	if len(cmd) > protocol.ForwardCommandBytesMax {
+		done(state.Result{}, 0, RejectedBy(fmt.Errorf("%w: it has %d bytes, at most %d can be forwarded", ErrRefused,
+			len(cmd), protocol.ForwardCommandBytesMax)))
+	} else if err := q.add(command{data: cmd, done: done, anyLeader: true, auth: auth}); err != nil {
+		done(state.Result{}, 0, RejectedBy(err))
 	}
-	if p.closed {
-		return RejectedBy(ErrShutdown)
-	}
-	p.queue = append(p.queue, c)
-	p.queued += len(c.Cmd)
-	p.change.Broadcast()
-	return nil
 }
 
-// Next waits until an entry may leave, and returns its commands and its size. ok is false once the queue is closed and
-// empty.
-func (p *Queue) Next() (taken []Command, size int, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for !p.mayLeaveLocked() {
-		if p.closed && len(p.queue) == 0 {
-			return nil, 0, false
+// Propose queues a command that this node has decided on as leader. It is never forwarded.
+func (q *Queue) Propose(cmd []byte, done Done) {
+	if err := q.add(command{data: cmd, done: done}); err != nil {
+		done(state.Result{}, 0, RejectedBy(err))
+	}
+}
+
+// add waits while the queue is full.
+func (q *Queue) add(c command) error {
+	c.since = time.Now()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for ; ; q.change.Wait() {
+		switch {
+		case q.closed:
+			return ErrShutdown
+		case q.isOrphan(&c):
+			return ErrNotLeader
+		case q.bytes == 0 || q.bytes+c.size() <= q.options.BytesMax:
+			q.waiting = append(q.waiting, c)
+			q.waitingBytes += c.size()
+			q.bytes += c.size()
+			q.change.Broadcast()
+			return nil
 		}
-		p.change.Wait()
 	}
-	size = state.EntryHeaderBytes
-	n := 0
-	for n < len(p.queue) {
-		more := state.CommandOverheadBytes + len(p.queue[n].Cmd)
-		if n > 0 && size+more > entryBytesMax {
-			break
+}
+
+// isOrphan says whether a command is only for this node, which does not lead.
+func (q *Queue) isOrphan(c *command) bool { return !c.anyLeader && !q.options.Leader.Get().Self }
+
+// Run takes commands to the leader until ctx ends. Commands that have not left by then are rejected.
+func (q *Queue) Run(ctx context.Context) {
+	var destinations sync.WaitGroup
+	destinations.Go(func() { q.options.Leader.Lead(ctx, q.commitLoop) })
+	if q.options.Links != nil {
+		destinations.Go(func() { q.forwardLoop(ctx) })
+	}
+	q.expireLoop(ctx)
+	q.Close()
+	destinations.Wait()
+	q.RejectWaiting(ErrShutdown)
+}
+
+// expireLoop rejects commands that find no destination. It takes a turn like one, so that answers keep their order.
+func (q *Queue) expireLoop(ctx context.Context) {
+	for {
+		_, changed := q.options.Leader.Watch()
+		q.takeTurn()
+		next := time.Now().Add(leaderWait)
+		q.reject(ErrNoLeader, func(c *command) bool {
+			end := c.since.Add(leaderWait)
+			expired := time.Until(end) <= 0
+			if !expired && end.Before(next) {
+				next = end
+			}
+			return expired
+		})
+		q.endTurn()
+		select {
+		case <-changed:
+		case <-time.After(time.Until(next)):
+		case <-ctx.Done():
+			return
 		}
-		size += more
-		p.queued -= len(p.queue[n].Cmd)
-		n++
 	}
-	taken = p.queue[:n:n]
-	if p.queue = p.queue[n:]; len(p.queue) == 0 {
-		p.queue = nil
+}
+
+// takeTurn waits until the previous destination has answered everything.
+func (q *Queue) takeTurn() {
+	q.turn <- struct{}{}
+	q.reject(ErrNotLeader, q.isOrphan)
+}
+
+// endTurn leaves the returned commands to the next destination. Nothing is in flight.
+func (q *Queue) endTurn() {
+	q.mu.Lock()
+	q.waitingBytes += sizeOf(q.returned)
+	q.waiting, q.returned = append(q.returned, q.waiting...), nil
+	q.mu.Unlock()
+	<-q.turn
+}
+
+// reject answers some of the waiting commands.
+func (q *Queue) reject(why error, which func(*command) bool) {
+	var rejected, kept []command
+	q.mu.Lock()
+	for i, c := range q.waiting {
+		if which(&q.waiting[i]) {
+			rejected = append(rejected, c)
+		} else {
+			kept = append(kept, c)
+		}
 	}
-	p.inFlight++
-	p.change.Broadcast()
-	return taken, size, true
-}
-
-// mayLeaveLocked is the whole rule of group commit; there is no timer.
-func (p *Queue) mayLeaveLocked() bool {
-	if len(p.queue) == 0 {
-		return false
+	q.waiting, q.waitingBytes = kept, sizeOf(kept)
+	q.bytes -= sizeOf(rejected)
+	q.change.Broadcast()
+	q.mu.Unlock()
+	for _, c := range rejected {
+		if c.anyLeader {
+			q.options.Metrics.rejected.Inc()
+		}
+		c.done(state.Result{}, 0, RejectedBy(why))
 	}
-	return mayLeave(p.queued, p.inFlight)
 }
 
-// mayLeave is the rule of group commit: a batch of any size leaves while few are in flight, a full one while not too
-// many are. There is no timer.
-func mayLeave(queuedBytes, inFlight int) bool {
-	return inFlight < inFlightMax || queuedBytes >= entryBytesMax && inFlight < EntriesInFlightMax
+// RejectWaiting rejects the commands that have not left.
+func (q *Queue) RejectWaiting(why error) { q.reject(why, func(*command) bool { return true }) }
+
+// Close rejects new commands from now on.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+	q.change.Broadcast()
 }
 
-// Answered notes that raft has answered an entry.
-func (p *Queue) Answered() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.inFlight--
-	p.change.Broadcast()
-}
-
-// Close refuses new commands and returns the ones that had not left.
-func (p *Queue) Close() []Command {
-	p.mu.Lock()
-	p.closed = true
-	p.mu.Unlock()
-	return p.Drain()
-}
-
-// Drain returns the commands that had not left.
-func (p *Queue) Drain() []Command {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	left := p.queue
-	p.queue, p.queued = nil, 0
-	p.change.Broadcast()
-	return left
-}
-
-// Bytes is what waits, in bytes.
-func (p *Queue) Bytes() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.queued
-}
-
-// AwaitReply starts a call and waits for its answer. If ctx ends first the outcome is unknown.
-func AwaitReply(ctx context.Context, call func(Done)) (state.Result, uint64, error) {
-	answered := make(chan reply, 1)
-	call(func(r state.Result, index uint64, err error) { answered <- reply{r, index, err} })
-	select {
-	case a := <-answered:
-		return a.result, a.index, a.err
-	case <-ctx.Done():
-		return state.Result{}, 0, UnknownAfter(context.Cause(ctx))
+// Bytes is how much waits for the log of this node.
+func (q *Queue) Bytes() int {
+	if !q.options.Leader.Get().Self {
+		return 0
 	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.waitingBytes
 }

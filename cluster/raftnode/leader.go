@@ -1,79 +1,68 @@
 package raftnode
 
 import (
-	"errors"
+	"context"
+	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/waxwing-mq/waxwing/cluster/propose"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// IsLeader says whether raft leads on this node. It never waits.
-func (n *Node) IsLeader() bool {
+// barrierRetry is the pause after a barrier that failed although this node still leads, as during a transfer.
+const barrierRetry = 50 * time.Millisecond
+
+// Leader is the source for who leads.
+func (n *Node) Leader() *leader.Source { return &n.leader }
+
+// IsLeader says whether this node leads, Ready or not. It never waits.
+func (n *Node) IsLeader() bool { return n.leader.Get().Self }
+
+// raftLeads asks raft itself.
+func (n *Node) raftLeads() bool {
 	r := n.Running()
 	return r != nil && r.State() == raft.Leader
 }
 
-// Leader returns the ID of the leader, "" if there is none, and says whether it is this node.
-func (n *Node) Leader() (id string, self bool) {
-	_, leader := n.Raft().LeaderWithID()
-	return string(leader), string(leader) == n.options.ID
+// observe makes raft announce each change. It does so in the observer's filter, which raft calls before it goes on: a
+// channel could drop a change or deliver it late.
+func (n *Node) observe() {
+	n.Running().RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+		n.announce()
+		return false
+	}))
+	n.announce()
 }
 
-// Barrier says whether this node leads and has applied everything that earlier leaders committed. In each term it waits
-// for that once. Whoever decides by the state what to propose calls it first.
-func (n *Node) Barrier() (leads bool, err error) {
-	r := n.Raft()
-	if r.State() != raft.Leader {
-		return false, nil
+// announce copies raft's state to the source.
+func (n *Node) announce() {
+	n.announcing.Lock()
+	defer n.announcing.Unlock()
+	r := n.Running()
+	var l leader.Info
+	if address, id := r.LeaderWithID(); n.raftLeads() {
+		l.ID, l.Term, l.Self = n.ID(), r.CurrentTerm(), true
+		l.Ready = n.readyTerm.Load() == l.Term
+	} else if id != "" && string(id) != n.ID() {
+		l.ID, l.Term = string(id), r.CurrentTerm()
+		_, l.Address, _ = SplitAddress(address)
 	}
-	term := r.CurrentTerm()
-	if n.caughtUp.Load() == term {
-		return true, nil
-	}
-	err = n.Await(r.Barrier(0), nil)
-	switch {
-	case err == nil:
-		n.caughtUp.Store(term)
-		return true, nil
-	case errors.Is(err, raft.ErrNotLeader) && !n.options.SingleNode:
-		return false, nil
-	}
-	return false, err
+	n.leader.Set(l)
 }
 
-// CheckLeader returns nil if Barrier succeeds, else ErrNotLeader.
-func (n *Node) CheckLeader() error {
-	if leads, err := n.Barrier(); err != nil || !leads {
-		return propose.ErrNotLeader
-	}
-	return nil
-}
-
-// Target returns the node to which commands go now. This node counts only after Barrier.
-func (n *Node) Target() propose.Leader {
-	address, id := n.Raft().LeaderWithID()
-	if string(id) == n.options.ID {
-		if n.CheckLeader() != nil {
-			return propose.Leader{}
+// Run makes this node Ready after each election that it wins, until ctx ends: it waits for a barrier, an entry that is
+// applied after all earlier ones. failed gets the errors of barriers.
+func (n *Node) Run(ctx context.Context, failed func(error)) {
+	for l := range n.leader.Changes(ctx) {
+		for l.Self && !l.Ready && n.leader.Get() == l && ctx.Err() == nil {
+			if err := n.Await(n.Raft().Barrier(0), ctx.Done()); err == nil {
+				n.readyTerm.Store(l.Term)
+				n.announce()
+			} else if ctx.Err() == nil {
+				failed(err)
+				tick.Pause(ctx, barrierRetry)
+			}
 		}
-		return propose.Leader{Node: string(id), Self: true}
 	}
-	node, hostPort, err := SplitAddress(address)
-	if err != nil {
-		return propose.Leader{}
-	}
-	return propose.Leader{Node: node, Address: hostPort}
-}
-
-// WatchLeader returns a channel that gets an observation after the leader has changed. stop ends it.
-func (n *Node) WatchLeader() (changed <-chan raft.Observation, stop func()) {
-	c := make(chan raft.Observation, 1)
-	observer := raft.NewObserver(c, false, func(o *raft.Observation) bool {
-		_, moved := o.Data.(raft.LeaderObservation)
-		return moved
-	})
-	r := n.Raft()
-	r.RegisterObserver(observer)
-	return c, func() { r.DeregisterObserver(observer) }
 }

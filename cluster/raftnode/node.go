@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -37,10 +39,13 @@ type Node struct {
 	logs    raft.LogStore
 	async   *raftlog.Async // nil without Options.AsyncLog
 
-	raft     atomic.Pointer[raft.Raft]
-	started  chan struct{} // closed when Start has ended
-	stopped  chan struct{} // closed when raft has shut down
-	caughtUp atomic.Uint64 // the last term in which Barrier succeeded
+	raft    atomic.Pointer[raft.Raft]
+	started chan struct{} // closed when Start has ended
+	stopped chan struct{} // closed when raft has shut down
+
+	leader     leader.Source
+	announcing sync.Mutex    // One announce at a time.
+	readyTerm  atomic.Uint64 // the last term in which a barrier succeeded
 }
 
 // New makes a node without starting raft.
@@ -55,7 +60,7 @@ func New(o Options) (*Node, error) {
 		n.logs = o.WrapLog(n.logs)
 	}
 	if o.AsyncLog {
-		n.async = raftlog.NewAsync(n.logs, n.IsLeader)
+		n.async = raftlog.NewAsync(n.logs, n.raftLeads)
 		n.logs = n.async
 	}
 	return n, nil
@@ -78,6 +83,7 @@ func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore,
 	r, err := newRaft(c, fsm, n.logs, n.options.Log, snapshots, t)
 	if err == nil {
 		n.raft.Store(r)
+		n.observe()
 	}
 	return err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
@@ -22,80 +21,51 @@ const (
 
 var errNoAnswer = errors.New("the leader did not answer in time")
 
-// leaderLink is the link of this node to the leader. It is opened with the first request and stays open.
+// leaderLink is an open link to the leader, or why there is none.
 type leaderLink struct {
-	// Owned by the caller of ask, which is one goroutine at a time.
-	link    *peer.Link // nil = none is open
-	to      propose.Leader
-	running sync.WaitGroup // link.Run
-
-	mu     sync.Mutex
-	leader propose.Leader     // Guarded by mu. Whom the current request is for.
-	cancel context.CancelFunc // Guarded by mu. Ends the current request; nil = there is none.
+	to   string
+	link *peer.Link
+	err  error
 }
 
-// ask asks the leader for a read index. It gives up when another node becomes leader.
-func (r *leaderLink) ask(ctx context.Context, links *peer.Links, l propose.Leader) (p Point, err error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	r.begin(l, cancel)
-	defer r.begin(propose.Leader{}, nil)
-	if err := r.open(ctx, links, l); err != nil {
-		return p, err
+// linkLoop keeps a link to the leader open while that is another node.
+func (f *Finder) linkLoop(ctx context.Context) {
+	source := f.options.Node.Leader()
+	source.Follow(ctx, peer.NewReconnector(peer.ReconnectorOptions{Dial: f.options.Links.Dialer(LinkKey),
+		Target: func() peer.Node { return source.Get().Remote() }, Serve: f.serveLink,
+		Failed:   func(to peer.Node, err error) { f.link.Store(&leaderLink{to: to.ID, err: err}) },
+		PauseMin: findRetry, PauseMax: 4 * findRetry}))
+}
+
+func (f *Finder) serveLink(ctx context.Context, c *peer.Conn) error {
+	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax})
+	f.link.Store(&leaderLink{to: c.Node(), link: link})
+	return link.Run(ctx)
+}
+
+// askRemote asks another node for a read index. It gives up when that node no longer leads.
+func (f *Finder) askRemote(ctx context.Context, node string) (p Point, err error) {
+	l := f.link.Load()
+	switch {
+	case l == nil || l.to != node:
+		return p, fmt.Errorf("there is no link to node %s yet", node)
+	case l.err != nil:
+		return p, l.err
 	}
 	ctx, end := context.WithTimeoutCause(ctx, answerTimeout, errNoAnswer)
 	defer end()
-	answer, err := r.link.Call(ctx, &protocol.ReadIndex{})
-	if err != nil {
-		r.close()
-		return p, fmt.Errorf("node %s: %w", l.Node, err)
-	}
+	answer, err := l.link.Call(ctx, &protocol.ReadIndex{})
 	switch a := answer.(type) {
 	case *protocol.ReadPoint:
 		return Point{a.Applied, propose.AuthVersion{Policy: a.PolicyVer, Revocations: a.RevocationVer}}, nil
 	case *protocol.Error:
-		return p, fmt.Errorf("node %s: %s", l.Node, a.Text)
+		return p, fmt.Errorf("node %s: %s", node, a.Text)
 	}
-	r.close()
-	return p, fmt.Errorf("node %s answers with %v", l.Node, answer.Kind())
-}
-
-func (r *leaderLink) begin(l propose.Leader, cancel context.CancelFunc) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.leader, r.cancel = l, cancel
-}
-
-// setLeader cancels a request to a node that is no longer leader.
-func (r *leaderLink) setLeader(l propose.Leader) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.cancel != nil && r.leader != l {
-		r.cancel()
-	}
-}
-
-// open makes sure that there is a link to the leader.
-func (r *leaderLink) open(ctx context.Context, links *peer.Links, l propose.Leader) error {
-	if r.link != nil && r.to == l {
-		return nil
-	}
-	r.close()
-	c, err := links.Dial(ctx, l.Node, l.Address, LinkKey)
+	l.link.Close()
 	if err != nil {
-		return err
+		return p, fmt.Errorf("node %s: %w", node, err)
 	}
-	r.link, r.to = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax}), l
-	r.running.Go(func() { _ = r.link.Run(context.Background()) }) // ask gets the error
-	return nil
-}
-
-func (r *leaderLink) close() {
-	if r.link != nil {
-		r.link.Close()
-		r.running.Wait()
-		r.link = nil
-	}
+	return p, fmt.Errorf("node %s answers with %v", node, answer.Kind())
 }
 
 // Handle answers the requests of another node until its link ends.

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
@@ -49,7 +51,7 @@ type Finder struct {
 	options  Options
 	find     *Batcher // on every node
 	confirm  *Batcher // on the leader
-	leader   leaderLink
+	link     atomic.Pointer[leaderLink]
 	searches *prometheus.CounterVec // by result
 }
 
@@ -71,17 +73,16 @@ func New(o Options) *Finder {
 func (f *Finder) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { f.confirm.Run(ctx) })
+	if f.options.Links != nil {
+		wg.Go(func() { f.linkLoop(ctx) })
+	}
 	f.find.Run(ctx)
-	f.leader.close()
 	wg.Wait()
 }
 
 // Get returns a point that a leader confirmed after the call began. Calls at the same time share a search. Without a
 // majority it fails within 10 s, with ErrUnconfirmed.
 func (f *Finder) Get(ctx context.Context) (Point, error) { return f.find.Get(ctx) }
-
-// SetLeader cancels a request to a node that is no longer leader.
-func (f *Finder) SetLeader(l propose.Leader) { f.leader.setLeader(l) }
 
 // findPoint makes one search and counts it.
 func (f *Finder) findPoint(ctx context.Context) (Point, error) {
@@ -99,7 +100,8 @@ func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, findTimeout, errors.New("it took too long"))
 	defer cancel()
 	for {
-		point, err := f.ask(ctx, f.options.Node.Target())
+		l, changed := f.options.Node.Leader().Watch()
+		point, err := f.ask(ctx, l)
 		if err == nil {
 			return point, nil
 		}
@@ -108,6 +110,7 @@ func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
 				"%w: the leader runs a program that does not serve linearizable reads", propose.ErrMixedVersions))
 		}
 		select {
+		case <-changed:
 		case <-time.After(findRetry):
 		case <-ctx.Done():
 			return Point{}, fmt.Errorf("%w: %w", ErrUnconfirmed, err)
@@ -116,26 +119,26 @@ func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
 }
 
 // ask asks a leader.
-func (f *Finder) ask(ctx context.Context, l propose.Leader) (Point, error) {
+func (f *Finder) ask(ctx context.Context, l leader.Info) (Point, error) {
 	switch {
 	case l.Self:
 		return f.confirm.Get(ctx)
-	case l.Node != "" && f.options.Links != nil:
-		return f.leader.ask(ctx, f.options.Links, l)
+	case l.ID != "":
+		return f.askRemote(ctx, l.ID)
 	}
 	return Point{}, errors.New("this node knows of no leader")
 }
 
 // confirmPoint finds the read index on the leader: its commit index at a time after the call, at which a majority
-// followed it. Barrier has applied everything that earlier leaders committed, and the leader has applied what it
+// followed it. A Ready leader has applied everything that earlier leaders committed, and what it has
 // acknowledged.
 func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("no majority answered in time"))
 	defer cancel()
 	node := f.options.Node
 	term := node.Raft().CurrentTerm()
-	if err := node.CheckLeader(); err != nil {
-		return p, err
+	if !node.Leader().AwaitReady(ctx) {
+		return p, propose.ErrNotLeader
 	}
 	p.AuthVersion, _ = f.options.CurrentAuth()
 	index, round := node.CommitIndex(), f.startRound()

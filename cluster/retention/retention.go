@@ -46,8 +46,8 @@ func (r *Retention) Run(ctx context.Context) {
 // Apply proposes new low offsets, if this node leads. Every replica deletes the records when it applies the command.
 // Partitions with damaged data are skipped and reported.
 func (r *Retention) Apply(ctx context.Context) error {
-	if leads, err := r.Node.Barrier(); !leads || err != nil {
-		return err
+	if !r.Node.Leader().AwaitReady(ctx) {
+		return nil
 	}
 	var errs []error
 	var cuts []state.LowOffset

@@ -104,10 +104,9 @@ func (r *Rotator) Run(ctx context.Context) {
 // Rotate ends the active segment, if this node leads, and returns once that is applied. Sealing goes on in the
 // background. A second command for the same segment changes nothing.
 func (r *Rotator) Rotate(ctx context.Context) error {
-	leads, err := r.Node.Barrier()
-	if !leads || err != nil {
-		return err
+	if !r.Node.Leader().AwaitReady(ctx) {
+		return nil
 	}
-	_, _, err = r.Propose(ctx, state.AppendRotateSegment(nil, &state.RotateSegment{Segment: r.View().Segment()}))
+	_, _, err := r.Propose(ctx, state.AppendRotateSegment(nil, &state.RotateSegment{Segment: r.View().Segment()}))
 	return err
 }

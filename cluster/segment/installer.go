@@ -246,9 +246,10 @@ func (in *Installer) sources(li *storage.Listing) (list []raft.Server, err error
 	if err != nil {
 		return nil, err
 	}
-	address, leader := in.options.Node.Running().LeaderWithID()
-	if leader != "" && leader != raft.ServerID(in.options.Node.ID()) {
-		list = append(list, raft.Server{ID: leader, Address: address})
+	l := in.options.Node.Leader().Get().Remote()
+	leader := raft.ServerID(l.ID)
+	if leader != "" {
+		list = append(list, raft.Server{ID: leader, Address: raftnode.Address(l.ID, l.Address)})
 	}
 	for _, s := range c.Servers {
 		if s.ID != leader && s.ID != raft.ServerID(in.options.Node.ID()) {

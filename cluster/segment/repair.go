@@ -123,7 +123,7 @@ func (r *Repairer) round(ctx context.Context) {
 
 // members returns the other members, the leader first.
 func (r *Repairer) members() (list []raft.Server) {
-	leader, _ := r.in.Node.Leader()
+	leader := r.in.Node.Leader().Get().ID
 	for _, s := range r.in.Node.Servers() {
 		switch {
 		case string(s.ID) == r.in.Node.ID():

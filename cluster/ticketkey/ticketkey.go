@@ -126,9 +126,8 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	if n := m.options.View().TicketNumber(); n != newest.number {
 		*newest = newestKey{number: n, since: time.Now()}
 	}
-	leads, err := m.options.Node.Barrier()
-	if !leads || err != nil || m.options.CheckCommand(state.CommandSetTicketKey) != nil {
-		return err
+	if !m.options.Node.Leader().Get().Ready || m.options.CheckCommand(state.CommandSetTicketKey) != nil {
+		return nil
 	}
 	v, now := m.options.View(), time.Now()
 	readers, all := m.readers(v)

@@ -5,13 +5,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // The leader sends the commit index at once only to followers on which readers wait for records: each such request
-// costs CPU time on both nodes. A follower asks for it by opening a link with CommitLink. The link carries nothing and
+// costs CPU time on both nodes. A follower asks for it by opening a link with CommitLink. The link
 // stays open as long as readers wait.
 
 // CommitLink is the key of links by which a follower asks for the commit index at once.
@@ -24,33 +24,31 @@ const (
 
 // CommitWatch keeps a link to the leader open while readers wait on this node.
 type CommitWatch struct {
-	link *peer.Reconnector
-	idle *time.Timer // wakes link when it may be closed
+	leader *leader.Source
+	link   *peer.Reconnector
+	idle   *time.Timer // wakes link when it may be closed
 
 	mu      sync.Mutex
-	waiting int            // Guarded by mu. Readers.
-	last    time.Time      // Guarded by mu. When the latest reader came or went.
-	leader  propose.Leader // Guarded by mu.
+	waiting int       // Guarded by mu. Readers.
+	last    time.Time // Guarded by mu. When the latest reader came or went.
 }
 
 // NewCommitWatch makes a watch that opens links with l.
-func NewCommitWatch(l *peer.Links) *CommitWatch {
-	w := &CommitWatch{}
-	w.link = peer.NewReconnector(peer.ReconnectorOptions{Target: w.target,
-		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
-			return l.Dial(ctx, to.ID, to.Address, CommitLink)
-		},
-		PauseMin: commitLinkPause, PauseMax: commitLinkPause,
-		Serve: func(_ context.Context, c *peer.Conn) error {
-			_, err := c.Read(make([]byte, 1)) // the leader sends nothing: this is the end
-			return err
-		}})
+func NewCommitWatch(l *peer.Links, source *leader.Source) *CommitWatch {
+	w := &CommitWatch{leader: source}
+	w.link = peer.NewReconnector(peer.ReconnectorOptions{Target: w.target, Dial: l.Dialer(CommitLink),
+		Serve: keepOpen, PauseMin: commitLinkPause, PauseMax: commitLinkPause})
 	w.idle = time.AfterFunc(commitLinkIdle, w.link.Wake)
 	return w
 }
 
 // Run keeps the link open until ctx ends.
-func (w *CommitWatch) Run(ctx context.Context) { w.link.Run(ctx) }
+func (w *CommitWatch) Run(ctx context.Context) { w.leader.Follow(ctx, w.link) }
+
+// keepOpen runs a link that carries only pings.
+func keepOpen(ctx context.Context, c *peer.Conn) error {
+	return peer.NewLink(c, peer.LinkOptions{FrameBytesMax: 1 << 10}).Run(ctx)
+}
 
 // Begin notes that a reader waits, until it calls stop.
 func (w *CommitWatch) Begin() (stop func()) {
@@ -68,31 +66,21 @@ func (w *CommitWatch) count(by int) {
 	w.idle.Reset(commitLinkIdle)
 }
 
-// SetLeader sets the node to which the link goes.
-func (w *CommitWatch) SetLeader(l propose.Leader) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.leader != l {
-		w.leader = l
-		w.link.Wake()
-	}
-}
-
 // target returns the leader if there should be a link to it.
 func (w *CommitWatch) target() peer.Node {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.leader.Self || w.waiting == 0 && time.Since(w.last) >= commitLinkIdle {
+	if w.waiting == 0 && time.Since(w.last) >= commitLinkIdle {
 		return peer.Node{}
 	}
-	return peer.Node{ID: w.leader.Node, Address: w.leader.Address}
+	return w.leader.Get().Remote()
 }
 
 // HandleCommitLink sends another node the commit index at once, as long as its link lasts.
 func (t *Transport) HandleCommitLink(c *peer.Conn) {
 	t.commits.listen(c.Node(), 1)
 	defer t.commits.listen(c.Node(), -1)
-	c.Read(make([]byte, 1)) // the other node sends nothing: this is the end
+	_ = keepOpen(context.Background(), c) // the other node opens it again
 }
 
 // OnCommit is called by the state machine when the commit index may have grown. It does not block.

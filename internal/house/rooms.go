@@ -27,6 +27,7 @@ var rooms = []room{
 	{"audit", 2},
 	{"cluster", 3},
 	{"cluster/peer", 2},
+	{"cluster/leader", 2.1},
 	{"cluster/raftlog", 2.2},
 	{"cluster/propose", 2.5},
 	{"cluster/datadir", 2.4},

@@ -1,0 +1,138 @@
+package propose
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Sizes of group commit (docs/design.md section 6, measured).
+const (
+	batchBytesMax    = 256 << 10 // a full batch; a larger command is a batch of its own
+	smallInFlightMax = 4         // batches of any size leave while fewer are in flight
+	fullInFlightMax  = 16        // full batches leave while fewer are in flight
+
+	// commandOverhead counts for each command besides its bytes, so that tiny ones are bounded too.
+	commandOverhead = batchBytesMax / protocol.ForwardCommandsMax
+)
+
+// batches yields the batches for a leader, until it changes, it returns a command or ctx ends. The caller has the turn,
+// and must answer each command.
+func (q *Queue) batches(ctx context.Context, to leader.Info) iter.Seq[[]command] {
+	return func(yield func([]command) bool) {
+		defer context.AfterFunc(ctx, q.wake)()
+		for {
+			if batch := q.next(ctx, to); batch == nil || !yield(batch) {
+				return
+			}
+		}
+	}
+}
+
+func (q *Queue) wake() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.change.Broadcast()
+}
+
+// next waits until a batch may leave. This is the whole rule of group commit; there is no timer.
+func (q *Queue) next(ctx context.Context, to leader.Info) []command {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for ; ctx.Err() == nil && len(q.returned) == 0 && q.options.Leader.Get() == to; q.change.Wait() {
+		if len(q.waiting) > 0 && len(q.inFlight) < smallInFlightMax ||
+			q.waitingBytes >= batchBytesMax && len(q.inFlight) < fullInFlightMax {
+			return q.takeLocked(!to.Self)
+		}
+	}
+	return nil
+}
+
+// takeLocked takes a batch, which counts as sent from now on. A forwarded batch has one AuthVersion, and ends
+// before a command that is only for this node.
+func (q *Queue) takeLocked(forwarded bool) []command {
+	n, size := 0, 0
+	for _, c := range q.waiting {
+		size += c.size()
+		if n > 0 && size > batchBytesMax || forwarded && (!c.anyLeader || c.auth != q.waiting[0].auth) {
+			break
+		}
+		n++
+	}
+	if n == 0 {
+		return nil // the next turn rejects that command
+	}
+	batch := q.waiting[:n:n]
+	if q.waiting = q.waiting[n:]; len(q.waiting) == 0 {
+		q.waiting = nil
+	}
+	q.waitingBytes -= sizeOf(batch)
+	if q.inFlight = append(q.inFlight, batch); len(q.inFlight) == 1 {
+		q.lastAnswer = time.Now()
+	}
+	return batch
+}
+
+// unanswered is the number of commands that are left of the oldest batch in flight.
+func (q *Queue) unanswered() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.inFlight) == 0 {
+		return 0
+	}
+	return len(q.inFlight[0])
+}
+
+// answer answers the next commands of the oldest batch in flight. One goroutine at a time calls it.
+func (q *Queue) answer(replies []Reply) {
+	for _, a := range q.complete(replies) {
+		a.done(a.Result, a.Index, a.Err)
+	}
+}
+
+// completion is a command with its final reply.
+type completion struct {
+	*command
+	*Reply
+}
+
+// complete pairs commands in flight with their replies, but keeps those that the next leader may take. If a later
+// command completes first, the order is lost, so the returned commands are rejected.
+func (q *Queue) complete(replies []Reply) []completion {
+	list := make([]completion, 0, len(replies))
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	batch := q.inFlight[0]
+	if q.inFlight[0] = batch[len(replies):]; len(batch) == len(replies) {
+		q.inFlight = slices.Delete(q.inFlight, 0, 1)
+	}
+	for i := range replies {
+		c := &batch[i]
+		if c.anyLeader && notLeader(replies[i].Err) {
+			q.returned = append(q.returned, *c)
+			continue
+		}
+		for ; c.anyLeader && len(q.returned) > 0; q.returned = q.returned[1:] {
+			q.options.Metrics.rejected.Inc()
+			list = append(list, completion{&q.returned[0], &Reply{Err: RejectedBy(ErrNotLeader)}})
+		}
+		list = append(list, completion{c, &replies[i]})
+	}
+	for _, c := range list {
+		q.bytes -= c.size()
+	}
+	q.lastAnswer = time.Now()
+	q.change.Broadcast()
+	return list
+}
+
+func sizeOf(commands []command) (bytes int) {
+	for i := range commands {
+		bytes += commands[i].size()
+	}
+	return bytes
+}
