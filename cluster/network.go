@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -270,24 +271,15 @@ func nodeStart(dir *datadir.Dir, log *raftlog.Log, segments *storage.Log) (s pro
 	return s, err
 }
 
-// checkServers compares the members in the log with the options.
+// checkServers refuses to run a node of a cluster as a single node. The reverse is how a single node grows.
 func checkServers(o *Options, servers []raft.Server) error {
-	own, listed := raftnode.Find(servers, o.NodeID)
-	switch {
-	case o.peers != nil || len(servers) == 0:
-		return nil
-	case o.Peers == nil && (!listed || len(servers) > 1):
-		var ids []string
-		for _, s := range servers {
-			ids = append(ids, string(s.ID))
-		}
-		return fmt.Errorf("the data folder is of a cluster with the nodes %s; this node is set up to be alone",
-			strings.Join(ids, ", "))
-	case o.Peers != nil && listed:
-		if _, _, err := raftnode.SplitAddress(own.Address); err != nil {
-			return fmt.Errorf("the data folder is of node %s alone, which cannot become one of several; begin with new "+
-				"folders, or start it alone", o.NodeID)
-		}
+	var ids []string
+	for _, s := range servers {
+		ids = append(ids, string(s.ID))
 	}
-	return nil
+	if o.Peers != nil || o.peers != nil || len(ids) == 0 || slices.Equal(ids, []string{o.NodeID}) {
+		return nil
+	}
+	return fmt.Errorf("the data folder belongs to a cluster with the nodes %s; list them in cluster.join",
+		strings.Join(ids, ", "))
 }

@@ -229,7 +229,8 @@ func (g *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { g.stall.run(ctx) })
 	wg.Go(func() { g.reads.Run(ctx) })
 	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
-		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1)}
+		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1),
+		resetPolicy: func(ctx context.Context) (bool, error) { return resetPolicy(ctx, g) }}
 	wg.Go(func() { g.node.Run(ctx, start.onBarrierError) })
 	err := start.run(ctx)
 	if err != nil {

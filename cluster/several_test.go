@@ -584,21 +584,16 @@ func TestSeveralOptions(t *testing.T) {
 			Join: []cluster.Node{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}}}
 	}
 	for want, change := range map[string]func(*cluster.PeerOptions){
-		"no identity":         func(p *cluster.PeerOptions) { p.Identity = nil },
-		"node n2 twice":       func(p *cluster.PeerOptions) { p.Join = append(p.Join, p.Join[1]) },
-		"does not name this":  func(p *cluster.PeerOptions) { p.Join = p.Join[1:] },
-		"without id":          func(p *cluster.PeerOptions) { p.Join[1].Address = "" },
-		"join list names 2":   func(p *cluster.PeerOptions) { p.BootstrapExpect = 3 },
-		"at most 9 may":       func(p *cluster.PeerOptions) { p.Join, p.BootstrapExpect = many(10), 10 },
-		"which cannot become": nil,
+		"no identity":        func(p *cluster.PeerOptions) { p.Identity = nil },
+		"node n2 twice":      func(p *cluster.PeerOptions) { p.Join = append(p.Join, p.Join[1]) },
+		"does not name this": func(p *cluster.PeerOptions) { p.Join = p.Join[1:] },
+		"without id":         func(p *cluster.PeerOptions) { p.Join[1].Address = "" },
+		"join list names 2":  func(p *cluster.PeerOptions) { p.BootstrapExpect = 3 },
+		"at most 9 may":      func(p *cluster.PeerOptions) { p.Join, p.BootstrapExpect = many(10), 10 },
 	} {
 		dir := t.TempDir()
 		p := good()
-		if change != nil {
-			change(p)
-		} else {
-			alone(t, dir)
-		}
+		change(p)
 		if err := openWith(t, dir, p); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
@@ -610,14 +605,6 @@ func many(n int) (list []cluster.Node) {
 		list = append(list, cluster.Node{ID: fmt.Sprintf("n%d", i+1), Address: "h:1"})
 	}
 	return list
-}
-
-// alone makes the folder of a group of one.
-func alone(t *testing.T, dir string) {
-	t.Helper()
-	if err := openWith(t, dir, nil); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // openWith opens a group and stops it.

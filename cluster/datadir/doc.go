@@ -8,6 +8,7 @@
 //	node.json   the node's id, and the incarnation of the folder
 //	seal.key    the node's private encryption key (one of several nodes only)
 //	skip.json   entries of the log that this node passes over (rare)
+//	policy-reset.json  a policy that the next start proposes (rare)
 //	raft/       package cluster/raftlog
 //	storage/    package storage
 //	REMOVED, OUTDATED, RESTORING   why no node may start here

@@ -63,8 +63,8 @@ func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *proto
 	err error) {
 	if c.options.Control == nil && want.Action != protocol.ActionClock {
 		return 0, refusal(protocol.CodeInvalid,
-			"this node is alone, and not one of several: nothing can join it or be removed; begin a cluster with "+
-				"cluster.bootstrap_expect and cluster.join")
+			"this node is alone; to add nodes, list it and them in cluster.join, restart it with the same data folder, "+
+				"and run waxwing cluster join")
 	}
 	m := *want
 	m.PolicyVer, m.RevocationVer = j.Policy, j.Revocations

@@ -42,7 +42,9 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 		if !ok {
 			continue
 		}
-		if _, next.Peer, err = raftnode.SplitAddress(s.Address); err != nil {
+		if string(s.Address) == r.options.Node.ID() { // it was a single node; the Reconciler gives raft the address
+			next.Peer = r.directory.join.Address(next.Node)
+		} else if _, next.Peer, err = raftnode.SplitAddress(s.Address); err != nil {
 			return err
 		}
 		errs = append(errs, r.register(ctx, next))

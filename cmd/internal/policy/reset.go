@@ -1,18 +1,14 @@
 package policy
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"time"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
-	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/node"
-	"github.com/waxwing-mq/waxwing/state"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 func newPolicyReset(a *cli.App) *cobra.Command {
@@ -20,8 +16,9 @@ func newPolicyReset(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID -f FILE",
 		Short: "Replace the policy of a stopped node, for example after you have locked yourself out",
-		Long: `Replace the policy in the data folder of a stopped node. This needs no certificate and no right,
-only write access to the folder. The new policy names "waxwing policy reset" as its author.`,
+		Long: `Leave a policy in the data folder of a stopped node. When the node starts, this policy replaces that
+of the whole cluster; the other nodes may keep running. This needs no certificate and no right: run it
+as the user who owns the folder. The new policy names "waxwing policy reset" as its author.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if dir == "" || id == "" || file == "" {
@@ -37,12 +34,15 @@ only write access to the folder. The new policy names "waxwing policy reset" as 
 			if err := a.Confirm("Replace the policy in " + dir + "?"); err != nil {
 				return err
 			}
-			version, err := resetPolicy(c.Context(), dir, id, doc)
-			cli.AuditOffline(dir, id, "policy reset", fmt.Sprintf("version %d from %s", version, file), err)
+			cli.SetUmask()
+			err = recovery.ResetPolicy(dir, id, doc)
+			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
+				cli.AuditOffline(dir, id, "policy reset", "from "+file, err)
+			}
 			if err != nil {
 				return err
 			}
-			a.Infof("the policy in %s now has version %d", dir, version)
+			a.Infof("start node %s: it then replaces the policy", id)
 			return nil
 		},
 	}
@@ -51,31 +51,4 @@ only write access to the folder. The new policy names "waxwing policy reset" as 
 	f.StringVar(&id, "node-id", "", "name of the node (node.id)")
 	f.StringVarP(&file, "file", "f", "", "the new policy")
 	return c
-}
-
-// resetPolicy opens the data folder of a stopped node without opening any port, and proposes the change.
-func resetPolicy(ctx context.Context, dir, id string, doc []byte) (version uint64, err error) {
-	cli.SetUmask()
-	var failed error
-	fail := func(err error) { failed = err }
-	store, err := node.OpenStore(ctx, storage.Options{OnFatal: fail}, cluster.Options{Dir: dir, NodeID: id,
-		OnFatal: fail})
-	if err != nil {
-		return 0, err
-	}
-	stop := store.Start()
-	defer func() {
-		stopping, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		err = errors.Join(err, stop(stopping), failed)
-	}()
-	if err := store.Replica.WaitReady(ctx); err != nil {
-		return 0, err
-	}
-	r, _, err := store.Replica.ProposeAndWait(ctx, state.AppendSetPolicy(nil, &state.SetPolicy{Reset: true,
-		Document: doc, By: "waxwing policy reset"}))
-	if err == nil && !r.Status.Done() {
-		err = fmt.Errorf("reset policy: %s", r.Text)
-	}
-	return r.Version, err
 }

@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/state"
+)
+
+// resetPolicy is a step of the start: it takes the policy of `waxwing policy reset` through the log, like any other
+// change. It is not done while no leader answers.
+func resetPolicy(ctx context.Context, g *Replica) (done bool, err error) {
+	reset, err := g.dir.PolicyReset()
+	if reset == nil || g.options.Recovering {
+		return true, err
+	}
+	if index, err := g.ReadIndex(ctx); err != nil || g.WaitApplied(ctx, index) != nil {
+		return false, nil
+	}
+	auth, _ := g.fsm.authVersion()
+	if reset.Replaces == nil {
+		reset.Replaces = &auth.Policy
+		if err := g.dir.SetPolicyReset(reset); err != nil {
+			return false, fmt.Errorf("reset the policy: %w", err)
+		}
+	}
+	r, index, err := g.SubmitAndWait(ctx, auth, state.AppendSetPolicy(nil,
+		&state.SetPolicy{Expect: *reset.Replaces, Document: reset.Document, By: "waxwing policy reset"}))
+	switch {
+	case err != nil || g.WaitApplied(ctx, index) != nil:
+		g.options.Logger.Warn("the policy was not reset yet; it is tried again", "error", err)
+		return false, nil
+	case r.Status.Done():
+		g.options.Logger.Warn("the policy was replaced by waxwing policy reset", "version", r.Version)
+	default:
+		g.options.Logger.Error("the policy of waxwing policy reset is dropped", "reason", r.Text)
+	}
+	if err := g.dir.RemovePolicyReset(); err != nil {
+		g.options.Logger.Warn("the file of waxwing policy reset stays, and has no further effect", "error", err)
+	}
+	return true, nil
+}
