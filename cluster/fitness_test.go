@@ -20,7 +20,7 @@ func (f *fleet) full(id string, full bool) {
 		f.guards = map[string]uint64{}
 	}
 	if f.guards[id] = 0; full {
-		f.guards[id] = 1 << 60
+		f.guards[id] = f.nodes[id].Log.Space().Total - 192<<20 // a node does not start without room for an empty log
 	}
 	f.stop(id)
 	f.start(id)
