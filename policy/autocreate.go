@@ -9,16 +9,12 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Spec are the settings of an auto-created topic. 0 means unlimited for the Max fields.
-type Spec struct {
-	Partitions uint32
-	MaxAgeMs   uint64
-	MaxBytes   uint64
-	MaxRecords uint64
-}
+// Spec holds the settings of an auto-created topic.
+type Spec = protocol.TopicSpec
 
 // autoRule creates missing topics with names that match its patterns.
 type autoRule struct {

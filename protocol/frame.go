@@ -125,8 +125,7 @@ func DecodeDeliver(body []byte, m *Deliver) (uint64, error) {
 
 // decodeFrame reads a body of the wanted kind. It is as strict as codec.Scan.
 func decodeFrame(body []byte, want Kind, fields func(*codec.Fields)) (id uint64, err error) {
-	c := codec.NewCursor(body)
-	codec.ReadFields(&c, func(f *codec.Fields) {
+	err = codec.ReadAll(body, func(f *codec.Fields) {
 		f.Struct(func(f *codec.Fields) {
 			var kind Kind
 			codec.Uint(f, &kind)
@@ -135,10 +134,7 @@ func decodeFrame(body []byte, want Kind, fields func(*codec.Fields)) (id uint64,
 			fields(f)
 		})
 	})
-	if c.Err() == nil && len(c.Rest()) > 0 {
-		c.Fail(codec.ErrTrailing)
-	}
-	if err := c.Err(); err != nil {
+	if err != nil {
 		return id, malformed(want, err)
 	}
 	return id, nil

@@ -128,9 +128,7 @@ func (p *GroupPosition) fields(f *codec.Fields) {
 	codec.Uint(f, &p.Partition)
 	f.Int(&p.AckFloor)
 	f.Int(&p.End)
-	for _, v := range []*uint64{&p.Pending, &p.Retries, &p.Parked, &p.Lost, &p.Replayed} {
-		codec.Uint(f, v)
-	}
+	f.Uints(&p.Pending, &p.Retries, &p.Parked, &p.Lost, &p.Replayed)
 	f.Time(&p.Oldest)
 	f.Int(&p.AgeMs)
 }

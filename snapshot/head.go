@@ -28,10 +28,7 @@ type Segment struct {
 	Bytes       uint64 // of stored batches
 }
 
-const (
-	headFields = 7
-	textMax    = 128
-)
+const textMax = 128
 
 // Time is when the snapshot was taken.
 func (h *Head) Time() time.Time { return time.UnixMilli(h.TimeMs) }
@@ -44,50 +41,32 @@ func (h *Head) Totals() (records, bytes uint64) {
 	return records, bytes
 }
 
-func (h *Head) append(dst []byte) []byte {
-	dst = codec.AppendArray(dst, headFields)
-	for _, s := range []string{h.Cluster, h.Node, h.Program} {
-		dst = codec.AppendStr(dst, s)
-	}
-	dst = codec.AppendUint(dst, h.Index)
-	dst = codec.AppendUint(dst, h.Term)
-	dst = codec.AppendInt(dst, h.TimeMs)
-	var packed []byte
-	for _, s := range h.Segments {
-		for _, n := range []uint64{s.First, s.Last, s.From, s.Index, s.Records, s.Bytes} {
-			packed = codec.AppendUint(packed, n)
-		}
-	}
-	return codec.AppendBin(dst, packed)
+func (h *Head) fields(f *codec.Fields) {
+	codec.Str(f, &h.Cluster, textMax)
+	codec.Str(f, &h.Node, textMax)
+	codec.Str(f, &h.Program, textMax)
+	f.Uints(&h.Index, &h.Term)
+	f.Int(&h.TimeMs)
+	codec.Packed(f, &h.Segments, math.MaxInt, func(s *Segment, f *codec.Fields) {
+		f.Uints(&s.First, &s.Last, &s.From, &s.Index)
+		codec.UintMax(f, &s.Records, math.MaxInt64)
+		codec.UintMax(f, &s.Bytes, math.MaxInt64)
+	})
 }
 
 // parseHead reads and checks a head.
 func parseHead(b []byte) (*Head, error) {
-	c := codec.NewCursor(b)
-	if n := c.Array(headFields); c.Err() == nil && n != headFields {
-		c.Fail(codec.ErrCount)
+	h := new(Head)
+	if err := codec.ReadStruct(b, h.fields); err != nil {
+		return nil, fmt.Errorf("head: %w: %w", ErrCorrupt, err)
 	}
-	h := &Head{Cluster: string(c.Str(textMax)), Node: string(c.Str(textMax)), Program: string(c.Str(textMax)),
-		Index: c.Uint(), Term: c.Uint(), TimeMs: c.Int()}
-	packed := codec.NewCursor(c.Bin(len(b)))
-	for packed.More() {
-		h.Segments = append(h.Segments, Segment{packed.Uint(), packed.Uint(), packed.Uint(), packed.Uint(),
-			packed.UintMax(math.MaxInt64), packed.UintMax(math.MaxInt64)})
-	}
-	for _, err := range []error{c.Err(), packed.Err()} {
-		if err != nil {
-			return nil, fmt.Errorf("head: %w: %w", ErrCorrupt, err)
-		}
-	}
-	return h, h.check(len(c.Rest()))
+	return h, h.check()
 }
 
 // check holds a head to what every written one keeps.
-func (h *Head) check(trailing int) error {
+func (h *Head) check() error {
 	n := len(h.Segments)
 	switch {
-	case trailing > 0:
-		return fmt.Errorf("head: %w: %d bytes behind its fields", ErrCorrupt, trailing)
 	case n == 0 || h.Cluster == "" || h.Node == "":
 		return fmt.Errorf("head: %w: no segment, cluster or node", ErrCorrupt)
 	case h.Segments[n-1].Index != h.Index:

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash"
 
+	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -21,7 +22,7 @@ func (w *Writer) Begin(dst []byte, h *Head) []byte {
 	w.sum = sha256.New()
 	dst = append(append(dst, magic...), version)
 	w.sum.Write(dst[start:])
-	return w.Chunk(dst, KindHead, h.append(nil))
+	return w.Chunk(dst, KindHead, codec.AppendStruct(nil, h.fields))
 }
 
 // Chunk appends a chunk of at most ChunkBytesMax bytes.

@@ -56,7 +56,7 @@ func (c *Cursor) item(key *cursorKey) itemFields {
 		codec.Uint(f, &key.partition)
 		codec.Uint(f, &key.group)
 		codec.UintMax(f, &c.AckFloor, math.MaxInt64)
-		numbers(&c.Lost, &c.Retries, &c.Dead, &c.Replays)(f)
+		f.Uints(&c.Lost, &c.Retries, &c.Dead, &c.Replays)
 	}
 }
 

@@ -12,7 +12,7 @@ type itemFields = func(*codec.Fields)
 
 // put adds an item to the current chunk.
 func (w *chunkWriter) put(it itemFields) {
-	w.buf = codec.AppendFields(w.buf, func(f *codec.Fields) { f.Struct(it) })
+	w.buf = codec.AppendStruct(w.buf, it)
 }
 
 // add is put, but ends the chunk if it is large. It returns whether to go on.
@@ -23,7 +23,7 @@ func (w *chunkWriter) add(it itemFields) bool {
 
 // read reads an item, which must have exactly these fields. If it returns false, c has the error.
 func read(c *codec.Cursor, it itemFields) bool {
-	codec.ReadFields(c, func(f *codec.Fields) { f.Require(f.Struct(it) == 0, codec.ErrCount) })
+	codec.ReadFields(c, func(f *codec.Fields) { f.Exact(it) })
 	return c.Err() == nil
 }
 
@@ -42,11 +42,7 @@ func tag(f *codec.Fields, want uint64) {
 
 // numbers is an item of unsigned integers.
 func numbers(list ...*uint64) itemFields {
-	return func(f *codec.Fields) {
-		for _, n := range list {
-			codec.Uint(f, n)
-		}
-	}
+	return func(f *codec.Fields) { f.Uints(list...) }
 }
 
 // itemCounts says how many items of each kind follow the head.
@@ -59,7 +55,7 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.Uint(f, &v.generation)
 		codec.Uint(f, &v.nextPartition)
 		codec.Uint(f, &v.nextIncarnation)
-		numbers(&v.segment, &v.revVersion, &n.topics, &n.parts, &n.revocations, &n.producers, &n.windows)(f)
+		f.Uints(&v.segment, &v.revVersion, &n.topics, &n.parts, &n.revocations, &n.producers, &n.windows)
 		codec.UintMax(f, &n.members, membersMax)
 		codec.Str(f, &v.clusterID, clusterIDBytesMax)
 	}

@@ -125,16 +125,14 @@ func handlerOf(k kind) (*handler, error) {
 
 // encode appends a command.
 func encode(dst []byte, k kind, c command) []byte {
-	return codec.AppendFields(append(dst, commandVersion, byte(k)), func(f *codec.Fields) { f.Struct(c.fields) })
+	return codec.AppendStruct(append(dst, commandVersion, byte(k)), c.fields)
 }
 
 // decode reads the fields of a command, which must be exactly those that c has.
 func decode(body []byte, k kind, c command) error {
 	err := codec.Scan(body, 2)
 	if err == nil {
-		in := codec.NewCursor(body)
-		read(&in, c.fields)
-		err = in.Err()
+		err = codec.ReadStruct(body, c.fields)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: command kind %d: %w", ErrMalformed, k, err)

@@ -99,9 +99,6 @@ func (c *Cursor) Attempt(at topic.Offset) Attempt {
 // Attempts yields the unsettled records whose delivery failed, in order.
 func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return c.attempts.from(0) }
 
-// AttemptCount is the number of records that Attempts yields.
-func (c *Cursor) AttemptCount() int { return c.attempts.len() }
-
 // Parked yields the parked records, in order.
 func (c *Cursor) Parked() iter.Seq2[topic.Offset, ParkedRecord] { return c.parked.from(0) }
 

@@ -34,9 +34,6 @@ func (k cursorKey) before(o cursorKey) bool {
 // Group looks a group up by name.
 func (v *View) Group(name topic.Name) (*Group, bool) { return v.groups.Get([]byte(name)) }
 
-// GroupCount is the number of groups.
-func (v *View) GroupCount() int { return v.groups.Len() }
-
 // Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names, until yield returns
 // false.
 func (v *View) Groups(from string, yield func(*Group) bool) {

@@ -26,7 +26,7 @@ const ResultBytesMax = 64 << 10
 
 // AppendResult encodes r.
 func AppendResult(dst []byte, r *Result) []byte {
-	return codec.AppendFields(append(dst, resultVersion), func(f *codec.Fields) { f.Struct(r.fields) })
+	return codec.AppendStruct(append(dst, resultVersion), r.fields)
 }
 
 func (r *Result) fields(f *codec.Fields) {
@@ -38,7 +38,7 @@ func (r *Result) fields(f *codec.Fields) {
 	codec.Uint(f, &r.Version)
 	f.Text(&r.Text, resultTextBytes)
 	codec.Str(f, &r.Limit, limitNameBytes)
-	extra := f.Struct(func(f *codec.Fields) {
+	f.Exact(func(f *codec.Fields) {
 		if f.Reading() && !f.Missing() {
 			r.Topic = new(Topic)
 		}
@@ -46,7 +46,6 @@ func (r *Result) fields(f *codec.Fields) {
 			r.Topic.item(f)
 		}
 	})
-	f.Require(extra == 0, codec.ErrCount)
 	codec.List(f, &r.Offsets, SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
 }
 
@@ -59,13 +58,9 @@ func DecodeResult(b []byte) (Result, error) {
 	case b[0] != resultVersion:
 		return Result{}, versionError("result", b[0])
 	}
-	c := codec.NewCursor(b[1:])
 	var r Result
-	if !read(&c, r.fields) {
-		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, c.Err())
-	}
-	if left := len(c.Rest()); left > 0 {
-		return Result{}, fmt.Errorf("%w: result: %d bytes after its fields", ErrMalformed, left)
+	if err := codec.ReadStruct(b[1:], r.fields); err != nil {
+		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, err)
 	}
 	return r, nil
 }

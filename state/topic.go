@@ -6,13 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Spec are the settings of a topic; 0 means unlimited for the Max fields.
-type Spec struct {
-	Partitions uint32 // 0 = 1 when a topic is created
-	MaxAgeMs   uint64
-	MaxBytes   uint64
-	MaxRecords uint64
-}
+// Spec holds the settings of a topic. When a topic is created, 0 partitions mean 1.
+type Spec protocol.TopicSpec
 
 func (s *Spec) fields(f *codec.Fields) {
 	codec.Uint(f, &s.Partitions)

@@ -1,14 +1,10 @@
 package storage
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"hash/crc32"
 	"math"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -24,11 +20,26 @@ import (
 const (
 	scrubFile     = "SCRUB"
 	scrubVersion  = 1
-	scrubFields   = 4
 	faultBytesMax = 1024
 )
 
-var errScrubFile = errors.New("the file SCRUB is damaged")
+var scrubFormat = checksummed{scrubFile, scrubVersion, errors.New("the file SCRUB is damaged")}
+
+type scrubRow struct {
+	segment string
+	finding
+}
+
+type scrubRows []scrubRow
+
+func (rows *scrubRows) fields(f *codec.Fields) {
+	codec.Structs(f, (*[]scrubRow)(rows), math.MaxUint16, func(r *scrubRow, f *codec.Fields) {
+		codec.Str(f, &r.segment, nameBytesMax)
+		f.Time(&r.checked)
+		f.Text(&r.fault, faultBytesMax)
+		f.Bool(&r.held)
+	})
+}
 
 // saveScrub writes the file. It does not fsync it: if the file is lost, the segments are only checked again.
 func (l *Log) saveScrub() {
@@ -56,28 +67,14 @@ func (l *Log) appendFindings(dst []byte) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	known := make(map[string]finding, len(sealed))
-	start := len(dst)
-	dst = append(dst, scrubVersion)
-	dst = codec.AppendArray(dst, len(sealed))
+	var rows scrubRows
 	for _, s := range sealed {
 		f := c.known[s.name()]
 		known[s.name()] = f
-		dst = codec.AppendArray(dst, scrubFields)
-		dst = codec.AppendStr(dst, s.name())
-		dst = codec.AppendInt(dst, f.checked.UnixMilli())
-		dst = codec.AppendStr(dst, clip(f.fault, faultBytesMax))
-		dst = codec.AppendBool(dst, f.held)
+		rows = append(rows, scrubRow{s.name(), f})
 	}
 	c.known = known
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
-}
-
-// clip truncates a text.
-func clip(s string, most int) string {
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most], "")
-	}
-	return s
+	return scrubFormat.append(dst, rows.fields)
 }
 
 // loadScrub loads the results of earlier checks for the existing segments.
@@ -120,24 +117,13 @@ func (s *segment) sealedAt() time.Time {
 
 // parseFindings reads and checks the file.
 func parseFindings(b []byte) (map[string]finding, error) {
-	if len(b) < 5 {
-		return nil, fmt.Errorf("%w: it has %d bytes", errScrubFile, len(b))
+	var rows scrubRows
+	if err := scrubFormat.parse(b, rows.fields); err != nil {
+		return nil, err
 	}
-	body := b[:len(b)-4]
-	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[len(body):]) || body[0] != scrubVersion {
-		return nil, fmt.Errorf("%w: version %d or CRC-32C", errScrubFile, body[0])
-	}
-	c := codec.NewCursor(body[1:])
 	known := map[string]finding{}
-	for range c.Array(math.MaxUint16) {
-		if c.Array(scrubFields) != scrubFields {
-			c.Fail(codec.ErrCount)
-		}
-		name := string(c.Str(nameBytesMax))
-		known[name] = finding{checked: time.UnixMilli(c.Int()), fault: string(c.Str(faultBytesMax)), held: c.Bool()}
-	}
-	if err := c.Err(); err != nil {
-		return nil, fmt.Errorf("%w: %w", errScrubFile, err)
+	for _, r := range rows {
+		known[r.segment] = r.finding
 	}
 	return known, nil
 }

@@ -1,10 +1,8 @@
 package storage
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -22,7 +20,6 @@ import (
 // The CRC is over everything before it.
 const (
 	listingVersion = 1
-	listingFields  = 4
 
 	// ListingBytesMax is the maximum size of an encoded listing, enough for 100,000 segments.
 	ListingBytesMax = 16 << 20
@@ -82,74 +79,40 @@ func (li *Listing) endsAt(h *Head) bool {
 }
 
 // Append encodes a listing.
-func (li *Listing) Append(dst []byte) []byte {
-	start := len(dst)
-	dst = append(dst, listingVersion)
-	dst = codec.AppendArray(dst, listingFields)
-	dst = codec.AppendUint(dst, li.Point.Index)
-	dst = codec.AppendUint(dst, li.Point.Term)
-	dst = codec.AppendBin(dst, li.Point.Meta)
-	var packed []byte
-	for i := range li.Segments {
-		packed = li.Segments[i].append(packed)
-	}
-	dst = codec.AppendBin(dst, packed)
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+func (li *Listing) Append(dst []byte) []byte { return listingFormat.append(dst, li.fields) }
+
+var listingFormat = checksummed{"list of segments,", listingVersion, ErrListingCorrupt}
+
+func (li *Listing) fields(f *codec.Fields) {
+	f.Exact(func(f *codec.Fields) {
+		li.Point.fields(f)
+		codec.Packed(f, &li.Segments, math.MaxInt, (*ListedSegment).fields)
+	})
 }
 
-func (e *ListedSegment) append(dst []byte) []byte {
-	for _, v := range []uint64{e.First, e.Last, e.Generation, e.From, e.Index, e.Term, e.Batches, e.Records, e.Bytes,
-		e.Sum[0], e.Sum[1], e.State, e.Disk} {
-		dst = codec.AppendUint(dst, v)
-	}
-	return codec.AppendBool(dst, e.Fetched)
+func (e *ListedSegment) fields(f *codec.Fields) {
+	f.Uints(&e.First, &e.Last, &e.Generation, &e.From, &e.Index, &e.Term, &e.Batches, &e.Records, &e.Bytes,
+		&e.Sum[0], &e.Sum[1], &e.State)
+	codec.UintMax(f, &e.Disk, math.MaxInt64)
+	f.Bool(&e.Fetched)
 }
 
 // ParseListing decodes and checks a listing. Errors wrap ErrListingCorrupt or ErrNewer.
 func ParseListing(b []byte) (*Listing, error) {
-	if len(b) < 5 || len(b) > ListingBytesMax {
+	if len(b) > ListingBytesMax {
 		return nil, fmt.Errorf("%w: it has %d bytes", ErrListingCorrupt, len(b))
 	}
-	body := b[:len(b)-4]
-	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
-		return nil, fmt.Errorf("%w: CRC-32C is %08x, should be %08x", ErrListingCorrupt, got, want)
+	li := new(Listing)
+	if err := listingFormat.parse(b, li.fields); err != nil {
+		return nil, err
 	}
-	if body[0] != listingVersion {
-		return nil, fmt.Errorf("list of segments, format version %d, this program knows %d: %w", body[0],
-			listingVersion, ErrNewer)
-	}
-	c := codec.NewCursor(body[1:])
-	if c.Array(listingFields) != listingFields {
-		c.Fail(codec.ErrCount)
-	}
-	li := &Listing{Point: LogPosition{Index: c.Uint(), Term: c.Uint()}}
-	li.Point.Meta = append([]byte(nil), c.Bin(metaBytesMax)...)
-	packed := codec.NewCursor(c.Bin(len(body)))
-	for packed.More() {
-		var e ListedSegment
-		e.parse(&packed)
-		li.Segments = append(li.Segments, e)
-	}
-	if err := errors.Join(c.Err(), packed.Err()); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrListingCorrupt, err)
-	}
-	return li, li.check(len(c.Rest()))
+	return li, li.check()
 }
 
-func (e *ListedSegment) parse(c *codec.Cursor) {
-	for _, v := range []*uint64{&e.First, &e.Last, &e.Generation, &e.From, &e.Index, &e.Term, &e.Batches, &e.Records,
-		&e.Bytes, &e.Sum[0], &e.Sum[1], &e.State} {
-		*v = c.Uint()
-	}
-	e.Disk, e.Fetched = c.UintMax(math.MaxInt64), c.Bool()
-}
-
-// check checks the rules that every listing follows. trailing is the number of bytes after its fields.
-func (li *Listing) check(trailing int) error {
+// check checks the rules that every listing follows.
+func (li *Listing) check() error {
 	n := len(li.Segments)
 	switch {
-	case trailing > 0:
-		return fmt.Errorf("%w: %d bytes behind its fields", ErrListingCorrupt, trailing)
 	case n == 0:
 		return fmt.Errorf("%w: it has no segment", ErrListingCorrupt)
 	case li.Segments[n-1].Index != li.Point.Index || li.Segments[n-1].Term != li.Point.Term:

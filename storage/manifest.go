@@ -2,10 +2,8 @@ package storage
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"slices"
 
@@ -24,9 +22,6 @@ import (
 const (
 	manifestFile    = "SEALED"
 	manifestVersion = 1
-	manifestFields  = 16
-	extentFields    = 6
-	fileFields      = 3
 	metaBytesMax    = 64 << 10
 	nameBytesMax    = 64
 )
@@ -64,8 +59,6 @@ type File struct {
 	Sum  uint32
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // extent looks a partition up.
 func (m *Manifest) extent(id topic.PartitionID) (Extent, bool) {
 	i, ok := slices.BinarySearchFunc(m.Extents, id,
@@ -76,106 +69,54 @@ func (m *Manifest) extent(id topic.PartitionID) (Extent, bool) {
 	return m.Extents[i], true
 }
 
-// append encodes m.
-func (m *Manifest) append(dst []byte) []byte {
-	start := len(dst)
-	dst = append(dst, manifestVersion)
-	dst = codec.AppendArray(dst, manifestFields)
-	for _, v := range []uint64{m.First, m.Last, m.Cut.Index, m.Cut.Term} {
-		dst = codec.AppendUint(dst, v)
-	}
-	dst = codec.AppendBin(dst, m.Cut.Meta)
-	c := &m.Contents
-	for _, v := range []uint64{m.From, m.Chunks, m.ChunkSum, c.Values, c.Batches, c.Records, c.Bytes, c.Digest[0],
-		c.Digest[1]} {
-		dst = codec.AppendUint(dst, v)
-	}
-	dst = appendExtents(dst, m.Extents)
-	dst = codec.AppendArray(dst, len(m.Files))
-	for _, f := range m.Files {
-		dst = codec.AppendArray(dst, fileFields)
-		dst = codec.AppendStr(dst, f.Name)
-		dst = codec.AppendUint(dst, uint64(f.Size))
-		dst = codec.AppendUint(dst, uint64(f.Sum))
-	}
-	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+// fields packs the extents into one bin, because there can be more than the 65,535 elements of an array.
+func (m *Manifest) fields(f *codec.Fields) {
+	f.Exact(func(f *codec.Fields) {
+		f.Uints(&m.First, &m.Last)
+		m.Cut.fields(f)
+		c := &m.Contents
+		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
+		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
+		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
+	})
 }
 
-// appendExtents packs the extents into one bin, because there can be more than the 65,535 elements of an array.
-func appendExtents(dst []byte, list []Extent) []byte {
-	var packed []byte
-	for i := range list {
-		e := &list[i]
-		packed = codec.AppendUint(packed, uint64(e.Partition))
-		packed = codec.AppendUint(packed, uint64(e.Base))
-		packed = codec.AppendUint(packed, uint64(e.Next))
-		packed = codec.AppendUint(packed, e.Bytes)
-		packed = codec.AppendInt(packed, e.FirstMs)
-		packed = codec.AppendInt(packed, e.LastMs)
-	}
-	return codec.AppendBin(dst, packed)
+func (p *LogPosition) fields(f *codec.Fields) {
+	f.Uints(&p.Index, &p.Term)
+	f.Bin(&p.Meta, metaBytesMax)
 }
+
+func (e *Extent) fields(f *codec.Fields) {
+	codec.Uint(f, &e.Partition)
+	codec.UintMax(f, &e.Base, math.MaxInt64)
+	codec.UintMax(f, &e.Next, math.MaxInt64)
+	codec.Uint(f, &e.Bytes)
+	f.Int(&e.FirstMs)
+	f.Int(&e.LastMs)
+}
+
+func (file *File) fields(f *codec.Fields) {
+	codec.Str(f, &file.Name, nameBytesMax)
+	codec.UintMax(f, &file.Size, math.MaxInt64)
+	codec.Uint(f, &file.Sum)
+}
+
+var manifestFormat = checksummed{"segment", manifestVersion, errManifest}
+
+func (m *Manifest) append(dst []byte) []byte { return manifestFormat.append(dst, m.fields) }
 
 // parseManifest reads and checks a SEALED file.
 func parseManifest(b []byte) (*Manifest, error) {
-	if len(b) < 5 {
-		return nil, fmt.Errorf("%w: it has %d bytes", errManifest, len(b))
-	}
-	body := b[:len(b)-4]
-	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
-		return nil, fmt.Errorf("%w: CRC-32C is %08x, should be %08x", errManifest, got, want)
-	}
-	if body[0] != manifestVersion {
-		return nil, fmt.Errorf("segment format version %d, this program knows %d: %w", body[0], manifestVersion,
-			ErrNewer)
-	}
-	c := codec.NewCursor(body[1:])
 	m := new(Manifest)
-	if n := c.Array(manifestFields); c.Err() == nil && n != manifestFields {
-		return nil, fmt.Errorf("%w: %d fields, want %d", errManifest, n, manifestFields)
+	if err := manifestFormat.parse(b, m.fields); err != nil {
+		return nil, err
 	}
-	for _, v := range []*uint64{&m.First, &m.Last, &m.Cut.Index, &m.Cut.Term} {
-		*v = c.Uint()
-	}
-	m.Cut.Meta = append([]byte(nil), c.Bin(metaBytesMax)...)
-	for _, v := range []*uint64{&m.From, &m.Chunks, &m.ChunkSum, &m.Contents.Values, &m.Contents.Batches,
-		&m.Contents.Records, &m.Contents.Bytes, &m.Contents.Digest[0], &m.Contents.Digest[1]} {
-		*v = c.Uint()
-	}
-	m.Extents = parseExtents(&c, c.Bin(len(body)))
-	for range c.Array(math.MaxUint16) {
-		if c.Array(fileFields) != fileFields {
-			c.Fail(codec.ErrCount)
-		}
-		m.Files = append(m.Files, File{Name: string(c.Str(nameBytesMax)), Size: int64(c.UintMax(math.MaxInt64)),
-			Sum: uint32(c.UintMax(math.MaxUint32))})
-	}
-	if err := c.Err(); err != nil {
-		return nil, fmt.Errorf("%w: %w", errManifest, err)
-	}
-	return m, m.check(len(c.Rest()))
+	return m, m.check()
 }
 
-func parseExtents(outer *codec.Cursor, packed []byte) []Extent {
-	c := codec.NewCursor(packed)
-	list := make([]Extent, 0, len(packed)/16)
-	for c.More() {
-		list = append(list, Extent{Partition: topic.PartitionID(c.Uint()), Base: topic.Offset(c.UintMax(math.MaxInt64)),
-			Next:  topic.Offset(c.UintMax(math.MaxInt64)),
-			Bytes: c.Uint(), FirstMs: c.Int(), LastMs: c.Int()})
-	}
-	if c.Err() != nil {
-		outer.Fail(c.Err())
-	}
-	return list
-}
-
-// check checks the rules that every manifest follows. trailing is the number of bytes after its fields.
-func (m *Manifest) check(trailing int) error {
-	switch {
-	case trailing > 0:
-		return fmt.Errorf("%w: %d bytes behind its fields", errManifest, trailing)
-	case m.First == 0 || m.First > m.Last || m.From > m.Cut.Index:
+// check checks the rules that every manifest follows.
+func (m *Manifest) check() error {
+	if m.First == 0 || m.First > m.Last || m.From > m.Cut.Index {
 		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errManifest, m.First, m.Last, m.From, m.Cut.Index)
 	}
 	for i, e := range m.Extents {

@@ -46,6 +46,35 @@ func ReadFields(c *Cursor, visit func(*Fields)) {
 	visitors.Put(f)
 }
 
+// AppendStruct appends an array of the fields that visit lists.
+func AppendStruct(dst []byte, visit func(*Fields)) []byte {
+	return AppendFields(dst, func(f *Fields) { f.Struct(visit) })
+}
+
+// ReadAll reads the fields that visit lists, which must be all of b.
+func ReadAll(b []byte, visit func(*Fields)) error {
+	c := NewCursor(b)
+	if ReadFields(&c, visit); c.More() {
+		c.Fail(ErrTrailing)
+	}
+	return c.Err()
+}
+
+// ReadStruct reads what AppendStruct wrote. Additional fields or bytes are an error.
+func ReadStruct(b []byte, visit func(*Fields)) error {
+	return ReadAll(b, func(f *Fields) { f.Exact(visit) })
+}
+
+// Exact is Struct for formats that never get additional fields.
+func (f *Fields) Exact(visit func(*Fields)) { f.Require(f.Struct(visit) == 0, ErrCount) }
+
+// Uints visits several unsigned integers.
+func (f *Fields) Uints(list ...*uint64) {
+	for _, v := range list {
+		Uint(f, v)
+	}
+}
+
 // Struct visits an array of the fields that visit lists. When reading, it skips additional fields of later versions and
 // returns their number.
 func (f *Fields) Struct(visit func(*Fields)) (skipped int) {

@@ -1,0 +1,42 @@
+package storage
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/waxwing-mq/waxwing/protocol/codec"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// checksummed is the format of a small file: a version byte, msgpack, and the CRC-32C of both.
+type checksummed struct {
+	name    string // for errors
+	version byte
+	corrupt error // wrapped by errors about damage
+}
+
+func (c checksummed) append(dst []byte, visit func(*codec.Fields)) []byte {
+	start := len(dst)
+	dst = codec.AppendFields(append(dst, c.version), visit)
+	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
+}
+
+// parse reads a file. Errors wrap c.corrupt or ErrNewer.
+func (c checksummed) parse(b []byte, visit func(*codec.Fields)) error {
+	if len(b) < 5 {
+		return fmt.Errorf("%w: it has %d bytes", c.corrupt, len(b))
+	}
+	body := b[:len(b)-4]
+	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
+		return fmt.Errorf("%w: CRC-32C is %08x, should be %08x", c.corrupt, got, want)
+	}
+	if body[0] != c.version {
+		return fmt.Errorf("%s format version %d, this program knows %d: %w", c.name, body[0], c.version, ErrNewer)
+	}
+	if err := codec.ReadAll(body[1:], visit); err != nil {
+		return fmt.Errorf("%w: %w", c.corrupt, err)
+	}
+	return nil
+}
