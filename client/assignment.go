@@ -46,7 +46,7 @@ func (s *Subscription) assign(as []protocol.Assignment) {
 			s.gapLocked(p, a.Start)
 		}
 	}
-	s.openedLocked()
+	closeOnce(s.opened)
 }
 
 // reassignLocked compares what the broker serves after a reconnect with what was

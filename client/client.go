@@ -24,8 +24,8 @@ const steadyAfter = 5 * time.Second
 // Client is one identity's connection to a broker, kept up until Close. It is safe
 // for concurrent use; one per process is usually right.
 //
-// Locks are taken in this order: carrying, Subscription.mu or producer.mu, then Client.mu or
-// session.mu. No lock but carrying is held across I/O or a call into the program.
+// Locks are taken in this order: choosing, the mu of a stream or of the producer, then Client.mu or session.mu. Only
+// choosing is held across I/O or a call into the program.
 type Client struct {
 	opts     Options
 	log      *slog.Logger
@@ -53,11 +53,8 @@ type Client struct {
 	lastErr       error         // why the latest attempt failed
 	closed        bool          // Close was called
 	changed       chan struct{} // closed and replaced when sess, refused or closed changes
-	subs          map[uint64]*Subscription
-	nextSub       uint64 // of subscriptions, consumers and responders
-
-	consumers  map[uint64]*Consumer  // guarded by mu
-	responders map[uint64]*Responder // guarded by mu
+	streams       map[uint64]stream
+	lastStream    uint64
 }
 
 type lastSession struct {
@@ -99,10 +96,7 @@ func newClient(opts Options, source *identity.ClientSource) *Client {
 		events:  newEventQueue(opts.OnEvent),
 		changed: make(chan struct{}),
 		hinted:  make(chan struct{}, 1),
-		subs:    make(map[uint64]*Subscription),
-
-		consumers:  make(map[uint64]*Consumer),
-		responders: make(map[uint64]*Responder),
+		streams: make(map[uint64]stream),
 	}
 	c.producer = newProducer(c)
 	return c
@@ -164,10 +158,6 @@ func (c *Client) attach(s *session) {
 		c.applied.Store(0) // another cluster has other indexes
 	}
 	c.last = lastSession{s.welcome, s.state}
-	subs := make([]*Subscription, 0, len(c.subs))
-	for _, sub := range c.subs {
-		subs = append(subs, sub)
-	}
 	c.changedLocked()
 	c.mu.Unlock()
 
@@ -176,13 +166,13 @@ func (c *Client) attach(s *session) {
 	c.events.put(&ConnectedEvent{Server: s.server, Node: s.welcome.Node, Resumed: s.welcome.Resumed})
 	c.chooseSession()
 	poke(c.hinted)
-	for _, sub := range subs {
+	for _, sub := range streamsOf[*Subscription](c) {
 		sub.resume(s)
 	}
-	for _, k := range c.currentConsumers() {
+	for _, k := range streamsOf[*Consumer](c) {
 		k.attach()
 	}
-	for _, r := range c.currentResponders() {
+	for _, r := range streamsOf[*Responder](c) {
 		r.attach(s)
 	}
 }
@@ -196,7 +186,7 @@ func (c *Client) detach(s *session, err error) {
 	c.mu.Unlock()
 	c.servers.lost(s.server)
 	c.chooseSession()
-	for _, k := range c.currentConsumers() {
+	for _, k := range streamsOf[*Consumer](c) {
 		k.lost(s)
 	}
 	if !closed {
@@ -217,19 +207,11 @@ func (c *Client) connectFailed(err error, retry time.Duration) {
 		return
 	}
 	c.refused = err
-	subs := c.subs
-	c.subs = make(map[uint64]*Subscription)
 	c.changedLocked()
 	c.mu.Unlock()
 	c.producer.failAll(err)
-	for _, sub := range subs {
-		sub.end(err)
-	}
-	for _, k := range c.currentConsumers() {
-		k.end(err)
-	}
-	for _, r := range c.currentResponders() {
-		r.end(err)
+	for _, st := range streamsOf[stream](c) {
+		st.end(err)
 	}
 }
 
@@ -347,21 +329,19 @@ func (c *Client) Close(ctx context.Context) error {
 	c.mu.Lock()
 	first := !c.closed
 	c.closed = true
-	subs := c.subs
-	c.subs = make(map[uint64]*Subscription)
 	if first {
 		c.changedLocked()
 	}
 	c.mu.Unlock()
 
 	c.producer.failAll(ErrClosed)
-	for _, sub := range subs {
+	for _, sub := range streamsOf[*Subscription](c) {
 		sub.end(ErrClosed)
 	}
-	for _, k := range c.currentConsumers() {
+	for _, k := range streamsOf[*Consumer](c) {
 		err = errors.Join(err, k.closeWithin(ctx))
 	}
-	for _, r := range c.currentResponders() {
+	for _, r := range streamsOf[*Responder](c) {
 		err = errors.Join(err, r.closeWithin(ctx))
 	}
 	c.stop()

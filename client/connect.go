@@ -112,7 +112,7 @@ func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, fram
 		born: now, in: in, liveness: liveness{heard: now}, number: c.sessions.Add(1),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		pending: make(map[uint64]func(protocol.Message, error)),
-		subs:    make(map[uint64]*Subscription),
+		streams: make(map[uint64]stream),
 		pubs:    make(map[uint64]*pubBatch),
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -46,7 +45,6 @@ type Consumer struct {
 	// Guarded by mu.
 	sess       *session // where it is a member, or asks to be one; nil = nowhere
 	granted    bool     // sess has granted it
-	ready      bool     // opened is closed
 	retry      backoff
 	queue      []*Delivery
 	renewed    time.Time         // when the leases of the queued records were last extended
@@ -111,15 +109,9 @@ func (c *Client) OpenConsumer(ctx context.Context, group string, o ConsumeOption
 	setDefault(&o.Window, DefaultConsumeWindow)
 	k := &Consumer{client: c, group: group, window: o.Window, opened: make(chan struct{}), wake: make(chan struct{})}
 	rand.Read(k.member[:])
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return nil, fmt.Errorf("%s: %w", k.where(), ErrClosed)
+	if _, err := c.register(k, &k.id); err != nil {
+		return nil, fmt.Errorf("%s: %w", k.where(), err)
 	}
-	c.nextSub++
-	k.id = c.nextSub
-	c.consumers[k.id] = k
-	c.mu.Unlock()
 	k.attach()
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
@@ -153,10 +145,10 @@ func (k *Consumer) attach() {
 	k.sess, k.granted = s, false
 	m := &protocol.Consume{Sub: k.id, Group: k.group, Member: k.member, Window: uint32(k.window), Held: k.heldLocked(),
 		Resets: k.resets, After: k.client.after(true)}
-	s.watchConsumer(k)
+	s.watch(k.id, k)
 	k.mu.Unlock()
 	if old != nil {
-		old.unwatchConsumer(k.id)
+		old.unwatch(k.id)
 		old.send(&protocol.Unsubscribe{Sub: k.id}, func(protocol.Message, error) {})
 	}
 	s.send(m, func(m protocol.Message, err error) { k.onConsume(s, m, err) })
@@ -172,7 +164,7 @@ func (k *Consumer) onConsume(s *session, m protocol.Message, err error) {
 	if err == nil && k.sess == s { // else it is attached anew
 		k.granted = true
 		k.retry.reset()
-		k.openedLocked()
+		closeOnce(k.opened)
 	}
 	k.mu.Unlock()
 	k.send()
@@ -189,7 +181,7 @@ func (k *Consumer) onRefused(s *session, e *protocol.Error) {
 	k.sess, k.granted, k.refused = nil, false, err
 	wait := k.retry.next()
 	k.mu.Unlock()
-	s.unwatchConsumer(k.id)
+	s.unwatch(k.id)
 	switch {
 	case e.Code == protocol.CodeConflict:
 		k.forget()
@@ -225,13 +217,6 @@ func (k *Consumer) lost(s *session) {
 	}
 	k.mu.Unlock()
 	k.attach()
-}
-
-func (k *Consumer) openedLocked() {
-	if !k.ready {
-		k.ready = true
-		close(k.opened)
-	}
 }
 
 func (k *Consumer) wakeLocked() {
@@ -295,15 +280,15 @@ func (k *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	}
 	bye := &protocol.Unsubscribe{Sub: k.id, HasHeld: true, Held: k.heldLocked()}
 	k.waiting, k.queue = nil, nil
-	k.openedLocked()
+	closeOnce(k.opened)
 	k.wakeLocked()
 	k.mu.Unlock()
-	k.client.removeConsumer(k.id)
+	k.client.unregister(k.id)
 	for i := range waiting {
 		waiting[i].complete(err)
 	}
 	if s != nil {
-		s.unwatchConsumer(k.id)
+		s.unwatch(k.id)
 	}
 	return s, bye
 }
@@ -660,17 +645,4 @@ func (c *Client) ownSession() *session {
 		return nil
 	}
 	return c.sess
-}
-
-// currentConsumers lists the current consumers.
-func (c *Client) currentConsumers() []*Consumer {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Values(c.consumers))
-}
-
-func (c *Client) removeConsumer(id uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.consumers, id)
 }

@@ -63,13 +63,13 @@ func (s *session) checkLiveness(now time.Time, keepAlive time.Duration) {
 
 // probeAfter is how long the broker may say nothing before it is asked whether it lives.
 func (s *session) probeAfter() time.Duration {
-	waits, responds := s.client.producer.waitsFor(s), s.client.responds()
+	waits := s.client.producer.waitsFor(s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case waits || len(s.pending) > 0:
 		return answerProbeAfter
-	case responds || len(s.subs)+len(s.leased) > 0:
+	case len(s.streams) > 0:
 		return deliverProbeAfter
 	}
 	return s.client.opts.KeepAlive

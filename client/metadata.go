@@ -210,11 +210,7 @@ func (p *producer) describeLocked(t *topicState, m *protocol.Topic) {
 	for _, q := range t.parts {
 		p.offerLocked(q)
 	}
-	select {
-	case <-t.known:
-	default:
-		close(t.known)
-	}
+	closeOnce(t.known)
 }
 
 // recreated makes the partitions count from 0 again: their logs are new.
@@ -237,11 +233,7 @@ func (p *producer) failTopicLocked(t *topicState, err error) {
 	for _, q := range t.parts {
 		p.failPartitionLocked(q, err)
 	}
-	select {
-	case <-t.known:
-	default:
-		close(t.known)
-	}
+	closeOnce(t.known)
 }
 
 // failPartitionLocked fails all batches of the partition. If the partition comes back, it uses a new epoch: with an old

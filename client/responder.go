@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -60,7 +58,6 @@ type Responder struct {
 	mu sync.Mutex
 	// Guarded by mu.
 	sess    *session // where it answers, or asks to; nil = nowhere
-	ready   bool     // opened is closed
 	retry   backoff
 	closing bool // it is not to be attached any more
 	full    bool // no request is taken any more
@@ -80,16 +77,10 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	r := &Responder{client: c, pattern: pattern, window: o.Window, handle: fn, opened: make(chan struct{}),
 		done: make(chan struct{})}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	c.mu.Lock()
-	s := c.sess
-	if c.closed {
-		c.mu.Unlock()
-		return nil, fmt.Errorf("%s: %w", r.where(), ErrClosed)
+	s, err := c.register(r, &r.id)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", r.where(), err)
 	}
-	c.nextSub++
-	r.id = c.nextSub
-	c.responders[r.id] = r
-	c.mu.Unlock()
 	if s != nil {
 		r.attach(s)
 	}
@@ -129,6 +120,7 @@ func (r *Responder) attach(s *session) {
 		return
 	}
 	r.sess = s
+	s.watch(r.id, r)
 	r.mu.Unlock()
 	s.send(&protocol.Respond{Sub: r.id, Pattern: r.pattern, Window: uint32(r.window)},
 		func(m protocol.Message, err error) {
@@ -137,17 +129,10 @@ func (r *Responder) attach(s *session) {
 			} else if err == nil {
 				r.mu.Lock()
 				r.retry.reset()
-				r.openedLocked()
+				closeOnce(r.opened)
 				r.mu.Unlock()
 			}
 		})
-}
-
-func (r *Responder) openedLocked() {
-	if !r.ready {
-		r.ready = true
-		close(r.opened)
-	}
 }
 
 // onRefused tries again later, or ends the responder.
@@ -161,6 +146,7 @@ func (r *Responder) onRefused(s *session, e *protocol.Error) {
 	defer r.mu.Unlock()
 	if r.sess == s {
 		r.sess, r.refused = nil, err
+		s.unwatch(r.id)
 		time.AfterFunc(r.retry.next(), func() {
 			if !s.ended() { // else the next session attaches it
 				r.attach(s)
@@ -252,49 +238,18 @@ func (r *Responder) end(err error) {
 	}
 	r.err = err
 	s := r.sess
+	if s != nil {
+		s.unwatch(r.id)
+	}
 	if r.closing { // it is unsubscribed
 		s = nil
 	}
-	r.openedLocked()
+	closeOnce(r.opened)
 	r.mu.Unlock()
 	r.cancel()
 	close(r.done)
-	r.client.removeResponder(r.id)
+	r.client.unregister(r.id)
 	if s != nil {
 		s.send(&protocol.Unsubscribe{Sub: r.id}, func(protocol.Message, error) {})
 	}
-}
-
-// onCall gives a request to its responder. One that has just ended may still get some; they are dropped.
-func (s *session) onCall(m *protocol.Call) error {
-	if r := s.client.responder(m.Sub); r != nil {
-		return r.onCall(s, m)
-	}
-	return nil
-}
-
-func (c *Client) responder(id uint64) *Responder {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.responders[id]
-}
-
-func (c *Client) removeResponder(id uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.responders, id)
-}
-
-// responds says whether there are responders.
-func (c *Client) responds() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.responders) > 0
-}
-
-// currentResponders are the responders of now.
-func (c *Client) currentResponders() []*Responder {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Values(c.responders))
 }

@@ -53,8 +53,7 @@ type session struct {
 	err     error
 	control []byte // encoded frames that wait for writeLoop
 	pending map[uint64]func(protocol.Message, error)
-	subs    map[uint64]*Subscription
-	leased  map[uint64]*Consumer
+	streams map[uint64]stream
 
 	pubs map[uint64]*pubBatch // sent and unanswered; guarded by producer.mu
 }
@@ -104,7 +103,7 @@ func (s *session) fail(err error) {
 	}
 	s.err = err
 	pending := s.pending
-	s.pending, s.subs, s.leased, s.control = nil, nil, nil, nil
+	s.pending, s.streams, s.control = nil, nil, nil
 	s.mu.Unlock()
 
 	close(s.done)
@@ -215,12 +214,14 @@ func (s *session) onFrame(body []byte) error {
 		s.onEvent(m)
 	case *protocol.Leased:
 		s.useful.Store(true)
-		if k := s.consumer(m.Sub); k != nil {
+		if k, ok := s.stream(m.Sub).(*Consumer); ok {
 			return k.onLeased(s, m)
 		}
 	case *protocol.Call:
 		s.useful.Store(true)
-		return s.onCall(m)
+		if r, ok := s.stream(m.Sub).(*Responder); ok {
+			return r.onCall(s, m)
+		}
 	case *protocol.Ping:
 		s.cast(&protocol.Pong{Payload: m.Payload})
 	case *protocol.Pong:
@@ -261,7 +262,7 @@ func (s *session) onDeliver(body []byte) error {
 	if _, err := protocol.DecodeDeliver(body, m); err != nil {
 		return err
 	}
-	if sub := s.subscription(m.Sub); sub != nil {
+	if sub, ok := s.stream(m.Sub).(*Subscription); ok {
 		return sub.onDeliver(m)
 	}
 	return nil
@@ -278,58 +279,17 @@ func (s *session) onEvent(m *protocol.Event) {
 		}
 		return
 	}
-	if sub := s.subscription(m.Sub); sub != nil {
-		sub.onEvent(m)
-	}
-	if k := s.consumer(m.Sub); k != nil && m.Type == protocol.EventSubClosed {
-		go k.onRefused(s, &protocol.Error{Code: m.Code, Text: m.Text})
-	}
-	if r := s.client.responder(m.Sub); r != nil && m.Type == protocol.EventSubClosed {
-		r.end(translate("respond", r.pattern, s.welcome.Identity, &protocol.Error{Code: m.Code, Text: m.Text}))
-	}
-}
-
-func (s *session) consumer(id uint64) *Consumer {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.leased[id]
-}
-
-// watchConsumer lets frames for the consumer reach it; unwatchConsumer ends that.
-func (s *session) watchConsumer(k *Consumer) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.pending != nil {
-		if s.leased == nil {
-			s.leased = map[uint64]*Consumer{}
+	closed, reason := m.Type == protocol.EventSubClosed, &protocol.Error{Code: m.Code, Text: m.Text}
+	switch st := s.stream(m.Sub).(type) {
+	case *Subscription:
+		st.onEvent(m)
+	case *Consumer:
+		if closed {
+			go st.onRefused(s, reason)
 		}
-		s.leased[k.id] = k
+	case *Responder:
+		if closed {
+			st.end(translate("respond", st.pattern, s.welcome.Identity, reason))
+		}
 	}
-}
-
-func (s *session) unwatchConsumer(id uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.leased, id)
-}
-
-func (s *session) subscription(id uint64) *Subscription {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.subs[id]
-}
-
-// watch lets frames for the subscription reach it; unwatch ends that.
-func (s *session) watch(sub *Subscription) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.subs != nil {
-		s.subs[sub.id] = sub
-	}
-}
-
-func (s *session) unwatch(id uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.subs, id)
 }

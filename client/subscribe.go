@@ -55,7 +55,7 @@ func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscri
 		return nil, err
 	}
 	sub := newSubscription(c, opts)
-	s, err := c.register(sub)
+	s, err := c.register(sub, &sub.id)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", sub.where(), err)
 	}
@@ -103,29 +103,6 @@ func (o SubscribeOptions) withDefaults() (SubscribeOptions, error) {
 		return o, errors.New("subscribe: WindowBytes and WindowRecords may not be negative; leave them 0 for the default")
 	}
 	return o, nil
-}
-
-// register makes the subscription one that survives reconnects, and returns the
-// session in use, nil if there is none at the moment.
-func (c *Client) register(sub *Subscription) (*session, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.closed:
-		return nil, ErrClosed
-	case c.sess == nil && c.refused != nil:
-		return nil, c.refused
-	}
-	c.nextSub++
-	sub.id = c.nextSub
-	c.subs[sub.id] = sub
-	return c.sess, nil
-}
-
-func (c *Client) unregister(id uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.subs, id)
 }
 
 // awaitOpen waits for the broker's first SUBSCRIBED or its refusal.

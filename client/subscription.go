@@ -135,7 +135,7 @@ func (s *Subscription) end(err error) {
 	}
 	s.err = err
 	sess, unwatch := s.sess, s.unwatch
-	s.openedLocked()
+	closeOnce(s.opened)
 	s.mu.Unlock()
 	if unwatch != nil {
 		unwatch()
@@ -145,14 +145,6 @@ func (s *Subscription) end(err error) {
 	if sess != nil {
 		sess.unwatch(s.id)
 		sess.send(&protocol.Unsubscribe{Sub: s.id}, func(protocol.Message, error) {})
-	}
-}
-
-func (s *Subscription) openedLocked() {
-	select {
-	case <-s.opened:
-	default:
-		close(s.opened)
 	}
 }
 
@@ -181,7 +173,7 @@ func (s *Subscription) subscribe(sess *session) {
 	if s.err != nil || s.sess != sess {
 		return
 	}
-	sess.watch(s)
+	sess.watch(s.id, s)
 	sess.send(s.requestLocked(), func(m protocol.Message, _ error) { s.onSubscribed(sess, m) })
 }
 
