@@ -25,8 +25,8 @@ nightly: ## lanes 1 to 3
 	WAXWING_LANE=3 $(GO) test -race -timeout 6h ./...
 	$(MAKE) fuzz FUZZTIME=10m
 
-mutants: ## plants each known fault into a copy, and shows which test turns red
-	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$' -timeout 2h ./internal/mutant
+mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
+	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./internal/mutant
 
 fmt:
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }

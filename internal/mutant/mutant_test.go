@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -25,7 +26,7 @@ func load(t *testing.T) []mutant.Mutant {
 	return list
 }
 
-// TestS03PatchesApply: every planted fault still fits the code, and names a test that exists.
+// TestS03PatchesApply: every planted fault still fits the code, and names a test that exists and runs in its lane.
 func TestS03PatchesApply(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(root, ".git")); err != nil {
 		t.Skipf("S-03: this is not a working copy of git: %v", err)
@@ -35,13 +36,20 @@ func TestS03PatchesApply(t *testing.T) {
 			t.Errorf("make the patch anew: %v", err)
 		}
 		name, _, _ := strings.Cut(m.Test, "/")
-		if !inPackage(t, m.Package, "func "+name+"(t *testing.T)") {
+		source := testSource(t, m.Package, name)
+		if source == "" {
 			t.Errorf("%s: %s has no %s", m.File, m.Package, m.Test)
+		}
+		if m.Lane == "" && laterLane.MatchString(source) {
+			t.Errorf("%s: %s is skipped in lane 1; add the line \"Lane: 2\"", m.File, name)
 		}
 	}
 }
 
-func inPackage(t *testing.T, dir, text string) bool {
+var laterLane = regexp.MustCompile(`\n\tlane\.(Slow|Need)\(`)
+
+// testSource returns the body of a test function, or "".
+func testSource(t *testing.T, dir, test string) string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(root, dir, "*_test.go"))
 	if err != nil {
@@ -52,27 +60,24 @@ func inPackage(t *testing.T, dir, text string) bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if strings.Contains(string(b), text) {
-			return true
+		if _, rest, found := strings.Cut(string(b), "func "+test+"(t *testing.T)"); found {
+			body, _, _ := strings.Cut(rest, "\n}\n")
+			return body
 		}
 	}
-	return false
+	return ""
 }
 
-// TestS03Mutants plants each fault in a copy and demands that its test turns red. `make mutants` runs it and shows the
-// table.
+// TestS03Mutants plants each fault and demands that its test turns red. `make mutants` runs it and shows the table.
 func TestS03Mutants(t *testing.T) {
 	lane.Need(t, 3, "S-03")
 	list := load(t)
-	dir := t.TempDir()
-	if err := mutant.Copy(t.Context(), root, dir); err != nil {
-		t.Fatal(err)
-	}
+	runner := mutant.Runner{Root: root, Dir: t.TempDir()}
 	var table strings.Builder
 	for _, m := range list {
 		t.Run(strings.TrimSuffix(m.File, ".patch"), func(t *testing.T) {
 			result := "red"
-			if err := m.Hunt(t.Context(), dir); err != nil {
+			if err := runner.Check(t.Context(), &m); err != nil {
 				result = "NOT CAUGHT"
 				t.Error(err)
 			}
