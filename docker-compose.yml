@@ -9,7 +9,7 @@ x-image: &image
   image: waxwing:local
   build:
     context: .
-    target: ${WAXWING_TARGET:-release}
+    dockerfile: docker/${WAXWING_TARGET:-release}.Dockerfile
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -89,3 +89,22 @@ func TestComposeKeys(t *testing.T) {
 		t.Errorf("%d services that stay, %d volumes with keys", running, len(keys))
 	}
 }
+
+// TestDockerfiles: the image that users build needs no prebuilt binary, and is otherwise the one that .ci/compose runs.
+func TestDockerfiles(t *testing.T) {
+	var ends []string
+	for _, target := range []string{"release", "prebuilt"} {
+		text, err := os.ReadFile("../../docker/" + target + ".Dockerfile")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if needs := strings.Contains(string(text), "bin/"); needs != (target == "prebuilt") {
+			t.Errorf("%s needs a binary in bin: %t", target, needs)
+		}
+		_, end, _ := strings.Cut(string(text), " /waxwing\n")
+		ends = append(ends, end)
+	}
+	if ends[0] == "" || ends[0] != ends[1] {
+		t.Errorf("after copying the binary, the files differ: %q", ends)
+	}
+}
