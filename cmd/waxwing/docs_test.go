@@ -2,12 +2,12 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/launch"
@@ -24,6 +24,7 @@ var testedCommands = []struct {
 	{"README.md", `\./waxwing `, "TestReadmeCommands"},
 	{"README.md", `^\$ waxwing (cluster|serve) `, "TestR04Processes and TestB04Processes"},
 	{"README.md", `^docker-compose `, ".ci/compose"},
+	{"docs/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
 	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
@@ -36,21 +37,13 @@ func TestEveryCommandIsTested(t *testing.T) {
 	if err != nil || len(pages) < 10 {
 		t.Fatal(pages, err)
 	}
-	command := regexp.MustCompile(`^(\$ |(\./)?waxwing |(go|make|docker-compose|openssl|systemctl|curl|kubectl) )`)
 	for _, file := range append(pages, "../../README.md") {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		page := filepath.ToSlash(strings.TrimPrefix(file, filepath.FromSlash("../../")))
-		for _, block := range regexp.MustCompile("(?ms)^```(?:sh|text)?\n(.*?)^```$").FindAllStringSubmatchIndex(
-			string(text), -1) {
-			if regexp.MustCompile(`<!-- not tested: .+ -->\n+$`).Match(text[:block[0]]) {
-				continue
-			}
-			for line := range strings.Lines(string(text[block[2]:block[3]])) {
-				if command.MatchString(line) && !isTested(page, line) {
-					t.Errorf("%s: no test runs this command, and the block has no comment that says why: %s", page, line)
+		page := strings.TrimPrefix(filepath.ToSlash(file), "../../")
+		for _, block := range blocksOf(t, page) {
+			for _, line := range block.commands() {
+				if !block.excused && !isTested(page, line) {
+					t.Errorf("%s: no test runs %q. Add one to testedCommands, or say why not in a comment above the "+
+						"block. If it is no command, start the block with ```text", page, line)
 				}
 			}
 		}
@@ -93,6 +86,7 @@ func TestDevPages(t *testing.T) {
 // code must match the page.
 func TestDocumentedCommands(t *testing.T) {
 	lane.Slow(t)
+	t.Parallel()
 	page, err := os.ReadFile("../../docs/cli.md")
 	if err != nil {
 		t.Fatal(err)
@@ -115,24 +109,16 @@ func TestDocumentedCommands(t *testing.T) {
 // TestCertificatePage follows docs/certificates.md: a company CA with an intermediate, certificates with DNS names only
 // and with a common name only, and a message from one to the other.
 func TestCertificatePage(t *testing.T) {
-	if _, err := exec.LookPath("openssl"); err != nil {
-		t.Skip("openssl is not installed")
-	}
-	text, err := os.ReadFile("../../docs/certificates.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := string(text)
-	w := newPageCommands(t)
-	files := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)
-	w.write("waxwing.yaml", strings.Replace(files[0][1], "/var/lib/waxwing", "data", 1))
-	w.write("policy.yaml", files[1][1])
-	blocks := regexp.MustCompile("(?s)```\n(\\$ .*?)```").FindAllStringSubmatch(page, -1)
-	w.step(strings.ReplaceAll(blocks[0][1], "$ ", "\n")) // one shell: later lines use variables of the first ones
-	for line := range strings.Lines(blocks[1][1]) {
-		w.step(strings.TrimSpace(strings.TrimPrefix(line, "$ ")))
-		if w.broker != nil { // the certificate names localhost, not the address
-			w.broker.Ready.Client = strings.Replace(w.broker.Ready.Client, "127.0.0.1", "localhost", 1)
+	const page = "docs/certificates.md"
+	w := withCompanyCA(t, "n1", "")
+	w.write("waxwing.yaml", w.filled(blockWith(t, page, "trust_domain:").text))
+	w.write("policy.yaml", blockWith(t, page, "bindings:").text)
+	for _, block := range blocksOf(t, page) {
+		if block.excused || block == blockWith(t, page, "openssl req") {
+			continue
+		}
+		for _, line := range block.script() {
+			w.step(line)
 		}
 	}
 	out, code := w.finish(w.command(w.program, "healthcheck", "-c", "waxwing.yaml", "--listen-https",
@@ -140,6 +126,28 @@ func TestCertificatePage(t *testing.T) {
 	if code != cli.ExitOK {
 		t.Errorf("healthcheck: %d, %s", code, out)
 	}
+}
+
+// TestBadEntryPage skips the last entry of a node with the command of docs/bad-entry.md, and starts the node again.
+func TestBadEntryPage(t *testing.T) {
+	lane.Slow(t)
+	s, w := newBrokerProcess(t), newPageCommands(t)
+	s.start()
+	if _, err := s.dial("orders").Publish(t.Context(), "orders", client.Record{Body: []byte("bad")}); err != nil {
+		t.Fatal(err)
+	}
+	s.kill()
+	report := w.must("storage", "verify", s.path("data"), "-o", "json")
+	last := regexp.MustCompile(`"last": *(\d+)`).FindStringSubmatch(report)
+	if last == nil {
+		t.Fatalf("no last entry in %s", report)
+	}
+	line := blockWith(t, "docs/bad-entry.md", "skip-entry").script()[0]
+	out := w.step(strings.NewReplacer("/var/lib/waxwing", s.path("data"), "4711", last[1]).Replace(line) + " -y")
+	if !strings.Contains(out, "sha256") || !strings.Contains(out, "will skip entry "+last[1]) {
+		t.Errorf("%s: %s", line, out)
+	}
+	s.start()
 }
 
 // pageCommands runs the commands of a page.
@@ -166,13 +174,13 @@ func (w *pageCommands) write(name, text string) {
 	}
 }
 
-// step runs one line.
-func (w *pageCommands) step(line string) {
+// step runs one line and returns its output.
+func (w *pageCommands) step(line string) string {
 	w.t.Helper()
 	switch {
 	case strings.HasPrefix(line, "waxwing serve "):
 		w.serve()
-		return
+		return ""
 	case strings.HasPrefix(line, "waxwing policy reset "), // on a stopped node
 		strings.HasPrefix(line, "waxwing storage verify /"):
 		if err := w.broker.Stop(w.t.Context()); err != nil {
@@ -192,6 +200,7 @@ func (w *pageCommands) step(line string) {
 	if strings.Contains(line, "> waxwing.yaml") {
 		w.fillIn()
 	}
+	return out
 }
 
 // filled puts real values where the page has words for them.
@@ -243,36 +252,43 @@ func (w *pageCommands) serve() {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(p.Kill)
+	p.Ready.Client = strings.Replace(p.Ready.Client, "127.0.0.1", "localhost", 1) // as the pages dial it
 	w.broker = p
 }
 
 // TestReadmeCommands runs the quick start of the README, with dev and with own certificates.
 func TestReadmeCommands(t *testing.T) {
 	lane.Slow(t)
-	page, err := os.ReadFile("../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	w := newPageCommands(t)
-	files := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	w.write("waxwing.yaml", files[0][1])
-	w.write("policy.yaml", files[1][1])
-	ran := 0
-	for _, m := range regexp.MustCompile(`(?m)^(.*\./waxwing .*)$`).FindAllStringSubmatch(string(page), -1) {
-		line := strings.ReplaceAll(m[1], "./waxwing", "waxwing")
-		switch {
-		case strings.HasPrefix(line, "waxwing dev"):
-			w.broker, _ = w.dev()
-			w.must("pub", "greetings.first", "x")
-		case strings.HasPrefix(line, "waxwing sub"):
-			command, _, _ := strings.Cut(line, "#")
-			w.step(strings.TrimSpace(command) + " --from earliest -n 1")
-		default:
-			w.step(line)
+	w.write("waxwing.yaml", blockWith(t, "README.md", "trust_domain:").text)
+	w.write("policy.yaml", blockWith(t, "README.md", "bindings:").text)
+	var out strings.Builder
+	for _, block := range blocksOf(t, "README.md") {
+		for _, line := range block.script() {
+			if !block.excused && strings.Contains(line, "./waxwing ") {
+				out.WriteString(w.readmeStep(line))
+			}
 		}
-		ran++
 	}
-	if ran < 10 {
-		t.Errorf("only %d commands found", ran)
+	if !regexp.MustCompile(`orders\.eu.*client/orders.*\s+hello`).MatchString(out.String()) {
+		t.Errorf("no command shows the message and its publisher:\n%s", &out)
 	}
+}
+
+// readmeStep is step for the README, where some commands keep running in another terminal.
+func (w *pageCommands) readmeStep(line string) string {
+	w.t.Helper()
+	line = strings.ReplaceAll(line, "./waxwing", "waxwing")
+	switch {
+	case strings.HasPrefix(line, "waxwing dev"):
+		w.broker, _ = w.dev()
+		return w.must("pub", "greetings.first", "x")
+	case strings.HasPrefix(line, "waxwing sub"):
+		if w.t.Failed() {
+			w.t.FailNow() // it would wait for a message forever
+		}
+		command, _, _ := strings.Cut(line, "#")
+		return w.step(command + " --from earliest -n 1")
+	}
+	return w.step(line)
 }

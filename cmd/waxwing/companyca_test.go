@@ -1,0 +1,101 @@
+package main
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/lane"
+)
+
+// withCompanyCA runs the openssl commands of docs/certificates.md for a node, and then more in the same shell.
+func withCompanyCA(t *testing.T, node, more string) *pageCommands {
+	t.Helper()
+	if _, err := exec.LookPath("openssl"); err != nil {
+		t.Skip("openssl is not installed")
+	}
+	w := newPageCommands(t)
+	script := strings.Join(blockWith(t, "docs/certificates.md", "openssl req").script(), "\n")
+	w.step("set -e; umask 077\n" + strings.ReplaceAll(script, "n1", node) + "\n" + more)
+	return w
+}
+
+// TestReadmeCompanyCA follows the README with a company's root and intermediate. TestReadmeCommands uses our own CA.
+func TestReadmeCompanyCA(t *testing.T) {
+	lane.Slow(t)
+	for name, c := range map[string]struct{ file, identity string }{
+		"DNS names only":   {"orders", "dns:orders.services.example.com"},
+		"common name only": {"billing", "cn:billing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := withCompanyCA(t, "node-1", `mkdir node-1 orders; mv node-1.* node-1
+				for end in crt key; do mv `+c.file+`.$end orders/orders.$end; done
+				cp root.crt node-1/roots.crt; cp root.crt orders/roots.crt`)
+			w.write("waxwing.yaml", blockWith(t, "README.md", "trust_domain:").text+
+				blockWith(t, "README.md", "rules:").text)
+			w.write("policy.yaml", strings.ReplaceAll(blockWith(t, "README.md", "bindings:").text,
+				"spiffe://example.org/client/orders", c.identity))
+			var out string
+			for _, line := range blockWith(t, "README.md", "./waxwing serve").script() {
+				out = w.readmeStep(line)
+			}
+			if !strings.Contains(out, "hello") || !strings.Contains(out, c.identity) {
+				t.Errorf("the last command does not show the message of %s: %s", c.identity, out)
+			}
+		})
+	}
+}
+
+// certificateSources makes, for each tool of docs/certificates.md that Debian 12 does not package, files with the key
+// type, encoding, names and layout that the tool's documentation describes.
+var certificateSources = []struct{ name, identity, script string }{
+	{"Vault", "dns:vault.services.example.com", `
+		openssl genrsa -traditional -out tls.key 2048
+		sign -subj /CN=vault.services.example.com -addext subjectAltName=DNS:vault.services.example.com \
+			-addext keyUsage=critical,digitalSignature,keyEncipherment,keyAgreement -addext extendedKeyUsage=clientAuth
+		printf %s "$(cat tls.crt ../root.crt)" > chain; mv chain tls.crt # ca_chain has the root, and no last newline`},
+	{"cert-manager", "dns:pod.services.example.com", `
+		openssl genrsa -traditional -out tls.key 2048
+		sign -subj / -addext subjectAltName=critical,DNS:pod.services.example.com -addext extendedKeyUsage=clientAuth
+		chmod 0440 tls.*; mkdir ..2026; mv tls.* ..2026; ln -s ..2026 ..data; ln -s ..data/tls.* .`},
+	{"step-ca", "dns:step.services.example.com", `
+		openssl ecparam -name prime256v1 -genkey -noout -out tls.key
+		sign -subj /CN=step.services.example.com -addext subjectAltName=DNS:step.services.example.com \
+			-addext keyUsage=critical,digitalSignature -addext extendedKeyUsage=serverAuth,clientAuth`},
+	{"AD CS", "cn:svc-orders", `
+		openssl genrsa -out tls.key 2048
+		sign -subj "/DC=com/DC=example/CN=Users/CN=svc-orders" -addext extendedKeyUsage=clientAuth,msEFS \
+			-addext "subjectAltName=otherName:msUPN;UTF8:svc-orders@example.com" \
+			-addext keyUsage=critical,digitalSignature,keyEncipherment
+		openssl pkcs12 -export -in tls.crt -inkey tls.key -passout pass:x -out tls.pfx
+		unpack() { openssl pkcs12 -in tls.pfx -passin pass:x -nodes $1 | awk '{printf "%s\r\n", $0}'; }
+		unpack -nokeys > tls.crt; unpack -nocerts > tls.key`},
+	{"SPIRE", "spiffe://example.com/client/workload", `
+		openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out tls.key
+		sign -subj /C=US/O=SPIRE -addext subjectAltName=URI:spiffe://example.com/client/workload \
+			-addext keyUsage=critical,digitalSignature,keyEncipherment,keyAgreement \
+			-addext extendedKeyUsage=serverAuth,clientAuth -addext basicConstraints=critical,CA:FALSE`},
+}
+
+// TestCertificateSources publishes with a certificate of each source to a broker with the configuration of the page.
+func TestCertificateSources(t *testing.T) {
+	lane.Slow(t)
+	var script, policy strings.Builder
+	script.WriteString(`sign() {
+		openssl req -config /dev/null -x509 -days 1 -key tls.key -CA ../issuing.crt -CAkey ../issuing.key "$@" > tls.crt
+		cat ../issuing.crt >> tls.crt
+	}`)
+	policy.WriteString("auto_create: [{topics: orders}]\nbindings:\n")
+	for _, s := range certificateSources {
+		script.WriteString("\nmkdir '" + s.name + "'; cd '" + s.name + "'" + s.script + "\ncd ..")
+		policy.WriteString("  - {identity: '" + s.identity + "', allow: [{verbs: [publish], topics: [orders]}]}\n")
+	}
+	w := withCompanyCA(t, "n1", script.String())
+	config := w.filled(blockWith(t, "docs/certificates.md", "trust_domain:").text)
+	w.write("waxwing.yaml", strings.Replace(config, `cn, match: "*"`, `cn, match: svc-orders`, 1)) // see AD CS there
+	w.write("policy.yaml", policy.String())
+	w.serve()
+	for _, s := range certificateSources {
+		w.step("waxwing pub orders hello --ca root.crt --cert '" + s.name + "/tls.crt' --key '" + s.name + "/tls.key'")
+	}
+}
