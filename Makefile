@@ -8,22 +8,35 @@ TOOLS   := honnef.co/go/tools/cmd/staticcheck golang.org/x/vuln/cmd/govulncheck 
 
 FUZZTIME ?= 2s
 
-.PHONY: build check test race nightly mutants fmt fix vet staticcheck vuln house fuzz static compose bench peers test-peers tools clean
+# The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
+# many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.
+ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards25519 nistec mlkem bigmod)
+RACE       := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
+
+.PHONY: build check lint background test race nightly mutants fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
 
-check: fmt vet fix staticcheck vuln house race test-peers fuzz static compose ## everything a merge needs
+check: fmt ## everything a merge needs
+	$(MAKE) -j2 race background
+	$(MAKE) -j2 compose fuzz test-peers
+
+background: # uses the processors while tests wait
+	GOGC=300 nice $(MAKE) -j1 lint static
+	GOGC=300 nice $(GO) test -C bench/peers -vet=off -c -o /dev/null .
+
+lint: fmt vet fix staticcheck vuln house ## the checks that only read the code
 
 test: ## what the README says
 	$(GO) test ./...
 
-race: ## lanes 1 and 2, with the race detector
-	WAXWING_LANE=2 $(GO) test -race -timeout 80m ./...
+race: ## lanes 1 and 2, with the race detector; the longest packages start first
+	WAXWING_LANE=2 $(RACE) -p 3 -timeout 80m ./cmd/waxwing ./cluster ./...
 
 nightly: ## lanes 1 to 3
-	WAXWING_LANE=3 $(GO) test -race -timeout 6h ./...
-	$(MAKE) fuzz FUZZTIME=10m
+	WAXWING_LANE=3 $(RACE) -timeout 6h ./...
+	$(MAKE) cross fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./internal/mutant
@@ -48,18 +61,20 @@ staticcheck: tools
 vuln: tools ## skipped, with a word, where the vulnerability database cannot be reached
 	@.ci/vuln $(BIN)/govulncheck
 
-house: ## the structure of the project
-	$(GO) test -count=1 ./internal/house
+house: ## the structure of the project, and its types on other platforms
+	WAXWING_LANE=2 $(GO) test -count=1 ./internal/house
 
 fuzz: ## every fuzz target for FUZZTIME
-	@.ci/fuzz $(FUZZTIME)
+	@.ci/fuzz $(FUZZTIME) $(FUZZFLAGS)
 
-static: ## one static binary for each platform we serve
+static: ## the static binary for linux/amd64
 	CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
+	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
+
+cross: static ## one static binary for each platform we serve
 	CGO_ENABLED=0 GOOS=linux GOARCH=arm64 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing-darwin-arm64 ./cmd/waxwing
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./client
-	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
 
 compose: ## the compose file, with the real binary, where there is a Docker engine
 	@.ci/compose

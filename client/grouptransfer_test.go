@@ -13,6 +13,7 @@ import (
 // fails and no time is up, so every record is delivered once, and every acknowledgement counts, also those that are on
 // their way when the leases move.
 func TestR03Group(t *testing.T) {
+	lane.Slow(t)
 	transfers := lane.Pick(2, 4, 100)
 	inCrowd(t, func(t *testing.T, s *crowd) {
 		admin := s.groupInCrowd(0, client.GroupSpec{AckWait: time.Minute})

@@ -122,7 +122,7 @@ func TestB01BackupUnderLoad(t *testing.T) {
 		head snapshot.Head
 	}
 	var all []saved
-	for range lane.Pick(1, 2, 20) {
+	for range lane.Pick(1, 1, 20) {
 		for i := 0; i < between || !merged(n); i++ {
 			if i == 50*between {
 				t.Fatal("nothing is merged")

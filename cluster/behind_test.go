@@ -54,8 +54,8 @@ func TestInstallMovingTarget(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name != "one" {
-				lane.Need(t, 2, "R-05")
+			if name == "two" { // repeats "one" with more nodes
+				lane.Need(t, 3, "R-05")
 			}
 			inCrew(t, test.ids, func(t *testing.T, c *crew) {
 				p := createTopic(t, c.leader().Group, "orders")

@@ -314,6 +314,7 @@ func seeded(t *testing.T) *rand.Rand {
 // and says what to do, or what is damaged is CORRUPT, or nothing is wrong. Never other bytes, never a skip, never a
 // record that was acknowledged and is gone without an error.
 func TestD03BitFlips(t *testing.T) {
+	lane.Slow(t)
 	s := newSite(t)
 	r, kinds, seen := seeded(t), s.kinds(t), tally{}
 	names := slices.Sorted(maps.Keys(kinds))

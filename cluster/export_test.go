@@ -43,7 +43,7 @@ func openTestStore(dir string, sealed func() (storage.Head, bool), fail func(err
 		}
 	}
 	s, err := raftlog.Open(raftlog.Options{Dir: dir, Sealed: sealed, Logger: slog.New(slog.DiscardHandler),
-		OnFatal: fail})
+		FileBytes: int(storage.LogFileBytes(storage.SegmentBytesMin)), OnFatal: fail})
 	if err != nil {
 		return nil, err
 	}

@@ -82,6 +82,7 @@ func (p *postal) keepTold(ctx context.Context) (wait func()) {
 // TestR01Forwarding: clients on all nodes publish while leadership moves, links break and leaders are cut off. Every
 // acknowledged record is in the log once, in the order of its producer, and answers came in the order of the commands.
 func TestR01Forwarding(t *testing.T) {
+	lane.Slow(t)
 	for seed := range lane.Pick(2, 4, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inPostal(t, three, func(t *testing.T, p *postal) { forwardUnderFaults(t, p, uint64(seed)) })

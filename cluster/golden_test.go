@@ -143,7 +143,7 @@ func makeGolden(t *testing.T, to string) {
 	do(state.AppendAlterTopic(nil, &state.AlterTopic{Name: "golden.full", Mask: protocol.AlterPartitions,
 		Spec: state.Spec{Partitions: 2}, By: "golden"}))
 	copied := t.TempDir()
-	if err := os.CopyFS(copied, os.DirFS(dir)); err != nil { // as a kill leaves it: nothing is closed
+	if err := copyDir(copied, dir); err != nil { // as a kill leaves it: nothing is closed
 		t.Fatal(err)
 	}
 	if err := n.Stop(); err != nil {

@@ -132,6 +132,7 @@ func BenchmarkPropose(b *testing.B) {
 // TestShutdownAnswersEverything stops a group under load, many times: Run ends, and every command gets
 // exactly one answer.
 func TestShutdownAnswersEverything(t *testing.T) {
+	lane.Slow(t)
 	for range lane.Pick(5, 15, 200) {
 		n, err := clustertest.Open(t.Context(), t.TempDir(), func(err error) { t.Errorf("fail-stop: %v", err) })
 		if err != nil {

@@ -28,7 +28,6 @@ var historySeed = flag.Int("history.seed", -1, "only the history of this seed")
 const (
 	historyTopic      = "orders"
 	historyPartitions = 2
-	historyRounds     = 4                // of faults
 	healsWithin       = 10 * time.Second // of virtual time
 	checkLimit        = time.Minute      // of porcupine, for what it takes milliseconds
 )
@@ -37,14 +36,14 @@ const (
 // moves. What they were told is linearizable, nothing that was acknowledged is lost, and after each fault the cluster
 // serves again in time.
 func TestR01Histories(t *testing.T) {
-	from, to := 0, lane.Pick(2, len(scenarios)+3, 25*len(scenarios))
+	from, to := 0, lane.Pick(2, len(scenarios), 25*len(scenarios))
 	if *historySeed >= 0 {
 		from, to = *historySeed, *historySeed+1
 	}
 	for seed := from; seed < to; seed++ {
 		what := &scenarios[seed%len(scenarios)]
 		t.Run(fmt.Sprint(what.name, " ", seed),
-			func(t *testing.T) { tellHistory(t, what, seed, historyRounds, 3*time.Second) })
+			func(t *testing.T) { tellHistory(t, what, seed, lane.Pick(2, 2, 4), 3*time.Second) })
 	}
 }
 
@@ -52,7 +51,7 @@ func TestR01Histories(t *testing.T) {
 // acknowledged, once, whatever was unknown on the way.
 func TestR03TransferUnderLoad(t *testing.T) {
 	lane.Need(t, 2, "R-03")
-	const each = 50
+	each := lane.Pick(0, 20, 50)
 	for seed := range lane.Pick(0, 1, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			transfers := 0

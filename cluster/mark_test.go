@@ -159,7 +159,9 @@ func TestD03Meta(t *testing.T) {
 			!strings.Contains(err.Error(), "newer program") {
 			t.Errorf("%s: %v", what, err)
 		}
-		tail(t, dir)
+		if files, err := filepath.Glob(filepath.Join(dir, "*.wal")); err != nil || len(files) != 1 {
+			t.Fatalf("%s: the log has the files %v, %v", what, files, err)
+		}
 	}
 	for i := 0; i < 8*len(good); i += lane.Pick(17, 11, 1) {
 		bad := bytes.Clone(good)

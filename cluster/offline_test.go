@@ -75,6 +75,7 @@ func contents(t *testing.T, dir string) string {
 // TestLookChangesNothing: a look at a stopped node finds nothing wrong with a good folder, reads all of its log, and
 // leaves every byte and time as it was; meanwhile nobody can start, and a broker's folder is not looked at.
 func TestLookChangesNothing(t *testing.T) {
+	lane.Slow(t)
 	dir, _, h := sealedNode(t)
 	before := contents(t, dir)
 	faults, r := look(t, dir)

@@ -80,12 +80,12 @@ func TestPartOlder(t *testing.T) {
 			}
 			return n.Stop()
 		}
-		if err := errors.Join(start(), os.CopyFS(old, os.DirFS(filepath.Join(dir, part))), start(),
+		if err := errors.Join(start(), copyDir(old, filepath.Join(dir, part)), start(),
 			start()); err != nil {
 			t.Fatal(err)
 		}
 		back := away(t, dir, part)
-		if err := os.CopyFS(filepath.Join(dir, part), os.DirFS(old)); err != nil {
+		if err := copyDir(filepath.Join(dir, part), old); err != nil {
 			t.Fatal(err)
 		}
 		if err := start(); !errors.Is(err, raftlog.ErrCorrupt) ||

@@ -20,12 +20,12 @@ import (
 func keep(t *testing.T, dir string) (back func()) {
 	t.Helper()
 	kept := t.TempDir()
-	if err := os.CopyFS(kept, os.DirFS(dir)); err != nil {
+	if err := copyDir(kept, dir); err != nil {
 		t.Fatal(err)
 	}
 	return func() {
 		t.Helper()
-		if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(kept))); err != nil {
+		if err := errors.Join(os.RemoveAll(dir), copyDir(dir, kept)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -146,6 +146,7 @@ func (f *fleet) replace(id string, p topic.PartitionID, at int) {
 // before, and nobody who runs knows what it had. The two are a majority, and do not lead: one of them knows that there
 // is more. With the old leader all is there.
 func TestLackingCannotLead(t *testing.T) {
+	lane.Slow(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		leader, p := f.begun()
 		away := string(f.follower(leader).id)

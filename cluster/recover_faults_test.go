@@ -59,7 +59,7 @@ func leftOver(t *testing.T) (dir string) {
 		leader.fill(t, p, 20, 40)
 		f.settle()
 		f.stopAll()
-		if err := os.CopyFS(dir, os.DirFS(f.dir("n1"))); err != nil {
+		if err := copyDir(dir, f.dir("n1")); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -70,7 +70,7 @@ func leftOver(t *testing.T) (dir string) {
 func copyOf(t *testing.T, dir string) string {
 	t.Helper()
 	to := filepath.Join(t.TempDir(), "n1")
-	if err := os.CopyFS(to, os.DirFS(dir)); err != nil {
+	if err := copyDir(to, dir); err != nil {
 		t.Fatal(err)
 	}
 	return to

@@ -88,7 +88,7 @@ func TestReplicasDiffer(t *testing.T) {
 			c.stop(odd.id)
 			to := c.segment(odd, second)
 			if err := errors.Join(os.RemoveAll(to),
-				os.CopyFS(to, os.DirFS(strings.Replace(to, root, twin, 1)))); err != nil {
+				copyDir(to, strings.Replace(to, root, twin, 1))); err != nil {
 				t.Fatal(err)
 			}
 			odd = c.start(odd.id)

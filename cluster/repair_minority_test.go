@@ -191,7 +191,7 @@ func TestD03MinorityRepaired(t *testing.T) {
 			}
 			name, way := kinds[kind][r.IntN(len(kinds[kind]))], ways[r.IntN(len(ways))]
 			copied := filepath.Join(t.TempDir(), "copy")
-			if err := os.CopyFS(copied, os.DirFS(c.dir(m.id))); err != nil {
+			if err := copyDir(copied, c.dir(m.id)); err != nil {
 				t.Fatal(err)
 			}
 			what := c.harm(t, name, kinds[kind], way)
@@ -207,7 +207,7 @@ func TestD03MinorityRepaired(t *testing.T) {
 					c.stop(m.id)
 				}
 				_ = c.stopped(m.id) // also what a refused start has said
-				if err := errors.Join(os.RemoveAll(c.dir(m.id)), os.CopyFS(c.dir(m.id), os.DirFS(copied))); err != nil {
+				if err := errors.Join(os.RemoveAll(c.dir(m.id)), copyDir(c.dir(m.id), copied)); err != nil {
 					t.Fatal(err)
 				}
 				c.start(m.id)

@@ -159,7 +159,7 @@ func TestDiskStaysBounded(t *testing.T) {
 			time.Sleep(time.Minute)
 			measure(fmt.Sprintf("round %d", i))
 		}
-		for i := range lane.Pick(10, 10, 300) { // a quiet broker cuts a small segment an hour
+		for i := range lane.Pick(4, 4, 300) { // a quiet broker cuts a small segment an hour
 			tenants[0].round(t, n)
 			time.Sleep(61 * time.Minute)
 			measure(fmt.Sprintf("quiet hour %d", i))

@@ -42,7 +42,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 		t.Errorf("damage: %v", err)
 	}
 	at := 25
-	for range 3 { // far more entries than the log keeps behind a sealed segment
+	for range lane.Pick(2, 2, 3) { // far more entries than the log keeps behind a sealed segment
 		fillTopic(t, n, p, at, at+1200)
 		at += 1200
 		if err := n.Group.Rotate(t.Context()); err != nil {

@@ -64,6 +64,7 @@ func checkTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, low, nex
 // TestSegments publishes ten segments' worth: they are cut and sealed, the raft log is dropped behind them, and a
 // restart takes the state from the newest one and replays only what is behind it.
 func TestSegments(t *testing.T) {
+	lane.Slow(t)
 	dir := t.TempDir()
 	n, err := clustertest.OpenWith(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) }, smallSegment)
 	if err != nil {

@@ -434,6 +434,7 @@ func TestSeveralStopTogether(t *testing.T) {
 // TestR08NewDisk: a node whose disk was replaced, under its old id, gets no link and has no vote: with it and one other
 // node there is no majority. With its old disk it is let in again.
 func TestR08NewDisk(t *testing.T) {
+	lane.Slow(t)
 	for _, lost := range []string{"n1", "n3"} { // n1 would begin a cluster
 		t.Run(lost, func(t *testing.T) {
 			inFleet(t, func(t *testing.T, f *fleet) {

@@ -34,6 +34,7 @@ func (m *member) steady(t *testing.T, p topic.PartitionID, from int) (stop func(
 // TestTransferRefused: a transfer to a node that is dead, or has just come back and gets no entries yet, is refused or
 // works, and writes go on meanwhile.
 func TestTransferRefused(t *testing.T) {
+	lane.Slow(t)
 	for name, back := range map[string]bool{"dead": false, "back": true} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, func(t *testing.T, f *fleet) {

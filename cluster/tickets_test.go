@@ -224,6 +224,7 @@ func TestTicketKeysBadKey(t *testing.T) {
 // their folders, logs, and a backup. Only the sealing keys open them. What is restored from the backup is another
 // cluster, without ticket keys.
 func TestA11TicketKeys(t *testing.T) {
+	lane.Slow(t)
 	inFleet(t, func(t *testing.T, f *fleet) {
 		var out said
 		f.log = slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))

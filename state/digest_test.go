@@ -378,8 +378,10 @@ func TestDigestBuilds(t *testing.T) {
 	}
 	builds := map[string][]string{
 		"CGO_ENABLED=0 GOARCH=386": nil,
-		"CGO_ENABLED=0 GOAMD64=v3": nil,
-		"CGO_ENABLED=0 GOFLAGS=":   {"-gcflags=-N -l"},
+		"CGO_ENABLED=0":            {"-gcflags=-N -l"},
+	}
+	if lane.Current() >= 3 { // each processor needs its own build of the standard library
+		builds["CGO_ENABLED=0 GOAMD64=v3"] = nil
 	}
 	if qemu, err := exec.LookPath("qemu-aarch64"); err == nil {
 		builds["CGO_ENABLED=0 GOARCH=arm64"] = []string{"-exec", qemu}
@@ -387,7 +389,7 @@ func TestDigestBuilds(t *testing.T) {
 		t.Logf("R-06: arm64 is not played: %v", err)
 	}
 	for env, flags := range builds {
-		args := append([]string{"test", "-count=1", "-run",
+		args := append([]string{"test", "-count=1", "-vet=off", "-run",
 			"^(TestDigestGolden|TestCheckpointGolden|TestDeterminism|TestCheckpoint|TestScenarios)$"}, flags...)
 		cmd := exec.CommandContext(t.Context(), "go", append(args, ".")...)
 		cmd.Env = append(os.Environ(), strings.Fields(env)...)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -166,6 +167,7 @@ func TestRecode(t *testing.T) {
 // nothing that anyone can see. A command that cannot be read is refused: its entry can be applied on every node,
 // however often.
 func TestMalformed(t *testing.T) {
+	lane.Slow(t)
 	apply := func(b []byte) error {
 		m := state.New(state.Limits{})
 		var e state.Effects

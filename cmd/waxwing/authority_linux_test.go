@@ -18,6 +18,7 @@ import (
 // received by then.
 func TestPausedNodeServesNobodyRevoked(t *testing.T) {
 	lane.Need(t, 3, "T-06")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)

@@ -336,6 +336,7 @@ func (d *commandLine) report(target string, list ...string) []*bench.Result {
 // TestBenchReport writes a report of all scenarios on one node and checks the page.
 func TestBenchReport(t *testing.T) {
 	lane.Need(t, 2, "bench")
+	t.Parallel()
 	d := newCommandLine(t)
 	if results := d.report("dev1", "--profile", "profiles"); len(results) != 18 {
 		t.Errorf("%d results", len(results))
@@ -387,6 +388,7 @@ func (d *commandLine) hasProfiles(dir string, processes ...string) {
 // TestBenchKills runs the scenarios on three nodes that kill brokers or move between them.
 func TestBenchKills(t *testing.T) {
 	lane.Need(t, 2, "bench")
+	t.Parallel()
 	d := newCommandLine(t)
 	if results := d.report("dev3", "--only", "handshake,connections,failover"); len(results) != 3 {
 		t.Errorf("%d results of three", len(results))

@@ -199,7 +199,8 @@ func (s *threeNodes) leader() string {
 // the client finds it, and every acknowledged record exists once and in order.
 func TestC01KillNineOfThree(t *testing.T) {
 	lane.Need(t, 2, "C-01")
-	kills := lane.Pick(0, 3, 50)
+	t.Parallel()
+	kills := lane.Pick(0, 2, 50)
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)
@@ -227,6 +228,7 @@ func TestC01KillNineOfThree(t *testing.T) {
 // socket shows the records of the new leader.
 func TestR02StoppedLeader(t *testing.T) {
 	lane.Need(t, 2, "R-02")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)
@@ -317,7 +319,7 @@ func (l *load) end() {
 // fails, and no record is lost, duplicated or reordered.
 func TestR03PlannedStop(t *testing.T) {
 	lane.Need(t, 2, "R-03")
-	stops := lane.Pick(0, 3, 40)
+	stops := lane.Pick(0, 1, 40)
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)
@@ -372,6 +374,7 @@ func TestR03PlannedStop(t *testing.T) {
 // TestC04BeginningCutShort kills the node that creates the cluster at each step. After a restart it completes the step.
 func TestC04BeginningCutShort(t *testing.T) {
 	lane.Need(t, 2, "C-04")
+	t.Parallel()
 	for _, at := range []string{"node.write=crash-before", "node.rename=crash-after", "raft.set=crash-before",
 		"raft.set=crash-after", "raft.append=crash-before", "raft.append=crash-after",
 		"raft.set=crash-before@2", "raft.set=crash-after@3", "raft.append=crash-before@2",

@@ -26,7 +26,7 @@ const (
 // its limit, and clients of the other nodes keep publishing. In the nightly lane all are back within 30 s.
 func TestO02Herd(t *testing.T) {
 	lane.Need(t, 2, "O-02")
-	count := lane.Pick(0, 300, 2000)
+	count := lane.Pick(0, 200, 2000)
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name, fmt.Sprint("WAXWING_LIMITS_HANDSHAKES_AT_ONCE=", crowdHandshakes))

@@ -211,6 +211,7 @@ func (s *brokerProcess) checkEnd(p *launch.Process, first injectedFault, j *ackJ
 // TestD01DiskFails makes each kind of system call fail with EIO in the real program.
 func TestD01DiskFails(t *testing.T) {
 	lane.Need(t, 2, "D-01")
+	t.Parallel()
 	type failure struct {
 		call string
 		nth  int
@@ -270,6 +271,7 @@ func TestD01Unreadable(t *testing.T) {
 // answers. With the default settings the broker ends itself after 10 s.
 func TestD01Stall(t *testing.T) {
 	lane.Need(t, 2, "D-01")
+	t.Parallel()
 	strace := needStrace(t, "D-01")
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
 	s := newBrokerProcess(t)

@@ -148,7 +148,7 @@ func (s *brokerProcess) tryDial(name string, change ...func(*client.Options)) (*
 // TestC01KillNine kills the broker at random moments while a client publishes. The test keeps the acknowledgements
 // outside the data folder: record i must be at offset i, exactly once, in order, with its bytes and its publisher.
 func TestC01KillNine(t *testing.T) {
-	kills := lane.Pick(5, 15, 1000)
+	kills := lane.Pick(2, 10, 1000)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("%d kills, seed %d", kills, seed)
 	random := rand.New(rand.NewPCG(seed, 0))

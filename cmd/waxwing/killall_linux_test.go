@@ -22,6 +22,7 @@ func (s *threeNodes) verifyEach(j *journal, published int64, nodes ...int) {
 // on each of them, once and in order.
 func TestC01KillAllOfThree(t *testing.T) {
 	lane.Need(t, 2, "C-01")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)
@@ -50,6 +51,7 @@ func TestC01KillAllOfThree(t *testing.T) {
 // uninvolved one. In the end all acknowledged records are on each member.
 func TestR04MembersAndKills(t *testing.T) {
 	lane.Need(t, 2, "R-04")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)

@@ -110,6 +110,7 @@ func (s *threeNodes) readmeCluster() map[string][]string {
 // a client publishes. No acknowledged record is lost, duplicated or reordered.
 func TestR04Processes(t *testing.T) {
 	lane.Need(t, 2, "R-04")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)
@@ -183,6 +184,7 @@ func exitCodeOf(err error) int {
 // refuses linearizable reads, which a node with a majority answers.
 func TestStatusWithoutQuorum(t *testing.T) {
 	lane.Need(t, 2, "issue 4.7")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)

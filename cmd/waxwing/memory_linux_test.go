@@ -25,6 +25,7 @@ const (
 // records.
 func TestO07Memory(t *testing.T) {
 	lane.Need(t, 2, "O-07")
+	t.Parallel()
 	most := loadMemory
 	if lane.RaceDetector() {
 		most *= 4 // the race detector's own data is memory of the broker, too

@@ -42,6 +42,7 @@ func overloadInFlight() int { return lane.Pick(0, 1<<20, 3<<20) }
 // over ten minutes, throughput stays at 80 % of that without overload or more.
 func TestO04Overload(t *testing.T) {
 	lane.Need(t, 2, "O-04")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name, fmt.Sprint("WAXWING_LIMITS_IN_FLIGHT_BYTES=", overloadInFlight()),
@@ -109,7 +110,7 @@ func newOverload(s *threeNodes, c *client.Client, topic string, last time.Durati
 	if _, err := c.Topics().Create(s.t.Context(), topic, client.TopicSpec{}); err != nil {
 		s.t.Fatal(err)
 	}
-	o := &overload{s: s, topic: topic, goal: int64(lane.Pick(0, 1500, 1<<40)), recorder: history.NewRecorder(),
+	o := &overload{s: s, topic: topic, goal: int64(lane.Pick(0, 700, 1<<40)), recorder: history.NewRecorder(),
 		overloaded: make(chan struct{})}
 	if lane.Current() >= 3 {
 		o.until = time.Now().Add(last)

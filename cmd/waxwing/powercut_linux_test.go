@@ -24,11 +24,12 @@ type cutPoint struct {
 var (
 	cutPoints = []cutPoint{
 		// with hits in the replay of the start
-		{"raft.append", 60}, {"raft.set", 2}, {"raft.compact", 2}, {"fsm.apply", 200},
+		{"raft.append", 60}, {"raft.set", 2}, {"fsm.apply", 200},
 		{"segment.cut", 4}, {"segment.turn", 4}, {"segment.open", 4}, {"storage.write", 3}, {"storage.empty", 1},
 		{"seal.checkpoint", 3}, {"seal.close", 3}, {"seal.table", 3}, {"seal.sync", 3}, {"seal.verify", 3},
 		{"seal.manifest", 3}, {"file.sync", 3}, {"seal.rename", 3}, {"seal.syncdir", 3},
 		{"segment.unseal", 3}, {"segment.delete", 3}, {"merge.swap", 2}, {"seal.rename", 8}, {"seal.syncdir", 8},
+		{"raft.compact", 2}, // last: it takes 60,000 records, which each later cut would read again
 	}
 	firstStartPoints = []cutPoint{{"node.write", 1}, {"node.rename", 1}, {"node.syncdir", 1}, {"part.write", 4},
 		{"raft.set", 3}, {"raft.append", 1}, {"segment.open", 1}, {"segment.open", 2}, {"fsm.apply", 1},
@@ -64,11 +65,15 @@ func newHarness(t *testing.T, under ...string) (*powercut.Harness, *rand.Rand) {
 	return h, rand.New(rand.NewPCG(seed, 1))
 }
 
-// atPoints returns cuts before and after a random hit of each failpoint.
+// atPoints returns cuts before and after a random hit of each failpoint. Lane 2 draws one of the two.
 func atPoints(random *rand.Rand, points []cutPoint, firstStart bool) []powercut.Moment {
 	var moments []powercut.Moment
 	for _, p := range points {
-		for _, action := range []failpoint.Action{failpoint.StopBefore, failpoint.StopAfter} {
+		actions := []failpoint.Action{failpoint.StopBefore, failpoint.StopAfter}
+		if lane.Current() < 3 {
+			actions = actions[random.IntN(2):][:1]
+		}
+		for _, action := range actions {
 			moments = append(moments, powercut.Moment{Point: p.name, Action: action, Hit: 1 + random.IntN(p.hits),
 				FirstStart: firstStart})
 		}
@@ -99,7 +104,7 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment) {
 // TestC02PowerCut cuts the power of a node with records, at random moments and at each failpoint (C-04).
 func TestC02PowerCut(t *testing.T) {
 	lane.Need(t, 2, "C-02, C-04")
-	cuts := lane.Pick(0, 1+2*len(cutPoints), 300)
+	cuts := lane.Pick(0, 1+len(cutPoints), 300)
 	h, random := newHarness(t)
 	var moments []powercut.Moment
 	for len(moments) < cuts {
@@ -146,7 +151,7 @@ func newCluster(t *testing.T, under ...string) *powercut.Cluster {
 func TestC03PowerCutOfThree(t *testing.T) {
 	lane.Need(t, 2, "C-03")
 	c := newCluster(t)
-	for i := range lane.Pick(0, 4, 100) {
+	for i := range lane.Pick(0, 2, 100) {
 		cut, err := c.Cut(t.Context())
 		t.Logf("%d: %v", i+1, cut)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 // Each is delivered once.
 func TestScheduleKillNine(t *testing.T) {
 	lane.Need(t, 2, "R-03")
+	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
 		s.spawn(name)

@@ -133,7 +133,7 @@ func TestB01Programs(t *testing.T) {
 	j := beginJournal(t, c, "")
 	before := c.Welcome().Cluster
 	var acked int64
-	for range lane.Pick(1, 3, 20) {
+	for range lane.Pick(1, 1, 20) {
 		for until := acked + 3000; acked < until; { // three segments later
 			select {
 			case acked = <-j.acked:

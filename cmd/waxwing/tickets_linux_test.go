@@ -100,6 +100,7 @@ func (s *threeNodes) share(conf *tls.Config) {
 // keys, which it decrypts from the backup with a node's key.
 func TestT07ThreeProcesses(t *testing.T) {
 	lane.Need(t, 2, "T-07")
+	t.Parallel()
 	s := newThreeNodes(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
 	s.log = book

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/identity/tlstrace"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/memnet"
 )
 
@@ -208,6 +209,7 @@ func TestTLS12(t *testing.T) {
 
 // TestPcap: tshark decrypts a saved capture and sees the same handshake messages.
 func TestPcap(t *testing.T) {
+	lane.Slow(t)
 	tshark, err := exec.LookPath("tshark")
 	if err != nil {
 		t.Skip("tshark is not installed")

@@ -25,7 +25,7 @@ func TestSim(t *testing.T) {
 		return
 	}
 	var sum sim.Stats
-	n := uint64(lane.Pick(120, 200, 20_000))
+	n := uint64(lane.Pick(25, 120, 20_000))
 	for seed := uint64(1); seed <= n && !t.Failed(); seed++ {
 		s := play(t, seed)
 		sum.Entries += s.Entries
@@ -41,7 +41,7 @@ func TestSim(t *testing.T) {
 	t.Logf("%d schedules: %+v", n, sum)
 	for what, n := range map[string]int{"seals": sum.Seals, "merges": sum.Merges, "merges of several": sum.Joined,
 		"deletes": sum.Deletes, "damaged heads": sum.Damaged, "restores": sum.Restored, "repeats": sum.Repeats} {
-		if n < 20 && !t.Failed() {
+		if n < lane.Pick(4, 20, 20) && !t.Failed() {
 			t.Errorf("%d %s: the schedules prove too little", n, what)
 		}
 	}
