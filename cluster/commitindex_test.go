@@ -69,9 +69,8 @@ func testCommitIndexOfAnotherLog(t *testing.T) {
 	s.Peers.Hold(follower, leader) // from now on it only listens
 	next := leaderAmong(t, s, majority)
 	between(majority, []string{leader}, s.Peers.Release)
-	if err := s.Nodes[leader].Group.WaitApplied(t.Context(), s.Nodes[next].Group.Status().Applied); err != nil {
-		t.Fatal(err)
-	}
+	last := s.Nodes[next].Group.Status().Last // may be an entry of raft itself, which WaitApplied never sees
+	eventually(t, leader+" follows", func() bool { return s.Nodes[leader].Group.Status().Applied >= last })
 	time.Sleep(time.Second)
 	between(majority, []string{follower}, s.Peers.Release)
 	s.Peers.Release(follower, leader)
