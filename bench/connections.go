@@ -115,11 +115,11 @@ func (d *idleClients) openTo(interrupted context.Context, count int, victim *Nod
 	began, first := time.Now(), len(d.clients)
 	list, errs := make([]*idleClient, count-first), make([]error, count-first)
 	var opening sync.WaitGroup
-	door := make(chan struct{}, openAtOnce)
+	slots := make(chan struct{}, openAtOnce)
 	for i := range list {
 		opening.Go(func() {
-			door <- struct{}{}
-			defer func() { <-door }()
+			slots <- struct{}{}
+			defer func() { <-slots }()
 			list[i], errs[i] = d.dialIdle(interrupted, d.serversFor(first+i, victim))
 			d.recorder.record(time.Since(began))
 		})

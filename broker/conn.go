@@ -19,9 +19,9 @@ import (
 
 // Times of a connection.
 const (
-	writeTimeout = 30 * time.Second // a client that takes nothing for so long is cut
+	writeTimeout = 30 * time.Second // a client that reads nothing for this long is disconnected
 	writePiece   = 64 << 10         // bytes that must be taken in that time
-	// for what is being written, for the last frame, and for the client's end: a second together
+	// applies three times: to the current write, to the last frame, and to the client's close
 	finishTimeout = 300 * time.Millisecond
 )
 
@@ -35,7 +35,7 @@ type conn struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	out     outbox
-	// for what is being written when the connection is ended; written before ctx is cancelled, read after
+	// deadline for the current write when the connection ends; written before ctx is cancelled, read after
 	endBy time.Time
 	work  sync.WaitGroup
 
@@ -90,7 +90,7 @@ func (s *Server) removeConn(c *conn) {
 	delete(s.conns, c)
 }
 
-// Time for the rest of a frame once it has begun: a client that drips is cut, one behind a slow line is not.
+// Time limits for the rest of a frame. They stop clients that send byte by byte, but allow slow networks.
 const (
 	frameTimeout       = 5 * time.Second
 	frameBytesPerSlice = 64 << 10 // each such part adds a second
@@ -112,8 +112,8 @@ func (c *conn) onPartialFrame(bytes int) {
 	c.keepEndDeadlines()
 }
 
-// onLargeFrame takes a large frame's bytes from the identity's budget, before there is memory for them, and gives them
-// back with 0. While it waits, the client's time stands still.
+// onLargeFrame reserves a large frame in the identity's budget before memory is allocated; 0 releases it. Waiting does
+// not count against the client's deadline.
 func (c *conn) onLargeFrame(bytes int) error {
 	frames := &c.caller.Account.Frames
 	if bytes == 0 {
@@ -257,8 +257,7 @@ func (c *conn) writeLoop() {
 	}
 }
 
-// write sends one burst. A client that takes nothing in time is cut; one behind a slow line, which takes
-// a piece now and then, is not.
+// write sends one burst. Each piece has its own deadline, so a slow client stays connected and a stopped one does not.
 func (c *conn) write(buf []byte) error {
 	for len(buf) > 0 {
 		piece := buf[:min(len(buf), writePiece)]
@@ -290,20 +289,19 @@ func (c *conn) noWriteDeadline() {
 	c.keepEndDeadlines()
 }
 
-// reportWriteTimeout says, in the log and the metrics, that a client was cut because it takes nothing. The client
-// itself cannot be told: it reads nothing.
+// reportWriteTimeout logs and counts a client that was disconnected because it does not read.
 func (c *conn) reportWriteTimeout(err error) {
 	var timeout net.Error
 	if !errors.As(err, &timeout) || !timeout.Timeout() || c.ctx.Err() != nil {
 		return
 	}
 	c.s.node.Metrics.Limits.WithLabelValues("write_timeout").Inc()
-	c.s.node.Logger.Warn("client cut: it takes nothing", "identity", c.peer.Principal,
+	c.s.node.Logger.Warn("client disconnected: it does not read", "identity", c.peer.Principal,
 		"remote", c.tls.RemoteAddr().String(), "for", writeTimeout)
 }
 
-// finish ends the connection: requests stop, and with an error the client is told why. What
-// was queued for a client that lost its rights is dropped; for others it is sent. When finish returns, ctx has ended.
+// finish ends the connection and its requests, and sends the client the error, if any. Queued frames are sent only when
+// the node shuts down. When finish returns, ctx has ended.
 func (c *conn) finish(fail *request.Error) {
 	c.ending.Lock()
 	defer c.ending.Unlock()
@@ -328,5 +326,5 @@ func (c *conn) finish(fail *request.Error) {
 	c.endDeadlines()
 }
 
-// cut closes the socket without a word.
+// cut closes the socket without sending anything.
 func (c *conn) cut() { c.tls.NetConn().Close() }

@@ -146,7 +146,7 @@ func TestO03StoppedReaderIsCut(t *testing.T) {
 	cut := make(chan string, 1)
 	n := brokertest.Start(t, brokertest.Options{
 		Logger: slog.New(slog.NewJSONHandler(writerFunc(func(p []byte) (int, error) {
-			if bytes.Contains(p, []byte("client cut: it takes nothing")) {
+			if bytes.Contains(p, []byte("client disconnected: it does not read")) {
 				cut <- string(p)
 			}
 			return len(p), nil

@@ -11,9 +11,9 @@ import (
 // Sizes of an outbox.
 const (
 	outboxDeliver = 512 << 10 // above it subscriptions wait
-	outboxAnswers = 1 << 20   // above it the reader waits, so that no request is taken whose answer nobody reads
+	outboxAnswers = 1 << 20   // above it the reader accepts no requests
 	outboxKeep    = 4 << 10   // what an idle connection keeps of its buffers
-	outboxStep    = 16 << 10  // so many bytes at once are counted for the identity: small answers cost it nothing
+	outboxStep    = 16 << 10  // bytes are charged to the identity in steps of this size
 )
 
 // outbox holds the frames that wait to be sent on a connection. Any goroutine may append. writeLoop takes everything
@@ -31,7 +31,7 @@ type outbox struct {
 	ended   bool            // Guarded by mu. Nothing more is taken.
 	shared  *session.Unsent // Guarded by mu, and set once. Of the identity; nil = nobody counts yet.
 	counted int             // Guarded by mu. Bytes of buf that shared has.
-	writing int             // Guarded by mu. The same of what was taken last.
+	writing int             // Guarded by mu. The same for the buffer that is being written.
 }
 
 func newOutbox() outbox {

@@ -101,7 +101,7 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Authority is what the server judges clients by.
+// Authority returns the policy and the revocation list in force.
 func (s *Server) Authority() *authority.Authority { return s.node.Authority }
 
 // Run follows policy, topics, revocations and certificates until ctx ends.
@@ -213,7 +213,7 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 	s.connections.Go(func() { s.welcome(ctx, c) })
 }
 
-// rejectConn closes a connection without a word: a TLS alert would cost what the limit saves.
+// rejectConn closes a connection silently, because a TLS alert would cost the work that the limit saves.
 func (s *Server) rejectConn(raw net.Conn, limit string) {
 	s.node.RefusedByLimit(raw.RemoteAddr().String(), limit)
 	raw.Close()

@@ -92,7 +92,7 @@ func TestSeveralLeaderEvent(t *testing.T) {
 	})
 }
 
-// TestSeveralPlannedStop: a leader that hands over goes on serving: a publish through it is done by the next leader.
+// TestSeveralPlannedStop: a leader keeps serving after a transfer: a publish through it is done by the next leader.
 // Then it tells its clients who leads, and only then to go.
 func TestSeveralPlannedStop(t *testing.T) {
 	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
@@ -105,10 +105,10 @@ func TestSeveralPlannedStop(t *testing.T) {
 		old.Group.TransferLeadership(t.Context())
 		leader := s.Leader()
 		if leader == old {
-			t.Fatal("it leads, and has handed over")
+			t.Fatal("it leads, and has transferred leadership")
 		}
 		if p, ok := c.Publish("orders", 1, "second").(*protocol.Published); !ok || p.Offset != 1 {
-			t.Fatalf("publish through a leader that has handed over: %+v", p)
+			t.Fatalf("publish through a leader that has transferred leadership: %+v", p)
 		}
 		go old.Broker.Shutdown(t.Context())
 		for told := false; ; {

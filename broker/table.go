@@ -101,7 +101,7 @@ func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *reque
 	}
 }
 
-// onJudged is on for a handler that changes something: the leader asks by what the right to do so was judged.
+// onJudged is on for a handler that proposes a command, which carries the version that authorised it.
 func onJudged[M protocol.Message](
 	h func(*session.Caller, cluster.AuthVersion, M) (protocol.Message, *request.Error)) handler {
 	return func(c *Session, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {

@@ -39,8 +39,8 @@ func refusalOf(c protocol.Code) refusal {
 	return refusedForGood
 }
 
-// judge decides what happens to a batch whose answer is an error.
-func (q *batchQueue) judge(b *pubBatch, m *protocol.Error) verdict {
+// classify decides what happens to a batch whose answer is an error.
+func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 	kind := refusalOf(m.Code)
 	switch {
 	case m.Outcome == protocol.OutcomeUnknown:
@@ -48,17 +48,17 @@ func (q *batchQueue) judge(b *pubBatch, m *protocol.Error) verdict {
 	case isOffsetPassed(b.last):
 		return failKnown
 	case b.unknown:
-		return q.judgeUnknown(b, kind)
+		return q.classifyUnknown(b, kind)
 	case kind == refusedForGood, kind == refusedStale && q.atomic:
 		return failKnown
 	}
 	return renumber
 }
 
-// judgeUnknown decides about a batch whose earlier attempt may be in the log. A refusal of this attempt says nothing
+// classifyUnknown decides about a batch whose earlier attempt may be in the log. A refusal of this attempt says nothing
 // about the earlier one, with one exception: a refusal because of its sequence, if sequences before it are known to be
 // missing. Otherwise the broker may just have forgotten the producer.
-func (q *batchQueue) judgeUnknown(b *pubBatch, kind refusal) verdict {
+func (q *batchQueue) classifyUnknown(b *pubBatch, kind refusal) verdict {
 	switch {
 	case kind == refusedForNow:
 		return sendAgain
@@ -118,7 +118,7 @@ func (p *producer) onRejected(s *session, id uint64, m *protocol.Error) bool {
 func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) (stale []*topicState) {
 	q, kind := b.queue, refusalOf(m.Code)
 	b.last = b.refusal(p.client.identity(), m)
-	switch q.judge(b, m) {
+	switch q.classify(b, m) {
 	case sendAgain:
 		q.setState(b, lost)
 		b.unknown = true

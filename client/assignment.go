@@ -125,7 +125,7 @@ func (s *Subscription) dropAll() bool {
 	return some
 }
 
-// recreatedLocked removes all partitions of a topic that was created anew.
+// recreatedLocked removes all partitions of a topic that was recreated.
 func (s *Subscription) recreatedLocked(name string) {
 	for key := range s.parts {
 		if key.topic == name {

@@ -23,7 +23,7 @@ const noGap = math.MaxUint64
 //	                             numbered -^
 //
 // A batch gets its sequences when it is first sent, and keeps them until its outcome is known, so that the broker
-// recognises a repeat. A rejected batch leaves a gap in the sequences, and the broker rejects everything behind it. The
+// recognises a repeat. A rejected batch leaves a gap in the sequences, and the broker rejects everything after it. The
 // queue then sends nothing new until every sent batch has its outcome. The remaining batches get new sequences from 0,
 // under a higher epoch that fences the old ones.
 type batchQueue struct {

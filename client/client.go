@@ -318,10 +318,9 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 	return c.last.state, c.sess != nil
 }
 
-// Close publishes what is buffered, waits for the answers until ctx ends, closes
-// subscriptions and connection, and waits for every goroutine of the client. What is
-// unanswered by then ends with ErrClosed, as *UnknownOutcomeError if it was sent.
-// Close may be called more than once.
+// Close publishes buffered records and waits for the answers until ctx ends. Then it closes subscriptions and
+// connection, and waits for every goroutine of the client. Unanswered records end with ErrClosed, as
+// *UnknownOutcomeError if they were sent. Close may be called more than once.
 func (c *Client) Close(ctx context.Context) error {
 	c.producer.refuseNew()
 	err := c.producer.flush(ctx)

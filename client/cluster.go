@@ -29,7 +29,7 @@ type MemberInfo struct {
 	Disk    string    // incarnation of its data folder; "" = not known yet
 	Changed time.Time // log time of the last change of these; zero = never
 
-	Fault string // why there are no figures; "" = those below are of now
+	Fault string // why the figures below are missing; "" = they are current
 
 	Leader    string // the leader that it follows, or itself; "" = none
 	Term      uint64

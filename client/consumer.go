@@ -161,7 +161,7 @@ func (k *Consumer) onConsume(s *session, m protocol.Message, err error) {
 		return
 	}
 	k.mu.Lock()
-	if err == nil && k.sess == s { // else it is attached anew
+	if err == nil && k.sess == s { // else it is attached again
 		k.granted = true
 		k.retry.reset()
 		closeOnce(k.opened)
@@ -394,7 +394,7 @@ func (k *Consumer) takeLocked() *Delivery {
 // renewPart is the part of a record's lease that may have passed when the program gets it.
 const renewPart = 10
 
-// renewLocked extends the lease of d, which the program gets now, and of the records behind it in the queue, unless
+// renewLocked extends the lease of d, which the program gets now, and of the records after it in the queue, unless
 // they are almost new. So buffered records stay with this member as long as the program makes progress.
 func (k *Consumer) renewLocked(d *Delivery) bool {
 	now := time.Now()
@@ -471,10 +471,10 @@ func (k *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
 }
 
 // settle queues a settlement. done may be nil.
-func (k *Consumer) settle(era int, item protocol.Settlement, done func(error)) {
-	w := settling{era, item, done}
+func (k *Consumer) settle(resetCount int, item protocol.Settlement, done func(error)) {
+	w := settling{resetCount, item, done}
 	k.mu.Lock()
-	err, stale := k.err, era != k.resetCount
+	err, stale := k.err, resetCount != k.resetCount
 	if err == nil && !stale && !k.joinLocked(&w) {
 		k.waiting = append(k.waiting, w)
 	}
@@ -558,7 +558,7 @@ func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, er
 	}
 	if failed != nil {
 		err = translate("settle", k.group, s.welcome.Identity, failed)
-		if failed.Code == protocol.CodeLimit { // who gives a record back does not wait for an answer
+		if failed.Code == protocol.CodeLimit { // Nack does not wait for an answer
 			k.client.events.put(&LimitedEvent{Text: err.Error()})
 		}
 	}
@@ -568,7 +568,7 @@ func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, er
 	for i := range sent {
 		w := &sent[i]
 		number += uint64(w.item.Count)
-		if stale[number-1] { // who waits asks for one record
+		if stale[number-1] { // a settlement with a waiter has one record
 			k.reportStale(w)
 		} else {
 			w.complete(err)

@@ -21,7 +21,7 @@ var (
 	ErrNotFound   = errors.New("not found")                              // no such topic, partition or entry
 	ErrExists     = errors.New("already exists")                         // there, with other settings
 	ErrConflict   = errors.New("changed by someone else meanwhile")      // a compare-and-set failed
-	ErrRecreated  = errors.New("topic was deleted or created anew")      // the topic has another incarnation
+	ErrRecreated  = errors.New("topic was deleted or recreated")         // the topic has another incarnation
 	ErrTooLarge   = errors.New("too large")                              // a size limit
 	ErrLimit      = errors.New("limit reached")                          // a count limit or quota
 	ErrOverloaded = errors.New("broker is overloaded")                   // queues are full; try again later
@@ -71,8 +71,7 @@ func sentinel(c protocol.Code) error {
 	return nil
 }
 
-// TLSError is a TLS failure in words: what went wrong, with which certificate,
-// what was expected and what came, and what to do.
+// TLSError explains a TLS failure: the problem, the certificate, the expected and the actual value, and the remedy.
 type TLSError = identity.TLSError
 
 // DeniedError says that the policy does not allow it, and which rule decided.
@@ -149,7 +148,7 @@ type OffsetError struct {
 
 // Error includes the partition's next offset.
 func (e *OffsetError) Error() string {
-	return fmt.Sprintf("publish %q: rejected (conflict): partition %d goes on at offset %d, not at %d: read what was "+
+	return fmt.Sprintf("publish %q: rejected (conflict): partition %d continues at offset %d, not at %d: read what was "+
 		"written since, then decide again", e.Topic, e.Partition, e.Next, e.Expected)
 }
 
@@ -157,7 +156,7 @@ func (e *OffsetError) Error() string {
 func (e *OffsetError) Is(target error) bool { return target == ErrConflict }
 
 // UnknownOutcomeError says that a write may have happened, once, or may not: its
-// answer did not come. Publishing the same record anew could store it twice; to
+// answer did not come. Publishing the same record again could store it twice; to
 // find out, read the topic. Err says why the answer is missing.
 type UnknownOutcomeError struct {
 	Op       string

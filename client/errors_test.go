@@ -112,7 +112,7 @@ func TestServerOrder(t *testing.T) {
 		{0, "c", true, []string{"c", "a", "b"}},
 		{1, "b", true, []string{"b", "c", "a"}},
 		{0, "somewhere else", true, []string{"a", "b", "c"}},
-		{1, "c", false, []string{"b", "c", "a"}}, // a herd of subscribers leaves the leader alone
+		{1, "c", false, []string{"b", "c", "a"}}, // subscribers leave the leader alone
 	} {
 		if got := client.ServerOrder(three, tt.lost, tt.leader, tt.publishes); !slices.Equal(got, tt.want) {
 			t.Errorf("%d lost, leader %q, publishes %v: %v, want %v", tt.lost, tt.leader, tt.publishes, got, tt.want)

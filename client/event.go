@@ -74,10 +74,8 @@ type GapEvent struct {
 	From, To  int64 // [From, To) is gone
 }
 
-// RecreatedEvent says that a topic was deleted or created anew, so that what was
-// left of it will not come. It is also the error that Next returns when
-// SubscribeOptions.OnEvent is nil; reading may continue after it. It matches
-// ErrRecreated.
+// RecreatedEvent says that a topic was deleted or recreated, so its unread records are gone. It is also the error that
+// Next returns when SubscribeOptions.OnEvent is nil; reading may continue after it. It matches ErrRecreated.
 type RecreatedEvent struct{ Topic string }
 
 // TopicDeniedEvent says that the policy has taken a topic out of the subscription. It is
@@ -163,7 +161,7 @@ func (e *AssignedEvent) String() string {
 }
 
 // String describes the event.
-func (e *ResumedEvent) String() string { return "the subscription goes on after a reconnect" }
+func (e *ResumedEvent) String() string { return "the subscription resumed after a reconnect" }
 
 // String describes the event.
 func (e *GapEvent) String() string {
@@ -177,7 +175,7 @@ func (e *GapEvent) Error() string { return e.String() }
 
 // String describes the event.
 func (e *RecreatedEvent) String() string {
-	return fmt.Sprintf("topic %q was deleted or created anew; what was left of it will not come", e.Topic)
+	return fmt.Sprintf("topic %q was deleted or recreated; its unread records are gone", e.Topic)
 }
 
 // Error is String.

@@ -40,9 +40,8 @@ type liveness struct {
 	taken  uint64    // bytes that the other machine had taken then
 }
 
-// checkLiveness probes a silent connection and gives up a dead one. A blocked Write needs no deadline of its own: a
-// broker that takes nothing and says nothing is closed here. One behind a slow line, which still takes what was sent
-// before the PING, is not.
+// checkLiveness probes a silent connection and closes a dead one, so a blocked Write needs no deadline. A slow broker
+// that still receives the bytes before the PING counts as alive.
 func (s *session) checkLiveness(now time.Time, keepAlive time.Duration) {
 	q := &s.liveness
 	switch {

@@ -189,8 +189,8 @@ func (p *producer) askLaterLocked(t *topicState) {
 	})
 }
 
-// describeLocked takes over what the broker says. Partitions that are no more, which
-// happens only when the topic was created anew, fail.
+// describeLocked stores the broker's description of a topic. If the topic was recreated with fewer partitions, the
+// batches of the others fail.
 func (p *producer) describeLocked(t *topicState, m *protocol.Topic) {
 	p.client.sawApplied(m.Applied)
 	if t.inc != m.Info.Incarnation {
@@ -223,7 +223,7 @@ func (t *topicState) recreated(inc uint64) {
 }
 
 // failTopicLocked ends everything of the topic and forgets it, so that the next
-// record asks anew.
+// record asks again.
 func (p *producer) failTopicLocked(t *topicState, err error) {
 	t.err = err
 	delete(p.topics, t.name)

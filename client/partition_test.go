@@ -92,7 +92,7 @@ func TestPublishCreatesMissingTopic(t *testing.T) {
 	})
 }
 
-// A topic that was created anew is looked at again, and its log counted from 0.
+// A topic that was recreated is looked at again, and its log counted from 0.
 func TestPublishThroughRecreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

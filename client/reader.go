@@ -86,7 +86,7 @@ func (s *Subscription) nextRecord() *Message {
 	return nil
 }
 
-// wanted leaves out what is before the start, behind the end, or expired.
+// wanted skips records that are before the start, after the end, or expired.
 func (s *Subscription) wanted(offset int64) bool {
 	p := s.current.part
 	if offset < p.position || offset >= p.stop {
@@ -163,17 +163,16 @@ func (s *Subscription) nextBatch() error {
 	return nil
 }
 
-// broken ends the subscription: what came is not what was stored.
+// broken ends the subscription because it received corrupt records.
 func (s *Subscription) broken(err error) error {
 	p := s.current.part
 	s.rest = nil
-	s.end(fmt.Errorf("%s: partition %d of %q behind offset %d: %w: %w; read it from another node or report the incident",
+	s.end(fmt.Errorf("%s: partition %d of %q after offset %d: %w: %w; read it from another node or report the incident",
 		s.where(), p.num, p.topic, p.position, ErrCorrupt, err))
 	return s.reason()
 }
 
-// finishDelivery moves the position behind the delivery, also over records that were
-// cut out or have expired, and gives its credit back.
+// finishDelivery moves the position past the delivery, including omitted and expired records, and returns its credit.
 func (s *Subscription) finishDelivery() {
 	d := s.current
 	s.current = delivery{}

@@ -223,7 +223,7 @@ func (r *Responder) closeWithin(ctx context.Context) error {
 	select {
 	case <-idle:
 	case <-ctx.Done():
-		err = fmt.Errorf("%s: requests in hand: %w", r.where(), ended(ctx))
+		err = fmt.Errorf("%s: unfinished requests: %w", r.where(), ended(ctx))
 	}
 	r.end(ErrClosed)
 	return err

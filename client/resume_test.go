@@ -31,7 +31,7 @@ func TestResume(t *testing.T) {
 			change: func(w *world) { w.broker.topics["shop.orders"].parts[0].low = 1; trim(w, 5) },
 			want:   []string{"gap 2-5", "resumed", "after"},
 		},
-		"the topic was created anew": {
+		"the topic was recreated": {
 			topics: []string{"shop.orders"},
 			change: func(w *world) { w.broker.createLocked("shop.orders", 1) },
 			want:   []string{"recreated shop.orders", "assigned shop.orders/0", "resumed", "after"},
@@ -237,9 +237,9 @@ func TestEventTexts(t *testing.T) {
 		{&client.PolicyEvent{Version: 3}, "the policy has version 3"},
 		{&client.ReloadFailedEvent{Err: boom}, "certificate files not reloaded, the old ones stay in use: boom"},
 		{&client.AssignedEvent{Topic: "orders", Partition: 2}, `partition 2 of "orders" joined the subscription`},
-		{&client.ResumedEvent{}, "the subscription goes on after a reconnect"},
+		{&client.ResumedEvent{}, "the subscription resumed after a reconnect"},
 		{&client.RecreatedEvent{Topic: "orders"},
-			`topic "orders" was deleted or created anew; what was left of it will not come`},
+			`topic "orders" was deleted or recreated; its unread records are gone`},
 		{&client.TopicDeniedEvent{Topic: "orders", Text: "rule x"},
 			`the policy took topic "orders" out of the subscription: rule x`},
 	} {

@@ -41,7 +41,7 @@ func (r *Revocations) Add(ctx context.Context, entry Revocation, force bool) (Re
 	return r.change(ctx, "add revocation", &protocol.Revoke{Entry: entry.wire(), Force: force})
 }
 
-// Revoked says what is known of what was revoked.
+// Revoked says whether the nodes know the revoked identity, key or certificate.
 type Revoked struct {
 	Seen   bool     // it has connected to a node since that one started
 	Silent []string // nodes that could not say

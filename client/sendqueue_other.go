@@ -4,6 +4,5 @@ package client
 
 import "net"
 
-// sendQueue is known on Linux only. Elsewhere a broker behind a line so slow that it takes 5 s for what is on its way
-// counts as dead.
+// sendQueue works on Linux only. Elsewhere a broker counts as dead if the queued bytes need more than 5 s to reach it.
 func sendQueue(net.Conn) (taken uint64, more bool) { return 0, false }

@@ -35,8 +35,7 @@ func (l *serverList) welcomed(addr string) {
 	l.last = max(0, slices.Index(l.addrs, addr))
 }
 
-// lost makes the server behind the one in use the next to be tried. The one that was lost does not count as leader any
-// more.
+// lost selects the next server for the next attempt. The lost one no longer counts as the leader.
 func (l *serverList) lost(addr string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -13,7 +13,7 @@ type Start struct {
 	value int64
 }
 
-// Latest starts behind the newest record: only what comes from now on.
+// Latest starts after the newest record.
 func Latest() Start { return Start{kind: protocol.StartLatest} }
 
 // Earliest starts at the oldest record that is still there.

@@ -17,10 +17,9 @@ const (
 
 // SubscribeOptions say what to read. Topics is required.
 type SubscribeOptions struct {
-	// Topics are names or patterns: whole segments, '*' is one segment, '>' one or
-	// more at the end. At most 64. A plain name that does not exist is created if the
-	// policy says so, else it is ErrNotFound; a pattern also takes in what is born
-	// later, from its first record.
+	// Topics are up to 64 names or patterns: '*' is one segment, '>' one or more at the end. A missing topic is created
+	// if the policy says so; otherwise the error is ErrNotFound. A pattern also matches topics that are created later,
+	// from their first record.
 	Topics []string
 	// From says where to start. Default: Latest.
 	From Start

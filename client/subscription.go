@@ -118,8 +118,7 @@ func (s *Subscription) Close() error {
 	return nil
 }
 
-// abort ends the subscription without draining the queue. Whoever sees aborted finds the reason, so that is there
-// first.
+// abort ends the subscription without draining the queue. It sets the reason before it sets aborted.
 func (s *Subscription) abort(err error) {
 	s.end(err)
 	s.aborted.Store(true)
@@ -149,7 +148,7 @@ func (s *Subscription) end(err error) {
 }
 
 // resume subscribes over a session: the first time as the options say, later at the
-// offset behind the last record received.
+// offset after the last record received.
 func (s *Subscription) resume(sess *session) {
 	s.mu.Lock()
 	if s.sess != nil && s.sess.number >= sess.number { // Subscribe and attach may both come here

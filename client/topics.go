@@ -50,10 +50,10 @@ type Topics struct {
 // Topics returns the part of the client that manages topics.
 func (c *Client) Topics() *Topics { return &Topics{c: c} }
 
-// Local returns the same, but Get and List show what the node has, which may lag behind the leader, though not behind
-// what this client has seen. By default they show everything that was acknowledged, to any client, before the call,
-// whichever node answers: also records, in PartitionInfo.Next. That costs a round trip to the leader, and one from
-// there to a majority; without a majority the error is ErrNoQuorum.
+// Local returns a Topics whose Get and List read the state of the connected node. That may lag behind the leader, but
+// includes everything this client has seen. By default they show all changes and records that were acknowledged to any
+// client before the call. That costs a round trip to the leader and from there to a majority; without a majority the
+// error is ErrNoQuorum.
 func (t *Topics) Local() *Topics { return &Topics{t.c, true} }
 
 // Create creates a topic. One that exists is ErrExists.

@@ -26,7 +26,7 @@ func (s *Source) Run(ctx context.Context) error {
 	defer rotate.Stop()
 	o := &s.options
 	unwatched := func(err error) {
-		o.Logger.Warn("the system does not tell when certificate files change: they are looked at once a minute",
+		o.Logger.Warn("certificate files cannot be watched, so they are checked once a minute",
 			"error", err)
 	}
 	s.warnExpiry(time.Now())

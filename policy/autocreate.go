@@ -34,7 +34,7 @@ func (a *autoRule) matches(name topic.Name) bool {
 func (p *parser) autoCreate(n *yaml.Node) {
 	p.list(n, "auto_create", autoCreateMax, func(_ int, item *yaml.Node) {
 		a := autoRule{spec: Spec{Partitions: 1}}
-		before := len(p.faults)
+		before := len(p.problems)
 		p.fields(item, "an auto_create rule",
 			field{"topics", func(n *yaml.Node) { p.autoTopics(n, &a.topics) }},
 			field{"partitions",
@@ -44,8 +44,8 @@ func (p *parser) autoCreate(n *yaml.Node) {
 			field{"max_records",
 				func(n *yaml.Node) { a.spec.MaxRecords = p.number(n, "max_records", 1, math.MaxInt64) }},
 		)
-		if len(a.topics) == 0 && len(p.faults) == before {
-			p.fault(item, "an auto_create rule needs topics")
+		if len(a.topics) == 0 && len(p.problems) == before {
+			p.problem(item, "an auto_create rule needs topics")
 		}
 		p.doc.auto = append(p.doc.auto, a)
 	})
@@ -60,12 +60,12 @@ func (p *parser) autoTopics(n *yaml.Node, into *[]topic.Pattern) {
 		}
 		pattern, err := topic.ParsePattern(s)
 		if err != nil {
-			p.fault(item, "%s", err)
+			p.problem(item, "%s", err)
 			return
 		}
 		*into = append(*into, pattern)
 		if p.patterns++; p.patterns == patternsMax+1 {
-			p.fault(item, "the document has more than %d patterns", patternsMax)
+			p.problem(item, "the document has more than %d patterns", patternsMax)
 		}
 	}
 	if n.Kind == yaml.ScalarNode {
@@ -82,7 +82,7 @@ func (p *parser) number(n *yaml.Node, what string, least, most uint64) uint64 {
 	}
 	v, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || v < least || v > most {
-		p.fault(n, "%s must be a whole number from %d to %d, not %.32q", what, least, most, s)
+		p.problem(n, "%s must be a whole number from %d to %d, not %.32q", what, least, most, s)
 		return least
 	}
 	return v
@@ -96,7 +96,7 @@ func (p *parser) age(n *yaml.Node) uint64 {
 	}
 	d, err := parseAge(s)
 	if err != nil || d < time.Millisecond {
-		p.fault(n, "max_age must be a duration like 90m, 168h or 7d, not %.32q", s)
+		p.problem(n, "max_age must be a duration like 90m, 168h or 7d, not %.32q", s)
 		return 0
 	}
 	return uint64(d.Milliseconds())
@@ -134,7 +134,7 @@ func (p *parser) size(n *yaml.Node) uint64 {
 	}
 	v, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil || v == 0 || v > math.MaxInt64>>shift {
-		p.fault(n, "max_bytes must be a number of bytes like 1048576 or 512MiB (KiB, MiB, GiB, TiB), not %.32q", s)
+		p.problem(n, "max_bytes must be a number of bytes like 1048576 or 512MiB (KiB, MiB, GiB, TiB), not %.32q", s)
 		return 0
 	}
 	return v << shift

@@ -32,12 +32,12 @@ func parse(doc []byte) (*document, error) {
 
 func (p *parser) roles(n *yaml.Node) {
 	if len(n.Content)/2 > rolesMax {
-		p.fault(n, "roles has %d items; at most %d are allowed", len(n.Content)/2, rolesMax)
+		p.problem(n, "roles has %d items; at most %d are allowed", len(n.Content)/2, rolesMax)
 		return
 	}
 	p.mapping(n, "roles", func(name string, at, value *yaml.Node) {
 		if !safeSegment(name) || len(name) > nameBytesMax {
-			p.fault(at, "role name %.64q must be of A-Z, a-z, 0-9, '_' and '-', at most %d bytes", name, nameBytesMax)
+			p.problem(at, "role name %.64q must be of A-Z, a-z, 0-9, '_' and '-', at most %d bytes", name, nameBytesMax)
 			return
 		}
 		r := &role{}
@@ -67,17 +67,17 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	if allow {
 		r.on.Reason = ReasonAllowed
 	}
-	before := len(p.faults)
+	before := len(p.problems)
 	p.fields(n, "a rule",
 		field{"verbs", func(n *yaml.Node) { p.verbs(n, r) }},
 		field{"topics", func(n *yaml.Node) { p.templates(n, "topics", &r.topics) }},
 		field{"groups", func(n *yaml.Node) { p.templates(n, "groups", &r.groups) }},
 	)
-	if len(p.faults) == before {
+	if len(p.problems) == before {
 		p.checkRule(n, r)
 	}
 	if p.rules == rulesMax+1 {
-		p.fault(n, "the document has more than %d rules", rulesMax)
+		p.problem(n, "the document has more than %d rules", rulesMax)
 	}
 	return r
 }
@@ -90,7 +90,7 @@ func (p *parser) verbs(n *yaml.Node, r *rule) {
 		}
 		v, err := ParseVerb(s)
 		if err != nil {
-			p.fault(item, "%s", err)
+			p.problem(item, "%s", err)
 			return
 		}
 		r.verbs.add(v)
@@ -105,12 +105,12 @@ func (p *parser) templates(n *yaml.Node, what string, into *[]template) {
 		}
 		t, err := parseTemplate(s)
 		if err != nil {
-			p.fault(item, "%s", err)
+			p.problem(item, "%s", err)
 			return
 		}
 		*into = append(*into, t)
 		if p.patterns++; p.patterns == patternsMax+1 {
-			p.fault(item, "the document has more than %d patterns", patternsMax)
+			p.problem(item, "the document has more than %d patterns", patternsMax)
 		}
 	})
 }
@@ -120,15 +120,15 @@ func (p *parser) checkRule(n *yaml.Node, r *rule) {
 	resource := r.verbs & resourceVerbs
 	switch {
 	case r.verbs == 0:
-		p.fault(n, "a rule needs verbs")
+		p.problem(n, "a rule needs verbs")
 	case resource != 0 && r.patterns() == 0:
-		p.fault(n, "a rule for publish, subscribe, consume or manage needs topics (for consume: topics or groups)")
+		p.problem(n, "a rule for publish, subscribe, consume or manage needs topics (for consume: topics or groups)")
 	case resource == 0 && r.patterns() != 0:
-		p.fault(n, "observe and admin have no topics or groups; use a separate rule for them")
+		p.problem(n, "observe and admin have no topics or groups; use a separate rule for them")
 	case len(r.groups) != 0 && !r.verbs.has(Consume):
-		p.fault(n, "only the verb consume has groups")
+		p.problem(n, "only the verb consume has groups")
 	case len(r.topics) == 0 && resource&^(1<<Consume) != 0:
-		p.fault(n, "a rule for publish, subscribe or manage needs topics")
+		p.problem(n, "a rule for publish, subscribe or manage needs topics")
 	}
 }
 
@@ -140,9 +140,9 @@ func (p *parser) bindings(n *yaml.Node) {
 			{"identity", func(n *yaml.Node) { p.identity(n, &b.identity) }},
 			{"roles", func(n *yaml.Node) { p.roleRefs(n, b) }},
 		}, p.allowDeny(place, &b.rules)...)
-		before := len(p.faults)
+		before := len(p.problems)
 		p.fields(item, "a binding", append(known, p.require(&b.require))...)
-		if len(p.faults) == before {
+		if len(p.problems) == before {
 			p.checkBinding(item, b)
 		}
 		p.doc.bindings = append(p.doc.bindings, b)
@@ -156,7 +156,7 @@ func (p *parser) identity(n *yaml.Node, into *identityPattern) {
 	}
 	id, err := parseIdentity(s)
 	if err != nil {
-		p.fault(n, "%s", err)
+		p.problem(n, "%s", err)
 		return
 	}
 	*into = id
@@ -170,7 +170,7 @@ func (p *parser) roleRefs(n *yaml.Node, b *binding) {
 		}
 		for _, have := range b.roles {
 			if have.name == name {
-				p.fault(item, "role %.64q is listed twice", name)
+				p.problem(item, "role %.64q is listed twice", name)
 				return
 			}
 		}
@@ -181,8 +181,8 @@ func (p *parser) roleRefs(n *yaml.Node, b *binding) {
 func (p *parser) checkBinding(n *yaml.Node, b *binding) {
 	switch {
 	case b.identity.text == "":
-		p.fault(n, "a binding needs an identity")
+		p.problem(n, "a binding needs an identity")
 	case len(b.roles) == 0 && len(b.rules) == 0 && b.require == Requirements{}:
-		p.fault(n, "a binding needs roles, allow, deny or require")
+		p.problem(n, "a binding needs roles, allow, deny or require")
 	}
 }

@@ -11,27 +11,27 @@ import (
 
 // reader walks over YAML nodes and collects all errors with their lines.
 type reader struct {
-	faults Errors
+	problems Errors
 }
 
-// fault adds an error at a node.
-func (r *reader) fault(n *yaml.Node, format string, args ...any) {
-	r.faultAt(n.Line, format, args...)
+// problem adds an error at a node.
+func (r *reader) problem(n *yaml.Node, format string, args ...any) {
+	r.problemAt(n.Line, format, args...)
 }
 
-func (r *reader) faultAt(line int, format string, args ...any) {
-	if len(r.faults) < errorsMax {
-		r.faults = append(r.faults, Error{line, fmt.Sprintf(format, args...)})
+func (r *reader) problemAt(line int, format string, args ...any) {
+	if len(r.problems) < errorsMax {
+		r.problems = append(r.problems, Error{line, fmt.Sprintf(format, args...)})
 	}
 }
 
 // err returns the errors by line, or nil.
 func (r *reader) err() error {
-	if len(r.faults) == 0 {
+	if len(r.problems) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(r.faults, func(a, b Error) int { return a.Line - b.Line })
-	return r.faults
+	slices.SortStableFunc(r.problems, func(a, b Error) int { return a.Line - b.Line })
+	return r.problems
 }
 
 // field reads the value of one key of a mapping.
@@ -40,7 +40,7 @@ type field struct {
 	read func(*yaml.Node)
 }
 
-// fields reads a mapping whose keys are known. Unknown and repeated keys are faults.
+// fields reads a mapping whose keys are known. Unknown and repeated keys are problems.
 func (r *reader) fields(n *yaml.Node, what string, known ...field) {
 	names := make([]string, len(known))
 	for i, f := range known {
@@ -49,7 +49,7 @@ func (r *reader) fields(n *yaml.Node, what string, known ...field) {
 	r.mapping(n, what, func(key string, at, value *yaml.Node) {
 		i := slices.Index(names, key)
 		if i < 0 {
-			r.fault(at, "unknown key %.64q in %s; it has %s", key, what, strings.Join(names, ", "))
+			r.problem(at, "unknown key %.64q in %s; it has %s", key, what, strings.Join(names, ", "))
 			return
 		}
 		known[i].read(value)
@@ -62,18 +62,18 @@ func (r *reader) mapping(n *yaml.Node, what string, each func(key string, at, va
 		return
 	}
 	if n.Kind != yaml.MappingNode {
-		r.fault(n, "%s must be a mapping (key: value), not %s", what, kindName(n))
+		r.problem(n, "%s must be a mapping (key: value), not %s", what, kindName(n))
 		return
 	}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		at, value := n.Content[i], n.Content[i+1]
 		if at.Kind != yaml.ScalarNode || at.Value == "" {
-			r.fault(at, "a key in %s must be text", what)
+			r.problem(at, "a key in %s must be text", what)
 			continue
 		}
 		if line, twice := seen[at.Value]; twice {
-			r.fault(at, "key %.64q in %s is set twice, first in line %d", at.Value, what, line)
+			r.problem(at, "key %.64q in %s is set twice, first in line %d", at.Value, what, line)
 			continue
 		}
 		seen[at.Value] = at.Line
@@ -86,9 +86,9 @@ func (r *reader) list(n *yaml.Node, what string, max int, each func(i int, item 
 	switch {
 	case !r.plain(n):
 	case n.Kind != yaml.SequenceNode:
-		r.fault(n, "%s must be a list, not %s", what, kindName(n))
+		r.problem(n, "%s must be a list, not %s", what, kindName(n))
 	case len(n.Content) > max:
-		r.fault(n, "%s has %d items; at most %d are allowed", what, len(n.Content), max)
+		r.problem(n, "%s has %d items; at most %d are allowed", what, len(n.Content), max)
 	default:
 		for i, item := range n.Content {
 			each(i, item)
@@ -102,7 +102,7 @@ func (r *reader) text(n *yaml.Node, what string) (string, bool) {
 		return "", false
 	}
 	if n.Kind != yaml.ScalarNode || n.Tag == "!!null" || n.Value == "" {
-		r.fault(n, "%s must be text, not %s", what, kindName(n))
+		r.problem(n, "%s must be text, not %s", what, kindName(n))
 		return "", false
 	}
 	return n.Value, true
@@ -113,11 +113,11 @@ func (r *reader) text(n *yaml.Node, what string) (string, bool) {
 func (r *reader) plain(n *yaml.Node) bool {
 	switch {
 	case n.Kind == yaml.AliasNode:
-		r.fault(n, "aliases (*name) are not allowed here; quote a pattern that begins with '*'")
+		r.problem(n, "aliases (*name) are not allowed here; quote a pattern that begins with '*'")
 	case n.Anchor != "":
-		r.fault(n, "anchors (&name) are not allowed here")
+		r.problem(n, "anchors (&name) are not allowed here")
 	case n.Style&yaml.TaggedStyle != 0:
-		r.fault(n, "tags (!name) are not allowed here")
+		r.problem(n, "tags (!name) are not allowed here")
 	default:
 		return true
 	}
@@ -140,7 +140,7 @@ func kindName(n *yaml.Node) string {
 // error, because it is usually an accident.
 func (r *reader) root(doc []byte) *yaml.Node {
 	if len(doc) > DocumentBytesMax {
-		r.faultAt(0, "the document has %d bytes; at most %d are allowed", len(doc), DocumentBytesMax)
+		r.problemAt(0, "the document has %d bytes; at most %d are allowed", len(doc), DocumentBytesMax)
 		return nil
 	}
 	var docs []yaml.Node
@@ -149,9 +149,9 @@ func (r *reader) root(doc []byte) *yaml.Node {
 	case err != nil:
 		r.syntax(err)
 	case len(docs) == 0:
-		r.faultAt(0, "the document is empty; to deny everything, write: roles: {}")
+		r.problemAt(0, "the document is empty; to deny everything, write: roles: {}")
 	case len(docs) > 1:
-		r.fault(&docs[1], "a second YAML document begins here; a policy must be a single document")
+		r.problem(&docs[1], "a second YAML document begins here; a policy must be a single document")
 	case docs[0].Kind == yaml.DocumentNode && len(docs[0].Content) == 1:
 		return docs[0].Content[0]
 	default:
@@ -165,10 +165,10 @@ func (r *reader) syntax(err error) {
 	load, ok := errors.AsType[*yaml.LoadError](err)
 	switch {
 	case !ok:
-		r.faultAt(0, "not valid YAML: %s", err)
+		r.problemAt(0, "not valid YAML: %s", err)
 	case load.Stage == yaml.ScannerStage:
-		r.faultAt(load.Mark.Line, "not valid YAML: %s (patterns that begin with '*' or '>' need quotes)", load.Message)
+		r.problemAt(load.Mark.Line, "not valid YAML: %s (patterns that begin with '*' or '>' need quotes)", load.Message)
 	default:
-		r.faultAt(load.Mark.Line, "not valid YAML: %s", load.Message)
+		r.problemAt(load.Mark.Line, "not valid YAML: %s", load.Message)
 	}
 }

@@ -61,13 +61,13 @@ func (r *Requirements) tighten(other Requirements) {
 // require is the field "require" of the document, a role or a binding.
 func (p *parser) require(into *Requirements) field {
 	return field{"require", func(n *yaml.Node) {
-		before := len(p.faults)
+		before := len(p.problems)
 		p.fields(n, "require",
 			field{"kex", func(n *yaml.Node) { into.HybridKex, into.KexLine = p.hybrid(n), uint64(n.Line) }},
 			field{"max_age", func(n *yaml.Node) { into.MaxAgeMs, into.MaxAgeLine = p.age(n), uint64(n.Line) }},
 		)
-		if len(p.faults) == before && *into == (Requirements{}) {
-			p.fault(n, "require needs kex or max_age")
+		if len(p.problems) == before && *into == (Requirements{}) {
+			p.problem(n, "require needs kex or max_age")
 		}
 	}}
 }
@@ -75,7 +75,7 @@ func (p *parser) require(into *Requirements) field {
 func (p *parser) hybrid(n *yaml.Node) bool {
 	s, ok := p.text(n, "kex")
 	if ok && s != "hybrid" {
-		p.fault(n, "kex must be hybrid, not %.32q; omit it to accept every key exchange", s)
+		p.problem(n, "kex must be hybrid, not %.32q; omit it to accept every key exchange", s)
 	}
 	return ok
 }

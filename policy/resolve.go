@@ -19,7 +19,7 @@ func (p *parser) resolve() {
 			literal[b.identity.text] += b.patterns()
 		}
 		if most := wild + literal[b.identity.text]; most > perSubjectMax {
-			p.faultAt(b.line, "with this binding one identity can get more than %d patterns", perSubjectMax)
+			p.problemAt(b.line, "with this binding one identity can get more than %d patterns", perSubjectMax)
 			return
 		}
 	}
@@ -30,7 +30,7 @@ func (p *parser) resolve() {
 func (p *parser) checkWorst(wild int, literal map[string]int) {
 	for _, n := range literal {
 		if wild+n > perSubjectMax {
-			p.faultAt(0, "one identity can get more than %d patterns from all of its bindings", perSubjectMax)
+			p.problemAt(0, "one identity can get more than %d patterns from all of its bindings", perSubjectMax)
 			return
 		}
 	}
@@ -40,7 +40,7 @@ func (p *parser) resolveRoles(b *binding) {
 	for _, ref := range b.roles {
 		r, ok := p.doc.roles[ref.name]
 		if !ok {
-			p.faultAt(ref.line, "role %.64q is not defined", ref.name)
+			p.problemAt(ref.line, "role %.64q is not defined", ref.name)
 			continue
 		}
 		b.rules = append(b.rules, r.rules...)
@@ -57,7 +57,7 @@ func (p *parser) checkCaptures(b *binding) {
 			b.captures = b.captures || len(t.uses) > 0
 			for _, use := range t.uses {
 				if !slices.Contains(names, use) {
-					p.faultAt(b.line, "%s uses {%s} (line %d), which the identity %.128q does not capture", r.on.Rule,
+					p.problemAt(b.line, "%s uses {%s} (line %d), which the identity %.128q does not capture", r.on.Rule,
 						use, r.on.Line, b.identity.text)
 					return
 				}

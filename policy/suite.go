@@ -60,17 +60,17 @@ func (p *parser) tests(n *yaml.Node) {
 	checks := 0
 	p.list(n, "tests", testsMax, func(_ int, item *yaml.Node) {
 		var t testCase
-		before := len(p.faults)
+		before := len(p.problems)
 		p.fields(item, "a test",
 			field{"identity", func(n *yaml.Node) { p.testIdentity(n, &t.identity) }},
 			field{"can", func(n *yaml.Node) { p.checks(n, "can", true, &t) }},
 			field{"cannot", func(n *yaml.Node) { p.checks(n, "cannot", false, &t) }},
 		)
-		if len(p.faults) == before && (t.identity == "" || len(t.checks) == 0) {
-			p.fault(item, "a test needs an identity, and can or cannot")
+		if len(p.problems) == before && (t.identity == "" || len(t.checks) == 0) {
+			p.problem(item, "a test needs an identity, and can or cannot")
 		}
 		if checks += len(t.checks); checks > checksMax && checks-len(t.checks) <= checksMax {
-			p.fault(item, "the document has more than %d lines of can and cannot", checksMax)
+			p.problem(item, "the document has more than %d lines of can and cannot", checksMax)
 		}
 		p.doc.tests = append(p.doc.tests, t)
 	})
@@ -85,9 +85,9 @@ func (p *parser) testIdentity(n *yaml.Node, into *string) {
 	id, err := parseIdentity(s)
 	switch {
 	case err != nil:
-		p.fault(n, "%s", err)
+		p.problem(n, "%s", err)
 	case !id.literal:
-		p.fault(n, "a test needs one identity, without wildcard or capture")
+		p.problem(n, "a test needs one identity, without wildcard or capture")
 	default:
 		*into = s
 	}
@@ -108,6 +108,6 @@ func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 				return
 			}
 		}
-		p.fault(item, "%s", err)
+		p.problem(item, "%s", err)
 	})
 }

@@ -80,7 +80,7 @@ type MemberInfo struct {
 	Client    string // HOST:PORT for clients
 	Disk      string // incarnation of its data folder; "" = not known yet
 	ChangedMs int64  // log time of the last change, unix ms; 0 = never
-	Fault     string // why there are no figures; "" = they are of now
+	Fault     string // why the figures are missing; "" = they are current
 	Figures   NodeFigures
 }
 

@@ -38,7 +38,7 @@ const (
 	CodeNotMember      Code = 30 // a node that is not a member of this cluster
 	CodeWrongCluster   Code = 31 // a node of another cluster
 	CodeWrongNode      Code = 32 // a node that calls itself, or calls the other end, by the wrong name
-	CodeStale          Code = 33 // forwarded, and judged under an older policy or revocation list than the leader has
+	CodeStale          Code = 33 // authorised under an older policy or revocation list than the leader has
 	CodeNoResponders   Code = 34 // the topic has no responder; nobody got the request
 	CodeOutdated       Code = 40 // a node whose disk has less than it had promised
 )

@@ -157,7 +157,7 @@ const (
 	EventGap       EventType = 5 // records of (Topic, Partition) below Value are gone
 	EventRecreated EventType = 6 // Topic was deleted or created again; its partitions left subscription Sub
 	EventPolicy    EventType = 7 // policy version is now Value
-	// a topic or partition born after SUBSCRIBE joined subscription Sub; Value = incarnation
+	// a new topic or partition joined subscription Sub; Value = incarnation
 	EventAssigned EventType = 8
 	EventDenied   EventType = 9  // policy cut Topic out of subscription Sub
 	EventLimited  EventType = 10 // Value partitions are left out of subscription Sub; Code and Text name the limit

@@ -110,7 +110,7 @@ func (r *ScheduledRecord) fields(f *codec.Fields) {
 	f.Time(&r.Next)
 }
 
-// Schedules answers ScheduleList. More is set when the list goes on behind the last id.
+// Schedules answers ScheduleList. More is set if the list continues after the last id.
 type Schedules struct {
 	Records []ScheduledRecord
 	More    bool

@@ -37,7 +37,7 @@ func (m *SegmentRead) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Max)
 }
 
-// SegmentData answers SegmentRead. Data is empty only at or behind the file's end.
+// SegmentData answers SegmentRead. Data is empty only at or after the file's end.
 type SegmentData struct {
 	Size   uint64 // of the whole file
 	Offset uint64 // as asked for

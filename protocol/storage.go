@@ -55,7 +55,7 @@ func (m *StorageStatus) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Max)
 }
 
-// Storage answers StorageStatus. More is set when the list goes on behind the last segment.
+// Storage answers StorageStatus. More is set if the list continues after the last segment.
 type Storage struct {
 	Node     string
 	Space    StorageSpace
@@ -206,8 +206,8 @@ func (e *ExtentInfo) fields(f *codec.Fields) {
 	f.Time(&e.Last)
 }
 
-// StorageVerify asks to read a segment whole now and to compare it with what was sealed, at most so many bytes a
-// second (0 = no limit). One request at a time is worked on; it ends with its connection.
+// StorageVerify asks the node to read a whole segment and compare it with its checksums, at most at BytesPerSecond (0 =
+// no limit). The node handles one such request at a time, and cancels it when its connection ends.
 type StorageVerify struct {
 	Segment        string
 	BytesPerSecond uint64

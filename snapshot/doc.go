@@ -1,11 +1,9 @@
-// Package snapshot is the format of a backup: one stream that holds what a node had stored as of one entry of its log.
-// It frames and checks; what stands in the chunks is storage's and the state machine's.
+// Package snapshot defines the format of a backup: one stream with a node's data up to one entry of its log. It frames
+// and checks chunks. The packages storage and state define their contents.
 //
-// Invariants: a reader believes nothing. A flipped bit, a chunk that is missing, doubled or in another place, an end
-// that came too early and bytes behind the end are all ErrCorrupt; a file of another kind is ErrNotSnapshot, one of a
-// newer program ErrNewer, each before anything else is looked at. No length makes it take memory that the stream has
-// not filled.
+// A reader checks everything. Flipped bits, missing, repeated or misplaced chunks, truncation and trailing bytes are
+// ErrCorrupt. A file of another kind is ErrNotSnapshot, and one of a newer version is ErrNewer. Memory is allocated
+// only for bytes that have arrived.
 //
-// It is no protection against forgers: whoever can write the file can make its sums right. It does not encrypt: a
-// snapshot holds every record in plain.
+// A snapshot is neither signed nor encrypted. Anyone who can write the file can also correct its checksums.
 package snapshot

@@ -27,7 +27,7 @@ import (
 //	1 head     once: where the snapshot comes from, and the list of its segments (Head)
 //	2 segment  begins a segment: its description, as package storage encodes it
 //	3 value    partition id (8 B), base offset (8 B), whole stored batches of that partition; by partition and offset
-//	4 state    a chunk of the state machine's checkpoint; behind the values of the last segment
+//	4 state    a chunk of the state machine's checkpoint; after the values of the last segment
 //	5 end      once, last: the number of chunks before it (8 B), SHA-256 of everything before it (32 B)
 const (
 	magic   = "WAXSNAP"

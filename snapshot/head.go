@@ -14,7 +14,7 @@ type Head struct {
 	Cluster  string // id of the cluster; a restored one gets another
 	Node     string // that the snapshot was taken from
 	Program  string // version of the program that wrote it
-	Index    uint64 // raft index: everything up to this entry is in it, nothing behind it
+	Index    uint64 // raft index of the last entry in it
 	Term     uint64 // of that entry
 	TimeMs   int64  // when it was taken, unix ms
 	Segments []Segment
@@ -22,7 +22,7 @@ type Head struct {
 
 // Segment is a line of the list of segments.
 type Segment struct {
-	First, Last uint64 // cuts that it covers
+	First, Last uint64 // segment numbers that it covers
 	From, Index uint64 // raft indexes that it covers
 	Records     uint64
 	Bytes       uint64 // of stored batches
@@ -63,7 +63,7 @@ func parseHead(b []byte) (*Head, error) {
 	return h, h.check()
 }
 
-// check holds a head to what every written one keeps.
+// check checks the rules that every head follows.
 func (h *Head) check() error {
 	n := len(h.Segments)
 	switch {
@@ -76,7 +76,7 @@ func (h *Head) check() error {
 	for i, s := range h.Segments {
 		if s.First == 0 || s.First > s.Last || s.From > s.Index || i > 0 &&
 			(s.First <= h.Segments[i-1].Last || s.From <= h.Segments[i-1].Index) {
-			return fmt.Errorf("head: %w: segment %d covers cuts %d to %d and entries %d to %d", ErrCorrupt, i, s.First,
+			return fmt.Errorf("head: %w: segment %d covers the numbers %d to %d and entries %d to %d", ErrCorrupt, i, s.First,
 				s.Last, s.From, s.Index)
 		}
 	}

@@ -29,8 +29,8 @@ func (c *Chunk) Value() (id topic.PartitionID, base topic.Offset, value []byte, 
 		c.Payload[valueHead:], nil
 }
 
-// Reader reads a snapshot and checks it on the way. What it has handed out is as it was written; whether all of it came
-// is certain only once Next has returned io.EOF.
+// Reader reads and checks a snapshot. Each chunk that it returns is intact. The snapshot is complete only once Next has
+// returned io.EOF.
 type Reader struct {
 	in     io.Reader
 	head   *Head
@@ -89,8 +89,8 @@ func (r *Reader) Head() *Head { return r.head }
 // Digest is the SHA-256 of everything before the end, in hex, once Next has returned io.EOF.
 func (r *Reader) Digest() string { return hex.EncodeToString(r.digest[:]) }
 
-// Next returns the next chunk behind the head. io.EOF means that the end came, that its digest is right, and that
-// nothing stands behind it.
+// Next returns the next chunk after the head. io.EOF means that the snapshot is complete, has the right digest, and has
+// no trailing bytes.
 func (r *Reader) Next() (Chunk, error) {
 	if r.err != nil {
 		return Chunk{}, r.err
@@ -113,7 +113,7 @@ func (r *Reader) next() (Chunk, error) {
 	return c, nil
 }
 
-// end compares the digest and looks behind the end.
+// end checks the digest and that no bytes follow.
 func (r *Reader) end(payload []byte) error {
 	if len(payload) != endBytes || binary.BigEndian.Uint64(payload) != r.number-1 ||
 		!bytes.Equal(payload[8:], r.digest[:]) {
@@ -122,7 +122,7 @@ func (r *Reader) end(payload []byte) error {
 	var behind [1]byte
 	switch n, err := io.ReadFull(r.in, behind[:]); {
 	case n > 0:
-		return fmt.Errorf("%w: something stands behind its end", ErrCorrupt)
+		return fmt.Errorf("%w: it has trailing bytes", ErrCorrupt)
 	case !errors.Is(err, io.EOF):
 		return err
 	}

@@ -96,7 +96,7 @@ func (r *restorer) advances(c *codec.Cursor) error {
 	for range n / 2 {
 		a := Advance{AtMs: int64(c.UintMax(timeMsMax)), ByMs: int64(c.UintMax(timeMsMax))}
 		if c.Err() == nil && (a.AtMs <= last || a.AtMs > v.timeMs || a.ByMs == 0) {
-			return checkpointError("log time is %d ms, and was moved by %d ms at %d ms, behind %d ms", v.timeMs, a.ByMs,
+			return checkpointError("log time is %d ms, and was moved by %d ms at %d ms, after %d ms", v.timeMs, a.ByMs,
 				a.AtMs, last)
 		}
 		last = a.AtMs

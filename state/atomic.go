@@ -166,7 +166,7 @@ func (m *Machine) atomic(body []byte, e *Effects) (Result, error) {
 	for i := range parts {
 		if want, part := parts[i].expect, homes[i]; want != AnyOffset && want != part.next {
 			return Result{Status: StatusConflict, Version: uint64(i), Offset: part.next,
-				Text: fmt.Sprintf("partition %d of topic %s goes on at offset %d, not at %d", part.index, part.name,
+				Text: fmt.Sprintf("partition %d of topic %s continues at offset %d, not at %d", part.index, part.name,
 					part.next, want)}, nil
 		}
 	}

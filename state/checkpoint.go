@@ -30,19 +30,19 @@ import (
 //	9 tickets      one item: number, how many of both follow; then 0, node, key by node; then 1, number, time, copies,
 //	               the newest first; not there if there are none
 //	10 groups      first one item: the next id, how many groups and positions follow; then 0 and a group, by name; then
-//	               1 and a position, by partition and group, and behind it 2 and settled ranges, 3 and an attempt, 4 and
+//	               1 and a position, by partition and group, and after it 2 and settled ranges, 3 and an attempt, 4 and
 //	               a parked record; not there if there never was a group
 //	11 schedule    first one item: how many follow; then records that wait to be delivered, by id; not there if there are
 //	               none
 //	12 skipped     index and sum of entries that were passed over, by index; not there if there are none
-//	15 time        one item: for each move of log time, the oldest first, the time behind it and by how much; not there
+//	15 time        one item: for each move of log time, the oldest first, the time after it and by how much; not there
 //	               if there were none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
 const checkpointVersion = 1
 
-// CheckpointChunkBytes is where a chunk ends, behind the item that reaches it.
+// CheckpointChunkBytes is where a chunk ends, after the item that reaches it.
 const CheckpointChunkBytes = 256 << 10
 
 type chunkKind byte
@@ -69,7 +69,7 @@ const (
 	windowTag   = 1
 )
 
-// Tags of items in the chunk of tickets, behind its first.
+// Tags of items in the chunk of tickets, after its first.
 const (
 	encryptionKeyTag = 0
 	ticketKeyTag     = 1

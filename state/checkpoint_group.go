@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Tags of items in chunks of groups, behind their first.
+// Tags of items in chunks of groups, after their first.
 const (
 	groupTag   = 0
 	cursorTag  = 1

@@ -73,7 +73,7 @@ func (e *entry) next() (cmd []byte, ok bool, err error) {
 		return nil, false, nil
 	}
 	if len(e.rest) < CommandOverheadBytes {
-		return nil, false, fmt.Errorf("%w: %d stray bytes behind the last command", ErrMalformed, len(e.rest))
+		return nil, false, fmt.Errorf("%w: %d stray bytes after the last command", ErrMalformed, len(e.rest))
 	}
 	n := uint64(binary.BigEndian.Uint32(e.rest))
 	rest := e.rest[CommandOverheadBytes:]

@@ -118,7 +118,7 @@ func (m *Machine) targetOf(c *publish) (part *partition, r Result, ok bool) {
 		return nil, Result{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}, false
 	case c.incarnation != 0 && c.incarnation != part.incarnation:
 		return nil, Result{Status: StatusRecreated, Incarnation: part.incarnation,
-			Text: "the topic was deleted and created anew"}, false
+			Text: "the topic was deleted and recreated"}, false
 	}
 	return part, Result{}, true
 }

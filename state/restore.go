@@ -76,7 +76,7 @@ func (r *restorer) chunk(b []byte) error {
 	k := chunkKind(b[1])
 	spec := specAfter(k, r.kind)
 	if spec == nil {
-		return checkpointError("kind %d behind kind %d", k, r.kind)
+		return checkpointError("kind %d after kind %d", k, r.kind)
 	}
 	r.kind = k
 	c := codec.NewCursor(b[2:])
@@ -167,7 +167,7 @@ func (r *restorer) topic(c *codec.Cursor) error {
 	}
 	switch {
 	case string(t.Name) <= r.lastName:
-		return checkpointError("topic %q behind %q", t.Name, r.lastName)
+		return checkpointError("topic %q after %q", t.Name, r.lastName)
 	case uint32(n) != t.Spec.Partitions || n == 0 || n > r.m.limits.TopicPartitions:
 		return checkpointError("topic %q has %d partitions and settings for %d", t.Name, n, t.Spec.Partitions)
 	case t.Incarnation == 0 || t.Incarnation >= r.m.next.nextIncarnation:
@@ -194,7 +194,7 @@ func (r *restorer) partition(c *codec.Cursor) error {
 	id, low, next := p.ID, p.Low, p.Next
 	part := r.homes[id]
 	if part == nil || id <= r.lastID || low > next {
-		return checkpointError("partition %d from %d to %d, behind partition %d: it has no topic, or it is out of order",
+		return checkpointError("partition %d from %d to %d, after partition %d: it has no topic, or it is out of order",
 			id, low, next, r.lastID)
 	}
 	r.lastID = id
@@ -270,7 +270,7 @@ func (r *restorer) member(c *codec.Cursor) error {
 		return nil
 	}
 	if m.Node <= r.lastNode {
-		return checkpointError("node %q behind %q", m.Node, r.lastNode)
+		return checkpointError("node %q after %q", m.Node, r.lastNode)
 	}
 	r.lastNode = m.Node
 	r.members.Insert([]byte(m.Node), m)

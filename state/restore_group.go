@@ -25,7 +25,7 @@ func (r *restorer) group(c *codec.Cursor) error {
 	tag := tagOf(*c)
 	switch {
 	case r.groups.counted:
-		return checkpointError("an item behind the last one of groups")
+		return checkpointError("an item after the last one of groups")
 	case tag == countTag:
 		var count uint64
 		if r.groups.counted = read(c, numbers(&tag, &count)) && count == r.groups.items; !r.groups.counted {
@@ -124,7 +124,7 @@ func (r *restorer) settled(c *codec.Cursor) error {
 			return checkpointError("settled records: %w", err)
 		}
 		if from == at.settled || end == from || end > next || end-at.cursor.AckFloor > settledAheadMax {
-			return checkpointError("records %d to %d of partition %d cannot be settled behind %d", from, end,
+			return checkpointError("records %d to %d of partition %d cannot be settled after %d", from, end,
 				at.lastKey.partition, at.settled)
 		}
 		at.cursor.settle(from, end)

@@ -130,7 +130,7 @@ func (m *Machine) lookup(name topic.Name, want topic.Incarnation) (t *Topic, r R
 	r.Incarnation = t.Incarnation
 	if want != 0 && want != t.Incarnation {
 		r.Status = StatusRecreated
-		r.Text = fmt.Sprintf("topic %s was deleted and created anew", name)
+		r.Text = fmt.Sprintf("topic %s was deleted and recreated", name)
 		return nil, r, false
 	}
 	return t, r, true

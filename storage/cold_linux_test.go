@@ -54,13 +54,13 @@ func coldLog(b *testing.B, dir string) (l *storage.Log, end topic.Offset) {
 		}
 		flush(b, l)
 		if inSegment >= storage.SegmentBytesDefault-16<<20 {
-			cut(b, l, number, number)
+			rotate(b, l, number, number)
 			flush(b, l)
 			number, inSegment = number+1, 0
 		}
 	}
 	for range 3 { // the rest, and the newest two, which are never merged
-		cut(b, l, number, number)
+		rotate(b, l, number, number)
 		flush(b, l)
 		number++
 	}

@@ -48,8 +48,8 @@ func (h *Pin) Export(number uint64, head snapshot.Head) (*Export, error) {
 		}
 		e.segments = append(e.segments, s)
 		e.head.Segments = append(e.head.Segments, snapshot.Segment{First: m.First, Last: m.Last, From: m.From,
-			Index: m.Cut.Index, Records: m.Contents.Records, Bytes: m.Contents.Bytes})
-		e.head.Index, e.head.Term = m.Cut.Index, m.Cut.Term
+			Index: m.End.Index, Records: m.Contents.Records, Bytes: m.Contents.Bytes})
+		e.head.Index, e.head.Term = m.End.Index, m.End.Term
 	}
 	if n := len(e.segments); n == 0 || e.segments[n-1].last != number {
 		h.Release()
@@ -129,7 +129,7 @@ func (e *Export) begin() error {
 // describe encodes the manifest of a segment for the stream, without the files and without the members of the cluster.
 func (x *exporting) describe(m *Manifest) []byte {
 	d := *m
-	d.Files, d.Cut.Meta = nil, nil
+	d.Files, d.End.Meta = nil, nil
 	if !x.last {
 		d.Chunks, d.ChunkSum = 0, 0
 	}

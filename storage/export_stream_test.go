@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// exported opens an export of everything up to cut n.
+// exported opens an export of everything up to rotation n.
 func exported(t testing.TB, l *storage.Log, n uint64) *storage.Export {
 	t.Helper()
 	e, err := l.Pin().Export(n, snapshot.Head{Cluster: "c", Node: "n1"})
@@ -47,15 +47,15 @@ func verified(t testing.TB, in io.Reader) (contents *storage.SnapshotContents, s
 }
 
 // exportedLog is a log of four segments, the first two merged, and a fifth that is being filled; and its stream up to
-// cut 4.
+// rotate 4.
 func exportedLog(t testing.TB) (l *storage.Log, stream []byte) {
 	t.Helper()
 	l = open(t, storage.Options{TailBytes: 1})
 	segmentsOf(t, l, 4, 10, 800, 1, 2, 3)
 	l.Trim(1, 35)
 	l.Trim(2, 30)
-	tidy(t, l)
-	fill(t, l, 2, 10, 100) // behind the cut
+	compact(t, l)
+	fill(t, l, 2, 10, 100) // behind the rotation
 	stream, err := io.ReadAll(exported(t, l, 4))
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func exportedLog(t testing.TB) (l *storage.Log, stream []byte) {
 	return l, stream
 }
 
-// TestExport: the stream holds what is sealed up to the cut, with the state of the cut and nothing behind it.
+// TestExport: the stream holds what is sealed up to the rotation, with the state of the rotation and nothing behind it.
 func TestExport(t *testing.T) {
 	l, stream := exportedLog(t)
 	contents, state, err := verified(t, bytes.NewReader(stream))
@@ -92,10 +92,10 @@ func TestExport(t *testing.T) {
 	}
 	again, err := io.ReadAll(exported(t, l, 4))
 	if err != nil || !bytes.Equal(again, stream) {
-		t.Errorf("a second export of the same cut differs: %d and %d bytes, %v", len(again), len(stream), err)
+		t.Errorf("a second export of the same rotation differs: %d and %d bytes, %v", len(again), len(stream), err)
 	}
 	if _, err := l.Pin().Export(5, snapshot.Head{}); err == nil {
-		t.Error("an export of a cut that is not sealed")
+		t.Error("an export of a rotation that is not sealed")
 	}
 }
 
@@ -107,24 +107,24 @@ func TestHoldKeepsSegments(t *testing.T) {
 	e := exported(t, l, 4)
 	l.Trim(1, 80)
 	l.DropPartition(2)
-	tidy(t, l)
+	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != before {
 		t.Errorf("segments %s, were %s", got, before)
 	}
 	for i := range 4 {
 		fill(t, l, 3, 10, 100)
-		cut(t, l, uint64(5+i), uint64(500+100*i))
+		rotate(t, l, uint64(5+i), uint64(500+100*i))
 		flush(t, l)
 	}
 	l.Trim(3, 80)
-	tidy(t, l)
+	compact(t, l)
 	if got := len(names(l)); got != 7 { // 4 that are held, the newest two, the active one
 		t.Errorf("%d segments: %v", got, names(l))
 	}
 	if _, _, err := verified(t, e); err != nil {
 		t.Error(err)
 	}
-	tidy(t, l)
+	compact(t, l)
 	if got := len(names(l)); got != 3 {
 		t.Errorf("%d segments once the export was read: %v", got, names(l))
 	}

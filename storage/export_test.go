@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Flush makes the log write everything queued and seal what was cut, as Run would.
+// Flush makes the log write everything queued and seal what was rotated, as Run would.
 func (l *Log) Flush() error {
 	for {
 		if err := l.writeQueued(context.Background()); err != nil {
@@ -34,7 +34,7 @@ func (l *Log) SetValue(p topic.PartitionID, base topic.Offset, value []byte) err
 	return l.change(func(wb *badger.WriteBatch) error { return wb.Set(key(p, base), value) })
 }
 
-// DeleteValue makes a hole.
+// DeleteValue makes a gap.
 func (l *Log) DeleteValue(p topic.PartitionID, base topic.Offset) error {
 	return l.change(func(wb *badger.WriteBatch) error { return wb.Delete(key(p, base)) })
 }
@@ -119,9 +119,9 @@ func (l *Log) OpenSealed() error {
 	return nil
 }
 
-// WriteCut makes the log write everything queued, and leaves what was cut as it is until Flush: on its way to be
-// sealed.
-func (l *Log) WriteCut() error { return l.writeQueued(context.Background()) }
+// WriteRotation makes the log write everything queued, and leaves what was rotated as it is until Flush: on its way to
+// be sealed.
+func (l *Log) WriteRotation() error { return l.writeQueued(context.Background()) }
 
 // KeepOpen bounds the sealed segments that stay open.
 func (l *Log) KeepOpen(most int) { l.set.most = most }
@@ -136,7 +136,7 @@ func (l *Log) Open() (n int) {
 	return n
 }
 
-// MergeRun merges the sealed segments of the cuts first to last into one.
+// MergeRun merges the sealed segments of the numbers first to last into one.
 func (l *Log) MergeRun(ctx context.Context, first, last uint64) error {
 	var run []*segment
 	for _, s := range l.sealedSegments() {

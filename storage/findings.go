@@ -51,7 +51,7 @@ func (l *Log) saveScrub() {
 		err = os.Rename(name+".tmp", name)
 	}
 	if err != nil {
-		l.options.Logger.Warn("when segments were checked is not kept over a restart", "error", err)
+		l.options.Logger.Warn("the times of segment checks cannot be saved", "error", err)
 	}
 }
 
@@ -85,7 +85,7 @@ func (l *Log) loadScrub(sealed []*segment) {
 		known, err = parseFindings(text)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		l.options.Logger.Warn("when segments were checked is not known: they count as checked when they were sealed",
+		l.options.Logger.Warn("the times of segment checks are unknown: segments count as checked when they were sealed",
 			"error", err)
 	}
 	now := time.Now()

@@ -91,11 +91,11 @@ func scan(dir string) (f found, err error) {
 
 // resolve sorts the sealed segments, and removes those that are covered by a merged one.
 func (f *found) resolve() error {
-	cuts := make([]plan.Cuts, len(f.sealed))
+	numbers := make([]plan.Numbers, len(f.sealed))
 	for i, s := range f.sealed {
-		cuts[i] = plan.Cuts{First: s.first, Last: s.last, Generation: s.generation}
+		numbers[i] = plan.Numbers{First: s.first, Last: s.last, Generation: s.generation}
 	}
-	keep, covered, err := plan.Resolve(cuts)
+	keep, covered, err := plan.Resolve(numbers)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func summed(b []byte) []byte {
 // FuzzManifest (P-04): any SEALED file, with a good sum, is refused or says the same again when it is written.
 func FuzzManifest(f *testing.F) {
 	full := storage.Manifest{First: 2, Last: 3, From: 5,
-		Cut: storage.LogPosition{Index: 9, Term: 4, Meta: []byte("meta")}, Chunks: 1, ChunkSum: 7,
+		End: storage.LogPosition{Index: 9, Term: 4, Meta: []byte("meta")}, Chunks: 1, ChunkSum: 7,
 		Extents: []storage.Extent{{Partition: 1, Base: 0, Next: 10, Bytes: 100, FirstMs: -1, LastMs: 1 << 40},
 			{Partition: 1 << 60, Base: 5, Next: 6}},
 		Files: []storage.File{{Name: "000001.sst", Size: 1 << 40, Sum: 1<<32 - 1}, {Name: "MANIFEST", Size: 0}}}

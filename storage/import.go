@@ -79,7 +79,7 @@ func (s *scanner) run() error {
 		}
 	}
 	if !s.ended {
-		return fmt.Errorf("%w: a chunk of kind %d behind the last segment", snapshot.ErrCorrupt, s.chunk.Kind)
+		return fmt.Errorf("%w: a chunk of kind %d after the last segment", snapshot.ErrCorrupt, s.chunk.Kind)
 	}
 	return nil
 }
@@ -150,9 +150,9 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Manifest, erro
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", snapshot.ErrCorrupt, err)
 	}
-	got := snapshot.Segment{First: m.First, Last: m.Last, From: m.From, Index: m.Cut.Index, Records: m.Contents.Records,
+	got := snapshot.Segment{First: m.First, Last: m.Last, From: m.From, Index: m.End.Index, Records: m.Contents.Records,
 		Bytes: m.Contents.Bytes}
-	if got != *listed || last != (m.Chunks > 0) || last && m.Cut.Term != s.in.Head().Term {
+	if got != *listed || last != (m.Chunks > 0) || last && m.End.Term != s.in.Head().Term {
 		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, is not what the list says",
 			snapshot.ErrCorrupt, got, m.Chunks)
 	}
@@ -262,11 +262,11 @@ func (b *rebuilder) end(m *Manifest) error {
 	if got.Contents != m.Contents || !slices.Equal(got.Extents, m.Extents) {
 		return fmt.Errorf("%w: it holds %+v, the snapshot %+v", ErrCorrupt, got.Contents, m.Contents)
 	}
-	c := Rotation{Number: m.Last, Point: m.Cut}
+	c := Rotation{Number: m.Last, Point: m.End}
 	if m.Chunks > 0 {
 		c.Checkpoint, c.Point.Meta = b.checkpoint()
 	}
-	if err := b.log.seal(sealing{builder: to, cut: c, from: m.From}, atOnce); err != nil {
+	if err := b.log.seal(sealing{builder: to, rotation: c, from: m.From}, atOnce); err != nil {
 		return err
 	}
 	b.head = *headOf(to.seg)

@@ -141,9 +141,9 @@ func (in *installing) covered() error {
 				spans = append(spans, plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
 			}
 		}
-		if hole, _, missing := plan.Hole(int64(p.Low), int64(p.Next), spans, plan.Span{}); missing {
+		if gap, _, missing := plan.MissingRange(int64(p.Low), int64(p.Next), spans, plan.Span{}); missing {
 			return fmt.Errorf("partition %d: %w: records %d to %d are in no segment", p.Partition, ErrCorrupt,
-				hole.Base, hole.Next-1)
+				gap.Base, gap.Next-1)
 		}
 	}
 	return nil
@@ -331,7 +331,7 @@ func moveIn(root string, li *Listing) error {
 func (l *Log) loadInstall() (*Listing, error) {
 	li, err := readListing(filepath.Join(l.options.Dir, installFile))
 	if err == nil {
-		l.options.Logger.Info("an install of segments that was cut short is finished", "index", li.Point.Index,
+		l.options.Logger.Info("an install of segments that was interrupted is completed", "index", li.Point.Index,
 			"segments", len(li.Segments))
 		err = finishInstall(l.options.Dir, li, nil)
 	}

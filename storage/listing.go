@@ -12,9 +12,9 @@ import (
 // that are too far behind, and the files INSTALL and INSTALLED contain one:
 //
 //	+---------+---------------------------------------------------+----------+
-//	| version | msgpack array: index and term of the cut, its     | CRC-32C  |
+//	| version | msgpack array: index and term of the end, its     | CRC-32C  |
 //	| 0x01    | meta data (bin), the segments' fields, packed     | 4 B, BE  |
-//	|         | one behind the other (bin)                        |          |
+//	|         | one after the other  (bin)                        |          |
 //	+---------+---------------------------------------------------+----------+
 //
 // The CRC is over everything before it.
@@ -56,8 +56,8 @@ func (e *ListedSegment) Name() string { return e.id().String() }
 // listed describes a sealed segment.
 func listed(s *segment, m *Manifest) ListedSegment {
 	c := &m.Contents
-	return ListedSegment{First: s.first, Last: s.last, Generation: s.generation, From: m.From, Index: m.Cut.Index,
-		Term:    m.Cut.Term,
+	return ListedSegment{First: s.first, Last: s.last, Generation: s.generation, From: m.From, Index: m.End.Index,
+		Term:    m.End.Term,
 		Batches: c.Batches, Records: c.Records, Bytes: c.Bytes, Sum: c.Digest, State: m.ChunkSum,
 		Disk: uint64(m.diskBytes())}
 }
@@ -65,8 +65,8 @@ func listed(s *segment, m *Manifest) ListedSegment {
 // is reports whether a manifest describes a segment with the same batches.
 func (e *ListedSegment) is(m *Manifest) bool {
 	c := &m.Contents
-	return m.First == e.First && m.Last == e.Last && m.From == e.From && m.Cut.Index == e.Index &&
-		m.Cut.Term == e.Term &&
+	return m.First == e.First && m.Last == e.Last && m.From == e.From && m.End.Index == e.Index &&
+		m.End.Term == e.Term &&
 		c.Batches == e.Batches && c.Records == e.Records && c.Bytes == e.Bytes && c.Digest == e.Sum
 }
 
@@ -125,7 +125,7 @@ func (li *Listing) check() error {
 			before = li.Segments[i-1]
 		}
 		if e.First <= before.Last || e.First > e.Last || e.From <= before.Index || e.From > e.Index {
-			return fmt.Errorf("%w: segment %s, entries %d to %d, behind segment %s, which ends at entry %d",
+			return fmt.Errorf("%w: segment %s, entries %d to %d, after segment %s, which ends at entry %d",
 				ErrListingCorrupt, e.Name(), e.From, e.Index, before.Name(), before.Index)
 		}
 	}
@@ -169,7 +169,7 @@ func (l *Log) match(li *Listing) (groups []group) {
 			own = own[1:]
 		}
 		listed, same := 1, 0
-		if n, k := sameCuts(rest, own); k > 0 && sameBatches(rest[:n], own[:k]) {
+		if n, k := sameNumbers(rest, own); k > 0 && sameBatches(rest[:n], own[:k]) {
 			listed, same = n, k
 		}
 		groups = append(groups, group{rest[:listed], own[:same:same]})
@@ -181,9 +181,9 @@ func (l *Log) match(li *Listing) (groups []group) {
 	return groups
 }
 
-// sameCuts finds the shortest runs of listed and own segments that begin with the first ones and end at the same entry.
-// ours is 0 if there are none.
-func sameCuts(list []ListedSegment, own []*segment) (listed, ours int) {
+// sameNumbers finds the shortest runs of listed and own segments that begin with the first ones and end at the same
+// entry. ours is 0 if there are none.
+func sameNumbers(list []ListedSegment, own []*segment) (listed, ours int) {
 	if len(own) == 0 || own[0].first != list[0].First {
 		return 1, 0
 	}

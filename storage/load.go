@@ -27,7 +27,7 @@ type Head struct {
 
 func headOf(s *segment) *Head {
 	m := s.manifest.Load()
-	return &Head{Number: m.Last, From: m.From, Point: m.Cut, Dir: s.dir}
+	return &Head{Number: m.Last, From: m.From, Point: m.End, Dir: s.dir}
 }
 
 // load opens the sealed segments, deletes the others, and starts the active segment.
@@ -256,15 +256,15 @@ func (l *Log) CheckCoverage(id topic.PartitionID, low, next topic.Offset) error 
 				append(names, filepath.Base(s.dir))
 		}
 	}
-	hole, before, missing := plan.Hole(int64(low), int64(next), spans, tail)
+	gap, before, missing := plan.MissingRange(int64(low), int64(next), spans, tail)
 	switch {
 	case !missing:
 		return nil
 	case before >= 0:
 		return fmt.Errorf("partition %d: %w: records %d to %d are in no segment; the next are in %s", id, ErrCorrupt,
-			hole.Base, hole.Next-1, names[before])
+			gap.Base, gap.Next-1, names[before])
 	}
-	return fmt.Errorf("partition %d: %w: records %d to %d are in no segment", id, ErrCorrupt, hole.Base, hole.Next-1)
+	return fmt.Errorf("partition %d: %w: records %d to %d are in no segment", id, ErrCorrupt, gap.Base, gap.Next-1)
 }
 
 // inMemory returns the range of the records in the tail.

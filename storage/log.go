@@ -213,7 +213,7 @@ func (l *Log) Rotate(c Rotation) error {
 	if err := l.queue.wait(); err != nil {
 		return err
 	}
-	l.queue.putCut(&queuedCut{c, l.from})
+	l.queue.putRotation(&queuedRotation{c, l.from})
 	l.number, l.from = l.number+1, c.Point.Index+1
 	return nil
 }

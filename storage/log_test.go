@@ -174,7 +174,7 @@ func TestDamage(t *testing.T) {
 		"short":           func(l *storage.Log, raw []byte) error { return l.SetValue(1, 0, raw[:len(raw)-1]) },
 		"other partition": func(l *storage.Log, _ []byte) error { return l.SetValue(1, 0, other.Raw) },
 		"other offset":    func(l *storage.Log, _ []byte) error { return l.SetValue(1, 0, behind.Raw) },
-		"hole":            func(l *storage.Log, _ []byte) error { return l.DeleteValue(1, 0) },
+		"gap":             func(l *storage.Log, _ []byte) error { return l.DeleteValue(1, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := open(t, storage.Options{TailBytes: 1})
@@ -199,8 +199,8 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestHoleBehindGoodValue reads up to a hole, and then meets it: nothing is skipped.
-func TestHoleBehindGoodValue(t *testing.T) {
+// TestGapAfterGoodValue reads up to a gap, and then meets it: nothing is skipped.
+func TestGapAfterGoodValue(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})
 	for range 3 {
 		fill(t, l, 1, 1, 100)
@@ -211,22 +211,22 @@ func TestHoleBehindGoodValue(t *testing.T) {
 	}
 	_, next, n, err := l.Read(1, 0, 1<<20, nil)
 	if err != nil || next != 2 || n != 2 {
-		t.Fatalf("before the hole: next %d, %d records, %v", next, n, err)
+		t.Fatalf("before the gap: next %d, %d records, %v", next, n, err)
 	}
 	if _, _, _, err = l.Read(1, 2, 1<<20, nil); !errors.Is(err, storage.ErrCorrupt) {
-		t.Errorf("in the hole: %v, want ErrCorrupt", err)
+		t.Errorf("in the gap: %v, want ErrCorrupt", err)
 	}
 	if _, next, _, err = l.Read(1, 4, 1<<20, nil); err != nil || next != 6 {
-		t.Errorf("behind the hole: next %d, %v", next, err)
+		t.Errorf("behind the gap: next %d, %v", next, err)
 	}
 }
 
 func TestAppendOutOfOrder(t *testing.T) {
 	for name, b := range map[string]storage.Batch{
-		"hole at the start": stored(2, 5, 1, 0, 1),
-		"hole":              stored(1, 5, 1, 0, 1),
-		"again":             stored(1, 0, 1, 0, 1),
-		"no records":        stored(1, 4, 0, 0, 1),
+		"gap at the start": stored(2, 5, 1, 0, 1),
+		"gap":              stored(1, 5, 1, 0, 1),
+		"again":            stored(1, 0, 1, 0, 1),
+		"no records":       stored(1, 4, 0, 0, 1),
 	} {
 		l := open(t, storage.Options{})
 		fill(t, l, 1, 2, 10)

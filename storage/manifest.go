@@ -36,7 +36,7 @@ var (
 // Manifest describes a sealed segment.
 type Manifest struct {
 	First, Last uint64      // numbers of the segments that it was merged from; equal if it was not merged
-	Cut         LogPosition // where it ends
+	End         LogPosition // where it ends
 	From        uint64      // raft index of its first entry
 	Chunks      uint64      // of the checkpoint; 0 in a merged segment
 	ChunkSum    uint64      // XXH64 over the chunks
@@ -73,7 +73,7 @@ func (m *Manifest) extent(id topic.PartitionID) (Extent, bool) {
 func (m *Manifest) fields(f *codec.Fields) {
 	f.Exact(func(f *codec.Fields) {
 		f.Uints(&m.First, &m.Last)
-		m.Cut.fields(f)
+		m.End.fields(f)
 		c := &m.Contents
 		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
 		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
@@ -116,8 +116,8 @@ func parseManifest(b []byte) (*Manifest, error) {
 
 // check checks the rules that every manifest follows.
 func (m *Manifest) check() error {
-	if m.First == 0 || m.First > m.Last || m.From > m.Cut.Index {
-		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errManifest, m.First, m.Last, m.From, m.Cut.Index)
+	if m.First == 0 || m.First > m.Last || m.From > m.End.Index {
+		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errManifest, m.First, m.Last, m.From, m.End.Index)
 	}
 	for i, e := range m.Extents {
 		if e.Base >= e.Next || i > 0 && m.Extents[i-1].Partition >= e.Partition {

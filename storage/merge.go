@@ -75,8 +75,8 @@ func (l *Log) merge(ctx context.Context, segments []*segment) error {
 	if b.contents.Bytes == 0 { // everything was trimmed in the meantime
 		return errors.Join(b.abandon(), l.retire(segments, nil))
 	}
-	err = l.seal(sealing{builder: b, cut: Rotation{Point: last.manifest.Load().Cut}, from: first.manifest.Load().From},
-		atOnce)
+	err = l.seal(sealing{builder: b, rotation: Rotation{Point: last.manifest.Load().End},
+		from: first.manifest.Load().From}, atOnce)
 	if durable.IsDiskFull(err) {
 		return errors.Join(err, b.abandon())
 	}

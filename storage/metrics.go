@@ -45,7 +45,7 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 		Help: "Sealed segments that are known to be damaged."},
 		func() float64 { return float64(l.ScrubStatus().Damaged) })
 	oldest := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_storage_scrub_oldest_seconds",
-		Help: "Time since the sealed segment was read whole that waits longest for it."},
+		Help: "Time since the oldest check of a sealed segment."},
 		func() float64 { return l.ScrubStatus().age().Seconds() })
 	m.seals = prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_storage_sealed_segments_total",
 		Help: "Segments sealed since the start."})

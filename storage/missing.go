@@ -89,11 +89,11 @@ func (l *Log) missingRangesOf(p *part) (list []plan.Span) {
 		}
 	}
 	for at := int64(low); ; {
-		hole, _, missing := plan.Hole(at, int64(end), spans, tail)
+		gap, _, missing := plan.MissingRange(at, int64(end), spans, tail)
 		if !missing {
 			return list
 		}
-		list, at = append(list, hole), hole.Next
+		list, at = append(list, gap), gap.Next
 	}
 }
 

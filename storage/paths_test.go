@@ -30,15 +30,15 @@ func TestReadsAcrossTheLog(t *testing.T) {
 	}
 	write := func() {
 		t.Helper()
-		if err := l.WriteCut(); err != nil {
+		if err := l.WriteRotation(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	add()
-	cut(t, l, 1, 100)
+	rotate(t, l, 1, 100)
 	flush(t, l)
 	add()
-	cut(t, l, 2, 200)
+	rotate(t, l, 2, 200)
 	add()
 	write()
 	add()

@@ -4,13 +4,13 @@ import "sync"
 
 // chunk is what the writer takes at a time: either batches in append order, or one rotation.
 type chunk struct {
-	batches []Batch
-	bytes   int64
-	cut     *queuedCut
+	batches  []Batch
+	bytes    int64
+	rotation *queuedRotation
 }
 
-// queuedCut is a rotation between two batches.
-type queuedCut struct {
+// queuedRotation is a rotation between two batches.
+type queuedRotation struct {
 	Rotation
 	from uint64 // raft index of the first entry in the segment that ends
 }
@@ -50,7 +50,7 @@ func (q *queue) put(b *Batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	last := len(q.chunks) - 1
-	if last < 0 || q.chunks[last].cut != nil || q.chunks[last].bytes >= chunkBytesMax {
+	if last < 0 || q.chunks[last].rotation != nil || q.chunks[last].bytes >= chunkBytesMax {
 		q.chunks = append(q.chunks, chunk{batches: make([]Batch, 0, q.usual)})
 		last++
 	}
@@ -62,11 +62,11 @@ func (q *queue) put(b *Batch) {
 	}
 }
 
-// putCut adds a rotation. The caller has called wait.
-func (q *queue) putCut(c *queuedCut) {
+// putRotation adds a rotation. The caller has called wait.
+func (q *queue) putRotation(c *queuedRotation) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.chunks = append(q.chunks, chunk{cut: c})
+	q.chunks = append(q.chunks, chunk{rotation: c})
 	q.tell()
 }
 
@@ -88,7 +88,7 @@ func (q *queue) take() (c chunk) {
 	if q.chunks = q.chunks[1:]; len(q.chunks) == 0 {
 		q.chunks = nil
 	}
-	if c.cut == nil {
+	if c.rotation == nil {
 		q.usual = len(c.batches)
 	}
 	q.bytes -= c.bytes

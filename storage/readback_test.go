@@ -14,7 +14,7 @@ import (
 func TestSealReadsBack(t *testing.T) {
 	for name, damage := range map[string]func(l *storage.Log, raw []byte) error{
 		"one bit":      func(l *storage.Log, raw []byte) error { raw[len(raw)/2] ^= 4; return l.SetValue(1, 0, raw) },
-		"a hole":       func(l *storage.Log, _ []byte) error { return l.DeleteValue(1, 0) },
+		"a gap":        func(l *storage.Log, _ []byte) error { return l.DeleteValue(1, 0) },
 		"twice":        func(l *storage.Log, raw []byte) error { return l.SetValue(7, 0, raw) },
 		"empty values": func(l *storage.Log, _ []byte) error { return l.SetValue(1, 0, nil) },
 	} {
@@ -31,7 +31,7 @@ func TestSealReadsBack(t *testing.T) {
 			if err := damage(l, append([]byte(nil), raws[0]...)); err != nil {
 				t.Fatal(err)
 			}
-			cut(t, l, 1, 50)
+			rotate(t, l, 1, 50)
 			if err := l.Flush(); !errors.Is(err, storage.ErrCorrupt) || failed != 1 {
 				t.Errorf("sealed with %v, %d reports; want ErrCorrupt", err, failed)
 			}

@@ -133,9 +133,9 @@ func (l *Log) receive(dir string, want ListedSegment) *Receiver {
 var ErrOtherSource = errors.New("a part of the segment was received from another node, whose files differ")
 
 // Begin checks the other node's file SEALED and the free disk space. If a part of the segment was received from a node
-// with different files, Begin returns ErrOtherSource, or deletes that part if anew is true. Other errors wrap
+// with different files, Begin returns ErrOtherSource, or deletes that part if restart is true. Other errors wrap
 // ErrWrongSegment or come from the disk.
-func (r *Receiver) Begin(sealed []byte, anew bool) error {
+func (r *Receiver) Begin(sealed []byte, restart bool) error {
 	m, err := parseManifest(sealed)
 	switch {
 	case err != nil:
@@ -147,7 +147,7 @@ func (r *Receiver) Begin(sealed []byte, anew bool) error {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 	had, err := os.ReadFile(filepath.Join(r.dir, sourceFile))
-	if err == nil && !bytes.Equal(had, sealed) && !anew {
+	if err == nil && !bytes.Equal(had, sealed) && !restart {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), ErrOtherSource)
 	}
 	if err != nil || !bytes.Equal(had, sealed) {

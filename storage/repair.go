@@ -62,7 +62,7 @@ func (l *Log) Repairs(li *Listing) (list []*Repair) {
 	}
 	missingRanges := len(l.repairs.known()) > 0
 	own := l.sealedSegments()
-	for _, p := range plan.Pairs(cutsOf(own), cutsListed(li.Segments)) {
+	for _, p := range plan.Pairs(numbersOf(own), numbersListed(li.Segments)) {
 		r := &Repair{log: l, own: own[p.From:p.To], want: li.Segments[p.OtherFrom:p.OtherTo]}
 		n := len(r.want)
 		if n > 0 && r.want[n-1].Last <= h.Number && (r.damaged() || missingRanges && r.fillsGap()) {
@@ -78,18 +78,18 @@ func (l *Log) sealedSegments() []*segment {
 	return list[:sort.Search(len(list), func(i int) bool { return list[i].manifest.Load() == nil })]
 }
 
-func cutsOf(list []*segment) (cuts []plan.Cuts) {
+func numbersOf(list []*segment) (numbers []plan.Numbers) {
 	for _, s := range list {
-		cuts = append(cuts, plan.Cuts{First: s.first, Last: s.last, Generation: s.generation})
+		numbers = append(numbers, plan.Numbers{First: s.first, Last: s.last, Generation: s.generation})
 	}
-	return cuts
+	return numbers
 }
 
-func cutsListed(list []ListedSegment) (cuts []plan.Cuts) {
+func numbersListed(list []ListedSegment) (numbers []plan.Numbers) {
 	for i := range list {
-		cuts = append(cuts, plan.Cuts{First: list[i].First, Last: list[i].Last})
+		numbers = append(numbers, plan.Numbers{First: list[i].First, Last: list[i].Last})
 	}
-	return cuts
+	return numbers
 }
 
 // damaged reports whether one of the segments to be replaced is damaged.
@@ -175,14 +175,14 @@ func (r *Repair) sameLog(list []*Manifest) error {
 		own := s.manifest.Load()
 		for _, m := range list {
 			switch {
-			case m.Last == s.last && (m.Cut.Index != own.Cut.Index || m.Cut.Term != own.Cut.Term),
+			case m.Last == s.last && (m.End.Index != own.End.Index || m.End.Term != own.End.Term),
 				m.First == s.first && m.From != own.From,
-				m.First == s.last+1 && m.From != own.Cut.Index+1,
-				m.Last+1 == s.first && m.Cut.Index+1 != own.From,
-				m.Last < s.first && m.Cut.Index >= own.From,
-				s.last < m.First && own.Cut.Index >= m.From:
+				m.First == s.last+1 && m.From != own.End.Index+1,
+				m.Last+1 == s.first && m.End.Index+1 != own.From,
+				m.Last < s.first && m.End.Index >= own.From,
+				s.last < m.First && own.End.Index >= m.From:
 				return fmt.Errorf("segment %d-%d, entries %d to %d of term %d, beside %s here, entries %d to %d of term %d: %w",
-					m.First, m.Last, m.From, m.Cut.Index, m.Cut.Term, s.name(), own.From, own.Cut.Index, own.Cut.Term,
+					m.First, m.Last, m.From, m.End.Index, m.End.Term, s.name(), own.From, own.End.Index, own.End.Term,
 					ErrSegmentsDiffer)
 			}
 		}
@@ -220,7 +220,7 @@ func (r *Repair) sameCheckpoint(list []*Manifest) error {
 			return fmt.Errorf("segment %s: its checkpoint is needed, but the other node does not have it: %w", s.name(),
 				ErrRepairIncomplete)
 		case i >= 0 && own.Chunks > 0 && list[i].Chunks > 0 && list[i].ChunkSum != own.ChunkSum:
-			return fmt.Errorf("segment %s: the states as of entry %d differ: %w", s.name(), own.Cut.Index,
+			return fmt.Errorf("segment %s: the states as of entry %d differ: %w", s.name(), own.End.Index,
 				ErrSegmentsDiffer)
 		}
 	}
@@ -243,8 +243,8 @@ func (r *Repair) hasAll(list []*Manifest) error {
 					spans = append(spans, plan.Span{Base: int64(o.Base), Next: int64(o.Next)})
 				}
 			}
-			if hole, _, missing := plan.Hole(int64(max(low, e.Base)), int64(e.Next), spans, plan.Span{}); missing {
-				short = fmt.Errorf("partition %d, records %d to %d: %w", e.Partition, hole.Base, hole.Next-1,
+			if gap, _, missing := plan.MissingRange(int64(max(low, e.Base)), int64(e.Next), spans, plan.Span{}); missing {
+				short = fmt.Errorf("partition %d, records %d to %d: %w", e.Partition, gap.Base, gap.Next-1,
 					ErrRepairIncomplete)
 			}
 		})
@@ -322,7 +322,7 @@ func (r *Repair) Swap() error {
 func (r *Repair) swap(list []*Manifest) error {
 	l := r.log
 	news := r.replacements(list)
-	crossing := len(r.own) > 0 && !plan.Nested(cutsOf(r.own), cutsOf(news))
+	crossing := len(r.own) > 0 && !plan.Nested(numbersOf(r.own), numbersOf(news))
 	move := func() error { return failpoint.Step("repair.move", func() error { return r.move(news) }) }
 	if crossing { // a start could not resolve this overlap, so delete the old segments first
 		for _, s := range news {

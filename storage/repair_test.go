@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// replicas are two logs with the same six segments, cut at the same entries.
+// replicas are two logs with the same six segments, rotated at the same entries.
 type replicas struct {
 	t     *testing.T
 	dir   string // of own
@@ -254,7 +254,7 @@ func readersOf(t *testing.T, l *storage.Log) (end func()) {
 	}
 }
 
-// TestRepairMerged: the logs have merged in different ways. What covers the damaged cuts on the other one comes, and
+// TestRepairMerged: the logs have merged in different ways. What covers the damaged numbers on the other one comes, and
 // takes whole segments along.
 func TestRepairMerged(t *testing.T) {
 	lane.Slow(t)
@@ -271,7 +271,7 @@ func TestRepairMerged(t *testing.T) {
 			damaged: "0000000001-0000000003", want: "1-3.1 4-4 5-5 6-6"},
 		"crossing": {own: [][2]uint64{{1, 2}, {3, 4}}, other: [][2]uint64{{2, 3}},
 			damaged: "0000000003-0000000004", want: "1-1 2-3 4-4 5-5 6-6"},
-		"the other wrote it anew": {other: [][2]uint64{{2, 2}}, damaged: "0000000002-0000000002",
+		"the other wrote it again": {other: [][2]uint64{{2, 2}}, damaged: "0000000002-0000000002",
 			want: "1-1 2-2.1 3-3 4-4 5-5 6-6"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -295,7 +295,7 @@ func TestRepairMerged(t *testing.T) {
 	}
 }
 
-// TestRepairMissing: folders are gone, or set aside at the start. The holes are found, and filled.
+// TestRepairMissing: folders are gone, or quarantined at the start. The gaps are found, and filled.
 func TestRepairMissing(t *testing.T) {
 	for name, harm := range map[string]func(dir string) error{
 		"no folder": os.RemoveAll,
@@ -348,10 +348,10 @@ func TestRepairRefused(t *testing.T) {
 	}{
 		"other batches": {func(t *testing.T, l *storage.Log) { segmentsOf(t, l, 6, 10, 501, 1) },
 			storage.ErrSegmentsDiffer},
-		"other cuts": {func(t *testing.T, l *storage.Log) {
+		"other numbers": {func(t *testing.T, l *storage.Log) {
 			for i := range 6 {
 				fill(t, l, 1, 10, 500)
-				n := uint64(i + 1) // the same records and state, cut an entry later
+				n := uint64(i + 1) // the same records and state, rotated an entry later
 				if err := l.Rotate(storage.Rotation{Number: n, Point: storage.LogPosition{Index: 100*n + 1, Term: 3,
 					Meta: []byte("members")}, Checkpoint: chunks("state at", fmt.Sprint(100*n))}); err != nil {
 					t.Fatal(err)
@@ -427,7 +427,7 @@ func TestRepairHeld(t *testing.T) {
 	if _, err := io.Copy(io.Discard, e); err != nil {
 		t.Error(err)
 	}
-	tidy(t, r.own)
+	compact(t, r.own)
 	r.right("1-2 3-3 4-4.1 5-5.1 6-6")
 }
 
@@ -497,7 +497,7 @@ func TestC03RepairSteps(t *testing.T) {
 func TestInstallKeepsExport(t *testing.T) {
 	r := newReplicas(t)
 	fill(t, r.other, 1, 10, 500)
-	cut(t, r.other, 7, 700)
+	rotate(t, r.other, 7, 700)
 	flush(t, r.other)
 	r.other.Trim(1, 35)
 	if err := r.other.MergeRun(t.Context(), 1, 3); err != nil {
@@ -549,7 +549,7 @@ func TestInstallKeepsExport(t *testing.T) {
 		t.Errorf("the export that was open before: %v", err)
 	}
 	e.Close()
-	tidy(t, r.own)
+	compact(t, r.own)
 	for _, name := range []string{"0000000001-0000000001", "0000000002-0000000002", "0000000003-0000000003"} {
 		if _, err := os.Lstat(filepath.Join(r.dir, "segments", name)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("segment %s is still there: %v", name, err)

@@ -27,7 +27,7 @@ func segmentsOf(t testing.TB, l *storage.Log, n, batches, body int,
 		for _, p := range partitions {
 			want[p] = append(want[p], fill(t, l, p, batches, body)...)
 		}
-		cut(t, l, uint64(i+1), uint64(100*(i+1)))
+		rotate(t, l, uint64(i+1), uint64(100*(i+1)))
 		flush(t, l)
 	}
 	return want
@@ -47,12 +47,12 @@ func TestDeadSegmentsGo(t *testing.T) {
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	segmentsOf(t, l, 5, 10, 500, 1, 2)
 	l.Trim(1, 100)
-	tidy(t, l)
+	compact(t, l)
 	if err := l.CheckCoverage(2, 0, 100); err != nil {
 		t.Errorf("a segment went although partition 2 is readable: %v", err)
 	}
 	l.DropPartition(2)
-	tidy(t, l)
+	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000004-0000000004 0000000005-0000000005 0000000006-0000000006]" {
 		t.Errorf("segments %s", got)
 	}
@@ -68,7 +68,7 @@ func TestDeadSegmentsGo(t *testing.T) {
 	}
 }
 
-func tidy(t testing.TB, l *storage.Log) {
+func compact(t testing.TB, l *storage.Log) {
 	t.Helper()
 	if err := l.Compact(t.Context()); err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestMerge(t *testing.T) {
 	l.Trim(1, 150)
 	l.Trim(2, 7) // in the middle of a batch: the batch stays whole
 	l.Trim(3, 240)
-	tidy(t, l)
+	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000004 0000000005-0000000005 0000000006-0000000006 "+
 		"0000000007-0000000007]" {
 		t.Errorf("segments %s", got)
@@ -103,7 +103,7 @@ func TestMerge(t *testing.T) {
 	}
 	check(l)
 	l.Trim(2, 130)
-	tidy(t, l)
+	compact(t, l)
 	if got := names(l)[0]; got != "0000000001-0000000004.1" {
 		t.Errorf("segments %s", got)
 	}
@@ -127,7 +127,7 @@ func TestMerge(t *testing.T) {
 func TestMergeSmall(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})
 	want := segmentsOf(t, l, 12, 2, 100, 1, 2)
-	tidy(t, l)
+	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000010 0000000011-0000000011 0000000012-0000000012 "+
 		"0000000013-0000000013]" {
 		t.Errorf("segments %s", got)
@@ -170,7 +170,7 @@ func TestMergeFaults(t *testing.T) {
 				if got, err := readAll(l, 1, 53); err != nil || !bytes.Equal(got, bytes.Join(want[1][26:], nil)) {
 					t.Errorf("%d bytes, %v", len(got), err)
 				}
-				tidy(t, l)
+				compact(t, l)
 				if got, err := readAll(l, 1, 53); err != nil || !bytes.Equal(got, bytes.Join(want[1][26:], nil)) {
 					t.Errorf("after the repeat: %d bytes, %v", len(got), err)
 				}
@@ -192,7 +192,7 @@ func TestLows(t *testing.T) {
 			case 0:
 				flush(t, l)
 			case 1:
-				cut(t, l, number, number*10)
+				rotate(t, l, number, number*10)
 				flush(t, l)
 				number++
 			default:
@@ -241,8 +241,8 @@ func TestLows(t *testing.T) {
 	}
 }
 
-// TestReadersDuringRetention reads at random while segments are cut, trimmed, merged and deleted: every read is right,
-// or says that the offset was trimmed.
+// TestReadersDuringRetention reads at random while segments are rotated, trimmed, merged and deleted: every read is
+// right, or says that the offset was trimmed.
 func TestReadersDuringRetention(t *testing.T) {
 	lane.Slow(t)
 	l := open(t, storage.Options{TailBytes: 100_000})
@@ -277,7 +277,7 @@ func TestReadersDuringRetention(t *testing.T) {
 				l.Trim(p+1, l.NextOffset(p+1)-topic.Offset(20*(p+1)))
 			}
 		}
-		cut(t, l, i+1, (i+1)*10)
+		rotate(t, l, i+1, (i+1)*10)
 		if err := l.WaitSealed(t.Context(), i+1); err != nil {
 			t.Fatal(err)
 		}
@@ -305,7 +305,7 @@ func TestMergePassesDamage(t *testing.T) {
 		if i == 2 {
 			fill(t, l, 3, 100, 5000)
 		}
-		cut(t, l, uint64(i+1), uint64(100*(i+1)))
+		rotate(t, l, uint64(i+1), uint64(100*(i+1)))
 		flush(t, l)
 	}
 	name := filepath.Join(dir, "segments", "0000000001-0000000001", "000001.vlog")
@@ -322,7 +322,7 @@ func TestMergePassesDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.Trim(1, l.NextOffset(1))
-	tidy(t, l)
+	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000001 0000000002-0000000002 0000000003-0000000003 "+
 		"0000000004-0000000005 0000000006-0000000006 0000000007-0000000007 0000000008-0000000008]" {
 		t.Errorf("segments %s", got)

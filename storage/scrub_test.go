@@ -68,7 +68,7 @@ func running(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 }
 
 // TestScrubSchedule: each sealed segment is read again once an interval, damage is found and said once, and a restart
-// neither begins anew nor forgets.
+// neither begins again nor forgets.
 func TestScrubSchedule(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -341,7 +341,7 @@ func TestDamagedStays(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st := l.Status(); st[0].Name != second || st[0].Error == "" {
-		t.Errorf("after tidying: %+v", st[0])
+		t.Errorf("after compaction: %+v", st[0])
 	}
 	l.Trim(1, 2*perSegment)
 	if err := l.Compact(t.Context()); err != nil {

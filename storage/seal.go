@@ -27,9 +27,9 @@ type Rotation struct {
 
 // sealing is a segment that is about to be sealed.
 type sealing struct {
-	builder *builder
-	cut     Rotation
-	from    uint64 // raft index of its first entry
+	builder  *builder
+	rotation Rotation
+	from     uint64 // raft index of its first entry
 }
 
 // closeTimeout limits Badger's Close, which never returns after a persistent I/O error.
@@ -40,7 +40,7 @@ const closeTimeout = 30 * time.Second
 // need disk space.
 func (l *Log) seal(s sealing, until untilRoom) error {
 	b := s.builder
-	m := &Manifest{First: b.seg.first, Last: b.seg.last, Cut: s.cut.Point, From: s.from}
+	m := &Manifest{First: b.seg.first, Last: b.seg.last, End: s.rotation.Point, From: s.from}
 	start := time.Now()
 	var err error
 	step := func(name string, do func() error) {
@@ -49,7 +49,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 		}
 	}
 	step("seal.checkpoint", func() (err error) {
-		m.Chunks, m.ChunkSum, err = b.writeCheckpoint(s.cut.Checkpoint, until)
+		m.Chunks, m.ChunkSum, err = b.writeCheckpoint(s.rotation.Checkpoint, until)
 		return err
 	})
 	b.describe(m)
@@ -72,7 +72,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	l.scrub.wake()
 	took := time.Since(start)
 	l.metrics.sealed(m, took)
-	l.options.Logger.Info("segment sealed", "segment", filepath.Base(b.seg.dir), "index", m.Cut.Index, "bytes",
+	l.options.Logger.Info("segment sealed", "segment", filepath.Base(b.seg.dir), "index", m.End.Index, "bytes",
 		m.Contents.Bytes, "batches", m.Contents.Batches, "partitions", len(m.Extents), "took",
 		took.Round(time.Millisecond))
 	return nil

@@ -29,8 +29,8 @@ func chunks(words ...string) iter.Seq[[]byte] {
 	}
 }
 
-// cut ends segment n behind an entry.
-func cut(t testing.TB, l *storage.Log, n, index uint64) {
+// rotate ends segment n behind an entry.
+func rotate(t testing.TB, l *storage.Log, n, index uint64) {
 	t.Helper()
 	c := storage.Rotation{Number: n, Point: storage.LogPosition{Index: index, Term: 3, Meta: []byte("members")},
 		Checkpoint: chunks("state at", fmt.Sprint(index))}
@@ -76,10 +76,10 @@ func sealedDir(t testing.TB, dir string) (want map[topic.PartitionID][]byte) {
 	}
 	add(1, 30, 5000)
 	add(2, 10, 300)
-	cut(t, l, 1, 100)
+	rotate(t, l, 1, 100)
 	add(1, 20, 400)
 	add(3, 5, 100_000)
-	cut(t, l, 2, 200)
+	rotate(t, l, 2, 200)
 	flush(t, l)
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestSealedSurvivesRestart(t *testing.T) {
 	}
 	place(t, l)
 	want[1] = append(want[1], bytes.Join(fill(t, l, 1, 3, 50), nil)...)
-	cut(t, l, 3, 300)
+	rotate(t, l, 3, 300)
 	flush(t, l)
 	if len(heads) != 1 || heads[0].Number != 3 || heads[0].From != 201 {
 		t.Errorf("sealed: %+v", heads)
@@ -137,7 +137,7 @@ func TestSealedSurvivesRestart(t *testing.T) {
 	}
 }
 
-// sealSteps are the persistent steps between a cut and a sealed segment.
+// sealSteps are the persistent steps between a rotation and a sealed segment.
 var sealSteps = []string{"seal.checkpoint", "seal.close", "seal.table", "seal.sync", "seal.verify", "seal.manifest",
 	"file.sync", "seal.rename", "seal.syncdir"}
 
@@ -158,7 +158,7 @@ func TestSealFaults(t *testing.T) {
 					t.Fatal(err)
 				}
 				want := bytes.Join(fill(t, l, 1, 10, 900), nil)
-				cut(t, l, 1, 50)
+				rotate(t, l, 1, 50)
 				failpoint.Arm(step, action, 1)
 				err = l.Flush()
 				failpoint.Disarm()
@@ -180,7 +180,7 @@ func TestSealFaults(t *testing.T) {
 					}
 				} else {
 					fill(t, l, 1, 10, 900)
-					cut(t, l, 1, 50)
+					rotate(t, l, 1, 50)
 					flush(t, l)
 				}
 				if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, want) {
@@ -283,9 +283,9 @@ func rightOrError(t *testing.T, dir string, want map[topic.PartitionID][]byte, w
 	return all
 }
 
-// TestDamagedHeadIsSetAside: a SEALED that cannot be read is moved away, not deleted, and the segment before is the
+// TestDamagedHeadIsQuarantined: a SEALED that cannot be read is moved away, not deleted, and the segment before is the
 // head again.
-func TestDamagedHeadIsSetAside(t *testing.T) {
+func TestDamagedHeadIsQuarantined(t *testing.T) {
 	dir := t.TempDir()
 	sealedDir(t, dir)
 	name := filepath.Join(dir, "segments", "0000000002-0000000002")
@@ -334,7 +334,7 @@ func listing(t *testing.T, dir string) string {
 	return b.String()
 }
 
-// TestMissingSegment: a segment that is gone is a hole, and the place that misses it is named.
+// TestMissingSegment: a segment that is gone is a gap, and the place that misses it is named.
 func TestMissingSegment(t *testing.T) {
 	dir := t.TempDir()
 	sealedDir(t, dir)

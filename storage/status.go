@@ -74,7 +74,7 @@ func (s *segment) status() SegmentStatus {
 		st.Files = filesNow(s.dir)
 		return st
 	}
-	st.State, st.From, st.Index, st.Contents, st.Extents, st.Files = StateSealed, m.From, m.Cut.Index, m.Contents,
+	st.State, st.From, st.Index, st.Contents, st.Extents, st.Files = StateSealed, m.From, m.End.Index, m.Contents,
 		m.Extents, m.Files
 	return st
 }

@@ -90,7 +90,7 @@ func TestD07TableWithoutBlocks(t *testing.T) {
 		synctest.Wait()
 		failpoint.Arm("seal.close", failpoint.Hang, 1)
 		failpoint.Arm("seal.table", failpoint.Hang, 1)
-		cut(t, l, 1, 100)
+		rotate(t, l, 1, 100)
 		synctest.Wait() // the next segment is open: sealing holds a lock that opening needs
 		failpoint.Release()
 		synctest.Wait()
@@ -127,7 +127,7 @@ func TestSmallValues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	cut(t, l, 1, 100)
+	rotate(t, l, 1, 100)
 	if err := l.WaitSealed(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}

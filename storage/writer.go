@@ -101,8 +101,8 @@ func (l *Log) writeQueued(ctx context.Context) error {
 	for ctx.Err() == nil {
 		c := l.queue.take()
 		switch {
-		case c.cut != nil:
-			if err := l.rotate(ctx, c.cut); err != nil {
+		case c.rotation != nil:
+			if err := l.rotate(ctx, c.rotation); err != nil {
 				return err
 			}
 		case len(c.batches) == 0:
@@ -158,7 +158,7 @@ func byPartition(batches []Batch) []Batch {
 }
 
 // rotate passes the active segment to sealLoop and activates the next one.
-func (l *Log) rotate(ctx context.Context, cut *queuedCut) error {
+func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 	var next *builder
 	err := l.until(ctx)(func() (err error) { next, err = l.next.take(); return err })
 	if err != nil {
@@ -174,7 +174,7 @@ func (l *Log) rotate(ctx context.Context, cut *queuedCut) error {
 		return err
 	}
 	select {
-	case l.sealing <- sealing{builder: old, cut: cut.Rotation, from: cut.from}:
+	case l.sealing <- sealing{builder: old, rotation: rotation.Rotation, from: rotation.from}:
 	case <-ctx.Done():
 		old.releaseSpace()
 	}
@@ -221,7 +221,7 @@ func (l *Log) until(ctx context.Context) untilRoom {
 			}
 		}
 		if err == nil {
-			l.options.Logger.Info("writing goes on")
+			l.options.Logger.Info("writing has resumed")
 		}
 		return err
 	}

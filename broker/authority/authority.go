@@ -1,9 +1,8 @@
-// Package authority knows which policy and revocation list a node judges its clients by, and whether both are recent
-// enough to serve clients at all.
+// Package authority holds the policy and the revocation list that are in force on a node, and knows whether they are
+// recent enough to serve clients.
 //
-// A node judges by what it has applied, and that may be old: it was stopped, paused or cut off, or it lags. So it asks
-// the leader again and again whether something newer is in force, and serves clients only while the last "no" is recent
-// (docs/decisions/0205).
+// A node's copies are old if it was stopped, paused or partitioned, or if it lags. So it regularly confirms their
+// versions with the leader, and serves clients only while the last confirmation is recent (docs/decisions/0205).
 package authority
 
 import (
@@ -39,8 +38,8 @@ type Options struct {
 	Identity *identity.Source // gets the revocation list
 	Logger   *slog.Logger
 
-	// Revoked is called when the revocation list has changed. It ends the connections of those who are on it. Only
-	// when it has returned does Version name the new list.
+	// Revoked is called when the revocation list has changed, to end the connections of revoked clients. Version
+	// reports the new list only after it has returned.
 	Revoked func()
 
 	// Compiled is called with a new policy just before it is put in force.
@@ -53,7 +52,7 @@ type Options struct {
 	Restored func()
 }
 
-// Authority is what a node judges its clients by. Its methods may be called by many goroutines.
+// Authority holds the policy and the revocation list in force. It is safe for concurrent use.
 type Authority struct {
 	options Options
 	policy  atomic.Pointer[policy.Policy]
@@ -87,7 +86,7 @@ func (a *Authority) PolicyError() error {
 	return nil
 }
 
-// Version is what this node judges requests by. Read it before a request is judged.
+// Version returns the versions in force. Read it before you authorise a request.
 func (a *Authority) Version() cluster.AuthVersion {
 	return cluster.AuthVersion{Policy: a.Policy().Version(), Revocations: a.revoked.Load()}
 }
@@ -160,5 +159,5 @@ func (a *Authority) confirm(at time.Time) {
 	}
 }
 
-// Expire makes the last confirmation worthless: the node serves nobody before the next one.
+// Expire discards the last confirmation. The node serves no clients until the next one.
 func (a *Authority) Expire() { a.confirmed.Store(nil) }

@@ -49,7 +49,7 @@ func (c *Client) Request(id uint64, m *protocol.Request) error {
 // request returns nil once a responder has the request.
 func (c *Client) request(id uint64, m *protocol.Request) *request.Error {
 	c.router.node.Authority.CatchUp()
-	judged := c.router.node.Authority.Version()
+	authVersion := c.router.node.Authority.Version()
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
 		return request.From(c.router.node.Logger, err)
@@ -69,7 +69,7 @@ func (c *Client) request(id uint64, m *protocol.Request) *request.Error {
 	}
 	began := time.Now()
 	q := &pendingRequest{topic: name, until: began.Add(timeout), publisher: string(c.caller.Peer.Principal),
-		spki: c.caller.Peer.SPKI[:], judged: judged, record: m.Record}
+		spki: c.caller.Peer.SPKI[:], authVersion: authVersion, record: m.Record}
 	q.done = func(r *protocol.Reply, fail *request.Error) {
 		c.releaseRequest()
 		c.reply(id, name, r, fail)

@@ -14,16 +14,15 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Every node opens a link to every other one for the requests of its clients. The other end tells which patterns have
-// responders there, first all, then what changes, and answers requests. So what is known of a node lasts exactly as
-// long as the link to it.
+// Every node opens a link to every other node for the requests of its clients. The other node announces the patterns of
+// its responders and their changes, and answers requests. The announcements are dropped when the link ends.
 
 const (
-	peersInterval  = time.Second // between two looks for new nodes
+	peersInterval  = time.Second // interval of the check for new nodes
 	redialPauseMin = 100 * time.Millisecond
 	redialPauseMax = 30 * time.Second
 
-	// nodeLinkBytes is how much may wait to be sent to a node. Beyond it, nobody asks the node, and large answers are
+	// nodeLinkBytes limits the bytes queued for a node. Beyond it the node gets no requests, and large answers are
 	// dropped.
 	nodeLinkBytes = 8 << 20
 )
@@ -153,7 +152,7 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *request.Error) *reques
 	rt.mu.Unlock()
 	w := rt.awaitReply(q)
 	link.Request(&protocol.PeerCall{Topic: string(q.topic), TimeoutMs: q.timeoutMs(), Publisher: q.publisher,
-		SPKI: q.spki, PolicyVer: q.judged.Policy, RevocationVer: q.judged.Revocations, Record: q.record},
+		SPKI: q.spki, PolicyVer: q.authVersion.Policy, RevocationVer: q.authVersion.Revocations, Record: q.record},
 		func(m protocol.Message, err error) {
 			rt.mu.Lock()
 			rt.peerResponders.Done(entry)

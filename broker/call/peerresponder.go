@@ -73,15 +73,15 @@ func (l *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 		return err
 	}
 	l.router.node.Authority.CatchUp()
-	judged := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
-	if judged != l.router.node.Authority.Version() {
+	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
+	if authVersion != l.router.node.Authority.Version() {
 		l.answer(id, nil, &request.Error{Code: protocol.CodeStale, Outcome: protocol.OutcomeRejected,
 			Text: "the nodes do not have the same policy and revocations yet; try again"})
 		return nil
 	}
 	timeout := min(time.Duration(m.TimeoutMs)*time.Millisecond, requestTimeoutMax)
 	fail := l.router.assign(&pendingRequest{topic: name, until: time.Now().Add(timeout), publisher: m.Publisher,
-		spki: m.SPKI, judged: judged, record: m.Record,
+		spki: m.SPKI, authVersion: authVersion, record: m.Record,
 		done: func(r *protocol.Reply, fail *request.Error) { l.answer(id, r, fail) }})
 	if fail != nil {
 		l.answer(id, nil, fail)

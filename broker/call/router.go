@@ -41,12 +41,12 @@ func NewRouter(n *session.Node) *Router {
 
 // pendingRequest is a request on its way to a responder.
 type pendingRequest struct {
-	topic     topic.Name
-	until     time.Time
-	publisher string
-	spki      []byte
-	judged    cluster.AuthVersion // by what the publisher may ask
-	record    []byte              // nobody keeps it
+	topic       topic.Name
+	until       time.Time
+	publisher   string
+	spki        []byte
+	authVersion cluster.AuthVersion // by what the publisher may ask
+	record      []byte              // nobody keeps it
 	// done gets the answer, once, or why there is none. It must not block.
 	done func(*protocol.Reply, *request.Error)
 }
@@ -103,7 +103,7 @@ func (rt *Router) assign(q *pendingRequest) *request.Error {
 	c.lastCall++
 	c.assigned[c.lastCall] = assignedRequest{rt.awaitReply(q), entry}
 	c.caller.Output.Push(&protocol.Call{Sub: r.sub, Call: c.lastCall, Topic: string(q.topic), TimeoutMs: q.timeoutMs(),
-		Publisher: q.publisher, SPKI: q.spki, PolicyVer: q.judged.Policy, Record: q.record}, 0)
+		Publisher: q.publisher, SPKI: q.spki, PolicyVer: q.authVersion.Policy, Record: q.record}, 0)
 	return nil
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Whoever revokes a misspelt identity must hear of it: nothing else shows that a thief reads on. So each node
-// remembers whom it has seen since it started, and the one that takes the revocation asks the others.
+// Revoking a misspelt identity has no effect, so the admin needs a warning. Each node remembers the identities that it
+// has seen since its start, and the node that handles a revocation asks the others.
 
 const seenMax = 200_000 // remembered, 8 bytes each; beyond it the node cannot say any more
 

@@ -6,11 +6,11 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// looks is how many that could answer are compared for each pattern that matches. The least busy of a few is nearly as
-// good as the least busy of all, and a topic with thousands of responders costs no more than one with eight.
+// looks is how many responders are compared for each matching pattern. The least busy of a few is nearly as good as the
+// least busy of all, and thousands of responders cost no more than eight.
 const looks = 8
 
-// Entry is a place in a table: someone who answers the requests on the topics of a pattern.
+// Entry is a responder for the topics of a pattern.
 type Entry[W any] struct {
 	Who     W
 	Pattern topic.Pattern
@@ -21,7 +21,7 @@ type Entry[W any] struct {
 	at   int    // its place in branch.entries
 }
 
-// Table finds who answers a request. The zero value is ready; it is for one goroutine at a time.
+// Table finds the responder for a request. The zero value is ready. It is not safe for concurrent use.
 type Table[W any] struct {
 	root  branch[W]
 	turns uint64
@@ -31,7 +31,7 @@ type Table[W any] struct {
 type branch[W any] struct {
 	next    map[string]*branch[W]
 	entries []*Entry[W] // of the pattern that ends here
-	from    int         // where the next look begins
+	from    int         // where the next comparison begins
 }
 
 // Add takes an entry in, and says whether its pattern is new.
@@ -53,8 +53,8 @@ func (t *Table[W]) Add(e *Entry[W]) (first bool) {
 	return len(b.entries) == 1
 }
 
-// Remove takes an entry out that is in, and says whether it was the last of its pattern. What it has in hand may still
-// be given to Done.
+// Remove removes an entry of the table, and reports whether it was the last of its pattern. Done may still be called
+// for its open requests.
 func (t *Table[W]) Remove(e *Entry[W]) (last bool) {
 	return t.root.remove(e, strings.Split(e.Pattern.String(), "."))
 }
@@ -100,7 +100,7 @@ func (b *branch[W]) all(list []*Entry[W]) []*Entry[W] {
 	return list
 }
 
-// Standing is what the owner of a table knows of someone who could get a request.
+// Standing says whether a responder can take a request.
 type Standing uint8
 
 // Standings.

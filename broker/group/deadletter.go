@@ -115,7 +115,7 @@ func (w *deadLetterWriter) address(s *state.Settlement) {
 			HeaderCount: len(raw), Records: 1, Bytes: len(raw)})
 	}
 	if err != nil {
-		w.options.Logger.Error("a dead record is put aside: it cannot be read", "group", w.group.Name, "topic", part.Topic,
+		w.options.Logger.Error("a dead record is parked: it cannot be read", "group", w.group.Name, "topic", part.Topic,
 			"partition", part.Index, "offset", s.Offset, "error", err)
 		return
 	}

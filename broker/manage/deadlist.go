@@ -102,7 +102,7 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 	case letters:
 		return p.letters(&part, cur, max(from, cur.AckFloor))
 	}
-	for at, aside := range cur.ParkedFrom(from) {
+	for at, parked := range cur.ParkedFrom(from) {
 		if p.full() {
 			return p.stop(id, at), nil
 		}
@@ -113,7 +113,7 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 			return false, err
 		}
 		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, ID: uint64(id), Offset: int64(at),
-			Attempts: aside.Count, TimeMs: aside.AtMs, Reason: aside.Reason,
+			Attempts: parked.Count, TimeMs: parked.AtMs, Reason: parked.Reason,
 			PublishedMs: b.TimeMs, Publisher: b.Publisher, SPKI: slices.Clone(b.SPKI[:])}, raw)
 	}
 	return false, nil
@@ -161,7 +161,7 @@ func (p *deadLetterPage) letter(part *state.Partition, b *batch.Batch) {
 		Publisher: o.Publisher, SPKI: slices.Clone(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
 		DeadLetterID: uint64(part.ID), DeadLetterOffset: int64(b.BaseOffset)}
 	t, ok := p.view.Topic(topic.Name(o.Topic))
-	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else it was made anew since
+	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
 		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low {
 			r.ID = uint64(from.ID)
 		}

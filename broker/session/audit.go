@@ -50,7 +50,7 @@ const (
 	LoggedNever // it only reads
 )
 
-// decide is the decision behind a request that went through.
+// decide returns the policy's decision on a request.
 func (c *Caller) decide(r Right, m protocol.Message) policy.Decision {
 	if !r.Needed {
 		return policy.Decision{Version: c.Node.Authority.Policy().Version()}

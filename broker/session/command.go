@@ -12,11 +12,11 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// StaleTries is how often a request is judged, if the leader has a newer policy each time.
+// StaleTries is how often a request is tried while the leader has a newer policy.
 const StaleTries = 3
 
-// Do sends a command to the leader and waits for its result, and until this node has applied it, too. So the caller
-// sees the change in everything it asks next. j is the version by which the request was judged.
+// Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
+// change. j is the version under which the request was authorised.
 func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *request.Error) {
 	r, index, err := c.Node.Replica.SubmitAndWait(c.ctx, j, cmd)
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
@@ -40,8 +40,8 @@ func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *r
 // afterTimeout is how long a request waits for an index that the client has seen, or for the read index.
 const afterTimeout = 5 * time.Second
 
-// After waits until this node has applied what the client has seen elsewhere, or everything that was acknowledged
-// before it asked, and judges by it.
+// After waits until this node has applied an index, and puts the policy of that index in force. For AfterLinearizable
+// it waits for everything that was acknowledged before the call.
 func (c *Caller) After(index uint64) *request.Error {
 	if index == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (c *Caller) After(index uint64) *request.Error {
 	return nil
 }
 
-// unconfirmed is the answer to a linearizable read when nobody can say what is the latest.
+// unconfirmed is the answer to a linearizable read when no leader has confirmed the read index.
 func (n *Node) unconfirmed(err error) *request.Error {
 	switch {
 	case errors.Is(err, cluster.ErrShutdown):

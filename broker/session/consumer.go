@@ -46,7 +46,7 @@ type consumer struct {
 	leases     []pendingLease        // Guarded by mu. Not sent; no more records than the window.
 	held       rows.Rows[heldRecord] // Guarded by mu.
 	pending    []*pendingSettlement  // Guarded by mu. Without an answer.
-	// Guarded by mu. The client goes, and has said what is in the hands of its program:
+	// Guarded by mu. The client is leaving, and has listed the records that its program got:
 	leaving       bool
 	heldByProgram []protocol.HeldRecord
 	settleAfter   time.Time      // Guarded by mu. Earliest time to send settlements again.

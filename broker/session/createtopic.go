@@ -10,8 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Whoever calls it has checked a
-// right to use the topic.
+// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check a right on the topic first.
 func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (state.Result, uint64, *request.Error) {
 	spec, ok := c.Node.Authority.Policy().AutoCreate(name)
 	if !ok {
@@ -25,7 +24,7 @@ func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (state.Resul
 	return r, index, fail
 }
 
-// CreateTopic creates a topic. Whoever calls it has checked the right to do so.
+// CreateTopic creates a topic. Check the right first.
 func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
 	uint64, *request.Error) {
 	lim := &c.Node.Limits

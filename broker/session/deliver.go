@@ -20,7 +20,7 @@ func (s *subscription) start(id uint64) {
 			protocol.Assignment{Topic: string(key.name), Partition: key.partition, Incarnation: uint64(key.incarnation),
 				Start: int64(cur.next), End: int64(c.Node.Store.NextOffset(cur.id))})
 	}
-	answer.Applied = c.Node.Replica.View().Applied() // after the ends: who asks another node for it finds them there
+	answer.Applied = c.Node.Replica.View().Applied() // read last, so that the index covers the ends
 	c.Output.Push(answer, id)
 	for _, p := range s.staleCursors {
 		c.Output.Push(&protocol.Event{Type: protocol.EventRecreated, Sub: s.id, Topic: p.Topic, Partition: p.Partition,
@@ -169,7 +169,7 @@ func (s *subscription) leave(cur *cursor) {
 		Text: "the topic was deleted"}, 0)
 }
 
-// refresh takes over changes of policy and topics since the last look.
+// refresh applies changes of the policy and the topics.
 func (s *subscription) refresh() *request.Error {
 	view, p := s.c.Node.Replica.View(), s.c.Node.Authority.Policy()
 	if s.policy != p {

@@ -23,7 +23,7 @@ type heldRecord struct {
 type pendingSettlement struct {
 	items  []protocol.Settlement
 	done   func(*protocol.Settled, *request.Error)
-	sentTo *membership // Guarded by consumer.mu. Who judges it; nil = it is to be sent.
+	sentTo *membership // Guarded by consumer.mu. Where it was sent; nil = not sent yet.
 }
 
 // hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window.
@@ -103,7 +103,7 @@ func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Se
 		return
 	}
 	k.pending = slices.DeleteFunc(k.pending, func(o *pendingSettlement) bool { return o == w })
-	if fail == nil || fail.Code == protocol.CodeLimit { // what a limit left out is not the member's any more, either
+	if fail == nil || fail.Code == protocol.CodeLimit { // the member also loses records that a limit refused
 		k.releaseHeldLocked(w.items)
 	}
 	k.mu.Unlock()

@@ -72,7 +72,7 @@ func (l *Limits) Check() error {
 
 // Problems are the limits that make no sense, in the order of the keys.
 func (l *Limits) Problems() []LimitProblem {
-	var faults []LimitProblem
+	var problems []LimitProblem
 	for _, v := range []struct {
 		key        string
 		value, max int
@@ -95,22 +95,22 @@ func (l *Limits) Problems() []LimitProblem {
 		{"partitions", l.Partitions, 10_000_000},
 	} {
 		if v.value < 1 || v.value > v.max {
-			faults = append(faults, LimitProblem{"limits." + v.key, fmt.Sprintf("%d; it must be from 1 to %d", v.value,
+			problems = append(problems, LimitProblem{"limits." + v.key, fmt.Sprintf("%d; it must be from 1 to %d", v.value,
 				v.max)})
 		}
 	}
 	if l.BatchBytes < l.RecordBytes {
-		faults = append(faults, LimitProblem{"limits.batch_bytes",
+		problems = append(problems, LimitProblem{"limits.batch_bytes",
 			fmt.Sprintf("%d is below limits.record_bytes (%d), but a batch must have space for one record",
 				l.BatchBytes,
 				l.RecordBytes)})
 	}
 	if l.WindowBytes < l.BatchBytes || l.InFlightBytes < l.WindowBytes {
-		faults = append(faults, LimitProblem{"limits.window_bytes",
+		problems = append(problems, LimitProblem{"limits.window_bytes",
 			fmt.Sprintf("%d; it must be between limits.batch_bytes (%d) and limits.in_flight_bytes (%d)",
 				l.WindowBytes, l.BatchBytes, l.InFlightBytes)})
 	}
-	return faults
+	return problems
 }
 
 // assignmentsMax is how many partitions a SUBSCRIBED frame can list.

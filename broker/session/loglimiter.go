@@ -24,7 +24,7 @@ type logCount struct {
 
 const (
 	logPeriod   = time.Second
-	logKeysMax  = 4096 // then the book starts anew
+	logKeysMax  = 4096 // beyond it all counts are reset
 	logLinesMax = 20   // of one identity in a period, whatever the reasons
 )
 

@@ -35,7 +35,7 @@ func (p *membership) Ended(fail *request.Error) {
 	if p.k.membership != p {
 		return
 	}
-	p.k.membership, p.k.leases = nil, nil // what was not sent is granted again
+	p.k.membership, p.k.leases = nil, nil // unsent records are leased again
 	if !group.Moved(fail) {
 		p.k.ended = fail
 	}
@@ -59,7 +59,7 @@ func (k *consumer) register() *request.Error {
 	if !ok || g.ID != k.id {
 		return group.NotFound(k.group)
 	}
-	if g.Resets != k.resets { // the client has to know that what it holds does not count any more
+	if g.Resets != k.resets { // the client must learn that its leases have ended
 		return group.ErrReset
 	}
 	p := &membership{k: k}

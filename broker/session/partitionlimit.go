@@ -2,9 +2,8 @@ package session
 
 import "github.com/waxwing-mq/waxwing/protocol"
 
-// PartitionsPerIdentity bounds the memory of positions in partitions, about 300 bytes each: of all subscriptions that
-// an identity has at a node. What others create makes subscriptions grow, so beyond it partitions are left out and
-// announced, and no subscription ends.
+// PartitionsPerIdentity limits the partitions in all subscriptions of an identity on a node, about 300 bytes each.
+// Subscriptions grow when others create topics, so none ends at the limit: new partitions are left out and reported.
 const PartitionsPerIdentity = 500_000
 
 // follow takes room for positions in n more partitions, if there is any.

@@ -72,7 +72,7 @@ func (c *Caller) checkPublish(j cluster.AuthVersion, m *protocol.Publish) (p sta
 	return p, decision.Version, nil
 }
 
-// findOrCreate returns the topic; one that the policy creates by itself is created.
+// findOrCreate returns the topic, and creates it if an auto_create rule covers it.
 func (c *Caller) findOrCreate(j cluster.AuthVersion, name topic.Name) (*state.Topic, *request.Error) {
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return t, nil
@@ -105,11 +105,11 @@ func (c *Caller) propose(id uint64, size int, n recordCount, command func(cluste
 	} else if err != nil {
 		return err
 	}
-	judged := c.Node.Authority.Version()
-	cmd, fail := command(judged)
+	authVersion := c.Node.Authority.Version()
+	cmd, fail := command(authVersion)
 	for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < StaleTries; tries++ {
-		judged = c.Node.Authority.Version()
-		cmd, fail = command(judged)
+		authVersion = c.Node.Authority.Version()
+		cmd, fail = command(authVersion)
 	}
 	if fail != nil {
 		c.window.release(size)
@@ -117,7 +117,7 @@ func (c *Caller) propose(id uint64, size int, n recordCount, command func(cluste
 		c.Answer(id, nil, fail)
 		return nil
 	}
-	c.Node.Replica.Submit(judged, cmd, func(r state.Result, index uint64, err error) {
+	c.Node.Replica.Submit(authVersion, cmd, func(r state.Result, index uint64, err error) {
 		c.window.release(size)
 		if err != nil {
 			c.Answer(id, nil, request.From(c.Node.Logger, err))

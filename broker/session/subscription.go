@@ -59,7 +59,7 @@ type cursor struct {
 	id      topic.PartitionID
 	next    topic.Offset
 	waiter  storage.Waiter
-	queued  bool // Guarded by subscription.mu. It stands in ready.
+	queued  bool // Guarded by subscription.mu. It is in ready.
 	removed bool // Owned by loop.
 }
 
@@ -106,7 +106,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 				fail = request.LimitReached("partitions_per_subscription", s.c.Node.Limits.PartitionsPerSubscription)
 				return false
 			}
-			s.generation = 0 // it goes on, and join takes in what came while it was away
+			s.generation = 0 // it resumes: join adds partitions that were created in the meantime
 			return true
 		}
 		if !ok {

@@ -63,7 +63,7 @@ type Unsent struct {
 // sendThreshold is a number of unsent bytes, and the connections that wait until there are fewer.
 type sendThreshold struct {
 	bytes   int64
-	waiters atomic.Int32 // how many wait: whoever sends looks here first
+	waiters atomic.Int32 // number of waiters; senders check it without the lock
 	mu      sync.Mutex
 	waiting map[*Caller]struct{} // Guarded by mu.
 }

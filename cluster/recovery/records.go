@@ -41,9 +41,9 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 		if base, there := s.tails[p.ID]; there {
 			tail = plan.Span{Base: int64(base), Next: int64(p.Next)}
 		}
-		if hole, _, missing := plan.Hole(int64(p.Low), int64(p.Next), spans[p.ID], tail); missing {
+		if gap, _, missing := plan.MissingRange(int64(p.Low), int64(p.Next), spans[p.ID], tail); missing {
 			return fmt.Errorf("topic %s, partition %d: records %d to %d are missing, and %w", p.Topic, p.Index,
-				hole.Base, hole.Next-1, errSurvivorDamaged)
+				gap.Base, gap.Next-1, errSurvivorDamaged)
 		}
 	}
 	return nil

@@ -21,10 +21,10 @@ const (
 	crowdMemory     = 256 << 20 // of a broker
 )
 
-// TestO02Herd connects thousands of clients to the leader and kills it. All reconnect to the other two nodes at once,
-// resume their TLS sessions and miss no record, although only a few handshakes may be in progress. Memory stays within
-// its limit, and clients of the other nodes keep publishing. In the nightly lane all are back within 30 s.
-func TestO02Herd(t *testing.T) {
+// TestO02ReconnectStorm connects thousands of clients to the leader and kills it. All reconnect to the other two nodes
+// at once, resume their TLS sessions and miss no record, although only a few handshakes may be in progress. Memory
+// stays within its limit, and clients of the other nodes keep publishing. In the nightly lane all are back within 30 s.
+func TestO02ReconnectStorm(t *testing.T) {
 	lane.Need(t, 2, "O-02")
 	count := lane.Pick(0, 200, 2000)
 	s := newThreeNodes(t)

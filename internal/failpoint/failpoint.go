@@ -27,7 +27,7 @@ const (
 	CrashAfter  Action = "crash-after"  // SIGKILL after the step
 	PanicBefore Action = "panic-before"
 	PanicAfter  Action = "panic-after"
-	StopBefore  Action = "stop-before" // SIGSTOP before the step; SIGCONT goes on with it
+	StopBefore  Action = "stop-before" // SIGSTOP before the step; SIGCONT resumes it
 	StopAfter   Action = "stop-after"  // SIGSTOP after the step
 	Hang        Action = "hang"        // Before does not return until Release or Disarm
 )
@@ -121,7 +121,7 @@ func known(a Action) bool {
 	return slices.Contains(Actions(), a)
 }
 
-// Before stands before a step. An error means: do not do the step.
+// Before is called before a step. After an error the step must not run.
 func Before(point string) error {
 	if !armed.Load() {
 		return nil
@@ -150,8 +150,7 @@ func hang() {
 	<-c
 }
 
-// After stands behind a step that was done. An error means: it was done, but the caller
-// was told that it was not.
+// After is called after a step. An error simulates a step that took effect but reported a failure.
 func After(point string) error {
 	if !armed.Load() {
 		return nil

@@ -2,8 +2,8 @@ package failpoint
 
 import "slices"
 
-// points are the persistent steps, in the order of a life. A test holds this list to the code, and others meet each of
-// them with each of Failures: a step that stands here and is never reached fails.
+// points lists the persistent steps. A test compares the list with the code. Other tests inject each of Failures at
+// each point, and fail if a point is never reached.
 var points = []string{
 	"node.write", "node.rename", "node.syncdir", "part.write", "sealkey.write", // whose folder it is, and its parts
 	// the raft log

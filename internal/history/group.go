@@ -10,10 +10,10 @@ import (
 
 // Kinds of faults in what members of a consumer group saw.
 const (
-	Unsettled = "unsettled"           // the group has gone on, and nobody was told that the record is settled
-	Passed    = "passed over"         // the group has gone on, and the record was never delivered
-	Fell      = "fell"                // the floor went back, or the number of a delivery did
-	Zombie    = "a stale word counts" // what was said of a delivery counted, though another member had the record
+	Unsettled = "unsettled"                 // the ack floor has passed a record that no member settled
+	Passed    = "passed over"               // the group has gone on, and the record was never delivered
+	Fell      = "fell"                      // the floor went back, or the number of a delivery did
+	Zombie    = "a stale settlement counts" // a settlement counted although another member held the record
 )
 
 // GroupEvent is what a member of a group saw or did. Times are nanoseconds on one clock.
@@ -73,8 +73,8 @@ func (r *GroupRecorder) Events() []GroupEvent {
 	return r.events
 }
 
-// CheckGroup holds what members saw of a partition, whose records below end are settled by now, to what a group
-// promises. ackWait is for how long a member may hold a record.
+// CheckGroup checks the members' events in a partition against the guarantees of a group. The records below end must be
+// settled. ackWait is how long a member may hold a record.
 func CheckGroup(partition string, end int64, ackWait time.Duration, events []GroupEvent) (faults []Fault) {
 	c := groupCheck{partition: partition, ackWait: int64(ackWait), of: make([][]*GroupEvent, end),
 		left: map[string]int64{}}
@@ -123,7 +123,7 @@ func (c *groupCheck) floor(e *GroupEvent) {
 	}
 }
 
-// record looks at all that was seen and said of one record.
+// record checks all events of one record.
 func (c *groupCheck) record(at int64, events []*GroupEvent) {
 	delivered, settled, last := false, false, map[string]uint64{}
 	for _, e := range events {
@@ -148,9 +148,8 @@ func (c *groupCheck) record(at int64, events []*GroupEvent) {
 	}
 }
 
-// counted looks whether another member surely had the record while a word about an earlier delivery counted: it had
-// waited for it, and got it before that was said; its time was not up, its connection was there, and nobody had spoken
-// of its delivery.
+// counted checks whether the settlement of an earlier delivery counted while another member certainly held the record.
+// That member got it before the settlement, was connected, was within its ack wait, and had not settled it.
 func (c *groupCheck) counted(at int64, e *GroupEvent, events []*GroupEvent) {
 	for _, d := range events {
 		if d.Kind != Delivered || d.Member == e.Member || d.Attempt <= e.Attempt || d.Call == d.Return ||

@@ -8,10 +8,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// CheckLinearizable says whether one log, that did one operation after the other, could have answered as clients were
-// told. final is the partition as it was read back at the end: what of the unknown appends is in it happened at some
-// time after the call, and the others never. A search that takes longer than limit counts as not linearizable; 0 = no
-// limit.
+// CheckLinearizable reports whether a sequential log could have given the answers that clients got. final is the
+// partition at the end. Unknown appends that are in it happened after their call; the others never happened. A search
+// that takes longer than limit counts as not linearizable; 0 = no limit.
 //
 // A read is served by a node that may lag: it shows the log as it was at some time since the read's client had last
 // seen it. A tail shows it as it was between call and return.

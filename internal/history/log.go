@@ -27,8 +27,8 @@ func (f Fault) String() string {
 	return fmt.Sprintf("%s: %s offset %d: %s", f.Kind, f.Partition, f.Offset, f.Text)
 }
 
-// CheckLog compares a partition, read from its first record to its end, with what clients were told. publisher says as
-// whom a client publishes; nil = records have no publisher. It is one walk over log and operations.
+// CheckLog compares a whole partition with the answers that clients got, in one pass. publisher returns the identity of
+// a client; nil = records have no publisher.
 func CheckLog(partition string, log []Record, ops []Op, publisher func(client string) string) (faults []Fault) {
 	c := logCheck{partition: partition, publisher: publisher, wrote: map[string]*Op{},
 		at: make(map[string]int64, len(log)), last: map[string]int{}}
@@ -65,7 +65,7 @@ func (c *logCheck) fault(kind string, offset int64, format string, args ...any) 
 	c.faults = append(c.faults, Fault{kind, c.partition, offset, fmt.Sprintf(format, args...)})
 }
 
-// record looks at the record that stands at a place of the log.
+// record checks one record of the log.
 func (c *logCheck) record(place int64, r *Record) {
 	if r.Offset != place {
 		c.fault(Skipped, place, "the record there says that its offset is %d", r.Offset)
@@ -93,7 +93,7 @@ func (c *logCheck) record(place int64, r *Record) {
 	c.last[o.Client] = max(c.last[o.Client], o.Number+1)
 }
 
-// acknowledged looks for what was acknowledged.
+// acknowledged checks that acknowledged records are in the log.
 func (c *logCheck) acknowledged(o *Op) {
 	switch at, there := c.at[o.Value]; {
 	case !there:
@@ -103,7 +103,7 @@ func (c *logCheck) acknowledged(o *Op) {
 	}
 }
 
-// read compares what a read brought with the log.
+// read compares the result of a read with the log.
 func (c *logCheck) read(o *Op, log []Record) {
 	for i, r := range o.Records {
 		at := o.Offset + int64(i)

@@ -8,7 +8,7 @@ type Kind string
 const (
 	Append Kind = "append" // of one record to a partition
 	Read   Kind = "read"   // of records from an offset to the end, as a node saw it at some time from Since on
-	Tail   Kind = "tail"   // of a partition's end, as of now whatever the node
+	Tail   Kind = "tail"   // a linearizable read of a partition's end
 )
 
 // Outcome is how an operation ended, as its client was told.
@@ -44,7 +44,7 @@ type Op struct {
 
 	Since   int64    `json:"since,omitempty"`    // Read: what it shows may be as old as this
 	AtLeast int64    `json:"at_least,omitempty"` // Read: the end that it must show, because this client has seen it
-	Records []Record `json:"records,omitempty"`  // Read: what came
+	Records []Record `json:"records,omitempty"`  // Read: the result
 	End     int64    `json:"end,omitempty"`      // Read and Tail: the next offset to be written
 }
 

@@ -42,13 +42,12 @@ func (r *Recorder) Append(client, partition, value string) (end func(outcome Out
 	}
 }
 
-// Read notes that a client reads from an offset to the end. It must be shown what it was told of before, by its appends
-// and reads.
+// Read notes that a client reads from an offset to the end. The result must include its earlier appends and reads.
 func (r *Recorder) Read(client, partition string, from int64) (end func(records []Record, err error)) {
 	return r.read(client, partition, from, false)
 }
 
-// ReadNow notes a read that must be shown everything that was there at the call, whoever wrote it.
+// ReadNow notes a linearizable read, which must include the earlier appends of all clients.
 func (r *Recorder) ReadNow(client, partition string, from int64) (end func(records []Record, err error)) {
 	return r.read(client, partition, from, true)
 }

@@ -12,9 +12,8 @@ import (
 	"strings"
 )
 
-// Check reads every Go file below root and returns what breaks the house, one line
-// a fault: file, what, and the rule. Nested modules are not part of the house.
-func Check(root string) (faults []string, files int, err error) {
+// Check reads every Go file below root and returns one line for each broken rule. It skips nested modules.
+func Check(root string) (problems []string, files int, err error) {
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -34,10 +33,10 @@ func Check(root string) (faults []string, files int, err error) {
 		if err != nil {
 			return fmt.Errorf("parse %s: %w", rel, err)
 		}
-		faults = append(faults, checkFile(filepath.ToSlash(rel), src)...)
+		problems = append(problems, checkFile(filepath.ToSlash(rel), src)...)
 		return nil
 	})
-	return faults, files, err
+	return problems, files, err
 }
 
 // enter skips folders that are not part of the module.
@@ -57,14 +56,14 @@ func enter(root, path, name string) error {
 // checkFile applies every rule to one file.
 func checkFile(file string, src *ast.File) []string {
 	dir := filepath.ToSlash(filepath.Dir(file))
-	here, ok := roomOf(dir)
+	here, ok := componentOf(dir)
 	if !ok {
-		return []string{fmt.Sprintf("%s: folder %s is no room of the house; give it a floor in internal/house/rooms.go",
+		return []string{fmt.Sprintf("%s: folder %s has no layer; add it to internal/house/layers.go",
 			file, dir)}
 	}
-	var faults []string
+	var problems []string
 	if slices.Contains(vague, src.Name.Name) {
-		faults = append(faults, fmt.Sprintf("%s: package name %q says nothing", file, src.Name.Name))
+		problems = append(problems, fmt.Sprintf("%s: package name %q says nothing", file, src.Name.Name))
 	}
 	test := strings.HasSuffix(file, "_test.go") || isTestPackage(dir)
 	for _, spec := range src.Imports {
@@ -72,12 +71,12 @@ func checkFile(file string, src *ast.File) []string {
 		if err != nil {
 			continue
 		}
-		faults = append(faults, checkImport(file, here, path, test)...)
+		problems = append(problems, checkImport(file, here, path, test)...)
 	}
 	if !test {
-		faults = append(faults, checkSelectors(file, here, src)...)
+		problems = append(problems, checkSelectors(file, here, src)...)
 	}
-	return faults
+	return problems
 }
 
 // isTestPackage reports whether a folder holds test helpers (identitytest, brokertest).
@@ -85,31 +84,30 @@ func isTestPackage(dir string) bool {
 	return strings.HasSuffix(dir, "test") && dir != "internal/memnet"
 }
 
-// checkImport applies the ladder and the owners to one import.
-func checkImport(file string, here room, path string, test bool) []string {
+// checkImport applies the layers and the owners to one import.
+func checkImport(file string, here component, path string, test bool) []string {
 	if to, ok := strings.CutPrefix(path, Module+"/"); ok {
-		return checkLadder(file, here, to, test)
+		return checkLayers(file, here, to, test)
 	}
 	if test {
 		return nil
 	}
 	for _, o := range owners {
 		if within(path, o.imports) || strings.HasPrefix(path, o.imports+"/v") {
-			if !allowed(here.path, o.rooms) {
+			if !allowed(here.path, o.by) {
 				return []string{fmt.Sprintf("%s: imports %s, which only %s may", file, path,
-					strings.Join(o.rooms, ", "))}
+					strings.Join(o.by, ", "))}
 			}
 		}
 	}
 	return nil
 }
 
-// checkLadder holds an import between rooms to the ladder. Tests may look up: they
-// assemble a whole node to test a part of it.
-func checkLadder(file string, here room, to string, test bool) []string {
-	there, ok := roomOf(to)
+// checkLayers checks that an import goes down. Tests may import higher layers, because they start whole nodes.
+func checkLayers(file string, here component, to string, test bool) []string {
+	there, ok := componentOf(to)
 	if !ok {
-		return []string{fmt.Sprintf("%s: imports %s, which is no room of the house", file, to)}
+		return []string{fmt.Sprintf("%s: imports %s, which has no layer", file, to)}
 	}
 	if isTestPackage(to) && !test {
 		return []string{fmt.Sprintf("%s: imports the test package %s outside a test", file, to)}
@@ -117,14 +115,14 @@ func checkLadder(file string, here room, to string, test bool) []string {
 	if test || mayImport(here, there) {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s: %s (floor %v) imports %s (floor %v); arrows only go down", file, here.path,
-		here.floor, there.path, there.floor)}
+	return []string{fmt.Sprintf("%s: %s (layer %v) imports %s (layer %v); imports only go down", file, here.path,
+		here.layer, there.path, there.layer)}
 }
 
 // checkSelectors finds uses of names that have an owner.
-func checkSelectors(file string, here room, src *ast.File) []string {
+func checkSelectors(file string, here component, src *ast.File) []string {
 	imported := importNames(src)
-	var faults []string
+	var problems []string
 	ast.Inspect(src, func(n ast.Node) bool {
 		sel, ok := n.(*ast.SelectorExpr)
 		if !ok {
@@ -136,13 +134,13 @@ func checkSelectors(file string, here room, src *ast.File) []string {
 		}
 		name := pkg.Name + "." + sel.Sel.Name
 		for _, s := range selectors {
-			if s.name == name && !allowed(here.path, s.rooms) {
-				faults = append(faults, fmt.Sprintf("%s: uses %s, which only %v may", file, name, s.rooms))
+			if s.name == name && !allowed(here.path, s.components) {
+				problems = append(problems, fmt.Sprintf("%s: uses %s, which only %v may", file, name, s.components))
 			}
 		}
 		return true
 	})
-	return faults
+	return problems
 }
 
 // importNames are the names under which the file sees its imports.

@@ -1,6 +1,5 @@
-// Package house holds the test that keeps the structure of the project true: which
-// room may import which (the ladder) and which room is the only one to touch a
-// dependency (the owners). The tables in rooms.go are docs/design.md section 1 as data.
+// Package house tests the structure of the project: imports only go down the layers, and each large dependency has one
+// owner. The tables in layers.go mirror docs/design.md section 1.
 //
 // It reads import declarations and a few calls as syntax; it does not type-check.
 package house

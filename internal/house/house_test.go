@@ -9,14 +9,14 @@ import (
 
 // TestHouse holds the project to its own structure.
 func TestHouse(t *testing.T) {
-	faults, files, err := Check("../..")
+	problems, files, err := Check("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if files < 10 {
 		t.Fatalf("only %d Go files seen: the test looks at the wrong folder", files)
 	}
-	for _, f := range faults {
+	for _, f := range problems {
 		t.Error(f)
 	}
 }
@@ -25,12 +25,12 @@ func TestHouse(t *testing.T) {
 func TestHouseSeesFaults(t *testing.T) {
 	for name, c := range map[string]struct{ file, src, want string }{
 		"upwards": {"storage/x.go", `package storage; import _ "github.com/waxwing-mq/waxwing/broker"`,
-			"arrows only go down"},
+			"imports only go down"},
 		"sideways": {"state/x.go", `package state; import _ "github.com/waxwing-mq/waxwing/policy"`,
-			"arrows only go down"},
-		"stranger": {"attic/x.go", `package attic`, "no room of the house"},
+			"imports only go down"},
+		"stranger": {"attic/x.go", `package attic`, "has no layer"},
 		"to a stranger": {"broker/x.go", `package broker; import _ "github.com/waxwing-mq/waxwing/attic"`,
-			"no room of the house"},
+			"has no layer"},
 		"owner": {"broker/x.go", `package broker; import _ "github.com/dgraph-io/badger/v4"`,
 			"only storage may"},
 		"owner below": {"broker/x.go", `package broker; import _ "github.com/hashicorp/raft-wal/verifier"`,
@@ -55,12 +55,12 @@ func TestHouseSeesFaults(t *testing.T) {
 	}
 }
 
-// TestHouseAllows checks that the rules leave room for what is right.
+// TestHouseAllows checks that the rules accept correct code.
 func TestHouseAllows(t *testing.T) {
 	for name, c := range map[string]struct{ file, src string }{
-		"down":     {"broker/x.go", `package broker; import _ "github.com/waxwing-mq/waxwing/cluster"`},
-		"own room": {"identity/ca/x.go", `package ca; import _ "github.com/waxwing-mq/waxwing/identity"`},
-		"owner":    {"storage/x.go", `package storage; import _ "github.com/dgraph-io/badger/v4/options"`},
+		"down":          {"broker/x.go", `package broker; import _ "github.com/waxwing-mq/waxwing/cluster"`},
+		"own component": {"identity/ca/x.go", `package ca; import _ "github.com/waxwing-mq/waxwing/identity"`},
+		"owner":         {"storage/x.go", `package storage; import _ "github.com/dgraph-io/badger/v4/options"`},
 		"test looks up": {"client/x_test.go",
 			`package client_test; import _ "github.com/waxwing-mq/waxwing/broker/brokertest"`},
 		"exit in cmd": {"cmd/waxwing/main.go", `package main; import "os"; func main() { os.Exit(0) }`},
@@ -71,7 +71,7 @@ func TestHouseAllows(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := checkFile(c.file, src); len(got) > 0 {
-				t.Errorf("unexpected faults: %v", got)
+				t.Errorf("unexpected problems: %v", got)
 			}
 		})
 	}

@@ -145,9 +145,8 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 	return nil
 }
 
-// Cut cuts the power of all nodes, one after the other within 50 ms and at a random moment, starts them on what is
-// left, and checks what each of them holds. A *LossError says that it is not what was acknowledged. After an error the
-// cluster is of no more use.
+// Cut cuts the power of all nodes within 50 ms at a random moment, restarts them and checks their records. A *LossError
+// means that these differ from the acknowledged ones. After an error the cluster cannot be used.
 func (c *Cluster) Cut(ctx context.Context) (*Cut, error) {
 	begin := time.Now()
 	cut := &Cut{Adopted: true}
@@ -267,8 +266,7 @@ func (c *Cluster) compare(ctx context.Context, server string, e *expectation) er
 	return fmt.Errorf("read what is left: %w", err)
 }
 
-// keep copies the images that a cut left, before anybody writes to them, and returns what a failed recovery does with
-// the copies.
+// keep copies the images after a cut, before they change. Call the returned function if the recovery fails.
 func (c *Cluster) keep(images []string) (failed func(error) error, err error) {
 	if c.options.Keep == "" {
 		return func(err error) error { return err }, nil

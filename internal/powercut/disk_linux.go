@@ -22,8 +22,7 @@ type Disk struct {
 	loop  *loop
 }
 
-// NewDisk makes an image of so many bytes, with an empty file system, and mounts it on dir, which
-// it makes. The image is sparse: it takes the space of what is written.
+// NewDisk creates a sparse image with an empty file system, creates dir, and mounts the image there.
 func NewDisk(image, dir string, bytes int64) (*Disk, error) {
 	f, err := os.OpenFile(image, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if err != nil {
@@ -44,8 +43,7 @@ func NewDisk(image, dir string, bytes int64) (*Disk, error) {
 // inodes is the number of files that a disk can hold.
 const inodes = 4096
 
-// Mount mounts an image on dir, which it makes. What the journal of the file system holds is
-// replayed, as it is after a power cut.
+// Mount creates dir and mounts an image there. That replays the journal of the file system, as after a power cut.
 func Mount(image, dir string) (*Disk, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("mount image: %w", err)
@@ -61,12 +59,11 @@ func Mount(image, dir string) (*Disk, error) {
 	return &Disk{Dir: dir, image: image, loop: l}, nil
 }
 
-// cutTries bounds how often a copy is begun anew because the kernel wrote meanwhile.
+// cutTries bounds how often a copy is begun again because the kernel wrote meanwhile.
 const cutTries = 20
 
-// Cut copies the image as it is beneath the file system. What the file system has only in memory is
-// not in the copy: that is the power cut. Whoever writes to the disk must stand still; the kernel
-// may yet write by itself, and a copy during which it did is no moment in time, so it is made anew.
+// Cut simulates a power cut: it copies the image without the data that the file system has only in memory. Writers must
+// be stopped. If the kernel writes during the copy, Cut starts again.
 func (d *Disk) Cut(to string) error {
 	for range cutTries {
 		before, err := d.loop.counters()

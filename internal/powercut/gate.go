@@ -5,8 +5,7 @@ import (
 	"sync"
 )
 
-// gate knows where the broker listens and makes those who dial wait while it does not: a client
-// that is refused again and again waits longer and longer before it tries anew.
+// gate makes dialers wait until the broker listens, because refusals would increase a client's back-off.
 type gate struct {
 	mu      sync.Mutex
 	address string        // Guarded by mu. "" = closed.

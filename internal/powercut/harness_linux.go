@@ -87,8 +87,8 @@ const (
 	jitterMax = 5 * time.Millisecond
 )
 
-// Cut cuts the power at a moment and checks what a broker finds afterwards. A *LossError says that
-// it is not what was acknowledged. After an error the disk is thrown away, and a new Cut is fine.
+// Cut cuts the power at a moment and checks the broker's records after a restart. A *LossError means that they differ
+// from the acknowledged ones. After an error the disk is discarded, and Cut may be called again.
 func (h *Harness) Cut(ctx context.Context, moment Moment) (*Cut, error) {
 	begin := time.Now()
 	c := &Cut{Moment: moment}
@@ -103,7 +103,7 @@ func (h *Harness) Cut(ctx context.Context, moment Moment) (*Cut, error) {
 	return c, nil
 }
 
-// keep makes a copy of what the broker that now stands still had on its disk.
+// keep copies the disk of the stopped broker.
 func (h *Harness) keep() error {
 	if h.options.Keep == "" {
 		return nil
@@ -175,7 +175,7 @@ func (h *Harness) publish(ctx context.Context) error {
 }
 
 // await starts the broker if it must be armed or does not run, and waits for the moment. The broker
-// then stands still.
+// then is stopped.
 func (h *Harness) await(ctx context.Context, c *Cut) error {
 	m, acks := h.machine, int64(pointAcks)
 	if c.Moment.Point == "" {
@@ -218,7 +218,7 @@ func (h *Harness) goOn(ctx context.Context) error {
 	}
 	stopped, err := m.awaitReady(ctx)
 	if stopped && err == nil {
-		err = errors.New("the broker stands still again")
+		err = errors.New("the broker is stopped again")
 	}
 	return err
 }

@@ -38,8 +38,8 @@ func newMachine(ctx context.Context, s *site, name string, bytes int64) (*machin
 	return m, nil
 }
 
-// start starts the broker with a fault point armed ("" = none), and waits until it serves or, if
-// that comes first, stands still.
+// start starts the broker with a failpoint armed ("" = none), and waits until it serves or, if
+// that comes first, is stopped.
 func (m *machine) start(ctx context.Context, under []string, arm string) (stopped bool, err error) {
 	m.kill()
 	if m.node, err = spawnNode(m.ctx, m.site, nodeName, m.disk, under, failpoint.EnvVar+"="+arm); err != nil {
@@ -57,7 +57,7 @@ func (m *machine) awaitReady(ctx context.Context) (stopped bool, err error) {
 	return stopped, err
 }
 
-// publish begins to publish bodies of up to so many bytes, if nobody does yet. The broker serves.
+// publish starts the publisher, unless it is running. The broker must be ready.
 func (m *machine) publish(ctx context.Context, bodyMax int) (err error) {
 	if m.client != nil {
 		return nil
@@ -84,8 +84,8 @@ func (m *machine) publish(ctx context.Context, bodyMax int) (err error) {
 	return nil
 }
 
-// adopt puts a recovered disk and the broker on it in the place of the ones whose power was cut: the client finds it
-// there, sends again what was not acknowledged, and publishes on.
+// adopt replaces the disk and the broker by the recovered ones. The client reconnects, repeats unacknowledged records
+// and continues.
 func (m *machine) adopt(disk *Disk, n *node) error {
 	m.kill()
 	err := m.disk.Discard()
@@ -94,7 +94,7 @@ func (m *machine) adopt(disk *Disk, n *node) error {
 	return err
 }
 
-// awaitAcks waits for n more acknowledgements, or until the broker stands still before.
+// awaitAcks waits for n more acknowledgements, or until the broker is stopped before.
 func (m *machine) awaitAcks(ctx context.Context, n int64) (stopped bool, err error) {
 	select {
 	case <-m.journal.more(n):

@@ -9,7 +9,7 @@ import (
 
 // Moment is when the power is cut.
 type Moment struct {
-	Point  string           // fault point; "" = a random moment
+	Point  string           // failpoint; "" = a random moment
 	Action failpoint.Action // StopBefore or StopAfter, with Point
 	Hit    int              // the hit of the point, from 1
 	// FirstStart cuts the power in the first start of a broker, on an empty disk.
@@ -38,7 +38,7 @@ func (m Moment) arm() string {
 // Cut is what one cut found.
 type Cut struct {
 	Moment  Moment
-	Reached bool // the fault point; if not, the moment was random
+	Reached bool // the failpoint; if not, the moment was random
 	Adopted bool // the disk goes on from what the cut left; else from before the cut
 	Acked   int64
 	Found   int64

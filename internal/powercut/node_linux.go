@@ -13,7 +13,7 @@ import (
 type node struct {
 	p       *launch.Process
 	ready   chan error // the broker serves, or will not
-	stopped chan error // it stands still
+	stopped chan error // it is stopped
 	serves  bool
 }
 
@@ -36,7 +36,7 @@ func (n *node) watch() {
 	go func() { stopped <- AwaitStop(n.p.PID()) }() // ends with the process at the latest
 }
 
-// awaitReady waits until the broker serves, or stands still (and stopped is true).
+// awaitReady waits until the broker serves, or is stopped (and stopped is true).
 func (n *node) awaitReady(ctx context.Context) (stopped bool, err error) {
 	if n.serves {
 		return false, nil

@@ -52,7 +52,7 @@ const (
 	churnInFlight = 8
 )
 
-// churn fills segments until ctx ends. What becomes of its records is nobody's concern.
+// churn fills segments until ctx ends. Its records are not checked.
 func churn(ctx context.Context, c *client.Client, bodyMax int) {
 	b := make([]byte, partitions*inFlight(bodyMax)*(bodyMax+longShare)/churnInFlight)
 	var inFlight []*client.Future
@@ -65,15 +65,14 @@ func churn(ctx context.Context, c *client.Client, bodyMax int) {
 	}
 }
 
-// One body in so many is longer than the others.
+// Every Nth body is longer than the others.
 const (
 	longOneIn = 64
 	longBytes = 64 << 10
 	longShare = longBytes / longOneIn // of them in the length of all, about
 )
 
-// body is record n of a partition: its number, and up to so many bytes that no other record has. A
-// few are longer, as lengths that never change much hide mistakes with lengths.
+// body returns record n of a partition: its number and some unique bytes. A few are longer, to reveal length errors.
 func body(partition uint32, n int64, bytesMax int) []byte {
 	random := rand.New(rand.NewPCG(uint64(partition), uint64(n)))
 	bytes := random.IntN(bytesMax)

@@ -15,9 +15,8 @@ var ErrNoStart = errors.New("the broker does not start on what is left")
 // recoverMax is for the recovered broker to start, answer and end.
 const recoverMax = 3 * time.Minute
 
-// recover starts a broker on the copy and compares it with the journal. The acknowledgements that
-// were still on their way when the process stopped count: it sent them. Of the copies that hold a journal every second
-// one takes the place of the disk that was cut, so that the next cut meets a disk that was cut before.
+// recover starts a broker on the copy and compares it with the journal, including acknowledgements that were in transit
+// when the process stopped. Every second copy that passes replaces the disk, so that disks are cut repeatedly.
 func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, recoverMax, fmt.Errorf("the recovered broker took longer than %v",
 		recoverMax))

@@ -9,9 +9,8 @@ import (
 // siginfo codes of a child that changed its state (sigaction(2)).
 const codeStopped = 5
 
-// AwaitStop waits until a child of this process stands still as a whole: each of its threads has
-// left the kernel, so none is within an fsync. A child that ends instead is an error. The exit
-// status stays for whoever waits for the child.
+// AwaitStop waits until all threads of a child process are stopped, so that none is inside an fsync. If the child
+// exits, that is an error, and its exit status remains available.
 func AwaitStop(pid int) error {
 	var info unix.Siginfo
 	if err := waitid(pid, &info, unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT); err != nil {

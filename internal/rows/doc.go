@@ -1,4 +1,3 @@
-// Package rows keeps a value for each of some records, by partition and offset. Records of a consumer group are
-// delivered and settled in rows, mostly, so neighbours lie in one block, and one look into a map finds many of them.
-// What lies far apart costs a block each.
+// Package rows maps partition and offset to a value. Consumer groups mostly deliver and settle consecutive records, so
+// neighbours share a block, and one map lookup finds many of them. Isolated records cost one block each.
 package rows

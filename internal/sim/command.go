@@ -25,7 +25,7 @@ const (
 
 func topicName(i int) topic.Name { return topic.Name(fmt.Sprintf("t%d", i)) }
 
-// draw makes a command; what it is about is looked up in the true state.
+// draw makes a random command about objects of the model's state.
 func (m *model) draw(r *rand.Rand) command {
 	view := m.truth.View()
 	switch n := r.IntN(100); {
@@ -70,16 +70,16 @@ func (m *model) drawTrim(r *rand.Rand) command {
 	var t state.Trim
 	for range 1 + r.IntN(3) {
 		id := m.somePart(r)
-		cut := state.LowOffset{Partition: id}
+		rotation := state.LowOffset{Partition: id}
 		if p := m.parts[id]; p != nil && p.next > 0 {
-			cut.Low = topic.Offset(r.Int64N(int64(p.next) + 2))
+			rotation.Low = topic.Offset(r.Int64N(int64(p.next) + 2))
 		}
-		t.Offsets = append(t.Offsets, cut)
+		t.Offsets = append(t.Offsets, rotation)
 	}
 	return command{what: fmt.Sprintf("trim %v", t.Offsets), bytes: state.AppendTrim(nil, &t), trim: &t}
 }
 
-// drawPublish goes on with a producer's sequence, repeats what it sent, or leaves a gap.
+// drawPublish continues a producer's sequence, repeats a batch, or leaves a gap.
 func (m *model) drawPublish(r *rand.Rand) command {
 	id, producer := m.somePart(r), byte(r.IntN(producers))
 	past := m.sent[sender{producer, id}]

@@ -20,16 +20,16 @@ const (
 
 // segment is a folder, and the database in it.
 type segment struct {
-	cuts        plan.Cuts
+	numbers     plan.Numbers
 	from        uint64 // raft index of its first entry
-	point, term uint64 // of the entry behind which it was cut
+	point, term uint64 // of its last entry
 	mark        mark
 	chunks      [][]byte // the checkpoint; nil in a merged one
 	extents     map[topic.PartitionID]*extent
 }
 
-func newSegment(c plan.Cuts) *segment {
-	return &segment{cuts: c, extents: map[topic.PartitionID]*extent{}}
+func newSegment(c plan.Numbers) *segment {
+	return &segment{numbers: c, extents: map[topic.PartitionID]*extent{}}
 }
 
 // extent is what a segment holds of one partition.

@@ -11,11 +11,11 @@ import (
 // model is what must hold, in the plainest form: it never crashes and forgets nothing.
 type model struct {
 	truth   *state.Machine      // has applied every entry once, and was never restored
-	digests map[uint64][32]byte // of the state behind each entry that cuts
+	digests map[uint64][32]byte // of the state after each rotation
 	effects state.Effects
 	parts   map[topic.PartitionID]*modelPart
 	sent    map[sender][]sentBatch // what each producer was told, in order
-	cuts    map[uint64]string      // what is in each segment, by number
+	numbers map[uint64]string      // what is in each segment, by number
 }
 
 type modelPart struct {
@@ -37,7 +37,7 @@ type sentBatch struct {
 
 func newModel() *model {
 	return &model{truth: state.New(state.Limits{}), digests: map[uint64][32]byte{},
-		parts: map[topic.PartitionID]*modelPart{}, sent: map[sender][]sentBatch{}, cuts: map[uint64]string{}}
+		parts: map[topic.PartitionID]*modelPart{}, sent: map[sender][]sentBatch{}, numbers: map[uint64]string{}}
 }
 
 // apply takes an entry that is durable: sooner or later the node must have applied it as well.
@@ -71,9 +71,9 @@ func (m *model) command(c *command, r *state.Result) error {
 	case c.publish != nil:
 		return m.publish(c.publish, r)
 	case c.trim != nil:
-		for _, cut := range c.trim.Offsets {
-			if p := m.parts[cut.Partition]; p != nil && !p.gone {
-				p.low = max(p.low, min(cut.Low, p.next))
+		for _, rotation := range c.trim.Offsets {
+			if p := m.parts[rotation.Partition]; p != nil && !p.gone {
+				p.low = max(p.low, min(rotation.Low, p.next))
 			}
 		}
 	case c.deletes != nil:
@@ -120,17 +120,17 @@ func (m *model) publish(c *state.Publish, r *state.Result) error {
 	return nil
 }
 
-// cut notes what a segment holds; whenever it is filled again it must hold the same.
-func (m *model) cut(s *segment) error {
+// rotate notes what a segment holds; whenever it is filled again it must hold the same.
+func (m *model) rotate(s *segment) error {
 	var text strings.Builder
 	fmt.Fprint(&text, s.from, s.point)
 	for _, id := range s.partitions() {
 		e := s.extents[id]
 		fmt.Fprintf(&text, " %d:%d-%d/%d/%d", id, e.base, e.next, e.bytes, len(e.batches))
 	}
-	if was, ok := m.cuts[s.cuts.First]; ok && was != text.String() {
-		return fmt.Errorf("segment %v was cut as %s, is now cut as %s", s.cuts, was, text.String())
+	if was, ok := m.numbers[s.numbers.First]; ok && was != text.String() {
+		return fmt.Errorf("segment %v was written as %s, and now as %s", s.numbers, was, text.String())
 	}
-	m.cuts[s.cuts.First] = text.String()
+	m.numbers[s.numbers.First] = text.String()
 	return nil
 }

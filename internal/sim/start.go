@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// crash takes away what is only in memory, decides what an fsync had not decided, now and then damages the newest
-// sealed segment, and starts again.
+// crash discards the memory, keeps or drops unsynced data at random, sometimes damages the newest sealed segment, and
+// restarts.
 func (w *world) crash() error {
 	w.stats.Crashes++
 	w.say("crash")
@@ -20,9 +20,9 @@ func (w *world) crash() error {
 			s.mark = []mark{unsealed, sealed}[w.r.IntN(2)]
 		}
 	}
-	if newest := w.newestSealed(); newest != nil && newest.cuts.Last > w.damaged && w.r.IntN(8) == 0 {
-		w.say("segment %v is damaged and set aside", newest.cuts)
-		w.damaged = newest.cuts.Last
+	if newest := w.newestSealed(); newest != nil && newest.numbers.Last > w.damaged && w.r.IntN(8) == 0 {
+		w.say("segment %v is damaged and quarantined", newest.numbers)
+		w.damaged = newest.numbers.Last
 		w.stats.Damaged++
 		w.disk.remove(newest)
 	}
@@ -35,14 +35,14 @@ func (w *world) crash() error {
 
 func (w *world) newestSealed() (newest *segment) {
 	for _, s := range w.disk.folders {
-		if s.mark == sealed && (newest == nil || s.cuts.Last > newest.cuts.Last) {
+		if s.mark == sealed && (newest == nil || s.numbers.Last > newest.numbers.Last) {
 			newest = s
 		}
 	}
 	return newest
 }
 
-// clean deletes what is not sealed, but at most so many folders; less than 0 = all.
+// clean deletes a limited number of unsealed folders; less than 0 = all.
 func (w *world) clean(most int) {
 	for _, s := range slices.Clone(w.disk.folders) {
 		if s.mark == unsealed && most != 0 {
@@ -54,7 +54,7 @@ func (w *world) clean(most int) {
 
 // start is what storage and cluster do when they are opened.
 func (w *world) start() error {
-	w.list, w.waiting, w.parts, w.head, w.seal, w.tidy = nil, nil, map[topic.PartitionID]*part{}, nil, nil, nil
+	w.list, w.waiting, w.parts, w.head, w.seal, w.compaction = nil, nil, map[topic.PartitionID]*part{}, nil, nil, nil
 	w.clean(-1)
 	if err := w.resolve(); err != nil {
 		return err
@@ -76,11 +76,11 @@ func (w *world) start() error {
 
 // resolve takes the sealed segments.
 func (w *world) resolve() error {
-	cuts := make([]plan.Cuts, len(w.disk.folders))
+	numbers := make([]plan.Numbers, len(w.disk.folders))
 	for i, s := range w.disk.folders {
-		cuts[i] = s.cuts
+		numbers[i] = s.numbers
 	}
-	keep, covered, err := plan.Resolve(cuts)
+	keep, covered, err := plan.Resolve(numbers)
 	if err != nil {
 		return err
 	}
@@ -114,13 +114,13 @@ func (w *world) fit() error {
 	return nil
 }
 
-// restore takes the state from the newest sealed segment, and begins a new one behind it.
+// restore takes the state from the newest sealed segment, and begins a new one after it.
 func (w *world) restore() error {
 	w.machine = state.New(state.Limits{})
 	number, from := uint64(1), uint64(1)
 	if w.head != nil {
 		if w.head.chunks == nil {
-			return fmt.Errorf("segment %v, the newest, has no checkpoint", w.head.cuts)
+			return fmt.Errorf("segment %v, the newest, has no checkpoint", w.head.numbers)
 		}
 		m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
 			for _, c := range w.head.chunks {
@@ -133,17 +133,17 @@ func (w *world) restore() error {
 			return err
 		}
 		if m.Digest() != w.model.digests[w.head.point] {
-			return fmt.Errorf("the checkpoint of segment %v is not the state behind entry %d", w.head.cuts,
+			return fmt.Errorf("the checkpoint of segment %v is not the state after entry %d", w.head.numbers,
 				w.head.point)
 		}
-		w.machine, number, from = m, w.head.cuts.Last+1, w.head.point+1
+		w.machine, number, from = m, w.head.numbers.Last+1, w.head.point+1
 		w.stats.Restored++
 	}
 	for p := range w.machine.View().Partitions() {
 		for _, s := range w.list {
 			if e := s.extents[p.ID]; e != nil && e.next > p.Next {
 				return fmt.Errorf("partition %d ends at %d in the checkpoint, at %d in segment %v", p.ID, p.Next,
-					e.next, s.cuts)
+					e.next, s.numbers)
 			}
 		}
 		w.parts[p.ID] = &part{low: p.Low, next: p.Next}
@@ -152,7 +152,7 @@ func (w *world) restore() error {
 	return nil
 }
 
-// replay applies the raft log behind the sealed point.
+// replay applies the raft log after the sealed point.
 func (w *world) replay() error {
 	point := uint64(0)
 	if w.head != nil {
@@ -206,8 +206,8 @@ func (w *world) covered(id topic.PartitionID, p *modelPart) error {
 			spans = append(spans, plan.Span{Base: int64(e.base), Next: int64(e.next)})
 		}
 	}
-	if hole, _, missing := plan.Hole(int64(p.low), int64(p.next), spans, plan.Span{}); missing {
-		return fmt.Errorf("partition %d: records %d to %d are in no segment", id, hole.Base, hole.Next-1)
+	if gap, _, missing := plan.MissingRange(int64(p.low), int64(p.next), spans, plan.Span{}); missing {
+		return fmt.Errorf("partition %d: records %d to %d are in no segment", id, gap.Base, gap.Next-1)
 	}
 	return nil
 }

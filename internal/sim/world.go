@@ -32,16 +32,16 @@ type world struct {
 	nowMs int64
 	term  uint64
 
-	// What a crash takes away.
-	machine *state.Machine
-	list    []*segment // all of the log's, oldest first; the last one is active
-	waiting []*segment // cut, to be sealed, in order
-	parts   map[topic.PartitionID]*part
-	head    *segment
-	seal    *job
-	tidy    *job
+	// Lost in a crash.
+	machine    *state.Machine
+	list       []*segment // all of the log's, oldest first; the last one is active
+	waiting    []*segment // complete, and waiting to be sealed in order
+	parts      map[topic.PartitionID]*part
+	head       *segment
+	seal       *job
+	compaction *job
 
-	damaged uint64 // the newest segment that was ever set aside
+	damaged uint64 // the newest segment that was ever quarantined
 	ending  bool   // no step is drawn any more
 }
 
@@ -57,7 +57,7 @@ type job struct {
 	steps []func() error
 }
 
-// Run plays a schedule of so many steps. The error says what does not hold, and the trace what was done until then.
+// Run simulates a number of steps. The error names the broken invariant, and the trace lists the steps before it.
 func Run(seed uint64, steps int) (stats Stats, trace []string, err error) {
 	w := &world{r: rand.New(rand.NewPCG(seed, 0)), model: newModel(), nowMs: 1_000_000}
 	err = w.start()
@@ -66,8 +66,8 @@ func Run(seed uint64, steps int) (stats Stats, trace []string, err error) {
 	}
 	w.ending = true
 	// let everything come to its end
-	for n := 0; err == nil && (w.seal != nil || w.tidy != nil || len(w.waiting) > 0); n++ {
-		err = errors.Join(w.sealStep(), w.tidyStep())
+	for n := 0; err == nil && (w.seal != nil || w.compaction != nil || len(w.waiting) > 0); n++ {
+		err = errors.Join(w.sealStep(), w.compactionStep())
 	}
 	if err == nil {
 		err = w.check("at the end")
@@ -87,7 +87,7 @@ func (w *world) step() error {
 	case n < 72:
 		return w.sealStep()
 	case n < 93:
-		return w.tidyStep()
+		return w.compactionStep()
 	case n < 96:
 		return w.check("in between")
 	}
@@ -175,7 +175,7 @@ func (w *world) apply(e *entry) error {
 		w.partOrNew(id).gone = true
 	}
 	if effects.SegmentRotated {
-		return w.cut(e)
+		return w.rotate(e)
 	}
 	return nil
 }
@@ -187,24 +187,24 @@ func (w *world) partOrNew(id topic.PartitionID) *part {
 	return w.parts[id]
 }
 
-// cut ends the active segment behind an entry that says so.
-func (w *world) cut(e *entry) error {
+// rotate ends the active segment at a rotation entry.
+func (w *world) rotate(e *entry) error {
 	s := w.list[len(w.list)-1]
 	s.point, s.term = e.index, e.term
 	for chunk := range w.machine.Checkpoint().Chunks() {
 		s.chunks = append(s.chunks, slices.Clone(chunk))
 	}
-	if number := w.machine.View().Segment() - 1; number != s.cuts.First {
-		return fmt.Errorf("entry %d cuts segment %d, active is %v", e.index, number, s.cuts)
+	if number := w.machine.View().Segment() - 1; number != s.numbers.First {
+		return fmt.Errorf("entry %d rotates segment %d, active is %v", e.index, number, s.numbers)
 	}
 	w.waiting = append(w.waiting, s)
-	w.activate(s.cuts.Last+1, e.index+1)
-	return w.model.cut(s)
+	w.activate(s.numbers.Last+1, e.index+1)
+	return w.model.rotate(s)
 }
 
 // activate begins a segment.
 func (w *world) activate(number, from uint64) {
-	s := newSegment(plan.Cuts{First: number, Last: number})
+	s := newSegment(plan.Numbers{First: number, Last: number})
 	s.from = from
 	w.disk.folders = append(w.disk.folders, s)
 	w.list = append(w.list, s)
@@ -229,8 +229,8 @@ func (w *world) seals(s *segment) []func() error {
 	}
 }
 
-// sealStep goes on with the oldest segment that waits: sealed ones are a prefix of the log. Only behind a seal the raft
-// log is dropped.
+// sealStep continues sealing the oldest waiting segment, so sealed segments are a prefix of the log. The raft log is
+// dropped only after that.
 func (w *world) sealStep() error {
 	if w.seal == nil {
 		if len(w.waiting) == 0 {
@@ -238,7 +238,7 @@ func (w *world) sealStep() error {
 		}
 		s := w.waiting[0]
 		w.waiting = w.waiting[1:]
-		w.seal = &job{fmt.Sprintf("seal %v", s.cuts), append(w.seals(s),
+		w.seal = &job{fmt.Sprintf("seal %v", s.numbers), append(w.seals(s),
 			func() error { w.head = s; return nil },
 			func() error { return w.compact(s) })}
 	}
@@ -249,7 +249,7 @@ func (w *world) sealStep() error {
 	return err
 }
 
-// compact drops the raft log behind a sealed segment.
+// compact drops the raft entries that a sealed segment replaces.
 func (w *world) compact(s *segment) error {
 	w.disk.drop(plan.KeepLog(s.from, s.point, logWindow))
 	first, _ := w.disk.bounds()

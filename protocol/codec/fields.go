@@ -18,7 +18,7 @@ type Fields struct {
 	in      Cursor // what is read
 	n       int    // fields visited in the current array
 	have    int    // fields that the array has, when reading
-	blob    int    // bytes that the caller sends behind the head of a blob; -1 = the writer writes them
+	blob    int    // bytes that the caller sends after the head of a blob; -1 = the writer writes them
 }
 
 // visitors are reused. A *Fields is passed to functions that the compiler does not know, so each new one would be an

@@ -36,7 +36,7 @@ const (
 // Errors of encodings. The errors of this package wrap one of them.
 var (
 	ErrShort     = errors.New("msgpack ends in the middle of a value")
-	ErrTrailing  = errors.New("bytes behind the msgpack value")
+	ErrTrailing  = errors.New("bytes after the msgpack value")
 	ErrDepth     = errors.New("msgpack is nested too deep")
 	ErrCount     = errors.New("msgpack count is beyond the bytes left or the field's limit")
 	ErrMinimal   = errors.New("msgpack integer or length is not in its shortest form")
@@ -68,7 +68,7 @@ type head struct {
 	class class
 	neg   bool // classInt: arg is the two's complement of a negative number
 	arg   uint64
-	next  int // offset of the first byte behind the head
+	next  int // offset of the first byte after the head
 }
 
 // readHead decodes the head at b[off:], checking minimal form but no contents.

@@ -1,9 +1,6 @@
-// Package plan decides about the life of segments, and of the raft log behind them, from numbers alone: what a start
-// keeps and deletes, which old segments go or are merged, from which entry on the raft log must stay, whether log and
-// segments belong together, and whether a record is missing.
+// Package plan makes the decisions about segments: which ones a start keeps, which ones are deleted or merged, how much
+// of the raft log stays, whether log and segments match, and whether records are missing.
 //
-// Invariants: every function is pure: no disk, no clock, no state. storage and cluster ask here before they touch a
-// file, and the simulator (internal/sim) drives the same functions through crashes by the thousand.
-//
-// It does not know batches, databases or raft, and it deletes nothing.
+// Every function is pure and works on numbers only. The packages storage and cluster carry out the decisions, and
+// internal/sim tests the same functions with thousands of simulated crashes.
 package plan

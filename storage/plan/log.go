@@ -4,9 +4,9 @@ package plan
 // never committed.
 const LogWindow = 1024
 
-// KeepLog is the first entry of the raft log that must stay behind a sealed segment, which holds the entries
-// from..point: its own ones and the point before, for the case that it turns out damaged, and window entries below its
-// point. The entry of the point itself is among them, since raft compares with it (docs/design.md section 8, rule 4).
+// KeepLog returns the first raft entry to keep after sealing a segment with the entries from..point. The segment's
+// entries and the one before them stay, so that it can be rebuilt. So do window entries below point, and point itself,
+// because raft compares with it (docs/design.md section 8, rule 4).
 func KeepLog(from, point, window uint64) uint64 {
 	keep := max(from, 1) - 1
 	if point < keep+window {
@@ -21,9 +21,9 @@ type Fit uint8
 // Fits. Only the first may start.
 const (
 	Fits       Fit = iota
-	NoSegment      // it begins behind entry 1, and no segment holds what was before
+	NoSegment      // it begins after entry 1, and no segment has the earlier entries
 	EndsEarly      // it ends before the sealed point: acknowledged entries are lost
-	BeginsLate     // it begins behind the sealed point
+	BeginsLate     // it begins after the sealed point
 	OtherTerm      // its entry of the point has another term
 )
 

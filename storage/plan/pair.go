@@ -1,7 +1,7 @@
 package plan
 
-// Pair is a run of one node's segments and the run of another node's that cover some of the same cuts: own[From:To] and
-// other[OtherFrom:OtherTo]. No other segment of either covers a cut of the pair's. One of the runs may be empty.
+// Pair is two runs of segments of two nodes whose numbers overlap: own[From:To] and other[OtherFrom:OtherTo]. No other
+// segment overlaps them. One of the runs may be empty.
 type Pair struct {
 	From, To           int
 	OtherFrom, OtherTo int
@@ -9,7 +9,7 @@ type Pair struct {
 
 // Pairs sorts the segments of two nodes, each oldest first and none inside another, into the smallest such runs. Each
 // node merges when it likes, so one segment here may be several there, or parts of two.
-func Pairs(own, other []Cuts) (list []Pair) {
+func Pairs(own, other []Numbers) (list []Pair) {
 	for i, j := 0, 0; i < len(own) || j < len(other); {
 		p := Pair{From: i, OtherFrom: j}
 		last := uint64(0)
@@ -35,9 +35,9 @@ func Pairs(own, other []Cuts) (list []Pair) {
 	return list
 }
 
-// Nested says whether each segment of one run lies inside one of the other run, or has the same cuts.
-func Nested(own, other []Cuts) bool {
-	inside := func(small, large []Cuts) bool {
+// Nested reports whether each segment of one run lies inside a segment of the other run, or equals it.
+func Nested(own, other []Numbers) bool {
+	inside := func(small, large []Numbers) bool {
 		for _, s := range small {
 			found := false
 			for _, l := range large {

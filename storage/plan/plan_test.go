@@ -11,29 +11,29 @@ import (
 
 // TestResolve: what a start keeps of the segments that it finds, and what it deletes.
 func TestResolve(t *testing.T) {
-	cuts := func(list ...[3]uint64) (out []plan.Cuts) {
+	numbers := func(list ...[3]uint64) (out []plan.Numbers) {
 		for _, c := range list {
-			out = append(out, plan.Cuts{First: c[0], Last: c[1], Generation: c[2]})
+			out = append(out, plan.Numbers{First: c[0], Last: c[1], Generation: c[2]})
 		}
 		return out
 	}
 	for name, c := range map[string]struct {
-		found         []plan.Cuts
+		found         []plan.Numbers
 		keep, covered []int
 		overlap       bool
 	}{
 		"nothing": {},
-		"in any order": {found: cuts([3]uint64{3, 3}, [3]uint64{1, 1}, [3]uint64{2, 2}),
+		"in any order": {found: numbers([3]uint64{3, 3}, [3]uint64{1, 1}, [3]uint64{2, 2}),
 			keep: []int{1, 2, 0}},
-		"one was deleted": {found: cuts([3]uint64{1, 1}, [3]uint64{4, 4}), keep: []int{0, 1}},
-		"merged, the old ones too": {found: cuts([3]uint64{1, 1}, [3]uint64{2, 2}, [3]uint64{1, 2}, [3]uint64{3, 3}),
+		"one was deleted": {found: numbers([3]uint64{1, 1}, [3]uint64{4, 4}), keep: []int{0, 1}},
+		"merged, the old ones too": {found: numbers([3]uint64{1, 1}, [3]uint64{2, 2}, [3]uint64{1, 2}, [3]uint64{3, 3}),
 			keep: []int{2, 3}, covered: []int{0, 1}},
-		"merged, one is left": {found: cuts([3]uint64{1, 3}, [3]uint64{3, 3}), keep: []int{0}, covered: []int{1}},
-		"written again": {found: cuts([3]uint64{2, 2, 0}, [3]uint64{2, 2, 1}), keep: []int{1},
+		"merged, one is left": {found: numbers([3]uint64{1, 3}, [3]uint64{3, 3}), keep: []int{0}, covered: []int{1}},
+		"written again": {found: numbers([3]uint64{2, 2, 0}, [3]uint64{2, 2, 1}), keep: []int{1},
 			covered: []int{0}},
-		"merged twice": {found: cuts([3]uint64{1, 2}, [3]uint64{1, 4}, [3]uint64{3, 3}), keep: []int{1},
+		"merged twice": {found: numbers([3]uint64{1, 2}, [3]uint64{1, 4}, [3]uint64{3, 3}), keep: []int{1},
 			covered: []int{0, 2}},
-		"overlap": {found: cuts([3]uint64{1, 3}, [3]uint64{2, 4}), overlap: true},
+		"overlap": {found: numbers([3]uint64{1, 3}, [3]uint64{2, 4}), overlap: true},
 	} {
 		keep, covered, err := plan.Resolve(c.found)
 		var overlap *plan.Overlap
@@ -63,8 +63,8 @@ func TestHole(t *testing.T) {
 		"trimmed to a middle":     {6, 9, []plan.Span{{0, 2}, {4, 9}}, plan.Span{}, "none"},
 	} {
 		got := "none"
-		if hole, before, ok := plan.Hole(c.low, c.next, c.spans, c.tail); ok {
-			got = fmt.Sprintf("%d-%d before %d", hole.Base, hole.Next, before)
+		if gap, before, ok := plan.MissingRange(c.low, c.next, c.spans, c.tail); ok {
+			got = fmt.Sprintf("%d-%d before %d", gap.Base, gap.Next, before)
 		}
 		if got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
@@ -150,32 +150,32 @@ func TestMerge(t *testing.T) {
 
 // TestPairs: which segments of two nodes stand for each other.
 func TestPairs(t *testing.T) {
-	cuts := func(list ...[2]uint64) (out []plan.Cuts) {
+	numbers := func(list ...[2]uint64) (out []plan.Numbers) {
 		for _, c := range list {
-			out = append(out, plan.Cuts{First: c[0], Last: c[1]})
+			out = append(out, plan.Numbers{First: c[0], Last: c[1]})
 		}
 		return out
 	}
 	for name, c := range map[string]struct {
-		own, other []plan.Cuts
+		own, other []plan.Numbers
 		want       []plan.Pair
 		crossing   bool
 	}{
 		"nothing": {},
-		"the same": {own: cuts([2]uint64{1, 1}, [2]uint64{2, 2}), other: cuts([2]uint64{1, 1}, [2]uint64{2, 2}),
+		"the same": {own: numbers([2]uint64{1, 1}, [2]uint64{2, 2}), other: numbers([2]uint64{1, 1}, [2]uint64{2, 2}),
 			want: []plan.Pair{{0, 1, 0, 1}, {1, 2, 1, 2}}},
-		"one is lost": {own: cuts([2]uint64{2, 2}), other: cuts([2]uint64{1, 1}, [2]uint64{2, 2}),
+		"one is lost": {own: numbers([2]uint64{2, 2}), other: numbers([2]uint64{1, 1}, [2]uint64{2, 2}),
 			want: []plan.Pair{{0, 0, 0, 1}, {0, 1, 1, 2}}},
-		"the other's is": {own: cuts([2]uint64{1, 1}, [2]uint64{2, 2}), other: cuts([2]uint64{1, 1}),
+		"the other's is": {own: numbers([2]uint64{1, 1}, [2]uint64{2, 2}), other: numbers([2]uint64{1, 1}),
 			want: []plan.Pair{{0, 1, 0, 1}, {1, 2, 1, 1}}},
-		"the other merged": {own: cuts([2]uint64{1, 1}, [2]uint64{2, 2}, [2]uint64{3, 3}),
-			other: cuts([2]uint64{1, 2}, [2]uint64{3, 3}), want: []plan.Pair{{0, 2, 0, 1}, {2, 3, 1, 2}}},
-		"own is merged": {own: cuts([2]uint64{1, 3}), other: cuts([2]uint64{1, 1}, [2]uint64{3, 3}),
+		"the other merged": {own: numbers([2]uint64{1, 1}, [2]uint64{2, 2}, [2]uint64{3, 3}),
+			other: numbers([2]uint64{1, 2}, [2]uint64{3, 3}), want: []plan.Pair{{0, 2, 0, 1}, {2, 3, 1, 2}}},
+		"own is merged": {own: numbers([2]uint64{1, 3}), other: numbers([2]uint64{1, 1}, [2]uint64{3, 3}),
 			want: []plan.Pair{{0, 1, 0, 2}}},
-		"crossing": {own: cuts([2]uint64{1, 2}, [2]uint64{3, 4}),
-			other: cuts([2]uint64{1, 1}, [2]uint64{2, 3}, [2]uint64{4, 4}), want: []plan.Pair{{0, 2, 0, 3}},
+		"crossing": {own: numbers([2]uint64{1, 2}, [2]uint64{3, 4}),
+			other: numbers([2]uint64{1, 1}, [2]uint64{2, 3}, [2]uint64{4, 4}), want: []plan.Pair{{0, 2, 0, 3}},
 			crossing: true},
-		"longer there": {own: cuts([2]uint64{2, 3}), other: cuts([2]uint64{1, 2}, [2]uint64{3, 5}),
+		"longer there": {own: numbers([2]uint64{2, 3}), other: numbers([2]uint64{1, 2}, [2]uint64{3, 5}),
 			want: []plan.Pair{{0, 1, 0, 2}}, crossing: true},
 	} {
 		got := plan.Pairs(c.own, c.other)

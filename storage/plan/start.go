@@ -6,17 +6,17 @@ import (
 	"slices"
 )
 
-// Cuts names a sealed segment: the cuts that it covers, equal unless it was merged, and how often it was written again
-// under the same numbers.
-type Cuts struct {
+// Numbers names a sealed segment. First and Last are equal unless it was merged. Generation counts how often it was
+// rewritten under the same numbers.
+type Numbers struct {
 	First, Last uint64
 	Generation  uint64
 }
 
-func (c Cuts) String() string { return fmt.Sprintf("%d-%d", c.First, c.Last) }
+func (c Numbers) String() string { return fmt.Sprintf("%d-%d", c.First, c.Last) }
 
-// Overlap says that two sealed segments cover some cuts in common, and neither the other: a crash cannot leave that.
-type Overlap struct{ A, B Cuts }
+// Overlap says that two sealed segments overlap, but neither contains the other. A crash cannot cause that.
+type Overlap struct{ A, B Numbers }
 
 func (o *Overlap) Error() string {
 	return fmt.Sprintf("segments %v and %v overlap: one of them does not belong here", o.A, o.B)
@@ -25,7 +25,7 @@ func (o *Overlap) Error() string {
 // Resolve sorts the sealed segments that a start finds, and sorts out those that a merged one covers: a crash came
 // between its SEALED and their deletion. It returns indexes: of those to keep, in order, and of those to delete. An
 // error is an *Overlap.
-func Resolve(found []Cuts) (keep, covered []int, err error) {
+func Resolve(found []Numbers) (keep, covered []int, err error) {
 	order := make([]int, len(found))
 	for i := range order {
 		order[i] = i
@@ -53,9 +53,9 @@ type Span struct {
 	Base, Next int64
 }
 
-// Hole finds the first records from low to next-1 that are neither in the spans of the segments, oldest first, nor in
-// the tail that memory has; ok is false if there is none. before is the index of the span behind the hole, or -1.
-func Hole(low, next int64, spans []Span, tail Span) (hole Span, before int, ok bool) {
+// MissingRange finds the first records from low to next-1 that are neither in the spans of the segments, oldest first,
+// nor in the tail in memory; ok is false if there are none. before is the index of the following span, or -1.
+func MissingRange(low, next int64, spans []Span, tail Span) (gap Span, before int, ok bool) {
 	at := low
 	for i, s := range spans {
 		if s.Next <= at {

@@ -7,8 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// queuedMax is how many records of a group stand behind others of their key, 8 bytes each. A partition has its share of
-// it: beyond, no further records of it are looked at until some are settled.
+// queuedMax limits the records of a group that wait for earlier records of their key, 8 bytes each. A partition that
+// has used its share is not read further until some are settled.
 const (
 	queuedMax     = 100_000
 	queuedPartMin = 100
@@ -38,8 +38,8 @@ func (t *Table) enqueue(p *part, at topic.Offset, mark Mark) bool {
 	return true
 }
 
-// settled lets the next record of a key go on, if r was the first one. One that is settled out of turn is found when
-// its turn comes.
+// settled releases the next record of a key, if r was the first. A record that is settled out of order is skipped when
+// it becomes the first.
 func (t *Table) settled(r Record, mark Mark) {
 	key := queueKey{r.Partition, mark}
 	q := t.queues[key]

@@ -244,7 +244,7 @@ func (w *world) say(rt *rapid.T) {
 	}
 }
 
-// replay makes what was put aside be delivered again.
+// replay makes what was parked be delivered again.
 func (w *world) replay(rt *rapid.T) {
 	c := state.ReplayDead{Group: "g", ID: 1}
 	for at := range w.cursor().Parked() {

@@ -1,4 +1,4 @@
-// Command powercut cuts the power of a broker and looks at what is left; see package powercut.
+// Command powercut simulates power cuts of a broker and checks its data; see package powercut.
 package main
 
 import (
@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	seed := flags.Uint64("seed", rand.Uint64(), "of the random moments")
 	var env, points, first list
 	flags.Var(&env, "env", "NAME=VALUE for the broker; may be repeated")
-	flags.Var(&points, "point", "POINT[@HITS]: cut also at a random one of the first HITS hits of a fault point; may "+
+	flags.Var(&points, "point", "POINT[@HITS]: cut also at a random one of the first HITS hits of a failpoint; may "+
 		"be repeated")
 	flags.Var(&first, "first-start", "POINT[@HITS]: the same in the first start; may be repeated")
 	if err := flags.Parse(args); err != nil {

@@ -5,11 +5,10 @@ package plan
 const (
 	newestKept       = 2  // segments that a start needs
 	mergeLivePercent = 60 // a segment with less than this readable is worth writing again
-	mergeSmallRun    = 8  // so many neighbours are worth making one of, if it still fits into a segment
+	mergeSmallRun    = 8  // this many neighbours are merged if they fit into one segment
 )
 
-// Old is how many of so many sealed segments, the oldest first, may be deleted or merged: not the newest two, which a
-// start needs.
+// Old returns how many of the oldest sealed segments may be deleted or merged. A start needs the newest two.
 func Old(sealed int) int { return max(sealed-newestKept, 0) }
 
 // Live is how many of the bytes of records base..next-1 are still readable when the first readable one is low. A part
@@ -48,9 +47,8 @@ func Merge(old []Usage, most int64) (from, to int) {
 	return small(old, uint64(most))
 }
 
-// small finds neighbours of which one should be made: at least mergeSmallRun that fit into one segment, none of them
-// more than half of the result. So what was merged before is written again only once it can double, however the sizes
-// alternate.
+// small finds at least mergeSmallRun neighbours that fit into one segment, none larger than half of the result. So a
+// merged segment is rewritten only when its size can double.
 func small(old []Usage, most uint64) (from, to int) {
 	for from := range old {
 		sum, largest, end := uint64(0), uint64(0), 0

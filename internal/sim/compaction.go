@@ -20,7 +20,7 @@ func (w *world) old() []*segment {
 
 // isSealed says whether the running node counts a segment as sealed: its seal is done, not only on the disk.
 func (w *world) isSealed(s *segment) bool {
-	return s.mark == sealed && (w.head != nil && s.cuts.Last <= w.head.cuts.Last)
+	return s.mark == sealed && (w.head != nil && s.numbers.Last <= w.head.numbers.Last)
 }
 
 // usage is what a segment holds, and how much of it can still be read.
@@ -40,19 +40,19 @@ func (w *world) live(id topic.PartitionID, e *extent) uint64 {
 	return plan.Live(int64(e.base), int64(e.next), int64(p.low), e.bytes)
 }
 
-// tidyStep goes on with deleting or merging, or looks for some.
-func (w *world) tidyStep() error {
-	if w.tidy == nil {
+// compactionStep continues the running compaction, or starts one.
+func (w *world) compactionStep() error {
+	if w.compaction == nil {
 		if !w.ending && w.r.IntN(3) > 0 {
 			return nil // later: what has died by then may be several neighbours
 		}
-		if w.tidy = w.findTidy(); w.tidy == nil {
+		if w.compaction = w.findCompaction(); w.compaction == nil {
 			return nil
 		}
 	}
 	for range 1 + w.r.IntN(6) {
-		if done, err := w.runStep(w.tidy); done || err != nil {
-			w.tidy = nil
+		if done, err := w.runStep(w.compaction); done || err != nil {
+			w.compaction = nil
 			return err
 		}
 		if !w.ending && w.r.IntN(25) == 0 { // these moments are rare, and the ones that matter
@@ -62,14 +62,14 @@ func (w *world) tidyStep() error {
 	return nil
 }
 
-func (w *world) findTidy() *job {
+func (w *world) findCompaction() *job {
 	old := w.old()
 	usage := make([]plan.Usage, len(old))
 	for i, s := range old {
 		usage[i] = w.usage(s)
 		if usage[i].Dead() {
 			w.stats.Deletes++
-			return &job{fmt.Sprintf("delete %v", s.cuts), w.retire([]*segment{s}, nil)}
+			return &job{fmt.Sprintf("delete %v", s.numbers), w.retire([]*segment{s}, nil)}
 		}
 	}
 	from, to := plan.Merge(usage, segmentBytes)
@@ -106,12 +106,12 @@ func (w *world) retire(old []*segment, by *segment) (steps []func() error) {
 // merge copies what can be read of a run into a new segment, seals it, and then deletes the run.
 func (w *world) merge(run []*segment) *job {
 	first, last := run[0], run[len(run)-1]
-	to := newSegment(plan.Cuts{First: first.cuts.First, Last: last.cuts.Last})
+	to := newSegment(plan.Numbers{First: first.numbers.First, Last: last.numbers.Last})
 	if len(run) == 1 {
-		to.cuts.Generation = first.cuts.Generation + 1
+		to.numbers.Generation = first.numbers.Generation + 1
 	}
 	to.from, to.point, to.term = first.from, last.point, last.term
-	j := &job{name: fmt.Sprintf("merge %d segments into %v", len(run), to.cuts)}
+	j := &job{name: fmt.Sprintf("merge %d segments into %v", len(run), to.numbers)}
 	j.steps = append(j.steps, func() error { w.disk.folders = append(w.disk.folders, to); return nil })
 	ids := map[topic.PartitionID]bool{}
 	for _, s := range run {

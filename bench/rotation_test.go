@@ -13,43 +13,43 @@ import (
 )
 
 var (
-	cutShare  = flag.Float64("share", 0.5, "load of BenchmarkCuts, of full load")
-	cutPeriod = flag.Duration("period", 5*time.Second,
-		"how long BenchmarkCuts finds full load, and then publishes with and without cuts")
+	rotationShare  = flag.Float64("share", 0.5, "load of BenchmarkRotations, of full load")
+	rotationPeriod = flag.Duration("period", 5*time.Second,
+		"how long BenchmarkRotations finds full load, and then publishes with and without rotations")
 )
 
 const (
-	cutTick  = time.Millisecond
-	cutEvery = 500 * time.Millisecond
+	rotationTick  = time.Millisecond
+	rotationEvery = 500 * time.Millisecond
 )
 
-// BenchmarkCuts publishes at half of the full load, alternating between periods with and without two rotations per
+// BenchmarkRotations publishes at half of the full load, alternating between periods with and without two rotations per
 // second. An operation is one period of each; the full load is measured first, with rotations. It reports how long
-// publishes waited for their acknowledgement, counted from when they were due: cut-max-ms is the longest wait during a
-// rotation, seal-max-ms during the sealing after it, and other-max-ms otherwise. No rotation should delay a publish by
-// more than 50 ms.
-func BenchmarkCuts(b *testing.B) {
+// publishes waited for their acknowledgement, counted from when they were due: rotation-max-ms is the longest wait
+// during a rotation, seal-max-ms during the sealing after it, and other-max-ms otherwise. No rotation should delay a
+// publish by more than 50 ms.
+func BenchmarkRotations(b *testing.B) {
 	n := brokertest.Start(b, brokertest.Options{})
 	p := &pacer{b: b, n: n, c: dial(b, n, "bench"), body: make([]byte, recordBytes)}
-	burst := int(p.fullLoad() * *cutShare / float64(time.Second/cutTick))
-	var none, cut waits
+	burst := int(p.fullLoad() * *rotationShare / float64(time.Second/rotationTick))
+	var none, rotation waits
 	for b.Loop() {
 		none.add(p.period(burst, false))
-		cut.add(p.period(burst, true))
+		rotation.add(p.period(burst, true))
 	}
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(burst)*float64(time.Second/cutTick), "records/s")
+	b.ReportMetric(float64(burst)*float64(time.Second/rotationTick), "records/s")
 	none.report(b, "none")
-	cut.report(b, "cuts")
-	b.ReportMetric(ms(cut.longest(func(w *wait) bool { return w.cut })), "cut-max-ms")
-	b.ReportMetric(ms(cut.longest(func(w *wait) bool { return !w.cut && w.seal })), "seal-max-ms")
-	b.ReportMetric(ms(cut.longest(func(w *wait) bool { return !w.cut && !w.seal })), "other-max-ms")
+	rotation.report(b, "rotations")
+	b.ReportMetric(ms(rotation.longest(func(w *wait) bool { return w.rotation })), "rotation-max-ms")
+	b.ReportMetric(ms(rotation.longest(func(w *wait) bool { return !w.rotation && w.seal })), "seal-max-ms")
+	b.ReportMetric(ms(rotation.longest(func(w *wait) bool { return !w.rotation && !w.seal })), "other-max-ms")
 }
 
 // wait is one publish.
 type wait struct {
-	due, done time.Time
-	cut, seal bool // in flight during a rotation, or while a segment was sealed
+	due, done      time.Time
+	rotation, seal bool // in flight during a rotation, or while a segment was sealed
 }
 
 func (w *wait) took() time.Duration { return w.done.Sub(w.due) }
@@ -98,7 +98,7 @@ type pacer struct {
 // publish publishes several records and returns the future of the last one.
 func (p *pacer) publish(records int) (last *client.Future) {
 	for range records {
-		last = p.c.PublishAsync(p.b.Context(), "bench.cut", client.Record{Body: p.body})
+		last = p.c.PublishAsync(p.b.Context(), "bench.rotation", client.Record{Body: p.body})
 	}
 	return last
 }
@@ -106,10 +106,10 @@ func (p *pacer) publish(records int) (last *client.Future) {
 // fullLoad returns the records per second that one client gets acknowledged during rotations.
 func (p *pacer) fullLoad() float64 {
 	p.b.Helper()
-	stop := p.cutAll(new([]span), new([]span))
+	stop := p.rotateAll(new([]span), new([]span))
 	defer stop()
 	records, begin := 0, time.Now()
-	for time.Since(begin) < *cutPeriod {
+	for time.Since(begin) < *rotationPeriod {
 		p.publish(1000)
 		records += 1000
 	}
@@ -121,17 +121,17 @@ func (p *pacer) fullLoad() float64 {
 
 // period publishes a burst at each tick, whether or not earlier ones are acknowledged. The last record of each burst is
 // timed from when it was due.
-func (p *pacer) period(burst int, cuts bool) (all waits) {
+func (p *pacer) period(burst int, rotations bool) (all waits) {
 	type sent struct {
 		due  time.Time
 		last *client.Future
 	}
-	var cut, seal []span
+	var rotation, seal []span
 	stop := func() {}
-	if cuts {
-		stop = p.cutAll(&cut, &seal)
+	if rotations {
+		stop = p.rotateAll(&rotation, &seal)
 	}
-	flying := make(chan sent, *cutPeriod/cutTick+1)
+	flying := make(chan sent, *rotationPeriod/rotationTick+1)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for s := range flying {
@@ -142,7 +142,7 @@ func (p *pacer) period(burst int, cuts bool) (all waits) {
 		}
 	})
 	due := time.Now()
-	for end := due.Add(*cutPeriod); due.Before(end); due = due.Add(cutTick) {
+	for end := due.Add(*rotationPeriod); due.Before(end); due = due.Add(rotationTick) {
 		time.Sleep(time.Until(due))
 		flying <- sent{due, p.publish(burst)}
 	}
@@ -151,18 +151,18 @@ func (p *pacer) period(burst int, cuts bool) (all waits) {
 	stop()
 	for i := range all {
 		w := &all[i]
-		w.cut, w.seal = slices.ContainsFunc(cut, w.overlaps), slices.ContainsFunc(seal, w.overlaps)
+		w.rotation, w.seal = slices.ContainsFunc(rotation, w.overlaps), slices.ContainsFunc(seal, w.overlaps)
 	}
 	return all
 }
 
-// cutAll rotates the active segment at intervals until stop is called, and notes the times of each rotation and
+// rotateAll rotates the active segment at intervals until stop is called, and notes the times of each rotation and
 // sealing.
-func (p *pacer) cutAll(cut, seal *[]span) (stop func()) {
+func (p *pacer) rotateAll(rotation, seal *[]span) (stop func()) {
 	ctx, cancel := context.WithCancel(p.b.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		tick := time.NewTicker(cutEvery)
+		tick := time.NewTicker(rotationEvery)
 		defer tick.Stop()
 		for {
 			select {
@@ -180,7 +180,7 @@ func (p *pacer) cutAll(cut, seal *[]span) (stop func()) {
 				p.b.Error(err)
 				return
 			}
-			*cut = append(*cut, span{begin, applied})
+			*rotation = append(*rotation, span{begin, applied})
 			*seal = append(*seal, span{applied, time.Now()})
 		}
 	})

@@ -5,16 +5,15 @@ import "strings"
 // Module is the module path of the project.
 const Module = "github.com/waxwing-mq/waxwing"
 
-// room is a folder tree with a place on the ladder. A room may import rooms on
-// lower floors, never one on its own floor, except itself.
-type room struct {
+// component is a folder tree in one layer. A component may import components on
+// lower layers, never one on its own layer, except itself.
+type component struct {
 	path  string  // folder below the module root; the longest match wins
-	floor float64 // a part of a room may lie between two floors
+	layer float64 // a part of a component may lie between two layers
 }
 
-// rooms is the ladder. internal/... is below everything: any room may import it,
-// and it imports nothing of the project unless it stands here with a floor.
-var rooms = []room{
+// components gives each component its layer. Most of internal/... is below everything else.
+var components = []component{
 	{"topic", 0},
 	{"protocol/codec", 0},
 	{"protocol", 1},
@@ -63,7 +62,7 @@ var rooms = []room{
 	{"internal/sim", 4},
 	{"internal/powercut", 5},
 	{"internal/powercut/cmd", 6},
-	{"internal/history", 6}, // of tests only: no room is above it
+	{"internal/history", 6}, // of tests only: no component is above it
 	{"internal/durable", -1},
 	{"internal/failpoint", -1},
 	{"internal/lane", -1},
@@ -74,39 +73,39 @@ var rooms = []room{
 	{"internal/house", -1},
 }
 
-// owner says that only the named rooms may import a dependency.
+// owner says that only the named components may import a dependency.
 type owner struct {
 	imports string // import path; itself and everything below it
-	rooms   []string
+	by      []string
 }
 
 // owners is the last column of the table in docs/design.md section 1. Tests are free to
 // use a dependency as an oracle, so only non-test files are held to it.
 var owners = []owner{
-	{imports: "github.com/spf13/cobra", rooms: []string{"cmd"}},
-	{imports: "github.com/spf13/pflag", rooms: []string{"cmd"}},
-	{imports: "go.yaml.in/yaml", rooms: []string{"cmd", "policy"}},
-	{imports: "github.com/HdrHistogram/hdrhistogram-go", rooms: []string{"bench"}},
-	{imports: "gonum.org/v1/plot", rooms: []string{"bench"}},
-	{imports: "github.com/prometheus/client_golang/prometheus/promhttp", rooms: []string{"web"}},
-	{imports: "github.com/hashicorp/raft", rooms: []string{"cluster"}},
-	{imports: "github.com/hashicorp/raft-wal", rooms: []string{"cluster"}},
-	{imports: "github.com/hashicorp/go-immutable-radix", rooms: []string{"state"}},
-	{imports: "github.com/RoaringBitmap/roaring", rooms: []string{"state"}},
-	{imports: "github.com/dgraph-io/badger", rooms: []string{"storage"}},
-	{imports: "github.com/spiffe/go-spiffe", rooms: []string{"identity"}},
-	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", rooms: []string{"identity/workload"}},
-	{imports: "google.golang.org/grpc", rooms: []string{"identity/workload"}},
-	{imports: "github.com/vmihailenco/msgpack", rooms: []string{"protocol/codec"}},
-	{imports: "github.com/fsnotify/fsnotify", rooms: []string{"identity", "cmd"}},
-	{imports: "github.com/anishathalye/porcupine", rooms: []string{"internal/history"}},
-	{imports: "crypto/x509", rooms: []string{"identity", "cmd", "bench", "client", "broker", "web"}},
+	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},
+	{imports: "github.com/spf13/pflag", by: []string{"cmd"}},
+	{imports: "go.yaml.in/yaml", by: []string{"cmd", "policy"}},
+	{imports: "github.com/HdrHistogram/hdrhistogram-go", by: []string{"bench"}},
+	{imports: "gonum.org/v1/plot", by: []string{"bench"}},
+	{imports: "github.com/prometheus/client_golang/prometheus/promhttp", by: []string{"web"}},
+	{imports: "github.com/hashicorp/raft", by: []string{"cluster"}},
+	{imports: "github.com/hashicorp/raft-wal", by: []string{"cluster"}},
+	{imports: "github.com/hashicorp/go-immutable-radix", by: []string{"state"}},
+	{imports: "github.com/RoaringBitmap/roaring", by: []string{"state"}},
+	{imports: "github.com/dgraph-io/badger", by: []string{"storage"}},
+	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity"}},
+	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", by: []string{"identity/workload"}},
+	{imports: "google.golang.org/grpc", by: []string{"identity/workload"}},
+	{imports: "github.com/vmihailenco/msgpack", by: []string{"protocol/codec"}},
+	{imports: "github.com/fsnotify/fsnotify", by: []string{"identity", "cmd"}},
+	{imports: "github.com/anishathalye/porcupine", by: []string{"internal/history"}},
+	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "web"}},
 }
 
 // selectors are calls and literals with an owner: "package.Name".
 var selectors = []struct {
-	name  string
-	rooms []string
+	name       string
+	components []string
 }{
 	{"os.Exit", []string{"cmd", "examples", "internal/powercut/cmd"}},
 	{"log.Fatal", nil},
@@ -128,10 +127,10 @@ var selectors = []struct {
 // vague are package names that say nothing.
 var vague = []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared"}
 
-// roomOf finds the room of a folder.
-func roomOf(dir string) (room, bool) {
-	best, found := room{}, false
-	for _, r := range rooms {
+// componentOf finds the component of a folder.
+func componentOf(dir string) (component, bool) {
+	best, found := component{}, false
+	for _, r := range components {
 		if within(dir, r.path) && (!found || len(r.path) > len(best.path)) {
 			best, found = r, true
 		}
@@ -145,13 +144,13 @@ func within(path, root string) bool {
 }
 
 // mayImport reports whether code in folder from may import the project folder to.
-func mayImport(from, to room) bool {
-	return from.path == to.path || to.floor < from.floor
+func mayImport(from, to component) bool {
+	return from.path == to.path || to.layer < from.layer
 }
 
-// allowed reports whether room is named in rooms, itself or by a parent.
-func allowed(path string, rooms []string) bool {
-	for _, r := range rooms {
+// allowed reports whether component is named in components, itself or by a parent.
+func allowed(path string, components []string) bool {
+	for _, r := range components {
 		if within(path, r) {
 			return true
 		}
