@@ -75,7 +75,7 @@ func (s *Server) addConn(c *conn) (fail *request.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
-		c.caller.Disconnect()
+		c.caller.Lifetime.Disconnect()
 		return request.ErrShutdown
 	}
 	s.conns[c] = struct{}{}
@@ -84,7 +84,7 @@ func (s *Server) addConn(c *conn) (fail *request.Error) {
 
 // removeConn removes a connection that has ended.
 func (s *Server) removeConn(c *conn) {
-	c.caller.Disconnect()
+	c.caller.Lifetime.Disconnect()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
@@ -161,7 +161,7 @@ func (c *conn) endDeadlines() {
 func (c *conn) serve(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { c.finish(request.ErrShutdown) })
 	defer stop()
-	c.caller.Begin()
+	c.caller.Lifetime.Begin()
 	c.work.Go(c.writeLoop)
 	err := c.readLoop()
 	c.frames.Release()

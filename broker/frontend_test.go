@@ -33,10 +33,10 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 	if fail != nil {
 		t.Fatal(fail)
 	}
-	if fail := s.Caller().Admit(ctx, "test", false); fail != nil {
+	if fail := s.Caller().Lifetime.Admit(ctx, "test", false); fail != nil {
 		t.Fatal(fail)
 	}
-	s.Caller().Begin()
+	s.Caller().Lifetime.Begin()
 	expect := func(m protocol.Message, want protocol.Code) {
 		t.Helper()
 		if err := s.Handle(1, m); err != nil {
@@ -56,7 +56,7 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 		t.Fatalf("after the revocation the session has ended with %v", fail)
 	}
 	s.Finish(func() session.Traffic { return session.Traffic{} })
-	s.Caller().Disconnect()
+	s.Caller().Lifetime.Disconnect()
 	if _, fail := n.Broker.Connect(t.Context(), peer, transport); fail == nil {
 		t.Error("a revoked peer got a new session")
 	}

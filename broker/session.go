@@ -15,7 +15,7 @@ import (
 
 // Session joins a caller to the request table. It is all that a front end needs, whatever protocol it speaks:
 //
-//	Server.Connect, Caller.Admit, Caller.Begin, Handle for each request, Finish, Caller.Disconnect
+//	Server.Connect, Lifetime.Admit, Lifetime.Begin, Handle for each request, Finish, Lifetime.Disconnect
 type Session struct {
 	caller    *session.Caller
 	calls     *call.Client
@@ -47,7 +47,7 @@ func (c *Session) Handle(id uint64, m protocol.Message) error {
 	case r.inline != nil:
 		return r.inline(c, id, m)
 	}
-	return c.caller.Serve(session.Rule{Right: r.right, Logged: r.logged}, id, m,
+	return session.Rule{Right: r.right, Logged: r.logged}.Serve(c.caller, id, m,
 		func(j cluster.AuthVersion) (protocol.Message, *request.Error) { return r.handle(c, id, j, m) })
 }
 
@@ -66,6 +66,6 @@ func (c *Session) unknownKind(kind protocol.Kind, id uint64) error {
 // Finish releases what the session holds, once its context has ended. flush waits for the front end's last write.
 func (c *Session) Finish(flush func() session.Traffic) {
 	c.calls.Leave()
-	c.caller.Finish(flush())
+	c.caller.Lifetime.Finish(flush())
 	c.snapshots.End()
 }

@@ -127,7 +127,7 @@ func (c *conn) hello() *request.Error {
 	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
 	defer cancel()
-	if fail := c.caller.Admit(ctx, hello.Client, statusOnly); fail != nil {
+	if fail := c.caller.Lifetime.Admit(ctx, hello.Client, statusOnly); fail != nil {
 		return fail
 	}
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
@@ -148,7 +148,7 @@ func (c *conn) welcomeMessage(statusOnly bool) *protocol.Welcome {
 		Features: features,
 		Version:  protocol.Version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),
 		Broker:   s.node.Version,
-		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.caller.ExpiresMs(),
+		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.caller.Lifetime.ExpiresMs(),
 		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(),
 	}
 }

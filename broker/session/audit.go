@@ -15,7 +15,8 @@ import (
 // This file writes the audit log's lines about connections and administrative changes (docs/audit.md).
 
 // auditEnd writes why a connection ended, and what it has carried.
-func (c *Caller) auditEnd(t Traffic) {
+func (l *Lifetime) auditEnd(t Traffic) {
+	c := l.caller
 	reason := "the client left"
 	code := ""
 	if fail, ok := errors.AsType[*request.Error](context.Cause(c.ctx)); ok {
@@ -24,13 +25,13 @@ func (c *Caller) auditEnd(t Traffic) {
 		reason = err.Error()
 	}
 	c.Audit("disconnect", "code", code, "reason", reason, "seconds",
-		time.Since(c.began).Round(time.Millisecond).Seconds(),
+		time.Since(l.began).Round(time.Millisecond).Seconds(),
 		"requests", t.Requests, "received_bytes", t.ReceivedBytes, "sent_bytes", t.SentBytes)
 }
 
 // changes reports whether a request is an administrative one. By default these are the requests that need manage or
 // admin.
-func (r *Rule) changes() bool {
+func (r Rule) changes() bool {
 	switch r.Logged {
 	case LoggedAlways:
 		return true
@@ -51,7 +52,7 @@ const (
 )
 
 // decide returns the policy's decision on a request.
-func (c *Caller) decide(r Right, m protocol.Message) policy.Decision {
+func (r Right) decide(c *Caller, m protocol.Message) policy.Decision {
 	if !r.Needed {
 		return policy.Decision{Version: c.Node.Authority.Policy().Version()}
 	}
@@ -67,7 +68,10 @@ func (c *Caller) decide(r Right, m protocol.Message) policy.Decision {
 }
 
 // auditChange writes the outcome of an administrative request. Denied writes the denials.
-func (c *Caller) auditChange(m protocol.Message, d policy.Decision, fail *request.Error) {
+func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail *request.Error) {
+	if !r.changes() {
+		return
+	}
 	outcome, reason := "ok", ""
 	if fail != nil {
 		outcome, reason = fail.Code.String(), fail.Text

@@ -3,8 +3,6 @@ package session
 import (
 	"context"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -19,20 +17,13 @@ type Caller struct {
 	RemoteAddr string
 	Account    *Account
 	Output     Output
+	Lifetime   *Lifetime
 
 	ctx      context.Context
 	window   window         // of publishes without an answer
 	reads    chan struct{}  // one per delivery that is being read
 	requests chan struct{}  // one per request that is being handled
 	work     sync.WaitGroup // requests, and loops of streams
-
-	end        func(*request.Error)
-	statusOnly atomic.Bool // it stays connected while the node has no quorum
-	began      time.Time
-	expiry     expiry
-	number     uint64       // rises with each caller of the node
-	client     string       // the program's name, as it calls itself
-	admittedMs atomic.Int64 // Unix time; 0 = not yet. Once it is set, client does not change.
 
 	mu      sync.Mutex
 	streams map[uint64]Stream // Guarded by mu. By the client's number.
@@ -61,7 +52,7 @@ type Output interface {
 
 func newCaller(ctx context.Context, n *Node, peer identity.Peer, account *Account, t Transport) *Caller {
 	return &Caller{Node: n, Peer: peer, RemoteAddr: t.RemoteAddr, Account: account, Output: t.Output, ctx: ctx,
-		end: t.End, requests: make(chan struct{}, requestsMax),
+		requests: make(chan struct{}, requestsMax),
 		window: window{max: n.Limits.WindowBytes, budget: &account.publishes,
 			full: n.Metrics.Limits.WithLabelValues("in_flight_bytes"), freed: make(chan struct{}, 1)},
 		reads: make(chan struct{}, readsMax)}

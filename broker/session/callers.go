@@ -28,15 +28,16 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	}
 	c := newCaller(ctx, n, peer, account, t)
 	n.lastCaller++
-	c.number = n.lastCaller
+	c.Lifetime = &Lifetime{caller: c, end: t.End, number: n.lastCaller}
 	n.callers[c] = struct{}{}
 	n.Metrics.Connections.Set(float64(len(n.callers)))
 	return c, nil
 }
 
 // Disconnect undoes Connect.
-func (c *Caller) Disconnect() {
-	c.expiry.stop()
+func (l *Lifetime) Disconnect() {
+	c := l.caller
+	l.expiry.stop()
 	n := c.Node
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -68,15 +69,15 @@ func (n *Node) Recheck() {
 		}
 		n.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr,
 			"reason", string(refused.Reason), "detail", Printable(refused.Detail))
-		c.end(request.FromIdentity(refused))
+		c.Lifetime.end(request.FromIdentity(refused))
 	}
 }
 
 // EndWithoutQuorum ends all sessions except those that only ask for the status of the cluster.
 func (n *Node) EndWithoutQuorum() {
 	for _, c := range n.Callers() {
-		if !c.statusOnly.Load() {
-			c.end(authority.ErrNoQuorum)
+		if !c.Lifetime.statusOnly.Load() {
+			c.Lifetime.end(authority.ErrNoQuorum)
 		}
 	}
 }
@@ -90,6 +91,6 @@ func (n *Node) EndIfStalled() {
 		return
 	}
 	for _, c := range n.Callers() {
-		c.end(errStalled)
+		c.Lifetime.end(errStalled)
 	}
 }

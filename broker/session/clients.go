@@ -13,7 +13,9 @@ import (
 
 // admitted returns the admitted callers, from a number on.
 func (n *Node) admitted(from uint64) []*Caller {
-	return slices.DeleteFunc(n.Callers(), func(c *Caller) bool { return c.number < from || c.admittedMs.Load() == 0 })
+	return slices.DeleteFunc(n.Callers(), func(c *Caller) bool {
+		return c.Lifetime.number < from || c.Lifetime.admittedMs.Load() == 0
+	})
 }
 
 // Clients describes the connections of this node, from a number on.
@@ -23,14 +25,14 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 		page.Others = append(page.Others, other.ID)
 	}
 	callers := n.admitted(from)
-	slices.SortFunc(callers, func(a, b *Caller) int { return cmp.Compare(a.number, b.number) })
+	slices.SortFunc(callers, func(a, b *Caller) int { return cmp.Compare(a.Lifetime.number, b.Lifetime.number) })
 	if len(callers) > protocol.ClientsMax {
-		callers, page.Next = callers[:protocol.ClientsMax], callers[protocol.ClientsMax].number
+		callers, page.Next = callers[:protocol.ClientsMax], callers[protocol.ClientsMax].Lifetime.number
 	}
 	for _, c := range callers {
 		page.Clients = append(page.Clients, protocol.ClientInfo{Principal: string(c.Peer.Principal), Serial: c.Peer.Serial,
-			RemoteAddr: c.RemoteAddr, Client: c.client, Group: c.Peer.Group, PostQuantum: c.Peer.PostQuantum,
-			Resumed: c.Peer.Resumed, ConnectedMs: c.admittedMs.Load(), ExpiresMs: c.ExpiresMs()})
+			RemoteAddr: c.RemoteAddr, Client: c.Lifetime.client, Group: c.Peer.Group, PostQuantum: c.Peer.PostQuantum,
+			Resumed: c.Peer.Resumed, ConnectedMs: c.Lifetime.admittedMs.Load(), ExpiresMs: c.Lifetime.ExpiresMs()})
 	}
 	return page
 }
@@ -50,7 +52,7 @@ func (expiryCollector) Describe(to chan<- *prometheus.Desc) { to <- clientExpiry
 func (e expiryCollector) Collect(to chan<- prometheus.Metric) {
 	soonest := map[string]int64{}
 	for _, c := range e.n.admitted(0) {
-		name, at := strings.ToValidUTF8(string(c.Peer.Principal), "?"), c.ExpiresMs()
+		name, at := strings.ToValidUTF8(string(c.Peer.Principal), "?"), c.Lifetime.ExpiresMs()
 		soonest[name] = min(at, cmp.Or(soonest[name], at))
 	}
 	names := slices.SortedFunc(maps.Keys(soonest), func(a, b string) int {

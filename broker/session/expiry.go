@@ -27,22 +27,24 @@ type expiry struct {
 func (n *Node) EnforceRequirements(p *policy.Policy) {
 	n.admission.Store(p)
 	for _, c := range n.Callers() {
-		c.enforceRequirements()
+		c.Lifetime.enforceRequirements()
 	}
 }
 
-func (c *Caller) enforceRequirements() {
-	if fail := c.scheduleExpiry(); fail != nil {
+func (l *Lifetime) enforceRequirements() {
+	c := l.caller
+	if fail := l.scheduleExpiry(); fail != nil {
 		c.Node.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr,
 			"reason", fail.Code.String(), "detail", fail.Text)
-		c.end(fail)
+		l.end(fail)
 	}
 }
 
 // scheduleExpiry sets the timer of a connection, and sends the warning if it is due. It fails if the connection must
 // end now.
-func (c *Caller) scheduleExpiry() *request.Error {
-	e := &c.expiry
+func (l *Lifetime) scheduleExpiry() *request.Error {
+	c := l.caller
+	e := &l.expiry
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.stopped {
@@ -64,13 +66,13 @@ func (c *Caller) scheduleExpiry() *request.Error {
 	if e.timer != nil {
 		e.timer.Stop()
 	}
-	e.timer = time.AfterFunc(wait, c.enforceRequirements)
+	e.timer = time.AfterFunc(wait, l.enforceRequirements)
 	return nil
 }
 
 // ExpiresMs is when the session of an admitted caller ends at the latest, in Unix milliseconds.
-func (c *Caller) ExpiresMs() int64 {
-	e := &c.expiry
+func (l *Lifetime) ExpiresMs() int64 {
+	e := &l.expiry
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.at.UnixMilli()

@@ -2,12 +2,25 @@ package session
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/identity"
 )
+
+// Lifetime takes a caller from admission to disconnection. Front ends use it; handlers do not.
+type Lifetime struct {
+	caller     *Caller
+	end        func(*request.Error)
+	statusOnly atomic.Bool // it stays connected while the node has no quorum
+	began      time.Time
+	expiry     expiry
+	number     uint64       // rises with each caller of the node
+	client     string       // the program's name, as it calls itself
+	admittedMs atomic.Int64 // Unix time; 0 = not yet. Once it is set, client does not change.
+}
 
 // Transport is a front end's side of a session.
 type Transport struct {
@@ -29,7 +42,7 @@ func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*C
 		return nil, fail
 	}
 	if err := n.Identity.Recheck(&c.Peer); err != nil { // a revocation since the handshake did not find the caller
-		c.Disconnect()
+		c.Lifetime.Disconnect()
 		return nil, request.FromIdentity(err)
 	}
 	return c, nil
@@ -37,31 +50,34 @@ func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*C
 
 // Admit waits until a starting node is ready, at most until ctx ends, and refuses the caller if the node may not serve
 // it. A statusOnly caller is admitted at once, and may ask for the status of the cluster even without a quorum.
-func (c *Caller) Admit(ctx context.Context, client string, statusOnly bool) *request.Error {
-	c.statusOnly.Store(statusOnly)
+func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *request.Error {
+	c := l.caller
+	l.statusOnly.Store(statusOnly)
 	if !statusOnly && (c.Node.Authority.Ready(ctx) != nil || !c.Node.Authority.Valid()) {
 		return authority.ErrNoQuorum
 	}
-	if fail := c.scheduleExpiry(); fail != nil {
+	if fail := l.scheduleExpiry(); fail != nil {
 		return fail
 	}
-	c.client = Printable(client)
-	c.admittedMs.Store(time.Now().UnixMilli())
+	l.client = Printable(client)
+	l.admittedMs.Store(time.Now().UnixMilli())
 	return nil
 }
 
 // Begin records that the session of an admitted caller starts.
-func (c *Caller) Begin() {
-	c.began = time.Now()
-	c.Node.Logger.Debug("client connected", "identity", c.Peer.Principal, "client", c.client, "remote", c.RemoteAddr,
+func (l *Lifetime) Begin() {
+	c := l.caller
+	l.began = time.Now()
+	c.Node.Logger.Debug("client connected", "identity", c.Peer.Principal, "client", l.client, "remote", c.RemoteAddr,
 		"resumed", c.Peer.Resumed)
-	c.Audit("connect", "client", c.client, "resumed", c.Peer.Resumed)
+	c.Audit("connect", "client", l.client, "resumed", c.Peer.Resumed)
 }
 
 // Finish follows Begin once the context has ended. It waits for all requests and streams.
-func (c *Caller) Finish(t Traffic) {
+func (l *Lifetime) Finish(t Traffic) {
+	c := l.caller
 	c.work.Wait()
-	c.auditEnd(t)
+	l.auditEnd(t)
 	c.Node.Logger.Debug("client gone", "identity", c.Peer.Principal, "remote", c.RemoteAddr,
 		"reason", context.Cause(c.ctx))
 }

@@ -48,7 +48,7 @@ func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
 
 // Serve authorises, handles, audits and answers an accepted request in the background. It waits while the caller has
 // requestsMax requests open, and returns an error only if the session has ended.
-func (c *Caller) Serve(r Rule, id uint64, m protocol.Message, h Handler) error {
+func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 	select {
 	case c.requests <- struct{}{}:
 	case <-c.ctx.Done():
@@ -56,13 +56,11 @@ func (c *Caller) Serve(r Rule, id uint64, m protocol.Message, h Handler) error {
 	}
 	c.work.Go(func() {
 		defer func() { <-c.requests }()
-		answer, d, fail := c.handle(r, m, h)
+		answer, d, fail := r.handle(c, m, h)
 		for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < StaleTries; tries++ {
-			answer, d, fail = c.handle(r, m, h)
+			answer, d, fail = r.handle(c, m, h)
 		}
-		if r.changes() {
-			c.auditChange(m, d, fail)
-		}
+		r.auditChange(c, m, d, fail)
 		if answer != nil || fail != nil {
 			c.Answer(id, answer, fail)
 		}
@@ -71,7 +69,7 @@ func (c *Caller) Serve(r Rule, id uint64, m protocol.Message, h Handler) error {
 }
 
 // handle waits for the index that a request names, authorises it and runs it. The decision is for the audit log.
-func (c *Caller) handle(r Rule, m protocol.Message, h Handler) (protocol.Message, policy.Decision, *request.Error) {
+func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message, policy.Decision, *request.Error) {
 	var d policy.Decision
 	if fail := c.After(afterOf(m)); fail != nil {
 		return nil, d, fail
@@ -83,7 +81,7 @@ func (c *Caller) handle(r Rule, m protocol.Message, h Handler) (protocol.Message
 		}
 	}
 	if r.changes() {
-		d = c.decide(r.Right, m)
+		d = r.Right.decide(c, m)
 	}
 	answer, fail := h(j)
 	return answer, d, fail
