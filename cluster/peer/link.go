@@ -21,8 +21,8 @@ const (
 )
 
 const (
-	keepBufferBytes = 512 << 10 // the largest send buffer that an idle link keeps; a node has few links
-	writeBytesMax   = 512 << 10 // what must be written within linkTimeout
+	bufferBytes   = 64 << 10  // a send buffer of this size takes no more frames, so that a backlog is not copied
+	writeBytesMax = 512 << 10 // what must be written within linkTimeout
 )
 
 var (
@@ -46,12 +46,13 @@ var (
 type Link struct {
 	conn    *Conn
 	options LinkOptions
-	wake    chan struct{} // cap 1: buf has something to send
+	wake    chan struct{} // cap 1: there is something to send
+	spare   sync.Pool     // of *[]byte: buffers that were sent; an idle link loses them
 
 	mu      sync.Mutex
-	drained *sync.Cond                // of mu. buf was taken, or Run is to return.
-	buf     []byte                    // Guarded by mu. Frames that wait to be sent.
-	spare   []byte                    // Guarded by mu. A buffer for the next frames.
+	drained *sync.Cond                // of mu. buffers were taken, or Run is to return.
+	buffers []*[]byte                 // Guarded by mu. Frames that wait to be sent.
+	queued  int                       // Guarded by mu. Bytes of buffers.
 	ended   bool                      // Guarded by mu.
 	lastID  uint64                    // Guarded by mu. Of the last request.
 	pending map[uint64]pendingRequest // Guarded by mu. Requests without an answer.
@@ -81,6 +82,7 @@ type pendingRequest struct {
 // NewLink makes a link over an open connection. Nothing is sent or read before Run.
 func NewLink(c *Conn, o LinkOptions) *Link {
 	l := &Link{conn: c, options: o, wake: make(chan struct{}, 1), pending: map[uint64]pendingRequest{}}
+	l.spare.New = func() any { return new([]byte) }
 	l.drained = sync.NewCond(&l.mu)
 	return l
 }
@@ -95,7 +97,7 @@ func (l *Link) Close() { l.conn.Close() }
 func (l *Link) QueuedBytes() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.buf)
+	return l.queued
 }
 
 // Notify sends a message that has no answer. It is dropped if the link has ended.
@@ -166,10 +168,13 @@ func (l *Link) sendLocked(id uint64, m protocol.Message) {
 	if l.ended {
 		return
 	}
-	if l.buf == nil {
-		l.buf, l.spare = l.spare[:0], nil
+	if n := len(l.buffers); n == 0 || len(*l.buffers[n-1]) >= bufferBytes {
+		l.buffers = append(l.buffers, l.spare.Get().(*[]byte))
 	}
-	l.buf = protocol.AppendFrame(l.buf, m, id)
+	buf := l.buffers[len(l.buffers)-1]
+	before := len(*buf)
+	*buf = protocol.AppendFrame(*buf, m, id)
+	l.queued += len(*buf) - before
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -208,7 +213,7 @@ func (l *Link) stop() {
 func (l *Link) end() {
 	l.mu.Lock()
 	lost := l.pending
-	l.ended, l.pending, l.buf, l.spare = true, nil, nil, nil
+	l.ended, l.pending, l.buffers, l.queued = true, nil, nil, 0
 	l.mu.Unlock()
 	for _, r := range lost {
 		r.done(nil, ErrLinkLost)
@@ -230,30 +235,29 @@ func (l *Link) writeLoop(ctx context.Context) error {
 			return nil
 		}
 		l.mu.Lock()
-		buf := l.buf
-		l.buf = nil
+		buffers := l.buffers
+		l.buffers, l.queued = nil, 0
 		l.drained.Broadcast()
 		l.mu.Unlock()
-		if len(buf) == 0 {
-			continue
-		}
-		for part := range slices.Chunk(buf, writeBytesMax) {
-			l.conn.SetWriteDeadline(time.Now().Add(linkTimeout))
-			if _, err := l.conn.Write(part); err != nil {
-				return fmt.Errorf("send: %w", err)
+		for _, buf := range buffers {
+			if err := l.write(buf); err != nil {
+				return err
 			}
 		}
-		l.recycle(buf)
 	}
 }
 
-// recycle keeps a sent buffer, unless it is large and the link idle.
-func (l *Link) recycle(buf []byte) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.ended && (cap(buf) <= keepBufferBytes || l.buf != nil) {
-		l.spare = buf[:0]
+// write sends a buffer and keeps it for later frames.
+func (l *Link) write(buf *[]byte) error {
+	for part := range slices.Chunk(*buf, writeBytesMax) {
+		l.conn.SetWriteDeadline(time.Now().Add(linkTimeout))
+		if _, err := l.conn.Write(part); err != nil {
+			return fmt.Errorf("send: %w", err)
+		}
 	}
+	*buf = (*buf)[:0]
+	l.spare.Put(buf)
+	return nil
 }
 
 func (l *Link) readLoop(ctx context.Context) error {
@@ -282,7 +286,7 @@ func (l *Link) readLoop(ctx context.Context) error {
 func (l *Link) awaitRoom(ctx context.Context) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for l.options.QueueBytesMax > 0 && len(l.buf) >= l.options.QueueBytesMax && ctx.Err() == nil {
+	for l.options.QueueBytesMax > 0 && l.queued >= l.options.QueueBytesMax && ctx.Err() == nil {
 		l.drained.Wait()
 	}
 	return ctx.Err() == nil
