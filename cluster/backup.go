@@ -32,8 +32,8 @@ func (g *Replica) rotateNow(ctx context.Context) (uint64, error) {
 	// This node may lag. The rotation of a segment that has ended changes nothing, but its index says how far the log
 	// is.
 	if !g.SingleNode() {
-		judged, _ := g.fsm.authVersion()
-		_, index, err := g.SubmitAndWait(ctx, judged, state.AppendRotateSegment(nil, &state.RotateSegment{}))
+		auth, _ := g.fsm.authVersion()
+		_, index, err := g.SubmitAndWait(ctx, auth, state.AppendRotateSegment(nil, &state.RotateSegment{}))
 		if err == nil {
 			err = g.WaitApplied(ctx, index)
 		}
@@ -43,8 +43,8 @@ func (g *Replica) rotateNow(ctx context.Context) (uint64, error) {
 	}
 	for {
 		number := g.View().Segment()
-		judged, _ := g.fsm.authVersion()
-		r, index, err := g.SubmitAndWait(ctx, judged,
+		auth, _ := g.fsm.authVersion()
+		r, index, err := g.SubmitAndWait(ctx, auth,
 			state.AppendRotateSegment(nil, &state.RotateSegment{Segment: number}))
 		if err != nil {
 			return number, err

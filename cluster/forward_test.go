@@ -27,25 +27,25 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// postal are nodes that forward to each other: mutual TLS links on a network in memory, real groups behind them.
-type postal struct {
+// forwardNet are nodes that forward to each other: mutual TLS links on a network in memory, real groups behind them.
+type forwardNet struct {
 	*crew
 	pki     *identitytest.PKI
 	network memnet.Network
-	posts   map[raft.ServerID]*post
+	queues  map[raft.ServerID]*forwarder
 }
 
-// post is forwarding on one node.
-type post struct {
+// forwarder is forwarding on one node.
+type forwarder struct {
 	*propose.Queue
 	source leader.Source
-	p      *postal
+	p      *forwardNet
 	id     raft.ServerID
 	links  *peer.Links
 
 	mu sync.Mutex
 	// Guarded by mu. What this node judges by.
-	judged propose.AuthVersion
+	auth propose.AuthVersion
 	// Guarded by mu. Why it takes nothing; nil = it leads if its group does.
 	refuse error
 	// Guarded by mu. In the place of the group.
@@ -53,10 +53,10 @@ type post struct {
 	conns   []net.Conn // Guarded by mu. What it dialed.
 }
 
-// inPostal runs a test in a bubble.
-func inPostal(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *postal)) {
+// inForwardNet runs a test in a bubble.
+func inForwardNet(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *forwardNet)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &postal{crew: newCrew(t, ids...), pki: identitytest.New(t), posts: map[raft.ServerID]*post{}}
+		p := &forwardNet{crew: newCrew(t, ids...), pki: identitytest.New(t), queues: map[raft.ServerID]*forwarder{}}
 		for _, id := range ids {
 			p.setUp(id, 64<<20)
 		}
@@ -65,9 +65,9 @@ func inPostal(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *post
 }
 
 // setUp starts forwarding on a node.
-func (p *postal) setUp(id raft.ServerID, queueBytes int) *post {
+func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 	p.t.Helper()
-	n := &post{p: p, id: id}
+	n := &forwarder{p: p, id: id}
 	group := func() *cluster.Replica { return p.nodes[id].Group }
 	pass := func(cmd []byte, done propose.Done) { group().Propose(cmd, done) }
 	toGroup := func(cmd []byte, done propose.Done) {
@@ -83,7 +83,7 @@ func (p *postal) setUp(id raft.ServerID, queueBytes int) *post {
 	fresh := func() (propose.AuthVersion, uint64) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return n.judged, group().View().Applied()
+		return n.auth, group().View().Applied()
 	}
 	server := forwardServer(toGroup)
 	server.CurrentAuth, server.AwaitReady = fresh, func(context.Context) bool { return n.lead() == nil }
@@ -107,14 +107,14 @@ func (p *postal) setUp(id raft.ServerID, queueBytes int) *post {
 			p.t.Error(err)
 		}
 	})
-	p.posts[id] = n
+	p.queues[id] = n
 	return n
 }
 
-func address(id raft.ServerID) string { return "post-" + string(id) }
+func address(id raft.ServerID) string { return "forwarder-" + string(id) }
 
 // dial notes what it dialed, so that the test can cut it.
-func (n *post) dial(ctx context.Context, network, address string) (net.Conn, error) {
+func (n *forwarder) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	c, err := n.p.network.DialContext(ctx, network, address)
 	if err == nil {
 		n.mu.Lock()
@@ -125,7 +125,7 @@ func (n *post) dial(ctx context.Context, network, address string) (net.Conn, err
 }
 
 // cut ends every link that the node has dialed.
-func (n *post) cut() {
+func (n *forwarder) cut() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.conns {
@@ -134,7 +134,7 @@ func (n *post) cut() {
 	n.conns = nil
 }
 
-func (n *post) lead() error {
+func (n *forwarder) lead() error {
 	n.mu.Lock()
 	refuse := n.refuse
 	n.mu.Unlock()
@@ -145,20 +145,20 @@ func (n *post) lead() error {
 }
 
 // set changes a node under its lock.
-func (n *post) set(change func(n *post)) {
+func (n *forwarder) set(change func(n *forwarder)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change(n)
 }
 
 // follow tells a node that another leads.
-func (n *post) follow(id raft.ServerID) { n.followAt(id, address(id)) }
+func (n *forwarder) follow(id raft.ServerID) { n.followAt(id, address(id)) }
 
-func (n *post) followAt(id raft.ServerID, address string) {
+func (n *forwarder) followAt(id raft.ServerID, address string) {
 	n.source.Set(leader.Info{Node: peer.Node{ID: string(id), Address: address}, Self: id == n.id, Ready: id == n.id})
 }
 
-func (n *post) loseLeader() { n.source.Set(leader.Info{}) }
+func (n *forwarder) loseLeader() { n.source.Set(leader.Info{}) }
 
 // appendEach proposes the commands of a batch one by one.
 func appendEach(to func([]byte, propose.Done)) func([][]byte) func() []propose.Reply {
@@ -184,8 +184,8 @@ func forwardServer(to func([]byte, propose.Done)) *propose.ForwardServer {
 }
 
 // pair is the leader, and a follower that follows it.
-func (p *postal) pair() (leader, follower *post) {
-	leader, follower = p.posts[p.leader().id], p.posts[p.followers()[0].id]
+func (p *forwardNet) pair() (leader, follower *forwarder) {
+	leader, follower = p.queues[p.leader().id], p.queues[p.followers()[0].id]
 	leader.follow(leader.id)
 	follower.follow(leader.id)
 	return leader, follower
@@ -220,12 +220,12 @@ func (r *replies) all() []reply {
 }
 
 // submit sends record n of a producer on its way.
-func (n *post) submit(r *replies, part topic.PartitionID, number int) {
+func (n *forwarder) submit(r *replies, part topic.PartitionID, number int) {
 	n.Submit(propose.AuthVersion{}, publish(part, 1, uint64(number), smallBody(number)), r.done(number))
 }
 
 // ask submits a command and waits for its answer.
-func (n *post) ask(j propose.AuthVersion, cmd []byte) reply {
+func (n *forwarder) ask(j propose.AuthVersion, cmd []byte) reply {
 	answered := make(chan reply, 1)
 	n.Submit(j, cmd, func(r state.Result, index uint64, err error) { answered <- reply{0, r, index, err} })
 	return <-answered
@@ -269,7 +269,7 @@ func became(err error) string {
 // TestForward: what a follower forwards is proposed in order and answered in order, with everything that the leader
 // says; and what was applied there can be read here after the answer.
 func TestForward(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		cmd := state.AppendCreateTopic(nil,
 			&state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 4096, MaxAgeMs: 5}, By: "test"})
@@ -307,11 +307,11 @@ func TestForward(t *testing.T) {
 
 // withhold makes a node propose and keep the answers, until release passes them on; the answer must come from a
 // goroutine of the group's, so release works them off in order.
-func (n *post) withhold() (proposed func() int, release func()) {
+func (n *forwarder) withhold() (proposed func() int, release func()) {
 	var mu sync.Mutex
 	var kept []func()
 	count, open := 0, false
-	n.set(func(n *post) {
+	n.set(func(n *forwarder) {
 		n.propose = func(cmd []byte, done propose.Done, pass func([]byte, propose.Done)) {
 			mu.Lock()
 			count++
@@ -340,7 +340,7 @@ func (n *post) withhold() (proposed func() int, release func()) {
 
 // TestForwardCut: a link that is lost makes unknown what was sent, and nothing else; a repeat finds out.
 func TestForwardCut(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		proposed, release := leader.withhold()
@@ -386,7 +386,7 @@ func TestForwardCut(t *testing.T) {
 
 // TestForwardSilentLeader: a leader that takes and does not answer is given up after 10 s: unknown.
 func TestForwardSilentLeader(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		synctest.Wait()
@@ -405,33 +405,33 @@ func TestForwardSilentLeader(t *testing.T) {
 func TestForwardNoLeader(t *testing.T) {
 	lane.Slow(t)
 	tests := map[string]struct {
-		before, after func(p *postal, leader, follower *post) // at once, and after 9 s
+		before, after func(p *forwardNet, leader, follower *forwarder) // at once, and after 9 s
 		want          string
 	}{
-		"nobody leads": {func(_ *postal, _, f *post) { f.loseLeader() }, nil,
+		"nobody leads": {func(_ *forwardNet, _, f *forwarder) { f.loseLeader() }, nil,
 			"rejected: no leader"},
 		"it cannot be reached": {
-			func(_ *postal, l, f *post) { f.followAt(l.id, "nowhere") }, nil,
+			func(_ *forwardNet, l, f *forwarder) { f.followAt(l.id, "nowhere") }, nil,
 			"rejected: no leader"},
-		"its links are suspended": {func(_ *postal, l, f *post) { l.links.Suspend(errors.New("test")); f.cut() },
+		"its links are suspended": {func(_ *forwardNet, l, f *forwarder) { l.links.Suspend(errors.New("test")); f.cut() },
 			nil, "rejected: no leader"},
 		"it says that it does not lead": {
-			func(_ *postal, l, f *post) { l.set(func(l *post) { l.refuse = propose.ErrNotLeader }) }, nil,
+			func(_ *forwardNet, l, f *forwarder) { l.set(func(l *forwarder) { l.refuse = propose.ErrNotLeader }) }, nil,
 			"rejected: no leader"},
-		"one is elected": {func(_ *postal, _, f *post) { f.loseLeader() },
-			func(_ *postal, l, f *post) { f.follow(l.id) }, "ok"},
-		"it comes back": {func(_ *postal, l, f *post) { l.links.Suspend(errors.New("test")); f.cut() },
-			func(_ *postal, l, f *post) { l.links.Resume() }, "ok"},
+		"one is elected": {func(_ *forwardNet, _, f *forwarder) { f.loseLeader() },
+			func(_ *forwardNet, l, f *forwarder) { f.follow(l.id) }, "ok"},
+		"it comes back": {func(_ *forwardNet, l, f *forwarder) { l.links.Suspend(errors.New("test")); f.cut() },
+			func(_ *forwardNet, l, f *forwarder) { l.links.Resume() }, "ok"},
 		"it leads again": {
-			func(_ *postal, l, f *post) { l.set(func(l *post) { l.refuse = propose.ErrNotLeader }) },
-			func(_ *postal, l, f *post) { l.set(func(l *post) { l.refuse = nil }) }, "ok"},
+			func(_ *forwardNet, l, f *forwarder) { l.set(func(l *forwarder) { l.refuse = propose.ErrNotLeader }) },
+			func(_ *forwardNet, l, f *forwarder) { l.set(func(l *forwarder) { l.refuse = nil }) }, "ok"},
 		"another leads": {
-			func(_ *postal, l, f *post) { f.followAt(l.id, "nowhere") },
-			func(_ *postal, l, f *post) { f.follow(l.id) }, "ok"},
+			func(_ *forwardNet, l, f *forwarder) { f.followAt(l.id, "nowhere") },
+			func(_ *forwardNet, l, f *forwarder) { f.follow(l.id) }, "ok"},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			inPostal(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *postal) {
+			inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
 				leader, follower := p.pair()
 				part := createTopic(t, p.nodes[leader.id].Group, "orders")
 				synctest.Wait()
@@ -469,13 +469,13 @@ func TestForwardNoLeader(t *testing.T) {
 
 // TestForwardStale: what was judged under an older policy or revocation list than the leader's is not proposed.
 func TestForwardStale(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
-		leader.set(func(n *post) { n.judged = propose.AuthVersion{Policy: 3, Revocations: 5} })
+		leader.set(func(n *forwarder) { n.auth = propose.AuthVersion{Policy: 3, Revocations: 5} })
 		for _, test := range []struct {
-			judged propose.AuthVersion
-			want   string
+			auth propose.AuthVersion
+			want string
 		}{
 			{propose.AuthVersion{Policy: 2, Revocations: 5}, "rejected: stale"},
 			{propose.AuthVersion{Policy: 3, Revocations: 4}, "rejected: stale"},
@@ -485,9 +485,9 @@ func TestForwardStale(t *testing.T) {
 		} {
 			next := p.nodes[leader.id].Group.View()
 			at, _ := next.Partition(part)
-			a := follower.ask(test.judged, publish(part, 1, uint64(at.Next), smallBody(int(at.Next))))
+			a := follower.ask(test.auth, publish(part, 1, uint64(at.Next), smallBody(int(at.Next))))
 			if became(a.err) != test.want || a.err != nil && a.index != next.Applied() {
-				t.Errorf("judged by %+v: %s, index %d; want %s, %d", test.judged, became(a.err), a.index, test.want,
+				t.Errorf("judged by %+v: %s, index %d; want %s, %d", test.auth, became(a.err), a.index, test.want,
 					next.Applied())
 			}
 		}
@@ -495,7 +495,7 @@ func TestForwardStale(t *testing.T) {
 		p.nodes[leader.id].holds(t, part, 2)
 
 		// The same for what waited for a leader, when this node becomes it.
-		follower.set(func(n *post) { n.judged = propose.AuthVersion{Policy: 4, Revocations: 6} })
+		follower.set(func(n *forwarder) { n.auth = propose.AuthVersion{Policy: 4, Revocations: 6} })
 		follower.loseLeader()
 		synctest.Wait()
 		var r replies
@@ -510,7 +510,7 @@ func TestForwardStale(t *testing.T) {
 
 // TestForwardBadCommands: a command that no machine could apply is rejected, by itself.
 func TestForwardBadCommands(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		good := func(i int) []byte { return publish(part, 1, uint64(i), smallBody(i)) }
@@ -542,8 +542,8 @@ func TestForwardBadCommands(t *testing.T) {
 func TestForwardPressure(t *testing.T) {
 	lane.Slow(t)
 	const queueBytes, size, count = 24 << 20, 900 << 10, 40
-	inPostal(t, []raft.ServerID{"n1"}, func(t *testing.T, p *postal) {
-		leader := p.posts[p.leader().id]
+	inForwardNet(t, []raft.ServerID{"n1"}, func(t *testing.T, p *forwardNet) {
+		leader := p.queues[p.leader().id]
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		proposed, release := leader.withhold()
 		slow := p.setUp("n2", queueBytes) // a node that only forwards
@@ -574,7 +574,7 @@ func TestForwardPressure(t *testing.T) {
 
 // TestForwardGarbage: whatever a node sends that is no FORWARD ends its link, and nothing of it is proposed.
 func TestForwardGarbage(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		proposed, release := leader.withhold()
@@ -611,9 +611,9 @@ func TestForwardGarbage(t *testing.T) {
 }
 
 // fake makes n1 a node that takes one FORWARD and answers it with bytes, and n2 one that forwards.
-func fake(t *testing.T, bytes []byte) (forwarder *post, end func()) {
+func fake(t *testing.T, bytes []byte) (_ *forwarder, end func()) {
 	t.Helper()
-	p := &postal{crew: &crew{t: t}, pki: identitytest.New(t), posts: map[raft.ServerID]*post{}}
+	p := &forwardNet{crew: &crew{t: t}, pki: identitytest.New(t), queues: map[raft.ServerID]*forwarder{}}
 	links := peer.New(peer.Options{Node: "n1", Identity: p.pki.Source("n1"),
 		Member: func(*protocol.PeerHello) error { return nil },
 		Handlers: map[peer.Key]func(*peer.Conn){propose.ForwardLink: func(c *peer.Conn) {
@@ -707,7 +707,7 @@ func TestForwardAnswers(t *testing.T) {
 
 // TestForwardDialHangs: a node that accepts and says nothing holds nobody up once another leads.
 func TestForwardDialHangs(t *testing.T) {
-	inPostal(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *postal) {
+	inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		silent, err := p.network.Listen("silent")
@@ -795,7 +795,7 @@ func TestForwardLeaderMoves(t *testing.T) {
 	for after, want := range map[time.Duration]string{400 * time.Millisecond: "ok",
 		600 * time.Millisecond: "unknown: link lost"} {
 		t.Run(after.String(), func(t *testing.T) {
-			inPostal(t, three, func(t *testing.T, p *postal) {
+			inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 				leader, follower := p.pair()
 				part := createTopic(t, p.nodes[leader.id].Group, "orders")
 				next := p.followers()[1].id
@@ -842,7 +842,7 @@ func TestForwardLeaderMoves(t *testing.T) {
 // TestForwardToItself: a node that becomes the leader proposes what it has not sent, and what it proposed and raft
 // refused goes to the next leader; in order, all of it once.
 func TestForwardToItself(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, other := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Group, "orders")
 		var r replies
@@ -889,7 +889,7 @@ func TestForwardToItself(t *testing.T) {
 // TestProposeIsNotForwarded: what a node has decided as leader never reaches the next leader, although it shares the
 // queue with commands that do.
 func TestProposeIsNotForwarded(t *testing.T) {
-	inPostal(t, three, func(t *testing.T, p *postal) {
+	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		next, former := p.pair()
 		part := createTopic(t, p.nodes[next.id].Group, "orders")
 		former.source.Set(leader.Info{Self: true}) // elected and not ready: commands wait

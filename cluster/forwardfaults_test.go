@@ -62,8 +62,8 @@ func (a *author) write(count int, random *rand.Rand) {
 	}
 }
 
-// keepTold tells every node who leads, as its own replica sees it, until ctx ends.
-func (p *postal) keepTold(ctx context.Context) (wait func()) {
+// followLeaders tells every node who leads, as its own replica sees it, until ctx ends.
+func (p *forwardNet) followLeaders(ctx context.Context) (wait func()) {
 	var work sync.WaitGroup
 	for _, id := range p.ids {
 		work.Go(func() {
@@ -72,7 +72,7 @@ func (p *postal) keepTold(ctx context.Context) (wait func()) {
 				if l.ID != "" {
 					l.Address = address(raft.ServerID(l.ID))
 				}
-				p.posts[id].source.Set(l)
+				p.queues[id].source.Set(l)
 			}
 		})
 	}
@@ -85,26 +85,26 @@ func TestR01Forwarding(t *testing.T) {
 	lane.Slow(t)
 	for seed := range lane.Pick(2, 4, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inPostal(t, three, func(t *testing.T, p *postal) { forwardUnderFaults(t, p, uint64(seed)) })
+			inForwardNet(t, three, func(t *testing.T, p *forwardNet) { forwardUnderFaults(t, p, uint64(seed)) })
 		})
 	}
 }
 
-func forwardUnderFaults(t *testing.T, p *postal, seed uint64) {
+func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 	const count = 150
 	part := createTopic(t, p.leader().Group, "orders")
 	ctx, stop := context.WithCancel(t.Context())
-	told := p.keepTold(ctx)
+	told := p.followLeaders(ctx)
 	var authors []*author
 	var work sync.WaitGroup
 	for i, id := range p.ids {
-		p.posts[id].set(func(n *post) { // time in which a link can be cut
+		p.queues[id].set(func(n *forwarder) { // time in which a link can be cut
 			n.propose = func(cmd []byte, done propose.Done, pass func([]byte, propose.Done)) {
 				time.Sleep(3 * time.Millisecond)
 				pass(cmd, done)
 			}
 		})
-		a := &author{t, p.posts[id].Submit, byte(i + 1), part, map[string]int{}}
+		a := &author{t, p.queues[id].Submit, byte(i + 1), part, map[string]int{}}
 		authors = append(authors, a)
 		work.Go(func() { a.write(count, rand.New(rand.NewPCG(seed, uint64(i)))) })
 	}
@@ -126,11 +126,11 @@ func forwardUnderFaults(t *testing.T, p *postal, seed uint64) {
 }
 
 // disturb breaks something every now and then, until done is closed, and mends everything then.
-func (p *postal) disturb(random *rand.Rand, done <-chan struct{}) {
+func (p *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 	cut := raft.ServerID("")
 	mend := func() {
 		if cut != "" {
-			p.posts[cut].links.Resume()
+			p.queues[cut].links.Resume()
 			p.heal()
 			cut = ""
 		}
@@ -147,13 +147,13 @@ func (p *postal) disturb(random *rand.Rand, done <-chan struct{}) {
 		case what == 0 || cut != "":
 			mend()
 		case what == 1:
-			p.posts[victim].cut()
+			p.queues[victim].cut()
 		case what == 2:
 			p.nodes[victim].Group.Raft().LeadershipTransfer() // fails on two of three
 		default:
 			cut = victim
 			p.cutOff(victim)
-			p.posts[victim].links.Suspend(errors.New("the test cuts it off"))
+			p.queues[victim].links.Suspend(errors.New("the test cuts it off"))
 		}
 	}
 }

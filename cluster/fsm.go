@@ -66,7 +66,7 @@ type fsm struct {
 var _ raft.BatchingFSM = (*fsm)(nil)
 
 // ApplyBatch applies committed entries. Once one fails nothing is applied any more: the process
-// is about to end, and an entry behind a hole must not be seen.
+// is about to end, and an entry after a missing one must not be seen.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if f.written != nil && len(logs) > 0 && f.broken == nil {
 		f.broken = f.written(logs[len(logs)-1].Index)

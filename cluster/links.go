@@ -45,7 +45,7 @@ func (g *Replica) OpenLink(ctx context.Context, to Node, p protocol.PeerPurpose)
 	return g.network.links.Dial(ctx, to.ID, to.Address, peer.Key{Group: peer.GroupName, Purpose: p})
 }
 
-// OtherNodes are the other nodes that raft knows; a group of one has none.
+// OtherNodes are the other nodes that raft knows; a single node has none.
 func (g *Replica) OtherNodes() (nodes []Node) {
 	if g.network.links == nil {
 		return nil

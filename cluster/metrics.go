@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/transport"
 )
 
-// metrics are the group's counters.
+// metrics are the replica's counters.
 type metrics struct {
 	fsync    prometheus.Histogram
 	entries  prometheus.Counter

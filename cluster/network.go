@@ -44,7 +44,7 @@ type Node = peer.Node
 // PeerOptions makes a node one of several.
 type PeerOptions struct {
 	Identity *identity.Source
-	Listener net.Listener // of the peer port; the group's, which closes it
+	Listener net.Listener // of the peer port; the replica's, which closes it
 	Software string       // version of the program, told to others
 	Client   string       // HOST:PORT by which clients reach this node, told to others
 

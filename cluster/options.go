@@ -22,7 +22,7 @@ const (
 	stallEndDefault     = 10 * time.Second
 )
 
-// Options of a Group. Zero values mean defaults where there is one.
+// Options of a Replica. Zero values mean defaults where there is one.
 type Options struct {
 	Dir        string       // data folder of the node; the raft log goes to Dir/raft
 	NodeID     string       // never changes for a data folder
@@ -33,7 +33,7 @@ type Options struct {
 
 	LogFileBytes int // size of one file of the raft log (storage.LogFileBytes of SegmentBytes)
 
-	// A segment is cut when so much was appended to it (storage.SegmentBytesDefault), or so long after its first entry
+	// A segment is rotated when it has so many bytes (storage.SegmentBytesDefault), or so long after its first entry
 	// (an hour).
 	SegmentBytes int64
 	SegmentAge   time.Duration
@@ -51,8 +51,8 @@ type Options struct {
 	Registerer prometheus.Registerer
 	OnFatal    func(error) // called once when the process must end
 
-	Peers    *PeerOptions    // nil = a group of one
-	Election time.Duration   // election timeout of a group of one (50 ms); PeerOptions has that of a cluster
+	Peers    *PeerOptions    // nil = a single node
+	Election time.Duration   // election timeout of a single node (50 ms); PeerOptions has that of a cluster
 	NodeInfo func() NodeInfo // what others may know of the program; nil = nothing
 
 	// Recovering is for cluster/recovery: a pending recovery is no error, the replica only seals what is in its log,

@@ -70,10 +70,10 @@ type Replica struct {
 }
 
 // Open locks the data folder, opens the raft log and starts raft; an empty folder becomes
-// a group with this node as its only voter. Nothing is proposed before Run.
+// a cluster with this node as its only voter. Nothing is proposed before Run.
 func Open(ctx context.Context, o Options) (*Replica, error) {
 	if err := o.setDefaults(); err != nil {
-		return nil, fmt.Errorf("open group: %w", err)
+		return nil, fmt.Errorf("open replica: %w", err)
 	}
 	g := &Replica{options: o, metrics: newMetrics(o.Registerer), opened: time.Now(), ready: make(chan struct{}),
 		refused: make(chan error, 1), changes: leadership.NewLock(),
@@ -81,7 +81,7 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 	var once sync.Once
 	g.fail = func(err error) { once.Do(func() { o.OnFatal(err) }) }
 	if err := g.open(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open group: %w", err), g.close())
+		return nil, errors.Join(fmt.Errorf("open replica: %w", err), g.close())
 	}
 	return g, ctx.Err()
 }
@@ -376,7 +376,7 @@ func (g *Replica) Shutdown(ctx context.Context) error {
 		select {
 		case g.stopErr = <-done:
 		case <-ctx.Done():
-			g.stopErr = fmt.Errorf("shut down group: %w", context.Cause(ctx))
+			g.stopErr = fmt.Errorf("shut down replica: %w", context.Cause(ctx))
 		}
 	})
 	return g.stopErr

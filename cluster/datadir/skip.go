@@ -53,7 +53,7 @@ func (d *Dir) SkippedEntries() (s SkippedEntries, err error) {
 	}
 	switch {
 	case err != nil:
-		return s, fmt.Errorf("%s: %w; mend or remove it, as on the other nodes", name, err)
+		return s, fmt.Errorf("%s: %w; correct or remove it, as on the other nodes", name, err)
 	case s.Version != skipVersion || len(s.Entries) > skipsMax:
 		return s, fmt.Errorf("%s: format version %d with %d entries, this program knows %d with up to %d; use the program "+
 			"that wrote it", name, s.Version, len(s.Entries), skipVersion, skipsMax)

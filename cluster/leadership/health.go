@@ -110,7 +110,7 @@ func (h *HealthMonitor) transfer(ctx context.Context, stuck bool) {
 		h.options.Logger.Error("this node should not lead, and no other can", "reason", why, "error", err)
 		return
 	}
-	h.options.Logger.Warn("leadership handed over: this node cannot do the work", "reason", why)
+	h.options.Logger.Warn("leadership transferred: this node cannot do the work", "reason", why)
 }
 
 // countFullDisks checks whether a majority has room for publishes.

@@ -92,17 +92,17 @@ func (t *Transferer) StepDown(ctx context.Context) {
 	defer cancel()
 	for ctx.Err() == nil && t.Node.IsLeader() {
 		if err := t.try(ctx); errors.Is(err, ErrNoVoter) || err != nil && t.Control == nil {
-			t.Logger.Info("leadership is not handed over: no other voter answers")
+			t.Logger.Info("leadership is not transferred: no other voter answers")
 			return
 		}
 	}
 	for l := range t.Node.Leader().Changes(ctx) {
 		if l.ID != "" && !l.Self {
-			t.Logger.Info("leadership handed over", "leader", l.ID)
+			t.Logger.Info("leadership transferred", "leader", l.ID)
 			return
 		}
 	}
-	t.Logger.Warn("leadership was not handed over in time")
+	t.Logger.Warn("leadership was not transferred in time")
 }
 
 // hasOtherVoter says whether there is another node that may lead.
@@ -118,7 +118,7 @@ func (t *Transferer) try(ctx context.Context) error {
 	if err == nil || errors.Is(err, ErrNoVoter) {
 		return err
 	}
-	t.Logger.Info("leadership was not handed over; it is tried again", "error", err)
+	t.Logger.Info("leadership was not transferred; it is tried again", "error", err)
 	tick.Pause(ctx, transferPause)
 	return err
 }

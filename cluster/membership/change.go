@@ -254,7 +254,7 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 	}
 	if m.Node == c.options.Node.ID() {
 		if err := c.options.Transferer.Transfer(ctx, "", leadership.AnyVoter); err != nil {
-			return 0, refusal(protocol.CodeConflict, "node %s leads, and could not hand over: %v", m.Node, err)
+			return 0, refusal(protocol.CodeConflict, "node %s leads, and could not transfer leadership: %v", m.Node, err)
 		}
 		return 0, propose.RejectedBy(propose.ErrNotLeader) // the next leader does it
 	}
@@ -317,9 +317,9 @@ func (c *Changer) transfer(ctx context.Context, node string) (uint64, error) {
 		}
 	}
 	if err := c.options.Transferer.Transfer(ctx, node, leadership.OnlyHealthy); err != nil {
-		return 0, refusal(protocol.CodeConflict, "the leadership was not handed over: %v", err)
+		return 0, refusal(protocol.CodeConflict, "the leadership was not transferred: %v", err)
 	}
-	c.options.Logger.Info("leadership handed over", "asked_for", node)
+	c.options.Logger.Info("leadership transferred", "asked_for", node)
 	return c.options.View().Applied(), nil
 }
 

@@ -31,7 +31,7 @@ var (
 	ErrFailed         = errors.New("the log failed")
 	ErrNoLeader       = errors.New("this node has had no contact to a leader for 10 s")
 	ErrLinkLost       = errors.New("the link to the leader was lost after the command was sent")
-	ErrStaleAuth      = errors.New("the policy or the revocation list has changed since the request was judged")
+	ErrStaleAuth      = errors.New("the policy or the revocation list has changed since the request was checked")
 	ErrDiskFull       = errors.New("no room for publishes")
 	ErrRefused        = errors.New("the leader refused the command")
 

@@ -108,7 +108,7 @@ func (s *ForwardServer) refusal(auth AuthVersion) (index uint64, err error) {
 		return 0, ErrNotLeader
 	}
 	if now, applied := s.CurrentAuth(); auth.OlderThan(now) {
-		return applied, fmt.Errorf("%w: it was judged under policy %d and revocation list %d, in force are %d and %d",
+		return applied, fmt.Errorf("%w: it was checked under policy %d and revocation list %d, in force are %d and %d",
 			ErrStaleAuth, auth.Policy, auth.Revocations, now.Policy, now.Revocations)
 	}
 	return 0, nil

@@ -13,7 +13,7 @@ import (
 )
 
 // errNoInstall refuses snapshots on a single node, which needs none.
-var errNoInstall = errors.New("this node takes no snapshots: it is a group of one")
+var errNoInstall = errors.New("this node takes no snapshots: it is a single node")
 
 // SnapshotStore shows raft the newest sealed segment as its only snapshot, with the members as of its end. raft never
 // takes a snapshot itself (docs/design.md section 8, rules 2 and 3). The stream of a snapshot is a list of segments,
