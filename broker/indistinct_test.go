@@ -147,7 +147,8 @@ func uuid() []byte { return []byte(rand.Text()[:16]) }
 
 // changing are the parts of answers that tell two questions apart, whatever they are about.
 var changing = regexp.MustCompile(
-	`(Applied|\w+Ms|Incarnation|ID|Token|Resets|Free|Bytes|Count|SPKI|Serial|RemoteAddr|Value):\S+`)
+	`(Applied|\w+Ms|Incarnation|ID|Token|Resets|Free|Bytes|Count|SPKI|Serial|RemoteAddr|Value):\S+|` +
+		`[\d-]{10} [\d:.]{8,} [+-]\d{4} \w+`) // a time
 
 // hears is what a new connection hears for a request, until all is quiet, without what is the same question's luck.
 func hears(t *testing.T, n *brokertest.Node, m protocol.Message) string {
