@@ -46,6 +46,7 @@ func commandFrames(id uint64) []protocol.Message {
 			Items: []protocol.DeadItem{{ID: id, Offset: 1}}},
 		&protocol.DeadSettle{Group: "billing", Op: protocol.DeadPurge, Items: []protocol.DeadItem{{ID: id, Offset: 1}}},
 		&protocol.GroupReset{Name: "filtered", Topic: "orders", Start: protocol.StartEarliest},
+		&protocol.TokenCreate{Identity: "n9", Broker: true, Hosts: []string{"n9"}, TTLMs: 60_000, LifetimeMs: 60_000},
 		&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
 			Value: "spiffe://test.example/client/x", Reason: "lost"}},
 		&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeSerial, Value: "0a", Issuer: "CN=x",
@@ -112,7 +113,7 @@ func FuzzCommands(f *testing.F) {
 	n := brokertest.Start(f, brokertest.Options{})
 	r := n.Dial(f, longestClient())
 	seeds := commandFrames(1)
-	if len(seeds) != 21 {
+	if len(seeds) != 22 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 	kinds := map[protocol.Kind]bool{}

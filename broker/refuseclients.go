@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/issuer"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -24,14 +25,15 @@ type DeadlineListener interface {
 
 // RefuseClients answers the clients of a node that cannot serve yet, since it waits for a majority: whoever has shaken
 // hands is refused with no_quorum, and why. It returns soon after ctx has ended; the listener is then as it was, for
-// Serve.
-func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Source, why func() error) error {
+// Serve. Certificate requests go to i, because other nodes may need a renewal to form the majority.
+func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Source, i *issuer.Issuer,
+	why func() error) error {
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(interrupted)
 		l.SetDeadline(time.Unix(1, 0))
 	})
-	err := refuseClients(ctx, l, source, why)
+	err := refuseClients(ctx, l, source, i, why)
 	if !stop() {
 		<-interrupted
 	}
@@ -39,7 +41,8 @@ func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Sou
 	return err
 }
 
-func refuseClients(ctx context.Context, l net.Listener, source *identity.Source, why func() error) error {
+func refuseClients(ctx context.Context, l net.Listener, source *identity.Source, i *issuer.Issuer,
+	why func() error) error {
 	places := make(chan struct{}, refusalsAtOnce)
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -58,7 +61,7 @@ func refuseClients(ctx context.Context, l net.Listener, source *identity.Source,
 		select {
 		case places <- struct{}{}:
 			work.Go(func() {
-				refuseClient(ctx, raw, source, why())
+				refuseClient(ctx, raw, source, i, why())
 				<-places
 			})
 		default:
@@ -68,12 +71,16 @@ func refuseClients(ctx context.Context, l net.Listener, source *identity.Source,
 }
 
 // refuseClient refuses one client. The end of ctx cuts it short: the client comes again.
-func refuseClient(ctx context.Context, raw net.Conn, source *identity.Source, why error) {
+func refuseClient(ctx context.Context, raw net.Conn, source *identity.Source, i *issuer.Issuer, why error) {
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
 	raw.SetDeadline(time.Now().Add(handshakeTimeout))
 	t := tls.Server(identity.Guard(raw), source.ServerConfig(identity.ClientPort))
 	if t.HandshakeContext(ctx) != nil {
+		return
+	}
+	if identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
+		i.Serve(ctx, t, func() bool { return false })
 		return
 	}
 	fail := &request.Error{Code: protocol.CodeNoQuorum,

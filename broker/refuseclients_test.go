@@ -24,7 +24,7 @@ func TestTurnAway(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- broker.RefuseClients(ctx, l.(broker.DeadlineListener), pki.Source("n1"),
+		ended <- broker.RefuseClients(ctx, l.(broker.DeadlineListener), pki.Source("n1"), nil,
 			func() error { return errors.New("no node leads") })
 	}()
 	f := pki.ClientFiles("orders")

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/call"
 	"github.com/waxwing-mq/waxwing/broker/group"
+	"github.com/waxwing-mq/waxwing/broker/issuer"
 	"github.com/waxwing-mq/waxwing/broker/manage"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/schedule"
@@ -34,6 +35,7 @@ type Options struct {
 	Replica         *cluster.Replica
 	Log             *storage.Log
 	Identity        *identity.Source
+	Issuer          *issuer.Issuer // required if Identity has the option Issues
 	Limits          session.Limits // zero = session.DefaultLimits
 	Logger          *slog.Logger
 	Audit           *slog.Logger // who did what: package audit
@@ -45,6 +47,7 @@ type Options struct {
 type Server struct {
 	node            *session.Node
 	advertiseClient string
+	issuer          *issuer.Issuer
 	calls           *call.Router
 	handshakes      *handshakeLimiter
 	handshakeRate   *rate.Limiter
@@ -76,6 +79,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{
 		node:            n,
 		advertiseClient: o.AdvertiseClient,
+		issuer:          o.Issuer,
 		handshakes:      newHandshakeLimiter(o.Limits.HandshakesAtOnce),
 		handshakeRate:   rate.NewLimiter(rate.Limit(o.Limits.HandshakesPerSecond), o.Limits.HandshakesPerSecond),
 		listeners:       map[net.Listener]struct{}{},

@@ -56,6 +56,8 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindPolicyExplain: {right: anybody, handle: on(manage.ExplainPolicy)},
 	protocol.KindRevoke:        {right: admin, handle: onJudged(manage.Revoke)},
 	protocol.KindRevokeList:    {right: admin, logged: never, handle: on(manage.ListRevocations)},
+	protocol.KindTokenCreate:   {right: admin, handle: onJudged(manage.CreateToken)},
+	protocol.KindCertList:      {right: admin, logged: never, handle: on(manage.ListCertificates)},
 	protocol.KindWhoAmI:        {right: anybody, handle: on(manage.WhoAmI)},
 	protocol.KindSnapshotOpen:  {right: admin, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
 	protocol.KindSnapshotRead:  {right: admin, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Read)},

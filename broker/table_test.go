@@ -62,6 +62,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.PolicyApply{Expect: 1, Document: []byte(brokertest.Policy)}
 	case protocol.KindPolicyExplain:
 		return &protocol.PolicyExplain{Action: "publish", Resource: topicName}
+	case protocol.KindTokenCreate:
+		return &protocol.TokenCreate{Identity: "new", TTLMs: 60_000, LifetimeMs: 60_000}
 	case protocol.KindRevoke:
 		return &protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
 			Value: "spiffe://test.example/client/gone"}}

@@ -38,6 +38,10 @@ func (s *Server) welcome(ctx context.Context, raw *pendingConn) {
 func (s *Server) greet(ctx context.Context, raw *pendingConn) *conn {
 	t := tls.Server(raw, raw.limitConfig(s.node.Identity.ServerConfig(identity.ClientPort)))
 	err := t.HandshakeContext(ctx)
+	if err == nil && identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
+		s.issuer.Serve(ctx, t, raw.release)
+		return nil
+	}
 	if raw.release() {
 		s.rejectConn(raw, "handshakes_at_once")
 		return nil

@@ -74,19 +74,32 @@ func Dial(ctx context.Context, opts Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := opts.Identity()
-	own.Sessions = true
-	source, err := identity.OpenClient(own)
+	source, err := opts.openSource()
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
+		return nil, err
 	}
 	c := newClient(opts, source)
+	if opts.Renew {
+		if err := c.renewBeforeDial(ctx); err != nil {
+			return nil, err
+		}
+	}
 	s, err := c.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c.run(s)
 	return c, nil
+}
+
+func (o *Options) openSource() (*identity.ClientSource, error) {
+	own := o.Identity()
+	own.Sessions = true
+	source, err := identity.OpenClient(own)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+	return source, nil
 }
 
 func newClient(opts Options, source *identity.ClientSource) *Client {
@@ -110,6 +123,7 @@ func newClient(opts Options, source *identity.ClientSource) *Client {
 //	maintainLoop   keep-alive, publish timeouts
 //	events.loop    OnEvent
 //	source.Run     certificate files
+//	renewLoop      Options.Renew
 func (c *Client) run(s *session) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
@@ -119,6 +133,9 @@ func (c *Client) run(s *session) {
 	c.wg.Go(func() { c.maintainLoop(ctx) })
 	c.wg.Go(func() { c.events.loop(ctx) })
 	c.wg.Go(func() { c.watchFiles(ctx) })
+	if c.opts.Renew {
+		c.wg.Go(func() { c.renewLoop(ctx) })
+	}
 }
 
 // connectLoop owns the session: it waits for its end and makes the next.

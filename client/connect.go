@@ -68,7 +68,7 @@ func (c *Client) connectTo(ctx context.Context, addr string) (*session, error) {
 	}
 	if err != nil {
 		raw.Close()
-		return nil, connectFailed(c.source, addr, attemptError(ctx, err))
+		return nil, connectFailed(c.source.Explain, addr, attemptError(ctx, err))
 	}
 	return s, nil
 }
@@ -85,7 +85,7 @@ func attemptError(ctx context.Context, err error) error {
 }
 
 func (c *Client) shakeHands(ctx context.Context, raw net.Conn, addr string) (*session, error) {
-	conn, err := c.source.Handshake(ctx, raw, c.serverName(addr))
+	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
 	if err != nil {
 		return nil, err
 	}
@@ -141,9 +141,9 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 	return nil, fmt.Errorf("the first frame is a %v, not WELCOME; is this a Waxwing client port?", m.Kind())
 }
 
-func (c *Client) serverName(addr string) string {
-	if c.opts.ServerName != "" {
-		return c.opts.ServerName
+func (o *Options) serverName(addr string) string {
+	if o.ServerName != "" {
+		return o.ServerName
 	}
 	host, _, _ := net.SplitHostPort(addr) // checked in withDefaults
 	return host

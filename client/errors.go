@@ -18,6 +18,8 @@ var (
 	// a time limit of the client or the broker was reached
 	ErrTimeout    = errors.New("timed out")
 	ErrDenied     = errors.New("denied by policy")                       // every *DeniedError
+	ErrRevoked    = errors.New("revoked")                                // the identity, key or certificate
+	ErrInvalid    = errors.New("invalid request")                        // a name or value cannot be used
 	ErrNotFound   = errors.New("not found")                              // no such topic, partition or entry
 	ErrExists     = errors.New("already exists")                         // there, with other settings
 	ErrConflict   = errors.New("changed by someone else meanwhile")      // a compare-and-set failed
@@ -39,6 +41,10 @@ func sentinel(c protocol.Code) error {
 	switch c {
 	case protocol.CodeDenied:
 		return ErrDenied
+	case protocol.CodeRevoked:
+		return ErrRevoked
+	case protocol.CodeInvalid:
+		return ErrInvalid
 	case protocol.CodeNotFound:
 		return ErrNotFound
 	case protocol.CodeExists:
@@ -183,11 +189,11 @@ type RefusedError struct {
 
 // Error tells which broker refused whom and why.
 func (e *RefusedError) Error() string {
-	as := "a certificate without identity"
+	as := ""
 	if e.Identity != "" {
-		as = e.Identity
+		as = " as " + e.Identity
 	}
-	return fmt.Sprintf("connect to %s: refused (%s) as %s: %s", e.Server, e.Code, as, e.Text)
+	return fmt.Sprintf("connect to %s: refused (%s)%s: %s", e.Server, e.Code, as, e.Text)
 }
 
 // Is matches the sentinel of the code.

@@ -54,6 +54,9 @@ type PolicyEvent struct{ Version uint64 }
 // cannot be used. The client keeps the ones it has.
 type ReloadFailedEvent struct{ Err error }
 
+// RenewFailedEvent says that the certificate was not renewed (Options.Renew). The client keeps trying.
+type RenewFailedEvent struct{ Err error }
+
 // AssignedEvent says that a topic or partition created after Subscribe was added to
 // the subscription, from its first record.
 type AssignedEvent struct {
@@ -104,6 +107,7 @@ func (*LeaderEvent) event()        {}
 func (*MovedEvent) event()         {}
 func (*PolicyEvent) event()        {}
 func (*ReloadFailedEvent) event()  {}
+func (*RenewFailedEvent) event()   {}
 func (*AssignedEvent) event()      {}
 func (*ResumedEvent) event()       {}
 func (*GapEvent) event()           {}
@@ -149,6 +153,9 @@ func (e *MovedEvent) String() string {
 
 // String describes the event.
 func (e *PolicyEvent) String() string { return fmt.Sprintf("the policy has version %d", e.Version) }
+
+// String describes the event.
+func (e *RenewFailedEvent) String() string { return fmt.Sprintf("certificate not renewed: %v", e.Err) }
 
 // String describes the event.
 func (e *ReloadFailedEvent) String() string {

@@ -52,6 +52,9 @@ type Options struct {
 	// AnyKeyMode accepts a key file that every user of the machine can read. Set it in
 	// a container where the platform mounts the key that way.
 	AnyKeyMode bool
+	// Renew has the brokers renew the certificate after two thirds of its lifetime, or in Dial if it has expired. The
+	// client replaces CertFile and KeyFile, so their folder must be writable. See the function Renew.
+	Renew bool
 
 	// WithoutQuorum has a node welcome the client also while it has no leader. Then it answers Cluster.Status, and
 	// refuses everything else; see ErrNoQuorum.
@@ -119,6 +122,9 @@ func (o Options) withDefaults() (Options, error) {
 		servers[i] = addr
 	}
 	o.Servers = servers
+	if o.Renew && (o.CertFile == "" || o.KeyFile == "" || len(o.CertPEM)+len(o.KeyPEM) > 0) {
+		return o, fmt.Errorf("%w: enrolment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)
+	}
 	if len(o.Name) > 128 {
 		return o, fmt.Errorf("%w: Name has %d bytes, at most 128 are allowed; shorten it", ErrOptions, len(o.Name))
 	}

@@ -27,11 +27,11 @@ func definite(op, resource, principal string, m *protocol.Error) error {
 }
 
 // connectFailed translates what went wrong before WELCOME.
-func connectFailed(source *identity.ClientSource, server string, err error) error {
+func connectFailed(explain func(error) *identity.TLSError, server string, err error) error {
 	if r, ok := errors.AsType[*RefusedError](err); ok {
 		return r
 	}
-	if t := source.Explain(err); t != nil {
+	if t := explain(err); t != nil {
 		return fmt.Errorf("connect to %s: %w", server, t)
 	}
 	return &ConnectError{Server: server, Err: err}

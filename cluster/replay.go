@@ -48,6 +48,20 @@ func ApplyEntry(m *state.Machine, skipped *datadir.SkippedEntries, l *raft.Log, 
 	return m.Apply(l.Index, l.Data, e)
 }
 
+// PreviewRevocations returns the state of a replica with every revocation and removal on its disk, also those that it
+// cannot apply without a quorum. It reads the log after the last applied entry: up to about one segment.
+func PreviewRevocations(g *Replica) (*state.View, error) {
+	view := g.View()
+	first, last, err := g.log.Bounds()
+	for i := max(first, view.Applied()+1); err == nil && i <= last; i++ {
+		var l raft.Log
+		if err = g.log.GetLog(i, &l); err == nil && l.Type == raft.LogCommand && !g.fsm.skipped.Contains(&l) {
+			view = view.PreviewRevocations(g.options.Limits, l.Data)
+		}
+	}
+	return view, err
+}
+
 var (
 	errRecoveryPending = errors.New("a recovery of this node was decided and did not end; run it again, it goes on " +
 		"where it was: waxwing cluster recover")

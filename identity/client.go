@@ -93,11 +93,7 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 	if o.provided != nil {
 		texts = o.provided.latest.Load()
 	}
-	certPEM, err := textOf("certificate", texts.CertPEM, o.CertFile)
-	if err != nil {
-		return nil, err
-	}
-	keyPEM, err := textOf("private key", texts.KeyPEM, o.KeyFile)
+	certPEM, keyPEM, err := o.ownPair(texts)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +115,18 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 		f.trust.roots.AddCert(c)
 	}
 	return f, f.whoAmI()
+}
+
+// ownPair returns the client's certificate and key.
+func (o *ClientOptions) ownPair(texts *Credentials) (certPEM, keyPEM []byte, err error) {
+	if len(texts.CertPEM)+len(texts.KeyPEM) == 0 && o.CertFile != "" && o.KeyFile != "" {
+		return readPair(o.CertFile, o.KeyFile)
+	}
+	if certPEM, err = textOf("certificate", texts.CertPEM, o.CertFile); err != nil {
+		return nil, nil, err
+	}
+	keyPEM, err = textOf("private key", texts.KeyPEM, o.KeyFile)
+	return certPEM, keyPEM, err
 }
 
 // whoAmI stores the client's own identity. If no trust domain is configured, it takes that of the identity, if there is
@@ -201,6 +209,11 @@ func (f *clientFiles) verifyBroker(cs tls.ConnectionState, serverName string, po
 			Detail: fmt.Sprintf("the server does not speak %s on this port; check that it is a Waxwing %s port",
 				want[0], port)}
 	}
+	return f.verifyServer(cs, serverName)
+}
+
+// verifyServer checks the broker's chain, host name and role.
+func (f *clientFiles) verifyServer(cs tls.ConnectionState, serverName string) error {
 	if len(cs.PeerCertificates) == 0 {
 		return &RefusedError{Reason: ReasonNone, Detail: "the server presented no certificate"}
 	}

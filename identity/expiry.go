@@ -26,7 +26,7 @@ func expiryStep(notBefore, notAfter, now time.Time) time.Duration {
 // warnExpiry logs once for each step that the node's certificate reaches.
 func (s *Source) warnExpiry(now time.Time) {
 	leaf := s.current.Load().files.cert.Leaf
-	step := expiryStep(leaf.NotBefore, leaf.NotAfter, now)
+	step := expiryStep(leaf.NotAfter.Add(-Lifetime(leaf)), leaf.NotAfter, now)
 	s.mu.Lock()
 	again := step == 0 || step == s.warned
 	s.warned = step

@@ -97,6 +97,11 @@ func explainText(err error) *TLSError {
 	return nil
 }
 
+// IsNoProtocol reports whether a server ended a handshake because it speaks none of the offered ALPN protocols.
+func IsNoProtocol(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "remote error: tls: no application protocol")
+}
+
 // remoteAlerts explains a broker's alerts, by Go's text for them.
 var remoteAlerts = []struct{ text, what, next string }{
 	{"expired certificate", "the broker refused your certificate, because it has expired or is not valid yet",

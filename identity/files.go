@@ -33,6 +33,9 @@ func readFile(name string) ([]byte, error) {
 // keys that way.
 func checkKeyMode(name string) error {
 	info, err := os.Stat(name)
+	if first, missing := os.Stat(NewKeyFile(name)); err != nil && missing == nil { // an enrolment was interrupted
+		info, err = first, nil
+	}
 	if err != nil {
 		return err
 	}
@@ -142,11 +145,7 @@ func loadPair(certFile, keyFile string, anyKeyMode bool) (*tls.Certificate, erro
 	if err := checkKeyMode(keyFile); err != nil && !anyKeyMode {
 		return nil, err
 	}
-	cert, err := readFile(certFile)
-	if err != nil {
-		return nil, err
-	}
-	key, err := readFile(keyFile)
+	cert, key, err := readPair(certFile, keyFile)
 	if err != nil {
 		return nil, err
 	}

@@ -15,12 +15,14 @@ type material struct {
 	chain []*x509.Certificate // the node's own, leaf first
 	cas   []*x509.Certificate
 	lists []*revocationList
+
+	mayBeExpired bool // the node starts, and will renew its certificate
 }
 
 // read reads the files again. If one is invalid or does not match the others, it keeps the content in before; the error
 // names each. Without before it returns nil if any file is invalid.
 func (o *Options) read(before *material, vouches func(ID, *validChain) error) (*material, error) {
-	m := &material{}
+	m := &material{mayBeExpired: before == nil && o.Renews}
 	certErr := m.readCert(o)
 	caErr := m.readCAs(o)
 	if before == nil && (certErr != nil || caErr != nil) {
@@ -106,7 +108,12 @@ func (m *material) checkSelf(o *Options, vouches func(ID, *validChain) error) er
 		return missing
 	}
 	judge := func(p *validChain) error { return vouches(id, p) }
-	if _, err := verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, judge); err != nil {
+	if m.mayBeExpired {
+		err = m.trust().verifyRenewable(m.chain, peerUsages, judge)
+	} else {
+		_, err = verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, judge)
+	}
+	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))
 	}
 	return nil

@@ -1,6 +1,10 @@
 package identity
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/identity/lineage"
+)
 
 // SerialKey identifies a certificate by issuer (RFC 2253) and serial number (lower-case hex).
 type SerialKey struct {
@@ -13,7 +17,7 @@ type Revocations struct {
 	Version    uint64 // grows with each change; nodes of a cluster with the same version have the same list
 	Identities map[Principal]struct{}
 	SPKI       map[[32]byte]struct{}
-	Serials    map[SerialKey]struct{}
+	Serials    map[SerialKey]struct{} // with the lineage.ID of each serial number
 }
 
 // of returns how a certificate is revoked, or "".
@@ -21,7 +25,7 @@ func (r *Revocations) of(l link) string {
 	if _, ok := r.SPKI[l.spki]; ok {
 		return "the key is revoked"
 	}
-	if _, ok := r.Serials[l.serial]; ok {
+	if _, ok := r.Serials[SerialKey{l.serial.Issuer, lineage.ID(l.serial.Serial)}]; ok {
 		return fmt.Sprintf("the certificate with serial %s is revoked", l.serial.Serial)
 	}
 	if l.listed {

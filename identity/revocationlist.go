@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // revocationList is one list from tls.crl. It applies only to certificates that were signed with the same key as the
@@ -16,7 +18,7 @@ import (
 // is then used from the first verified chain that contains the issuer, and a forged list is never used.
 type revocationList struct {
 	*x509.RevocationList
-	serials map[string]struct{}
+	serials map[string]struct{} // by lineage.ID
 
 	mu        sync.Mutex
 	signer    *x509.Certificate     // Guarded by mu. nil = not seen yet.
@@ -68,7 +70,7 @@ func lookUp(lists []*revocationList, c, issuer *x509.Certificate) (listed bool, 
 		if !l.signedBy(issuer) {
 			continue
 		}
-		_, on := l.serials[SerialText(c.SerialNumber)]
+		_, on := l.serials[lineage.ID(SerialText(c.SerialNumber))]
 		listed = listed || on
 		end = earlier(end, l.NextUpdate)
 	}
@@ -115,7 +117,7 @@ func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error)
 	l := &revocationList{RevocationList: parsed, serials: make(map[string]struct{},
 		len(parsed.RevokedCertificateEntries))}
 	for _, e := range parsed.RevokedCertificateEntries {
-		l.serials[SerialText(e.SerialNumber)] = struct{}{}
+		l.serials[lineage.ID(SerialText(e.SerialNumber))] = struct{}{}
 	}
 	l.RevokedCertificateEntries = nil // serials has them
 	return l, l.checkSignature(issuers)

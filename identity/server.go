@@ -18,7 +18,12 @@ var (
 // ServerConfig returns the config of one port. Reloads and revocations apply to it without further calls.
 func (s *Source) ServerConfig(port Port) *tls.Config {
 	outer := s.current.Load().configs[port].Clone()
-	outer.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	outer.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if port == ClientPort && s.options.Issues {
+			if alpn := hello.SupportedProtos; len(alpn) == 1 && IsCertificateRequest(alpn[0]) {
+				return s.current.Load().requestConfig(alpn[0]), nil
+			}
+		}
 		return s.current.Load().configs[port], nil
 	}
 	return outer

@@ -72,6 +72,9 @@ type Options struct {
 
 	RefuseExpiredCRLs bool // refuse clients while a revocation list of their issuer is past its next update
 
+	Issues bool // the client port also speaks ALPNEnroll and ALPNRenew
+	Renews bool // the node renews its certificate, so Open accepts one that has expired within RenewalGrace
+
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }

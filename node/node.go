@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/issuer"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -41,6 +42,7 @@ type Node struct {
 	identity *identity.Source
 	store    *Store
 	broker   *broker.Server
+	issuer   *issuer.Issuer // nil = the node has no issuing key
 	web      *web.Server
 	refuser  *peer.Links // tells other nodes that this one is alone
 	audit    auditLog
@@ -119,6 +121,7 @@ func (n *Node) openIdentity() (err error) {
 	}
 	o := n.options.Identity
 	o.Node, o.Logger, o.Registerer = n.options.ID, n.log, n.registry
+	o.Issues, o.Renews = n.options.Issuer != nil, n.options.renews()
 	if n.identity, err = identity.Open(o); err != nil {
 		return optionsError{err}
 	}
@@ -165,7 +168,11 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 		return err
 	}
 	n.opened.Store(n.store)
-	n.work.Go(func() { n.store.Run(background) })
+	err = n.startRenewal(ctx, background)
+	n.work.Go(func() { n.store.Run(background) }) // also after an error, because Stop needs it
+	if err != nil {
+		return err
+	}
 	return n.awaitReplay(ctx)
 }
 
@@ -196,7 +203,7 @@ func (n *Node) refuseClients(ctx context.Context) {
 		return
 	}
 	if l, ok := n.listeners.client.(broker.DeadlineListener); ok {
-		logEnd(n.log, "clients", broker.RefuseClients(ctx, l, n.identity, n.replicaError))
+		logEnd(n.log, "clients", broker.RefuseClients(ctx, l, n.identity, n.issuer, n.replicaError))
 	}
 }
 
@@ -224,8 +231,8 @@ func (n *Node) advertised() string {
 // serveClients starts the broker, and refuses other nodes if this one is alone.
 func (n *Node) serveClients(background context.Context) (err error) {
 	n.broker, err = broker.New(broker.Options{NodeID: n.options.ID, Version: n.options.Version,
-		AdvertiseClient: n.advertised(),
-		Replica:         n.store.Replica, Log: n.store.Log, Identity: n.identity, Limits: n.options.Limits,
+		AdvertiseClient: n.advertised(), Issuer: n.issuer,
+		Replica: n.store.Replica, Log: n.store.Log, Identity: n.identity, Limits: n.options.Limits,
 		Logger: n.log,
 		Audit:  n.audit.logger, Registerer: n.registry})
 	if err != nil {

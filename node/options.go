@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -27,6 +28,10 @@ type Options struct {
 	Peers    *cluster.PeerOptions // the other nodes; nil = the node is alone
 	Limits   session.Limits       // of clients
 	Audit    *audit.Options       // nil = no audit log
+
+	// With either of these, the node renews its certificate files.
+	Issuer       *ca.Authority // the node issues and renews certificates; nil = it does not
+	IssuingNodes []string      // client addresses of nodes that do, for a node that does not
 
 	// Tests with virtual time can use neither sockets nor file watches, so they set these two.
 	NewListener func(network, address string) (net.Listener, error) // nil = net.Listen

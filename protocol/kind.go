@@ -38,6 +38,7 @@ var kinds = tableOf(
 	consumeKinds,
 	policyKinds,
 	revocationKinds,
+	certificateKinds,
 	callKinds,
 	identityKinds,
 	storageKinds,

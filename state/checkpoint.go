@@ -37,6 +37,8 @@ import (
 //	12 skipped     index and sum of entries that were passed over, by index; not there if there are none
 //	15 time        one item: for each move of log time, the oldest first, the time after it and by how much; not there
 //	               if there were none
+//	16 tokens      enrolment tokens, by hash; not there if there are none
+//	17 lineages    issued certificates with their renewals, by ID; not there if there are none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -61,6 +63,8 @@ const (
 	chunkSchedule    chunkKind = 11 // comes before the end
 	chunkSkipped     chunkKind = 12 // comes before the end
 	chunkTime        chunkKind = 15 // comes before the end; always one chunk
+	chunkTokens      chunkKind = 16
+	chunkLineages    chunkKind = 17
 )
 
 // Tags of items in a chunk of producers.
@@ -145,6 +149,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.schedule(&w)
 		c.skipped(&w)
 		c.writeAdvances(&w)
+		c.certificates(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

@@ -49,6 +49,8 @@ const (
 	kindPostponeScheduled kind = 26
 	kindRequeueScheduled  kind = 30
 	kindAdvanceTime       kind = 33
+	kindCreateToken       kind = 34
+	kindIssueCertificate  kind = 35
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -98,6 +100,8 @@ var handlers = [...]handler{
 	kindPostponeScheduled: handle("postpone a scheduled record", (*Machine).onPostponeScheduled),
 	kindRequeueScheduled:  handle("requeue a scheduled record", (*Machine).onRequeueScheduled),
 	kindAdvanceTime:       handle("advance log time", (*Machine).onAdvanceTime),
+	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
+	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
 }
 
 // handle makes the row of a command type.

@@ -36,6 +36,8 @@ type Limits struct {
 	Batches     int
 	PolicyBytes int // size of the policy document; default 256 KiB
 	Revocations int // entries of the revocation list; default 65,536
+	Tokens      int // enrolment tokens that have not expired; default 10,000
+	Lineages    int // issued certificates, without their renewals; default 100,000
 	Groups      int // consumer groups; default 50,000
 	Scheduled   int // records that wait to be delivered; default 100,000
 
@@ -70,6 +72,8 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.Batches, 4_000_000)
 	fill(&l.PolicyBytes, 256<<10)
 	fill(&l.Revocations, 65_536)
+	fill(&l.Tokens, 10_000)
+	fill(&l.Lineages, 100_000)
 	fill(&l.Groups, 50_000)
 	fill(&l.GroupParked, 10_000)
 	fill(&l.Scheduled, 100_000)

@@ -53,6 +53,8 @@ func New(l Limits) *Machine {
 			topics:            iradix.New[*Topic](),
 			parts:             iradix.New[*Partition](),
 			revocations:       iradix.New[Revocation](),
+			tokens:            iradix.New[*Token](),
+			lineages:          iradix.New[Lineage](),
 			members:           iradix.New[Member](),
 			groups:            iradix.New[*Group](),
 			cursors:           iradix.New[*Cursor](),

@@ -32,7 +32,7 @@ func (m *Member) fields(f *codec.Fields) {
 
 // LatestCommand is the highest kind of command that this program can apply. The leader proposes no kind that a member
 // does not know.
-const LatestCommand = uint64(kindAdvanceTime)
+const LatestCommand = uint64(len(handlers) - 1)
 
 // SetMember adds or changes a node. Repeating it changes nothing. A node that was removed, or that has another disk
 // than before, is a conflict.

@@ -118,6 +118,8 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkSchedule, read: (*restorer).scheduled, optional: true},
 	{kind: chunkSkipped, read: (*restorer).skipped, optional: true},
 	{kind: chunkTime, read: (*restorer).advances, optional: true, once: true},
+	{kind: chunkTokens, read: (*restorer).token, optional: true},
+	{kind: chunkLineages, read: (*restorer).lineage, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

@@ -29,7 +29,7 @@ type Revocation struct {
 }
 
 // Revoke adds Entry to the list or removes it. Adding an entry that is on the list, or removing one that is not,
-// succeeds and changes nothing.
+// succeeds and changes nothing. Adding also adds the entries of View.RevokedWith.
 type Revoke struct {
 	Remove bool
 	Entry  Revocation // By and AtMs are set by the machine
@@ -54,18 +54,20 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	}
 	key := c.Entry.key()
 	_, there := m.next.revocations.Get(key)
+	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
 	switch {
 	case there == !c.Remove:
 		return Result{Status: StatusOK, Version: m.next.revVersion}
 	case c.Remove:
 		m.next.revocations, _, _ = m.next.revocations.Delete(key)
-	case m.next.revocations.Len() >= m.limits.Revocations:
+	case m.next.revocations.Len()+len(added) > m.limits.Revocations:
 		return Result{Status: StatusLimit, Version: m.next.revVersion,
 			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
 	default:
-		r := c.Entry
-		r.By, r.AtMs = c.By, m.next.timeMs
-		m.next.revocations, _, _ = m.next.revocations.Insert(key, r)
+		for _, r := range added {
+			r.By, r.AtMs = c.By, m.next.timeMs
+			m.next.revocations, _, _ = m.next.revocations.Insert(r.key(), r)
+		}
 	}
 	m.next.revVersion++
 	e.Change |= ChangedRevocations

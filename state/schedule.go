@@ -189,13 +189,6 @@ func (v *View) SchedulePartition() topic.PartitionID {
 	return 0
 }
 
-// Revoked reports whether an identity or its key is on the revocation list.
-func (v *View) Revoked(identity string, spki [32]byte) bool {
-	_, who := v.revocations.Get((&Revocation{Kind: RevokeIdentity, Value: identity}).key())
-	_, key := v.revocations.Get((&Revocation{Kind: RevokeSPKI, Value: fmt.Sprintf("%x", spki)}).key())
-	return who || key
-}
-
 func idKey(id topic.Offset) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
 
 // dueKey sorts by time, then by id.

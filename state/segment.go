@@ -33,6 +33,8 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 		r.Status = StatusConflict
 		r.Text = "this entry ends a segment already: the next one would be empty"
 	case c.Segment == m.next.segment:
+		m.dropExpiredTokens() // before the checkpoint
+		m.dropExpiredLineages()
 		m.next.segment++
 		m.rotatedAt = m.next.applied
 		r.Version = m.next.segment

@@ -18,10 +18,13 @@ const (
 	StatusConflict                // the version to compare is not the current one (Version says which is)
 	StatusLimit                   // a count or size limit; Text names it
 	StatusInvalid                 // the command makes no sense; Text says why
+	StatusDenied                  // issue a certificate: the token cannot be used
+	StatusRevoked                 // issue a certificate: the identity, the key or the lineage is revoked
 )
 
 var statusNames = [...]string{
 	"ok", "duplicate", "not_found", "exists", "recreated", "sequence", "fenced", "conflict", "limit", "invalid",
+	"denied", "revoked",
 }
 
 // String is the stable lower-case name of the status.

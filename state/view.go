@@ -24,6 +24,8 @@ type View struct {
 	policy          PolicyDoc
 	revocations     *iradix.Tree[Revocation]
 	revVersion      uint64
+	tokens          *iradix.Tree[*Token]  // by hash
+	lineages        *iradix.Tree[Lineage] // by ID
 	members         *iradix.Tree[Member]
 	ticketNumber    uint64
 	nextGroup       GroupID

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -76,7 +77,7 @@ func revocationsOf(list []state.Revocation) identity.Revocations {
 				r.SPKI[hash] = struct{}{}
 			}
 		case state.RevokeSerial:
-			r.Serials[identity.SerialKey{Issuer: e.Issuer, Serial: e.Value}] = struct{}{}
+			r.Serials[identity.SerialKey{Issuer: e.Issuer, Serial: lineage.ID(e.Value)}] = struct{}{}
 		}
 	}
 	return r

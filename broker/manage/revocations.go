@@ -2,10 +2,12 @@ package manage
 
 import (
 	"encoding/hex"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -13,13 +15,13 @@ import (
 // Revoke adds or removes an entry of the revocation list.
 func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *request.Error) {
 	e := m.Entry
-	if !m.Remove && !m.Force && isSelf(c, &e) {
+	entry := state.Revocation{Kind: e.What, Value: e.Value, Issuer: e.Issuer, Reason: e.Reason}
+	self := func(r state.Revocation) bool { return isSelf(c, &r) }
+	if !m.Remove && !m.Force && slices.ContainsFunc(append(c.Node.Replica.View().RevokedWith(&entry), entry), self) {
 		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
 			Text: "this would revoke the certificate of this connection; use force to do it nevertheless"}
 	}
-	cmd := state.AppendRevoke(nil, &state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal),
-		Entry: state.Revocation{Kind: state.RevocationKind(e.What), Value: e.Value, Issuer: e.Issuer,
-			Reason: e.Reason}})
+	cmd := state.AppendRevoke(nil, &state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry})
 	before := c.Node.Replica.View().RevocationVersion()
 	r, index, fail := c.Do(j, cmd)
 	if fail != nil {
@@ -43,14 +45,14 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 }
 
 // isSelf reports whether an entry names the caller.
-func isSelf(c *session.Caller, e *protocol.Revocation) bool {
-	switch e.What {
+func isSelf(c *session.Caller, e *state.Revocation) bool {
+	switch e.Kind {
 	case protocol.RevokeIdentity:
 		return e.Value == string(c.Peer.Principal)
 	case protocol.RevokeSPKI:
 		return e.Value == hex.EncodeToString(c.Peer.SPKI[:])
 	case protocol.RevokeSerial:
-		return e.Value == c.Peer.Serial && e.Issuer == c.Peer.Issuer
+		return lineage.ID(e.Value) == lineage.ID(c.Peer.Serial) && e.Issuer == c.Peer.Issuer
 	}
 	return false
 }

@@ -117,6 +117,8 @@ var statusCodes = map[state.Status]protocol.Code{
 	state.StatusConflict:  protocol.CodeConflict,
 	state.StatusLimit:     protocol.CodeLimit,
 	state.StatusInvalid:   protocol.CodeInvalid,
+	state.StatusDenied:    protocol.CodeDenied,
+	state.StatusRevoked:   protocol.CodeRevoked,
 }
 
 // FromResult returns the error in a command's result, or nil if the command took effect.

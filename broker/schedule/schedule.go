@@ -3,6 +3,7 @@ package schedule
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"time"
 
@@ -115,7 +116,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	switch {
 	case err != nil:
 		return hold(fmt.Sprintf("it cannot be read: %v", err))
-	case view.Revoked(r.By, b.SPKI):
+	case view.Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
 		return hold("its publisher was revoked")
 	}
 	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()

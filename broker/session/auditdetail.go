@@ -30,6 +30,8 @@ func describeChange(m protocol.Message) (resource, detail string) {
 		return m.Group, fmt.Sprintf("%s, %d places", deadLetterActions[m.Op], len(m.Items))
 	case *protocol.PolicyApply:
 		return "policy", fmt.Sprintf("version %d, %d bytes, forced %v", m.Expect+1, len(m.Document), m.Force)
+	case *protocol.TokenCreate:
+		return m.Identity, fmt.Sprintf("broker %v, hosts %q, valid for %d ms", m.Broker, m.Hosts, m.TTLMs)
 	case *protocol.Revoke:
 		return m.Entry.Value, fmt.Sprintf("remove %v, issuer %q, reason %q", m.Remove, m.Entry.Issuer, m.Entry.Reason)
 	case *protocol.MemberJoin:

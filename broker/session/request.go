@@ -108,6 +108,8 @@ func afterOf(m protocol.Message) uint64 {
 		return m.After
 	case *protocol.PolicyGet:
 		return m.After
+	case *protocol.CertList:
+		return m.After
 	case *protocol.RevokeList:
 		return m.After
 	}

@@ -83,7 +83,8 @@ Exit codes:
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),
 		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a))
-	add("cert", cert.NewPKICommand(a), cert.NewCertCommand(a), handshake.NewCommand(a), doctor.NewCommand(a))
+	add("cert", cert.NewPKICommand(a), cert.NewCertCommand(a), cert.NewTokenCommand(a),
+		handshake.NewCommand(a), doctor.NewCommand(a))
 	root.AddCommand(about.NewVersionCommand(a), about.NewManCommand(a))
 	root.AddCommand(dev.NewDemoServiceCommands(a)...)
 	root.AddCommand(bench.NewBaselineCommand(a))

@@ -27,6 +27,7 @@ var testedCommands = []struct {
 	{"docs/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
 	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
+	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/policy.md", `^\$ waxwing `, "TestDevPages"},
 }

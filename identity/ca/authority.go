@@ -9,15 +9,15 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"math/big"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // Files of a CA folder.
@@ -35,7 +35,6 @@ const (
 	rootYears    = 10
 	issuingYears = 5
 	TTLDefault   = 720 * time.Hour
-	backdate     = 5 * time.Minute // for clocks that are a little behind
 )
 
 // Authority issues certificates. Make one with New, Init or Open.
@@ -63,11 +62,8 @@ func New(trustDomain string) (*Authority, error) {
 		return nil, err
 	}
 	a := &Authority{TrustDomain: trustDomain}
-	id, err := serial()
-	if err != nil {
-		return nil, err
-	}
-	mark := fmt.Sprintf("%x", id.Bytes()[:4]) // two CAs of one name must not look alike
+	var err error
+	mark := strings.ToLower(rand.Text()[:8]) // two CAs of one name must not look alike
 	if a.root, a.rootKey, err = a.authority("root "+mark, rootYears, 1, nil, nil); err != nil {
 		return nil, err
 	}
@@ -85,15 +81,11 @@ func (a *Authority) authority(name string, years, pathLen int, parent *x509.Cert
 	if err != nil {
 		return nil, nil, err
 	}
-	number, err := serial()
-	if err != nil {
-		return nil, nil, err
-	}
 	now := time.Now()
 	template := &x509.Certificate{
-		SerialNumber:          number,
+		SerialNumber:          lineage.NextSerial(nil),
 		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: a.TrustDomain + " " + name},
-		NotBefore:             now.Add(-backdate),
+		NotBefore:             now.Add(-identity.Backdate),
 		NotAfter:              now.AddDate(years, 0, 0),
 		IsCA:                  true,
 		BasicConstraintsValid: true,
@@ -117,20 +109,7 @@ func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypt
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
 	}
-	certs, err := identity.ParseCertificates("new certificate", certPEM(der))
-	if err != nil {
-		return nil, err
-	}
-	return certs[0], nil
-}
-
-// serial is 127 random bits: positive, and never zero.
-func serial() (*big.Int, error) {
-	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 126))
-	if err != nil {
-		return nil, err
-	}
-	return n.SetBit(n, 126, 1), nil
+	return x509.ParseCertificate(der)
 }
 
 // Init creates an authority in a folder that does not contain one.
@@ -154,11 +133,11 @@ func Init(dir, trustDomain string) (*Authority, error) {
 
 // save writes every file. It writes ca.json last, because that marks the folder as complete.
 func (a *Authority) save() error {
-	rootKey, err := keyPEM(a.rootKey)
+	rootKey, err := identity.KeyPEM(a.rootKey)
 	if err != nil {
 		return err
 	}
-	key, err := keyPEM(a.key)
+	key, err := identity.KeyPEM(a.key)
 	if err != nil {
 		return err
 	}
@@ -173,8 +152,8 @@ func (a *Authority) save() error {
 	}{
 		{RootKeyFile, rootKey, 0o600},
 		{KeyFile, key, 0o600},
-		{RootsFile, certPEM(a.root.Raw), 0o644},
-		{CertFile, certPEM(a.issuing.Raw), 0o644},
+		{RootsFile, identity.CertificatesPEM(a.root), 0o644},
+		{CertFile, identity.CertificatesPEM(a.issuing), 0o644},
 		{MetaFile, append(text, '\n'), 0o644},
 	} {
 		if err := WriteFile(filepath.Join(a.dir, f.name), f.text, f.mode); err != nil {
@@ -209,46 +188,23 @@ func (a *Authority) load() error {
 		return fmt.Errorf("%s: format version %d, this program knows %d", MetaFile, m.Version, metaVersion)
 	}
 	a.TrustDomain = m.TrustDomain
-	if a.root, err = readCert(filepath.Join(a.dir, RootsFile)); err != nil {
+	roots, err := identity.ReadCertificates(filepath.Join(a.dir, RootsFile))
+	if err != nil {
 		return err
 	}
 	pair, err := identity.LoadPair(filepath.Join(a.dir, CertFile), filepath.Join(a.dir, KeyFile))
 	if err != nil {
 		return err
 	}
-	a.issuing, a.key = pair.Leaf, pair.PrivateKey.(crypto.Signer)
+	a.root, a.issuing, a.key = roots[0], pair.Leaf, pair.PrivateKey.(crypto.Signer)
 	return nil
 }
 
-func readCert(name string) (*x509.Certificate, error) {
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	certs, err := identity.ParseCertificates(name, text)
-	if err != nil {
-		return nil, err
-	}
-	return certs[0], nil
-}
-
 // RootsPEM returns the roots that brokers and clients must trust.
-func (a *Authority) RootsPEM() []byte { return certPEM(a.root.Raw) }
+func (a *Authority) RootsPEM() []byte { return identity.CertificatesPEM(a.root) }
 
 // Issuer is the issuing CA's certificate.
 func (a *Authority) Issuer() *x509.Certificate { return a.issuing }
-
-func certPEM(der []byte) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-}
-
-func keyPEM(key crypto.Signer) ([]byte, error) {
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		return nil, err
-	}
-	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
-}
 
 // WriteFile writes a file completely or not at all, with its mode from the beginning.
 func WriteFile(name string, text []byte, mode os.FileMode) error {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // crlLife is the time until the next update of a revocation list. Brokers continue to use an expired list, because
@@ -40,10 +41,10 @@ func (a *Authority) Revoke(numbers ...*big.Int) error {
 	return WriteFile(filepath.Join(a.dir, CRLFile), text, 0o644)
 }
 
-// find returns the entry of a serial number, nil if there is none.
+// find returns the entry that revokes a serial number, nil if there is none.
 func find(entries []x509.RevocationListEntry, number *big.Int) *x509.RevocationListEntry {
 	for i := range entries {
-		if entries[i].SerialNumber.Cmp(number) == 0 {
+		if lineage.ID(identity.SerialText(entries[i].SerialNumber)) == lineage.ID(identity.SerialText(number)) {
 			return &entries[i]
 		}
 	}

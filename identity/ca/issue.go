@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -9,11 +10,13 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
+	"math/big"
 	"net"
 	"net/url"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
 )
 
 // Request says what certificate is wanted.
@@ -24,6 +27,8 @@ type Request struct {
 	DNS  []string      // brokers: the names by which clients reach it
 	IPs  []net.IP
 	TTL  time.Duration // default TTLDefault
+
+	renews *big.Int // serial number of the previous certificate of a lineage; nil = a new lineage
 }
 
 // Issued is a certificate with its key.
@@ -39,64 +44,68 @@ type Issued struct {
 
 // Issue makes a key and a certificate for it.
 func (a *Authority) Issue(r Request) (*Issued, error) {
-	id, role, err := a.identityOf(&r)
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate: %w", err)
 	}
-	uri, err := url.Parse(id)
+	chain, err := a.Sign(r, key.Public())
 	if err != nil {
-		return nil, fmt.Errorf("issue certificate: %w", err)
+		return nil, err
 	}
-	if r.TTL == 0 {
-		r.TTL = TTLDefault
-	}
-	if r.TTL < 0 {
-		return nil, fmt.Errorf("issue certificate: a lifetime of %v", r.TTL)
-	}
-	number, err := serial()
+	text, err := identity.KeyPEM(key)
 	if err != nil {
-		return nil, fmt.Errorf("issue certificate: %w", err)
+		return nil, err
 	}
-	now := time.Now()
-	template := &x509.Certificate{
-		SerialNumber:          number,
-		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: cut(r.Name, 64)},
-		URIs:                  []*url.URL{uri},
-		DNSNames:              r.DNS,
-		IPAddresses:           r.IPs,
-		NotBefore:             now.Add(-backdate),
-		NotAfter:              now.Add(r.TTL),
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           usages(role),
-		BasicConstraintsValid: true,
-	}
-	return a.issue(id, template)
+	return &Issued{
+		ID:      chain[0].URIs[0].String(),
+		Leaf:    chain[0],
+		CertPEM: identity.CertificatesPEM(chain...),
+		KeyPEM:  text,
+		chain:   [][]byte{chain[0].Raw, a.issuing.Raw},
+		key:     key,
+	}, nil
 }
 
-// issue signs a template with a new key.
-func (a *Authority) issue(id string, template *x509.Certificate) (*Issued, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+// Sign makes a certificate for a public key. It returns the certificate and that of the issuing CA.
+func (a *Authority) Sign(r Request, key crypto.PublicKey) ([]*x509.Certificate, error) {
+	template, err := a.template(r)
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate: %w", err)
 	}
 	if template.NotAfter.After(a.issuing.NotAfter) {
 		template.NotAfter = a.issuing.NotAfter
 	}
-	leaf, err := sign(template, a.issuing, key.Public(), a.key)
+	leaf, err := sign(template, a.issuing, key, a.key)
 	if err != nil {
 		return nil, err
 	}
-	text, err := keyPEM(key)
+	return []*x509.Certificate{leaf, a.issuing}, nil
+}
+
+func (a *Authority) template(r Request) (*x509.Certificate, error) {
+	id, role, err := a.identityOf(&r)
 	if err != nil {
 		return nil, err
 	}
-	return &Issued{
-		ID:      id,
-		Leaf:    leaf,
-		CertPEM: append(certPEM(leaf.Raw), certPEM(a.issuing.Raw)...),
-		KeyPEM:  text,
-		chain:   [][]byte{leaf.Raw, a.issuing.Raw},
-		key:     key,
+	uri, err := url.Parse(id)
+	if err != nil {
+		return nil, err
+	}
+	if r.TTL < 0 {
+		return nil, fmt.Errorf("the lifetime %v is negative", r.TTL)
+	}
+	now := time.Now()
+	return &x509.Certificate{
+		SerialNumber:          lineage.NextSerial(r.renews),
+		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: cut(r.Name, 64)},
+		URIs:                  []*url.URL{uri},
+		DNSNames:              r.DNS,
+		IPAddresses:           r.IPs,
+		NotBefore:             now.Add(-identity.Backdate),
+		NotAfter:              now.Add(cmp.Or(r.TTL, TTLDefault)),
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           usages(role),
+		BasicConstraintsValid: true,
 	}, nil
 }
 
@@ -133,21 +142,31 @@ func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 	if err != nil {
 		return nil, fmt.Errorf("renew certificate: %w", err)
 	}
-	old := certs[0]
-	if err := old.CheckSignatureFrom(a.issuing); err != nil {
-		return nil, fmt.Errorf("renew certificate: this CA (%s) did not issue it: %w", a.issuing.Subject, err)
+	r, err := a.Renewal(certs[0])
+	if err != nil {
+		return nil, err
 	}
-	if err := a.checkRevoked(old); err != nil {
-		return nil, fmt.Errorf("renew certificate: %w", err)
+	r.TTL, r.renews = cmp.Or(ttl, r.TTL), nil // only the CA's owner can do this, so it begins a new lineage
+	return a.Issue(r)
+}
+
+// Renewal returns the request for the next certificate of old's lineage. It has the same identity, names and lifetime.
+func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
+	if err := a.checkRenewal(old); err != nil {
+		return Request{}, fmt.Errorf("renew certificate: %w", err)
 	}
-	if len(old.URIs) != 1 {
-		return nil, fmt.Errorf("renew certificate: it has %d URI SANs, expected one", len(old.URIs))
+	return Request{Name: old.Subject.CommonName, ID: old.URIs[0].String(), DNS: old.DNSNames, IPs: old.IPAddresses,
+		TTL: max(identity.Lifetime(old), time.Second), renews: old.SerialNumber}, nil
+}
+
+func (a *Authority) checkRenewal(old *x509.Certificate) error {
+	switch {
+	case old.CheckSignatureFrom(a.issuing) != nil:
+		return fmt.Errorf("this CA (%s) did not issue it; renew it at its own CA", a.issuing.Subject)
+	case len(old.URIs) != 1:
+		return fmt.Errorf("it has %d URI SANs, expected one", len(old.URIs))
 	}
-	if ttl == 0 {
-		ttl = old.NotAfter.Sub(old.NotBefore) - backdate
-	}
-	return a.Issue(Request{Name: old.Subject.CommonName, ID: old.URIs[0].String(), DNS: old.DNSNames,
-		IPs: old.IPAddresses, TTL: ttl})
+	return a.checkRevoked(old)
 }
 
 func cut(s string, n int) string {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
+	"runtime"
+	"syscall"
 )
 
 // WriteFile writes a file and syncs its contents. A crash may leave it missing or half written: write a temporary file
@@ -27,10 +27,15 @@ func ReplaceFile(name string, b []byte) error {
 	if err := WriteFile(name+".tmp", b); err != nil {
 		return err
 	}
-	if err := os.Rename(name+".tmp", name); err != nil {
+	return Rename(name+".tmp", name)
+}
+
+// Rename renames a file within its folder, durably.
+func Rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil || runtime.GOOS == "windows" { // Windows cannot sync folders
 		return err
 	}
-	return SyncDir(filepath.Dir(name))
+	return SyncDir(filepath.Dir(to))
 }
 
 // SyncDir makes the names in a folder durable: files that were created, renamed or removed.
@@ -43,4 +48,6 @@ func SyncDir(name string) error {
 }
 
 // IsDiskFull says whether an error means that the disk, or this program's share of it, is full.
-func IsDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+func IsDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}

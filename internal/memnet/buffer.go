@@ -143,15 +143,7 @@ func (d *deadline) passed() bool {
 
 // wait blocks until change is closed, the deadline is moved, or it passes; then false.
 func (d *deadline) wait(change <-chan struct{}) bool {
-	d.mu.Lock()
-	at, moved := d.at, d.change
-	d.mu.Unlock()
-	var timeout <-chan time.Time
-	if !at.IsZero() {
-		timer := time.NewTimer(time.Until(at))
-		defer timer.Stop()
-		timeout = timer.C
-	}
+	timeout, moved := d.watch()
 	select {
 	case <-change:
 	case <-moved:
@@ -159,4 +151,14 @@ func (d *deadline) wait(change <-chan struct{}) bool {
 		return false
 	}
 	return true
+}
+
+// watch returns channels that report when the deadline passes, and when it is moved.
+func (d *deadline) watch() (timeout <-chan time.Time, moved <-chan struct{}) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.at.IsZero() {
+		timeout = time.After(time.Until(d.at))
+	}
+	return timeout, d.change
 }

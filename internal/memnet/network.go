@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Network connects dialers to listeners by address. The zero value is ready. Its
@@ -39,7 +41,8 @@ func (n *Network) Listen(address string) (net.Listener, error) {
 	if n.listeners == nil {
 		n.listeners = map[string]*listener{}
 	}
-	l := &listener{network: n, address: addr(address), accept: make(chan net.Conn), done: make(chan struct{})}
+	l := &listener{network: n, address: addr(address), accept: make(chan net.Conn), done: make(chan struct{}),
+		acceptBy: newDeadline()}
 	n.listeners[address] = l
 	return l, nil
 }
@@ -167,15 +170,29 @@ type listener struct {
 	accept  chan net.Conn
 	done    chan struct{}
 	once    sync.Once
+
+	acceptBy *deadline
 }
 
 func (l *listener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.accept:
-		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
+	for {
+		timeout, moved := l.acceptBy.watch()
+		select {
+		case c := <-l.accept:
+			return c, nil
+		case <-l.done:
+			return nil, net.ErrClosed
+		case <-timeout:
+			return nil, os.ErrDeadlineExceeded
+		case <-moved:
+		}
 	}
+}
+
+// SetDeadline limits Accept, as that of a TCP listener does.
+func (l *listener) SetDeadline(t time.Time) error {
+	l.acceptBy.set(t)
+	return nil
 }
 
 func (l *listener) Close() error {

@@ -25,7 +25,7 @@ func TestAgent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		issue := issueFlags{pki: filepath.Join(dir, "pki"), role: "client", out: dir, ttl: "3h"}
+		issue := issueFlags{pki: filepath.Join(dir, "pki"), role: "client", to: destination{dir: dir}, ttl: "3h"}
 		if err := issueCert(a, "orders", &issue); err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func TestAgent(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			now := leaf(t, dir)
-			if left := time.Until(now.NotAfter); left < time.Hour-agentLooks {
+			if left := time.Until(now.NotAfter); left < time.Hour-time.Minute {
 				t.Fatalf("the certificate is valid for another %v only", left)
 			}
 			if !now.Equal(last) {
@@ -64,7 +64,7 @@ func TestAgent(t *testing.T) {
 			t.Errorf("stopped: %v", err)
 		}
 
-		issue.ifMissing = true
+		issue.to.ifMissing = true
 		if err := issueCert(a, "orders", &issue); err != nil {
 			t.Fatal(err)
 		}

@@ -2,12 +2,8 @@ package cert
 
 import (
 	"bytes"
-	"math/big"
 	"net"
 	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,50 +15,22 @@ import (
 
 func NewCertCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cert", "Issue, inspect, renew and revoke certificates", newCertIssue(a), newCertInspect(a),
-		newCertRenew(a), newCertAgent(a), newCertRevoke(a))
+		newCertEnroll(a), newCertRenew(a), newCertAgent(a), newCertList(a), newCertRevoke(a))
 }
 
-// certJSON describes the files that were written.
-type certJSON struct {
-	Identity string `json:"identity"`
-	Cert     string `json:"cert"`
-	Key      string `json:"key"`
-	CA       string `json:"ca,omitempty"`
-	Serial   string `json:"serial"`
-	NotAfter string `json:"not_after"`
-}
-
-// saveCert writes a certificate and its key, and prints their paths. caFile is the file of root certificates beside
-// them, or "".
-func saveCert(a *cli.App, i *ca.Issued, certFile, keyFile, caFile string) error {
-	if err := ca.WriteFile(keyFile, i.KeyPEM, 0o600); err != nil {
-		return err
-	}
-	if err := ca.WriteFile(certFile, i.CertPEM, 0o644); err != nil {
-		return err
-	}
-	j := &certJSON{i.ID, certFile, keyFile, caFile, identity.SerialText(i.Leaf.SerialNumber),
-		cli.FormatTime(i.Leaf.NotAfter)}
-	return a.Print(j, func() *cli.Table {
-		t := &cli.Table{}
-		t.Add("identity", j.Identity)
-		t.Add("cert", j.Cert)
-		t.Add("key", j.Key)
-		if j.CA != "" {
-			t.Add("ca", j.CA)
-		}
-		t.Add("serial", j.Serial)
-		t.Add("not_after", j.NotAfter)
-		return t
-	})
-}
-
-// issueFlags are the flags of cert issue.
+// issueFlags describe the certificate of cert issue or token create.
 type issueFlags struct {
-	pki, role, out, id string
-	dns, ips           []string
-	ttl                string
-	force, ifMissing   bool
+	pki, role, id string
+	dns, ips      []string
+	ttl           string
+	to            destination
+}
+
+func (f *issueFlags) addRole(c *cobra.Command) {
+	p := c.Flags()
+	p.StringVar(&f.role, "role", "client", "client or broker")
+	p.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
+	p.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
 }
 
 func newCertIssue(a *cli.App) *cobra.Command {
@@ -74,16 +42,11 @@ func newCertIssue(a *cli.App) *cobra.Command {
 		}}
 	p := c.Flags()
 	p.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
-	p.StringVar(&f.role, "role", "client", "client or broker")
-	p.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
-	p.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
 	p.StringVar(&f.id, "id", "",
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
 	p.StringVar(&f.ttl, "ttl", "720h", "lifetime, such as 24h or 30d")
-	p.StringVarP(&f.out, "output", "o", ".", "folder for NAME.crt, NAME.key and "+ca.RootsFile)
-	p.BoolVar(&f.force, "force", false, "replace existing files")
-	p.BoolVar(&f.ifMissing, "if-missing", false,
-		"keep existing files without an error, unless the certificate has expired")
+	f.addRole(c)
+	f.to.addFlags(c)
 	return c
 }
 
@@ -95,25 +58,33 @@ func (f *issueFlags) request(name string) (ca.Request, error) {
 	case "broker":
 		r.Role = identity.RoleBroker
 	default:
-		return r, cli.UsageError("cert issue: --role %q: use client or broker", f.role)
+		return r, cli.UsageError("--role %q: use client or broker", f.role)
 	}
-	ttl, err := cli.ParseAge(f.ttl)
-	if err != nil || ttl <= 0 {
-		return r, cli.UsageError("cert issue: --ttl %q: it must be a duration above zero, such as 720h or 30d", f.ttl)
+	ttl, err := parseLifetime("--ttl", f.ttl)
+	if err != nil {
+		return r, err
 	}
 	r.TTL = ttl
 	for _, text := range f.ips {
 		ip := net.ParseIP(text)
 		if ip == nil {
-			return r, cli.UsageError("cert issue: --ip %q is not an IP address", text)
+			return r, cli.UsageError("--ip %q is not an IP address", text)
 		}
 		r.IPs = append(r.IPs, ip)
 	}
 	if r.Role == identity.RoleBroker && len(f.dns)+len(f.ips) == 0 {
 		return r,
-			cli.UsageError("cert issue: a broker's certificate needs its host names or addresses; set --dns or --ip")
+			cli.UsageError("a broker's certificate needs its host names or addresses; set --dns or --ip")
 	}
 	return r, nil
+}
+
+func parseLifetime(flag, text string) (time.Duration, error) {
+	d, err := cli.ParseAge(text)
+	if err != nil || d <= 0 {
+		return 0, cli.UsageError("%s %q: it must be a duration above zero, such as 12h or 30d", flag, text)
+	}
+	return d, nil
 }
 
 func issueCert(a *cli.App, name string, f *issueFlags) error {
@@ -124,39 +95,25 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err != nil {
 		return err
 	}
-	cli.SetUmask()
 	authority, err := ca.Open(f.pki)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
-	if err := os.MkdirAll(f.out, 0o700); err != nil {
+	files, keep, err := f.to.prepare(name)
+	if err != nil {
 		return err
 	}
-	base, roots := filepath.Join(f.out, filepath.Base(name)), filepath.Join(f.out, ca.RootsFile)
-	if err := writeRoots(roots, authority.RootsPEM(), f.force); err != nil {
+	if err := writeRoots(f.to.roots(), authority.RootsPEM(), f.to.force); err != nil || keep {
 		return err
-	}
-	have := slices.DeleteFunc([]string{base + ".crt", base + ".key"}, func(file string) bool {
-		_, err := os.Stat(file)
-		return err != nil
-	})
-	switch {
-	case len(have) == 2 && f.ifMissing:
-		old, err := readLeaf(base + ".crt")
-		if err != nil {
-			return cli.UsageError("cert issue: %w", err)
-		}
-		if time.Now().Before(old.NotAfter) {
-			return nil
-		}
-	case len(have) > 0 && !f.force:
-		return cli.UsageError("cert issue: %s exists; use --force to replace it", strings.Join(have, " and "))
 	}
 	i, err := authority.Issue(r)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
-	return saveCert(a, i, base+".crt", base+".key", roots)
+	if err := files.Write(i.CertPEM, i.KeyPEM); err != nil {
+		return err
+	}
+	return printFiles(a, files, f.to.roots())
 }
 
 // writeRoots copies the CA's root certificates beside a certificate. A service needs nothing else from the CA's folder.
@@ -170,43 +127,4 @@ func writeRoots(file string, text []byte, force bool) error {
 			file)
 	}
 	return ca.WriteFile(file, text, 0o644)
-}
-
-func newCertRevoke(a *cli.App) *cobra.Command {
-	var pki, serial string
-	c := &cobra.Command{Use: "revoke [FILE]",
-		Short: "Add a certificate to the CA's revocation list crl.pem, which brokers read through tls.crl",
-		Args:  cli.Args(cobra.MaximumNArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			if pki == "" || (len(list) == 0) == (serial == "") {
-				return cli.UsageError("cert revoke: --pki DIR and either a certificate file or --serial are required")
-			}
-			number, ok := new(big.Int).SetString(serial, 16)
-			if serial != "" && !ok {
-				return cli.UsageError("cert revoke: --serial %q is not a hexadecimal number", serial)
-			}
-			if len(list) == 1 {
-				text, err := os.ReadFile(list[0])
-				if err != nil {
-					return cli.UsageError("cert revoke: %w", err)
-				}
-				certs, err := identity.ParseCertificates(list[0], text)
-				if err != nil {
-					return cli.UsageError("cert revoke: %w", err)
-				}
-				number = certs[0].SerialNumber
-			}
-			authority, err := ca.Open(pki)
-			if err != nil {
-				return cli.UsageError("%w", err)
-			}
-			if err := authority.Revoke(number); err != nil {
-				return err
-			}
-			a.Infof("added serial %s to the revocation list %s", identity.SerialText(number), filepath.Join(pki,
-				ca.CRLFile))
-			return nil
-		}}
-	c.Flags().StringVar(&pki, "pki", "", "folder of the CA")
-	c.Flags().StringVar(&serial, "serial", "", "serial number, hexadecimal")
-	return c
 }

@@ -42,5 +42,31 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 			}
 			return authority.Revoke()
 		}}
-	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl)
+	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl, newPKIExport(a))
+}
+
+func newPKIExport(a *cli.App) *cobra.Command {
+	var passphrase string
+	c := &cobra.Command{Use: "export DIR FILE --passphrase-file FILE",
+		Short: "Write the encrypted issuing key to a file, for nodes that issue certificates",
+		Args:  cli.Args(cobra.ExactArgs(2)), RunE: func(_ *cobra.Command, list []string) error {
+			if passphrase == "" || filepath.Clean(passphrase) == filepath.Clean(list[1]) {
+				return cli.UsageError("pki export: --passphrase-file is required, and must differ from FILE")
+			}
+			if !missing(list[1]) {
+				return cli.UsageError("pki export: %s exists; choose another name", list[1])
+			}
+			authority, err := ca.Open(list[0])
+			if err != nil {
+				return cli.UsageError("%w", err)
+			}
+			if err := authority.ExportFile(list[1], passphrase); err != nil {
+				return err
+			}
+			a.Infof("on issuing nodes, set issuer.file to %s and issuer.passphrase_file to %s", list[1], passphrase)
+			return nil
+		}}
+	c.Flags().StringVar(&passphrase, "passphrase-file", "",
+		"file with the passphrase; if it does not exist, it is created with a random one")
+	return c
 }

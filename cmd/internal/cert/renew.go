@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -8,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,69 +17,115 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 )
 
 func newCertRenew(a *cli.App) *cobra.Command {
 	var pki, ttl string
 	c := &cobra.Command{
-		Use:   "renew FILE",
+		Use:   "renew [FILE]",
 		Short: "Replace a certificate and its key, and keep the identity",
 		Long: `Replace a certificate and its key, and keep the identity. Running clients and brokers load the new
-files.
+files. The key of NAME.crt is NAME.key, or --key. Without FILE, your own certificate is renewed.
 
-A revoked certificate is not renewed. The command checks the CA's revocation list. If a context is
-selected or a server is named, it also checks the revocations of the brokers, which needs the right
-'admin'.`,
-		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error { return renewCert(c.Context(), a, list[0], pki, ttl) },
+An issuing broker renews the certificate, also up to 30 days after it has expired. The broker is
+checked against --ca, else the roots.crt beside FILE, else the CA of the context.
+
+With --pki, the CA in that folder renews it instead. The command then checks the CA's revocation
+list. If a context is selected or a server is named, it also checks the revocations of the brokers,
+which needs the right 'admin'. A revoked certificate is not renewed.`,
+		Args: cli.Args(cobra.MaximumNArgs(1)),
+		RunE: func(c *cobra.Command, files []string) error { return renewCert(c.Context(), a, files, pki, ttl) },
 	}
-	c.Flags().StringVar(&pki, "pki", "", "folder of the CA")
-	c.Flags().StringVar(&ttl, "ttl", "", "lifetime (default: the same as before)")
+	c.Flags().StringVar(&pki, "pki", "", "folder of the CA (default: ask the brokers)")
+	c.Flags().StringVar(&ttl, "ttl", "", "with --pki: lifetime (default: the same as before)")
 	return c
 }
 
-func renewCert(ctx context.Context, a *cli.App, file, pki, ttl string) error {
-	if pki == "" {
-		return cli.UsageError("cert renew: --pki DIR is required (the folder of the CA)")
-	}
-	keyFile := a.Flags.Key
-	if keyFile == "" {
-		keyFile = strings.TrimSuffix(file, filepath.Ext(file)) + ".key"
-	}
-	a.Flags.Key = "" // --key names the key to renew here, not the caller's own
+func renewCert(ctx context.Context, a *cli.App, files []string, pki, ttl string) (err error) {
 	var life time.Duration
 	if ttl != "" {
-		d, err := cli.ParseAge(ttl)
-		if err != nil || d <= 0 {
-			return cli.UsageError("cert renew: --ttl %q: it must be a duration above zero, such as 720h or 30d", ttl)
+		if pki == "" {
+			return cli.UsageError("cert renew: --ttl needs --pki; brokers keep the lifetime")
 		}
-		life = d
+		if life, err = parseLifetime("--ttl", ttl); err != nil {
+			return err
+		}
 	}
-	i, err := renewal(ctx, a, file, pki, life)
+	list, err := renewals(a, files, pki, life)
 	if err != nil {
 		return err
 	}
-	return saveCert(a, i, file, keyFile, "")
+	return list[0].run(ctx, a)
 }
 
-// renewal issues the successor of the certificate in a file, unless it is revoked.
-func renewal(ctx context.Context, a *cli.App, file, pki string, life time.Duration) (*ca.Issued, error) {
-	old, err := os.ReadFile(file)
-	if err != nil {
-		return nil, cli.UsageError("cert renew: %w", err)
+// renewal says how one certificate is renewed.
+type renewal struct {
+	files   renew.Files
+	pki     string         // folder of the CA; "" = ask the brokers
+	life    time.Duration  // with pki; 0 = as before
+	brokers client.Options // without pki
+}
+
+// renewals checks the arguments of cert renew and cert agent. Without files it selects the caller's own certificate.
+func renewals(a *cli.App, files []string, pki string, life time.Duration) (list []renewal, err error) {
+	if len(files) == 0 {
+		o, err := a.ClientOptions()
+		return []renewal{{renew.Files{Cert: o.CertFile, Key: o.KeyFile}, pki, life, o}}, err
 	}
-	authority, err := ca.Open(pki)
-	if err != nil {
-		return nil, cli.UsageError("%w", err)
+	for _, file := range files {
+		if _, err := identity.ReadCertificates(file); err != nil {
+			return nil, cli.UsageError("%w", err)
+		}
+		r := renewal{files: filesOf(file), pki: pki, life: life}
+		if len(files) == 1 && (a.Flags.Cert == "" || a.Flags.Cert == file) { // else --key belongs to --cert
+			r.files.Key, a.Flags.Cert, a.Flags.Key = cmp.Or(a.Flags.Key, r.files.Key), "", ""
+		}
+		roots := filepath.Join(filepath.Dir(file), ca.RootsFile)
+		if a.Flags.CA != "" || missing(roots) {
+			roots = ""
+		}
+		if r.brokers, err = optionsFor(a, r.files, roots); err != nil && pki == "" {
+			return nil, err
+		}
+		list = append(list, r)
 	}
-	i, err := authority.Renew(old, life)
+	return list, nil
+}
+
+func (r *renewal) run(ctx context.Context, a *cli.App) (err error) {
+	if r.pki == "" {
+		err = client.Renew(ctx, r.brokers)
+	} else {
+		err = r.atCA(ctx, a)
+	}
+	if err != nil {
+		return err
+	}
+	return printFiles(a, r.files, "")
+}
+
+func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
+	old, err := os.ReadFile(r.files.Cert)
+	if err != nil {
+		return cli.UsageError("cert renew: %w", err)
+	}
+	authority, err := ca.Open(r.pki)
+	if err != nil {
+		return cli.UsageError("%w", err)
+	}
+	i, err := authority.Renew(old, r.life)
 	if errors.Is(err, ca.ErrRevoked) {
-		return nil, &cli.ExitError{Code: cli.ExitDenied, Err: err}
+		return &cli.ExitError{Code: cli.ExitDenied, Err: err}
 	}
 	if err != nil {
-		return nil, cli.UsageError("%w", err)
+		return cli.UsageError("%w", err)
 	}
-	return i, askRevoked(ctx, a, file, old)
+	if err := askRevoked(ctx, a, r.files.Cert, old); err != nil {
+		return err
+	}
+	return r.files.Write(i.CertPEM, i.KeyPEM)
 }
 
 // askRevoked looks a certificate up in the brokers' revocation list. If no broker can be reached, it prints a note and
@@ -115,5 +161,5 @@ func askRevoked(ctx context.Context, a *cli.App, file string, text []byte) error
 func revokes(r *client.Revocation, c *x509.Certificate) bool {
 	key := identity.SPKIHash(c)
 	return len(c.URIs) == 1 && r.Identity == c.URIs[0].String() || r.SPKI == hex.EncodeToString(key[:]) ||
-		r.Serial == identity.SerialText(c.SerialNumber) && r.Issuer == c.Issuer.String()
+		lineage.ID(r.Serial) == lineage.ID(identity.SerialText(c.SerialNumber)) && r.Issuer == c.Issuer.String()
 }

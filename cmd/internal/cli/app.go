@@ -18,7 +18,7 @@ type App struct {
 type GlobalFlags struct {
 	Context    string
 	Servers    []string
-	cert       string
+	Cert       string
 	Key        string
 	CA         string
 	serverName string

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -94,18 +93,14 @@ const expiryShare = 5
 
 // warnExpiry says that the client's certificate ends soon. Problems with the file are reported when it is used.
 func (a *App) warnExpiry(certFile string) {
-	text, err := os.ReadFile(certFile)
-	if err != nil {
-		return
-	}
-	certs, err := identity.ParseCertificates(certFile, text)
+	certs, err := identity.ReadCertificates(certFile)
 	if err != nil {
 		return
 	}
 	leaf := certs[0]
-	if left := time.Until(leaf.NotAfter); left > 0 && left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryShare {
-		a.Infof("your certificate ends in %v; renew it, for example: waxwing cert renew %s --pki DIR",
-			left.Round(time.Minute), certFile)
+	if left := time.Until(leaf.NotAfter); left > 0 && left < identity.Lifetime(leaf)/expiryShare {
+		a.Infof("your certificate ends in %v; renew it, for example: waxwing cert renew %s",
+			left.Round(time.Second), certFile)
 	}
 }
 
@@ -113,7 +108,7 @@ func (a *App) warnExpiry(certFile string) {
 // are meant for brokers.
 func (a *App) IdentityFlags() *identity.ClientOptions {
 	f := &a.Flags
-	return &identity.ClientOptions{CertFile: f.cert, KeyFile: f.Key, CAFile: f.CA, ServerName: f.serverName,
+	return &identity.ClientOptions{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, ServerName: f.serverName,
 		AnyKeyMode: f.keyMode == KeyModeAny}
 }
 

@@ -150,13 +150,13 @@ func (a *App) completeContexts(*cobra.Command, []string, string) ([]string, cobr
 
 func (a *App) contextAdd(name string) error {
 	f := &a.Flags
-	if len(f.Servers) == 0 || f.workloadAPI == "" && (f.cert == "" || f.Key == "" || f.CA == "") {
+	if len(f.Servers) == 0 || f.workloadAPI == "" && (f.Cert == "" || f.Key == "" || f.CA == "") {
 		return UsageError("context add: -s, --cert, --key and --ca are required, or -s and --workload-api")
 	}
 	e := ContextEntry{Servers: f.Servers, ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode,
 		WorkloadAPI: f.workloadAPI}
 	if f.workloadAPI != "" {
-		if f.cert+f.Key+f.CA != "" {
+		if f.Cert+f.Key+f.CA != "" {
 			return UsageError("context add: --workload-api replaces --cert, --key and --ca; omit them")
 		}
 		if err := workload.CheckAddress(f.workloadAPI); err != nil {
@@ -167,7 +167,7 @@ func (a *App) contextAdd(name string) error {
 	for _, file := range []struct {
 		from string
 		to   *string
-	}{{f.cert, &e.Cert}, {f.Key, &e.Key}, {f.CA, &e.CA}} {
+	}{{f.Cert, &e.Cert}, {f.Key, &e.Key}, {f.CA, &e.CA}} {
 		path, err := filepath.Abs(file.from)
 		if err != nil {
 			return err
@@ -292,7 +292,7 @@ func (a *App) ResolveTarget() (*Target, error) {
 	t := &Target{
 		Context:    name,
 		Servers:    resolve(strings.Join(f.Servers, ","), "--server", "WAXWING_SERVER", strings.Join(e.Servers, ",")),
-		Cert:       resolve(f.cert, "--cert", "WAXWING_CERT", e.Cert),
+		Cert:       resolve(f.Cert, "--cert", "WAXWING_CERT", e.Cert),
 		Key:        resolve(f.Key, "--key", "WAXWING_KEY", e.Key),
 		CA:         resolve(f.CA, "--ca", "WAXWING_CA", e.CA),
 		ServerName: resolve(f.serverName, "--server-name", "WAXWING_SERVER_NAME", e.ServerName),

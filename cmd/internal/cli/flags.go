@@ -14,7 +14,7 @@ func (a *App) AddFlags(root *cobra.Command) {
 	f, p := &a.Flags, root.PersistentFlags()
 	p.StringVar(&f.Context, "context", "", "use this context; see 'waxwing context ls'")
 	p.StringSliceVarP(&f.Servers, "server", "s", nil, "broker address HOST:PORT, repeatable")
-	p.StringVar(&f.cert, "cert", "", "client certificate, PEM file")
+	p.StringVar(&f.Cert, "cert", "", "client certificate, PEM file")
 	p.StringVar(&f.Key, "key", "", "private key, PEM file")
 	p.StringVar(&f.CA, "ca", "", "CA certificates, PEM file")
 	p.StringVar(&f.workloadAPI, "workload-api", "",

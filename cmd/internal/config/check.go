@@ -33,6 +33,7 @@ func (c *Config) check(misread map[string]bool) []error {
 	k.addresses()
 	k.cluster(misread)
 	k.identity()
+	k.issuer()
 	k.log()
 	k.storage()
 	k.limits()

@@ -52,7 +52,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			if !settingsOnly {
-				if err := errors.Join(checkFiles(a, c), checkPolicyFile(a, c)); err != nil {
+				_, issuerErr := c.Issuer()
+				if err := errors.Join(checkFiles(a, c), issuerErr, checkPolicyFile(a, c)); err != nil {
 					return err
 				}
 			}
@@ -85,7 +86,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 func (c *Config) Identity() identity.Options {
 	return identity.Options{Node: c.NodeID, TrustDomain: c.TrustDomain, CertFile: c.TLSCert, KeyFile: c.TLSKey,
 		AnyKeyMode: c.KeyMode == cli.KeyModeAny, CAFile: c.TLSCA, CRLFile: c.TLSCRL, Provider: workload.API(c.WorkloadAPI),
-		RefuseExpiredCRLs: c.CRLExpired == CRLRefuse, Rules: c.Rules, Issuers: c.Issuers}
+		RefuseExpiredCRLs: c.CRLExpired == CRLRefuse, Rules: c.Rules, Issuers: c.Issuers, Renews: c.renews()}
 }
 
 // checkFiles reads the certificate files as a start would, and checks the names that clients look for.

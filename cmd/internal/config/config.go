@@ -16,45 +16,49 @@ import (
 // Config is the configuration of a broker. The table settings has the key, the description and the default of each
 // field. The file, the environment, the flags, `config show` and `config init` all use that table.
 type Config struct {
-	NodeID          string
-	DataDir         string
-	TrustDomain     string
-	ListenClient    string
-	ListenPeer      string
-	ListenHTTPS     string
-	AdvertiseClient string
-	AdvertisePeer   string
-	BootstrapExpect int
-	Join            []string // ID@HOST:PORT
-	Election        string
-	TLSCert         string
-	TLSKey          string
-	TLSCA           string
-	TLSCRL          string
-	WorkloadAPI     string
-	KeyMode         string
-	CRLExpired      string
-	Rules           []identity.Rule
-	Issuers         []identity.Issuer
-	PolicyFile      string
-	Limits          session.Limits
-	SegmentBytes    int
-	SegmentAge      string
-	RetainEvery     string
-	GuardBytes      int
-	StallReject     string
-	StallEnd        string
-	ScrubRate       int
-	ScrubInterval   string
-	LogLevel        string
-	LogFormat       string
-	AuditFile       string
-	AuditBytes      int
+	NodeID           string
+	DataDir          string
+	TrustDomain      string
+	ListenClient     string
+	ListenPeer       string
+	ListenHTTPS      string
+	AdvertiseClient  string
+	AdvertisePeer    string
+	BootstrapExpect  int
+	Join             []string // ID@HOST:PORT
+	Election         string
+	TLSCert          string
+	TLSKey           string
+	TLSCA            string
+	TLSCRL           string
+	WorkloadAPI      string
+	KeyMode          string
+	CRLExpired       string
+	Rules            []identity.Rule
+	Issuers          []identity.Issuer
+	IssuerFile       string
+	IssuerPassphrase string // name of a file
+	IssuingNodes     []string
+	PolicyFile       string
+	Limits           session.Limits
+	SegmentBytes     int
+	SegmentAge       string
+	RetainEvery      string
+	GuardBytes       int
+	StallReject      string
+	StallEnd         string
+	ScrubRate        int
+	ScrubInterval    string
+	LogLevel         string
+	LogFormat        string
+	AuditFile        string
+	AuditBytes       int
 
-	origins     map[string]cli.Origin // by key
-	ruleOrigins []cli.Origin          // one for each element of Rules
-	vouchers    []cli.Origin          // one for each element of Issuers
-	joinOrigins []cli.Origin          // one for each element of Join
+	origins        map[string]cli.Origin // by key
+	ruleOrigins    []cli.Origin          // one for each element of Rules
+	vouchers       []cli.Origin          // one for each element of Issuers
+	issuingOrigins []cli.Origin          // one for each element of IssuingNodes
+	joinOrigins    []cli.Origin          // one for each element of Join
 }
 
 // setting is one key.
@@ -125,6 +129,16 @@ var settings = []setting{
 	{key: "tls.crl_expired",
 		doc: "Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its " +
 			"next update).", def: CRLAccept, text: func(c *Config) *string { return &c.CRLExpired }},
+	{key: "issuer.file",
+		doc: "Encrypted issuing key from 'waxwing pki export'. With it, this node enrols clients and nodes, and renews " +
+			"their certificates and its own.",
+		example: "/etc/waxwing/issuer.pem", text: func(c *Config) *string { return &c.IssuerFile }},
+	{key: "issuer.passphrase_file", doc: "File with the passphrase of issuer.file. It must be outside node.data_dir.",
+		example: "/run/secrets/issuer-passphrase", text: func(c *Config) *string { return &c.IssuerPassphrase }},
+	{key: "issuer.nodes",
+		doc:     "Client addresses of the issuing nodes. A node without issuer.file renews its certificate there.",
+		example: "[node-1.example.org:7420, node-2.example.org:7420]",
+		list:    func(c *Config) (*[]string, *[]cli.Origin) { return &c.IssuingNodes, &c.issuingOrigins }},
 	{key: "policy.file",
 		doc: "Policy for the first start. Change it later with waxwing policy apply. Without a policy, " +
 			"everything is denied.",

@@ -237,6 +237,9 @@ tls:
   cert: {{printf "%q" .Cert}}
   key: {{printf "%q" .Key}}
   ca: {{printf "%q" .Files.Roots}}
+issuer:
+  file: {{printf "%q" .Files.Issuer}}
+  passphrase_file: {{printf "%q" .Files.Passphrase}}
 cluster:
   bootstrap_expect: {{len .Nodes}}
   join:{{range .Nodes}}
@@ -259,7 +262,7 @@ func writeNodeConfig(dir string, n Member, nodes *nodeList, f *Files, verbose bo
 	var b strings.Builder
 	err := nodeConfig.Execute(&b, map[string]any{"Node": n, "Nodes": nodes.Nodes, "Data": filepath.Join(dir, n.ID),
 		"Cert": pair.Cert, "Key": pair.Key,
-		"Files": map[string]string{"Roots": f.Roots, "Policy": f.Policy}, "Guard": GuardBytes, "Level": level})
+		"Files": f, "Guard": GuardBytes, "Level": level})
 	if err != nil {
 		return "", err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -76,6 +77,11 @@ func runDev(ctx context.Context, a *cli.App, dir, listen string, nodes int) erro
 	if err != nil {
 		return fmt.Errorf("prepare %s: %w", dir, err)
 	}
+	stop, err := files.startRenewal(ctx, a)
+	if err != nil {
+		return err
+	}
+	defer stop()
 	if nodes > 1 {
 		return runCluster(ctx, a, dir, listen, nodes, files)
 	}
@@ -118,7 +124,7 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 	c.ListenClient, c.ListenPeer, c.ListenHTTPS = listen, "127.0.0.1:0", "127.0.0.1:0"
 	own := files.Brokers[NodeName]
 	c.TLSCert, c.TLSKey, c.TLSCA = own.Cert, own.Key, files.Roots
-	c.PolicyFile = files.Policy
+	c.PolicyFile, c.IssuerFile, c.IssuerPassphrase = files.Policy, files.Issuer, files.Passphrase
 	c.GuardBytes = GuardBytes
 	c.LogLevel = "warn"
 	if a.Flags.Verbose {
@@ -181,11 +187,11 @@ func checkLoopback(listen string) error {
 type Files struct {
 	Roots, Policy         string
 	ClientCert, ClientKey string
-	Brokers               map[string]keyFiles // by node
-}
+	Brokers               map[string]renew.Files // by node
+	Issuer, Passphrase    string                 // set by startRenewal
 
-// keyFiles are the files of a certificate and its key.
-type keyFiles struct{ Cert, Key string }
+	authority *ca.Authority
+}
 
 // NodeNames returns the names of count nodes.
 func NodeNames(count int) []string {
@@ -214,20 +220,17 @@ func Prepare(dir string, names []string) (*Files, error) {
 	}
 	f := &Files{Roots: filepath.Join(pki, ca.RootsFile), Policy: filepath.Join(dir, "policy.yaml"),
 		ClientCert: filepath.Join(pki, clientName+".crt"), ClientKey: filepath.Join(pki, clientName+".key"),
-		Brokers: map[string]keyFiles{}}
+		Brokers: map[string]renew.Files{}, authority: authority}
 	for _, name := range names {
-		own := keyFiles{filepath.Join(pki, name+".crt"), filepath.Join(pki, name+".key")}
+		own := renew.Files{Cert: filepath.Join(pki, name+".crt"), Key: filepath.Join(pki, name+".key")}
 		f.Brokers[name] = own
 		broker := ca.Request{Name: name, Role: identity.RoleBroker, DNS: []string{"localhost"},
 			IPs: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}, TTL: certificateTTL}
-		if err := issueIfDue(authority, broker, own.Cert, own.Key); err != nil {
+		if err := issueIfDue(authority, broker, own); err != nil {
 			return nil, err
 		}
 	}
-	return f, errors.Join(
-		issueIfDue(authority, ca.Request{Name: clientName, TTL: certificateTTL}, f.ClientCert, f.ClientKey),
-		writeOnce(f.Policy, policy.Dev(TrustDomain)),
-	)
+	return f, errors.Join(f.renewClient(context.Background()), writeOnce(f.Policy, policy.Dev(TrustDomain)))
 }
 
 // writeOnce writes a file unless it exists: the developer may have changed it.
@@ -236,17 +239,4 @@ func writeOnce(name string, text []byte) error {
 		return err
 	}
 	return ca.WriteFile(name, text, 0o600)
-}
-
-// issueIfDue issues a certificate unless the existing one is valid for another month.
-func issueIfDue(authority *ca.Authority, r ca.Request, certFile, keyFile string) error {
-	if pair, err := identity.LoadPair(certFile, keyFile); err == nil &&
-		time.Until(pair.Leaf.NotAfter) > 30*24*time.Hour {
-		return nil
-	}
-	i, err := authority.Issue(r)
-	if err != nil {
-		return err
-	}
-	return errors.Join(ca.WriteFile(keyFile, i.KeyPEM, 0o600), ca.WriteFile(certFile, i.CertPEM, 0o644))
 }

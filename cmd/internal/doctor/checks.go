@@ -48,7 +48,7 @@ func (e *examination) certificate(context.Context) (string, *problem) {
 	switch {
 	case now.After(leaf.NotAfter):
 		return "", &problem{"your certificate expired at " + leaf.NotAfter.UTC().Format(time.RFC3339),
-			"renew it; if you have the CA: waxwing cert renew " + e.options.CertFile}
+			"renew it at its CA; for Waxwing's own CA: waxwing cert renew " + e.options.CertFile}
 	case now.Before(leaf.NotBefore):
 		return "", &problem{fmt.Sprintf("your certificate is only valid from %s on, but the clock of this machine shows %s",
 			leaf.NotBefore.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339)), "check the clock of this machine"}

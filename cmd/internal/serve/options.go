@@ -23,6 +23,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 		Listen:          node.Addresses{Client: c.ListenClient, Peer: c.ListenPeer, HTTPS: c.ListenHTTPS},
 		AdvertiseClient: c.AdvertiseClient,
 		Identity:        c.Identity(),
+		IssuingNodes:    c.IssuingNodes,
 		Storage: storage.Options{SegmentBytes: int64(c.SegmentBytes), GuardBytes: uint64(c.GuardBytes),
 			ScrubBytesPerSecond: int64(c.ScrubRate), ScrubInterval: config.Duration(c.ScrubInterval)},
 		Replica: cluster.Options{SegmentBytes: int64(c.SegmentBytes), SegmentAge: config.Duration(c.SegmentAge),

@@ -68,7 +68,11 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	fail := FailStop(a, log)
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(stdLogWriter{log, fail})
-	n, err := node.Start(ctx, NodeOptions(a.Version, c, log, fail))
+	o := NodeOptions(a.Version, c, log, fail)
+	if o.Issuer, err = c.Issuer(); err != nil {
+		return err
+	}
+	n, err := node.Start(ctx, o)
 	if err != nil {
 		return StartError(err)
 	}

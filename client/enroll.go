@@ -1,0 +1,176 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/renew"
+	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// ErrNoIssuer means that a broker has no issuing key.
+var ErrNoIssuer = errors.New("this node does not issue certificates; ask a node with the setting issuer.file")
+
+// Enroll exchanges a token for a certificate, and writes opts.KeyFile and opts.CertFile. The key is created here and
+// is never sent. The token names the root of the brokers: Enroll writes it to opts.CAFile, or checks that an existing
+// file has it. Afterwards Dial works with the same options.
+//
+// Each server is tried once. Errors are those of Dial, ErrNoIssuer, and ErrDenied for a token that cannot be used.
+func Enroll(ctx context.Context, opts Options, token string) error {
+	opts, err := opts.forCertificateRequest()
+	if err != nil {
+		return err
+	}
+	t, err := identity.ParseToken(token)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+	roots, err := identity.ReadCertificates(opts.CAFile)
+	if opts.CAFile == "" || !errors.Is(err, os.ErrNotExist) && t.FindRoot(roots) == nil {
+		return fmt.Errorf("%w: the CA file %q must be a new file, or have the root that the token names", ErrOptions,
+			opts.CAFile)
+	}
+	r := certificateRequest{opts: &opts, secret: t.Secret, config: t.Config}
+	if roots == nil {
+		r.verified = func(presented []*x509.Certificate) error {
+			root := identity.CertificatesPEM(t.FindRoot(presented))
+			return cmp.Or(durable.ReplaceFile(opts.CAFile, root), os.Chmod(opts.CAFile, 0o644))
+		}
+	}
+	return opts.files().Create(r.signer(ctx))
+}
+
+// Renew replaces opts.KeyFile and opts.CertFile with a new key and a certificate for the same identity. The old
+// certificate must be from the brokers' issuing CA. It may have expired up to 30 days ago, but must not be revoked.
+// See Options.Renew for doing this automatically.
+//
+// Each server is tried once. Errors are those of Dial, and ErrNoIssuer.
+func Renew(ctx context.Context, opts Options) error {
+	opts, err := opts.forCertificateRequest()
+	if err != nil {
+		return err
+	}
+	source, err := opts.openSource()
+	if err != nil {
+		return err
+	}
+	r := certificateRequest{opts: &opts, config: source.RenewalConfig}
+	return opts.files().Renew(r.signer(ctx))
+}
+
+func (o *Options) files() renew.Files { return renew.Files{Cert: o.CertFile, Key: o.KeyFile} }
+
+func (o Options) forCertificateRequest() (Options, error) {
+	o.Renew = true // which needs the same files
+	return o.withDefaults()
+}
+
+// renewCertificate renews the client's certificate, and uses the new one from the next connection on.
+func (c *Client) renewCertificate(ctx context.Context) error {
+	if err := Renew(ctx, c.opts); err != nil {
+		return err
+	}
+	c.log.Info("certificate renewed", "file", c.opts.CertFile)
+	return c.source.Reload()
+}
+
+// renewBeforeDial renews a certificate that is due, because the program may end before renewLoop does. A failure
+// matters only if the certificate has expired.
+func (c *Client) renewBeforeDial(ctx context.Context) error {
+	ctx, cancel := share(ctx, 2)
+	defer cancel()
+	_, err := renew.IfDue(ctx, c.opts.CertFile, c.renewCertificate)
+	if err != nil && time.Now().After(c.source.Leaf().NotAfter) {
+		return fmt.Errorf("renew the expired certificate %s: %w", c.opts.CertFile, err)
+	}
+	return nil
+}
+
+func (c *Client) renewLoop(ctx context.Context) {
+	renew.Run(ctx, c.opts.CertFile, c.renewCertificate, func(err error) {
+		c.log.Error("certificate not renewed; trying again", "error", err)
+		c.events.put(&RenewFailedEvent{Err: err})
+	})
+}
+
+// certificateRequest is an enrolment or a renewal.
+type certificateRequest struct {
+	opts     *Options
+	secret   [32]byte
+	config   func(serverName string) *tls.Config
+	verified func(presented []*x509.Certificate) error // called before the request is sent; may be nil
+}
+
+// signer returns the answer of the first server that issues a certificate.
+func (r *certificateRequest) signer(ctx context.Context) renew.Sign {
+	return func(csr []byte) ([]byte, error) {
+		var errs []error
+		for i, addr := range r.opts.Servers {
+			attempt, cancel := share(ctx, len(r.opts.Servers)-i)
+			chain, err := r.ask(attempt, addr, csr)
+			cancel()
+			if err == nil || final(err) {
+				return chain, err
+			}
+			errs = append(errs, err)
+		}
+		return nil, errors.Join(errs...)
+	}
+}
+
+func (r *certificateRequest) ask(ctx context.Context, addr string, csr []byte) (chainPEM []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.opts.DialTimeout)
+	defer cancel()
+	raw, err := r.opts.Dialer(ctx, "tcp", addr)
+	if err != nil {
+		return nil, &ConnectError{Server: addr, Err: err}
+	}
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
+	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(addr))), csr)
+	if errors.Is(err, ErrNoIssuer) {
+		return nil, fmt.Errorf("%s: %w", addr, err)
+	}
+	switch m := answer.(type) {
+	case *protocol.CertIssued:
+		return m.Chain, nil
+	case *protocol.Refused:
+		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text}
+	case nil:
+		return nil, connectFailed(identity.Explain, addr, err)
+	}
+	return nil, &ConnectError{Server: addr, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
+}
+
+func (r *certificateRequest) exchange(conn *tls.Conn, csr []byte) (protocol.Message, error) {
+	err := conn.Handshake()
+	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
+		return nil, ErrNoIssuer
+	}
+	if err == nil && r.verified != nil {
+		err = r.verified(conn.ConnectionState().PeerCertificates)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := conn.Write(protocol.AppendFrame(nil, &protocol.CertRequest{Secret: r.secret, CSR: csr}, 0)); err != nil {
+		return nil, err
+	}
+	body, err := protocol.NewFrameReader(conn, identity.HandshakeBytesMax).Next()
+	if err != nil {
+		return nil, err
+	}
+	_, m, err := protocol.Decode(body)
+	if err != nil {
+		return nil, err
+	}
+	return m, nil
+}

@@ -1,0 +1,50 @@
+package cert
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+func newCertEnroll(a *cli.App) *cobra.Command {
+	var to destination
+	var token string
+	c := &cobra.Command{
+		Use:   "enroll [NAME] --server HOST --token TOKEN",
+		Short: "Create a key, and get its certificate from a broker in exchange for a token",
+		Long: `Create a key, and get its certificate from a broker in exchange for a token of 'waxwing token create'.
+The key never leaves this machine. The token decides the identity, and names the root certificate
+that the broker must have. NAME is only the name of the files (default: tls).
+
+Keep the certificate current with 'waxwing cert agent'.`,
+		Args: cli.Args(cobra.MaximumNArgs(1)),
+		RunE: func(c *cobra.Command, names []string) error {
+			return enroll(c.Context(), a, cmp.Or(append(names, "tls")...), cmp.Or(token, a.Env("WAXWING_TOKEN")), &to)
+		},
+	}
+	c.Flags().StringVar(&token, "token", "", "the token; WAXWING_TOKEN hides it from other users of this machine")
+	to.addFlags(c)
+	return c
+}
+
+func enroll(ctx context.Context, a *cli.App, name, token string, to *destination) error {
+	files, keep, err := to.prepare(name)
+	if err != nil || keep {
+		return err
+	}
+	if token == "" {
+		return cli.UsageError("cert enroll: --token or WAXWING_TOKEN is required; an admin runs 'waxwing token create'")
+	}
+	o, err := optionsFor(a, files, to.roots())
+	if err != nil {
+		return err
+	}
+	if err := client.Enroll(ctx, o, token); err != nil {
+		return err
+	}
+	return printFiles(a, files, to.roots())
+}

@@ -1,0 +1,123 @@
+package cert
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/big"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+)
+
+func newCertList(a *cli.App) *cobra.Command {
+	return &cobra.Command{Use: "ls", Short: "List the certificates that the brokers have issued or renewed",
+		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				list, err := c.Certificates().List(ctx)
+				if err != nil {
+					return err
+				}
+				return printIssued(a, list)
+			})
+		}}
+}
+
+func printIssued(a *cli.App, list []client.Certificate) error {
+	slices.SortStableFunc(list, func(a, b client.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
+	return a.Print(append([]client.Certificate{}, list...), func() *cli.Table {
+		t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS"}}
+		for _, c := range list {
+			status := "valid"
+			if c.Revoked {
+				status = "revoked"
+			} else if time.Now().After(c.NotAfter) {
+				status = "expired"
+			}
+			t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status)
+		}
+		return t
+	})
+}
+
+func newCertRevoke(a *cli.App) *cobra.Command {
+	var pki, serial string
+	c := &cobra.Command{
+		Use:   "revoke [FILE]",
+		Short: "Revoke a certificate at the brokers, or in the CA's revocation list",
+		Long: `Revoke a certificate at the brokers, together with its earlier and later renewals. Name it by its
+file, or by the serial number that 'waxwing cert ls' shows. This needs the right 'admin'.
+
+With --pki, it is added to the CA's revocation list crl.pem instead, which brokers read through tls.crl.`,
+		Args: cli.Args(cobra.MaximumNArgs(1)),
+		RunE: func(c *cobra.Command, files []string) error {
+			number, issuer, err := serialOf(files, serial)
+			if err != nil {
+				return cli.UsageError("cert revoke: %w", err)
+			}
+			if pki != "" {
+				return revokeAtCA(a, pki, number)
+			}
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				return revokeAtBrokers(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
+			})
+		},
+	}
+	c.Flags().StringVar(&pki, "pki", "", "folder of the CA")
+	c.Flags().StringVar(&serial, "serial", "", "serial number, hexadecimal")
+	return c
+}
+
+// serialOf returns the serial number that the arguments name, and its issuer if they name a file.
+func serialOf(files []string, serial string) (number *big.Int, issuer string, err error) {
+	if (len(files) == 0) == (serial == "") {
+		return nil, "", fmt.Errorf("either a certificate file or --serial is required")
+	}
+	if serial != "" {
+		if number, ok := new(big.Int).SetString(serial, 16); ok {
+			return number, "", nil
+		}
+		return nil, "", fmt.Errorf("--serial %q is not a hexadecimal number", serial)
+	}
+	chain, err := identity.ReadCertificates(files[0])
+	if err != nil {
+		return nil, "", err
+	}
+	return chain[0].SerialNumber, chain[0].Issuer.String(), nil
+}
+
+func revokeAtCA(a *cli.App, pki string, number *big.Int) error {
+	authority, err := ca.Open(pki)
+	if err != nil {
+		return cli.UsageError("%w", err)
+	}
+	if err := authority.Revoke(number); err != nil {
+		return err
+	}
+	a.Infof("added serial %s to the revocation list %s", identity.SerialText(number), filepath.Join(pki, ca.CRLFile))
+	return nil
+}
+
+func revokeAtBrokers(ctx context.Context, c *client.Client, r client.Revocation) error {
+	if r.Issuer == "" {
+		list, err := c.Certificates().List(ctx)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(list, func(c client.Certificate) bool { return c.Serial == r.Serial })
+		if i < 0 {
+			return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("'waxwing cert ls' has no certificate with "+
+				"serial %s; revoke others with 'waxwing revoke add --serial SERIAL --issuer NAME'", r.Serial)}
+		}
+		r.Issuer = list[i].Issuer
+	}
+	_, err := c.Revocations().Add(ctx, r, false)
+	return err
+}

@@ -1,0 +1,63 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+)
+
+// issuer checks the settings for issuing and renewing certificates.
+func (k *configChecker) issuer() {
+	c := k.c
+	switch {
+	case c.WorkloadAPI != "" && c.renews():
+		k.fault("tls.workload_api", "its agent issues and renews certificates; remove the settings of issuer")
+	case c.IssuerFile == "" && c.IssuerPassphrase != "":
+		k.fault("issuer.passphrase_file", "issuer.file is missing")
+	case c.IssuerFile != "" && c.IssuerPassphrase == "":
+		k.fault("issuer.file", "issuer.passphrase_file is missing")
+	case c.IssuerFile != "" && c.DataDir != "" && inside(c.DataDir, c.IssuerPassphrase):
+		k.fault("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
+	}
+	for _, address := range c.IssuingNodes {
+		if err := checkAddress(address); err != nil {
+			k.fault("issuer.nodes", "%v", err)
+		}
+	}
+}
+
+func (c *Config) renews() bool { return c.IssuerFile != "" || len(c.IssuingNodes) > 0 }
+
+func inside(dir, file string) bool {
+	dir, _ = filepath.Abs(dir)
+	file, _ = filepath.Abs(file)
+	path, err := filepath.Rel(identity.ResolveLinks(dir), identity.ResolveLinks(file))
+	return err == nil && filepath.IsLocal(path)
+}
+
+// Issuer decrypts the issuing key, and checks that the node accepts its certificates. It returns nil if the node does
+// not issue.
+func (c *Config) Issuer() (*ca.Authority, error) {
+	if c.IssuerFile == "" {
+		return nil, nil
+	}
+	passphrase, err := ca.ReadPassphrase(c.IssuerPassphrase)
+	if err != nil {
+		return nil, cli.UsageError("issuer.passphrase_file: %w", err)
+	}
+	text, err := os.ReadFile(c.IssuerFile)
+	if err != nil {
+		return nil, cli.UsageError("issuer.file: %w", err)
+	}
+	authority, err := ca.Import(text, passphrase)
+	if err == nil {
+		err = authority.CheckTrusted(c.TrustDomain, c.TLSCA)
+	}
+	if err != nil {
+		return nil, cli.UsageError("issuer.file: %s: %w", c.IssuerFile, err)
+	}
+	return authority, nil
+}

@@ -1,0 +1,53 @@
+package dev
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/renew"
+)
+
+// issueIfDue issues a certificate unless the existing one has a third of its lifetime left.
+func issueIfDue(authority *ca.Authority, r ca.Request, f renew.Files) error {
+	if pair, err := identity.LoadPair(f.Cert, f.Key); err == nil && time.Now().Before(renew.DueAt(pair.Leaf)) {
+		return nil
+	}
+	i, err := authority.Issue(r)
+	if err != nil {
+		return err
+	}
+	return f.Write(i.CertPEM, i.KeyPEM)
+}
+
+// renewClient keeps the developer's certificate valid. The brokers renew their own.
+func (f *Files) renewClient(context.Context) error {
+	return issueIfDue(f.authority, ca.Request{Name: clientName, TTL: certificateTTL},
+		renew.Files{Cert: f.ClientCert, Key: f.ClientKey})
+}
+
+// startRenewal gives the brokers the issuing key, and renews the developer's certificate until stop is called.
+func (f *Files) startRenewal(ctx context.Context, a *cli.App) (stop func(), err error) {
+	pki := filepath.Dir(f.Roots)
+	f.Issuer, f.Passphrase = filepath.Join(pki, "issuer.pem"), filepath.Join(pki, "passphrase")
+	if _, err := os.Stat(f.Issuer); err != nil {
+		if err := f.authority.ExportFile(f.Issuer, f.Passphrase); err != nil {
+			return nil, err
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		renew.Run(ctx, f.ClientCert, f.renewClient,
+			func(err error) { a.Infof("%s was not renewed: %v", f.ClientCert, err) })
+	}()
+	return func() {
+		cancel()
+		<-done
+	}, nil
+}

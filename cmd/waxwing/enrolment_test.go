@@ -1,0 +1,85 @@
+package main
+
+import (
+	"bytes"
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/lane"
+)
+
+// TestEnrolmentPage follows docs/enrolment.md, and then makes mistakes.
+func TestEnrolmentPage(t *testing.T) {
+	lane.Slow(t)
+	const page = "docs/enrolment.md"
+	w := newPageCommands(t)
+	w.write("waxwing.yaml", blockWith(t, page, "trust_domain:").text)
+	w.write("policy.yaml", blockWith(t, page, "bindings:").text)
+	for _, block := range blocksOf(t, page) {
+		for _, line := range block.script() {
+			w.step(line)
+		}
+	}
+	token := string(w.read("token"))
+	w.write("data/passphrase", "not the right one")
+	w.write("wrong", "not the right one")
+	for _, c := range []struct {
+		args string
+		code int
+		says string
+	}{
+		{"cert ls", cli.ExitOK, "revoked"},
+		{"cert renew", cli.ExitOK, "client/admin"},
+		{"cert renew n2/n2.crt", cli.ExitOK, "broker/n2"},
+		{"cert renew orders/tls.crt", cli.ExitDenied, "is revoked"},
+		{"cert revoke --serial 12", cli.ExitNotFound, "no certificate with serial 12"},
+		{"cert enroll -o again --token " + token, cli.ExitDenied, "waxwing token create"},
+		{"cert enroll -o orders --token " + token, cli.ExitUsage, "--force"},
+		{"cert enroll -o orders --if-missing", cli.ExitOK, ""},
+		{"token create --identity n3 --role broker", cli.ExitUsage, "--dns"},
+		{"serve -c waxwing.yaml --issuer-passphrase-file wrong", cli.ExitUsage, "the passphrase is wrong"},
+		{"serve -c waxwing.yaml --issuer-passphrase-file data/passphrase", cli.ExitUsage, "inside node.data_dir"},
+	} {
+		out, code := w.finish(w.command(w.program, strings.Fields(c.args)...))
+		if code != c.code || !strings.Contains(out, c.says) {
+			t.Errorf("%s: exit code %d, want %d and %q: %s", c.args, code, c.code, c.says, out)
+		}
+	}
+	if err := w.broker.Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.wantOnlyHashOnDisk(token)
+}
+
+func (w *pageCommands) wantOnlyHashOnDisk(text string) {
+	token, err := identity.ParseToken(text)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	hash, hashFound := token.Hash(), false
+	fs.WalkDir(os.DirFS(w.dir), "data", func(name string, d fs.DirEntry, err error) error {
+		if err == nil && !d.IsDir() && !strings.HasPrefix(name, "data/storage/") {
+			content := w.read(name)
+			if hashFound = hashFound || bytes.Contains(content, hash[:]); bytes.Contains(content, token.Secret[:]) {
+				w.t.Errorf("%s has the secret of a token", name)
+			}
+		}
+		return err
+	})
+	if !hashFound {
+		w.t.Error("the data folder does not have the token's hash")
+	}
+}
+
+func (w *pageCommands) read(name string) []byte {
+	w.t.Helper()
+	content, err := os.ReadFile(w.path(name))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return content
+}

@@ -1,0 +1,129 @@
+package ca
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/crypto/argon2"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// An issuer file is PEM: the encrypted key of the issuing CA, then its certificate. The first block is
+//
+//	+---------+----------+----------+------------------------------------+
+//	| version | salt     | nonce    | PKCS#8 key, encrypted with         |
+//	| 0x01    | 16 bytes | 12 bytes | AES-256-GCM, and its tag           |
+//	+---------+----------+----------+------------------------------------+
+//
+// The AES key is Argon2id of the passphrase (RFC 9106, the second recommended option). The certificate is the
+// additional data, so it cannot be exchanged.
+const (
+	issuerBlock   = "WAXWING ENCRYPTED ISSUING KEY"
+	issuerVersion = 1
+	saltBytes     = 16
+
+	passphraseBytesMin = 12
+)
+
+// Export returns the issuer file, with which a node issues certificates. It does not contain the root's key.
+func (a *Authority) Export(passphrase []byte) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(a.key)
+	if err != nil {
+		return nil, err
+	}
+	head := append([]byte{issuerVersion}, make([]byte, saltBytes)...)
+	rand.Read(head[1:])
+	aead, err := newCipher(passphrase, head[1:])
+	if err != nil {
+		return nil, err
+	}
+	key := pem.EncodeToMemory(&pem.Block{Type: issuerBlock, Bytes: aead.Seal(head, nil, der, a.issuing.Raw)})
+	return append(key, identity.CertificatesPEM(a.issuing)...), nil
+}
+
+// Import reads what Export wrote. The authority can issue and renew; it has no root and no revocation list.
+func Import(text, passphrase []byte) (*Authority, error) {
+	block, rest := pem.Decode(text)
+	if block == nil || block.Type != issuerBlock || len(block.Bytes) <= saltBytes {
+		return nil, errors.New("this is not an issuer file; create one with 'waxwing pki export'")
+	}
+	if v := block.Bytes[0]; v != issuerVersion {
+		return nil, fmt.Errorf("the file has format version %d, but this program only reads %d", v, issuerVersion)
+	}
+	certs, err := identity.ParseCertificates("issuer file", rest)
+	if err != nil {
+		return nil, err
+	}
+	aead, err := newCipher(passphrase, block.Bytes[1:1+saltBytes])
+	if err != nil {
+		return nil, err
+	}
+	der, err := aead.Open(nil, nil, block.Bytes[1+saltBytes:], certs[0].Raw)
+	if err != nil {
+		return nil, errors.New("the passphrase is wrong, or the file is damaged")
+	}
+	key, err := x509.ParsePKCS8PrivateKey(der)
+	signer, ok := key.(crypto.Signer)
+	if err != nil || !ok || len(certs[0].PermittedURIDomains) != 1 {
+		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created")
+	}
+	return &Authority{TrustDomain: certs[0].PermittedURIDomains[0], issuing: certs[0], key: signer}, nil
+}
+
+func newCipher(passphrase, salt []byte) (cipher.AEAD, error) {
+	const passes, memoryKiB, threads, keyBytes = 3, 64 << 10, 4, 32
+	block, err := aes.NewCipher(argon2.IDKey(passphrase, salt, passes, memoryKiB, threads, keyBytes))
+	if err != nil {
+		return nil, err
+	}
+	return cipher.NewGCMWithRandomNonce(block)
+}
+
+// ReadPassphrase reads a file without its final line break. A passphrase has at least 12 bytes.
+func ReadPassphrase(file string) ([]byte, error) {
+	text, err := os.ReadFile(file)
+	if text = bytes.TrimRight(text, "\r\n"); err == nil && len(text) < passphraseBytesMin {
+		err = fmt.Errorf("%s: the passphrase must have at least %d characters", file, passphraseBytesMin)
+	}
+	return text, err
+}
+
+// ExportFile writes the issuer file. If passphraseFile does not exist, it is created with a random passphrase.
+func (a *Authority) ExportFile(file, passphraseFile string) error {
+	passphrase, err := ReadPassphrase(passphraseFile)
+	if errors.Is(err, os.ErrNotExist) {
+		passphrase = []byte(rand.Text())
+		err = WriteFile(passphraseFile, fmt.Appendf(nil, "%s\n", passphrase), 0o600)
+	}
+	if err != nil {
+		return err
+	}
+	text, err := a.Export(passphrase)
+	if err != nil {
+		return err
+	}
+	return WriteFile(file, text, 0o600)
+}
+
+// CheckTrusted returns why a node with this trust domain and these roots would refuse the authority's certificates.
+func (a *Authority) CheckTrusted(trustDomain, rootsFile string) error {
+	if a.TrustDomain != trustDomain {
+		return fmt.Errorf("it issues for the trust domain %s, not %s", a.TrustDomain, trustDomain)
+	}
+	roots, err := identity.ReadCertificates(rootsFile)
+	for _, root := range roots {
+		if root.Equal(a.issuing) || a.issuing.CheckSignatureFrom(root) == nil {
+			return nil
+		}
+	}
+	return errors.Join(err, fmt.Errorf("its root (%s) is not in %s; append it there", a.issuing.Issuer, rootsFile))
+}

@@ -1,0 +1,46 @@
+// Package lineage ties a certificate to its renewals by their serial numbers. Revoking one of them revokes all, so a
+// thief cannot escape a revocation by renewing first (docs/decisions/0290). A serial number of Waxwing's CA is
+//
+//	+---------+-----------------------+----------------+
+//	| "wxl1"  | the same in a lineage | new each time  |
+//	| 4 bytes | 8 random bytes        | 8 random bytes |
+//	+---------+-----------------------+----------------+
+//
+// Any other serial number is a lineage by itself.
+package lineage
+
+import (
+	"crypto/rand"
+	"math/big"
+	"strings"
+)
+
+const (
+	mark        = "wxl1"
+	markHex     = "77786c31"
+	idBytes     = 12
+	serialBytes = 20 // the most that RFC 5280 allows
+)
+
+// NextSerial returns a serial number in the lineage of previous. If that is nil or of another CA, it begins a new one.
+func NextSerial(previous *big.Int) *big.Int {
+	b := make([]byte, serialBytes)
+	rand.Read(b[copy(b, mark):])
+	if previous != nil && Marked(previous.Text(16)) {
+		copy(b[:idBytes], previous.Bytes())
+	}
+	return new(big.Int).SetBytes(b)
+}
+
+// Marked reports whether a serial number, in lower-case hex, has the form above.
+func Marked(serial string) bool {
+	return len(serial) == 2*serialBytes && strings.HasPrefix(serial, markHex)
+}
+
+// ID returns what all serial numbers of a lineage begin with. Compare these to decide about a revocation.
+func ID(serial string) string {
+	if Marked(serial) {
+		return serial[:2*idBytes]
+	}
+	return serial
+}

@@ -1,0 +1,10 @@
+// Package renew keeps a certificate file and its key file current. It decides when to renew, creates the new key, and
+// replaces both files together. Who signs the certificate is up to the caller.
+//
+// Two files cannot be renamed at once, so a replacement has three steps:
+//
+//	write KEY.new  ->  replace the certificate  ->  rename KEY.new to KEY
+//
+// The second step decides. Package identity uses KEY.new if the certificate does not match KEY, so it finds a matching
+// pair at every moment, also after a crash.
+package renew

@@ -1,0 +1,134 @@
+package renew
+
+import (
+	"cmp"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/durable"
+)
+
+// Files are the names of a certificate file and its key file.
+type Files struct{ Cert, Key string }
+
+// Sign returns the PEM chain, leaf first, for a certificate signing request (RFC 2986, DER).
+type Sign func(csr []byte) (chainPEM []byte, err error)
+
+// ErrBusy means that another process is replacing the same files.
+var ErrBusy = errors.New("another process is replacing a key in this folder; try again")
+
+// Create makes a key, has it signed, and creates or replaces both files. They keep their owner and mode. The key is on
+// disk before sign is called, so a read-only folder does not use up a token.
+func (f Files) Create(sign Sign) error { return f.replace(newKey, sign.forKey) }
+
+// Renew is Create, but uses the key of a failed attempt again. Brokers count such attempts as one renewal.
+func (f Files) Renew(sign Sign) error {
+	return f.replace(func() ([]byte, error) {
+		keyPEM, _ := os.ReadFile(identity.NewKeyFile(f.Key))
+		if _, err := identity.SigningRequest(keyPEM); err != nil {
+			return newKey()
+		}
+		return keyPEM, nil
+	}, sign.forKey)
+}
+
+// Write is Create for a certificate and a key that exist already.
+func (f Files) Write(chainPEM, keyPEM []byte) error {
+	return f.replace(func() ([]byte, error) { return keyPEM, nil }, func([]byte) ([]byte, error) { return chainPEM, nil })
+}
+
+func newKey() ([]byte, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	return identity.KeyPEM(key)
+}
+
+func (sign Sign) forKey(keyPEM []byte) ([]byte, error) {
+	csr, err := identity.SigningRequest(keyPEM)
+	if err != nil {
+		return nil, err
+	}
+	return sign(csr)
+}
+
+func (f Files) replace(key func() ([]byte, error), chain func(keyPEM []byte) ([]byte, error)) error {
+	f = Files{identity.ResolveLinks(f.Cert), identity.ResolveLinks(f.Key)}
+	if f.Cert == f.Key {
+		return fmt.Errorf("%s holds both the certificate and the key; put them into two files", f.Cert)
+	}
+	unlock, err := lock(filepath.Dir(f.Key))
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if err := f.finish(); err != nil {
+		return err
+	}
+	keyPEM, err := key()
+	if err != nil {
+		return err
+	}
+	return cmp.Or(f.begin(keyPEM, chain), f.finish())
+}
+
+// begin writes the new key beside the old one, and replaces the certificate.
+func (f Files) begin(keyPEM []byte, chain func(keyPEM []byte) ([]byte, error)) error {
+	if err := writeLike(identity.NewKeyFile(f.Key), keyPEM, f.Key, 0o600); err != nil {
+		return err
+	}
+	chainPEM, err := chain(keyPEM)
+	if err != nil {
+		return err
+	}
+	if !identity.IsPair(chainPEM, keyPEM) {
+		return errors.New("the issuer did not return a certificate for the new key")
+	}
+	return writeLike(f.Cert, chainPEM, f.Cert, 0o644)
+}
+
+// finish renames the new key if the certificate is for it, also after a crash.
+func (f Files) finish() error {
+	pending := identity.NewKeyFile(f.Key)
+	keyPEM, err := os.ReadFile(pending)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	chainPEM, err := os.ReadFile(f.Cert)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if !identity.IsPair(chainPEM, keyPEM) {
+		return nil
+	}
+	return durable.Rename(pending, f.Key)
+}
+
+// writeLike replaces a file. It gets the owner and mode of model, or else the given mode.
+func writeLike(name string, text []byte, model string, mode os.FileMode) error {
+	temporary := name + ".tmp"
+	os.Remove(temporary) // left by a crash
+	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temporary)
+	_, err = file.Write(text)
+	if old, missing := os.Stat(model); missing == nil {
+		mode, err = old.Mode().Perm(), errors.Join(err, copyOwner(file, old))
+	}
+	if err := errors.Join(err, file.Chmod(mode), file.Sync(), file.Close()); err != nil {
+		return err
+	}
+	return durable.Rename(temporary, name)
+}

@@ -1,0 +1,37 @@
+//go:build linux || darwin || freebsd || netbsd || openbsd
+
+package renew
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+)
+
+// lock keeps other processes from replacing keys in a folder. It ends with the process at the latest.
+func lock(dir string) (unlock func(), err error) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	// Other errors mean that the file system has no locks.
+	if err := syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
+		d.Close()
+		return nil, fmt.Errorf("%s: %w", dir, ErrBusy)
+	}
+	return func() {
+		syscall.Flock(int(d.Fd()), syscall.LOCK_UN) // a child that is being started may still share d
+		d.Close()
+	}, nil
+}
+
+// copyOwner lets a service read its key after root has renewed it. Other users may not give files away.
+func copyOwner(file *os.File, model os.FileInfo) error {
+	owner := model.Sys().(*syscall.Stat_t)
+	if err := file.Chown(int(owner.Uid), int(owner.Gid)); !errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	file.Chown(-1, int(owner.Gid))
+	return nil
+}

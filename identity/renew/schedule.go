@@ -1,0 +1,56 @@
+package renew
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+const (
+	// checkInterval is the longest pause. One timer for the day of renewal would not count the time for which a machine
+	// is suspended, and would miss a file that somebody else has replaced.
+	checkInterval = time.Minute
+	retryMin      = time.Second
+	retryMax      = 30 * time.Second
+)
+
+// DueAt returns when two thirds of a certificate's lifetime have passed.
+func DueAt(c *x509.Certificate) time.Time { return c.NotAfter.Add(-identity.Lifetime(c) / 3) }
+
+// IfDue calls renew if the certificate in certFile is due. Otherwise it returns how long that will take.
+func IfDue(ctx context.Context, certFile string, renew func(context.Context) error) (left time.Duration, err error) {
+	chain, err := identity.ReadCertificates(certFile)
+	if err != nil {
+		return 0, err
+	}
+	if left := time.Until(DueAt(chain[0])); left > 0 {
+		return left, nil
+	}
+	return 0, renew(ctx)
+}
+
+// Run calls renew whenever the certificate in certFile is due, until ctx ends. After an error it tries again, after
+// 1 s at first and 30 s at most. failed gets each error that differs from the one before.
+func Run(ctx context.Context, certFile string, renew func(context.Context) error, failed func(error)) {
+	retry, reported := retryMin, ""
+	for {
+		left, err := IfDue(ctx, certFile, renew)
+		if err != nil && ctx.Err() == nil && err.Error() != reported && !errors.Is(err, ErrBusy) {
+			reported = err.Error()
+			failed(err)
+		}
+		if left > 0 {
+			retry, reported = retryMin, ""
+		} else { // also after a success: by a wrong clock, the new certificate may be due at once
+			left, retry = retry, min(2*retry, retryMax)
+		}
+		select {
+		case <-time.After(min(left, checkInterval)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,19 @@
+package state
+
+// PreviewRevocations returns v with the revocations, removed nodes and issued certificates of a later entry, and
+// nothing else of it. A node without a quorum cannot apply the end of its log, but must respect what is revoked there.
+func (v *View) PreviewRevocations(l Limits, b []byte) *View {
+	in, err := openEntry(b)
+	for more := err == nil; more; {
+		var cmd []byte
+		cmd, more, _ = in.next() // what Apply cannot read revokes nothing
+		switch kind(CommandKind(cmd)) {
+		case kindRevoke, kindRemoveMember, kindCreateToken, kindIssueCertificate: // they use only the view
+			m := &Machine{limits: l.withDefaults(), next: *v}
+			m.next.timeMs = max(m.next.timeMs, in.timeMs)
+			m.command(cmd, &Effects{})
+			v = &m.next
+		}
+	}
+	return v
+}
