@@ -3,6 +3,7 @@ package state_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/state"
@@ -86,5 +87,15 @@ func TestLineages(t *testing.T) {
 	l.want(state.StatusOK, state.AppendRotateSegment(nil, &state.RotateSegment{Segment: 1}))
 	if left := slices.Collect(l.m.View().Lineages("")); len(left) > 0 {
 		t.Errorf("left: %v", left)
+	}
+}
+
+// TestCheckpointEndsAtChunkBoundary restores every state from just before to just after the first chunk is full.
+func TestCheckpointEndsAtChunkBoundary(t *testing.T) {
+	const itemBytes = 4000
+	l := newLog(t, state.Limits{})
+	for n := range state.CheckpointChunkBytes/itemBytes + 2 {
+		l.want(state.StatusOK, state.AppendCreateToken(nil, &state.CreateToken{Token: state.Token{
+			Hash: [32]byte{byte(n)}, Creator: state.Certificate{Issuer: strings.Repeat("x", itemBytes)}}}))
 	}
 }

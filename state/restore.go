@@ -78,6 +78,7 @@ func (r *restorer) chunk(b []byte) error {
 	if spec == nil {
 		return checkpointError("kind %d after kind %d", k, r.kind)
 	}
+	continued := k == r.kind // it is empty if the last item has just filled the previous chunk
 	r.kind = k
 	c := codec.NewCursor(b[2:])
 	items := 0
@@ -90,7 +91,7 @@ func (r *restorer) chunk(b []byte) error {
 		}
 		items++
 	}
-	if spec.optional && items == 0 || !spec.optional && spec.once && items != 1 {
+	if spec.optional && !continued && items == 0 || !spec.optional && spec.once && items != 1 {
 		return checkpointError("kind %d with %d items", k, items)
 	}
 	return nil
