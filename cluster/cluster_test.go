@@ -260,6 +260,14 @@ func (f *fleet) running() (list []string) {
 func (f *fleet) same() {
 	f.t.Helper()
 	f.settle()
+	eventually(f.t, "all nodes are at the same entry", func() bool { // the leader also appends entries by itself
+		synctest.Wait()
+		applied := map[uint64]bool{}
+		for _, id := range f.running() {
+			applied[f.nodes[id].Group.Raft().AppliedIndex()] = true
+		}
+		return len(applied) == 1
+	})
 	var first *member
 	for _, id := range f.running() {
 		m := f.nodes[id]

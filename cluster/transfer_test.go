@@ -54,6 +54,7 @@ func TestTransferRefused(t *testing.T) {
 				}
 				if longest := stop(); !back && longest > 500*time.Millisecond || longest > 3*time.Second {
 					t.Errorf("no write was acknowledged for %v", longest)
+					time.Sleep(time.Minute) // raft leaks a goroutine if it stops during a transfer
 				}
 			})
 		})

@@ -16,6 +16,7 @@ type Mutant struct {
 	Package string // ./cluster
 	Test    string // TestX, or TestX/sub
 	Lane    string // that the test needs; "" = 1
+	Signal  string // the fault is that this signal ends the process; "" = an assertion must fail
 	patch   []byte
 }
 
@@ -60,8 +61,10 @@ func parse(text []byte) (m Mutant, err error) {
 			m.Package, m.Test, _ = strings.Cut(value, " ")
 		case "Lane":
 			m.Lane = value
+		case "Signal":
+			m.Signal = value
 		default:
-			return m, fmt.Errorf("line %q: want Fault, Rows, Test or Lane", line)
+			return m, fmt.Errorf("line %q: want Fault, Rows, Test, Lane or Signal", line)
 		}
 	}
 	if m.Fault == "" || m.Rows == "" || !strings.HasPrefix(m.Package, "./") || !strings.HasPrefix(m.Test, "Test") {

@@ -90,7 +90,7 @@ func TestS03Mutants(t *testing.T) {
 // TestJudge: only a failure of the named test counts.
 func TestJudge(t *testing.T) {
 	failed := fmt.Errorf("exit status 1")
-	m := mutant.Mutant{Package: "./x", Test: "TestX/case"}
+	m := mutant.Mutant{Package: "./x", Test: "TestX/case", Signal: "SIGBUS"}
 	for name, c := range map[string]struct {
 		out  string
 		err  error
@@ -100,6 +100,8 @@ func TestJudge(t *testing.T) {
 		"fails":          {"--- FAIL: TestX (0.00s)\n    --- FAIL: TestX/case (0.00s)\nFAIL\n", failed, mutant.Red},
 		"another fails":  {"--- FAIL: TestX (0.00s)\n    --- FAIL: TestX/cases (0.00s)\nFAIL\n", failed, mutant.Broken},
 		"panics":         {"    --- FAIL: TestX/case (0.00s)\npanic: oh\nFAIL\n", failed, mutant.Broken},
+		"its signal":     {"fatal error: fault\n[signal SIGBUS: bus error]\n", failed, mutant.Red},
+		"another signal": {"fatal error: fault\n[signal SIGSEGV: violation]\n", failed, mutant.Broken},
 		"does not build": {"FAIL\tx [build failed]\nFAIL\n", failed, mutant.Broken},
 		"is not there":   {"testing: warning: no tests to run\nPASS\n", nil, mutant.Missing},
 		"is skipped":     {"    --- SKIP: TestX/case (0.00s)\nok\n", nil, mutant.Skipped},

@@ -97,6 +97,8 @@ func (m *Mutant) judge(out string, err error) Verdict {
 		return regexp.MustCompile(`(?m)^\s*--- ` + what + `: ` + regexp.QuoteMeta(m.Test) + ` \(`).MatchString(out)
 	}
 	switch {
+	case m.Signal != "" && err != nil && strings.Contains(out, "[signal "+m.Signal+":"):
+		return Red
 	case panicked.MatchString(out):
 		return Broken
 	case said("SKIP"):
