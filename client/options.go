@@ -43,7 +43,8 @@ type Options struct {
 	Provider identity.Provider
 
 	// ServerName is the host name that the broker's certificate must have. Default:
-	// the host of the server's address.
+	// the host of the server's address. For certificates that only have a common name,
+	// write "cn:NAME" or "cn:*SUFFIX".
 	ServerName string
 	// TrustDomain is the SPIFFE trust domain that the broker must belong to.
 	// Default: the one of the client's own certificate. A broker whose certificate has

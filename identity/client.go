@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -191,6 +192,8 @@ func (s *ClientSource) ConfigFor(serverName string, port Port) *tls.Config {
 		ServerName:       serverName,
 		NextProtos:       port.protocols(),
 		VerifyConnection: func(cs tls.ConnectionState) error { return f.verifyBroker(cs, serverName, port) },
+		// crypto/tls knows only host names. VerifyConnection repeats all of its checks.
+		InsecureSkipVerify: strings.HasPrefix(serverName, commonNamePrefix),
 		// With Certificates alone, Go sends none if the server does not name its issuer, and the server's
 		// "certificate required" would hide that the CA is the wrong one.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return f.cert, nil },
@@ -221,7 +224,7 @@ func (f *clientFiles) verifyServer(cs tls.ConnectionState, serverName string) er
 	if _, err := verifyChain(&f.verified, cs.PeerCertificates, &f.trust, serverUsages, nil); err != nil {
 		return err
 	}
-	if err := leaf.VerifyHostname(serverName); err != nil {
+	if err := checkServerName(leaf, serverName); err != nil {
 		return &RefusedError{Reason: ReasonUntrusted, Detail: err.Error(), Err: err}
 	}
 	return f.checkBroker(leaf)

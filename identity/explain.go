@@ -59,7 +59,7 @@ func Explain(err error) *TLSError {
 		return nil
 	case errors.As(err, &host):
 		return &TLSError{What: "the server's certificate is for another host", Which: subject(host.Certificate),
-			Expected: host.Host, Got: strings.Join(hostNames(host.Certificate), ", "),
+			Expected: host.Host, Got: strings.Join(ServerNames(host.Certificate), ", "),
 			Next: "connect by a name in the certificate, or set the server name", Err: err}
 	case errors.As(err, &authority):
 		return &TLSError{What: "the server's certificate was issued by a CA that is not yours",
@@ -141,13 +141,4 @@ func subject(c *x509.Certificate) string {
 		return uris[0]
 	}
 	return c.Subject.String()
-}
-
-// hostNames lists the names for which a certificate is valid.
-func hostNames(c *x509.Certificate) []string {
-	names := append([]string(nil), c.DNSNames...)
-	for _, ip := range c.IPAddresses {
-		names = append(names, ip.String())
-	}
-	return names
 }

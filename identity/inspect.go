@@ -50,7 +50,7 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 	id, err := identify(leaf, o.TrustDomain, o.Rules)
 	r.fault(err)
 	r.Identity, r.Role = string(id.Principal), id.Role.String()
-	if id.Role == RoleBroker && len(hostNames(leaf)) == 0 {
+	if id.Role == RoleBroker && len(ServerNames(leaf)) == 0 {
 		r.fault(errors.New("clients refuse it, because it has no DNS name and no IP address"))
 	}
 	if o.KeyFile != "" {
@@ -124,7 +124,7 @@ func (o *Options) trustFor(chain []*x509.Certificate) (_ *snapshot, err error) {
 // do.
 func (s *Source) CheckHost(host string) error {
 	leaf, name := s.current.Load().files.cert.Leaf, s.options.provided.name(s.options.CertFile)
-	switch names := hostNames(leaf); {
+	switch names := ServerNames(leaf); {
 	case len(names) == 0:
 		return fmt.Errorf("%s has no DNS name and no IP address, so clients refuse it; get a certificate with one", name)
 	case host != "" && leaf.VerifyHostname(host) != nil:

@@ -3,6 +3,7 @@ package identity_test
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"crypto/x509/pkix"
 	"os"
 	"strings"
 	"testing"
@@ -67,7 +68,8 @@ func TestMappedNodes(t *testing.T) {
 			}
 		})
 	}
-	for _, r := range []identity.Rule{{From: "cn", Match: "n1", Node: "n1"}, {From: "dns", Match: "a.b", Node: "*"},
+	for _, r := range []identity.Rule{{From: "cn", Match: "*", Node: "*"}, {From: "email", Match: "a@b", Node: "n1"},
+		{From: "dns", Match: "a.b", Node: "*"},
 		{From: "dns", Match: "*.b", Node: "n1"}, {From: "dns", Match: "a.b", Node: "a/b"}, {From: "dns", Match: "*b"},
 		{From: "cn", Match: "a*"}} {
 		if r.Check() == nil {
@@ -128,5 +130,35 @@ func TestMissingIntermediate(t *testing.T) {
 	if refused.Reason != identity.ReasonUntrusted ||
 		!strings.Contains(refused.Detail, "append its certificate") {
 		t.Errorf("%v", refused)
+	}
+}
+
+// TestCommonNameNodes: a common name makes a node only by a rule, or a server only by a server name that says so, and
+// only in a certificate without other names.
+func TestCommonNameNodes(t *testing.T) {
+	root := authorityOf(t, "root", nil, nil, nil)
+	o := filesBelow(t, root, nil)
+	o.Rules = []identity.Rule{{From: "cn", Match: "*.brokers", Node: "*"}, {From: "cn", Match: "*"}}
+	source, client := opened(t, o), clientSource(t, identitytest.Files{Cert: o.CertFile, Key: o.KeyFile, CA: o.CAFile})
+	named := func(name string, usages []x509.ExtKeyUsage, dns ...string) identitytest.Odd {
+		return identitytest.Odd{Subject: pkix.Name{CommonName: name}, Usages: usages, DNS: dns, URIs: []string{}}
+	}
+	for name, cert := range map[string]tls.Certificate{
+		"node":            root.leaf(named("n2.brokers", bothUsages)),
+		"client":          root.leaf(named("orders", bothUsages)),
+		"with a DNS name": root.leaf(named("n2.brokers", bothUsages, "orders.example")),
+		"no serverAuth":   root.leaf(named("n2.brokers", bothUsages[:1])),
+		"another CA":      authorityOf(t, "root", nil, nil, nil).leaf(named("n2.brokers", bothUsages)),
+	} {
+		if _, err := presentToPort(source, identity.PeerPort, identity.ALPNPeer, &cert); (err == nil) != (name == "node") {
+			t.Errorf("%s on the peer port: %v", name, err)
+		}
+		server := &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{identity.ALPNClient}}
+		for serverName, ok := range map[string]bool{"cn:*.brokers": true, "cn:n2.brokers": true, "n2.brokers": false,
+			"cn:*": false, "cn:": false} {
+			if m := meet(server, client.Config(serverName)); (m.clientErr == nil) != (ok && name == "node") {
+				t.Errorf("%s as %s: %v", name, serverName, m.clientErr)
+			}
+		}
 	}
 }

@@ -34,8 +34,10 @@ func (r Rule) Check() error {
 	switch {
 	case r.Node == "":
 		return nil
-	case r.From != "dns":
-		return fmt.Errorf("node is %q; only a dns name can be a node's", r.Node)
+	case r.From == "email":
+		return fmt.Errorf("node is %q, but only a dns name or a cn can be that of a node", r.Node)
+	case r.Match == "*":
+		return fmt.Errorf("match %q would make every certificate a node; add a suffix that only brokers have", r.Match)
 	case r.Node == "*" && !strings.HasPrefix(r.Match, "*"):
 		return fmt.Errorf("node is \"*\", but match %q has no '*' to take the ID from", r.Match)
 	case r.Node != "*" && strings.HasPrefix(r.Match, "*"):
@@ -85,6 +87,9 @@ func (r Rule) names(c *x509.Certificate) []string {
 		return c.DNSNames
 	case "email":
 		return c.EmailAddresses
+	}
+	if r.Node != "" && onlyCommonName(c) == "" {
+		return nil
 	}
 	return commonNames(c)
 }
@@ -146,7 +151,7 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 				Detail: fmt.Sprintf("rule %s %s matches a name that cannot be an identity; only letters, digits and . - _ @ "+
 					"are allowed", r.From, r.Match)}
 		case len(found) == 1 && node != "":
-			return mappedNode(trustDomain, node, found[0])
+			return mappedNode(trustDomain, node, r.From+":"+found[0])
 		case len(found) == 1:
 			return mappedID(r.From + ":" + found[0])
 		}
@@ -163,7 +168,7 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 func mappedNode(trustDomain, node, name string) (ID, error) {
 	id, err := ParseID(BrokerID(trustDomain, node), trustDomain)
 	if err != nil {
-		return ID{}, &RefusedError{Reason: ReasonBadIdentity, Identity: "dns:" + name,
+		return ID{}, &RefusedError{Reason: ReasonBadIdentity, Identity: name,
 			Detail: fmt.Sprintf("%q cannot be the ID of a node: %v", node, err), Err: err}
 	}
 	return id, nil

@@ -38,8 +38,8 @@ func readHello(t *tls.Conn) (*protocol.PeerHello, uint64, error) {
 }
 
 // ErrRefusedInTLS says that another node does not take this node's certificate. TLS does not say why.
-var ErrRefusedInTLS = errors.New("the other node refuses this node's certificate; it was removed from the cluster, " +
-	"or revoked, or that node does not know its authority: its log says which")
+var ErrRefusedInTLS = errors.New("the other node refuses this node's certificate; it has expired or is revoked, " +
+	"this node was removed from the cluster, or that node does not know its authority: its log says which")
 
 // refusedInTLS explains the alert of a node that refused this one's certificate.
 func refusedInTLS(err error) error {

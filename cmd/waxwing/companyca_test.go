@@ -46,6 +46,24 @@ func TestReadmeCompanyCA(t *testing.T) {
 	}
 }
 
+// TestCommonNameBroker: neither the broker's certificate nor the client's has anything but a common name.
+func TestCommonNameBroker(t *testing.T) {
+	lane.Slow(t)
+	const page = "docs/certificates.md"
+	w := withCompanyCA(t, "n1", `openssl req $issue -subj /CN=n1.brokers.example.com \
+		-addext extendedKeyUsage=serverAuth,clientAuth -keyout n1.key -out n1.crt; cat issuing.crt >> n1.crt`)
+	w.write("waxwing.yaml", strings.Replace(w.filled(blockWith(t, page, "trust_domain:").text), "dns", "cn", 1))
+	w.write("policy.yaml", blockWith(t, page, "bindings:").text)
+	w.step("waxwing config check waxwing.yaml")
+	w.serve()
+	w.step("waxwing healthcheck -c waxwing.yaml --listen-https " + w.broker.Ready.HTTPS)
+	const files = " --cert billing.crt --key billing.key --ca root.crt"
+	w.step("waxwing whoami" + files + " 2>&1 | grep cn:n1.brokers.example.com") // the error names the server name
+	for _, command := range []string{"whoami", "doctor", "handshake"} {
+		w.step("waxwing " + command + files + " --server-name 'cn:*.brokers.example.com'")
+	}
+}
+
 // certificateSources makes, for each tool of docs/certificates.md that Debian 12 does not package, files with the key
 // type, encoding, names and layout that the tool's documentation describes.
 var certificateSources = []struct{ name, identity, script string }{

@@ -51,10 +51,8 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 		host = "localhost"
 	}
 	name := host // that the certificate must have: the node's own need not name this address
-	if leaf := source.Leaf(); leaf.VerifyHostname(host) != nil && len(leaf.DNSNames) > 0 {
-		name = leaf.DNSNames[0]
-	} else if leaf.VerifyHostname(host) != nil && len(leaf.IPAddresses) > 0 {
-		name = leaf.IPAddresses[0].String()
+	if names := identity.ServerNames(source.Leaf()); source.Leaf().VerifyHostname(host) != nil && len(names) > 0 {
+		name = names[0]
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
