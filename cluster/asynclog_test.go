@@ -18,11 +18,11 @@ import (
 type slowLog struct {
 	raft.LogStore
 	mu   sync.Mutex
-	held chan struct{} // Guarded by mu. nil = writes go on.
-	err  error         // Guarded by mu. How they end.
+	held chan struct{} // Guarded by mu. nil = writes continue.
+	err  error         // Guarded by mu. The result of the writes.
 }
 
-// hold keeps writes that begin from now on, until release.
+// hold blocks new writes until release.
 func (s *slowLog) hold() (release func(error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,10 +54,10 @@ func (s *slowLog) StoreLogs(logs []*raft.Log) error {
 
 func (s *slowLog) IsMonotonic() bool { return true }
 
-// TestLeaderWritesBeside: the followers have a record on disk before the leader has, and yet nobody acknowledges or
-// applies it; once the leader has written it, everybody does.
+// TestLeaderWritesBeside: the followers store a record before the leader does. No node acknowledges or applies it until
+// the leader has written it, too.
 func TestLeaderWritesBeside(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		logs := map[string]*slowLog{}
 		for _, id := range threeIDs {
 			logs[id] = &slowLog{}
@@ -109,8 +109,7 @@ func TestLeaderWritesBeside(t *testing.T) {
 	})
 }
 
-// TestStrictWithoutLead: whatever raft asks the log of a node that does not lead any more waits until what it sent as
-// leader is written.
+// TestStrictWithoutLead: after a node steps down, every call to its log waits for the writes that it began as leader.
 func TestStrictWithoutLead(t *testing.T) {
 	entry := func(index uint64) *raft.Log { return &raft.Log{Index: index, Term: 1, Type: raft.LogCommand} }
 	for _, c := range []struct {
@@ -154,7 +153,7 @@ func TestStrictWithoutLead(t *testing.T) {
 	}
 }
 
-// TestFailedWriteIsNotApplied: an entry whose write has failed is never applied, and nothing is written behind it.
+// TestFailedWriteIsNotApplied: an entry whose write has failed is never applied, and nothing is written after it.
 func TestFailedWriteIsNotApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, broken := &slowLog{LogStore: raft.NewInmemStore()}, errors.New("no disk")

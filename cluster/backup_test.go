@@ -41,7 +41,7 @@ type loaded struct {
 	indexes []uint64 // Guarded by mu. The raft index of each acknowledged record, by offset.
 }
 
-// acknowledged is the journal of it.
+// acknowledged returns the indexes of the acknowledged records.
 func (l *loaded) acknowledged() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,9 +89,9 @@ func restore(t testing.TB, file, dir string) (*recovery.RestoreReport, error) {
 	return recovery.Restore(t.Context(), recovery.RestoreOptions{File: f, Dir: dir, NodeID: "n1"})
 }
 
-// TestB01BackupUnderLoad saves snapshots while three producers publish, topics are held to their limits, and segments
-// are cut, sealed, deleted and merged. Each, restored, holds exactly what was acknowledged up to its index, and goes on
-// behind it.
+// TestB01BackupUnderLoad saves snapshots while three producers publish, retention runs, and segments are rotated,
+// sealed, deleted and merged. Each restored snapshot has exactly what was acknowledged up to its index, and continues
+// from there.
 func TestB01BackupUnderLoad(t *testing.T) {
 	lane.Slow(t)
 	n := clustertest.StartWith(t, t.TempDir(), smallSegment)
@@ -148,7 +148,7 @@ func TestB01BackupUnderLoad(t *testing.T) {
 					t.Fatal(err)
 				}
 				all, waiting = append(all, s), false
-			case <-acked: // the load goes on meanwhile
+			case <-acked: // the load continues meanwhile
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func merged(n *clustertest.Node) bool {
 	})
 }
 
-// do proposes a command that must be done.
+// do proposes a command that must succeed.
 func do(t testing.TB, g *cluster.Replica, cmd []byte) {
 	t.Helper()
 	if r, _, err := g.ProposeAndWait(t.Context(), cmd); err != nil || !r.Status.Done() {
@@ -187,7 +187,7 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 	n, err := clustertest.OpenOptions(t.Context(),
 		storage.Options{SegmentBytes: smallSegment, GuardBytes: storage.GuardMin(smallSegment), OnFatal: fail},
 		cluster.Options{Dir: dir, SegmentBytes: smallSegment,
-			RetainEvery: time.Hour, // what is compared stays
+			RetainEvery: time.Hour, // retention must not delete the records to compare
 			StallReject: clustertest.Patience, StallEnd: clustertest.Patience, OnFatal: fail})
 	if err != nil {
 		t.Fatal(err)
@@ -214,7 +214,7 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 		}
 		p, _ := view.Partition(l.id)
 		indexes := l.acknowledged()
-		want, _ := slices.BinarySearch(indexes, head.Index+1) // so many were acknowledged up to the index
+		want, _ := slices.BinarySearch(indexes, head.Index+1) // this many were acknowledged up to the index
 		if int(p.Next) != want {
 			t.Errorf("%s: records up to %d, want %d up to entry %d", l.name, p.Next, want, head.Index)
 		}
@@ -241,7 +241,7 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 	}
 }
 
-// restart cuts and seals a restored node's first segment of its own, stops it, and starts it again.
+// restart rotates and seals a restored node's first segment of its own, stops it, and starts it again.
 func restart(t *testing.T, n *clustertest.Node, dir string) {
 	t.Helper()
 	if err := n.Group.Rotate(t.Context()); err != nil {
@@ -266,7 +266,7 @@ func restart(t *testing.T, n *clustertest.Node, dir string) {
 	}
 }
 
-// goodSnapshot is a file of a small node: two segments and what is behind them.
+// goodSnapshot is a snapshot file of a small node: two segments and the records after them.
 func goodSnapshot(t testing.TB) (file string) {
 	t.Helper()
 	n := clustertest.Start(t, t.TempDir())
@@ -300,8 +300,8 @@ func listing(t testing.TB, dir string) (list []string) {
 	return list
 }
 
-// TestB02RefusesDamagedFiles: a file with flipped bits, cut short, with something behind it, of another kind or of a
-// newer program is refused, and the folder is not touched: not made if it is missing, nothing put into an empty one.
+// TestB02RefusesDamagedFiles: a restore refuses a file that has flipped bits or trailing bytes, is truncated, or is of
+// another kind or a newer version. It neither creates the folder nor writes to it.
 func TestB02RefusesDamagedFiles(t *testing.T) {
 	good, err := os.ReadFile(goodSnapshot(t))
 	if err != nil {
@@ -353,8 +353,8 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 	refused("half of zeros", append(bytes.Clone(good[:len(good)/2]), make([]byte, len(good)-len(good)/2)...))
 }
 
-// TestB02RefusesFolders: a folder that holds anything is refused and left as it is; one that only a file system or a
-// lock has made something in is not.
+// TestB02RefusesFolders: a restore refuses a folder that is not empty, and leaves it unchanged. Files of the file
+// system or of the lock do not count.
 func TestB02RefusesFolders(t *testing.T) {
 	file := goodSnapshot(t)
 	used, _, _ := sealedNode(t)
@@ -404,8 +404,8 @@ var restoreSteps = []string{"restore.mkdir@1", "restore.mark@1", "restore.segmen
 	"raft.set@1", "raft.append@1", "restore.node@1", "node.write@1", "node.rename@1", "node.syncdir@1",
 	"restore.unmark@1", "restore.syncdir@1"}
 
-// TestRestoreFaults is the fault table of restore. Whatever fails or ends the process at whatever step, nothing starts
-// on the folder unless all of it is there; and another restore works.
+// TestRestoreFaults injects an error or a crash at each step of a restore. No node starts on an incomplete folder, and
+// another restore succeeds.
 func TestRestoreFaults(t *testing.T) {
 	lane.Slow(t)
 	file := goodSnapshot(t)
@@ -478,7 +478,7 @@ func restoreUntilFault(file, dir string) int {
 	return 0
 }
 
-// runRestore restores in a process of its own, which must meet the fault.
+// runRestore restores in a process of its own, which must reach the failpoint.
 func runRestore(t *testing.T, file, dir, point string, action failpoint.Action, crash bool) {
 	t.Helper()
 	name, hit, _ := strings.Cut(point, "@")
@@ -492,7 +492,7 @@ func runRestore(t *testing.T, file, dir, point string, action failpoint.Action, 
 	}
 }
 
-// forge encodes a file again with another head, and without some of its chunks; every sum is right.
+// forge encodes a file again with another head, and without some of its chunks; every checksum is valid.
 func forge(t testing.TB, file []byte, change func(*snapshot.Head), keep func(segment int) bool) []byte {
 	t.Helper()
 	r, err := snapshot.NewReader(bytes.NewReader(file))
@@ -521,8 +521,8 @@ func forge(t testing.TB, file []byte, change func(*snapshot.Head), keep func(seg
 	}
 }
 
-// TestB02ForgedParts: files of good parts that do not belong together: a segment less, another cluster, another index,
-// another term, as many as there are segments.
+// TestB02ForgedParts: files with valid parts that do not belong together: a missing segment, another cluster, another
+// index, another term, as many as there are segments.
 func TestB02ForgedParts(t *testing.T) {
 	good, err := os.ReadFile(goodSnapshot(t))
 	if err != nil {

@@ -21,8 +21,8 @@ func (c slowLink) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// load publishes 256 KiB in 2 s, and cuts the segment, which has more entries than the log's window.
-func (c *crew) load(t *testing.T, p topic.PartitionID, next int) int {
+// load publishes 256 KiB in 2 s, and rotates the segment, which has more entries than the log's window.
+func (c *replicaSet) load(t *testing.T, p topic.PartitionID, next int) int {
 	t.Helper()
 	n := c.leader()
 	n.big(t, p, next, next+4)
@@ -35,19 +35,19 @@ func (c *crew) load(t *testing.T, p topic.PartitionID, next int) int {
 }
 
 // TestInstallMovingTarget: nodes that are too far behind the log catch up while new segments come faster than raft
-// offers them. What they have to fetch gets less and less.
+// offers them. The amount to fetch keeps shrinking.
 func TestInstallMovingTarget(t *testing.T) {
 	lane.Slow(t)
 	five := []raft.ServerID{"n1", "n2", "n3", "n4", "n5"}
 	for name, test := range map[string]struct {
 		ids       []raft.ServerID
 		behind    int
-		meanwhile func(c *crew, to raft.ServerID)
+		meanwhile func(c *replicaSet, to raft.ServerID)
 	}{
 		"one":      {three, 1, nil},
 		"two":      {five, 2, nil},
-		"restarts": {three, 1, func(c *crew, to raft.ServerID) { c.stop(to); c.start(to) }},
-		"leader changes": {three, 1, func(c *crew, to raft.ServerID) {
+		"restarts": {three, 1, func(c *replicaSet, to raft.ServerID) { c.stop(to); c.start(to) }},
+		"leader changes": {three, 1, func(c *replicaSet, to raft.ServerID) {
 			l := c.leader()
 			o := other(c, l, c.nodes[to])
 			_ = l.Group.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
@@ -57,7 +57,7 @@ func TestInstallMovingTarget(t *testing.T) {
 			if name == "two" { // repeats "one" with more nodes
 				lane.Need(t, 3, "R-05")
 			}
-			inCrew(t, test.ids, func(t *testing.T, c *crew) {
+			inReplicaSet(t, test.ids, func(t *testing.T, c *replicaSet) {
 				p := createTopic(t, c.leader().Group, "orders")
 				var behind []raft.ServerID
 				for _, m := range c.followers()[:test.behind] {
@@ -94,18 +94,18 @@ func TestInstallMovingTarget(t *testing.T) {
 				}
 				c.segments.setWrap(nil)
 				c.seal(c.followers()...)
-				c.sameState(c.everybody()...)
+				c.sameState(c.allNodes()...)
 			})
 		})
 	}
 }
 
-// TestInstallShortDisk: a leader whose disk is short keeps no log for a node that fetches segments.
+// TestInstallShortDisk: a leader whose disk is nearly full keeps no log for a node that fetches segments.
 func TestInstallShortDisk(t *testing.T) {
 	lane.Slow(t)
 	for name, short := range map[string]bool{"enough": false, "short": true} {
 		t.Run(name, func(t *testing.T) {
-			inCrew(t, three, func(t *testing.T, c *crew) {
+			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 				p := createTopic(t, c.leader().Group, "orders")
 				to := c.followers()[0].id
 				c.settle(c.nodes[to])
@@ -142,12 +142,12 @@ func TestInstallShortDisk(t *testing.T) {
 	}
 }
 
-// TestBehindFollowsLog: a node that was down for less than a minute goes on from the log, though its leader has sealed
-// all of that.
+// TestBehindFollowsLog: a node that was down for less than a minute catches up from the log, though its leader has
+// sealed all of that.
 func TestBehindFollowsLog(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		down := string(f.follower(leader).id)
 		f.kill(down)
 		for i := range 4 {

@@ -19,18 +19,18 @@ var acceptClock = &protocol.MemberChange{Action: protocol.ActionClock}
 
 const year = 365 * 24 * time.Hour
 
-// wrong is a wall clock that may be wrong. Use it in a synctest bubble.
-type wrong struct{ by atomic.Int64 } // nanoseconds ahead
+// skewedClock is a wall clock that may be wrong. Use it in a synctest bubble.
+type skewedClock struct{ by atomic.Int64 } // nanoseconds ahead
 
-func wrongBy(by time.Duration) *wrong {
-	w := &wrong{}
+func skewedBy(by time.Duration) *skewedClock {
+	w := &skewedClock{}
 	w.by.Store(int64(by))
 	return w
 }
 
-func (w *wrong) now() time.Time { return time.Now().Add(w.ahead()) }
+func (w *skewedClock) now() time.Time { return time.Now().Add(w.ahead()) }
 
-func (w *wrong) ahead() time.Duration {
+func (w *skewedClock) ahead() time.Duration {
 	if w == nil {
 		return 0
 	}
@@ -46,15 +46,15 @@ func near(t *testing.T, what string, g *cluster.Replica, within time.Duration) {
 }
 
 // TestClockOfOneNode: the clock of one of three nodes is wrong from the beginning, and it leads. Log time stays right,
-// and no record of a topic with an age is deleted.
+// and no record of a topic with an age limit is deleted.
 func TestClockOfOneNode(t *testing.T) {
 	lane.Slow(t)
 	for name, by := range map[string]time.Duration{"years ahead": 5 * year, "40 s ahead": 40 * time.Second,
 		"years behind": -5 * year} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(t, "n1", "n2", "n3")
-				f.wall = map[string]*wrong{"n1": wrongBy(by)}
+				f := newTestCluster(t, "n1", "n2", "n3")
+				f.wall = map[string]*skewedClock{"n1": skewedBy(by)}
 				f.startAll()
 				f.ready(f.ids...)
 				f.lead("n1")
@@ -80,12 +80,12 @@ func TestClockOfOneNode(t *testing.T) {
 	}
 }
 
-// TestClocksAfterAStop: after a month in which all nodes were stopped log time waits for an admin; after a weekend it
-// does not. No record gets older by that, and those that come get the time of the clocks.
+// TestClocksAfterAStop: after all nodes were stopped for a month, log time waits for an admin; after a weekend it does
+// not. Existing records do not age by the step, and new records get the wall-clock time.
 func TestClocksAfterAStop(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, "n1", "n2", "n3")
+		f := newTestCluster(t, "n1", "n2", "n3")
 		f.startAll()
 		leader := f.ready(f.ids...)
 		p := createLimited(t, leader.Group, "brief", state.Spec{MaxAgeMs: uint64((10 * time.Minute).Milliseconds())})
@@ -128,11 +128,11 @@ func TestClocksAfterAStop(t *testing.T) {
 	})
 }
 
-// TestClockOfALoneNode: a node that is alone runs on elapsed time whatever happens to its clock, and a start with a
-// clock that is years ahead deletes nothing.
+// TestClockOfALoneNode: a single node runs on elapsed time whatever happens to its clock, and a start with a clock that
+// is years ahead deletes nothing.
 func TestClockOfALoneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, wall := t.TempDir(), &wrong{}
+		dir, wall := t.TempDir(), &skewedClock{}
 		start := func() *clustertest.Node {
 			fail := func(err error) { t.Errorf("fail-stop: %v", err) }
 			n, err := clustertest.OpenOptions(t.Context(),
@@ -181,7 +181,7 @@ func TestClockOfALoneNode(t *testing.T) {
 }
 
 // lead makes a node lead.
-func (f *fleet) lead(id string) {
+func (f *testCluster) lead(id string) {
 	f.t.Helper()
 	if err := f.nodes[id].change(f.t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: id}); err != nil {
 		f.t.Fatal(err)

@@ -30,44 +30,44 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// fleet is several whole nodes that form a cluster by themselves: mutual TLS, links, raft, raft-wal, storage, as a
-// program runs them; only the network is in memory. Use it in a synctest bubble.
-type fleet struct {
+// testCluster is several complete nodes that form a cluster by themselves, with real mutual TLS, links, raft, raft-wal
+// and storage. Only the network is in memory. Use it in a synctest bubble.
+type testCluster struct {
 	t       *testing.T
 	root    string
-	prefix  string // of addresses, so that fleets can share a network
+	prefix  string // of addresses, so that clusters can share a network
 	pki     *identitytest.PKI
 	network *memnet.Network
 	ids     []string
-	at      map[string]string // addresses that are not those of address
+	at      map[string]string // overrides the default addresses
 	nodes   map[string]*member
 	log     *slog.Logger               // nil = none
 	guards  map[string]uint64          // of disks; 0 = the least
 	queue   int64                      // bytes that storage takes before it has written them; 0 = the default
-	failed  func(id string, err error) // hears of a fail-stop; nil = the test fails
-	wall    map[string]*wrong          // clocks that may be wrong
+	failed  func(id string, err error) // called at a fail-stop; nil = the test fails
+	wall    map[string]*skewedClock    // clocks that may be wrong
 
 	registries map[string]*prometheus.Registry // of nodes, as they started last
 }
 
-func newFleet(t *testing.T, ids ...string) *fleet {
-	f := &fleet{t: t, root: t.TempDir(), pki: identitytest.New(t), network: &memnet.Network{}, ids: ids,
+func newTestCluster(t *testing.T, ids ...string) *testCluster {
+	f := &testCluster{t: t, root: t.TempDir(), pki: identitytest.New(t), network: &memnet.Network{}, ids: ids,
 		nodes: map[string]*member{}, registries: map[string]*prometheus.Registry{}}
 	t.Cleanup(f.stopAll)
 	return f
 }
 
-func (f *fleet) dir(id string) string { return filepath.Join(f.root, id) }
+func (f *testCluster) dir(id string) string { return filepath.Join(f.root, id) }
 
-func (f *fleet) address(id string) string {
+func (f *testCluster) address(id string) string {
 	if at := f.at[id]; at != "" {
 		return at
 	}
 	return f.prefix + id + ":7421"
 }
 
-// options are a node's, all of them of one join list.
-func (f *fleet) options(id string) *cluster.PeerOptions {
+// options returns the options of a node. All nodes have the same join list.
+func (f *testCluster) options(id string) *cluster.PeerOptions {
 	p := &cluster.PeerOptions{Identity: f.pki.Source(id), Software: "test", Client: id + ":7420",
 		BootstrapExpect: len(f.ids), Dial: f.network.DialContext}
 	for _, n := range f.ids {
@@ -76,8 +76,8 @@ func (f *fleet) options(id string) *cluster.PeerOptions {
 	return p
 }
 
-// start runs a node; fail hears of its end.
-func (f *fleet) start(id string, change ...func(*cluster.PeerOptions)) *member {
+// start runs a node; fail is called at a fail-stop.
+func (f *testCluster) start(id string, change ...func(*cluster.PeerOptions)) *member {
 	f.t.Helper()
 	m, err := f.open(id, change...)
 	if err != nil {
@@ -86,7 +86,7 @@ func (f *fleet) start(id string, change ...func(*cluster.PeerOptions)) *member {
 	return m
 }
 
-func (f *fleet) open(id string, change ...func(*cluster.PeerOptions)) (*member, error) {
+func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*member, error) {
 	fail := func(err error) {
 		if f.failed != nil {
 			f.failed(id, err)
@@ -129,8 +129,8 @@ func (f *fleet) open(id string, change ...func(*cluster.PeerOptions)) (*member, 
 	return m, nil
 }
 
-// registry is a new one for a node.
-func (f *fleet) registry(id string) prometheus.Registerer {
+// registry makes a new registry for a node.
+func (f *testCluster) registry(id string) prometheus.Registerer {
 	if f.registries == nil {
 		return nil
 	}
@@ -138,13 +138,13 @@ func (f *fleet) registry(id string) prometheus.Registerer {
 	return f.registries[id]
 }
 
-func (f *fleet) startAll() {
+func (f *testCluster) startAll() {
 	for _, id := range f.ids {
 		f.start(id)
 	}
 }
 
-func (f *fleet) stop(id string) {
+func (f *testCluster) stop(id string) {
 	f.t.Helper()
 	if err := f.nodes[id].stop(); err != nil {
 		f.t.Errorf("stop %s: %v", id, err)
@@ -152,15 +152,15 @@ func (f *fleet) stop(id string) {
 	delete(f.nodes, id)
 }
 
-// kill takes a node off the network and ends it: it can hand nothing over.
-func (f *fleet) kill(id string) {
+// kill disconnects a node and stops it, so it cannot transfer leadership.
+func (f *testCluster) kill(id string) {
 	f.t.Helper()
 	f.nodes[id].Group.Links().Suspend(errors.New("the test killed it"))
 	f.stop(id)
 }
 
 // stopAll stops all at once.
-func (f *fleet) stopAll() {
+func (f *testCluster) stopAll() {
 	var stopping sync.WaitGroup
 	for id, m := range f.nodes {
 		stopping.Go(func() {
@@ -174,7 +174,7 @@ func (f *fleet) stopAll() {
 }
 
 // ready waits for nodes, and returns the leader.
-func (f *fleet) ready(ids ...string) *member {
+func (f *testCluster) ready(ids ...string) *member {
 	f.t.Helper()
 	for _, id := range ids {
 		ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
@@ -195,8 +195,8 @@ func (f *fleet) ready(ids ...string) *member {
 	return nil
 }
 
-// begun starts three nodes with some records.
-func (f *fleet) begun() (leader *member, p topic.PartitionID) {
+// startWithRecords starts three nodes with some records.
+func (f *testCluster) startWithRecords() (leader *member, p topic.PartitionID) {
 	f.startAll()
 	leader = f.ready(f.ids...)
 	p = createTopic(f.t, leader.Group, "orders")
@@ -210,13 +210,13 @@ func (m *member) leads() bool {
 	return m.Group.Raft().State() == raft.Leader && m.Group.Raft().Barrier(0).Error() == nil
 }
 
-// settle waits until the leader has told of all nodes and made a ticket key for them, and everybody has applied what it
-// has.
-func (f *fleet) settle() {
+// settle waits until the leader has registered all nodes and made a ticket key for them, and all nodes have applied its
+// log.
+func (f *testCluster) settle() {
 	f.t.Helper()
 	leader := f.ready(f.running()...)
 	for range 100 {
-		if len(leader.Group.View().Members()) >= len(f.nodes) && f.ticketed(leader) {
+		if len(leader.Group.View().Members()) >= len(f.nodes) && f.hasTicketKey(leader) {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -233,8 +233,8 @@ func (f *fleet) settle() {
 	synctest.Wait()
 }
 
-// ticketed says whether a node knows of a ticket key that all running nodes can open.
-func (f *fleet) ticketed(m *member) bool {
+// hasTicketKey says whether a node knows of a ticket key that all running nodes can decrypt.
+func (f *testCluster) hasTicketKey(m *member) bool {
 	keys := m.Group.View().TicketKeys()
 	for id := range f.nodes {
 		if len(keys) == 0 {
@@ -247,7 +247,7 @@ func (f *fleet) ticketed(m *member) bool {
 	return true
 }
 
-func (f *fleet) running() (list []string) {
+func (f *testCluster) running() (list []string) {
 	for _, id := range f.ids {
 		if f.nodes[id] != nil {
 			list = append(list, id)
@@ -256,8 +256,8 @@ func (f *fleet) running() (list []string) {
 	return list
 }
 
-// same compares the states of all that run.
-func (f *fleet) same() {
+// same compares the states of all running nodes.
+func (f *testCluster) same() {
 	f.t.Helper()
 	f.settle()
 	eventually(f.t, "all nodes are at the same entry", func() bool { // the leader also appends entries by itself
@@ -282,8 +282,8 @@ func (f *fleet) same() {
 
 var threeIDs = []string{"n1", "n2", "n3"}
 
-func inFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newFleet(t, threeIDs...)) })
+func inTestCluster(t *testing.T, test func(t *testing.T, f *testCluster)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newTestCluster(t, threeIDs...)) })
 }
 
 // TestSeveralBegin: three empty nodes become a cluster, in whatever order they start and however late one of them is;
@@ -292,7 +292,7 @@ func TestSeveralBegin(t *testing.T) {
 	lane.Slow(t)
 	for _, order := range [][]string{{"n1", "n2", "n3"}, {"n3", "n2", "n1"}, {"n2", "n1", "n3"}} {
 		t.Run(strings.Join(order, ""), func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
 				f.start(order[0])
 				f.start(order[1])
 				time.Sleep(2 * time.Minute)
@@ -328,7 +328,7 @@ func TestSeveralBegin(t *testing.T) {
 }
 
 // checkMembers: the state of every node knows all nodes, their disks and addresses.
-func checkMembers(t *testing.T, f *fleet) {
+func checkMembers(t *testing.T, f *testCluster) {
 	t.Helper()
 	for id, m := range f.nodes {
 		list := m.Group.View().Members()
@@ -351,8 +351,8 @@ func checkMembers(t *testing.T, f *fleet) {
 // TestSeveralFollower: a follower answers proposals as rejected, and reads.
 func TestSeveralFollower(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
-		n, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		n, p := f.startWithRecords()
 		for _, m := range f.nodes {
 			if m == n {
 				continue
@@ -372,11 +372,11 @@ func TestSeveralFollower(t *testing.T) {
 	})
 }
 
-// TestSeveralLeaderLost: without a sign of the leader another one leads within seconds and goes on; nothing that was
-// acknowledged is lost, and what the old one could not commit is not acknowledged. It comes back as a follower.
+// TestSeveralLeaderLost: if the leader goes silent, another node leads within seconds. No acknowledged record is lost,
+// and the old leader acknowledges nothing that it could not commit. It returns as a follower.
 func TestSeveralLeaderLost(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Group, "orders")
@@ -402,13 +402,13 @@ func TestSeveralLeaderLost(t *testing.T) {
 	})
 }
 
-// TestSeveralHandOver: a leader that is stopped makes another one lead first; nobody has to miss it.
+// TestSeveralHandOver: a leader transfers leadership before it stops, so no node waits for a timeout.
 func TestSeveralHandOver(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		n, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		n, p := f.startWithRecords()
 		f.stop(string(n.id))
 		led := false
-		// less than it takes to miss a leader, also one that has closed its links
+		// less than it takes to detect a lost leader, even one that has closed its links
 		for wait := 0; wait < 4 && !led; wait++ {
 			for _, m := range f.nodes {
 				led = led || m.Group.Raft().State() == raft.Leader
@@ -424,8 +424,8 @@ func TestSeveralHandOver(t *testing.T) {
 
 // TestSeveralStopTogether: a leader that is stopped when all others have gone does not wait for somebody to take over.
 func TestSeveralStopTogether(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		n, _ := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		n, _ := f.startWithRecords()
 		for _, id := range f.running() {
 			if id != string(n.id) {
 				f.kill(id)
@@ -445,8 +445,8 @@ func TestR08NewDisk(t *testing.T) {
 	lane.Slow(t)
 	for _, lost := range []string{"n1", "n3"} { // n1 would begin a cluster
 		t.Run(lost, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
-				_, p := f.begun()
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
+				_, p := f.startWithRecords()
 				f.stop(lost)
 				if err := os.Rename(f.dir(lost), f.dir(lost)+".old"); err != nil {
 					t.Fatal(err)
@@ -502,14 +502,14 @@ func refusedWith(err error) protocol.Code {
 	return refused.Code
 }
 
-// TestSeveralStrangers: a node of another cluster of the same authority, with an id that is a member's here, gets no
-// link, and nobody who was not named.
+// TestSeveralStrangers: a node of another cluster gets no link, even with the same CA and the ID of a member. Neither
+// does a node that is not listed.
 func TestSeveralStrangers(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
 		f.settle()
-		b := &fleet{t: t, root: t.TempDir(), prefix: "b-", pki: f.pki, network: f.network, ids: threeIDs,
+		b := &testCluster{t: t, root: t.TempDir(), prefix: "b-", pki: f.pki, network: f.network, ids: threeIDs,
 			nodes: map[string]*member{}}
 		defer b.stopAll()
 		b.startAll()
@@ -519,7 +519,7 @@ func TestSeveralStrangers(t *testing.T) {
 			raftLink); refusedWith(err) != protocol.CodeWrongCluster {
 			t.Errorf("a node of another cluster: %v", err)
 		}
-		stranger := &fleet{t: t, root: t.TempDir(), prefix: "c-", pki: f.pki, network: f.network,
+		stranger := &testCluster{t: t, root: t.TempDir(), prefix: "c-", pki: f.pki, network: f.network,
 			ids: []string{"n7", "n8"}, nodes: map[string]*member{}}
 		defer stranger.stopAll()
 		n7 := stranger.start("n7")
@@ -539,7 +539,7 @@ func TestSeveralStrangers(t *testing.T) {
 // TestSeveralOtherList: nodes whose join lists differ begin no cluster.
 func TestSeveralOtherList(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.start("n1")
 		f.start("n2")
 		f.start("n3", func(p *cluster.PeerOptions) {
@@ -558,13 +558,13 @@ func TestSeveralOtherList(t *testing.T) {
 	})
 }
 
-// TestD02Stall: a leader whose disk does not answer has no links any more, and gets no new ones: its followers miss it,
-// and it can acknowledge nothing. When the disk answers again all go on.
+// TestD02Stall: a leader whose disk does not answer has no links any more, and gets no new ones: its followers notice
+// that it is gone, and it can acknowledge nothing. When the disk answers again all continue.
 func TestD02Stall(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		old, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		old, p := f.startWithRecords()
 		release := old.Group.Hang()
-		time.Sleep(8500 * time.Millisecond) // 5 s, the next look, and half a second without followers
+		time.Sleep(8500 * time.Millisecond) // 5 s, the next check, and half a second without followers
 		if old.Group.Raft().State() == raft.Leader {
 			t.Error("it leads, though its disk hangs")
 		}
@@ -585,7 +585,7 @@ func TestD02Stall(t *testing.T) {
 	})
 }
 
-// TestSeveralOptions: what cannot be a node of several is refused before anything starts.
+// TestSeveralOptions: invalid options for a cluster node are refused before anything starts.
 func TestSeveralOptions(t *testing.T) {
 	pki := identitytest.New(t)
 	good := func() *cluster.PeerOptions {
@@ -616,7 +616,7 @@ func many(n int) (list []cluster.Node) {
 	return list
 }
 
-// openWith opens a group and stops it.
+// openWith opens a replica and stops it.
 func openWith(t *testing.T, dir string, p *cluster.PeerOptions) error {
 	t.Helper()
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})
@@ -636,10 +636,10 @@ func openWith(t *testing.T, dir string, p *cluster.PeerOptions) error {
 	return errors.Join(err, m.stop())
 }
 
-// TestSeveralFolderAlone: the folder of a node of several is not opened as that of a group of one: it would wait for
-// ever, or worse.
+// TestSeveralFolderAlone: the folder of a cluster node cannot be opened as a single node, which would wait forever, or
+// worse.
 func TestSeveralFolderAlone(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
 		f.stopAll()

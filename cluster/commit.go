@@ -29,7 +29,7 @@ type appender struct {
 	logger    *slog.Logger
 }
 
-// check guards the one way into the log of a running cluster: it passes only what every node can apply.
+// check accepts only commands that every node can apply. In a running cluster, every command must pass it.
 func (a *appender) check(cmd []byte) error {
 	kind := state.CommandKind(cmd)
 	if kind == state.CommandRecover {
@@ -76,8 +76,8 @@ func repliesOf(response any, n int) []propose.Reply {
 	return replies
 }
 
-// outcomeOf sorts what raft says about a proposal. Only what raft answers before it writes
-// the entry is a rejection; everything else may still be committed.
+// outcomeOf classifies raft's error for a proposal. Only errors from before raft writes the entry are rejections; after
+// any other, the entry may still be committed.
 func outcomeOf(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):

@@ -35,8 +35,8 @@ func TestCommitIndexAtOnce(t *testing.T) {
 	})
 }
 
-// TestCommitIndexOfAnotherLog: a leader that lost its office, and follows another one, does not tell its last follower
-// what is committed by now: that follower has entries in their place that nobody else has.
+// TestCommitIndexOfAnotherLog: a former leader does not send the new leader's commit index to its last follower. At
+// those indexes, that follower has entries that no other node has.
 func TestCommitIndexOfAnotherLog(t *testing.T) {
 	lane.Need(t, 3, "R-01")
 	// the former leader needs a connection that is still open, which it does not always have
@@ -80,7 +80,7 @@ func testCommitIndexOfAnotherLog(t *testing.T) {
 	}
 }
 
-// between does something to both ways between nodes of two sides.
+// between calls a function for both directions between the nodes of two sides.
 func between(one, other []string, do func(from, to string)) {
 	for _, a := range one {
 		for _, b := range other {

@@ -19,8 +19,8 @@ type raftStore interface {
 	raft.StableStore
 }
 
-// TestR09Contract holds the store to what raft expects of one, beside raft's own store in memory, which must pass the
-// same: else the test would ask for something else.
+// TestR09Contract checks that the store behaves as raft expects. raft's own in-memory store must pass, too, which
+// validates the test.
 func TestR09Contract(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T) raftStore{
 		"ours": func(t *testing.T) raftStore {
@@ -99,7 +99,7 @@ func logContract(t *testing.T, s raftStore) {
 				len(got.Data), got.Extensions, got.AppendedAt)
 		}
 	}
-	if err := s.DeleteRange(5, 6); err != nil { // a tail, and others in its place
+	if err := s.DeleteRange(5, 6); err != nil { // replace the tail
 		t.Fatal(err)
 	}
 	expect(1, 4)
@@ -166,8 +166,8 @@ func stableContract(t *testing.T, s raftStore) {
 	}
 }
 
-// TestR09Refused: what would leave the log with a hole, a fork or an order that nobody can trust is refused, reported,
-// and the last thing that is written.
+// TestR09Refused: a write that would leave a missing range, a fork or a wrong order is refused and reported. Nothing is
+// written after it.
 func TestR09Refused(t *testing.T) {
 	for name, step := range map[string]func(s cluster.Store) error{
 		"a hole":               func(s cluster.Store) error { return s.StoreLog(entryAt(12)) },

@@ -26,7 +26,7 @@ import (
 // childEnv names the data folder of a child that lives until a fault ends it.
 const childEnv = "WAXWING_TEST_CRASH_DIR"
 
-// failStop is the child's exit code when the group or its storage called Fail.
+// failStop is the child's exit code when the replica or its storage called Fail.
 const failStop = 70
 
 func TestMain(m *testing.M) {
@@ -50,15 +50,15 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// child is a process that goes through everything that a node does to its disk. It prints "topic offset" for each
-// acknowledged record. The pipe is the acknowledgement journal; it lies outside the data folder.
+// child is a process that runs every disk operation of a node. It prints "topic offset" for each acknowledged record.
+// The pipe is the acknowledgement journal; it lies outside the data folder.
 type child struct {
 	dir  string
 	node *clustertest.Node
 	next map[topic.Name]int // records published
 }
 
-// liveUntilFault has two lives: the second deletes what the first left unsealed.
+// liveUntilFault runs the node twice: the second run deletes what the first left unsealed.
 func liveUntilFault(dir string) error {
 	if err := failpoint.ArmFromEnv(); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (c *child) start() (err error) {
 
 func (c *child) stop() error { return c.node.Stop() }
 
-// createTopics makes one whose records stay, one that is held short, and one for tiny records.
+// createTopics makes three topics: one keeps its records, one has a short retention, and one is for tiny records.
 func (c *child) createTopics() error {
 	for name, most := range map[topic.Name]uint64{"orders": 0, "brief": 4, "tiny": 0} {
 		create := state.AppendCreateTopic(nil,
@@ -135,7 +135,7 @@ func (c *child) churn() error {
 	return nil
 }
 
-// sealed cuts, and waits until everything behind it is done.
+// sealed rotates the segment, and waits for all the work that follows.
 func (c *child) sealed() error {
 	ctx := context.Background()
 	if err := c.node.Group.Rotate(ctx); err != nil {
@@ -178,16 +178,16 @@ func (c *child) cutTail() (err error) {
 
 func crashBody(i int) []byte { return bytes.Repeat([]byte{byte(i), byte(i >> 8)}, 32<<10) }
 
-// laterHits are worth a second look: what comes first at these points is not what comes most.
+// laterHits are failpoints that are also tested at a later hit, because the first hit is not typical.
 var laterHits = map[string]int{"node.write": 2, "node.rename": 2, "node.syncdir": 2, "part.write": 4, "raft.append": 60,
 	"raft.set": 3, "meta.write": 4, "meta.rename": 2, "meta.syncdir": 3, "fsm.apply": 50, "storage.write": 3,
 	"segment.open": 3, "segment.turn": 2, "file.sync": 2,
 	"seal.close": 2, "seal.verify": 2, "seal.syncdir": 2, "segment.delete": 2}
 
-// sampled are met in lane 1.
+// sampled are the failpoints that lane 1 tests.
 var sampled = map[string]bool{"raft.append@60": true, "seal.rename@1": true}
 
-// elsewhere are points that a node's life does not reach, and the test that does.
+// elsewhere lists the failpoints that the child does not reach, and the tests that do.
 var elsewhere = map[string]string{
 	"export.read":   "TestExportFaults of storage",
 	"install.begin": anInstall, "install.write": anInstall, "install.sync": anInstall, "install.seal": anInstall,
@@ -206,8 +206,8 @@ const (
 	aRestore  = "TestRestoreFaults"
 )
 
-// TestC05FaultAtEachStep: a real process meets each fault at each persistent step that the program has; the next start
-// is clean and everything acknowledged is there, in order.
+// TestC05FaultAtEachStep: injects each fault into a real process at each persistent step. The next start succeeds and
+// has all acknowledged records, in order.
 func TestC05FaultAtEachStep(t *testing.T) {
 	lane.Slow(t)
 	for i, point := range failpoint.Points() {

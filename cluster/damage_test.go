@@ -27,36 +27,36 @@ import (
 // logFile is the size of a file of the raft log in these tests: there must be several.
 const logFile = 64 << 10
 
-// site is a stopped node's data folder, in memory, and all that was acknowledged in it.
-type site struct {
-	files  map[string]siteFile // by name, relative to the folder
+// dirImage is a stopped node's data folder, in memory, and all that was acknowledged in it.
+type dirImage struct {
+	files  map[string]imageFile // by name, relative to the folder
 	bodies map[topic.PartitionID][][]byte
 	view   string
 }
 
-// siteFile is a file; what is behind data up to size is zeros.
-type siteFile struct {
+// imageFile is a file: data, padded with zeros to size.
+type imageFile struct {
 	data []byte
 	size int64
 }
 
-// openSite starts a node with small segments and small files of the raft log.
-func openSite(ctx context.Context, dir string, fail func(error)) (*clustertest.Node, error) {
+// openSmallNode starts a node with small segments and small files of the raft log.
+func openSmallNode(ctx context.Context, dir string, fail func(error)) (*clustertest.Node, error) {
 	return clustertest.OpenOptions(ctx, storage.Options{SegmentBytes: smallSegment, OnFatal: fail},
 		cluster.Options{Dir: dir, SegmentBytes: smallSegment, LogFileBytes: logFile, StallReject: clustertest.Patience,
 			StallEnd: clustertest.Patience, OnFatal: fail})
 }
 
-// newSite fills a node: five topics, four sealed segments, a raft log of several files, a scrub that was over
-// some of it, and records behind the newest segment.
-func newSite(t *testing.T) *site {
+// newDirImage fills a node: five topics, four sealed segments, a raft log of several files, a partial scrub, and
+// records after the newest segment.
+func newDirImage(t *testing.T) *dirImage {
 	t.Helper()
 	dir := t.TempDir()
-	n, err := openSite(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
+	n, err := openSmallNode(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &site{files: map[string]siteFile{}, bodies: map[topic.PartitionID][][]byte{}}
+	s := &dirImage{files: map[string]imageFile{}, bodies: map[topic.PartitionID][][]byte{}}
 	var parts []topic.PartitionID
 	for i := range 5 {
 		parts = append(parts, createTopic(t, n.Group, topic.Name(fmt.Sprintf("orders.%d", i))))
@@ -97,7 +97,7 @@ func newSite(t *testing.T) *site {
 }
 
 // read takes the folder into memory.
-func (s *site) read(t *testing.T, dir string) {
+func (s *dirImage) read(t *testing.T, dir string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -105,7 +105,7 @@ func (s *site) read(t *testing.T, dir string) {
 		}
 		data, err := os.ReadFile(path)
 		name, _ := filepath.Rel(dir, path)
-		s.files[name] = siteFile{bytes.TrimRight(data, "\x00"), int64(len(data))}
+		s.files[name] = imageFile{bytes.TrimRight(data, "\x00"), int64(len(data))}
 		return err
 	})
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *site) read(t *testing.T, dir string) {
 }
 
 // write makes the folder.
-func (s *site) write(t *testing.T, dir string) {
+func (s *dirImage) write(t *testing.T, dir string) {
 	t.Helper()
 	for name, f := range s.files {
 		path := filepath.Join(dir, name)
@@ -136,8 +136,8 @@ func viewOf(n *clustertest.Node) string {
 	return b.String()
 }
 
-// kinds are the kinds of files, each with the names that are of it.
-func (s *site) kinds(t *testing.T) map[string][]string {
+// kinds lists the file names by kind.
+func (s *dirImage) kinds(t *testing.T) map[string][]string {
 	t.Helper()
 	kinds := map[string][]string{}
 	var logs []string
@@ -166,7 +166,7 @@ func (s *site) kinds(t *testing.T) map[string][]string {
 	return kinds
 }
 
-// outcome is what became of a damage.
+// outcome is the effect of damaging a file.
 type outcome string
 
 const (
@@ -177,19 +177,19 @@ const (
 	harmless outcome = "harmless or healed"
 )
 
-// todo is in every refusal: what somebody should do.
+// todo matches the advice that every refusal must contain.
 var todo = regexp.MustCompile(`restore the data folder|restore from a backup|move its folder|move the folder|` +
 	`delete the file|take it away|set node.id|use that one`)
 
-// meet looks at the stopped node, starts it, and holds all of it against what was acknowledged.
-func (s *site) meet(t *testing.T, dir, what string) outcome {
+// checkDamaged verifies the stopped node, starts it, and compares it with the acknowledged records.
+func (s *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
 	t.Helper()
-	before, _ := look(t, dir)
+	before, _ := verifyStopped(t, dir)
 	var mu sync.Mutex
 	var failed error
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
-	n, err := openSite(ctx, dir, func(err error) { mu.Lock(); failed = err; mu.Unlock() })
+	n, err := openSmallNode(ctx, dir, func(err error) { mu.Lock(); failed = err; mu.Unlock() })
 	if err != nil {
 		if ctx.Err() != nil || !todo.MatchString(err.Error()) {
 			t.Errorf("%s: the start was refused without saying what to do: %v", what, err)
@@ -214,7 +214,7 @@ func (s *site) meet(t *testing.T, dir, what string) outcome {
 }
 
 // check reads everything, by offset, and publishes: the state is as it was, and every record is right or CORRUPT.
-func (s *site) check(t *testing.T, n *clustertest.Node, what string) outcome {
+func (s *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome {
 	t.Helper()
 	if got := viewOf(n); got != s.view {
 		t.Errorf("%s: the state is another one, without an error:\n%s\n%s", what, got, s.view)
@@ -244,8 +244,8 @@ func (s *site) check(t *testing.T, n *clustertest.Node, what string) outcome {
 	return result
 }
 
-// readBodies reads a partition from every place that an earlier fault leaves over. The error is ErrCorrupt if any was
-// met; another one means wrong bytes, or a skip.
+// readBodies reads a partition and continues after each corrupt range. It returns ErrCorrupt if it found one; any other
+// error means wrong bytes or a skipped record.
 func readBodies(l *storage.Log, p topic.PartitionID, bodies [][]byte) (worst error) {
 	for at := topic.Offset(0); at < topic.Offset(len(bodies)); {
 		data, next, _, err := l.Read(p, at, 64<<10, nil)
@@ -310,12 +310,12 @@ func seeded(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 3))
 }
 
-// TestD03BitFlips flips one bit in a file of every kind of a stopped node, at random places: the node refuses to start
-// and says what to do, or what is damaged is CORRUPT, or nothing is wrong. Never other bytes, never a skip, never a
-// record that was acknowledged and is gone without an error.
+// TestD03BitFlips flips a random bit in each kind of file of a stopped node. The node refuses to start and gives
+// advice, or reports the damaged records as CORRUPT, or is unaffected. It never returns wrong bytes, skips a record, or
+// silently loses an acknowledged one.
 func TestD03BitFlips(t *testing.T) {
 	lane.Slow(t)
-	s := newSite(t)
+	s := newDirImage(t)
 	r, kinds, seen := seeded(t), s.kinds(t), tally{}
 	names := slices.Sorted(maps.Keys(kinds))
 	for i := range lane.Pick(22, 33, 550) {
@@ -324,12 +324,12 @@ func TestD03BitFlips(t *testing.T) {
 		at, bit := r.IntN(len(s.files[name].data)), r.IntN(8)
 		if end := len(s.files[name].data); kind == ".vlog" && r.IntN(3) == 0 || kind == "newest .wal" &&
 			r.IntN(2) == 0 {
-			at = end - 1 - r.IntN(min(300, end)) // there lie the checkpoint, and the last append
+			at = end - 1 - r.IntN(min(300, end)) // the checkpoint and the last append are there
 		}
 		dir := t.TempDir()
 		s.write(t, dir)
 		flipFile(t, filepath.Join(dir, name), int64(at), bit)
-		seen.add(kind, s.meet(t, dir, fmt.Sprintf("%s: bit %d of byte %d of %d", name, bit, at,
+		seen.add(kind, s.checkDamaged(t, dir, fmt.Sprintf("%s: bit %d of byte %d of %d", name, bit, at,
 			len(s.files[name].data))))
 		os.RemoveAll(dir)
 	}
@@ -354,10 +354,10 @@ func flipFile(t *testing.T, name string, at int64, bit int) {
 	}
 }
 
-// TestD04Files cuts files short, empties a page of them, deletes them and exchanges two of a kind, with the same rules.
+// TestD04Files truncates files, zeroes a page of them, deletes them and exchanges two of a kind, with the same rules.
 func TestD04Files(t *testing.T) {
 	lane.Slow(t)
-	s := newSite(t)
+	s := newDirImage(t)
 	r, kinds, seen := seeded(t), s.kinds(t), tally{}
 	names := slices.Sorted(maps.Keys(kinds))
 	ways := []string{"cut short", "empty page", "deleted", "exchanged"}
@@ -366,18 +366,18 @@ func TestD04Files(t *testing.T) {
 		name, way := kinds[kind][r.IntN(len(kinds[kind]))], ways[(i/len(names)+i%len(names))%len(ways)]
 		dir := t.TempDir()
 		s.write(t, dir)
-		what := s.harm(t, r, dir, name, kinds[kind], way)
+		what := s.damageFile(t, r, dir, name, kinds[kind], way)
 		if what == "" {
 			continue
 		}
-		seen.add(kind+" "+way, s.meet(t, dir, what))
+		seen.add(kind+" "+way, s.checkDamaged(t, dir, what))
 		os.RemoveAll(dir)
 	}
 	seen.print(t)
 }
 
-// harm does one damage to a file and says what it was; "" = it cannot be done to this one.
-func (s *site) harm(t *testing.T, r *rand.Rand, dir, name string, same []string, way string) string {
+// damageFile damages a file and describes the damage; "" = not possible with this file.
+func (s *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same []string, way string) string {
 	t.Helper()
 	path, size := filepath.Join(dir, name), len(s.files[name].data)
 	switch way {
@@ -420,7 +420,7 @@ func (s *site) harm(t *testing.T, r *rand.Rand, dir, name string, same []string,
 // of the segment finds what a read does not.
 func TestD05RunTimeFlips(t *testing.T) {
 	lane.Slow(t)
-	s := newSite(t)
+	s := newDirImage(t)
 	r, kinds, seen := seeded(t), s.kinds(t), tally{}
 	names := []string{".vlog", ".sst", "MANIFEST", "KEYREGISTRY", "SEALED"}
 	for i := range lane.Pick(10, 15, 200) {
@@ -430,7 +430,7 @@ func TestD05RunTimeFlips(t *testing.T) {
 		what := fmt.Sprintf("%s: bit %d of byte %d of %d", name, bit, at, len(s.files[name].data))
 		dir := t.TempDir()
 		s.write(t, dir)
-		n, err := openSite(t.Context(), dir, func(err error) { t.Errorf("%s: fail-stop: %v", what, err) })
+		n, err := openSmallNode(t.Context(), dir, func(err error) { t.Errorf("%s: fail-stop: %v", what, err) })
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,7 +36,8 @@ func TestLockRefuses(t *testing.T) {
 	}
 }
 
-// TestNodeFileIsMissed takes node.json out of a folder that has data: nobody may begin there anew, under whatever name.
+// TestNodeFileIsMissed removes node.json from a folder that has data. No node may start there as a new one, under any
+// name.
 func TestNodeFileIsMissed(t *testing.T) {
 	dir, _, _ := sealedNode(t)
 	if err := os.Remove(filepath.Join(dir, "node.json")); err != nil {
@@ -95,8 +96,8 @@ func TestMetaFaults(t *testing.T) {
 	}
 }
 
-// TestDamagedEntryAtStart flips a bit of an old entry: the node refuses to start, with a reason, and raft's
-// panic stays inside.
+// TestDamagedEntryAtStart flips a bit of an old entry: the node refuses to start, with a reason, and raft's panic is
+// recovered.
 func TestDamagedEntryAtStart(t *testing.T) {
 	lane.Slow(t)
 	dir := t.TempDir()

@@ -13,21 +13,21 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// lines are the connections that nodes of a fleet have dialed.
-type lines struct {
-	f *fleet
+// faultyNet holds the connections that the nodes of a testCluster have dialed.
+type faultyNet struct {
+	f *testCluster
 
 	mu   sync.Mutex
 	open map[[2]string][]net.Conn // Guarded by mu. From, to.
 	down map[[2]string]bool       // Guarded by mu.
-	slow map[[2]string]bool       // Guarded by mu. Nothing gets through, and nobody can tell.
+	slow map[[2]string]bool       // Guarded by mu. Traffic is blocked without an error.
 	pass *sync.Cond               // of mu: something may get through again
 }
 
 // slowConn is one of them.
 type slowConn struct {
 	net.Conn
-	l    *lines
+	l    *faultyNet
 	line [2]string
 }
 
@@ -40,10 +40,10 @@ func (c *slowConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// inLines runs a test with three nodes whose connections it can cut.
-func inLines(t *testing.T, test func(t *testing.T, f *fleet, l *lines)) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		l := &lines{f: f, open: map[[2]string][]net.Conn{}, down: map[[2]string]bool{}, slow: map[[2]string]bool{}}
+// inFaultyNet runs a test with three nodes whose connections it can cut.
+func inFaultyNet(t *testing.T, test func(t *testing.T, f *testCluster, l *faultyNet)) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		l := &faultyNet{f: f, open: map[[2]string][]net.Conn{}, down: map[[2]string]bool{}, slow: map[[2]string]bool{}}
 		l.pass = sync.NewCond(&l.mu)
 		for _, id := range f.ids {
 			f.start(id, func(p *cluster.PeerOptions) { p.Dial = l.dialer(id) })
@@ -52,7 +52,7 @@ func inLines(t *testing.T, test func(t *testing.T, f *fleet, l *lines)) {
 	})
 }
 
-func (l *lines) dialer(from string) func(ctx context.Context, network, address string) (net.Conn, error) {
+func (l *faultyNet) dialer(from string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		to, _, _ := strings.Cut(address, ":")
 		line := [2]string{from, to}
@@ -70,8 +70,8 @@ func (l *lines) dialer(from string) func(ctx context.Context, network, address s
 	}
 }
 
-// cut closes what one node has dialed to another; if down, it can dial nothing more.
-func (l *lines) cut(from, to string, down bool) {
+// cut closes the connections that one node has dialed to another. If down is set, new dials fail.
+func (l *faultyNet) cut(from, to string, down bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	line := [2]string{from, to}
@@ -82,7 +82,7 @@ func (l *lines) cut(from, to string, down bool) {
 }
 
 // hold lets nothing through from one node to another for a while.
-func (l *lines) hold(from, to string, d time.Duration) {
+func (l *faultyNet) hold(from, to string, d time.Duration) {
 	set := func(slow bool) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -95,7 +95,7 @@ func (l *lines) hold(from, to string, d time.Duration) {
 }
 
 // followers of a leader.
-func (f *fleet) followers(leader *member) (list []*member) {
+func (f *testCluster) followers(leader *member) (list []*member) {
 	for _, id := range f.running() {
 		if f.nodes[id] != leader {
 			list = append(list, f.nodes[id])
@@ -104,8 +104,8 @@ func (f *fleet) followers(leader *member) (list []*member) {
 	return list
 }
 
-// normal wants the timeouts of every node as they are set up.
-func (f *fleet) normal() {
+// checkTimeouts checks that every node has its configured timeouts.
+func (f *testCluster) checkTimeouts() {
 	f.t.Helper()
 	for id, m := range f.nodes {
 		if c := m.Group.Raft().ReloadableConfig(); c.HeartbeatTimeout != time.Second ||
@@ -115,11 +115,11 @@ func (f *fleet) normal() {
 	}
 }
 
-// TestHintLeaderGone: a leader whose links end is followed by another one sooner than the election timeout takes, in
-// the next term: nobody has to ask twice. The timeouts are as before then.
+// TestHintLeaderGone: if the leader's links close, another node is elected before the election timeout, at the first
+// attempt and in the next term. The timeouts are then restored.
 func TestHintLeaderGone(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Group, "orders")
@@ -139,17 +139,16 @@ func TestHintLeaderGone(t *testing.T) {
 			f.start(string(old.id))
 			f.ready(f.ids...)
 			time.Sleep(3 * time.Second)
-			f.normal()
+			f.checkTimeouts()
 		}
 	})
 }
 
-// TestHintLivingLeader: a leader that lives goes on leading in its term, whatever becomes of its links to one follower:
-// cut and dialed again at once, down for a while again and again, or down for good. That follower asks at a bounded
-// rate, and nobody listens; its timeouts are as before then.
+// TestHintLivingLeader: a live leader keeps its term if its links to one follower break briefly, repeatedly or
+// permanently. That follower asks for votes at a bounded rate and gets none. Its timeouts are then restored.
 func TestHintLivingLeader(t *testing.T) {
 	lane.Slow(t)
-	inLines(t, func(t *testing.T, f *fleet, l *lines) {
+	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {
 		n := f.ready(f.ids...)
 		f.settle()
 		term, cut := n.Group.Raft().CurrentTerm(), f.followers(n)[0]
@@ -189,14 +188,14 @@ func TestHintLivingLeader(t *testing.T) {
 		f.settle()
 		same("up again")
 		time.Sleep(3 * time.Second)
-		f.normal()
+		f.checkTimeouts()
 	})
 }
 
 // TestHintTurns: of two followers the one with less of the log asks first, with the same log the one with the lower id,
 // so that the last to ask is elected at once.
 func TestHintTurns(t *testing.T) {
-	inLines(t, func(t *testing.T, f *fleet, l *lines) {
+	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Group, "orders")
 		f.settle()

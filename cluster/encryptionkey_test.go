@@ -14,7 +14,7 @@ func TestSealKeyFaults(t *testing.T) {
 	lane.Slow(t)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		t.Run(string(action), func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
 				failpoint.Arm("sealkey.write", action, 1)
 				_, err := f.open("n1")
 				failpoint.Disarm()

@@ -23,7 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// Store is raft's log and stable store as a group uses it.
+// Store is raft's log and stable store as a replica uses it.
 type Store interface {
 	raft.LogStore
 	raft.StableStore
@@ -38,7 +38,7 @@ func OpenStore(dir string, fail func(error)) (Store, error) {
 
 func openTestStore(dir string, sealed func() (storage.Head, bool), fail func(error)) (Store, error) {
 	if names, err := os.ReadDir(dir); err == nil && len(names) == 0 {
-		if err := raftlog.Create(dir); err != nil { // as the making of a data folder does
+		if err := raftlog.Create(dir); err != nil { // as when a data folder is created
 			return nil, err
 		}
 	}
@@ -55,7 +55,7 @@ func OpenWAL(dir string) (*wal.WAL, error) {
 	return wal.Open(dir, wal.WithMetaStore(new(raftlog.MetaStore)))
 }
 
-// OutcomeOf is how an error of raft becomes an answer.
+// OutcomeOf converts an error of raft to an answer.
 func OutcomeOf(err error) error { return outcomeOf(err) }
 
 // Snapshots is raft's view of a log's sealed segments.
@@ -88,10 +88,10 @@ func (g *Replica) ToFetch() uint64 {
 // ServeSegments serves a link over which another node copies segments.
 func (g *Replica) ServeSegments(c net.Conn) { g.segments.Handle(c) }
 
-// Raft is the group's raft.
+// Raft is the replica's raft.
 func (g *Replica) Raft() *raft.Raft { return g.node.Raft() }
 
-// Store is the group's log.
+// Store is the replica's log.
 func (g *Replica) Store() Store { return g.log }
 
 // Digest is that of the state machine. Nothing may be applied meanwhile.
@@ -110,7 +110,7 @@ func NewFSM(log *storage.Log) raft.FSM {
 		clock: new(logtime.Clock), leads: func() bool { return false }}
 }
 
-// Hints is how often the node asked early to be elected.
+// Hints is how often the node started an early election.
 func (g *Replica) Hints() int {
 	r := prometheus.NewRegistry()
 	r.MustRegister(g.metrics.hints)
@@ -121,10 +121,10 @@ func (g *Replica) Hints() int {
 	return int(families[0].GetMetric()[0].GetCounter().GetValue())
 }
 
-// Turn is the node's place among those that may follow a leader.
+// Turn is the node's rank among the leader's possible successors.
 func (g *Replica) Turn(leader string) int { return g.network.early.Rank(leader, time.Minute) }
 
-// Links are the group's links to other nodes.
+// Links are the replica's links to other nodes.
 func (g *Replica) Links() *peer.Links { return g.network.links }
 
 // OverALink is an answer at the other end of a link from node n1.
@@ -134,10 +134,10 @@ func OverALink(r *state.Result, index uint64, err error) (uint64, error, error) 
 	return a.Index, err, bad
 }
 
-// SetCommands makes a node say, and hold itself to, another highest kind of command: that of an older program.
+// SetCommands makes a node announce and enforce the highest kind of command of an older version.
 func (p *PeerOptions) SetCommands(highest uint64) { p.commands = highest }
 
-// TicketSecrets are what this node can open of the cluster's ticket keys, the newest first.
+// TicketSecrets are the ticket keys that this node can decrypt, the newest first.
 func (g *Replica) TicketSecrets() []identity.TicketSecret { return g.network.tickets.Decrypt(g.View()) }
 
 // HoldChanges keeps this node, as leader, from changing members until release.
@@ -146,10 +146,10 @@ func (g *Replica) HoldChanges() (release func()) {
 	return g.changes.Release
 }
 
-// SetLog puts something before the raft log.
+// SetLog wraps the raft log.
 func (p *PeerOptions) SetLog(f func(raft.LogStore) raft.LogStore) { p.logs = f }
 
-// ProposeUnchecked is Propose of a program that does not look at what it proposes.
+// ProposeUnchecked is Propose without the check of the command.
 func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
 	a := appender{node: g.node, clock: &g.clock, stall: g.stall, queue: g.queue, metrics: g.metrics}
 	wait := a.append([][]byte{cmd})

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// figures are the metrics that are looked up when somebody asks for them.
+// figures are the metrics that are computed on demand.
 type figures struct {
 	g *Replica
 
@@ -74,7 +74,7 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// since is the time since at or, if that never was, since the start.
+// since returns the time since at, or since the start if at is not set.
 func since(at, start time.Time) float64 {
 	if at.IsZero() {
 		at = start

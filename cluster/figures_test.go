@@ -28,11 +28,11 @@ func gauge(t *testing.T, r *prometheus.Registry, name, peer string) (value float
 	return 0, false
 }
 
-// TestRaftFigures: one node says that it leads and how the others are; a node that is down falls behind in its figures,
-// and a follower says since when it has heard nothing.
+// TestRaftFigures: one node reports that it leads, and the progress of the others. A node that is down falls behind in
+// these metrics, and a follower reports the time since its last contact.
 func TestRaftFigures(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		n, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		n, p := f.startWithRecords()
 		want := func(node, name, peer string, low, high float64) {
 			t.Helper()
 			if got, found := gauge(t, f.registries[node], name, peer); !found || got < low || got > high {

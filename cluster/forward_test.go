@@ -27,9 +27,10 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// forwardNet are nodes that forward to each other: mutual TLS links on a network in memory, real groups behind them.
+// forwardNet is a set of nodes that forward to each other: mutual TLS links on a network in memory, real replicas
+// behind them.
 type forwardNet struct {
-	*crew
+	*replicaSet
 	pki     *identitytest.PKI
 	network memnet.Network
 	queues  map[raft.ServerID]*forwarder
@@ -44,11 +45,11 @@ type forwarder struct {
 	links  *peer.Links
 
 	mu sync.Mutex
-	// Guarded by mu. What this node judges by.
+	// Guarded by mu. The AuthVersion of this node.
 	auth propose.AuthVersion
-	// Guarded by mu. Why it takes nothing; nil = it leads if its group does.
+	// Guarded by mu. Why it refuses commands; nil = it leads if its replica does.
 	refuse error
-	// Guarded by mu. In the place of the group.
+	// Guarded by mu. Replaces the replica.
 	propose func(cmd []byte, done propose.Done, pass func([]byte, propose.Done))
 	conns   []net.Conn // Guarded by mu. What it dialed.
 }
@@ -56,7 +57,8 @@ type forwarder struct {
 // inForwardNet runs a test in a bubble.
 func inForwardNet(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *forwardNet)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &forwardNet{crew: newCrew(t, ids...), pki: identitytest.New(t), queues: map[raft.ServerID]*forwarder{}}
+		p := &forwardNet{replicaSet: newReplicaSet(t, ids...), pki: identitytest.New(t),
+			queues: map[raft.ServerID]*forwarder{}}
 		for _, id := range ids {
 			p.setUp(id, 64<<20)
 		}
@@ -219,7 +221,7 @@ func (r *replies) all() []reply {
 	return slices.Clone(r.list)
 }
 
-// submit sends record n of a producer on its way.
+// submit submits record n of a producer.
 func (n *forwarder) submit(r *replies, part topic.PartitionID, number int) {
 	n.Submit(propose.AuthVersion{}, publish(part, 1, uint64(number), smallBody(number)), r.done(number))
 }
@@ -231,7 +233,7 @@ func (n *forwarder) ask(j propose.AuthVersion, cmd []byte) reply {
 	return <-answered
 }
 
-// wantInOrder checks that so many commands were answered, each once, in order, all applied.
+// wantInOrder checks that the given number of commands were answered, each once, in order, all applied.
 func (r *replies) wantInOrder(t *testing.T, count int) {
 	t.Helper()
 	list := r.all()
@@ -246,8 +248,8 @@ func (r *replies) wantInOrder(t *testing.T, count int) {
 	}
 }
 
-// became is what became of a command: "ok", or outcome and reason.
-func became(err error) string {
+// resultText describes the result of a command: "ok", or outcome and reason.
+func resultText(err error) string {
 	o, ok := errors.AsType[*propose.OutcomeError](err)
 	switch {
 	case err == nil:
@@ -266,8 +268,8 @@ func became(err error) string {
 	return o.Outcome.String() + ": " + err.Error()
 }
 
-// TestForward: what a follower forwards is proposed in order and answered in order, with everything that the leader
-// says; and what was applied there can be read here after the answer.
+// TestForward: forwarded commands are proposed and answered in order, with the leader's full result. After the answer,
+// the follower can read what was applied.
 func TestForward(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
@@ -305,8 +307,8 @@ func TestForward(t *testing.T) {
 	})
 }
 
-// withhold makes a node propose and keep the answers, until release passes them on; the answer must come from a
-// goroutine of the group's, so release works them off in order.
+// withhold makes a node propose commands but hold back the answers until release. Answers must come from a goroutine of
+// the replica, so release delivers them in order.
 func (n *forwarder) withhold() (proposed func() int, release func()) {
 	var mu sync.Mutex
 	var kept []func()
@@ -338,7 +340,7 @@ func (n *forwarder) withhold() (proposed func() int, release func()) {
 	}
 }
 
-// TestForwardCut: a link that is lost makes unknown what was sent, and nothing else; a repeat finds out.
+// TestForwardCut: if a link is lost, only the commands that were sent are unknown. A repeat reveals their outcome.
 func TestForwardCut(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
@@ -369,8 +371,8 @@ func TestForwardCut(t *testing.T) {
 			if i >= 4 {
 				want = "ok"
 			}
-			if a.n != i || became(a.err) != want {
-				t.Errorf("answer %d: command %d: %s, want %s", i, a.n, became(a.err), want)
+			if a.n != i || resultText(a.err) != want {
+				t.Errorf("answer %d: command %d: %s, want %s", i, a.n, resultText(a.err), want)
 			}
 		}
 		for i := range 4 {
@@ -384,7 +386,7 @@ func TestForwardCut(t *testing.T) {
 	})
 }
 
-// TestForwardSilentLeader: a leader that takes and does not answer is given up after 10 s: unknown.
+// TestForwardSilentLeader: if the leader accepts a command and does not answer for 10 s, the outcome is unknown.
 func TestForwardSilentLeader(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
@@ -393,9 +395,9 @@ func TestForwardSilentLeader(t *testing.T) {
 		_, release := leader.withhold()
 		start := time.Now()
 		if a := follower.ask(propose.AuthVersion{},
-			publish(part, 1, 0, smallBody(0))); became(a.err) != "unknown: link lost" ||
+			publish(part, 1, 0, smallBody(0))); resultText(a.err) != "unknown: link lost" ||
 			time.Since(start) != 10*time.Second {
-			t.Errorf("%s after %v", became(a.err), time.Since(start))
+			t.Errorf("%s after %v", resultText(a.err), time.Since(start))
 		}
 		release()
 	})
@@ -456,8 +458,8 @@ func TestForwardNoLeader(t *testing.T) {
 					t.Errorf("it took %v", took)
 				}
 				for i, a := range r.all() {
-					if a.n != i || became(a.err) != test.want {
-						t.Errorf("answer %d: command %d: %s, want %s", i, a.n, became(a.err), test.want)
+					if a.n != i || resultText(a.err) != test.want {
+						t.Errorf("answer %d: command %d: %s, want %s", i, a.n, resultText(a.err), test.want)
 					}
 				}
 				p.settle(p.nodes[leader.id])
@@ -467,7 +469,8 @@ func TestForwardNoLeader(t *testing.T) {
 	}
 }
 
-// TestForwardStale: what was judged under an older policy or revocation list than the leader's is not proposed.
+// TestForwardStale: a command that was authorized under an older policy or revocation list than the leader's is not
+// proposed.
 func TestForwardStale(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
@@ -486,15 +489,15 @@ func TestForwardStale(t *testing.T) {
 			next := p.nodes[leader.id].Group.View()
 			at, _ := next.Partition(part)
 			a := follower.ask(test.auth, publish(part, 1, uint64(at.Next), smallBody(int(at.Next))))
-			if became(a.err) != test.want || a.err != nil && a.index != next.Applied() {
-				t.Errorf("judged by %+v: %s, index %d; want %s, %d", test.auth, became(a.err), a.index, test.want,
+			if resultText(a.err) != test.want || a.err != nil && a.index != next.Applied() {
+				t.Errorf("judged by %+v: %s, index %d; want %s, %d", test.auth, resultText(a.err), a.index, test.want,
 					next.Applied())
 			}
 		}
 		p.settle(p.nodes[leader.id])
 		p.nodes[leader.id].holds(t, part, 2)
 
-		// The same for what waited for a leader, when this node becomes it.
+		// The same applies to a waiting command if this node becomes the leader.
 		follower.set(func(n *forwarder) { n.auth = propose.AuthVersion{Policy: 4, Revocations: 6} })
 		follower.loseLeader()
 		synctest.Wait()
@@ -502,7 +505,7 @@ func TestForwardStale(t *testing.T) {
 		follower.Submit(propose.AuthVersion{Policy: 3, Revocations: 6}, publish(part, 1, 2, smallBody(2)), r.done(0))
 		follower.follow(follower.id)
 		synctest.Wait()
-		if list := r.all(); len(list) != 1 || became(list[0].err) != "rejected: stale" || list[0].index == 0 {
+		if list := r.all(); len(list) != 1 || resultText(list[0].err) != "rejected: stale" || list[0].index == 0 {
 			t.Errorf("%+v", list)
 		}
 	})
@@ -524,7 +527,7 @@ func TestForwardBadCommands(t *testing.T) {
 		time.Sleep(time.Second)
 		got := map[int]string{}
 		for _, a := range r.all() {
-			got[a.n] = became(a.err)
+			got[a.n] = resultText(a.err)
 		}
 		malformed, version := "rejected: malformed", "rejected: version"
 		want := map[int]string{0: "ok", 1: malformed, 2: malformed, 3: malformed, 4: malformed, 5: version, 6: version,
@@ -572,7 +575,7 @@ func TestForwardPressure(t *testing.T) {
 	})
 }
 
-// TestForwardGarbage: whatever a node sends that is no FORWARD ends its link, and nothing of it is proposed.
+// TestForwardGarbage: any message other than FORWARD ends the link, and is not proposed.
 func TestForwardGarbage(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
@@ -613,7 +616,8 @@ func TestForwardGarbage(t *testing.T) {
 // fake makes n1 a node that takes one FORWARD and answers it with bytes, and n2 one that forwards.
 func fake(t *testing.T, bytes []byte) (_ *forwarder, end func()) {
 	t.Helper()
-	p := &forwardNet{crew: &crew{t: t}, pki: identitytest.New(t), queues: map[raft.ServerID]*forwarder{}}
+	p := &forwardNet{replicaSet: &replicaSet{t: t}, pki: identitytest.New(t),
+		queues: map[raft.ServerID]*forwarder{}}
 	links := peer.New(peer.Options{Node: "n1", Identity: p.pki.Source("n1"),
 		Member: func(*protocol.PeerHello) error { return nil },
 		Handlers: map[peer.Key]func(*peer.Conn){propose.ForwardLink: func(c *peer.Conn) {
@@ -637,9 +641,8 @@ func fake(t *testing.T, bytes []byte) (_ *forwarder, end func()) {
 	}
 }
 
-// TestForwardAnswers: an answer that makes no sense ends the link, and what was sent and not answered is unknown. What
-// the leader refused because it does not lead goes to the next one only if nothing behind it was answered: answers keep
-// their order.
+// TestForwardAnswers: an invalid answer ends the link, and unanswered commands are unknown. A command that a former
+// leader refused goes to the next leader only if no later command was answered, so answers keep their order.
 func TestForwardAnswers(t *testing.T) {
 	ok := protocol.ForwardResult{Index: 7, Result: state.AppendResult(nil, &state.Result{})}
 	no := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeNotLeader}
@@ -694,7 +697,7 @@ func TestForwardAnswers(t *testing.T) {
 					if a.n != i {
 						t.Errorf("answer %d is to command %d", i, a.n)
 					}
-					got = append(got, became(a.err))
+					got = append(got, resultText(a.err))
 				}
 				if d := cmp.Diff(test.want, got); d != "" {
 					t.Error(d)
@@ -705,7 +708,7 @@ func TestForwardAnswers(t *testing.T) {
 	}
 }
 
-// TestForwardDialHangs: a node that accepts and says nothing holds nobody up once another leads.
+// TestForwardDialHangs: a node that accepts a connection and stays silent delays nothing once another node leads.
 func TestForwardDialHangs(t *testing.T) {
 	inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
@@ -730,7 +733,7 @@ func TestForwardDialHangs(t *testing.T) {
 	})
 }
 
-// TestForwardShutdown: what was not sent when the node stops is rejected, and what comes later, too.
+// TestForwardShutdown: when the node stops, unsent and later commands are rejected.
 func TestForwardShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := propose.NewQueue(queueOptions(new(leader.Source), 1000))
@@ -755,8 +758,8 @@ func TestForwardShutdown(t *testing.T) {
 			t.Fatalf("%d answers", len(list))
 		}
 		for _, a := range list {
-			if became(a.err) != "rejected: shutdown" {
-				t.Errorf("%d: %s", a.n, became(a.err))
+			if resultText(a.err) != "rejected: shutdown" {
+				t.Errorf("%d: %s", a.n, resultText(a.err))
 			}
 		}
 	})
@@ -780,16 +783,15 @@ func TestForwardCodes(t *testing.T) {
 	} {
 		for _, err := range errs {
 			index, got, bad := cluster.OverALink(nil, 7, err)
-			if bad != nil || index != 7 || became(got) != want || !strings.Contains(got.Error(), "node n1: ") {
-				t.Errorf("%v: %d, %v (%s), %v; want %s", err, index, got, became(got), bad, want)
+			if bad != nil || index != 7 || resultText(got) != want || !strings.Contains(got.Error(), "node n1: ") {
+				t.Errorf("%v: %d, %v (%s), %v; want %s", err, index, got, resultText(got), bad, want)
 			}
 		}
 	}
 }
 
-// TestForwardLeaderMoves: the leader of before has half a second to answer what it has; until then nothing goes to the
-// new one, so that answers keep their order. What it does not answer is unknown, what it did not get goes to the new
-// one.
+// TestForwardLeaderMoves: the previous leader has half a second to answer its commands. Until then the new leader gets
+// none, so answers keep their order. Unanswered commands are unknown; unsent ones go to the new leader.
 func TestForwardLeaderMoves(t *testing.T) {
 	lane.Slow(t)
 	for after, want := range map[time.Duration]string{400 * time.Millisecond: "ok",
@@ -828,8 +830,8 @@ func TestForwardLeaderMoves(t *testing.T) {
 					if i >= 4 {
 						expect = "ok"
 					}
-					if a.n != i || became(a.err) != expect {
-						t.Errorf("answer %d: command %d: %s, want %s", i, a.n, became(a.err), expect)
+					if a.n != i || resultText(a.err) != expect {
+						t.Errorf("answer %d: command %d: %s, want %s", i, a.n, resultText(a.err), expect)
 					}
 				}
 				p.settle(p.nodes[next])
@@ -839,8 +841,8 @@ func TestForwardLeaderMoves(t *testing.T) {
 	}
 }
 
-// TestForwardToItself: a node that becomes the leader proposes what it has not sent, and what it proposed and raft
-// refused goes to the next leader; in order, all of it once.
+// TestForwardToItself: a node that becomes the leader proposes its unsent commands. Those that raft refuses go to the
+// next leader. Each is applied once, in order.
 func TestForwardToItself(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, other := p.pair()
@@ -900,7 +902,7 @@ func TestProposeIsNotForwarded(t *testing.T) {
 		former.follow(next.id)
 		time.Sleep(time.Second)
 		submitted.wantInOrder(t, 2)
-		if list := proposed.all(); len(list) != 1 || became(list[0].err) != "rejected: not leader" {
+		if list := proposed.all(); len(list) != 1 || resultText(list[0].err) != "rejected: not leader" {
 			t.Errorf("%+v", list)
 		}
 	})

@@ -18,9 +18,9 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// author publishes numbered records through one node, as a client does: some in flight, and what was rejected or is
-// unknown is sent again, from the first on, with the same sequence, once everything in flight is answered.
-type author struct {
+// testProducer publishes numbered records through one node, several at a time, as a client does. After a rejected or
+// unknown record, it waits for all answers and resends from that record on, with the same sequences.
+type testProducer struct {
 	t        *testing.T
 	submit   func(j propose.AuthVersion, cmd []byte, done propose.Done)
 	producer byte
@@ -28,10 +28,10 @@ type author struct {
 	outcomes map[string]int
 }
 
-func (a *author) body(n int) []byte { return fmt.Appendf(nil, "%d %d", a.producer, n) }
+func (a *testProducer) body(n int) []byte { return fmt.Appendf(nil, "%d %d", a.producer, n) }
 
 // write publishes records until all of them are acknowledged.
-func (a *author) write(count int, random *rand.Rand) {
+func (a *testProducer) write(count int, random *rand.Rand) {
 	for acked := 0; acked < count; {
 		burst := min(1+random.IntN(8), count-acked)
 		var r replies
@@ -49,7 +49,7 @@ func (a *author) write(count int, random *rand.Rand) {
 			if x.err == nil && !x.result.Status.Done() && x.result.Status != state.StatusSequence {
 				a.t.Errorf("producer %d: %+v", a.producer, x.result)
 			}
-			what := became(x.err)
+			what := resultText(x.err)
 			if x.err == nil {
 				what = x.result.Status.String()
 			}
@@ -95,7 +95,7 @@ func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 	part := createTopic(t, p.leader().Group, "orders")
 	ctx, stop := context.WithCancel(t.Context())
 	told := p.followLeaders(ctx)
-	var authors []*author
+	var testProducers []*testProducer
 	var work sync.WaitGroup
 	for i, id := range p.ids {
 		p.queues[id].set(func(n *forwarder) { // time in which a link can be cut
@@ -104,8 +104,8 @@ func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 				pass(cmd, done)
 			}
 		})
-		a := &author{t, p.queues[id].Submit, byte(i + 1), part, map[string]int{}}
-		authors = append(authors, a)
+		a := &testProducer{t, p.queues[id].Submit, byte(i + 1), part, map[string]int{}}
+		testProducers = append(testProducers, a)
 		work.Go(func() { a.write(count, rand.New(rand.NewPCG(seed, uint64(i)))) })
 	}
 	written := make(chan struct{})
@@ -116,16 +116,16 @@ func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 	p.disturb(rand.New(rand.NewPCG(seed, 100)), written)
 	stop()
 	told()
-	for _, a := range authors {
+	for _, a := range testProducers {
 		t.Logf("seed %d, producer %d: %v", seed, a.producer, a.outcomes)
 	}
 	p.settle(p.nodes["n1"], p.nodes["n2"], p.nodes["n3"])
 	for _, id := range p.ids {
-		p.nodes[id].holdsOf(t, part, authors, count)
+		p.nodes[id].checkProduced(t, part, testProducers, count)
 	}
 }
 
-// disturb breaks something every now and then, until done is closed, and mends everything then.
+// disturb breaks something every now and then, until done is closed, and then repairs everything.
 func (p *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 	cut := raft.ServerID("")
 	mend := func() {
@@ -158,12 +158,12 @@ func (p *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 	}
 }
 
-// holdsOf reads a partition and compares it with what its authors wrote.
-func (m *member) holdsOf(t *testing.T, p topic.PartitionID, authors []*author, count int) {
+// checkProduced reads a partition and compares it with what its producers wrote.
+func (m *member) checkProduced(t *testing.T, p topic.PartitionID, testProducers []*testProducer, count int) {
 	t.Helper()
 	end, next := m.Log.NextOffset(p), map[byte]int{}
-	if end != topic.Offset(count*len(authors)) {
-		t.Errorf("%s holds %d records, want %d", m.id, end, count*len(authors))
+	if end != topic.Offset(count*len(testProducers)) {
+		t.Errorf("%s holds %d records, want %d", m.id, end, count*len(testProducers))
 	}
 	for at := topic.Offset(0); at < end; {
 		data, after, _, err := m.Log.Read(p, at, 1<<20, nil)
@@ -177,7 +177,7 @@ func (m *member) holdsOf(t *testing.T, p topic.PartitionID, authors []*author, c
 			}
 			var r batch.Record
 			for c := batch.Records(b.Records); c.Next(&r); {
-				a := authors[b.Producer[0]-1]
+				a := testProducers[b.Producer[0]-1]
 				if want := a.body(next[a.producer]); string(r.Body) != string(want) {
 					t.Fatalf("%s: record %q of producer %d, want %q", m.id, r.Body, a.producer, want)
 				}

@@ -42,7 +42,7 @@ type fsm struct {
 	raftLog   *raftlog.Log
 	metrics   *metrics
 	written   func(index uint64) error // waits until an entry is on this node's disk; nil = it is
-	// called once there is more that is committed and on this disk; it does not block. nil = nobody wants to know
+	// called when more entries are committed and on this disk; it does not block. May be nil.
 	committed func()
 	clock     *logtime.Clock
 	leads     func() bool // this node
@@ -235,7 +235,7 @@ func (f *fsm) authVersion() (AuthVersion, uint64) {
 // Apply is never called: raft uses ApplyBatch.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// Snapshot refuses: the log is dropped behind sealed segments, by us (docs/design.md section 7).
+// Snapshot refuses: the replica itself trims the log when segments are sealed (docs/design.md section 7).
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, raft.ErrNothingNewToSnapshot }
 
 // Restore reads the state from the newest sealed segment, and ignores the reader. raft calls it before it applies
@@ -290,12 +290,12 @@ func rangesOf(view *state.View) (list []storage.PartitionRange) {
 	return list
 }
 
-// install replaces everything by what a snapshot of the leader's lists: segments, state, members. What this node has
-// applied lies behind it. Before the segments are replaced an error changes nothing; after it the process ends.
+// install replaces segments, state and members by those of the leader's snapshot, which is ahead of this node. An error
+// before the segments are replaced changes nothing; a later one ends the process.
 func (f *fsm) install(li *storage.Listing) error {
 	if h, ok := f.log.Head(); ok && h.Point.Index == li.Point.Index {
 		f.raftLog.AllowWipe(li.Point.Index)
-		return nil // it is here: the answer was lost on its way
+		return nil // already installed: the answer was lost
 	}
 	if f.broken != nil {
 		return f.broken

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 )
 
-// fsyncEnv names the folder in which a child writes to a store while strace looks on.
+// fsyncEnv names the folder in which a child writes to a store under strace.
 const fsyncEnv = "WAXWING_TEST_FSYNC_DIR"
 
 // fsyncWrites is how often the child does each kind of write.
@@ -51,8 +51,8 @@ func writeAndSay(dir string) int {
 	return 0
 }
 
-// TestR09FsyncPerWrite: every write of entries, term and vote, and the cut of a tail, has gone through an fsync of its
-// own before it returns. strace watches the calls of a real process.
+// TestR09FsyncPerWrite: every write of entries, term and vote, and the truncation of a tail, has gone through an fsync
+// of its own before it returns. strace watches the calls of a real process.
 func TestR09FsyncPerWrite(t *testing.T) {
 	strace, err := exec.LookPath("strace")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 )
 
-// FuzzNodeFile (P-04): a data folder with any node.json is refused, or it is the node's that it names.
+// FuzzNodeFile (P-04): a data folder with any node.json is refused, or belongs to the node that the file names.
 func FuzzNodeFile(f *testing.F) {
 	seeds := []string{`{"version":1,"node":"n1","disk":"D","parts":["raft","storage"]}`, `{"version":1,"node":"n1"}`,
 		`{"version":1,"node":"n2","disk":"D"}`, `{"version":2,"node":"n1"}`, `{"version":0}`, `{`, ``, `null`, `[1]`,
@@ -31,7 +31,7 @@ func FuzzNodeFile(f *testing.F) {
 			if !bytes.Contains(b, []byte("n1")) && !bytes.Contains(b, []byte(`\u`)) {
 				t.Errorf("a folder of %q was taken for node n1's", b)
 			}
-			return // of a first start that was cut off; its parts are noted in the file
+			return // of a first start that was interrupted; its parts are noted in the file
 		}
 		if now, _ := os.ReadFile(filepath.Join(dir, "node.json")); !bytes.Equal(now, b) {
 			t.Errorf("%q was changed to %q", b, now)

@@ -75,7 +75,7 @@ func TestU02GoldenFolders(t *testing.T) {
 	}
 }
 
-// takesMore: the node knows the producers of before, and takes new records.
+// takesMore: the node knows the earlier producers, and takes new records.
 func takesMore(t *testing.T, n *clustertest.Node) {
 	t.Helper()
 	found, ok := n.Group.View().Topic("golden.full")
@@ -223,8 +223,7 @@ func describeRecords(t *testing.T, n *clustertest.Node, id topic.PartitionID, at
 	return s
 }
 
-// sizeRecord says how large a packed file is: its zeros at the end are not packed. Files of a log are set aside ahead
-// of what is written to them.
+// sizeRecord says how large a packed file is: its zeros at the end are not packed. Files of a log are preallocated.
 const sizeRecord = "WAXWING.size"
 
 func packGolden(t *testing.T, dir, name string) {
@@ -310,7 +309,7 @@ func TestU02NewerFormats(t *testing.T) {
 	for name, c := range map[string]struct {
 		change  func(t *testing.T, dir string)
 		why     string
-		written bool // it is met when the log is replayed: raft has begun a term by then
+		written bool // it is found when the log is replayed: raft has begun a term by then
 	}{
 		"node.json": {func(t *testing.T, dir string) {
 			edit(t, filepath.Join(dir, "node.json"), func(b []byte) []byte {
@@ -383,7 +382,7 @@ func TestU02NewerFormats(t *testing.T) {
 	}
 }
 
-// newer raises the version of a file whose first byte it is and whose last four are a CRC-32C of what is before.
+// newer raises the version in a file that starts with a version byte and ends with a CRC-32C.
 func newer(b []byte) []byte {
 	b[0]++
 	b = b[:len(b)-4]
@@ -410,7 +409,7 @@ func sealedFiles(t *testing.T, dir string) []string {
 	return list
 }
 
-// newerEntry makes the last command entry one that a newer program wrote: its seal, or the commands in it.
+// newerEntry makes the last command entry one that a newer program wrote: its checksum format, or the commands in it.
 func newerEntry(t *testing.T, dir string, inside bool) {
 	t.Helper()
 	editLog(t, dir, func(w *wal.WAL) error {

@@ -7,11 +7,11 @@ import (
 )
 
 // TestSingleNodeGrows: a single node becomes one of three with the folder that it has, and so does a restored backup.
-// The others get its records, go on without it, and reach it again when it is back.
+// The others get its records, continue without it, and reach it again when it is back.
 func TestSingleNodeGrows(t *testing.T) {
 	for _, origin := range []string{"single node", "restored backup"} {
 		t.Run(origin, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
 				dir := f.dir("n1")
 				if origin == "restored backup" {
 					dir = f.dir("lost")

@@ -15,7 +15,7 @@ import (
 )
 
 // full makes the disk of a node look full from its next start on, or not.
-func (f *fleet) full(id string, full bool) {
+func (f *testCluster) full(id string, full bool) {
 	if f.guards == nil {
 		f.guards = map[string]uint64{}
 	}
@@ -27,7 +27,7 @@ func (f *fleet) full(id string, full bool) {
 }
 
 // makeLead makes a node lead, full or not.
-func (f *fleet) makeLead(id string) *member {
+func (f *testCluster) makeLead(id string) *member {
 	f.t.Helper()
 	for range 100 {
 		leader := f.ready(f.running()...)
@@ -41,12 +41,13 @@ func (f *fleet) makeLead(id string) *member {
 	return nil
 }
 
-// TestFullLeaderYields: a leader whose disk is below its guard hands over to a node that has room, and does not get it
-// back. As long as two of three disks are full, publishes are refused; they go on once a majority has room.
+// TestFullLeaderYields: a leader whose disk is below its guard transfers leadership to a node that has room, and does
+// not get it back. As long as two of three disks are full, publishes are refused; they continue once a majority has
+// room.
 func TestFullLeaderYields(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
-		f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.startWithRecords()
 		f.full("n1", true)
 		f.makeLead("n1")
 		time.Sleep(5 * time.Second)
@@ -76,12 +77,12 @@ func TestFullLeaderYields(t *testing.T) {
 	})
 }
 
-// TestStuckLeaderYields: a leader that applies nothing, since its storage does not write, hands over.
+// TestStuckLeaderYields: a leader that applies nothing, since its storage does not write, transfers leadership.
 func TestStuckLeaderYields(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.queue = 1000
-		leader, p := f.begun()
+		leader, p := f.startWithRecords()
 		failpoint.Arm("storage.write", failpoint.Hang, 1) // on whatever node comes first
 		defer failpoint.Disarm()
 		for i := range 100 {

@@ -29,12 +29,12 @@ const (
 	historyTopic      = "orders"
 	historyPartitions = 2
 	healsWithin       = 10 * time.Second // of virtual time
-	checkLimit        = time.Minute      // of porcupine, for what it takes milliseconds
+	checkLimit        = time.Minute      // for porcupine, which needs milliseconds
 )
 
-// TestR01Histories: clients on all nodes publish and read while the network is cut, nodes end and start, and leadership
-// moves. What they were told is linearizable, nothing that was acknowledged is lost, and after each fault the cluster
-// serves again in time.
+// TestR01Histories: clients on all nodes publish and read while the network is cut, nodes stop and start, and
+// leadership moves. Their answers are linearizable, nothing that was acknowledged is lost, and after each fault the
+// cluster serves again in time.
 func TestR01Histories(t *testing.T) {
 	from, to := 0, lane.Pick(2, len(scenarios), 25*len(scenarios))
 	if *historySeed >= 0 {
@@ -43,25 +43,25 @@ func TestR01Histories(t *testing.T) {
 	for seed := from; seed < to; seed++ {
 		what := &scenarios[seed%len(scenarios)]
 		t.Run(fmt.Sprint(what.name, " ", seed),
-			func(t *testing.T) { tellHistory(t, what, seed, lane.Pick(2, 2, 4), 3*time.Second) })
+			func(t *testing.T) { runHistory(t, what, seed, lane.Pick(2, 2, 4), 3*time.Second) })
 	}
 }
 
-// TestR03TransferUnderLoad hands leadership over again and again under load. With clients that wait every record is
-// acknowledged, once, whatever was unknown on the way.
+// TestR03TransferUnderLoad transfers leadership repeatedly under load. With clients that wait every record is
+// acknowledged, once, even if an attempt was unknown.
 func TestR03TransferUnderLoad(t *testing.T) {
 	lane.Need(t, 2, "R-03")
 	each := lane.Pick(0, 20, 50)
 	for seed := range lane.Pick(0, 1, 10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			transfers := 0
-			what := scenario{"", func(s *tale) {
+			what := scenario{"", func(s *historyRun) {
 				s.sleep(1, 500)
 				if s.Nodes[s.leading()].Group.Raft().LeadershipTransfer().Error() == nil {
 					transfers++
 				}
 			}}
-			for _, o := range tellHistory(t, &what, seed, each, -1) {
+			for _, o := range runHistory(t, &what, seed, each, -1) {
 				if o.Kind == history.Append && o.Outcome != history.OK {
 					t.Error(o.String())
 				}
@@ -73,21 +73,21 @@ func TestR03TransferUnderLoad(t *testing.T) {
 	}
 }
 
-// tale is one history: whole nodes, clients that publish and read, and what happens to them.
-type tale struct {
+// historyRun is one history: complete nodes, clients that publish and read, and what happens to them.
+type historyRun struct {
 	*brokertest.Cluster
 	t        *testing.T
 	random   *rand.Rand // Owned by the test's goroutine.
 	recorder *history.Recorder
 	timeout  time.Duration // of the clients' requests; negative = they wait
-	cut      string        // Owned by the test's goroutine. Whom a round is about.
+	cut      string        // Owned by the test's goroutine. The node that a round targets.
 
 	final map[string]map[string][]history.Record // by partition and node
 }
 
-// tellHistory lets it happen and checks it.
-func tellHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Duration) []history.Op {
-	s := &tale{timeout: timeout, final: map[string]map[string][]history.Record{}}
+// runHistory runs a history and checks it.
+func runHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Duration) []history.Op {
+	s := &historyRun{timeout: timeout, final: map[string]map[string][]history.Record{}}
 	synctest.Test(t, func(t *testing.T) {
 		s.t, s.random = t, rand.New(rand.NewPCG(uint64(seed), 0))
 		s.recorder = history.NewRecorder() // its clock is the bubble's
@@ -98,7 +98,7 @@ func tellHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Du
 }
 
 // play lets clients work through the rounds of a scenario, and then reads everything back from each node.
-func (s *tale) play(what *scenario, seed uint64, rounds int) {
+func (s *historyRun) play(what *scenario, seed uint64, rounds int) {
 	admin := s.dial("admin", s.IDs...)
 	if _, err := admin.Topics().Create(s.t.Context(), historyTopic,
 		client.TopicSpec{Partitions: historyPartitions}); err != nil {
@@ -108,7 +108,7 @@ func (s *tale) play(what *scenario, seed uint64, rounds int) {
 	var work sync.WaitGroup
 	for i := range 6 {
 		servers := []string{s.IDs[i%3]}
-		if i >= 3 { // goes where it can
+		if i >= 3 { // connects to any node
 			servers = append(servers, s.IDs[(i+1)%3], s.IDs[(i+2)%3])
 		}
 		w := &worker{s: s, name: fmt.Sprint("c", i), random: rand.New(rand.NewPCG(seed, uint64(i+1)))}
@@ -128,7 +128,7 @@ func (s *tale) play(what *scenario, seed uint64, rounds int) {
 	for range rounds {
 		s.sleep(200, 2000)
 		what.round(s)
-		s.heals(probes)
+		s.checkRecovers(probes)
 	}
 	close(stop)
 	s.readBack(probes)
@@ -139,12 +139,12 @@ func (s *tale) play(what *scenario, seed uint64, rounds int) {
 }
 
 // sleep lets between min and max milliseconds pass.
-func (s *tale) sleep(min, max int) {
+func (s *historyRun) sleep(min, max int) {
 	time.Sleep(time.Duration(min+s.random.IntN(max-min)) * time.Millisecond)
 }
 
 // dial connects a client that knows these nodes. It is tried again while there is an election.
-func (s *tale) dial(name string, nodes ...string) *client.Client {
+func (s *historyRun) dial(name string, nodes ...string) *client.Client {
 	s.t.Helper()
 	cert := s.PKI.Client(name)
 	o := client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: s.PKI.RootsPEM(), ServerName: "localhost",
@@ -172,7 +172,7 @@ func partitionName(p uint32) string { return fmt.Sprint(historyTopic, "/", p) }
 
 // worker is a client that publishes and reads.
 type worker struct {
-	s      *tale
+	s      *historyRun
 	name   string
 	client *client.Client
 	random *rand.Rand
@@ -209,7 +209,7 @@ func (w *worker) work(stop <-chan struct{}) {
 }
 
 // publish publishes a record and notes the answer when it comes.
-func (s *tale) publish(c *client.Client, name string, p uint32, body string, answers *sync.WaitGroup) {
+func (s *historyRun) publish(c *client.Client, name string, p uint32, body string, answers *sync.WaitGroup) {
 	end := s.recorder.Append(name, partitionName(p), body)
 	f := c.PublishAsync(s.t.Context(), historyTopic, client.Record{Body: []byte(body)}, client.ToPartition(p))
 	answers.Go(func() {
@@ -218,7 +218,7 @@ func (s *tale) publish(c *client.Client, name string, p uint32, body string, ans
 	})
 }
 
-// outcomeOf is what the error of a publish says.
+// outcomeOf converts the error of a publish to an outcome.
 func outcomeOf(err error) history.Outcome {
 	var unknown *client.UnknownOutcomeError
 	switch {
@@ -231,7 +231,7 @@ func outcomeOf(err error) history.Outcome {
 }
 
 // read reads a partition from an offset to its end, as the client's node has it or as of now, and notes what came.
-func (s *tale) read(c *client.Client, name string, p uint32, from int64, now bool) ([]history.Record, error) {
+func (s *historyRun) read(c *client.Client, name string, p uint32, from int64, now bool) ([]history.Record, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
 	defer cancel()
 	begin := s.recorder.Read
@@ -246,7 +246,7 @@ func (s *tale) read(c *client.Client, name string, p uint32, from int64, now boo
 }
 
 // tail asks where the partitions end now, and notes the answer.
-func (s *tale) tail(c *client.Client, name string) {
+func (s *historyRun) tail(c *client.Client, name string) {
 	var ends []func(int64, error)
 	for p := range uint32(historyPartitions) {
 		ends = append(ends, s.recorder.Tail(name, partitionName(p)))
@@ -282,7 +282,7 @@ func recordOf(m *client.Message) history.Record {
 
 // follower is a subscription that lives as long as the history, whatever happens to its connection.
 type follower struct {
-	s    *tale
+	s    *historyRun
 	part uint32
 	sub  *client.Subscription
 
@@ -292,7 +292,7 @@ type follower struct {
 	err  error            // Guarded by mu. Why it ended too early.
 }
 
-func (s *tale) follow(p uint32) *follower {
+func (s *historyRun) follow(p uint32) *follower {
 	s.t.Helper()
 	c := s.dial(fmt.Sprint("follower-", p), s.IDs...)
 	sub, err := c.Subscribe(s.t.Context(), client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p,
@@ -316,7 +316,7 @@ func (f *follower) read() {
 	}
 }
 
-// until waits until the subscription has brought everything, and ends it.
+// until waits until the subscription has delivered everything, and ends it.
 func (f *follower) until(end int64) {
 	f.s.t.Helper()
 	var got int64
@@ -336,8 +336,8 @@ func (f *follower) until(end int64) {
 	}
 }
 
-// heals publishes and reads through each node, from the end of a fault on, until that works.
-func (s *tale) heals(probes map[string]*client.Client) {
+// checkRecovers publishes and reads through each node, from the end of a fault on, until that works.
+func (s *historyRun) checkRecovers(probes map[string]*client.Client) {
 	s.t.Helper()
 	start := time.Now()
 	var work sync.WaitGroup
@@ -366,7 +366,7 @@ func (s *tale) heals(probes map[string]*client.Client) {
 }
 
 // readBack waits until all nodes have what the leader has, and reads each partition from each of them.
-func (s *tale) readBack(probes map[string]*client.Client) {
+func (s *historyRun) readBack(probes map[string]*client.Client) {
 	s.t.Helper()
 	s.settle()
 	for p := range uint32(historyPartitions) {
@@ -391,7 +391,7 @@ func (s *tale) readBack(probes map[string]*client.Client) {
 }
 
 // settle waits until no client waits for an answer and all nodes have applied what the leader has.
-func (s *tale) settle() {
+func (s *historyRun) settle() {
 	s.t.Helper()
 	time.Sleep(20 * time.Second) // more than any client waits
 	last := s.Leader().Group.Raft().LastIndex()
@@ -406,8 +406,8 @@ func (s *tale) settle() {
 	synctest.Wait()
 }
 
-// check holds what clients were told against what the nodes have.
-func (s *tale) check(t *testing.T, seed int) []history.Op {
+// check compares the answers that clients got with the records on the nodes.
+func (s *historyRun) check(t *testing.T, seed int) []history.Op {
 	ops := s.recorder.Ops()
 	t.Logf("seed %d: %s", seed, history.Count(ops))
 	dir := ""

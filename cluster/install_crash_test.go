@@ -26,13 +26,13 @@ import (
 // installEnv names the folder of a child that installs until a fault ends it.
 const installEnv = "WAXWING_TEST_INSTALL_DIR"
 
-// installPoints are the persistent steps of an install, and how often each is met before the one that fails.
+// installPoints are the persistent steps of an install, and how often each is reached before the one that fails.
 var installPoints = map[string]int{"install.begin": 2, "install.write": 4, "install.sync": 2, "install.seal": 2,
 	"install.commit": 1, "install.clear": 1, "install.move": 1, "install.done": 1, "raft.wipe": 1}
 
-// pair is a leader and a node without a vote, so that the one can go on without the other.
-func pair(t *testing.T, dir string, fail func(raft.ServerID, error)) *crew {
-	c := newCrewIn(t, dir, nil)
+// pair is a leader and a node without a vote, so that the one can continue without the other.
+func pair(t *testing.T, dir string, fail func(raft.ServerID, error)) *replicaSet {
+	c := newReplicaSetIn(t, dir, nil)
 	c.ids, c.fail = []raft.ServerID{"n1", "n2"}, fail
 	c.suffrage = map[raft.ServerID]raft.ServerSuffrage{"n2": raft.Nonvoter}
 	for _, id := range c.ids {
@@ -41,8 +41,8 @@ func pair(t *testing.T, dir string, fail func(raft.ServerID, error)) *crew {
 	return c
 }
 
-// TestInstallChild is the child: it leaves n2 behind with records of its own, and then fills it, with a fault under
-// way.
+// TestInstallChild is the child: it lets n2 fall behind with some records, and then installs segments on it with a
+// failpoint armed.
 func TestInstallChild(t *testing.T) {
 	dir := os.Getenv(installEnv)
 	if dir == "" {
@@ -67,8 +67,8 @@ func TestInstallChild(t *testing.T) {
 	})
 }
 
-// TestC03InstallFaults (C-03): a real process meets each fault at each persistent step of an install. The next start is
-// clean, and what it goes on with is what the others have, exactly.
+// TestC03InstallFaults (C-03) injects each fault into a real process at each persistent step of an install. The next
+// start succeeds, and the node gets exactly the data of the others.
 func TestC03InstallFaults(t *testing.T) {
 	lane.Slow(t)
 	for i, point := range slices.Sorted(maps.Keys(installPoints)) {
@@ -87,7 +87,7 @@ func TestC03InstallFaults(t *testing.T) {
 					fetch := strings.HasPrefix(point, "install.") &&
 						!slices.Contains([]string{"install.commit", "install.clear", "install.move", "install.done"},
 							point)
-					childMeets(t, "TestInstallChild", installEnv+"="+dir, fmt.Sprintf("%s=%s@%d", point, action, hit),
+					runChildToFault(t, "TestInstallChild", installEnv+"="+dir, fmt.Sprintf("%s=%s@%d", point, action, hit),
 						action, fetch)
 					installedExactly(t, dir)
 				})
@@ -96,9 +96,9 @@ func TestC03InstallFaults(t *testing.T) {
 	}
 }
 
-// childMeets runs a test in a process of its own until the fault ends it. An error in the way of a fetch does not: it
-// is tried again.
-func childMeets(t *testing.T, test, env, at string, action failpoint.Action, fetch bool) {
+// runChildToFault runs a test in a process of its own until the fault ends it. An error during a fetch does not end it:
+// the fetch is retried.
+func runChildToFault(t *testing.T, test, env, at string, action failpoint.Action, fetch bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()

@@ -21,16 +21,16 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// deadLinks lets nobody fetch anything.
-func (c *crew) deadLinks() {
-	c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &cutter{conn, new(atomic.Int64)} })
+// deadLinks makes every fetch fail.
+func (c *replicaSet) deadLinks() {
+	c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &limitedConn{conn, new(atomic.Int64)} })
 }
 
-// TestRule4OpenSnapshot: from the first attempt of an install on the leader keeps the log behind its X, whatever is
-// sealed meanwhile, and every segment; when nobody asks any more they go.
+// TestRule4OpenSnapshot: from the first attempt of an install, the leader pins all segments and the log after X, even
+// if more is sealed. It releases them when the requests stop.
 func TestRule4OpenSnapshot(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		to := c.followers()[0]
 		c.settle(to)
@@ -60,12 +60,12 @@ func TestRule4OpenSnapshot(t *testing.T) {
 		c.heal()
 		c.settle(to)
 		c.seal(c.followers()...)
-		c.sameState(c.everybody()...)
+		c.sameState(c.allNodes()...)
 	})
 }
 
-// failures collects fail-stops instead of failing the test. Whoever failed does nothing more, like a process that ends.
-func (c *crew) failures() (failed chan error) {
+// failures collects fail-stops instead of failing the test. A failed node does nothing more, like a process that ends.
+func (c *replicaSet) failures() (failed chan error) {
 	failed = make(chan error, 10)
 	c.fail = func(_ raft.ServerID, err error) {
 		failed <- err
@@ -74,13 +74,13 @@ func (c *crew) failures() (failed chan error) {
 	return failed
 }
 
-// TestRule5Wipe: the wipe of the log behind an install fails, or the node dies behind it, or before it: the log is that
-// of before the install. That is a fail-stop, and the next start makes it right (rule 8).
+// TestRule5Wipe: emptying the log after an install fails, or the node crashes just before or after that step, and the
+// old log remains. That is a fail-stop, and the next start repairs it (rule 8).
 func TestRule5Wipe(t *testing.T) {
 	lane.Slow(t)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		t.Run(string(action), func(t *testing.T) {
-			inCrew(t, three, func(t *testing.T, c *crew) {
+			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 				defer failpoint.Disarm()
 				p := createTopic(t, c.leader().Group, "orders")
 				to := c.followers()[0]
@@ -110,17 +110,17 @@ func TestRule5Wipe(t *testing.T) {
 				c.settle(to)
 				c.leader().big(t, p, 64, 70)
 				c.seal(c.followers()...)
-				c.same(c.everybody()...)
+				c.same(c.allNodes()...)
 			})
 		})
 	}
 }
 
-// TestRule5TailBeyond: the install takes entries from behind its own X, which were never committed. raft would go on
-// believing in them, so the node ends, and is right after a start.
+// TestRule5TailBeyond: the install removes uncommitted entries after X. raft would still assume that it has them, so
+// the node stops. It is correct after a restart.
 func TestRule5TailBeyond(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Group, "orders")
 		c.settle(c.followers()...)
@@ -156,15 +156,15 @@ func TestRule5TailBeyond(t *testing.T) {
 		}
 		c.leader().big(t, p, 16, 20)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// TestRule6Stream: what raft streams must be whole, of the request's cut and members, and ahead; anything else changes
-// nothing.
+// TestRule6Stream: raft's stream must be complete, match the position and members of the request, and be ahead of the
+// node. Any other stream changes nothing.
 func TestRule6Stream(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.big(t, p, 0, 4)
@@ -221,12 +221,12 @@ func TestRule6Stream(t *testing.T) {
 		}
 		n.big(t, p, 12, 14)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// TestRule8Installed is what a start says of a log behind an installed head: it may begin right behind X; a hole, and a
-// log that lost what it acknowledged, are refused.
+// TestRule8Installed checks a start after an install. The log may begin right after X. A log with a missing range or
+// lost acknowledged entries is refused.
 func TestRule8Installed(t *testing.T) {
 	lane.Slow(t)
 	cut := func(from, to func(first, last uint64) uint64) func(*wal.WAL) error {
@@ -247,7 +247,7 @@ func TestRule8Installed(t *testing.T) {
 		"all lost":  {cut(first, last), "were written and synced"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCrew(t, three, func(t *testing.T, c *crew) {
+			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 				p := createTopic(t, c.leader().Group, "orders")
 				to := c.followers()[0]
 				c.settle(to)
@@ -274,18 +274,18 @@ func TestRule8Installed(t *testing.T) {
 				}
 				c.settle(to)
 				c.seal(c.followers()...)
-				c.same(c.everybody()...)
+				c.same(c.allNodes()...)
 			})
 		})
 	}
 }
 
 // TestRule9Conflict: a node that was just installed has not got entry X. It gets X+1 from a leader that is cut off with
-// it, never committed, and heals by cutting that, without another install.
+// it, never committed, and recovers by truncating it, without another install.
 func TestRule9Conflict(t *testing.T) {
 	lane.Slow(t)
 	five := []raft.ServerID{"n1", "n2", "n3", "n4", "n5"}
-	inCrew(t, five, func(t *testing.T, c *crew) {
+	inReplicaSet(t, five, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Group, "orders")
 		to := c.followers()[0]
@@ -298,7 +298,7 @@ func TestRule9Conflict(t *testing.T) {
 		}
 		c.heal()
 		h, _ := to.Log.Head()
-		for !h.Installed { // leader and settle would write entries behind X
+		for !h.Installed { // leader and settle would write entries after X
 			time.Sleep(10 * time.Millisecond)
 			h, _ = to.Log.Head()
 		}
@@ -313,7 +313,7 @@ func TestRule9Conflict(t *testing.T) {
 		if first, last := bounds(t, to.Group.Store()); first != h.Point.Index+1 || last != first {
 			t.Fatalf("log %d to %d: the test proves nothing", first, last)
 		}
-		time.Sleep(time.Minute) // the others elect one, who writes X+1
+		time.Sleep(time.Minute) // the others elect a leader, which writes X+1
 		before := c.installs()
 		c.heal()
 		time.Sleep(10 * time.Second)

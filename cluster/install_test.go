@@ -20,7 +20,7 @@ import (
 
 // leaveBehind has the leader drop the log that a node needs: two segments, each with more entries than the window. It
 // returns the partition's next offset.
-func (c *crew) leaveBehind(t *testing.T, p topic.PartitionID, from int, nodes ...*member) int {
+func (c *replicaSet) leaveBehind(t *testing.T, p topic.PartitionID, from int, nodes ...*member) int {
 	t.Helper()
 	for range 2 {
 		n := c.leader()
@@ -35,7 +35,7 @@ func (c *crew) leaveBehind(t *testing.T, p topic.PartitionID, from int, nodes ..
 // TestInstallEmpty: a node without anything gets the segments, then the log.
 func TestInstallEmpty(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		empty := c.followers()[0].id
 		c.stop(empty)
 		if err := os.RemoveAll(c.dir(empty)); err != nil {
@@ -61,8 +61,10 @@ func TestInstallEmpty(t *testing.T) {
 	})
 }
 
-// everybody are the nodes of a crew of three.
-func (c *crew) everybody() []*member { return []*member{c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]} }
+// allNodes lists all three nodes.
+func (c *replicaSet) allNodes() []*member {
+	return []*member{c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]}
+}
 
 // big fills a topic with records of 64 KiB.
 func (m *member) big(t *testing.T, p topic.PartitionID, from, to int) {
@@ -75,9 +77,9 @@ func (m *member) big(t *testing.T, p topic.PartitionID, from, to int) {
 	}
 }
 
-// away cuts a follower off and has the others seal so many segments of 2 MiB that it needs. It returns what the
-// segments take on the leader's disk.
-func (c *crew) away(t *testing.T, p topic.PartitionID, id raft.ServerID, from, segments int) (disk int64) {
+// away disconnects a follower while the others seal a number of segments of 2 MiB. It returns their size on the
+// leader's disk.
+func (c *replicaSet) away(t *testing.T, p topic.PartitionID, id raft.ServerID, from, segments int) (disk int64) {
 	t.Helper()
 	c.cutOff(id)
 	for i := range segments {
@@ -97,7 +99,7 @@ func (c *crew) away(t *testing.T, p topic.PartitionID, id raft.ServerID, from, s
 // TestInstallSome: a node that has some of the segments fetches the others only. What raft streams is small.
 func TestInstallSome(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.big(t, p, 0, 64)
@@ -121,17 +123,17 @@ func TestInstallSome(t *testing.T) {
 		if size := c.streamed(); size == 0 || size > 4096 {
 			t.Errorf("raft streamed %d bytes for one snapshot", size)
 		}
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// cutter is a link that ends after so many bytes.
-type cutter struct {
+// limitedConn is a link that ends after the given number of bytes.
+type limitedConn struct {
 	net.Conn
 	left *atomic.Int64
 }
 
-func (c *cutter) Read(b []byte) (int, error) {
+func (c *limitedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err == nil && c.left.Add(-int64(n)) < 0 {
 		c.Conn.Close()
@@ -140,11 +142,11 @@ func (c *cutter) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestInstallInterrupted: links end again and again, and the node restarts in the middle; what was fetched is not
-// fetched again.
+// TestInstallInterrupted: links end repeatedly, and the node restarts in the middle; what was fetched is not fetched
+// again.
 func TestInstallInterrupted(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		to := c.followers()[0]
 		c.settle(to)
@@ -158,7 +160,7 @@ func TestInstallInterrupted(t *testing.T) {
 			if from == leader && links.Add(1) <= allowed.Load() {
 				left.Store(piece)
 			}
-			return &cutter{conn, left}
+			return &limitedConn{conn, left}
 		})
 		c.heal()
 		for links.Load() <= allowed.Load() {
@@ -173,25 +175,25 @@ func TestInstallInterrupted(t *testing.T) {
 		if h, _ := to.Log.Head(); !h.Installed || h.Number != 3 {
 			t.Errorf("head %+v", h)
 		}
-		// Each link that ends costs at most a part of 512 KiB on its way, and the file SEALED.
+		// Each link that ends costs at most a part of 512 KiB in transit, and the file SEALED.
 		if most := lacked + links.Load()*(600<<10); got > most || links.Load() < 5 || at < 2<<20 || at >= lacked {
 			t.Errorf("%d bytes were fetched over %d links, %d before the restart; it lacked %d", got, links.Load(), at,
 				lacked)
 		}
 		c.leader().big(t, p, 96, 100)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// spoiler flips a bit in the n-th large read.
-type spoiler struct {
+// corruptingConn flips a bit in the n-th large read.
+type corruptingConn struct {
 	net.Conn
 	reads *atomic.Int64
 	every int64
 }
 
-func (c *spoiler) Read(b []byte) (int, error) {
+func (c *corruptingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 64<<10 && c.reads.Add(1)%c.every == 0 {
 		b[n/2] ^= 1
@@ -202,27 +204,27 @@ func (c *spoiler) Read(b []byte) (int, error) {
 // TestInstallDamagedOnTheWay: pieces arrive damaged; each is refused and asked for again.
 func TestInstallDamagedOnTheWay(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		lacked := c.away(t, p, to.id, 0, 2)
 		reads := new(atomic.Int64)
-		c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &spoiler{conn, reads, 3} })
+		c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &corruptingConn{conn, reads, 3} })
 		c.heal()
 		c.settle(to)
 		if got := c.segments.fetched(to.id); got < lacked+(512<<10) || reads.Load() < 3 {
 			t.Errorf("%d bytes for %d, %d large reads: nothing was fetched again", got, lacked, reads.Load())
 		}
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
 // TestInstallDamagedSource: the leader's own segment is damaged; the read-back finds it, and another member gives it.
 func TestInstallDamagedSource(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		to := c.followers()[0]
 		c.settle(to)
@@ -243,15 +245,15 @@ func TestInstallDamagedSource(t *testing.T) {
 			}
 		}
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// TestInstallUnderLoad: records are published, segments cut and leaders changed all the time while a node is filled
-// again and again.
+// TestInstallUnderLoad: records are published, segments rotated and leaders changed all the time while a node gets
+// repeated installs.
 func TestInstallUnderLoad(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		next, installed := 0, 0
 		for round := range 3 {
@@ -262,7 +264,7 @@ func TestInstallUnderLoad(t *testing.T) {
 			slow := new(atomic.Int64)
 			c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn {
 				slow.Store(2 << 20)
-				return &cutter{conn, slow}
+				return &limitedConn{conn, slow}
 			})
 			c.heal()
 			for range 3 {
@@ -285,7 +287,7 @@ func TestInstallUnderLoad(t *testing.T) {
 			}
 		}
 		c.seal(c.followers()...)
-		c.sameState(c.everybody()...)
+		c.sameState(c.allNodes()...)
 		if end := c.leader().Log.NextOffset(p); end != topic.Offset(next) || installed != 3 {
 			t.Errorf("%d records, want %d; %d rounds", end, next, installed)
 		}
@@ -293,7 +295,7 @@ func TestInstallUnderLoad(t *testing.T) {
 }
 
 // sameState compares the states of members and all that is in their segments, which may be merged in other ways.
-func (c *crew) sameState(nodes ...*member) {
+func (c *replicaSet) sameState(nodes ...*member) {
 	c.t.Helper()
 	c.settle(nodes...)
 	for _, m := range nodes[1:] {
@@ -319,7 +321,7 @@ func contentsOf(log *storage.Log) (sum storage.Contents) {
 // TestInstallMerged: the node has merged what the leader has not; it keeps its own.
 func TestInstallMerged(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		to := c.followers()[0]
 		hold := c.leader().Log.Pin()
@@ -343,6 +345,6 @@ func TestInstallMerged(t *testing.T) {
 		}
 		hold.Release()
 		c.seal(c.followers()...)
-		c.sameState(c.everybody()...)
+		c.sameState(c.allNodes()...)
 	})
 }

@@ -41,8 +41,8 @@ func tail(t *testing.T, dir string) (name string, data []byte) {
 	return files[0], data
 }
 
-// TestD03TailIsMissed: raft-wal takes damage in its newest file for a torn write and drops what is behind it, be it the
-// newest entry or all but the first. The log must say so, and must leave the file as it is.
+// TestD03TailIsMissed: raft-wal takes damage in its newest file for a torn write and drops the entries after it,
+// whether the newest entry or all but the first. The log must say so, and must leave the file as it is.
 func TestD03TailIsMissed(t *testing.T) {
 	lane.Slow(t)
 	for name, damage := range map[string]func(t *testing.T, dir string){
@@ -85,7 +85,7 @@ func TestD03TailIsMissed(t *testing.T) {
 	}
 }
 
-// TestMarkFollows: a tail that raft cuts is not missed.
+// TestMarkFollows: a tail that raft truncates does not count as lost.
 func TestMarkFollows(t *testing.T) {
 	dir := tenAppends(t)
 	s := openStore(t, dir, nil)

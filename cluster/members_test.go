@@ -20,8 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// joiner are the options of a node that joins a cluster: it knows one member.
-func (f *fleet) joiner(id, knows string) func(*cluster.PeerOptions) {
+// joiner returns the options of a node that joins a cluster: it knows one member.
+func (f *testCluster) joiner(id, knows string) func(*cluster.PeerOptions) {
 	return func(p *cluster.PeerOptions) {
 		p.BootstrapExpect = 0
 		p.Join = []cluster.Node{{ID: knows, Address: f.address(knows)}, {ID: id, Address: f.address(id)}}
@@ -35,7 +35,7 @@ func (m *member) change(t *testing.T, c protocol.MemberChange) error {
 	return err
 }
 
-func (f *fleet) join(through *member, id string) {
+func (f *testCluster) join(through *member, id string) {
 	f.t.Helper()
 	if err := through.change(f.t, protocol.MemberChange{Action: protocol.ActionJoin, Node: id,
 		Address: f.address(id)}); err != nil {
@@ -43,15 +43,15 @@ func (f *fleet) join(through *member, id string) {
 	}
 }
 
-func (f *fleet) remove(through *member, id string) {
+func (f *testCluster) remove(through *member, id string) {
 	f.t.Helper()
 	if err := through.change(f.t, protocol.MemberChange{Action: protocol.ActionRemove, Node: id}); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-// adopt makes a node one that the fleet's helpers know.
-func (f *fleet) adopt(id string) { f.ids = append(f.ids, id) }
+// adopt registers a node with the test helpers.
+func (f *testCluster) adopt(id string) { f.ids = append(f.ids, id) }
 
 func codeOfChange(err error) protocol.Code {
 	refused, ok := errors.AsType[*cluster.ChangeError](err)
@@ -84,7 +84,7 @@ func eventually(t *testing.T, what string, is func() bool) {
 }
 
 // follower is a node that does not lead.
-func (f *fleet) follower(leader *member) *member {
+func (f *testCluster) follower(leader *member) *member {
 	for _, id := range f.running() {
 		if f.nodes[id] != leader {
 			return f.nodes[id]
@@ -94,11 +94,11 @@ func (f *fleet) follower(leader *member) *member {
 	return nil
 }
 
-// TestMembersJoin: a node that nobody has let in gets nothing. Once one member was asked to let it in, by way of any,
-// it gets the log, then a vote, and goes on when the leader dies. Asking twice is as good as once.
+// TestMembersJoin: a node gets nothing until it is added, through any member. Then it gets the log and later a vote,
+// and continues when the leader dies. Adding it twice changes nothing.
 func TestMembersJoin(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		f.adopt("n4")
 		n4 := f.start("n4", f.joiner("n4", string(f.follower(leader).id)))
 		time.Sleep(30 * time.Second)
@@ -120,12 +120,12 @@ func TestMembersJoin(t *testing.T) {
 	})
 }
 
-// TestMembersJoinLate: a node may be let in before it is there. As long as it is away it has no vote, so that no
-// majority needs it.
+// TestMembersJoinLate: a node may be added before it runs. As long as it is away it has no vote, so that no majority
+// needs it.
 func TestMembersJoinLate(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		f.join(leader, "n4")
 		time.Sleep(time.Minute)
 		if leader.voter("n4") {
@@ -141,11 +141,11 @@ func TestMembersJoinLate(t *testing.T) {
 	})
 }
 
-// TestMembersJoinByInstall: what the log does not hold any more comes as segments.
+// TestMembersJoinByInstall: records that are no longer in the raft log arrive as segments.
 func TestMembersJoinByInstall(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		for number := range uint64(2) {
 			leader.pad(t, cluster.LogWindow+100)
 			for _, m := range f.nodes {
@@ -176,10 +176,10 @@ func TestMembersJoinByInstall(t *testing.T) {
 	})
 }
 
-// TestMembersRefused: what cannot be is refused, and changes nothing.
+// TestMembersRefused: invalid changes are refused and have no effect.
 func TestMembersRefused(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, _ := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, _ := f.startWithRecords()
 		f.join(leader, "n4")
 		eventually(t, "n4 is known", func() bool {
 			return len(leader.Group.Raft().GetConfiguration().Configuration().Servers) == 4
@@ -220,23 +220,23 @@ func TestMembersRefused(t *testing.T) {
 		if len(after) != len(before) {
 			t.Errorf("members were %+v, are %+v", before, after)
 		}
-		f.remove(leader, "n4") // again is as good as once
+		f.remove(leader, "n4") // a repeat changes nothing
 	})
 }
 
-// TestMembersStale: a request that was judged by an older policy than the leader's is not done.
+// TestMembersStale: a request that was authorized under an older policy than the leader's is refused.
 func TestMembersStale(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, _ := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, _ := f.startWithRecords()
 		if r, _, err := leader.Group.ProposeAndWait(t.Context(),
 			state.AppendSetPolicy(nil, &state.SetPolicy{Document: []byte("x"), By: "test"})); err != nil ||
 			!r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		for _, m := range []*member{leader, f.follower(leader)} {
-			if err := m.change(t, protocol.MemberChange{Action: protocol.ActionRemove, Node: "n3"}); became(
+			if err := m.change(t, protocol.MemberChange{Action: protocol.ActionRemove, Node: "n3"}); resultText(
 				err) != "rejected: stale" {
-				t.Errorf("%s: %s", m.id, became(err))
+				t.Errorf("%s: %s", m.id, resultText(err))
 			}
 		}
 	})
@@ -244,8 +244,8 @@ func TestMembersStale(t *testing.T) {
 
 // TestMembersTransfer: the node that is named leads; without a name another one does.
 func TestMembersTransfer(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		at := 20
 		for i, to := range []string{"n1", "n2", "n3", "n3", "", ""} {
 			if err := f.nodes[f.ids[i%3]].change(t, protocol.MemberChange{Action: protocol.ActionTransfer,
@@ -264,11 +264,12 @@ func TestMembersTransfer(t *testing.T) {
 	})
 }
 
-// TestMembersMoved: a member that runs at another address, with its disk, is found there once that was told.
+// TestMembersMoved: a member that runs at another address, with its disk, is found there once the new address is
+// announced.
 func TestMembersMoved(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		moved := string(f.follower(leader).id)
 		f.stop(moved)
 		f.at = map[string]string{moved: "elsewhere:7421"}
@@ -294,13 +295,13 @@ func (m *member) gone(t *testing.T) {
 	}
 }
 
-// TestR07Removed: a node that is removed, follower or leader, knows and ends; on its folder nothing starts. The others
-// go on, in the term that they were in, or the next if the leader went.
+// TestR07Removed: a removed follower or leader notices it and stops, and no node starts on its folder. The others
+// continue in the same term, or in the next one if the leader was removed.
 func TestR07Removed(t *testing.T) {
 	for _, who := range []string{"follower", "leader"} {
 		t.Run(who, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
-				leader, p := f.begun()
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
+				leader, p := f.startWithRecords()
 				gone := leader
 				if who == "follower" {
 					gone = f.follower(leader)
@@ -331,8 +332,8 @@ func TestR07Removed(t *testing.T) {
 // TestR07RemovedWhileDown: a node that was away when it was removed, and comes back with its old disk, is refused in
 // TLS, and disturbs nobody, not even when it asks for votes.
 func TestR07RemovedWhileDown(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		gone := string(f.follower(leader).id)
 		f.stop(gone)
 		f.remove(leader, gone)
@@ -359,11 +360,11 @@ func TestR07RemovedWhileDown(t *testing.T) {
 	})
 }
 
-// TestR07RemovedUnheard: a node that knows its tombstone and never gets the configuration without it learns from the
-// others that it is needed no more: they refuse it.
+// TestR07RemovedUnheard: a node has its tombstone but never gets the new configuration. It learns of its removal when
+// the others refuse it.
 func TestR07RemovedUnheard(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		gone := f.follower(leader)
 		hold := leader.Group.HoldChanges()
 		if r, _, err := leader.Group.ProposeAndWait(t.Context(),
@@ -385,12 +386,12 @@ func TestR07RemovedUnheard(t *testing.T) {
 	})
 }
 
-// TestMembersRemoveStops: what would stop the cluster is refused. Forced, it stops, and goes on, with nothing lost,
-// when the one that was away is back.
+// TestMembersRemoveStops: a removal that would stop the cluster is refused. If it is forced, the cluster stops until
+// the absent node returns, and loses nothing.
 func TestMembersRemoveStops(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		away := string(f.follower(leader).id)
 		f.stop(away)
 		here := f.follower(leader)
@@ -422,12 +423,12 @@ func TestMembersRemoveStops(t *testing.T) {
 }
 
 // TestMembersRemoveHalf: the leader dies after the tombstone was written and before raft's configuration has changed.
-// The next one goes on where it ended.
+// The next one continues where it ended.
 func TestMembersRemoveHalf(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.ids = []string{"n1", "n2", "n3", "n4", "n5"}
-		leader, p := f.begun()
+		leader, p := f.startWithRecords()
 		gone := f.follower(leader)
 		hold := leader.Group.HoldChanges()
 		if r, _, err := leader.Group.ProposeAndWait(t.Context(),
@@ -451,8 +452,8 @@ func TestMembersRemoveHalf(t *testing.T) {
 // TestMembersLostDisk: a node that lost its disk is removed, and comes back under a new id.
 func TestMembersLostDisk(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		lost := string(f.follower(leader).id)
 		f.stop(lost)
 		if err := os.RemoveAll(f.dir(lost)); err != nil {
@@ -475,8 +476,8 @@ func TestMembersLostDisk(t *testing.T) {
 // names one of the new ones.
 func TestMembersReplaced(t *testing.T) {
 	lane.Need(t, 2, "R-04")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		away := f.follower(leader)
 		f.stop(string(away.id))
 		old := f.running()
@@ -502,11 +503,11 @@ func TestMembersReplaced(t *testing.T) {
 	})
 }
 
-// TestMembersStatus: any node tells of all of them; one that does not answer is not waited for, and a minority shows
+// TestMembersStatus: any node reports all members; one that does not answer is not waited for, and a minority shows
 // what it knows.
 func TestMembersStatus(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		f.join(leader, "n4")
 		f.join(leader, "n5")
 		eventually(t, "two more are known",
@@ -562,7 +563,7 @@ func TestMembersStatus(t *testing.T) {
 	})
 }
 
-// TestMembersAlone: a node that is alone shows itself, and nothing can join it.
+// TestMembersAlone: a single node lists itself, and nothing can join it.
 func TestMembersAlone(t *testing.T) {
 	dir := t.TempDir()
 	log, err := storage.Open(storage.Options{Dir: dir + "/storage"})

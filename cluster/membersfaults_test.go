@@ -20,11 +20,11 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// shuffle is a fleet whose members change while nodes die, come back and are cut off.
-type shuffle struct {
-	*fleet
+// memberChurn is a testCluster whose members change while nodes die, come back and are cut off.
+type memberChurn struct {
+	*testCluster
 	random  *rand.Rand
-	live    atomic.Pointer[[]*member] // what clients may use
+	live    atomic.Pointer[[]*member] // the nodes that clients may use
 	changes sync.WaitGroup            // under way
 	did     map[string]int
 }
@@ -37,7 +37,7 @@ func TestR04Members(t *testing.T) {
 	for seed := range lane.Pick(0, 2, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := &shuffle{fleet: newFleet(t, threeIDs...), random: rand.New(rand.NewPCG(uint64(seed), 4)),
+				s := &memberChurn{testCluster: newTestCluster(t, threeIDs...), random: rand.New(rand.NewPCG(uint64(seed), 4)),
 					did: map[string]int{}}
 				s.run(uint64(seed))
 			})
@@ -45,17 +45,17 @@ func TestR04Members(t *testing.T) {
 	}
 }
 
-func (s *shuffle) run(seed uint64) {
+func (s *memberChurn) run(seed uint64) {
 	const count = 400
 	s.startAll()
 	part := createTopic(s.t, s.ready(s.ids...).Group, "orders")
 	s.settle()
-	s.tidy()
-	var authors []*author
+	s.stopRemoved()
+	var testProducers []*testProducer
 	var work sync.WaitGroup
 	for i := range 3 {
-		a := &author{s.t, s.submitter(i), byte(i + 1), part, map[string]int{}}
-		authors = append(authors, a)
+		a := &testProducer{s.t, s.submitter(i), byte(i + 1), part, map[string]int{}}
+		testProducers = append(testProducers, a)
 		work.Go(func() { a.write(count, rand.New(rand.NewPCG(seed, uint64(i)))) })
 	}
 	written := make(chan struct{})
@@ -69,7 +69,7 @@ func (s *shuffle) run(seed uint64) {
 			over = true
 		case <-time.After(time.Duration(100+s.random.IntN(1500)) * time.Millisecond):
 			s.step()
-			s.tidy()
+			s.stopRemoved()
 		}
 	}
 	s.changes.Wait()
@@ -77,13 +77,13 @@ func (s *shuffle) run(seed uint64) {
 	s.t.Logf("seed %d: %v; members %v", seed, s.did, s.ids)
 	s.same()
 	for _, id := range s.ids {
-		s.nodes[id].holdsOf(s.t, part, authors, count)
+		s.nodes[id].checkProduced(s.t, part, testProducers, count)
 	}
 }
 
 // submitter is one client: it stays with a node for as long as that runs, and goes to another one with nothing in
 // flight.
-func (s *shuffle) submitter(number int) func(propose.AuthVersion, []byte, propose.Done) {
+func (s *memberChurn) submitter(number int) func(propose.AuthVersion, []byte, propose.Done) {
 	var at *member
 	var inFlight atomic.Int64
 	return func(j propose.AuthVersion, cmd []byte, done propose.Done) {
@@ -98,8 +98,8 @@ func (s *shuffle) submitter(number int) func(propose.AuthVersion, []byte, propos
 	}
 }
 
-// publishes tells clients which nodes run, but for one that is about to end.
-func (s *shuffle) publishes(but string) {
+// publishes tells clients which nodes run, except one that is about to end.
+func (s *memberChurn) publishes(but string) {
 	var list []*member
 	for _, id := range s.running() {
 		if id != but {
@@ -109,8 +109,8 @@ func (s *shuffle) publishes(but string) {
 	s.live.Store(&list)
 }
 
-// tidy ends the nodes that know that they were removed.
-func (s *shuffle) tidy() {
+// stopRemoved stops the nodes that know that they were removed.
+func (s *memberChurn) stopRemoved() {
 	for _, id := range s.running() {
 		select {
 		case <-s.nodes[id].Group.Removed():
@@ -122,17 +122,17 @@ func (s *shuffle) tidy() {
 	s.publishes("")
 }
 
-func (s *shuffle) end(id string) {
+func (s *memberChurn) end(id string) {
 	s.publishes(id)
 	s.kill(id)
 }
 
-func (s *shuffle) drop(id string) {
+func (s *memberChurn) drop(id string) {
 	s.ids = slices.DeleteFunc(slices.Clone(s.ids), func(i string) bool { return i == id })
 }
 
-// again starts a node that was ended, unless it has learned meanwhile that it was removed.
-func (s *shuffle) again(id string) {
+// again starts a node that was stopped, unless it has learned meanwhile that it was removed.
+func (s *memberChurn) again(id string) {
 	_, err := s.open(id, s.joiner(id, s.running()[0]))
 	switch {
 	case errors.Is(err, datadir.ErrRemoved):
@@ -143,12 +143,12 @@ func (s *shuffle) again(id string) {
 	s.publishes("")
 }
 
-func (s *shuffle) any() *member {
+func (s *memberChurn) any() *member {
 	running := s.running()
 	return s.nodes[running[s.random.IntN(len(running))]]
 }
 
-func (s *shuffle) leader() *member {
+func (s *memberChurn) leader() *member {
 	for _, id := range s.running() {
 		if s.nodes[id].Group.Raft().State() == raft.Leader {
 			return s.nodes[id]
@@ -157,15 +157,15 @@ func (s *shuffle) leader() *member {
 	return s.any()
 }
 
-// ask begins a change by way of any node; what becomes of it does not matter.
-func (s *shuffle) ask(what string, c protocol.MemberChange) {
+// ask starts a change through any node, and ignores the result.
+func (s *memberChurn) ask(what string, c protocol.MemberChange) {
 	s.did[what]++
 	through := s.any()
 	s.changes.Go(func() { _ = through.change(s.t, c) })
 }
 
 // step does one thing, or one in the middle of another.
-func (s *shuffle) step() {
+func (s *memberChurn) step() {
 	switch s.random.IntN(6) {
 	case 0:
 		s.add()
@@ -192,8 +192,8 @@ func (s *shuffle) step() {
 	}
 }
 
-// add starts a node that was never there, before or after it is let in.
-func (s *shuffle) add() {
+// add starts a new node, before or after it is added to the cluster.
+func (s *memberChurn) add() {
 	if len(s.ids) >= 5 {
 		return
 	}
@@ -205,14 +205,14 @@ func (s *shuffle) add() {
 	s.start(id, s.joiner(id, knows))
 }
 
-func (s *shuffle) takeAway() {
+func (s *memberChurn) takeAway() {
 	if len(s.ids) > 3 {
 		s.ask("remove", protocol.MemberChange{Action: protocol.ActionRemove, Node: string(s.any().id)})
 	}
 }
 
-// disturb ends a node or cuts it off for a while.
-func (s *shuffle) disturb(m *member) {
+// disturb stops or disconnects a node for a while.
+func (s *memberChurn) disturb(m *member) {
 	id, wait := string(m.id), time.Duration(s.random.IntN(5000))*time.Millisecond
 	if s.random.IntN(2) == 0 {
 		s.did["cut"]++
@@ -227,11 +227,11 @@ func (s *shuffle) disturb(m *member) {
 	s.again(id)
 }
 
-// finish waits until the leader has nothing more to change, and ends who was removed without learning it.
-func (s *shuffle) finish() {
+// finish waits until the leader has nothing more to change, and stops the nodes that were removed without learning it.
+func (s *memberChurn) finish() {
 	s.t.Helper()
 	eventually(s.t, "raft's configuration is what the state says, and all vote", func() bool {
-		s.tidy()
+		s.stopRemoved()
 		l := s.leader()
 		wanted := 0
 		for _, m := range l.Group.View().Members() {

@@ -45,11 +45,11 @@ func (m *member) highestKind(t *testing.T) (highest uint64) {
 	return highest
 }
 
-// TestU04MixedCluster: while one node of three runs a program of before, no command that it does not know reaches its
-// log, whoever asks for it and through whatever node; everything else goes on. Once it is upgraded it gets them. When
-// it goes back they stop again.
+// TestU04MixedCluster: while one node of three runs an older version, no command that it does not know reaches its log,
+// whoever asks for it and through whatever node; everything else continues. Once it is upgraded it gets them. After a
+// downgrade they stop again.
 func TestU04MixedCluster(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		before := func(p *cluster.PeerOptions) { p.SetCommands(state.FirstCommands) }
 		f.start("n1")
 		f.start("n2")
@@ -99,7 +99,7 @@ func TestU04MixedCluster(t *testing.T) {
 		n = f.ready(f.ids...)
 		f.secrets()
 		f.same()
-		// a recovery is nothing that is proposed
+		// a recovery is never proposed
 		if highest := f.nodes["n3"].highestKind(t); highest != state.CommandSetTicketKey {
 			t.Errorf("after the upgrade the log has kinds up to %d", highest)
 		}
@@ -115,7 +115,7 @@ func TestU04MixedCluster(t *testing.T) {
 // TestUnheard: in the first moments of a cluster the leader does not know what the others can apply. It says so, and
 // not that they are too old.
 func TestUnheard(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, id := range f.ids {
 			f.start(id)
 		}

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// scenario is a sort of fault. round does it once, for a while, and mends it.
+// scenario is a kind of fault. round injects it once, for a while, and then ends it.
 type scenario struct {
 	name  string
-	round func(s *tale)
+	round func(s *historyRun)
 }
 
 var scenarios = []scenario{
-	{"leader alone", func(s *tale) {
+	{"leader alone", func(s *historyRun) {
 		s.alone(s.leading(), true)
 		s.sleep(500, 12_000)
 		s.alone(s.cut, false)
 	}},
-	{"bridge", func(s *tale) {
+	{"bridge", func(s *historyRun) {
 		a, b := s.two()
 		s.hold(a, b, true)
 		s.hold(b, a, true)
@@ -26,13 +26,13 @@ var scenarios = []scenario{
 		s.hold(a, b, false)
 		s.hold(b, a, false)
 	}},
-	{"asymmetric", func(s *tale) {
+	{"asymmetric", func(s *historyRun) {
 		leader, speaks := s.leading(), s.random.IntN(2) == 0
 		s.oneWay(leader, speaks, true)
 		s.sleep(500, 8000)
 		s.oneWay(leader, speaks, false)
 	}},
-	{"ring", func(s *tale) {
+	{"ring", func(s *historyRun) {
 		ids := s.shuffled()
 		for i, id := range ids {
 			s.hold(id, ids[(i+1)%3], true)
@@ -42,7 +42,7 @@ var scenarios = []scenario{
 			s.hold(id, ids[(i+1)%3], false)
 		}
 	}},
-	{"follower alone", func(s *tale) {
+	{"follower alone", func(s *historyRun) {
 		leader, victim := s.leading(), s.shuffled()[0]
 		for victim == leader {
 			victim = s.shuffled()[0]
@@ -51,7 +51,7 @@ var scenarios = []scenario{
 		s.sleep(500, 12_000)
 		s.alone(victim, false)
 	}},
-	{"all apart", func(s *tale) {
+	{"all apart", func(s *historyRun) {
 		for _, id := range s.IDs {
 			s.oneWay(id, true, true)
 		}
@@ -61,7 +61,7 @@ var scenarios = []scenario{
 			s.alone(id, false)
 		}
 	}},
-	{"one way to a follower", func(s *tale) {
+	{"one way to a follower", func(s *historyRun) {
 		leader, other := s.leading(), s.shuffled()[0]
 		for other == leader {
 			other = s.shuffled()[0]
@@ -70,14 +70,14 @@ var scenarios = []scenario{
 		s.sleep(500, 8000)
 		s.hold(leader, other, false)
 	}},
-	{"majority moves", func(s *tale) {
-		for _, id := range s.shuffled() { // who led last is cut off together with what it has not passed on
+	{"majority moves", func(s *historyRun) {
+		for _, id := range s.shuffled() { // the last leader is isolated with its unreplicated entries
 			s.alone(id, true)
 			s.sleep(500, 5000)
 			s.alone(id, false)
 		}
 	}},
-	{"leader after leader", func(s *tale) {
+	{"leader after leader", func(s *historyRun) {
 		for range 3 {
 			leader := s.leading()
 			s.alone(leader, true)
@@ -85,7 +85,7 @@ var scenarios = []scenario{
 			s.alone(leader, false)
 		}
 	}},
-	{"flapping", func(s *tale) {
+	{"flapping", func(s *historyRun) {
 		victim := s.leading()
 		for range 10 + s.random.IntN(30) {
 			s.alone(victim, true)
@@ -94,27 +94,27 @@ var scenarios = []scenario{
 			time.Sleep(100 * time.Millisecond)
 		}
 	}},
-	{"restart", func(s *tale) {
+	{"restart", func(s *historyRun) {
 		victim := s.shuffled()[0]
 		s.Kill(victim)
 		s.sleep(1, 4000)
 		s.Start(victim)
 	}},
-	{"crash", func(s *tale) {
+	{"crash", func(s *historyRun) {
 		victim := s.leading()
-		s.alone(victim, true) // it can hand nothing over
+		s.alone(victim, true) // so it cannot transfer leadership
 		s.Kill(victim)
 		s.alone(victim, false)
 		s.sleep(1, 4000)
 		s.Start(victim)
 	}},
-	{"transfer", func(s *tale) {
+	{"transfer", func(s *historyRun) {
 		for range 1 + s.random.IntN(8) {
 			s.Nodes[s.leading()].Group.Raft().LeadershipTransfer()
 			s.sleep(1, 1500)
 		}
 	}},
-	{"links", func(s *tale) {
+	{"links", func(s *historyRun) {
 		for range 1 + s.random.IntN(4) {
 			links := s.Nodes[s.shuffled()[0]].Group.Links()
 			links.Suspend(errors.New("the test stops them"))
@@ -125,8 +125,8 @@ var scenarios = []scenario{
 	}},
 }
 
-// leading is who leads, or any node while nobody does.
-func (s *tale) leading() string {
+// leading returns the leader, or any node if there is none.
+func (s *historyRun) leading() string {
 	for _, id := range s.IDs {
 		if n := s.Nodes[id]; n != nil {
 			if _, self := n.Group.Leader(); self {
@@ -139,19 +139,19 @@ func (s *tale) leading() string {
 	return s.cut
 }
 
-func (s *tale) shuffled() []string {
+func (s *historyRun) shuffled() []string {
 	ids := slices.Clone(s.IDs)
 	s.random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
 	return ids
 }
 
-func (s *tale) two() (string, string) {
+func (s *historyRun) two() (string, string) {
 	ids := s.shuffled()
 	return ids[0], ids[1]
 }
 
-// hold cuts the way from one node to another, or opens it.
-func (s *tale) hold(from, to string, cut bool) {
+// hold blocks or unblocks traffic from one node to another.
+func (s *historyRun) hold(from, to string, cut bool) {
 	if cut {
 		s.Peers.Hold(from, to)
 	} else {
@@ -159,8 +159,8 @@ func (s *tale) hold(from, to string, cut bool) {
 	}
 }
 
-// oneWay cuts the ways from a node to all others, or those to it.
-func (s *tale) oneWay(id string, from, cut bool) {
+// oneWay blocks all traffic from a node, or all traffic to it.
+func (s *historyRun) oneWay(id string, from, cut bool) {
 	for _, other := range s.IDs {
 		switch {
 		case other == id:
@@ -173,7 +173,7 @@ func (s *tale) oneWay(id string, from, cut bool) {
 }
 
 // alone cuts a node off from all others.
-func (s *tale) alone(id string, cut bool) {
+func (s *historyRun) alone(id string, cut bool) {
 	s.oneWay(id, true, cut)
 	s.oneWay(id, false, cut)
 }

@@ -48,24 +48,23 @@ type PeerOptions struct {
 	Software string       // version of the program, told to others
 	Client   string       // HOST:PORT by which clients reach this node, told to others
 
-	// Join names nodes, this one among them. A node without a log lets them in, and whom they name as members, and
-	// nobody else. The Expect nodes that begin a cluster must all name the same ones, and no others; 0 = this node
-	// begins none, it waits to be added. Once the node has a log the list only says whom it may ask who belongs to the
-	// cluster.
+	// Join lists nodes, including this one. A node without a log accepts only these nodes and the members that they
+	// name. The Expect nodes that begin a cluster must all list exactly the same nodes; 0 = this node waits to be added
+	// to a cluster. Once the node has a log, it uses the list only to ask for the members.
 	Join            []Node
 	BootstrapExpect int
 
-	// Election is for how long a follower hears nothing of the leader before it asks to be elected; half of it if the
-	// leader has closed its links. The same on every node, from ElectionMin to ElectionMax (ElectionDefault).
+	// Election is how long the leader may be silent before a follower starts an election; half of it if the leader has
+	// closed its links. The same on every node, from ElectionMin to ElectionMax (ElectionDefault).
 	Election time.Duration
 
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
 
-	Audit *slog.Logger // who came and left: package audit
+	Audit *slog.Logger // logs connections (package audit)
 
 	// the highest kind of command that this node says it can apply (state.LatestCommand); tests change it
 	commands uint64
-	logs     func(raft.LogStore) raft.LogStore // of tests: what stands before the raft log
+	logs     func(raft.LogStore) raft.LogStore // for tests: wraps the raft log
 }
 
 // Bounds of Peers.Election. A leader sends a heartbeat every tenth to fifth of it, and one that has heard nobody for
@@ -257,7 +256,7 @@ func (g *Replica) runNetwork(ctx context.Context) {
 }
 
 // nodeStart returns what this node tells others of its start: the last entry of its log, or the end of the newest
-// sealed segment if there is none behind it.
+// sealed segment if there is none after it.
 func nodeStart(dir *datadir.Dir, log *raftlog.Log, segments *storage.Log) (s protocol.NodeStart, err error) {
 	h, _ := segments.Head()
 	s = protocol.NodeStart{Number: dir.Starts(), Run: rand.Text(), Term: h.Point.Term, Last: h.Point.Index}

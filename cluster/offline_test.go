@@ -14,8 +14,9 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// look verifies a stopped node's folder as the command line does, and returns everything that is wrong with it.
-func look(t testing.TB, dir string) (faults []string, r recovery.DataDirReport) {
+// verifyStopped verifies a stopped node's folder as the command line does, and returns everything that is wrong with
+// it.
+func verifyStopped(t testing.TB, dir string) (faults []string, r recovery.DataDirReport) {
 	t.Helper()
 	lock, err := datadir.LockReadOnly(dir)
 	if err != nil {
@@ -72,13 +73,13 @@ func contents(t *testing.T, dir string) string {
 	return b.String()
 }
 
-// TestLookChangesNothing: a look at a stopped node finds nothing wrong with a good folder, reads all of its log, and
-// leaves every byte and time as it was; meanwhile nobody can start, and a broker's folder is not looked at.
+// TestLookChangesNothing: verifying an intact folder reads the whole log, finds no fault, and changes no byte or
+// timestamp. No node can start meanwhile, and the folder of a running broker is refused.
 func TestLookChangesNothing(t *testing.T) {
 	lane.Slow(t)
 	dir, _, h := sealedNode(t)
 	before := contents(t, dir)
-	faults, r := look(t, dir)
+	faults, r := verifyStopped(t, dir)
 	if len(faults) > 0 || r.Node != "n1" || r.First != 1 || r.Last < h.Point.Index+5 || r.ExpectedLast != r.Last ||
 		r.Entries != r.Last {
 		t.Errorf("%q, %+v", faults, r)
@@ -150,12 +151,12 @@ func TestLookFinds(t *testing.T) {
 			if err := os.WriteFile(files[0], c.edit(append([]byte(nil), good...)), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if faults, _ := look(t, dir); len(faults) != 1 || !strings.Contains(faults[0], c.want) {
+			if faults, _ := verifyStopped(t, dir); len(faults) != 1 || !strings.Contains(faults[0], c.want) {
 				t.Errorf("%q, want %q", faults, c.want)
 			}
 		})
 	}
-	if faults, _ := look(t, dir); len(faults) > 0 {
+	if faults, _ := verifyStopped(t, dir); len(faults) > 0 {
 		t.Errorf("all is as it was, and still: %q", faults)
 	}
 }

@@ -33,16 +33,16 @@ type Options struct {
 
 	LogFileBytes int // size of one file of the raft log (storage.LogFileBytes of SegmentBytes)
 
-	// A segment is rotated when it has so many bytes (storage.SegmentBytesDefault), or so long after its first entry
-	// (an hour).
+	// A segment is rotated when it has this many bytes (storage.SegmentBytesDefault), or this long after its first
+	// entry (an hour).
 	SegmentBytes int64
 	SegmentAge   time.Duration
 
-	RetainEvery  time.Duration // between two looks at the limits of topics (10 s)
+	RetainEvery  time.Duration // between two checks of the limits of topics (10 s)
 	CompareEvery time.Duration // between two comparisons with what other nodes have sealed (1 h)
 
-	// When a write of the raft log has taken so long, commands are refused instead of queued, and those that wait are
-	// answered (5 s); then the process ends (10 s).
+	// If a write of the raft log takes longer than the first limit (5 s), new commands are refused and waiting ones are
+	// answered. After the second limit (10 s) the process ends.
 	StallReject, StallEnd time.Duration
 
 	WallClock func() time.Time // this node's wall clock (time.Now); tests set it wrong
@@ -59,7 +59,7 @@ type Options struct {
 	// and Lock stays with the caller.
 	Recovering bool
 
-	peers *peers // of tests: raft's transport and the first members
+	peers *peers // for tests: raft's transport and the first members
 }
 
 func (o *Options) setDefaults() error {

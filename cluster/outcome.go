@@ -5,7 +5,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/readindex"
 )
 
-// What proposing returns is declared in package propose. Users of a replica need only this package.
+// The results of proposals are declared in package propose. Users of a replica need only this package.
 type (
 	AuthVersion  = propose.AuthVersion
 	Done         = propose.Done

@@ -35,10 +35,10 @@ func away(t *testing.T, dir, part string) (back func()) {
 }
 
 // TestPartMissing takes each part out of the folder of a node of three: the node names the part and what to do, and
-// does not start, so the other node gets no majority by it. With all parts it goes on, and nothing is lost.
+// does not start, so the other node gets no majority by it. With all parts it continues, and nothing is lost.
 func TestPartMissing(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		_, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		_, p := f.startWithRecords()
 		f.stopAll()
 		for _, parts := range [][]string{{"raft"}, {"storage"}, {"raft", "storage"}, {"seal.key"}, {"node.json"},
 			{"raft", "node.json"}} {
@@ -68,7 +68,7 @@ func TestPartMissing(t *testing.T) {
 	})
 }
 
-// TestPartOlder puts an older copy of one part back: the others vouch for a later one.
+// TestPartOlder puts an older copy of one part back: the others show that it is outdated.
 func TestPartOlder(t *testing.T) {
 	lane.Slow(t)
 	for _, part := range []string{"raft", "storage"} {
@@ -99,8 +99,8 @@ func TestPartOlder(t *testing.T) {
 	}
 }
 
-// TestFirstStartInterrupted is the fault table of a data folder's making: whichever step fails or only seems to, in the
-// first start or in a later one, the next start goes on by itself.
+// TestFirstStartInterrupted is the fault table of creating a data folder: whichever step fails or only seems to, in the
+// first start or in a later one, the next start continues by itself.
 func TestFirstStartInterrupted(t *testing.T) {
 	lane.Slow(t)
 	for _, point := range []string{"node.write", "node.rename", "node.syncdir", "part.write"} {

@@ -24,29 +24,29 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// crew is a group of several real nodes in one process: raft, raft-wal, state machine and storage as they are, only the
-// network is in memory. Use it in a synctest bubble.
-type crew struct {
+// replicaSet is several replicas in one process, with real raft, raft-wal, state machine and storage. Only the network
+// is in memory. Use it in a synctest bubble.
+type replicaSet struct {
 	t     *testing.T
 	root  string
 	ids   []raft.ServerID
 	nodes map[raft.ServerID]*member
-	apart map[raft.ServerID]bool // whom nobody reaches
+	apart map[raft.ServerID]bool // isolated nodes
 
 	transport func(raft.ServerID) raft.Transport // nil = raft's own in memory
 	segments  segmentNet
 	suffrage  map[raft.ServerID]raft.ServerSuffrage
 	fail      func(id raft.ServerID, err error) // of a fail-stop; nil = the test fails
 	change    func(*cluster.Options)            // nil = as they are
-	side      map[raft.ServerID]int             // who is on the same side of a partition; 0 = all are
+	side      map[raft.ServerID]int             // each node's side of a network partition; 0 = no partition
 	guard     uint64                            // of the disks; 0 = the least
 }
 
-// segmentNet are a crew's links for segments.
+// segmentNet has the links for segments of a replicaSet.
 type segmentNet struct {
 	mu   sync.Mutex
 	dial func(ctx context.Context, from raft.ServerID, to raft.Server) (net.Conn, error) // Guarded by mu. nil = pipes.
-	// Guarded by mu. Who can be reached.
+	// Guarded by mu. Reachable nodes.
 	nodes map[raft.ServerID]*cluster.Replica
 	// Guarded by mu. nil = as it is.
 	wrap func(to raft.ServerID, c net.Conn) net.Conn
@@ -115,7 +115,7 @@ func (s *segmentNet) setWrap(wrap func(to raft.ServerID, c net.Conn) net.Conn) {
 	s.wrap = wrap
 }
 
-// member is one node of a crew.
+// member is one node of a replicaSet.
 type member struct {
 	id    raft.ServerID
 	Group *cluster.Replica
@@ -143,17 +143,20 @@ func (l *link) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, args *ra
 	return l.InmemTransport.InstallSnapshot(id, to, args, resp, data)
 }
 
-// newCrew starts nodes that know each other.
-func newCrew(t *testing.T, ids ...raft.ServerID) *crew { return newCrewOver(t, nil, ids...) }
-
-// newCrewOver starts nodes over a network of the test's own.
-func newCrewOver(t *testing.T, transport func(raft.ServerID) raft.Transport, ids ...raft.ServerID) *crew {
-	return newCrewIn(t, t.TempDir(), transport, ids...)
+// newReplicaSet starts nodes that know each other.
+func newReplicaSet(t *testing.T, ids ...raft.ServerID) *replicaSet {
+	return newReplicaSetOver(t, nil, ids...)
 }
 
-// newCrewIn starts nodes in folders of a folder.
-func newCrewIn(t *testing.T, root string, transport func(raft.ServerID) raft.Transport, ids ...raft.ServerID) *crew {
-	c := &crew{t: t, transport: transport, root: root, ids: ids, nodes: map[raft.ServerID]*member{},
+// newReplicaSetOver starts nodes over a network of the test's own.
+func newReplicaSetOver(t *testing.T, transport func(raft.ServerID) raft.Transport, ids ...raft.ServerID) *replicaSet {
+	return newReplicaSetIn(t, t.TempDir(), transport, ids...)
+}
+
+// newReplicaSetIn starts nodes in folders of a folder.
+func newReplicaSetIn(t *testing.T, root string, transport func(raft.ServerID) raft.Transport,
+	ids ...raft.ServerID) *replicaSet {
+	c := &replicaSet{t: t, transport: transport, root: root, ids: ids, nodes: map[raft.ServerID]*member{},
 		apart: map[raft.ServerID]bool{}}
 	c.segments.nodes, c.segments.read = map[raft.ServerID]*cluster.Replica{}, map[raft.ServerID]int64{}
 	for _, id := range ids {
@@ -168,7 +171,7 @@ func newCrewIn(t *testing.T, root string, transport func(raft.ServerID) raft.Tra
 	return c
 }
 
-func (c *crew) servers() (list []raft.Server) {
+func (c *replicaSet) servers() (list []raft.Server) {
 	for _, id := range c.ids {
 		address := raft.ServerAddress(id)
 		if c.transport != nil {
@@ -179,10 +182,10 @@ func (c *crew) servers() (list []raft.Server) {
 	return list
 }
 
-func (c *crew) dir(id raft.ServerID) string { return filepath.Join(c.root, string(id)) }
+func (c *replicaSet) dir(id raft.ServerID) string { return filepath.Join(c.root, string(id)) }
 
 // start opens a node on its folder. A fail-stop fails the test.
-func (c *crew) start(id raft.ServerID) *member {
+func (c *replicaSet) start(id raft.ServerID) *member {
 	c.t.Helper()
 	m, err := c.open(id)
 	if err != nil {
@@ -191,7 +194,7 @@ func (c *crew) start(id raft.ServerID) *member {
 	return m
 }
 
-func (c *crew) open(id raft.ServerID) (*member, error) {
+func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 	fail := func(err error) {
 		if c.fail != nil {
 			c.fail(id, err)
@@ -247,7 +250,7 @@ func (m *member) run() (stop func() error) {
 }
 
 // stop stops a node cleanly.
-func (c *crew) stop(id raft.ServerID) {
+func (c *replicaSet) stop(id raft.ServerID) {
 	c.t.Helper()
 	m := c.nodes[id]
 	if err := m.stop(); err != nil {
@@ -257,8 +260,8 @@ func (c *crew) stop(id raft.ServerID) {
 	c.wire()
 }
 
-// wire connects who runs and is not apart.
-func (c *crew) wire() {
+// wire connects the running nodes that are not isolated.
+func (c *replicaSet) wire() {
 	c.segments.mu.Lock()
 	clear(c.segments.nodes)
 	for id, m := range c.nodes {
@@ -280,19 +283,19 @@ func (c *crew) wire() {
 }
 
 // cutOff takes a node off the network; heal brings it back.
-func (c *crew) cutOff(id raft.ServerID) {
+func (c *replicaSet) cutOff(id raft.ServerID) {
 	c.apart[id] = true
 	c.wire()
 }
 
-func (c *crew) heal() {
+func (c *replicaSet) heal() {
 	clear(c.apart)
 	c.side = nil
 	c.wire()
 }
 
-// leader waits for the one that the connected nodes follow, and that can write.
-func (c *crew) leader() *member {
+// leader waits for a node that the connected nodes follow, and that can write.
+func (c *replicaSet) leader() *member {
 	c.t.Helper()
 	for range 600 {
 		for _, m := range c.nodes {
@@ -308,7 +311,7 @@ func (c *crew) leader() *member {
 }
 
 // followers are the connected ones that do not lead.
-func (c *crew) followers() (list []*member) {
+func (c *replicaSet) followers() (list []*member) {
 	leader := c.leader()
 	for _, id := range c.ids {
 		if m := c.nodes[id]; m != nil && m != leader && !c.apart[id] {
@@ -318,8 +321,8 @@ func (c *crew) followers() (list []*member) {
 	return list
 }
 
-// settle waits until nodes have applied what the leader has, and everybody rests.
-func (c *crew) settle(nodes ...*member) {
+// settle waits until nodes have applied what the leader has, and all are idle.
+func (c *replicaSet) settle(nodes ...*member) {
 	c.t.Helper()
 	last := c.leader().Group.Raft().LastIndex()
 	for _, m := range nodes {
@@ -333,7 +336,7 @@ func (c *crew) settle(nodes ...*member) {
 	synctest.Wait()
 }
 
-// pad appends so many entries without a command, in few writes.
+// pad appends the given number of entries without a command, in few writes.
 func (m *member) pad(t *testing.T, entries int) {
 	t.Helper()
 	var futures []raft.ApplyFuture
@@ -358,8 +361,8 @@ func (m *member) fill(t *testing.T, p topic.PartitionID, from, to int) {
 	}
 }
 
-// seal cuts the active segment and waits until the nodes have sealed it and dropped their logs behind it.
-func (c *crew) seal(nodes ...*member) storage.Head {
+// seal rotates the active segment and waits until the nodes have sealed it and trimmed their raft logs.
+func (c *replicaSet) seal(nodes ...*member) storage.Head {
 	c.t.Helper()
 	leader := c.leader()
 	number := leader.Group.View().Segment()
@@ -376,7 +379,7 @@ func (c *crew) seal(nodes ...*member) storage.Head {
 }
 
 // installs is how many snapshots anybody tried to send.
-func (c *crew) installs() (sum int64) {
+func (c *replicaSet) installs() (sum int64) {
 	for _, m := range c.nodes {
 		sum += m.link.installs.Load()
 	}
@@ -384,14 +387,14 @@ func (c *crew) installs() (sum int64) {
 }
 
 // streamed is the size of the largest snapshot of those that were sent last.
-func (c *crew) streamed() (most int64) {
+func (c *replicaSet) streamed() (most int64) {
 	for _, m := range c.nodes {
 		most = max(most, m.link.size.Load())
 	}
 	return most
 }
 
-// inCrew runs a test in a bubble.
-func inCrew(t *testing.T, ids []raft.ServerID, test func(t *testing.T, c *crew)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newCrew(t, ids...)) })
+// inReplicaSet runs a test in a bubble.
+func inReplicaSet(t *testing.T, ids []raft.ServerID, test func(t *testing.T, c *replicaSet)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newReplicaSet(t, ids...)) })
 }

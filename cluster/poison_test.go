@@ -19,7 +19,7 @@ func TestPoisonedLog(t *testing.T) {
 		DelayMs: state.DelayMsMax + 1}
 	cmd := state.AppendSettle(nil, &state.Settle{Group: "billing", ID: 1, By: "w", Items: []state.Settlement{retry}})
 	if _, _, err := n.Group.ProposeAndWait(t.Context(), cmd); !errors.Is(err, state.ErrMalformed) ||
-		became(err) != "rejected: malformed" {
+		resultText(err) != "rejected: malformed" {
 		t.Errorf("a command that cannot be applied: %v", err)
 	}
 	answered := make(chan state.Result, 1)

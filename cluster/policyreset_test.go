@@ -14,8 +14,8 @@ import (
 // TestPolicyResetInCluster: a reset on one stopped node reaches all replicas, also if that node has missed changes. If
 // the node could not delete the request, its next start does not undo a later change.
 func TestPolicyResetInCluster(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		id := string(f.follower(leader).id)
 		restart := func(meanwhile, want string) {
 			t.Helper()

@@ -31,8 +31,8 @@ func keep(t *testing.T, dir string) (back func()) {
 	}
 }
 
-// endsOutdated starts a node that must end itself, and not start again.
-func (f *fleet) endsOutdated(id string) {
+// endsOutdated starts a node that must stop by itself, and not start again.
+func (f *testCluster) endsOutdated(id string) {
 	f.t.Helper()
 	failed := make(chan error, 1)
 	f.failed = func(node string, err error) {
@@ -62,14 +62,14 @@ func (f *fleet) endsOutdated(id string) {
 
 // rollBack is a case of TestRolledBack.
 type rollBack struct {
-	// the copy is of a node that runs, so that its next start has a new number; else of before its last start
+	// the node runs during the copy, so its next start has a new number; else the copy is from before its last start
 	running  bool
 	writes   bool // it acknowledged records after the copy
 	restarts bool // it was started again after the copy
 	together bool // all nodes start at once, and have applied nothing yet
 }
 
-// TestRolledBack puts an older copy of a node's folder in its place. The node ends itself; without it everything
+// TestRolledBack puts an older copy of a node's folder in its place. The node stops by itself; without it everything
 // acknowledged is there, and it is replaced under a new id.
 func TestRolledBack(t *testing.T) {
 	lane.Slow(t)
@@ -82,13 +82,13 @@ func TestRolledBack(t *testing.T) {
 		"of before the start, together": {together: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) { c.run(t, f) })
+			inTestCluster(t, func(t *testing.T, f *testCluster) { c.run(t, f) })
 		})
 	}
 }
 
-func (c rollBack) run(t *testing.T, f *fleet) {
-	leader, p := f.begun()
+func (c rollBack) run(t *testing.T, f *testCluster) {
+	leader, p := f.startWithRecords()
 	id, at := string(f.follower(leader).id), 20
 	if !c.running {
 		f.stop(id)
@@ -125,7 +125,7 @@ func (c rollBack) run(t *testing.T, f *fleet) {
 }
 
 // replace removes a node that has ended, and joins another one.
-func (f *fleet) replace(id string, p topic.PartitionID, at int) {
+func (f *testCluster) replace(id string, p topic.PartitionID, at int) {
 	f.t.Helper()
 	others := f.running()
 	n := f.ready(others...)
@@ -142,13 +142,13 @@ func (f *fleet) replace(id string, p topic.PartitionID, at int) {
 }
 
 // TestLackingCannotLead: a node was away while the two others acknowledged records. It hears how far the cluster has
-// committed, but gets only a part of the entries before the leader is gone. The third node comes back with a copy of
-// before, and nobody who runs knows what it had. The two are a majority, and do not lead: one of them knows that there
-// is more. With the old leader all is there.
+// committed, but gets only a part of the entries before the leader is gone. The third node comes back with an older
+// copy, and no running node knows what it had. The two are a majority, and do not lead: one of them knows that there is
+// more. With the old leader nothing is lost.
 func TestLackingCannotLead(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		away := string(f.follower(leader).id)
 		f.stop(away)
 		rolled := string(f.follower(leader).id)
@@ -185,12 +185,13 @@ func TestLackingCannotLead(t *testing.T) {
 	})
 }
 
-// TestRolledBackMajority: two of three nodes come back with older copies, and the third one is lost. Both were told and
-// start no more; a recovery makes a new cluster of one of them, which takes new nodes and elects them.
+// TestRolledBackMajority: two of three nodes come back with older copies, and the third one is lost. Both were refused
+// as outdated and no longer start; a recovery makes a new cluster of one of them, which takes new nodes and elects
+// them.
 func TestRolledBackMajority(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		lost := string(leader.id)
 		var back []func()
 		for _, id := range f.ids {

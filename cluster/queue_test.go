@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// TestOutcomes: a rejection is only what raft answers before it writes (docs/design.md section 4).
+// TestOutcomes: only errors from before raft writes an entry are rejections (docs/design.md section 4).
 func TestOutcomes(t *testing.T) {
 	for err, want := range map[error]propose.Outcome{
 		raft.ErrNotLeader:                    propose.Rejected,
@@ -40,7 +40,7 @@ func queueOptions(source *leader.Source, bytesMax int) propose.Options {
 		Logger:      slog.New(slog.DiscardHandler), Metrics: propose.NewMetrics(nil)}
 }
 
-// TestGroupCommit is the rule of docs/design.md section 6, in a bubble: what waits is seen to wait.
+// TestGroupCommit checks the rule of docs/design.md section 6. The synctest bubble shows which commands wait.
 func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		entries, commit := make(chan int, 100), make(chan struct{})
@@ -101,7 +101,7 @@ func TestProposerWaits(t *testing.T) {
 			synctest.Wait()
 			q.Close()
 			synctest.Wait()
-			if list := r.all(); len(list) != 1 || list[0].n != c.fit || became(list[0].err) != "rejected: shutdown" {
+			if list := r.all(); len(list) != 1 || list[0].n != c.fit || resultText(list[0].err) != "rejected: shutdown" {
 				t.Errorf("%s: %+v, want that %d commands fit and the next is rejected", name, list, c.fit)
 			}
 		})

@@ -31,7 +31,7 @@ func linearizable(name string) *protocol.TopicGet {
 	return &protocol.TopicGet{Name: name, After: protocol.AfterLinearizable}
 }
 
-// nextOf is where partition 0 ends, by an answer; -1 = it is none.
+// nextOf returns the end of partition 0 from an answer; -1 = the answer has none.
 func nextOf(m protocol.Message) int64 {
 	if topic, ok := m.(*protocol.Topic); ok {
 		return topic.Info.Partitions[0].Next
@@ -39,7 +39,7 @@ func nextOf(m protocol.Message) int64 {
 	return -1
 }
 
-// leaderOf is who leads, and the others.
+// leaderOf returns the leader and the other nodes.
 func leaderOf(s *brokertest.Cluster) (leader string, others []string) {
 	for _, id := range s.IDs {
 		if _, self := s.Nodes[id].Group.Leader(); self {
@@ -51,7 +51,7 @@ func leaderOf(s *brokertest.Cluster) (leader string, others []string) {
 	return leader, others
 }
 
-// answered runs a call beside the test, which may ask whether it has returned.
+// answered runs a call in the background. The test can ask whether it has returned.
 func answered[T any](call func() T) (done chan T) {
 	done = make(chan T, 1)
 	go func() { done <- call() }()
@@ -131,9 +131,8 @@ func TestLinearizableReadWaits(t *testing.T) {
 	})
 }
 
-// TestReadIndexAnswersOfBefore: an answer to what the leader sent before a read does not say that it leads still,
-// whenever it comes. raft itself takes it for that, which matters when the leader was stopped meanwhile: its answers
-// wait in its sockets.
+// TestReadIndexAnswersOfBefore: an answer to a request from before a read does not confirm the leader, however late it
+// arrives. raft itself counts such answers. That matters if the leader was suspended while they waited in its sockets.
 func TestReadIndexAnswersOfBefore(t *testing.T) {
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, others := leaderOf(s)
@@ -191,12 +190,12 @@ func TestLinearizableMinority(t *testing.T) {
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, others := leaderOf(s)
 		for written, alone := range []string{others[0], leader} {
-			tell := &tale{Cluster: s}
+			tell := &historyRun{Cluster: s}
 			reader := s.Nodes[alone].Dial(t, "orders")
 			writer := s.Nodes[others[1]].Dial(t, "orders")
 			tell.alone(alone, true)
 			m := writer.Publish("orders", uint64(written), "missed")
-			for brokertest.Code(m) == protocol.CodeUnknownOutcome { // it was on its way to who led
+			for brokertest.Code(m) == protocol.CodeUnknownOutcome { // it was sent to the previous leader
 				m = writer.Publish("orders", uint64(written), "missed")
 			}
 			if p, ok := m.(*protocol.Published); !ok || p.Offset != int64(written) {

@@ -45,11 +45,11 @@ func recoverUntilFault(dir string) int {
 // recoverOptions suit a small disk.
 var recoverOptions = recovery.RecoverOptions{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)}
 
-// leftOver makes the folder of node n1 of three, with a sealed segment, 40 records, and nobody else left.
-func leftOver(t *testing.T) (dir string) {
+// survivorDir makes the folder of node n1 of three, with a sealed segment, 40 records, and nobody else left.
+func survivorDir(t *testing.T) (dir string) {
 	dir = filepath.Join(t.TempDir(), "n1")
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		if err := leader.Group.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -98,16 +98,15 @@ func runRecover(t *testing.T, dir, armed string) (met, killed bool) {
 	return true, killed
 }
 
-// faultsOfRecovery are met in lane 2, the first of them in lane 1 with a crash. Lane 3 meets whatever there is.
+// faultsOfRecovery are tested in lane 2. Lane 1 tests the first with a crash, and lane 3 tests all failpoints.
 var faultsOfRecovery = []string{"raft.append@1", "raft.compact@1", "seal.rename@1", "raft.set@1", "segment.cut@1",
 	"seal.syncdir@1"}
 
-// TestB04RecoverFaults: a recovery meets each fault at each of its steps. What it leaves is the folder of the old
-// cluster, or one on which nothing starts; another recovery ends it, as the cluster that was decided, and everything is
-// there.
+// TestB04RecoverFaults: injects each fault at each step of a recovery. The folder then belongs to the old cluster, or
+// no node starts on it. Another recovery completes it, with the cluster that was decided and all records.
 func TestB04RecoverFaults(t *testing.T) {
 	lane.Slow(t)
-	from := leftOver(t)
+	from := survivorDir(t)
 	before := survivor(t, from)
 	if err := before.Close(); err != nil {
 		t.Fatal(err)
@@ -142,7 +141,7 @@ func TestB04RecoverFaults(t *testing.T) {
 	}
 }
 
-// recoverAfter has a recovery meet a fault, and another one end it.
+// recoverAfter interrupts a recovery with a fault, and completes it with another recovery.
 func recoverAfter(t *testing.T, dir, at string, action failpoint.Action, before recovery.SurvivorReport) bool {
 	point, hit, _ := strings.Cut(at, "@")
 	met, killed := runRecover(t, dir, fmt.Sprintf("%s=%s@%s", point, action, hit))
@@ -184,7 +183,7 @@ func recoverAfter(t *testing.T, dir, at string, action failpoint.Action, before 
 	return true
 }
 
-// progressAfter is how far a recovery is that met a fault, for the steps that decide.
+// progressAfter is the state of a recovery after a fault at each decisive step.
 func progressAfter(at string, done bool) (p recovery.RecoveryState, known bool) {
 	switch {
 	case at == "raft.set@1", at == "raft.append@1" && !done:
@@ -205,7 +204,7 @@ func openRecovered(t *testing.T, dir string) (*clustertest.Node, error) {
 			OnFatal: fail})
 }
 
-// checkRecovered starts the node: all records are there, nobody else comes back, and it goes on.
+// checkRecovered starts the node: all records are there, nobody else comes back, and it continues.
 func checkRecovered(t *testing.T, dir string, found recovery.SurvivorReport) {
 	t.Helper()
 	n, err := openRecovered(t, dir)

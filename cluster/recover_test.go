@@ -20,7 +20,7 @@ import (
 
 func ignore(storage.SegmentStatus) {}
 
-// survivor looks at the folder of a stopped node.
+// survivor inspects the folder of a stopped node.
 func survivor(t testing.TB, dir string) *recovery.Survivor {
 	t.Helper()
 	s, err := recovery.OpenSurvivor(t.Context(), dir, ignore)
@@ -30,7 +30,7 @@ func survivor(t testing.TB, dir string) *recovery.Survivor {
 	return s
 }
 
-// recoverFolder makes a cluster of one of a stopped node's folder.
+// recoverFolder turns the folder of a stopped node into a single-node cluster.
 func recoverFolder(t testing.TB, dir string) recovery.SurvivorReport {
 	t.Helper()
 	s := survivor(t, dir)
@@ -41,12 +41,12 @@ func recoverFolder(t testing.TB, dir string) recovery.SurvivorReport {
 	return s.Report
 }
 
-// TestB04Recover: of three nodes one survives, which was away while records were acknowledged by the others. What it
-// had is said before, and is all there afterwards. When the two that were lost come back all the same, and go on as the
-// old cluster, they have no way to it, however often it starts. New nodes join it under new ids.
+// TestB04Recover: one of three nodes survives, and it has missed acknowledged records. Its records are reported before
+// the recovery and are all there afterwards. If the two lost nodes return as the old cluster, they cannot connect to
+// it, even after restarts. New nodes join it under new IDs.
 func TestB04Recover(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		leader, p := f.begun()
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
 		one := string(f.follower(leader).id)
 		f.stop(one)
 		leader.fill(t, p, 20, 40)
@@ -136,8 +136,8 @@ func TestB04Recover(t *testing.T) {
 	})
 }
 
-// TestRecoverShortened: a node that is alone has lost the end of its raft log, and the mark that would tell. It does
-// not start until somebody accepts the loss, and then goes on with what is left.
+// TestRecoverShortened: a single node has lost the end of its raft log, and the mark that would tell. It does not start
+// until somebody accepts the loss, and then continues with what is left.
 func TestRecoverShortened(t *testing.T) {
 	lane.Slow(t)
 	for _, withMark := range []bool{true, false} {

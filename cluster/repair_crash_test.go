@@ -22,7 +22,7 @@ const repairEnv = "WAXWING_TEST_REPAIR_DIR"
 var repairPoints = []string{"install.begin", "install.write", "install.sync", "install.seal", "repair.move",
 	"repair.leave", "segment.unseal", "segment.delete"}
 
-// TestRepairChild is the child: it damages two segments of n2, and has them repaired, with a fault under way.
+// TestRepairChild is the child: it damages two segments of n2, and has them repaired, with a failpoint armed.
 func TestRepairChild(t *testing.T) {
 	dir := os.Getenv(repairEnv)
 	if dir == "" {
@@ -46,8 +46,8 @@ func TestRepairChild(t *testing.T) {
 	})
 }
 
-// TestC03RepairFaults (C-03): a real process meets each fault at each persistent step of a repair. The next start goes
-// on with it, and ends with what the other node has, exactly.
+// TestC03RepairFaults (C-03) injects each fault into a real process at each persistent step of a repair. The next start
+// continues the repair, and the node gets exactly the data of the other node.
 func TestC03RepairFaults(t *testing.T) {
 	lane.Slow(t)
 	for _, point := range repairPoints {
@@ -63,7 +63,7 @@ func TestC03RepairFaults(t *testing.T) {
 						lane.Need(t, 3, "C-03")
 					}
 					dir := t.TempDir()
-					childMeets(t, "TestRepairChild", repairEnv+"="+dir, at, action, strings.HasPrefix(at, "install."))
+					runChildToFault(t, "TestRepairChild", repairEnv+"="+dir, at, action, strings.HasPrefix(at, "install."))
 					repairedExactly(t, dir)
 				})
 			}

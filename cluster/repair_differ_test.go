@@ -15,27 +15,27 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// said collects what nodes log. A line can still come when a node has stopped: nobody waits for the last of raft's
+// logBuffer collects what nodes log. A line can still come when a node has stopped: nobody waits for the last of raft's
 // goroutines.
-type said struct {
+type logBuffer struct {
 	mu  sync.Mutex
 	out bytes.Buffer // Guarded by mu.
 }
 
-func (s *said) Write(b []byte) (int, error) {
+func (s *logBuffer) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.Write(b)
 }
 
-func (s *said) String() string {
+func (s *logBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.out.String()
 }
 
-// lines are those with all of the words.
-func (s *said) lines(words ...string) (n int) {
+// lines counts the lines that contain all the words.
+func (s *logBuffer) lines(words ...string) (n int) {
 	for line := range strings.Lines(s.String()) {
 		has := true
 		for _, w := range words {
@@ -48,19 +48,19 @@ func (s *said) lines(words ...string) (n int) {
 	return n
 }
 
-// TestReplicasDiffer: a node has sealed other batches than the others, at the same entries, and each is whole by
-// itself. Every node says so, once; nobody takes or gives up anything by it, since nobody can tell who is wrong.
+// TestReplicasDiffer: one node has sealed different batches for the same entries, and all segments are intact. Every
+// node reports it once. None replaces its segment, since none can tell which is wrong.
 func TestReplicasDiffer(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		var words said
+		var words logBuffer
 		root, twin := t.TempDir(), t.TempDir()
 		change := func(o *cluster.Options) {
 			o.CompareEvery = time.Minute
 			o.Logger = slog.New(slog.NewTextHandler(&words, nil))
 		}
 		for _, dir := range []string{twin, root} { // the same history twice, with other bytes in segment 2
-			c := newCrewIn(t, dir, nil)
+			c := newReplicaSetIn(t, dir, nil)
 			c.ids, c.change = three, change
 			for _, id := range three {
 				c.start(id)
@@ -100,7 +100,7 @@ func TestReplicasDiffer(t *testing.T) {
 			if got := words.lines("a segment differs", second, "nodes_as_that_one=", `damaged_here=""`); got != 4 {
 				t.Errorf("%d differences were told of", got)
 			}
-			for _, m := range c.everybody() {
+			for _, m := range c.allNodes() {
 				if m.Log.NeedsRepair() {
 					t.Errorf("%s: %v", m.id, m.Log.CheckSegments())
 				}
@@ -113,8 +113,7 @@ func TestReplicasDiffer(t *testing.T) {
 					t.Errorf("%s: %q, %v", m.id, b, err)
 				}
 			}
-			// Damage does not bring the others' in, either: the digest that was sealed here says that it is another
-			// one.
+			// Even a damaged segment is not replaced by that of the others, because its sealed digest differs.
 			flipFile(t, one(t, to, "*.sst"), 20, 1)
 			c.scrubbed(odd)
 			time.Sleep(10 * time.Minute)

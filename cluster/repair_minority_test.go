@@ -20,12 +20,12 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// mended is what became of a damage on a node that is one of three.
-const mended outcome = "repaired from another node"
+// repairedByPeer is the outcome of damage that another node has repaired.
+const repairedByPeer outcome = "repaired from another node"
 
-// minority is a crew of three one of whose followers is damaged again and again.
+// minority is three replicas, with one follower that is damaged repeatedly.
 type minority struct {
-	*crew
+	*replicaSet
 	p      topic.PartitionID
 	bodies [][]byte
 	r      *rand.Rand
@@ -35,14 +35,14 @@ type minority struct {
 }
 
 func inMinority(t *testing.T, r *rand.Rand, test func(t *testing.T, c *minority)) {
-	inCrew(t, three, func(t *testing.T, c *crew) {
-		m := &minority{crew: c, r: r, failed: map[raft.ServerID]error{}}
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
+		m := &minority{replicaSet: c, r: r, failed: map[raft.ServerID]error{}}
 		c.fail = func(id raft.ServerID, err error) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.failed[id] = err
 		}
-		for _, id := range three { // they begin again, with that
+		for _, id := range three { // restart them with this setting
 			c.stop(id)
 		}
 		for _, id := range three {
@@ -61,7 +61,7 @@ func inMinority(t *testing.T, r *rand.Rand, test func(t *testing.T, c *minority)
 	})
 }
 
-// stopped is a fail-stop of a node, once.
+// stopped returns a node's fail-stop error, once.
 func (c *minority) stopped(id raft.ServerID) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +70,7 @@ func (c *minority) stopped(id raft.ServerID) error {
 	return err
 }
 
-// files are a node's by kind: what a start reads.
+// files lists the files that a node reads at a start, by kind.
 func (c *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
 	t.Helper()
 	kinds := map[string][]string{}
@@ -99,7 +99,7 @@ func (c *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
 	return kinds
 }
 
-// content is how far a file goes before its last zeros: behind it a flip means nothing.
+// content returns the length of a file without its trailing zeros, where a flipped bit has no effect.
 func content(t *testing.T, name string) int {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -109,9 +109,9 @@ func content(t *testing.T, name string) int {
 	return max(len(strings.TrimRight(string(b), "\x00")), 1)
 }
 
-// meets starts a damaged node: it refuses and says what to do, or it reads everything right, or refuses it as CORRUPT
-// and is repaired.
-func (c *minority) meets(t *testing.T, id raft.ServerID, what string) outcome {
+// startDamaged starts a damaged node: it refuses and says what to do, or it reads everything right, or refuses it as
+// CORRUPT and is repaired.
+func (c *minority) startDamaged(t *testing.T, id raft.ServerID, what string) outcome {
 	t.Helper()
 	m, err := c.open(id)
 	if err != nil {
@@ -131,7 +131,7 @@ func (c *minority) meets(t *testing.T, id raft.ServerID, what string) outcome {
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	return c.heals(t, m, what)
+	return c.checkRecovers(t, m, what)
 }
 
 // endBroken stops a node that has failed.
@@ -141,8 +141,8 @@ func (c *minority) endBroken(id raft.ServerID) {
 	c.wire()
 }
 
-// heals reads and checks everything on a node, waits for its repair, and reads again.
-func (c *minority) heals(t *testing.T, m *member, what string) outcome {
+// checkRecovers reads and checks everything on a node, waits for its repair, and reads again.
+func (c *minority) checkRecovers(t *testing.T, m *member, what string) outcome {
 	t.Helper()
 	if err := m.Group.WaitReady(t.Context()); err != nil {
 		t.Fatalf("%s: %v", what, err)
@@ -165,15 +165,15 @@ func (c *minority) heals(t *testing.T, m *member, what string) outcome {
 		t.Errorf("%s: another state", what)
 	}
 	if c.segments.fetched(m.id) > before {
-		return mended
+		return repairedByPeer
 	}
 	return harmless
 }
 
-// TestD03MinorityRepaired (D-03, D-04) flips a bit in a file of every kind of a stopped follower, cuts it short,
-// empties a page, deletes it or exchanges it for another: the start is refused and says what to do, or nothing but
-// right bytes and CORRUPT is read until another node has repaired it. What is of one sealed segment never refuses the
-// start; an exchange between the two newest takes away both checkpoints that the raft log goes on from.
+// TestD03MinorityRepaired (D-03, D-04) damages each kind of file of a stopped follower: it flips a bit, zeroes a page,
+// or truncates, deletes or swaps the file. The node refuses to start and gives advice, or returns only correct bytes
+// and CORRUPT until it is repaired. Damage to one sealed segment never prevents the start. A swap between the two
+// newest destroys both checkpoints from which the raft log can continue.
 func TestD03MinorityRepaired(t *testing.T) {
 	lane.Slow(t)
 	r, seen := seeded(t), tally{}
@@ -194,8 +194,8 @@ func TestD03MinorityRepaired(t *testing.T) {
 			if err := copyDir(copied, c.dir(m.id)); err != nil {
 				t.Fatal(err)
 			}
-			what := c.harm(t, name, kinds[kind], way)
-			o := c.meets(t, m.id, what)
+			what := c.damageFile(t, name, kinds[kind], way)
+			o := c.startDamaged(t, m.id, what)
 			inSegment := strings.Contains(name, "/segments/")
 			if o == refused && inSegment && strings.Count(what, "/0000000003-")+strings.Count(what,
 				"/0000000004-") < 2 {
@@ -217,13 +217,13 @@ func TestD03MinorityRepaired(t *testing.T) {
 		}
 		c.leader().fill(t, c.p, len(c.bodies), len(c.bodies)+5)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 	seen.print(t)
 }
 
-// harm does one damage to a file of a stopped node.
-func (c *minority) harm(t *testing.T, name string, same []string, way string) string {
+// damageFile damages a file of a stopped node.
+func (c *minority) damageFile(t *testing.T, name string, same []string, way string) string {
 	t.Helper()
 	size := content(t, name)
 	at, other := c.r.IntN(size), ""
@@ -266,15 +266,15 @@ func TestD05MinorityRepaired(t *testing.T) {
 	inMinority(t, r, func(t *testing.T, c *minority) {
 		for i := range lane.Pick(5, 8, 300) {
 			m := c.followers()[i%2]
-			if o := c.heals(t, m, "before"); o != harmless {
+			if o := c.checkRecovers(t, m, "before"); o != harmless {
 				t.Fatalf("%s before anything was damaged", o)
 			}
 			kind := []string{".vlog", ".sst", "MANIFEST", "KEYREGISTRY", storage.SealedFile}[i%5]
 			names := slices.DeleteFunc(c.files(t, m.id)[kind],
 				func(name string) bool { return !strings.Contains(name, "/segments/") })
 			name := names[r.IntN(len(names))]
-			what := c.harm(t, name, names, "flip")
-			o := c.heals(t, m, what)
+			what := c.damageFile(t, name, names, "flip")
+			o := c.checkRecovers(t, m, what)
 			if o == harmless && kind != ".vlog" { // in a value log a bit may belong to nothing that is read
 				t.Errorf("%s: nobody noticed", what)
 			}
@@ -282,7 +282,7 @@ func TestD05MinorityRepaired(t *testing.T) {
 		}
 		c.leader().fill(t, c.p, len(c.bodies), len(c.bodies)+5)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 	seen.print(t)
 }

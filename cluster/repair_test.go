@@ -16,8 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// sealSome fills so many segments with ten records each, and adds five that stay in memory. It returns the next offset.
-func (c *crew) sealSome(t *testing.T, p topic.PartitionID, from, segments int) int {
+// sealSome fills the given number of segments with ten records each, and adds five that stay in memory. It returns the
+// next offset.
+func (c *replicaSet) sealSome(t *testing.T, p topic.PartitionID, from, segments int) int {
 	t.Helper()
 	for range segments {
 		c.leader().fill(t, p, from, from+10)
@@ -29,7 +30,7 @@ func (c *crew) sealSome(t *testing.T, p topic.PartitionID, from, segments int) i
 }
 
 // repaired waits until a node knows of no damage.
-func (c *crew) repaired(m *member) {
+func (c *replicaSet) repaired(m *member) {
 	c.t.Helper()
 	if err := m.Group.WaitReady(c.t.Context()); err != nil {
 		c.t.Fatal(err)
@@ -46,7 +47,7 @@ func (c *crew) repaired(m *member) {
 }
 
 // whole reads every sealed segment of a node, and looks for what a repair might have left.
-func (c *crew) whole(m *member) {
+func (c *replicaSet) whole(m *member) {
 	c.t.Helper()
 	for _, s := range m.Log.Status() {
 		if s, err := m.Log.VerifySegment(c.t.Context(), s.Name, 0); err != nil || s.Error != "" ||
@@ -66,7 +67,7 @@ func (c *crew) whole(m *member) {
 	}
 }
 
-func (c *crew) segment(m *member, name string) string {
+func (c *replicaSet) segment(m *member, name string) string {
 	return filepath.Join(c.dir(m.id), "storage", "segments", name)
 }
 
@@ -85,7 +86,7 @@ var damages = map[string]func(t *testing.T, dir string){
 }
 
 // scrubbed has a node read every sealed segment.
-func (c *crew) scrubbed(m *member) {
+func (c *replicaSet) scrubbed(m *member) {
 	c.t.Helper()
 	if err := m.Group.WaitReady(c.t.Context()); err != nil {
 		c.t.Fatal(err)
@@ -100,10 +101,10 @@ func (c *crew) scrubbed(m *member) {
 // it the records. The newest segment comes from the raft log where its checkpoint cannot be read.
 func TestRepairAtStart(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		next := c.sealSome(t, p, 0, 4)
-		for way, harm := range damages {
+		for way, damageFile := range damages {
 			if lane.Current() < 2 && way != "SEALED" && way != "value log" && way != "no folder" {
 				continue
 			}
@@ -116,7 +117,7 @@ func TestRepairAtStart(t *testing.T) {
 				before := c.segments.fetched(to.id)
 				dir := segmentOf(t, to, uint64(i+1))
 				c.stop(to.id)
-				harm(t, dir)
+				damageFile(t, dir)
 				to = c.start(to.id)
 				c.settle(to)
 				c.scrubbed(to)
@@ -130,11 +131,11 @@ func TestRepairAtStart(t *testing.T) {
 		}
 		c.leader().fill(t, p, next, next+5)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// segmentOf is the folder of the segment with a cut.
+// segmentOf returns the folder of the sealed segment that starts with a segment number.
 func segmentOf(t *testing.T, m *member, cut uint64) string {
 	t.Helper()
 	for _, s := range m.Log.Status() {
@@ -146,11 +147,11 @@ func segmentOf(t *testing.T, m *member, cut uint64) string {
 	return ""
 }
 
-// TestRepairLeader: the leader's segment is damaged under its open files; a reader meets it, is told, and finds it
+// TestRepairLeader: the leader's segment is damaged under its open files; a reader gets an error, and later finds it
 // repaired from a follower.
 func TestRepairLeader(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		next := c.sealSome(t, p, 0, 3)
 		id := c.leader().id
@@ -169,15 +170,15 @@ func TestRepairLeader(t *testing.T) {
 		c.repaired(n)
 		n.holds(t, p, next)
 		c.whole(n)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
-// TestRepairLate: nobody can give the segment: one node's is damaged, too, and the other one is away. It is tried again
-// until that one is back, and both are repaired.
+// TestRepairLate: no node can provide the segment: one node's is damaged, too, and the other one is away. It is tried
+// again until that one is back, and both are repaired.
 func TestRepairLate(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		next := c.sealSome(t, p, 0, 3)
 		both := []*member{c.leader(), c.followers()[0]}
@@ -204,14 +205,14 @@ func TestRepairLate(t *testing.T) {
 			m.holds(t, p, next)
 			c.whole(m)
 		}
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 
 // TestRepairMergedElsewhere: a follower has merged what the leader has not, and the other way round.
 func TestRepairMergedElsewhere(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		n := c.leader()
 		hold := n.Log.Pin()
@@ -244,7 +245,7 @@ func TestRepairMergedElsewhere(t *testing.T) {
 		n.holds(t, p, next)
 		c.whole(n)
 		c.heal()
-		c.sameState(c.everybody()...)
+		c.sameState(c.allNodes()...)
 	})
 }
 
@@ -271,7 +272,7 @@ func mustRemove(t *testing.T, name string) {
 // TestRepairOverTLS: nodes as a program runs them, over links of mutual TLS.
 func TestRepairOverTLS(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Group, "orders")
@@ -293,7 +294,7 @@ func TestRepairOverTLS(t *testing.T) {
 		flipFile(t, one(t, filepath.Join(f.dir(id), "storage", "segments", "0000000001-0000000001"), "*.vlog"), 100, 2)
 		m := f.start(id)
 		f.settle()
-		c := &crew{t: t, root: f.root}
+		c := &replicaSet{t: t, root: f.root}
 		c.scrubbed(m)
 		c.repaired(m)
 		m.holds(t, p, 30)
@@ -302,17 +303,17 @@ func TestRepairOverTLS(t *testing.T) {
 	})
 }
 
-// TestRepairUnderLoad: records are published and segments cut, merged and trimmed all the time while one node's are
-// damaged again and again. It ends with what the others have.
+// TestRepairUnderLoad: records are published and segments rotated, merged and trimmed all the time while one node's are
+// damaged repeatedly. It ends with what the others have.
 func TestRepairUnderLoad(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		next, low := c.sealSome(t, p, 0, 3), 0
 		r := seeded(t)
 		for round := range lane.Pick(2, 3, 100) {
-			m := c.everybody()[r.IntN(3)]
-			c.settle(c.everybody()...)
+			m := c.allNodes()[r.IntN(3)]
+			c.settle(c.allNodes()...)
 			var sealed []storage.SegmentStatus
 			for _, s := range m.Log.Status() {
 				if s.State == storage.StateSealed {
@@ -337,12 +338,12 @@ func TestRepairUnderLoad(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			c.settle(c.everybody()...)
+			c.settle(c.allNodes()...)
 			c.scrubbed(m)
 			c.repaired(m)
 			c.whole(m)
 		}
-		for _, m := range c.everybody() {
+		for _, m := range c.allNodes() {
 			got, after, _, err := m.Log.Read(p, topic.Offset(low), 64<<20, nil)
 			for err == nil && after < topic.Offset(next) {
 				got, after, _, err = m.Log.Read(p, after, 64<<20, got)

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// The state is restored from the newest sealed segment and the log behind it: at each start, and by cluster/recovery on
+// The state is restored from the newest sealed segment and the log after it: at each start, and by cluster/recovery on
 // stopped nodes.
 
 // RestoreState makes a state machine from the checkpoint of a segment, which must belong to the entry at which the

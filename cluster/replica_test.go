@@ -129,8 +129,8 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// TestShutdownAnswersEverything stops a group under load, many times: Run ends, and every command gets
-// exactly one answer.
+// TestShutdownAnswersEverything stops a replica under load, many times: Run ends, and every command gets exactly one
+// answer.
 func TestShutdownAnswersEverything(t *testing.T) {
 	lane.Slow(t)
 	for range lane.Pick(5, 15, 200) {

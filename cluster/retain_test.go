@@ -34,7 +34,7 @@ func lowOf(g *cluster.Replica, p topic.PartitionID) topic.Offset {
 	return part.Low
 }
 
-// TestRetainRecordsAndBytes holds two topics to their limits, now and after a restart.
+// TestRetainRecordsAndBytes checks the limits of two topics, now and after a restart.
 func TestRetainRecordsAndBytes(t *testing.T) {
 	dir := t.TempDir()
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
@@ -96,7 +96,7 @@ func TestRetainAge(t *testing.T) {
 type tenant struct {
 	name    topic.Name
 	spec    state.Spec
-	records int // a round
+	records int // per round
 	body    int
 	p       topic.PartitionID
 	next    int
@@ -159,7 +159,7 @@ func TestDiskStaysBounded(t *testing.T) {
 			time.Sleep(time.Minute)
 			measure(fmt.Sprintf("round %d", i))
 		}
-		for i := range lane.Pick(4, 4, 300) { // a quiet broker cuts a small segment an hour
+		for i := range lane.Pick(4, 4, 300) { // an idle broker rotates one small segment per hour
 			tenants[0].round(t, n)
 			time.Sleep(61 * time.Minute)
 			measure(fmt.Sprintf("quiet hour %d", i))
@@ -177,12 +177,12 @@ func TestDiskStaysBounded(t *testing.T) {
 	})
 }
 
-// fixedSegments are those that disk use is allowed beside twice the live data: the newest two, and what waits for
-// enough neighbours.
+// fixedSegments is the disk use, in segments, that is allowed beyond twice the live data: the newest two, and those
+// that wait to be merged.
 const fixedSegments = 4
 
-// manySegments are those that there may be beside three for each that the live data would fill: some too small to be
-// written again yet, a few of each size.
+// manySegments is how many segments are allowed beyond three per segment of live data: a few of each size that are too
+// small to merge yet.
 const manySegments = 24
 
 // readable is how many bytes of records the low offsets leave.

@@ -70,7 +70,7 @@ func (m *member) holdsAll(t *testing.T, p topic.PartitionID, next int, body func
 }
 
 // same compares the states of members and their sealed segments.
-func (c *crew) same(nodes ...*member) {
+func (c *replicaSet) same(nodes ...*member) {
 	c.t.Helper()
 	c.settle(nodes...)
 	want := segmentSums(c.t, nodes[0].Log)
@@ -97,10 +97,10 @@ func segmentSums(t *testing.T, log *storage.Log) (s string) {
 }
 
 // TestRule1TailCut: a leader that was cut off has entries that were never committed, some in the file that also holds
-// older ones. Its follower life cuts them; it opens again, and every older entry can be read (raft-wal v0.4.0 could
+// older ones. As a follower it truncates them; it opens again, and every older entry can be read (raft-wal v0.4.0 could
 // not).
 func TestRule1TailCut(t *testing.T) {
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Group, "orders")
 		old.fill(t, p, 0, 20)
@@ -153,7 +153,7 @@ func TestRule2NoSnapshotOfRafts(t *testing.T) {
 		conf.RestoreCommittedLogs {
 		t.Errorf("raft would take snapshots, or not restore them: %+v", conf)
 	}
-	inCrew(t, []raft.ServerID{"n1"}, func(t *testing.T, c *crew) {
+	inReplicaSet(t, []raft.ServerID{"n1"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.fill(t, p, 0, 5)
@@ -207,7 +207,7 @@ func productFiles(t *testing.T) (list []string) {
 }
 
 // recoverFails runs raft.RecoverCluster on a stopped node: it must end before it deletes the log.
-func recoverFails(t *testing.T, c *crew, h storage.Head) {
+func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 	t.Helper()
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(c.dir("n1"), "storage")})
 	if err != nil {
@@ -235,7 +235,7 @@ func recoverFails(t *testing.T, c *crew, h storage.Head) {
 // TestRule3Membership: the snapshot names the last members at or before X and their entry, not those after it; a start
 // finds both.
 func TestRule3Membership(t *testing.T) {
-	inCrew(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, c *crew) {
+	inReplicaSet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.fill(t, p, 0, 5)
@@ -270,7 +270,7 @@ func TestRule3Membership(t *testing.T) {
 			}
 			checkMembersAt(t, m, h, below.Index())
 		}
-		// The next cut must have the later ones, though the start took the earlier ones from the checkpoint.
+		// The next segment must have the later ones, though the start took the earlier ones from the checkpoint.
 		h2 := c.seal(c.followers()...)
 		list, err := cluster.Snapshots(c.leader().Log).List()
 		if err != nil || len(list) != 1 || list[0].Index != h2.Point.Index ||
@@ -287,7 +287,7 @@ func serverIDs(c raft.Configuration) (ids []raft.ServerID) {
 	return ids
 }
 
-// checkMembersAt holds a node's one snapshot against its head.
+// checkMembersAt checks a node's one snapshot against its head.
 func checkMembersAt(t *testing.T, m *member, h storage.Head, configured uint64) {
 	t.Helper()
 	list, err := cluster.Snapshots(m.Log).List()
@@ -312,9 +312,9 @@ func checkSnapshotOnDisk(t *testing.T, dir string, h storage.Head, configured ui
 }
 
 // TestRule4Window: a follower that was away, but not for longer than the window, gets what it missed as entries, after
-// the leader dropped its log behind a sealed segment. Entry X itself is there. All replicas sealed the same.
+// the leader sealed a segment and trimmed its log. Entry X itself is there. All replicas sealed the same.
 func TestRule4Window(t *testing.T) {
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.fill(t, p, 0, 10)
@@ -351,11 +351,11 @@ func TestRule4Window(t *testing.T) {
 }
 
 // TestRule4BehindWindow: a follower was away for longer than the window, and nobody can give it the segments. The
-// install is refused before anything is touched, tried again at a bounded rate, by a new leader as well; the others go
-// on, and the follower keeps what it has, over a restart too. Once links carry something it is filled.
+// install is refused before anything is touched, tried again at a bounded rate, by a new leader as well; the others
+// continue, and the follower keeps what it has, over a restart too. Once the links work, the install succeeds.
 func TestRule4BehindWindow(t *testing.T) {
 	lane.Slow(t)
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.fill(t, p, 0, 10)
@@ -403,11 +403,11 @@ func TestRule4BehindWindow(t *testing.T) {
 		c.settle(away)
 		c.seal(c.followers()...)
 		away.holds(t, p, 20)
-		c.sameState(c.everybody()...)
+		c.sameState(c.allNodes()...)
 	})
 }
 
-func other(c *crew, not ...*member) *member {
+func other(c *replicaSet, not ...*member) *member {
 	for _, id := range c.ids {
 		m := c.nodes[id]
 		if m != not[0] && m != not[1] {
@@ -418,7 +418,7 @@ func other(c *crew, not ...*member) *member {
 }
 
 // refusedInstalls: within a time there were attempts to install, but few. Endless loops did tens of thousands a second.
-func (c *crew) refusedInstalls(within time.Duration) {
+func (c *replicaSet) refusedInstalls(within time.Duration) {
 	c.t.Helper()
 	before := c.installs()
 	time.Sleep(within)
@@ -427,10 +427,10 @@ func (c *crew) refusedInstalls(within time.Duration) {
 	}
 }
 
-// TestRule5StaleTail: a leader that was cut off wrote beyond X of the others and was never heard. With the window
-// below X it heals by cutting its tail; without it this is an endless loop of installs.
+// TestRule5StaleTail: a leader that was cut off wrote beyond X of the others and was never heard. With the window below
+// X it recovers by truncating its tail; without it this is an endless loop of installs.
 func TestRule5StaleTail(t *testing.T) {
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
 		p := createTopic(t, old.Group, "orders")
 		old.fill(t, p, 0, 10)
@@ -463,7 +463,7 @@ func TestRule5StaleTail(t *testing.T) {
 // TestRule6LateInstall: an install that comes late, below the commit index of a follower, and one ahead of it are
 // refused before anything is written.
 func TestRule6LateInstall(t *testing.T) {
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Group, "orders")
 		n.fill(t, p, 0, 10)
@@ -537,8 +537,8 @@ func TestRule8Start(t *testing.T) {
 	})
 }
 
-// TestRule9EntryX: where the log begins behind X, the store still knows the entry of X, its term and that it is nothing
-// to apply; what is below and what is behind is unknown.
+// TestRule9EntryX: if the log begins after X, the store still returns entry X, with its term and nothing to apply.
+// Earlier and later entries are unknown.
 func TestRule9EntryX(t *testing.T) {
 	dir, _, h := sealedNode(t)
 	editLog(t, dir, func(w *wal.WAL) error { return w.DeleteRange(1, h.Point.Index) })
@@ -574,7 +574,7 @@ func TestRule9EntryX(t *testing.T) {
 // TestReplicaRestart: each of three replicas stops and starts in turn, with records in between; none is lost, and
 // nothing is installed.
 func TestReplicaRestart(t *testing.T) {
-	inCrew(t, three, func(t *testing.T, c *crew) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
 		at := 0
 		for range 2 {

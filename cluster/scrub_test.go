@@ -11,7 +11,7 @@ import (
 )
 
 // TestDamagedSegmentIsFilledAgain: when the newest segment is found damaged the raft log keeps its entries, however
-// much is sealed behind it, and the advice that is given heals the node.
+// much is sealed after it, and the advice that is given repairs the node.
 func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	lane.Slow(t)
 	dir, p, _ := sealedNode(t)

@@ -61,8 +61,8 @@ func checkTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, low, nex
 	}
 }
 
-// TestSegments publishes ten segments' worth: they are cut and sealed, the raft log is dropped behind them, and a
-// restart takes the state from the newest one and replays only what is behind it.
+// TestSegments publishes ten segments' worth: they are rotated and sealed, the raft log is trimmed, and a restart takes
+// the state from the newest one and replays only the entries after it.
 func TestSegments(t *testing.T) {
 	lane.Slow(t)
 	dir := t.TempDir()
@@ -100,7 +100,7 @@ func TestSegments(t *testing.T) {
 	checkTopic(t, n, p, 0, records+50)
 }
 
-// TestAge: a segment with data is cut after an hour, one without is not.
+// TestAge: a segment with data is rotated after an hour, one without is not.
 func TestAge(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -233,7 +233,7 @@ func TestSegmentLost(t *testing.T) {
 	refusedStart(t, dir, "restore the data folder from a backup")
 }
 
-// TestHeadDamaged: the checkpoint of a damaged segment is not believed.
+// TestHeadDamaged: the checkpoint of a damaged segment is not used.
 func TestHeadDamaged(t *testing.T) {
 	dir, _, _ := sealedNode(t)
 	name := filepath.Join(dir, "storage", "segments", "0000000002-0000000002", "MANIFEST")
@@ -249,7 +249,7 @@ func TestHeadDamaged(t *testing.T) {
 	refusedStart(t, dir, "move its folder "+filepath.Dir(name)+" out of the data folder")
 }
 
-// TestSnapshotRules holds the store and the snapshot list against docs/design.md section 8, rules 2 to 5 and 9.
+// TestSnapshotRules checks the store and the snapshot list against docs/design.md section 8, rules 2 to 5 and 9.
 func TestSnapshotRules(t *testing.T) {
 	dir, _, h := sealedNode(t)
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})

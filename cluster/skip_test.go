@@ -25,9 +25,8 @@ func startPoisoned(t *testing.T, dir string) error {
 	return context.Cause(ctx)
 }
 
-// TestSkipEntry: an entry that this program cannot apply ends the node at each start, until an operator has it passed
-// over. What is before and behind it stays, the state says what was passed over, and so do states that begin with a
-// sealed segment.
+// TestSkipEntry: an entry that cannot be applied stops the node at each start, until an operator skips it. Earlier and
+// later entries stay. The state lists the skipped entry, even after a start from a sealed segment.
 func TestSkipEntry(t *testing.T) {
 	dir := t.TempDir()
 	failed := make(chan error, 1)

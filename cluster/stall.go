@@ -82,7 +82,7 @@ func (m *stallMonitor) update(stalled bool, took time.Duration) {
 		m.logger.Error("the disk does not answer: commands are refused", "write_took", took.Round(time.Millisecond))
 		m.queue.RejectWaiting(ErrStalled)
 		if m.links != nil {
-			m.links.Suspend(ErrStalled) // this node cannot step down, but the others can miss it
+			m.links.Suspend(ErrStalled) // this node cannot step down, but the others notice that it is gone
 		}
 	case changed:
 		m.logger.Info("the disk answers again")

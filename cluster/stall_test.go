@@ -16,26 +16,26 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// asked is a command's answer, when it comes.
-type asked struct {
+// pendingReply is a command's answer, when it comes.
+type pendingReply struct {
 	answers int
 	result  state.Result
 	err     error
 }
 
-// propose does not wait. The answer comes from a goroutine of the group's: look at it after synctest.Wait.
-func proposeNote(g *cluster.Replica, cmd []byte) *asked {
-	a := new(asked)
+// proposeNote does not wait. The answer comes from a goroutine of the replica: read it after synctest.Wait.
+func proposeNote(g *cluster.Replica, cmd []byte) *pendingReply {
+	a := new(pendingReply)
 	g.Propose(cmd, func(r state.Result, _ uint64, err error) { a.answers, a.result, a.err = a.answers+1, r, err })
 	return a
 }
 
-func (a *asked) is(outcome propose.Outcome) bool {
+func (a *pendingReply) is(outcome propose.Outcome) bool {
 	e, ok := errors.AsType[*propose.OutcomeError](a.err)
 	return a.answers == 1 && ok && e.Outcome == outcome && errors.Is(e, propose.ErrStalled)
 }
 
-// report is what a node says when it ends itself.
+// report holds the error of a fail-stop.
 type report struct {
 	mu  sync.Mutex
 	err error // Guarded by mu.
@@ -54,7 +54,7 @@ func (r *report) get() error {
 }
 
 // hangingNode is a node whose next append to the raft log does not return until failpoint.Disarm.
-func hangingNode(t *testing.T, failed *report) (n *clustertest.Node, publishOne func(sequence uint64) *asked) {
+func hangingNode(t *testing.T, failed *report) (n *clustertest.Node, publishOne func(sequence uint64) *pendingReply) {
 	t.Helper()
 	n, err := clustertest.OpenOptions(t.Context(), storage.Options{OnFatal: failed.set},
 		cluster.Options{Dir: t.TempDir(), OnFatal: failed.set})
@@ -63,11 +63,11 @@ func hangingNode(t *testing.T, failed *report) (n *clustertest.Node, publishOne 
 	}
 	p := createTopic(t, n.Group, "orders")
 	failpoint.Arm("raft.append", failpoint.Hang, 1)
-	return n, func(sequence uint64) *asked { return proposeNote(n.Group, publish(p, 1, sequence, []byte("x"))) }
+	return n, func(sequence uint64) *pendingReply { return proposeNote(n.Group, publish(p, 1, sequence, []byte("x"))) }
 }
 
-// TestDiskStalls: an append that takes 5 s makes what waits unknown and what is new rejected. When it returns the group
-// goes on by itself, and a repeat of what was unknown finds it done.
+// TestDiskStalls: if an append takes 5 s, waiting commands are unknown and new ones are rejected. When it returns, the
+// replica continues by itself, and a repeat shows that an unknown command was applied.
 func TestDiskStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failed report
@@ -125,7 +125,7 @@ func TestDiskHangs(t *testing.T) {
 	})
 }
 
-// TestTwoWritesHang: a write that hangs is seen although another one, beside it, came back.
+// TestTwoWritesHang: a hanging write is detected although a concurrent one has returned.
 func TestTwoWritesHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failed report
@@ -145,7 +145,7 @@ func TestTwoWritesHang(t *testing.T) {
 	})
 }
 
-// TestDiskStallsLater: with other limits the group waits for those.
+// TestDiskStallsLater: the replica uses the configured limits.
 func TestDiskStallsLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failed report
@@ -156,7 +156,7 @@ func TestDiskStallsLater(t *testing.T) {
 		}
 		defer n.Stop()
 		n.Group.Hang()
-		at := func(name topic.Name, after time.Duration) *asked {
+		at := func(name topic.Name, after time.Duration) *pendingReply {
 			time.Sleep(after)
 			a := proposeNote(n.Group, state.AppendCreateTopic(nil,
 				&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"}))

@@ -19,7 +19,7 @@ import (
 // TestStartSaysHowMuch: the log says how much a start replayed, from where, and how long that took.
 func TestStartSaysHowMuch(t *testing.T) {
 	dir, _, h := sealedNode(t)
-	var words said
+	var words logBuffer
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,8 @@ func TestStartSaysHowMuch(t *testing.T) {
 	}
 }
 
-// TestCheckpointOfAnotherCut: a segment whose checkpoint is not of its own cut refuses to start, and says what to do.
+// TestCheckpointOfAnotherCut: if a segment has the checkpoint of another rotation, the node refuses to start and gives
+// advice.
 func TestCheckpointOfAnotherCut(t *testing.T) {
 	dir, _, h := sealedNode(t)
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})
@@ -91,7 +92,8 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 	refusedStart(t, dir, "start again: the raft log should still have its entries")
 }
 
-// TestRefusalsSayWhatToDo: an entry with a wrong CRC names the place and the way out. For a hole TestSegmentLost does.
+// TestRefusalsSayWhatToDo: the error for an entry with a wrong CRC names the location and the remedy. TestSegmentLost
+// covers missing ranges.
 func TestRefusalsSayWhatToDo(t *testing.T) {
 	dir, _, _ := sealedNode(t)
 	flip(t, filepath.Join(dir, "raft"), crashBody(22))

@@ -34,11 +34,11 @@ func addresses(servers []raft.Server) (list []protocol.NodeAddress) {
 	return list
 }
 
-// NodeInfo are what the program knows of itself, for others to see.
+// NodeInfo describes the running program to other nodes.
 type NodeInfo struct {
 	Software  string
 	PID       int
-	CertUntil time.Time // when its certificate ends
+	CertUntil time.Time // when its certificate expires
 }
 
 // figures returns the current figures of this node.

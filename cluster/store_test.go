@@ -102,7 +102,7 @@ func TestLogContract(t *testing.T) {
 	}
 }
 
-// TestHoleRefused is R-09: an append that leaves a hole fails, and ends all writing.
+// TestHoleRefused is R-09: an append that leaves a missing range fails, and ends all writing.
 func TestHoleRefused(t *testing.T) {
 	var failed error
 	s := openStore(t, t.TempDir(), func(err error) { failed = err })
@@ -193,8 +193,8 @@ func flip(t *testing.T, dir string, wanted []byte) {
 	t.Fatalf("none of %v has the entry", files)
 }
 
-// TestStoreFaults is the fault table of the two writes of a running group: the first failure reports, and
-// nothing is written after it.
+// TestStoreFaults is the fault table of the two writes of a running replica: the first failure reports, and nothing is
+// written after it.
 func TestStoreFaults(t *testing.T) {
 	steps := map[string]func(s cluster.Store) error{
 		"raft.append": func(s cluster.Store) error { return s.StoreLog(entryAt(4)) },

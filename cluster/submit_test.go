@@ -24,7 +24,7 @@ func (m *member) ask(t *testing.T, j propose.AuthVersion, cmd []byte) (state.Res
 // TestSeveralAnyNode: every node takes requests; what was answered can be read on the same node once the index is
 // applied.
 func TestSeveralAnyNode(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
 		for i, id := range f.ids {
@@ -54,8 +54,8 @@ func TestSeveralAnyNode(t *testing.T) {
 		f.ready(f.ids...)
 		for _, m := range f.nodes {
 			r, index, err := m.ask(t, propose.AuthVersion{Policy: 2}, publish(1, 1, 0, smallBody(0)))
-			if became(err) != "rejected: stale" || index == 0 {
-				t.Errorf("%s: judged by an old policy: %+v, %s", m.id, r, became(err))
+			if resultText(err) != "rejected: stale" || index == 0 {
+				t.Errorf("%s: judged by an old policy: %+v, %s", m.id, r, resultText(err))
 			}
 		}
 		f.same()
@@ -63,21 +63,23 @@ func TestSeveralAnyNode(t *testing.T) {
 }
 
 // TestSeveralForward: clients on all nodes publish while the leader is stopped, killed and started again. What was
-// acknowledged is on every node, once, in order; a stop is seen by nobody on the others.
+// acknowledged is on every node, once, in order; clients of other nodes do not notice a clean stop.
 func TestSeveralForward(t *testing.T) {
-	for name, end := range map[string]func(f *fleet, id string){"stopped": (*fleet).stop, "killed": (*fleet).kill} {
+	for name, end := range map[string]func(f *testCluster, id string){
+		"stopped": (*testCluster).stop, "killed": (*testCluster).kill,
+	} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
 				const count = 60
 				f.startAll()
 				leader := f.ready(f.ids...)
 				part := createTopic(t, leader.Group, "orders")
 				f.settle()
-				var authors []*author
+				var testProducers []*testProducer
 				var work sync.WaitGroup
 				for i, id := range f.ids {
-					a := &author{t, f.nodes[id].Group.Submit, byte(i + 1), part, map[string]int{}}
-					authors = append(authors, a)
+					a := &testProducer{t, f.nodes[id].Group.Submit, byte(i + 1), part, map[string]int{}}
+					testProducers = append(testProducers, a)
 					if f.nodes[id] != leader {
 						work.Go(func() { a.write(count, rand.New(rand.NewPCG(1, uint64(i)))) })
 					} else {
@@ -87,7 +89,7 @@ func TestSeveralForward(t *testing.T) {
 				time.Sleep(500 * time.Millisecond)
 				end(f, string(leader.id))
 				work.Wait()
-				for _, a := range authors {
+				for _, a := range testProducers {
 					t.Logf("producer %d: %v", a.producer, a.outcomes)
 					if lost := a.outcomes["rejected: shutdown"] + a.outcomes["rejected: not leader"] +
 						a.outcomes["rejected: no leader"]; lost > 0 {
@@ -97,16 +99,17 @@ func TestSeveralForward(t *testing.T) {
 				f.start(string(leader.id))
 				f.same()
 				for _, m := range f.nodes {
-					m.holdsOf(t, part, authors, count)
+					m.checkProduced(t, part, testProducers, count)
 				}
 			})
 		})
 	}
 }
 
-// TestSeveralNoMajority: without one a request is rejected after 10 s, on the leader of before as on any other node.
+// TestSeveralNoMajority: without a majority a request is rejected after 10 s, on the previous leader as on any other
+// node.
 func TestSeveralNoMajority(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		leader := f.ready(f.ids...)
 		part := createTopic(t, leader.Group, "orders")
@@ -126,8 +129,8 @@ func TestSeveralNoMajority(t *testing.T) {
 		}
 		start := time.Now()
 		_, _, err := left.ask(t, propose.AuthVersion{}, publish(part, 1, 0, smallBody(0)))
-		if took := time.Since(start); became(err) != "rejected: no leader" || took > 11*time.Second {
-			t.Errorf("%s after %v", became(err), took)
+		if took := time.Since(start); resultText(err) != "rejected: no leader" || took > 11*time.Second {
+			t.Errorf("%s after %v", resultText(err), took)
 		}
 		synctest.Wait()
 	})

@@ -21,8 +21,8 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// secrets are the ticket secrets that all running nodes can open, which must be the same ones.
-func (f *fleet) secrets() []identity.TicketSecret {
+// secrets are the ticket secrets that all running nodes can decrypt, which must be the same ones.
+func (f *testCluster) secrets() []identity.TicketSecret {
 	f.t.Helper()
 	f.settle()
 	var first []identity.TicketSecret
@@ -42,7 +42,7 @@ func (f *fleet) secrets() []identity.TicketSecret {
 // half a day there is another one, and after a day the first is gone.
 func TestTicketKeys(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
 		first := f.secrets()
@@ -79,9 +79,9 @@ func TestTicketKeys(t *testing.T) {
 	})
 }
 
-// TestTicketKeysRemoved: a node that is removed takes what it knew with it: no key that it could open is left.
+// TestTicketKeysRemoved: removing a node deletes all keys that it could decrypt.
 func TestTicketKeysRemoved(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
 		before := f.secrets()
@@ -108,11 +108,11 @@ func TestTicketKeysRemoved(t *testing.T) {
 	})
 }
 
-// TestTicketKeysLostKey: a node whose sealing key is damaged opens nothing until the leader has made a ticket key for
-// its new one. A file of a newer program is left as it is, and the node does not start.
+// TestTicketKeysLostKey: a node whose encryption key is damaged decrypts nothing until the leader has made a ticket key
+// for its new one. A file of a newer program is left as it is, and the node does not start.
 func TestTicketKeysLostKey(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)
 		file := filepath.Join(f.dir("n2"), "seal.key")
@@ -156,7 +156,7 @@ func TestTicketKeysLostKey(t *testing.T) {
 // TestTicketKeysOneDown: a node that is down when a key is made has its copy when it is back.
 func TestTicketKeysOneDown(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
 		before := f.secrets()
@@ -185,10 +185,9 @@ func TestTicketKeysOneDown(t *testing.T) {
 	})
 }
 
-// TestTicketKeysBadKey: a node that tells a key to which nothing can be sealed gets no copy, and costs the others
-// nothing.
+// TestTicketKeysBadKey: a node that announces an unusable encryption key gets no copy. The others are not affected.
 func TestTicketKeysBadKey(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
 		f.secrets()
@@ -203,7 +202,7 @@ func TestTicketKeysBadKey(t *testing.T) {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		number := n.Group.View().TicketNumber()
-		f.stopAll() // no leader has heard what the node really tells
+		f.stopAll() // no leader has seen the node's real key
 		for _, id := range f.ids {
 			if id != down {
 				f.start(id)
@@ -221,12 +220,12 @@ func TestTicketKeysBadKey(t *testing.T) {
 }
 
 // TestA11TicketKeys looks for the ticket keys in everything that three nodes write: raft logs, segments, all else in
-// their folders, logs, and a backup. Only the sealing keys open them. What is restored from the backup is another
+// their folders, logs, and a backup. Only the encryption keys decrypt them. What is restored from the backup is another
 // cluster, without ticket keys.
 func TestA11TicketKeys(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
-		var out said
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		var out logBuffer
 		f.log = slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		f.startAll()
 		n := f.ready(f.ids...)

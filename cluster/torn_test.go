@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// tornLog is a raft log of a node that was cut off in its last append.
+// tornLog is a raft log of a node that crashed during its last append.
 type tornLog struct {
 	dir, file  string
 	mark       []byte // before that append
@@ -49,7 +49,7 @@ func newTornLog(t *testing.T) *tornLog {
 	return l
 }
 
-// content is the file without the zeros behind it.
+// content returns the file without its trailing zeros.
 func (l *tornLog) content(t *testing.T) []byte {
 	t.Helper()
 	f, err := os.Open(l.file)
@@ -74,7 +74,7 @@ func (l *tornLog) read(t *testing.T, name string) []byte {
 	return b
 }
 
-// tear puts what of the append reached the disk into the file, and a mark beside it.
+// tear writes the part of the append that reached the disk, and a mark.
 func (l *tornLog) tear(t *testing.T, written, mark []byte) {
 	t.Helper()
 	f, err := os.OpenFile(l.file, os.O_RDWR, 0)
@@ -91,18 +91,18 @@ func (l *tornLog) tear(t *testing.T, written, mark []byte) {
 	}
 }
 
-// TestD06TornAppend cuts the last append at each byte, and takes a sector out of its middle: everything before it is
-// there, nothing of it is, the log goes on, also with an append that is shorter than what is torn, and that one stays.
-// If the torn append had been acknowledged, the log is refused.
+// TestD06TornAppend truncates the last append at each byte, and removes a sector from its middle. Earlier entries stay
+// and the whole append is dropped. A new append is kept, even if it is shorter than the torn one. If the torn append
+// had been acknowledged, the log is refused.
 func TestD06TornAppend(t *testing.T) {
 	l := newTornLog(t)
 	step := lane.Pick(41, 17, 1)
 	for at := 0; at < len(l.whole); at += step {
-		l.goesOn(t, l.whole[:at], fmt.Sprintf("cut at byte %d of %d", at, len(l.whole)))
+		l.checkAppendable(t, l.whole[:at], fmt.Sprintf("cut at byte %d of %d", at, len(l.whole)))
 		hole := bytes.Clone(l.whole)
 		clear(hole[at:min(at+512, len(hole))])
 		if !bytes.Equal(hole, l.whole) {
-			l.goesOn(t, hole, fmt.Sprintf("zeros from byte %d of %d", at, len(l.whole)))
+			l.checkAppendable(t, hole, fmt.Sprintf("zeros from byte %d of %d", at, len(l.whole)))
 		}
 		l.tear(t, l.whole[:at], l.markBehind)
 		s, err := cluster.OpenStore(l.dir, func(error) {})
@@ -121,8 +121,8 @@ func TestD06TornAppend(t *testing.T) {
 	}
 }
 
-// goesOn opens the log with a torn append, and appends another one.
-func (l *tornLog) goesOn(t *testing.T, written []byte, what string) {
+// checkAppendable opens the log with a torn append, and appends another one.
+func (l *tornLog) checkAppendable(t *testing.T, written []byte, what string) {
 	t.Helper()
 	l.tear(t, written, l.mark)
 	s := openStore(t, l.dir, nil)

@@ -9,9 +9,9 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// steady publishes until it is stopped, and tells the longest time that passed between two acknowledgements. A publish
-// that was refused is sent again.
-func (m *member) steady(t *testing.T, p topic.PartitionID, from int) (stop func() (longest time.Duration)) {
+// keepPublishing publishes until it is stopped, and returns the longest time that passed between two acknowledgements.
+// A publish that was refused is sent again.
+func (m *member) keepPublishing(t *testing.T, p topic.PartitionID, from int) (stop func() (longest time.Duration)) {
 	end, done := make(chan struct{}), make(chan time.Duration)
 	go func() {
 		longest, last := time.Duration(0), time.Now()
@@ -32,16 +32,16 @@ func (m *member) steady(t *testing.T, p topic.PartitionID, from int) (stop func(
 }
 
 // TestTransferRefused: a transfer to a node that is dead, or has just come back and gets no entries yet, is refused or
-// works, and writes go on meanwhile.
+// works, and writes continue meanwhile.
 func TestTransferRefused(t *testing.T) {
 	lane.Slow(t)
 	for name, back := range map[string]bool{"dead": false, "back": true} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
-				leader, p := f.begun()
+			inTestCluster(t, func(t *testing.T, f *testCluster) {
+				leader, p := f.startWithRecords()
 				to := string(f.follower(leader).id)
 				f.kill(to)
-				stop := leader.steady(t, p, 20)
+				stop := leader.keepPublishing(t, p, 20)
 				time.Sleep(30 * time.Second) // raft waits 10 s between two attempts to reach it
 				if back {
 					f.start(to)
@@ -61,10 +61,10 @@ func TestTransferRefused(t *testing.T) {
 	}
 }
 
-// TestHandOverBesideDead: a leader that stops hands over to the node that answers, at once.
+// TestHandOverBesideDead: a leader that stops transfers leadership to the node that answers, at once.
 func TestHandOverBesideDead(t *testing.T) {
 	lane.Slow(t)
-	inFleet(t, func(t *testing.T, f *fleet) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		for range 3 { // raft itself would take either of the two
 			leader := f.ready(f.running()...)

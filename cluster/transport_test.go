@@ -23,24 +23,24 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// wires are nodes' links on a network in memory: mutual TLS, PEER_HELLO and raft's transport as they are.
-type wires struct {
+// tlsNet has the links of nodes on an in-memory network, with real mutual TLS, PEER_HELLO and raft transport.
+type tlsNet struct {
 	t       *testing.T
 	pki     *identitytest.PKI
 	network memnet.Network
 }
 
-// wire is one node's.
+// wire is one node's end of that network.
 type wire struct {
 	*transport.Transport
 	links *peer.Links
 	group atomic.Pointer[cluster.Replica] // answers links for segments
 }
 
-func newWires(t *testing.T) *wires { return &wires{t: t, pki: identitytest.New(t)} }
+func newTLSNet(t *testing.T) *tlsNet { return &tlsNet{t: t, pki: identitytest.New(t)} }
 
 // wire opens a node's end.
-func (w *wires) wire(node string) *wire {
+func (w *tlsNet) wire(node string) *wire {
 	w.t.Helper()
 	end := &wire{}
 	key := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
@@ -73,7 +73,7 @@ func (w *wires) wire(node string) *wire {
 // section 2, rule 5; raft takes any name, and skips its membership check for none).
 func TestTransportSenders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWires(t)
+		w := newTLSNet(t)
 		n1, n2 := w.wire("n1"), w.wire("n2")
 		got := make(chan raft.RPC, 10)
 		stop := make(chan struct{})
@@ -121,7 +121,7 @@ func TestTransportSenders(t *testing.T) {
 // TestTransportAddress: the node that answers must be the one that raft's configuration names.
 func TestTransportAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWires(t)
+		w := newTLSNet(t)
 		n1 := w.wire("n1")
 		w.wire("n2")
 		for _, address := range []raft.ServerAddress{raftnode.Address("n3", "n2"), "n2", "@n2",
@@ -139,9 +139,9 @@ func TestTransportAddress(t *testing.T) {
 // the end. The timeouts are raft's own.
 func TestThreeNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWires(t)
+		w := newTLSNet(t)
 		ends := map[raft.ServerID]*wire{}
-		c := newCrewOver(t, func(id raft.ServerID) raft.Transport {
+		c := newReplicaSetOver(t, func(id raft.ServerID) raft.Transport {
 			ends[id] = w.wire(string(id))
 			return ends[id]
 		}, three...)
@@ -171,12 +171,13 @@ func TestThreeNodes(t *testing.T) {
 	})
 }
 
-// TestInstallOverTLS: a node that is too far behind is filled over links of mutual TLS, raft's and those for segments.
+// TestInstallOverTLS: a node that is too far behind gets an install over links of mutual TLS, raft's and those for
+// segments.
 func TestInstallOverTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWires(t)
+		w := newTLSNet(t)
 		ends := map[raft.ServerID]*wire{}
-		c := newCrewOver(t, func(id raft.ServerID) raft.Transport {
+		c := newReplicaSetOver(t, func(id raft.ServerID) raft.Transport {
 			ends[id] = w.wire(string(id))
 			return ends[id]
 		}, three...)
@@ -199,7 +200,7 @@ func TestInstallOverTLS(t *testing.T) {
 		}
 		c.leader().big(t, p, 64, 70)
 		c.seal(c.followers()...)
-		c.same(c.everybody()...)
+		c.same(c.allNodes()...)
 	})
 }
 

@@ -83,7 +83,7 @@ func (r *Reader) readMagic() error {
 	return nil
 }
 
-// Head is what the snapshot says of itself.
+// Head returns the header of the snapshot.
 func (r *Reader) Head() *Head { return r.head }
 
 // Digest is the SHA-256 of everything before the end, in hex, once Next has returned io.EOF.

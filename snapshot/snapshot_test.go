@@ -69,8 +69,8 @@ func read(in io.Reader) (head *snapshot.Head, chunks []string, err error) {
 	}
 }
 
-// TestRoundTrip reads back what was written, in whatever pieces it comes, and holds the bytes to testdata/sample.hex: a
-// change is a new version of the format.
+// TestRoundTrip reads back what was written, in whatever pieces it comes, and compares the bytes with
+// testdata/sample.hex: a change is a new version of the format.
 func TestRoundTrip(t *testing.T) {
 	b := sample()
 	text := hex.EncodeToString(b) + "\n"
@@ -104,8 +104,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestB02EveryDamage: every bit flipped, every length cut, bytes behind the end, chunks exchanged, doubled or left out,
-// another kind of file, a newer version. Nothing is read as good.
+// TestB02EveryDamage: the reader refuses every flipped bit, every truncation, trailing bytes, swapped, repeated or
+// missing chunks, another kind of file and a newer version.
 func TestB02EveryDamage(t *testing.T) {
 	good := sample()
 	bad := func(what string, b []byte, want error) {
@@ -156,7 +156,7 @@ func TestB02EveryDamage(t *testing.T) {
 	bad("without its end", join(0, 1, 2, 3, 4, 5), snapshot.ErrCorrupt)
 	bad("without its head", join(1, 2, 3, 4, 5, 6), snapshot.ErrCorrupt)
 
-	changed := bytes.Clone(good) // with a right crc: only the digest knows
+	changed := bytes.Clone(good) // with a valid CRC: only the digest detects it
 	value := changed[at[2]:at[3]]
 	value[len(value)-1]++
 	crc := crc32.New(crc32.MakeTable(crc32.Castagnoli))
@@ -204,7 +204,7 @@ func TestHeads(t *testing.T) {
 	}
 }
 
-// TestLyingLength: a chunk that says it is large takes no memory for what does not come.
+// TestLyingLength: a chunk with a large declared length allocates no memory for bytes that do not arrive.
 func TestLyingLength(t *testing.T) {
 	b := sample()[:8]
 	b = append(b, 1, 0x03, 0xff, 0xff, 0xff, 0, 0, 0, 0)

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Writer encodes a snapshot, chunk by chunk. Its methods append to a buffer that is the caller's to send on. Begin
-// comes first, End last.
+// Writer encodes a snapshot, chunk by chunk. Its methods append to a buffer that the caller sends. Begin comes first,
+// End last.
 type Writer struct {
 	number uint64
 	sum    hash.Hash

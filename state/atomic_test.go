@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// atomicOf is an atomic publish of one record a partition; expect may be shorter.
+// atomicOf is an atomic publish of one record per partition; expect may be shorter.
 func atomicOf(producer byte, sequence uint64, parts []topic.PartitionID, expect ...topic.Offset) []byte {
 	records, info := blob(1, "body")
 	c := state.Atomic{Producer: [16]byte{producer}, Principal: "p", SPKI: [32]byte{7}, PolicyVersion: 3}
@@ -97,7 +97,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 	r.tick(rt)
 	who := modelWho{"x", rapid.ByteRange(4, 5).Draw(rt, "producer")}
 	parts := t.parts[:rapid.IntRange(1, len(t.parts)).Draw(rt, "parts")]
-	for _, p := range parts { // mostly one that goes on or repeats itself
+	for _, p := range parts { // mostly one that continues or repeats itself
 		if n := len(p.batches); n > 0 && p.batches[n-1].who.principal == "x" &&
 			rapid.IntRange(0, 9).Draw(rt, "again") > 0 {
 			who = p.batches[n-1].who
@@ -140,7 +140,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 func (m *model) atomic(parts []*modelPart, who modelWho, c *state.Atomic,
 	ms int64) (status state.Status, offsets []topic.Offset) {
 	for i, p := range parts {
-		switch s, b := m.judge(p, who, 0, c.Parts[i].Sequence, c.Parts[i].Info.Count); s {
+		switch s, b := m.decideBatch(p, who, 0, c.Parts[i].Sequence, c.Parts[i].Info.Count); s {
 		case state.StatusOK:
 		case state.StatusDuplicate:
 			offsets = append(offsets, b.offset)

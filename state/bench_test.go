@@ -43,9 +43,8 @@ func (p *publisher) next(k int) []byte {
 	return p.entry
 }
 
-// BenchmarkApply measures entries of one 64 KiB batch and of 1,000 small publishes, to
-// one partition and spread. ns/publish is the time in Apply for one command; ns/op also
-// has the making of the entry.
+// BenchmarkApply measures entries of one 64 KiB batch and of 1,000 small publishes, to one partition and spread.
+// ns/publish is the time in Apply for one command; ns/op includes building the entry.
 func BenchmarkApply(b *testing.B) {
 	for _, c := range []struct {
 		name                 string

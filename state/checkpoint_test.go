@@ -37,8 +37,8 @@ func from(list [][]byte) iter.Seq2[[]byte, error] {
 	}
 }
 
-// TestCheckpoint: a machine that was restored is the one that was captured, in every answer that it gives from
-// then on. A checkpoint that is encoded late, while entries are applied, is the same as one encoded at once.
+// TestCheckpoint: a machine that was restored gives the same answers as the original. A checkpoint that is encoded
+// late, while entries are applied, is the same as one encoded at once.
 func TestCheckpoint(t *testing.T) {
 	for seed := range uint64(lane.Pick(4, 12, 400)) {
 		r := newRandomLog(seed)
@@ -94,7 +94,7 @@ func TestCheckpoint(t *testing.T) {
 	}
 }
 
-// TestCheckpointGolden holds the format: what one version wrote, all later ones read.
+// TestCheckpointGolden guards the format: later versions must read what earlier ones wrote.
 func TestCheckpointGolden(t *testing.T) {
 	cmds := every()[:13] // the kinds that the golden files know
 	alone := [][]byte{cmds[0], cmds[1], cmds[2], cmds[3], cmds[4], cmds[5], cmds[7], cmds[8]}
@@ -121,7 +121,7 @@ func TestCheckpointGolden(t *testing.T) {
 	})
 }
 
-// goldenGroups makes groups of which every kind of item is in a checkpoint.
+// goldenGroups makes groups whose checkpoint has every kind of item.
 func goldenGroups(t *testing.T) [][]byte {
 	all := groupSpec(">")
 	all.Topics = fullSpec().Topics
@@ -181,8 +181,8 @@ func goldenCheckpoint(t *testing.T, path string, cmds [][]byte) {
 	}
 }
 
-// TestCheckpointOfCluster: under another id everything is as it was but the nodes, which were the old cluster's; the
-// checkpoint that it was made of stays as it is.
+// TestCheckpointOfCluster: under a new cluster id, everything stays except the old cluster's nodes. The original
+// checkpoint does not change.
 func TestCheckpointOfCluster(t *testing.T) {
 	r := newRandomLog(7)
 	m := state.New(crowded)
@@ -264,8 +264,8 @@ func someCheckpoint(t testing.TB) [][]byte {
 	return encoded(m.Checkpoint())
 }
 
-// TestRestoreRefuses: chunks that are missing, doubled, exchanged or cut, and every flipped byte that makes another
-// state, are errors that name the chunk.
+// TestRestoreRefuses: chunks that are missing, repeated, swapped or truncated, and every flipped byte that makes
+// another state, are errors that name the chunk.
 func TestRestoreRefuses(t *testing.T) {
 	good := someCheckpoint(t)
 	refused := func(name string, list [][]byte) {
@@ -331,7 +331,7 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// crowdedMachine has so many topics of one partition, each written to by its own producers.
+// crowdedMachine has the given number of topics of one partition, each written to by its own producers.
 func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 	m := state.New(state.Limits{})
 	var e state.Effects

@@ -14,13 +14,13 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// What docs/limits.md promises: bytes of memory at most, and of a checkpoint.
+// What docs/limits.md promises: the maximum bytes in memory and in a checkpoint.
 const (
 	topicMemory      = 1_600 // with its first partition
 	partitionMemory  = 900   // each further one
 	producerMemory   = 1_000 // with its window on one partition
 	windowMemory     = 450   // each further one
-	batchMemory      = 48    // each of the last 64 batches in a window; a slice that grows has up to as much again
+	batchMemory      = 48    // each of the last 64 batches in a window; a growing slice can take twice as much
 	topicDisk        = 150   // with a name of 20 bytes
 	producerDisk     = 110   // with an identity of 40 bytes
 	groupMemory      = 2_000 // with its name of 20 bytes, and a position with settled records above it
@@ -28,7 +28,7 @@ const (
 	memoryConstantly = 1 << 20
 )
 
-// heapOf is the memory that what make returns keeps alive.
+// heapOf returns the memory that the result of make keeps alive.
 func heapOf[T any](build func() T) (kept T, bytes int) {
 	var before, after runtime.MemStats
 	runtime.GC()
@@ -41,8 +41,8 @@ func heapOf[T any](build func() T) (kept T, bytes int) {
 	return kept, int(after.HeapAlloc) - int(before.HeapAlloc)
 }
 
-// TestO06Memory holds the state machine to the memory that docs/limits.md names, with so many topics, partitions,
-// producers and windows as it may have.
+// TestO06Memory checks the memory bounds of docs/limits.md with the maximum number of topics, partitions, producers and
+// windows.
 func TestO06Memory(t *testing.T) {
 	lane.Slow(t)
 	n := lane.Pick(10_000, 10_000, 100_000)
@@ -116,7 +116,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	}
 }
 
-// TestO06Checkpoint: so many topics and producers make a checkpoint of the size that docs/limits.md names, which
+// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/limits.md names, which
 // restores to the same state; after it, topics can still be made, altered and deleted.
 func TestO06Checkpoint(t *testing.T) {
 	n := lane.Pick(5_000, 5_000, 100_000)

@@ -204,7 +204,7 @@ func (c *Cursor) rangesIn(from, end topic.Offset) (n int) {
 	switch {
 	case c.acked == nil:
 		return 0
-	case end-from == 1 && has(from): // one record, as mostly: nothing is built for it
+	case end-from == 1 && has(from): // the usual case of one record: nothing is built for it
 		return 1
 	case end-from == 1:
 		if has(from - 1) {

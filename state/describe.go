@@ -4,7 +4,7 @@ import (
 	"fmt"
 )
 
-// Described is an entry in words, for people.
+// Described is a human-readable description of an entry.
 type Described struct {
 	TimeMs   int64
 	Commands []string

@@ -31,7 +31,7 @@ type randomLog struct {
 	nowMs int64
 	parts []topic.PartitionID  // alive
 	seq   map[[3]uint64]uint64 // a plausible next sequence by partition, principal, producer
-	old   bool                 // no command that is younger than the golden digest
+	old   bool                 // no command that is newer than the golden digest
 	view  *state.View
 }
 
@@ -195,7 +195,7 @@ func (r *randomLog) settle(g *state.Group) []byte {
 	return state.AppendSettle(nil, &c)
 }
 
-// ticket tells a node's key, or adds a ticket key that is mostly sealed to what the nodes have told.
+// ticket sets a node's encryption key, or adds a ticket key that is usually encrypted with the nodes' current keys.
 func (r *randomLog) ticket() []byte {
 	if r.IntN(3) == 0 {
 		return state.AppendSetEncryptionKey(nil,
@@ -261,7 +261,7 @@ func (r *randomLog) atomic(by string) []byte {
 	return state.AppendAtomic(nil, &c)
 }
 
-// schedule lets a record wait, or does something with one that does.
+// schedule schedules a record, or acts on a scheduled one.
 func (r *randomLog) schedule(by string) []byte {
 	id := topic.Offset(r.IntN(30))
 	r.view.Schedule(id, func(s *state.Scheduled) bool {
@@ -302,8 +302,8 @@ func trace(e *state.Effects) string {
 	return s.String()
 }
 
-// TestDeterminism: two machines, whose maps are seeded differently, say the same
-// about every entry and end in the same state.
+// TestDeterminism: two machines, whose maps are seeded differently, give the same results for every entry and
+// end in the same state.
 func TestDeterminism(t *testing.T) {
 	statuses := map[state.Status]int{}
 	for seed := range uint64(lane.Pick(3, 10, 300)) {
@@ -369,8 +369,8 @@ func TestDigestGolden(t *testing.T) {
 	}
 }
 
-// TestDigestBuilds replays the fixed logs in other builds: 32 bits, other instructions, without
-// optimisation, and another processor where this machine can play one.
+// TestDigestBuilds replays the fixed logs in other builds: 32 bits, other instructions, without optimisation,
+// and another processor where this machine can emulate one.
 func TestDigestBuilds(t *testing.T) {
 	lane.Need(t, 2, "R-06")
 	if runtime.GOARCH != "amd64" {

@@ -9,7 +9,7 @@ type Result struct {
 	// publish: of the first record; StatusConflict of an atomic one: the partition's next offset
 	Offset      topic.Offset
 	TimeMs      int64             // publish: append time, unix ms
-	Incarnation topic.Incarnation // of the topic that the command met
+	Incarnation topic.Incarnation // of the topic that the command applied to
 	// policy or revocation version after the command; resets of a group; records replayed or purged; StatusConflict of
 	// an atomic publish: the number of the part
 	Version uint64

@@ -125,7 +125,7 @@ func entryOf(cmds ...[]byte) []byte {
 	return b
 }
 
-// TestGoldenEntry holds the format of entries: what one version wrote, all later ones read.
+// TestGoldenEntry guards the format of entries: later versions must read what earlier ones wrote.
 func TestGoldenEntry(t *testing.T) {
 	const path = "testdata/entry.hex"
 	got := hexLines(entryOf(every()...))
@@ -163,9 +163,8 @@ func TestRecode(t *testing.T) {
 	}
 }
 
-// TestMalformed: a frame that is cut off, and what is of another version, is an error that says which, and changes
-// nothing that anyone can see. A command that cannot be read is refused: its entry can be applied on every node,
-// however often.
+// TestMalformed: a truncated frame and an unknown version each give their own error, and change nothing visible. An
+// unreadable command is refused, so every node can apply its entry, any number of times.
 func TestMalformed(t *testing.T) {
 	lane.Slow(t)
 	apply := func(b []byte) error {
@@ -303,7 +302,7 @@ func TestIndexMustRise(t *testing.T) {
 
 // FuzzApply (P-04): any bytes are applied or refused, without panic and with bounded memory. A frame that is whole
 // fails for nothing but a newer version. Check agrees with Apply; what is accepted is encoded the same again; the state
-// is one that a start can take up.
+// is one that a start can restore.
 func FuzzApply(f *testing.F) {
 	seeds := [][]byte{entryOf(every()...), entryOf()}
 	for _, c := range every() {

@@ -75,7 +75,7 @@ func publicAtomic(body []byte) (Atomic, error) {
 	return c, nil
 }
 
-// RecordBytes is what a position is counted with for single records, and what it would be if it were counted anew.
+// RecordBytes returns the bytes that a cursor has counted for single records, and the result of a recount.
 func RecordBytes(c *Cursor) (kept, anew int) {
 	for range c.SettledAbove() {
 		anew += rangeBytes
@@ -89,18 +89,18 @@ func RecordBytes(c *Cursor) (kept, anew int) {
 	return c.recordBytes(), anew + c.PendingReplayCount()*replayMark{}.size()
 }
 
-// Sparse is what is known of single records, for whoever may change it.
+// Sparse is an editable map of per-record state.
 type Sparse struct {
 	s *sparse[Attempt]
 	e *edit
 }
 
-// With and Without change it. Copy is another one, which changes alone.
+// With and Without change it. Copy returns an independent copy.
 func (s *Sparse) With(at topic.Offset, a Attempt) { s.s = s.s.with(s.e, at, a) }
 func (s *Sparse) Without(from, end topic.Offset)  { s.s = s.s.without(s.e, from, end) }
 func (s *Sparse) Copy() Sparse                    { return Sparse{s.s, new(edit)} }
 
-// All, Get, Len and Bytes look at it.
+// All, Get, Len and Bytes read it.
 func (s *Sparse) All() iter.Seq2[topic.Offset, Attempt] { return s.s.from(0) }
 func (s *Sparse) Get(at topic.Offset) (Attempt, bool)   { return s.s.get(at) }
 func (s *Sparse) Len() int                              { return s.s.len() }

@@ -249,7 +249,7 @@ func (m *Machine) place(g *Group, starts []Position) {
 			continue
 		}
 		c := m.cursor(g, part)
-		if g.Resets == 0 { // it is a new group: what retention took before was never to be delivered
+		if g.Resets == 0 { // a new group: records that retention deleted earlier do not count as lost
 			c.Lost = 0
 		}
 		floor := min(max(s.Offset, part.low), part.next)

@@ -20,7 +20,7 @@ func groupSpec(topics ...string) state.GroupSpec {
 }
 
 // settlement reads one settlement: "ack|retry|dead PARTITION OFFSET [count=N attempt=N delay=N reason=S target=P]".
-func (s *scene) settlement(a args) state.Settlement {
+func (s *scenarioRun) settlement(a args) state.Settlement {
 	off, err := strconv.ParseInt(a.pos[3], 10, 64)
 	if err != nil {
 		s.t.Fatal(err)
@@ -42,8 +42,8 @@ func (s *scene) settlement(a args) state.Settlement {
 	return item
 }
 
-// group are the lines about groups.
-func (s *scene) group(name string, a args) []byte {
+// group handles the lines about groups.
+func (s *scenarioRun) group(name string, a args) []byte {
 	spec := state.GroupSpec{AckWait: codec.DurationOf(a.num("wait", 30_000)), MaxDeliver: a.num("max", 0),
 		DeadLetter: a.text("dead", ""), MaxInFlight: a.num("flight", 0)}
 	if text, ok := a.vals["filters"]; ok {
@@ -94,7 +94,7 @@ func (s *scene) group(name string, a args) []byte {
 }
 
 // positions reads "at=orders/0:5,orders/1:7".
-func (s *scene) positions(a args) (list []state.Position) {
+func (s *scenarioRun) positions(a args) (list []state.Position) {
 	if a.vals["at"] == "" {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (s *scene) positions(a args) (list []state.Position) {
 }
 
 // place reads "orders/0:5"; "" is none.
-func (s *scene) place(a args, word string) state.Position {
+func (s *scenarioRun) place(a args, word string) state.Position {
 	if word == "" {
 		return state.Position{}
 	}
@@ -117,8 +117,8 @@ func (s *scene) place(a args, word string) state.Position {
 	return state.Position{Partition: s.parts[part], Offset: topic.Offset(n)}
 }
 
-// cursor words what a group knows of a partition.
-func (s *scene) cursor(a args) string {
+// cursor describes what a group knows of a partition.
+func (s *scenarioRun) cursor(a args) string {
 	v := s.m.View()
 	g, ok := v.Group(topic.Name(a.pos[0]))
 	if !ok {
@@ -149,7 +149,7 @@ func describeCursor(c *state.Cursor) string {
 	return w.String()
 }
 
-// TestDeadLetter: a dead record is in its topic with what it was, once, and settled in the same entry.
+// TestDeadLetter: one entry settles a dead record and appends it once, with its origin, to the dead-letter topic.
 func TestDeadLetter(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	from, to := l.create("orders", 1)[0], l.create("dead", 1)[0]
@@ -187,7 +187,7 @@ func TestDeadLetter(t *testing.T) {
 	}
 }
 
-// TestGroupsWhileApplying: a view is read while the bitmaps behind it change (the race detector looks).
+// TestGroupsWhileApplying: a view is read while the bitmaps behind it change (for the race detector).
 func TestGroupsWhileApplying(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	part := l.create("t", 1)[0]
@@ -219,8 +219,8 @@ func TestGroupsWhileApplying(t *testing.T) {
 	}
 }
 
-// TestFloorAtBlocks: the floor rises over what is settled above it, and no further, also where a block of the bitmap
-// (65,536 records) ends.
+// TestFloorAtBlocks: the ack floor rises over what is settled above it, and no further, also where a block of the
+// bitmap (65,536 records) ends.
 func TestFloorAtBlocks(t *testing.T) {
 	const block = 1 << 16
 	for _, end := range []topic.Offset{block - 1, block, block + 1, 2 * block, 2*block + 1} {
@@ -299,14 +299,15 @@ func TestManyGroups(t *testing.T) {
 	}
 }
 
-// TestGroupsOutliveTopics: the state is restored after a topic of several partitions went, whose records were settled.
+// TestGroupsOutliveTopics: the state can be restored after deleting a topic with several partitions and settled
+// records.
 func TestGroupsOutliveTopics(t *testing.T) {
 	for n := range uint32(16) {
 		l := newLog(t, state.Limits{})
 		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
 		for _, id := range append(l.create("gone", 1+n%4), l.create("stays", 1+n/4)...) {
 			if n < 4 && id > topic.PartitionID(1+n%4) {
-				break // of the topic that stays nothing was settled
+				break // nothing was settled in the remaining topic
 			}
 			l.apply(publish(id, "p", 1, 0, 0, 3),
 				state.AppendSettle(nil,

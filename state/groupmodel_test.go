@@ -13,13 +13,13 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// naiveGroup keeps a word about every record of one partition.
+// naiveGroup keeps the state of every record of one partition.
 type naiveGroup struct {
 	log    *log
 	part   topic.PartitionID
 	next   topic.Offset
 	low    topic.Offset
-	start  topic.Offset // of what was ever to be delivered
+	start  topic.Offset // the first record that was ever to be delivered
 	now    int64
 	resets uint64
 	id     state.GroupID
@@ -35,7 +35,7 @@ type naiveGroup struct {
 
 type naiveRecord struct {
 	settled bool // nothing is to be done
-	again   bool // it was settled, and is not any more: the floor does not know
+	again   bool // it was settled, and is not any more: the ack floor is not affected
 	attempt state.Attempt
 	parked  *state.ParkedRecord
 }
@@ -47,8 +47,8 @@ func (g *naiveGroup) record(at topic.Offset) *naiveRecord {
 	return g.records[at]
 }
 
-// TestGroupModel (G-01): random settlements, trims, resets and restarts from a checkpoint against a word about every
-// record. The floor falls only when the group is reset.
+// TestGroupModel (G-01): random settlements, trims, resets and restarts from a checkpoint against a model of every
+// record. The ack floor falls only when the group is reset.
 func TestGroupModel(t *testing.T) {
 	acks, replays := 0, 0
 	for range lane.Pick(1, 10, 100) {
@@ -129,7 +129,7 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 		}
 		c.Items = append(c.Items, s)
 	}
-	status := g.judge(&c)
+	status := g.decideBatch(&c)
 	var left []topic.Offset
 	for i, s := range c.Items {
 		switch {
@@ -159,7 +159,7 @@ func (g *naiveGroup) parked() (n int) {
 	return n
 }
 
-func (g *naiveGroup) judge(c *state.Settle) state.Status {
+func (g *naiveGroup) decideBatch(c *state.Settle) state.Status {
 	if c.Resets != g.resets {
 		return state.StatusConflict
 	}
@@ -269,7 +269,7 @@ func (g *naiveGroup) reset(rt *rapid.T) {
 	}
 }
 
-// restart goes on with what a checkpoint restores.
+// restart continues with what a checkpoint restores.
 func (g *naiveGroup) restart(rt *rapid.T) {
 	m, err := state.Restore(state.Limits{GroupParked: 3}, from(encoded(g.log.m.Checkpoint())))
 	if err != nil || m.Digest() != g.log.m.Digest() {
@@ -278,7 +278,7 @@ func (g *naiveGroup) restart(rt *rapid.T) {
 	g.log.m = m
 }
 
-// describe words the model as describeCursor words the state.
+// describe formats the model as describeCursor formats the state.
 func (g *naiveGroup) describe() string {
 	floor := g.start
 	once := func(at topic.Offset) bool { return g.record(at).settled || g.record(at).again }

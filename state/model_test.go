@@ -72,7 +72,7 @@ func (m *model) forget(who modelWho) {
 	}
 }
 
-// touch makes who the last used; it makes room for a new one.
+// touch marks a producer as the most recently used, and makes room if it is new.
 func (m *model) touch(who modelWho, ms int64) {
 	i := slices.IndexFunc(m.used, func(u modelUse) bool { return u.who == who })
 	if i >= 0 {
@@ -98,7 +98,7 @@ func (m *model) of(principal string) (own []modelWho) {
 	return own
 }
 
-// victim makes room for a newcomer: whoever has most loses the one used least recently.
+// victim makes room for a new producer: the principal with the most loses its least recently used one.
 func (m *model) victim(newcomer string) modelWho {
 	most := m.of(newcomer)
 	var names []string
@@ -126,7 +126,7 @@ func (m *model) expire(ms int64) {
 // publish decides and, if it is accepted, appends.
 func (m *model) publish(p *modelPart, who modelWho, epoch, seq uint64, count uint32,
 	ms int64) (state.Status, modelBatch) {
-	status, b := m.judge(p, who, epoch, seq, count)
+	status, b := m.decideBatch(p, who, epoch, seq, count)
 	switch status {
 	case state.StatusOK:
 		b = m.append(p, who, epoch, seq, count, ms)
@@ -144,8 +144,8 @@ func (m *model) append(p *modelPart, who modelWho, epoch, seq uint64, count uint
 	return b
 }
 
-// judge decides about a batch, and finds the one that it repeats.
-func (m *model) judge(p *modelPart, who modelWho, epoch, seq uint64, count uint32) (state.Status, modelBatch) {
+// decideBatch decides about a batch, and finds the one that it repeats.
+func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count uint32) (state.Status, modelBatch) {
 	var known []modelBatch
 	top := uint64(0)
 	for _, b := range p.batches {
@@ -213,7 +213,7 @@ func checkModel(t *testing.T, published *int, atomic map[state.Status]int) {
 	})
 }
 
-// restart goes on from a checkpoint, as a node does that starts or was filled.
+// restart continues from a checkpoint, as a node does after a start or an install.
 func (r *modelRun) restart(rt *rapid.T) {
 	if r.m.View().Applied() == 0 {
 		rt.Skip("nothing was applied")
@@ -241,7 +241,7 @@ func (r *modelRun) name(rt *rapid.T) topic.Name {
 	return topic.Name(rapid.SampledFrom([]string{"a", "a.b", "b", "c"}).Draw(rt, "topic"))
 }
 
-// tick stamps the next entry, sometimes with a time gone by.
+// tick stamps the next entry, sometimes with an earlier time.
 func (r *modelRun) tick(rt *rapid.T) {
 	r.at += rapid.SampledFrom([]int64{0, 0, 1, 1, -50, -50, 1000, 1000, 3_600_000, 86_400_000}).Draw(rt, "ms")
 	r.at = max(r.at, 0)
@@ -299,7 +299,7 @@ func (r *modelRun) deleteTopic(rt *rapid.T) {
 	delete(r.model.topics, n)
 }
 
-// check holds the view against the model, and the old views against their past.
+// check compares the view with the model, and checks that old views have not changed.
 func (r *modelRun) check(rt *rapid.T) {
 	if got, want := describeView(r.m.View()), r.model.describe(); got != want {
 		rt.Fatalf("view\n%s\nmodel\n%s", got, want)
@@ -322,7 +322,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 	who := modelWho{rapid.SampledFrom([]string{"x", "y", "z"}).Draw(rt, "principal"),
 		rapid.ByteRange(0, 4).Draw(rt, "producer")}
 	epoch := rapid.Uint64Range(0, 2).Draw(rt, "epoch")
-	// or hardly anybody goes on with a sequence
+	// otherwise few producers would continue a sequence
 	if n := len(p.batches); n > 0 && rapid.IntRange(0, 9).Draw(rt, "again") > 1 {
 		b := p.batches[max(0, n-1-rapid.IntRange(0, 3).Draw(rt, "back"))]
 		who, epoch = b.who, b.epoch
@@ -384,7 +384,7 @@ func (m *model) grow(t *modelTopic, parts uint32) {
 	}
 }
 
-// describe is the model as describeView words a view.
+// describe formats the model as describeView formats a view.
 func (m *model) describe() (s string) {
 	for _, n := range []topic.Name{"a", "a.b", "b", "c"} {
 		t := m.topics[n]
@@ -416,8 +416,8 @@ func describeView(v *state.View) (s string) {
 	return s
 }
 
-// TestViewsWhileApplying: readers and Apply go on at once (the race detector looks), and
-// a reader sees every batch of an entry or none.
+// TestViewsWhileApplying: readers and Apply run concurrently (for the race detector), and a reader sees every batch of
+// an entry or none.
 func TestViewsWhileApplying(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	parts := l.create("t", 2)

@@ -95,8 +95,8 @@ func (ps *producers) add(key producerKey) *producer {
 	return ps.link(key)
 }
 
-// victim chooses the producer to forget for something new of an identity. It belongs to the identity that holds most,
-// which is more than an equal share: an identity never loses a producer to one that holds more.
+// victim chooses the producer to forget when an identity needs room. It belongs to the identity that holds most, which
+// is more than an equal share: an identity never loses a producer to one that holds more.
 func (ps *producers) victim(held *shares, newcomer string) *producer {
 	who, n := held.most()
 	switch {

@@ -18,7 +18,7 @@ import (
 const (
 	resultVersion   = 1
 	limitNameBytes  = 64
-	resultTextBytes = 4 << 10 // words for people: a longer text is cut
+	resultTextBytes = 4 << 10 // human-readable; a longer text is truncated
 )
 
 // ResultBytesMax is the most that AppendResult adds.

@@ -71,7 +71,7 @@ func TestResult(t *testing.T) {
 	})
 }
 
-// TestResultBounds: the largest result fits, and its words are cut at a character.
+// TestResultBounds: the largest result fits, and its text is truncated at a character boundary.
 func TestResultBounds(t *testing.T) {
 	large := state.Topic{Name: topic.Name(strings.Repeat("n", topic.MaxBytes)), Incarnation: 1<<64 - 1,
 		CreatedMs: 253_402_300_799_999, CreatedBy: strings.Repeat("p", 2048),

@@ -19,8 +19,8 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected parts of testdata")
 
-// TestScenarios runs testdata/*.txt. A line is one entry of one command, "name
-// key=value ... => result"; the part behind the arrow is what -update rewrites.
+// TestScenarios runs testdata/*.txt. A line is one entry of one command, "name key=value ... => result"; the part after
+// the arrow is what -update rewrites.
 //
 //	limits topics=N partitions=N producers=N principal=N windows=N revocations=N policy=N   (first line)
 //	at DURATION                               log time from here on
@@ -58,7 +58,7 @@ func runScenario(t *testing.T, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &scene{log: newLog(t, state.Limits{}), parts: map[string]topic.PartitionID{}}
+	s := &scenarioRun{log: newLog(t, state.Limits{}), parts: map[string]topic.PartitionID{}}
 	var got strings.Builder
 	for line := range strings.Lines(string(text)) {
 		line, _, _ = strings.Cut(strings.TrimSuffix(line, "\n"), " => ")
@@ -80,8 +80,8 @@ func runScenario(t *testing.T, path string) {
 	}
 }
 
-// scene is a scenario in progress.
-type scene struct {
+// scenarioRun is a scenario in progress.
+type scenarioRun struct {
 	*log
 	parts map[string]topic.PartitionID // "name/index" as last seen alive
 	drops []topic.PartitionID
@@ -113,7 +113,7 @@ func (a args) text(key, def string) string {
 	return def
 }
 
-func (s *scene) line(line string) string {
+func (s *scenarioRun) line(line string) string {
 	a := args{s.t.(*testing.T), nil, map[string]string{}}
 	words := strings.Fields(line)
 	for _, w := range words[1:] {
@@ -151,7 +151,7 @@ func (s *scene) line(line string) string {
 	return s.describe(r)
 }
 
-func (s *scene) command(name string, a args) []byte {
+func (s *scenarioRun) command(name string, a args) []byte {
 	if name == "group" || name == "altergroup" || name == "reset" || name == "rmgroup" || name == "settle" ||
 		name == "replay" || name == "purge" {
 		return s.group(name, a)
@@ -248,7 +248,7 @@ func mask(a args) (m uint8) {
 }
 
 // publish sends one batch, or with times several as one entry each.
-func (s *scene) publish(a args) string {
+func (s *scenarioRun) publish(a args) string {
 	part, ok := s.parts[a.pos[0]]
 	if !ok {
 		s.t.Fatalf("no partition %s was ever seen", a.pos[0])
@@ -273,8 +273,8 @@ func (s *scene) publish(a args) string {
 	return fmt.Sprintf("%v offset=%d time=%v", r.Status, r.Offset, time.Duration(r.TimeMs)*time.Millisecond)
 }
 
-// describe words a result, and what changed.
-func (s *scene) describe(r state.Result) string {
+// describe formats a result, and what changed.
+func (s *scenarioRun) describe(r state.Result) string {
 	w := []string{r.Status.String()}
 	if r.Created {
 		w = append(w, "created")
@@ -305,7 +305,7 @@ func (s *scene) describe(r state.Result) string {
 }
 
 // look reads the view.
-func (s *scene) look(what string, a args) string {
+func (s *scenarioRun) look(what string, a args) string {
 	v := s.m.View()
 	var w []string
 	switch what {

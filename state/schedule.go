@@ -22,7 +22,7 @@ type Scheduled struct {
 	ID        topic.Offset // its first offset in the schedule
 	At        topic.Offset // its offset now: a copy of it may have taken its place
 	DueMs     int64        // when its publisher wants it to be delivered
-	NextMs    int64        // when delivery is tried: DueMs, or later once it was held
+	NextMs    int64        // when delivery is tried: DueMs, or later if it was postponed
 	CreatedMs int64
 	By        string // its publisher
 	Bytes     int    // of the record

@@ -38,8 +38,8 @@ func due(v *state.View, ms int64) (ids []topic.Offset) {
 	return ids
 }
 
-// TestScheduled: a record waits where nobody sees it, is delivered once by the entry that takes it from the schedule,
-// and its bytes are let go once nobody waits for older ones.
+// TestScheduled: a scheduled record is invisible until one entry delivers it and removes it from the schedule. Its
+// bytes are freed once no older record is scheduled.
 func TestScheduled(t *testing.T) {
 	l := newLog(t, state.Limits{Scheduled: 3, PrincipalScheduled: 3})
 	target := l.create("orders", 1)[0]
@@ -123,7 +123,8 @@ func TestScheduled(t *testing.T) {
 	}
 }
 
-// TestScheduledBytes: what waits is limited in bytes as well, and an identity below its equal share is never refused.
+// TestScheduledBytes: scheduled records are limited in bytes as well, and an identity below its equal share is never
+// refused.
 func TestScheduledBytes(t *testing.T) {
 	l := newLog(t, state.Limits{ScheduledBytes: 60, PrincipalScheduledBytes: 40})
 	target := l.create("orders", 1)[0]
@@ -143,8 +144,8 @@ func TestScheduledBytes(t *testing.T) {
 	}
 }
 
-// TestScheduleMoves: a record that waits for long does not keep those on the disk that were delivered since. It keeps
-// its id, is delivered once, and is moved before there are many more of them than of those that wait.
+// TestScheduleMoves: a record that is due much later does not keep delivered records on the disk. It is moved before
+// they far outnumber the scheduled ones, keeps its id, and is delivered once.
 func TestScheduleMoves(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	target := l.create("orders", 1)[0]
@@ -163,7 +164,7 @@ func TestScheduleMoves(t *testing.T) {
 		}
 		l.apply(later(target, "hasty", n, l.at), release(topic.Offset(n+1)))
 	}
-	for range 2 { // to repeat it does no harm
+	for range 2 { // a repeat is harmless
 		if r := l.apply(move(0))[0]; r.Status != state.StatusOK {
 			t.Fatalf("%+v", r)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// BenchmarkSettle applies a settlement of 100 records of a group, each behind a gap that the next one closes.
+// BenchmarkSettle applies a settlement of 100 records of a group, each after a gap that the next one closes.
 func BenchmarkSettle(b *testing.B) {
 	const run = 100
 	l := newLog(b, state.Limits{})

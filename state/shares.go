@@ -60,9 +60,9 @@ func (s *shares) most() (who string, n int) {
 	return s.order[0].who, s.order[0].n
 }
 
-// room reports whether an identity may have n more, if all together may have all and one of them each. If not, limit is
-// the limit that was reached, and own says that it is the limit of one identity. Up to its equal share an identity
-// always gets more, so all together can have up to twice as much as all.
+// room reports whether an identity may have n more, given the total limit all and the per-identity limit each. If not,
+// limit is the limit that was reached, and own says that it is the per-identity one. An identity always gets up to its
+// equal share, so the total can reach twice all.
 func (s *shares) room(who string, n, all, each int) (limit int, own, ok bool) {
 	have, holders := s.of(who), len(s.byWho)
 	if have == 0 {
@@ -134,6 +134,6 @@ func (s *shares) check(who string, n, all, each int, limit, what string) (Result
 	return full(limit, "at most %d %s", most, what), false
 }
 
-// half is what one identity may have of something, so that others always find room. If only a few are allowed, it may
-// have all.
+// half returns the limit for one identity, which leaves room for others. If the total limit is very small, one identity
+// may use all of it.
 func half(all int) int { return max(all/2, min(all, 16)) }

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestProducersAreShared: an identity that uses up all producers, windows and batches loses its own, and nobody else
-// loses the repeats that would be recognised.
+// TestProducersAreShared: an identity that uses up all producers, windows and batches loses its own, and other
+// identities keep their duplicate detection.
 func TestProducersAreShared(t *testing.T) {
 	const others, sent = 20, 10
 	for name, limits := range map[string]state.Limits{
@@ -108,8 +108,8 @@ func TestCreatorsAreLimited(t *testing.T) {
 	}
 }
 
-// TestGroupsAreLimited: a group forgets nothing that it settled. What there is no room for is left out by number, the
-// rest of the command counts, and what is settled makes room. Groups of others are not concerned.
+// TestGroupsAreLimited: a group never forgets a settlement. Items that exceed a limit are left out and reported by
+// number; the rest of the command applies. Settling records makes room. Groups of other identities are not affected.
 func TestGroupsAreLimited(t *testing.T) {
 	const most = 100
 	retry := func(at topic.Offset) state.Settlement {

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestSparse compares random changes with a map. What a copy was made of does not change with it.
+// TestSparse compares random changes with a map. Changing a copy does not change the original.
 func TestSparse(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var none state.Sparse

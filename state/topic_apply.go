@@ -106,7 +106,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 		m.producers.dropPartition(m.parts[id])
 		delete(m.parts, id)
 		txn.Delete(partitionKey(id))
-		// whatever groups know of it
+		// also the groups' cursors in it
 		m.next.cursors.Root().WalkPrefix(partitionKey(id), func(key []byte, c *Cursor) bool {
 			m.usage.forget(readCursorKey(key), c)
 			cursors.Delete(key) // one by one: DeletePrefix miscounts what the transaction has touched

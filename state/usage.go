@@ -3,7 +3,7 @@ package state
 // usage says what identities hold of everything that clients can make grow, besides producers. All of it follows from
 // the state.
 //
-// Who can make the fields of View and Machine grow, and what bounds them:
+// These callers can make the fields of View and Machine grow, within these limits:
 //
 //	topics, parts                 who may create topics, or publish under auto_create: Limits.Topics, Partitions
 //	groups                        who may manage groups: Limits.Groups

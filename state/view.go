@@ -30,7 +30,7 @@ type View struct {
 	ticketNumber    uint64
 	nextGroup       GroupID
 	groups          *iradix.Tree[*Group]
-	cursors         *iradix.Tree[*Cursor] // by cursorKey; a group has none where it never was
+	cursors         *iradix.Tree[*Cursor] // by cursorKey; a group has none in partitions that it never touched
 	tickets         []TicketKey           // newest first; never changed in place
 	skipped         []Skipped             // by index; never changed in place
 

@@ -262,8 +262,8 @@ const (
 	firstValueLog = "000001.vlog"
 	memtableFile  = 2 // size of a memtable's file, in memtables
 	// must be free besides the reserved space: with less, opening a database can get SIGBUS while other files grow
-	openSpareBytes   = 28 << 20
-	lonelySpareBytes = 256 << 10 // the same for the first segment after a start, when no other files grow
+	openSpareBytes  = 28 << 20
+	firstSpareBytes = 256 << 10 // the same for the first segment after a start, when no other files grow
 )
 
 // roomStep returns how much of a value log is reserved at a time.
@@ -277,7 +277,7 @@ func openBytes(segmentBytes, ballast int64) uint64 {
 // firstBallast returns the ballast for the first segment after a start. On a full disk, the space of the previous
 // segment, which was deleted, must be sufficient.
 func firstBallast(free uint64, segmentBytes int64) int64 {
-	return min(max(int64(free)-int64(openBytes(segmentBytes, 0)+lonelySpareBytes), ballastMin), ballastBytes)
+	return min(max(int64(free)-int64(openBytes(segmentBytes, 0)+firstSpareBytes), ballastMin), ballastBytes)
 }
 
 // open reserves the space that an empty segment needs.

@@ -73,7 +73,7 @@ func benchmarkCold(b *testing.B, l *storage.Log, dir string, end topic.Offset) {
 		b.SetBytes(size)
 		for i := 0; b.Loop(); i++ {
 			b.StopTimer()
-			turnCold(b, l, dir)
+			dropPageCache(b, l, dir)
 			b.StartTimer()
 			readCold(b, l, topic.PartitionID(1+i*37%coldPartitions), end)
 		}
@@ -82,7 +82,7 @@ func benchmarkCold(b *testing.B, l *storage.Log, dir string, end topic.Offset) {
 		b.SetBytes(size * coldPartitions)
 		for b.Loop() {
 			b.StopTimer()
-			turnCold(b, l, dir)
+			dropPageCache(b, l, dir)
 			b.StartTimer()
 			for p := range topic.PartitionID(coldPartitions) {
 				readCold(b, l, p+1, end)
@@ -91,9 +91,9 @@ func benchmarkCold(b *testing.B, l *storage.Log, dir string, end topic.Offset) {
 	})
 }
 
-// turnCold has the segments open, and nothing of their values in the page cache, where it stays as long as it is
-// mapped.
-func turnCold(b *testing.B, l *storage.Log, dir string) {
+// dropPageCache leaves the segments open, with none of their values in the page cache. Mapped pages would stay in the
+// cache.
+func dropPageCache(b *testing.B, l *storage.Log, dir string) {
 	b.Helper()
 	l.CloseSealed()
 	forget(b, dir)

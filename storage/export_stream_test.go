@@ -47,7 +47,7 @@ func verified(t testing.TB, in io.Reader) (contents *storage.SnapshotContents, s
 }
 
 // exportedLog is a log of four segments, the first two merged, and a fifth that is being filled; and its stream up to
-// rotate 4.
+// rotation 4.
 func exportedLog(t testing.TB) (l *storage.Log, stream []byte) {
 	t.Helper()
 	l = open(t, storage.Options{TailBytes: 1})
@@ -55,7 +55,7 @@ func exportedLog(t testing.TB) (l *storage.Log, stream []byte) {
 	l.Trim(1, 35)
 	l.Trim(2, 30)
 	compact(t, l)
-	fill(t, l, 2, 10, 100) // behind the rotation
+	fill(t, l, 2, 10, 100) // after the rotation
 	stream, err := io.ReadAll(exported(t, l, 4))
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func exportedLog(t testing.TB) (l *storage.Log, stream []byte) {
 	return l, stream
 }
 
-// TestExport: the stream holds what is sealed up to the rotation, with the state of the rotation and nothing behind it.
+// TestExport: the stream holds what is sealed up to the rotation, with the state of the rotation and nothing after it.
 func TestExport(t *testing.T) {
 	l, stream := exportedLog(t)
 	contents, state, err := verified(t, bytes.NewReader(stream))
@@ -118,7 +118,7 @@ func TestHoldKeepsSegments(t *testing.T) {
 	}
 	l.Trim(3, 80)
 	compact(t, l)
-	if got := len(names(l)); got != 7 { // 4 that are held, the newest two, the active one
+	if got := len(names(l)); got != 7 { // 4 that are pinned, the newest two, the active one
 		t.Errorf("%d segments: %v", got, names(l))
 	}
 	if _, _, err := verified(t, e); err != nil {
@@ -134,8 +134,8 @@ func TestHoldKeepsSegments(t *testing.T) {
 	h.Release()
 }
 
-// TestExportMeetsDamage: a segment that is damaged on the disk ends the stream with an error; what came of it is no
-// snapshot.
+// TestExportMeetsDamage: a segment that is damaged on the disk ends the stream with an error; the partial stream is not
+// a valid snapshot.
 func TestExportMeetsDamage(t *testing.T) {
 	dir := t.TempDir()
 	sealedDir(t, dir)
@@ -198,7 +198,7 @@ func TestExportFaults(t *testing.T) {
 	}
 }
 
-// reencode copies a stream with right sums, and lets edit change, drop (nil) or double chunks.
+// reencode copies a stream with valid checksums, and lets edit change, drop (nil) or repeat chunks.
 func reencode(t testing.TB, stream []byte, edit func(n int, c snapshot.Chunk) []snapshot.Chunk) []byte {
 	t.Helper()
 	r, err := snapshot.NewReader(bytes.NewReader(stream))
@@ -221,8 +221,8 @@ func reencode(t testing.TB, stream []byte, edit func(n int, c snapshot.Chunk) []
 	}
 }
 
-// TestB02LyingStreams: files whose sums are right but whose contents are not: chunks of a segment that are missing,
-// doubled, exchanged or changed.
+// TestB02LyingStreams: files whose checksums are right but whose contents are not: chunks of a segment that are
+// missing, repeated, swapped or changed.
 func TestB02LyingStreams(t *testing.T) {
 	_, stream := exportedLog(t)
 	same := func(_ int, c snapshot.Chunk) []snapshot.Chunk { return []snapshot.Chunk{c} }

@@ -81,7 +81,7 @@ func WriteNewerManifest(name string) error {
 // FindingsParse reads a SCRUB file.
 func FindingsParse(b []byte) error { _, err := parseFindings(b); return err }
 
-// ManifestBytes is a SEALED file without its sum.
+// ManifestBytes is a SEALED file without its checksum.
 func ManifestBytes(m *Manifest) []byte {
 	b := m.append(nil)
 	return b[:len(b)-4]
@@ -119,8 +119,7 @@ func (l *Log) OpenSealed() error {
 	return nil
 }
 
-// WriteRotation makes the log write everything queued, and leaves what was rotated as it is until Flush: on its way to
-// be sealed.
+// WriteRotation makes the log write everything queued, and leaves rotated segments unsealed until Flush.
 func (l *Log) WriteRotation() error { return l.writeQueued(context.Background()) }
 
 // KeepOpen bounds the sealed segments that stay open.

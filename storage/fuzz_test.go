@@ -9,12 +9,12 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// summed puts a CRC-32C behind bytes, as the files have it: without, a fuzzer would only ever see that check.
+// summed appends a CRC-32C, as in the files. Otherwise a fuzzer would never get past that check.
 func summed(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(bytes.Clone(b), crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// FuzzManifest (P-04): any SEALED file, with a good sum, is refused or says the same again when it is written.
+// FuzzManifest (P-04): any SEALED file, with a valid checksum, is refused or survives a round trip.
 func FuzzManifest(f *testing.F) {
 	full := storage.Manifest{First: 2, Last: 3, From: 5,
 		End: storage.LogPosition{Index: 9, Term: 4, Meta: []byte("meta")}, Chunks: 1, ChunkSum: 7,
@@ -67,7 +67,7 @@ func FuzzFindings(f *testing.F) {
 	})
 }
 
-// FuzzListing (P-04): any list of segments, with a good sum, is refused or says the same again when it is written.
+// FuzzListing (P-04): any list of segments, with a valid checksum, is refused or survives a round trip.
 func FuzzListing(f *testing.F) {
 	full := storage.Listing{Point: storage.LogPosition{Index: 20, Term: 4, Meta: []byte("meta")},
 		Segments: []storage.ListedSegment{

@@ -23,8 +23,8 @@ const (
 	installFile   = "INSTALL"
 	installedFile = "INSTALLED"
 
-	// installPatience is how long an install waits for the loops of the log to pause.
-	installPatience = time.Minute
+	// installTimeout is how long an install waits for the loops of the log to pause.
+	installTimeout = time.Minute
 )
 
 // ErrSegmentMissing means that a segment was not received, or was deleted again.
@@ -365,7 +365,7 @@ type swap struct {
 // whilePaused runs do while the loops of Run are paused. If do returns an error, the log has failed.
 func (l *Log) whilePaused(do func() error) error {
 	s := &swap{do, make(chan error, 1)}
-	patience, cancel := context.WithTimeout(context.Background(), installPatience)
+	patience, cancel := context.WithTimeout(context.Background(), installTimeout)
 	defer cancel()
 	select {
 	case l.swaps <- s:

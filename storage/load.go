@@ -98,7 +98,7 @@ func (l *Log) beginActive() error {
 		return err
 	}
 	b, err := l.newBuilder(segmentID{first: l.number, last: l.number}, firstBallast(free, l.options.SegmentBytes),
-		lonelySpareBytes)
+		firstSpareBytes)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFailed, err)
 	}

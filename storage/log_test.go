@@ -114,7 +114,7 @@ func TestReadKeepsPrefix(t *testing.T) {
 	}
 }
 
-// TestValues checks how batches are laid together (docs/design.md section 7).
+// TestValues checks how batches are grouped into values (docs/design.md section 7).
 func TestValues(t *testing.T) {
 	l := open(t, storage.Options{})
 	for range 400 { // two partitions take turns
@@ -161,7 +161,7 @@ func TestValueMemory(t *testing.T) {
 	}
 }
 
-// TestDamage is what a reader gets when Badger gives back something else than was written.
+// TestDamage checks what a reader gets when Badger returns wrong data.
 func TestDamage(t *testing.T) {
 	other := stored(2, 0, 2, 0, 100)
 	behind := stored(1, 4, 2, 0, 100)
@@ -199,7 +199,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestGapAfterGoodValue reads up to a gap, and then meets it: nothing is skipped.
+// TestGapAfterGoodValue reads up to a gap, and then gets an error: nothing is skipped.
 func TestGapAfterGoodValue(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})
 	for range 3 {

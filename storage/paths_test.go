@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestReadsAcrossTheLog lays one partition over a sealed, a sealing and the active segment and the tail in memory, and
-// reads it from every offset and at every time. Each place is proven to hold its part and no other.
+// TestReadsAcrossTheLog spreads one partition over a sealed, a sealing and the active segment and the tail in memory,
+// and reads it from every offset and at every time. Each place is proven to hold its part and no other.
 func TestReadsAcrossTheLog(t *testing.T) {
 	const p, quarter = 1, 40 // records in each place
 	l := open(t, storage.Options{TailBytes: 1})
@@ -119,7 +119,7 @@ func TestOpenSegmentsAreBounded(t *testing.T) {
 	readers.Wait()
 	at(0)
 	at(len(want) - 1)
-	if got := l.Open(); got > most+1 || got == 0 { // whoever was inside when others looked is closed at the next look
+	if got := l.Open(); got > most+1 || got == 0 { // a segment in use at one check is closed at the next
 		t.Errorf("%d segments are open afterwards, %d may be", got, most)
 	}
 }

@@ -82,7 +82,7 @@ func (r *replicas) damage(names ...string) {
 	}
 }
 
-// repair does what the other log can do for the own one, as far as there is no error.
+// repair runs all repairs that are possible from the other log, until the first error.
 func (r *replicas) repair() (done int, err error) {
 	r.t.Helper()
 	li, ok := r.other.Listing()
@@ -98,7 +98,7 @@ func (r *replicas) repair() (done int, err error) {
 	return done, nil
 }
 
-// give copies what a repair wants, and swaps.
+// give copies the segments that a repair needs, and swaps them in.
 func (r *replicas) give(repair *storage.Repair) error {
 	r.t.Helper()
 	var sealed [][]byte
@@ -224,7 +224,7 @@ func TestRepairSame(t *testing.T) {
 	r.right("1-1 2-2.2 3-3 4-4 5-5 6-6.1")
 }
 
-// readersOf reads segment 3 all the time until the end: nothing but what is right.
+// readersOf keeps reading segment 3 until the end, and expects only correct data.
 func readersOf(t *testing.T, l *storage.Log) (end func()) {
 	stop, done := make(chan struct{}), make(chan error, 1)
 	want, _, _, err := l.Read(1, 40, 1<<20, nil)
@@ -254,8 +254,8 @@ func readersOf(t *testing.T, l *storage.Log) (end func()) {
 	}
 }
 
-// TestRepairMerged: the logs have merged in different ways. What covers the damaged numbers on the other one comes, and
-// takes whole segments along.
+// TestRepairMerged: the logs have merged in different ways. The repair fetches the segments that cover the damaged
+// numbers, and may replace intact ones with them.
 func TestRepairMerged(t *testing.T) {
 	lane.Slow(t)
 	for name, c := range map[string]struct {
@@ -339,7 +339,7 @@ func TestRepairMissing(t *testing.T) {
 	}
 }
 
-// TestRepairRefused: what does not belong to the same log, or lacks something, does not come in.
+// TestRepairRefused: segments of another log, and incomplete ones, are refused.
 func TestRepairRefused(t *testing.T) {
 	lane.Slow(t)
 	for name, c := range map[string]struct {
@@ -431,8 +431,8 @@ func TestRepairHeld(t *testing.T) {
 	r.right("1-2 3-3 4-4.1 5-5.1 6-6")
 }
 
-// TestC03RepairSteps: an error, or an end, at each persistent step of a repair. The next start has everything but what
-// was damaged or is missing, and the repair that follows is as if nothing had been.
+// TestC03RepairSteps: an error or a crash at each persistent step of a repair. The next start has everything that was
+// not damaged or missing, and the next repair works normally.
 func TestC03RepairSteps(t *testing.T) {
 	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "repair.move", "repair.leave",
 		"segment.unseal", "segment.delete"}

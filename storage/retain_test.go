@@ -40,8 +40,8 @@ func names(l *storage.Log) (list []string) {
 	return list
 }
 
-// TestDeadSegmentsGo: a segment goes, folder and all, when nothing in it is readable, except the newest two; a reader
-// inside finishes first.
+// TestDeadSegmentsGo: a segment without readable records is deleted with its folder, except the newest two. An active
+// reader finishes first.
 func TestDeadSegmentsGo(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
@@ -76,7 +76,7 @@ func compact(t testing.TB, l *storage.Log) {
 }
 
 // TestMerge: neighbours that are mostly dead become one segment with what is readable in them, also after a restart,
-// and the same again when it thins out further.
+// and the same again when more of it is trimmed.
 func TestMerge(t *testing.T) {
 	dir := t.TempDir()
 	l, err := storage.Open(storage.Options{Dir: dir, TailBytes: 1})

@@ -67,8 +67,8 @@ func running(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 	}
 }
 
-// TestScrubSchedule: each sealed segment is read again once an interval, damage is found and said once, and a restart
-// neither begins again nor forgets.
+// TestScrubSchedule: each sealed segment is read again once an interval, damage is found and reported once, and a
+// restart keeps the schedule and the findings.
 func TestScrubSchedule(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -120,7 +120,7 @@ func TestScrubSchedule(t *testing.T) {
 		if st := l.Status(); l.CheckSegments() == nil || st[0].Error == "" || st[1].Error != "" {
 			t.Errorf("forgotten over a restart: %+v", st)
 		}
-		flipIn(t, dir, first, "000001.vlog", 60_000, 1) // the disk comes to its senses
+		flipIn(t, dir, first, "000001.vlog", 60_000, 1) // undo the damage
 		l.Scrub()
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -151,7 +151,7 @@ func TestScrubAtOnce(t *testing.T) {
 	})
 }
 
-// TestScrubRate: a pass is held to its rate, can be watched, and is stopped in the middle.
+// TestScrubRate: a pass respects its rate limit, can be watched, and is stopped in the middle.
 func TestScrubRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -251,8 +251,8 @@ func TestD05FlipUnderReaders(t *testing.T) {
 	}
 }
 
-// TestD05IndexUnderReaders damages the index of a table that is open. Badger then finds an assertion wrong, for which
-// it ends the process: here a read is CORRUPT instead.
+// TestD05IndexUnderReaders damages the index of a table that is open. An assertion in Badger then fails, which would
+// end the process: here a read is CORRUPT instead.
 func TestD05IndexUnderReaders(t *testing.T) {
 	dir := t.TempDir()
 	want := sealedDir(t, dir)
@@ -326,7 +326,7 @@ func TestVerifySegment(t *testing.T) {
 }
 
 // TestDamagedStays: a damaged segment is not merged, however dead it is, and its neighbours are; once nothing in it can
-// be read it may go.
+// be read it may be deleted.
 func TestDamagedStays(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})

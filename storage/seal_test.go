@@ -29,7 +29,7 @@ func chunks(words ...string) iter.Seq[[]byte] {
 	}
 }
 
-// rotate ends segment n behind an entry.
+// rotate ends segment n after an entry.
 func rotate(t testing.TB, l *storage.Log, n, index uint64) {
 	t.Helper()
 	c := storage.Rotation{Number: n, Point: storage.LogPosition{Index: index, Term: 3, Meta: []byte("members")},
@@ -100,7 +100,7 @@ func place(t testing.TB, l *storage.Log) {
 	}
 }
 
-// TestSealedSurvivesRestart reads what was sealed after a restart, and goes on behind it.
+// TestSealedSurvivesRestart reads what was sealed after a restart, and continues after it.
 func TestSealedSurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	want := sealedDir(t, dir)
@@ -334,7 +334,7 @@ func listing(t *testing.T, dir string) string {
 	return b.String()
 }
 
-// TestMissingSegment: a segment that is gone is a gap, and the place that misses it is named.
+// TestMissingSegment: a lost segment leaves a missing range, which the error names.
 func TestMissingSegment(t *testing.T) {
 	dir := t.TempDir()
 	sealedDir(t, dir)

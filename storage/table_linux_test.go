@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// smallDisk is a file system of so many bytes.
+// smallDisk is a file system of the given number of bytes.
 func smallDisk(t *testing.T, bytes string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -80,7 +80,7 @@ func started(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 }
 
 // TestD07TableWithoutBlocks: another process takes the last block just before the last table of a segment is written.
-// That is no signal that ends the process; the segment is sealed once there is space again.
+// No signal ends the process; the segment is sealed once there is space again.
 func TestD07TableWithoutBlocks(t *testing.T) {
 	disk := smallDisk(t, "300m")
 	synctest.Test(t, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestD07TableWithoutBlocks(t *testing.T) {
 	})
 }
 
-// TestSmallValues: values that stand in tables fill many memtables, in one write and in several.
+// TestSmallValues: values that are stored in tables fill many memtables, in one write and in several.
 func TestSmallValues(t *testing.T) {
 	l, stop := started(t, storage.Options{Dir: t.TempDir(), TailBytes: 1})
 	defer stop()

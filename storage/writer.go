@@ -27,7 +27,7 @@ const (
 // queued then, because the raft log has them.
 func (l *Log) Run(ctx context.Context) error {
 	for {
-		s, err := l.life(ctx)
+		s, err := l.runUntilSwap(ctx)
 		if s == nil {
 			return err
 		}
@@ -44,8 +44,8 @@ func (l *Log) Run(ctx context.Context) error {
 	}
 }
 
-// life runs the loops until ctx ends, one of them fails, or a swap is requested, which it returns.
-func (l *Log) life(ctx context.Context) (*swap, error) {
+// runUntilSwap runs the loops until ctx ends, one of them fails, or a swap is requested, which it returns.
+func (l *Log) runUntilSwap(ctx context.Context) (*swap, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 1)

@@ -1,4 +1,4 @@
-// Package clustertest starts whole groups for tests: real raft, real raft-wal, real Badger.
+// Package clustertest starts complete replicas for tests: real raft, real raft-wal, real Badger.
 package clustertest
 
 import (
@@ -14,10 +14,10 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Patience is how long a write of the raft log may take where the disk is real, busy, and not what is tested.
+// Patience is the time limit for a write of the raft log, in tests that use a real, busy disk but do not test it.
 const Patience = 5 * time.Minute
 
-// Node is a running group with its storage.
+// Node is a running replica with its storage.
 type Node struct {
 	Group *cluster.Replica
 	Log   *storage.Log
@@ -54,14 +54,14 @@ func StartWith(t testing.TB, dir string, segmentBytes int64) *Node {
 
 // OpenWith is Open with segments of another size; 0 = the default.
 func OpenWith(ctx context.Context, dir string, fail func(error), segmentBytes int64) (*Node, error) {
-	// a tenth of the disk may be more than it has
+	// the default, a tenth of the disk, may be more than is free
 	guard := storage.GuardMin(cmp.Or(segmentBytes, storage.SegmentBytesDefault))
 	return OpenOptions(ctx, storage.Options{SegmentBytes: segmentBytes, GuardBytes: guard, OnFatal: fail},
 		cluster.Options{Dir: dir, SegmentBytes: segmentBytes, StallReject: Patience, StallEnd: Patience, OnFatal: fail})
 }
 
-// OpenOptions is Open with other options: s of the storage, o of the group, whose Dir is the node's folder. The node is
-// n1 unless they say otherwise.
+// OpenOptions is Open with options s for the storage and o for the replica. o.Dir is the node's folder. The node ID
+// defaults to n1.
 func OpenOptions(ctx context.Context, s storage.Options, o cluster.Options) (*Node, error) {
 	o.NodeID = cmp.Or(o.NodeID, "n1")
 	store, err := node.OpenStore(ctx, s, o)

@@ -27,10 +27,10 @@ const (
 // nodeVersion is the format of the data folder.
 const nodeVersion = 1
 
-// errNodeFile says what is damaged, and what to do.
+// errNodeFile names the damage and the remedy.
 var errNodeFile = corruptError("the file that says whose data this is is damaged; restore the data folder from a copy")
 
-// corruptError is a raftlog.ErrCorrupt about something else than the log.
+// corruptError is a raftlog.ErrCorrupt about something other than the log.
 type corruptError string
 
 func (e corruptError) Error() string      { return string(e) }

@@ -1,13 +1,13 @@
-// Package datadir owns the data folder of a node: it locks the folder, knows whose it is, and notices when a part of it
-// is missing, older than the rest, or another node's. Who has lost what it promised must not vote, so such a folder is
-// refused.
+// Package datadir owns the data folder of a node: it locks the folder, knows its owner, and notices when a part of it
+// is missing, older than the rest, or another node's. A node that has lost votes or acknowledged entries must not vote,
+// so such a folder is refused.
 //
 // A folder has:
 //
 //	LOCK        locked while a process uses the folder
 //	node.json   the node's id, and the incarnation of the folder
 //	seal.key    the node's private encryption key (one of several nodes only)
-//	skip.json   entries of the log that this node passes over (rare)
+//	skip.json   entries of the log that this node skips (rare)
 //	policy-reset.json  a policy that the next start proposes (rare)
 //	raft/       package cluster/raftlog
 //	storage/    package storage

@@ -69,7 +69,7 @@ func readEncryptionKey(name string) (*identity.EncryptionKey, error) {
 	}
 	var text encryptionKeyText
 	if err := json.Unmarshal(b, &text); err != nil {
-		return nil, fmt.Errorf("%s is damaged: it is not JSON", name) // the parser's words could show a part of it
+		return nil, fmt.Errorf("%s is damaged: it is not JSON", name) // the parser's error could reveal a part of the key
 	}
 	if text.Version > encryptionKeyVersion {
 		return nil, fmt.Errorf("%s: format version %d, this program knows %d: %w", name, text.Version,

@@ -23,7 +23,7 @@ type PolicyReset struct {
 	Replaces *uint64 `json:"replaces,omitempty"`
 }
 
-// PolicyReset returns the reset that waits, or nil.
+// PolicyReset returns the pending reset, or nil.
 func (d *Dir) PolicyReset() (r *PolicyReset, err error) {
 	name := filepath.Join(d.path, policyResetFile)
 	text, err := os.ReadFile(name)

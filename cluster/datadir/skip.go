@@ -16,17 +16,16 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 )
 
-// An entry that no node can apply ends all of them, again at each start. The file skip.json lists the entries that a
-// node passes over: an operator writes it, on every node, while the node is stopped (docs/bad-entry.md). The log itself
-// does not change. An entry is identified by index, term and checksum, so another entry that takes its place is
-// applied.
+// An entry that no node can apply stops all of them, again at each start. The file skip.json lists the entries that a
+// node skips: an operator writes it, on every node, while the node is stopped (docs/bad-entry.md). The log itself does
+// not change. An entry is identified by index, term and checksum, so another entry that takes its place is applied.
 const (
 	skipFile    = "skip.json"
 	skipVersion = 1
 	skipsMax    = 1_000
 )
 
-// SkippedEntries are the entries that a node passes over.
+// SkippedEntries are the entries that a node skips.
 type SkippedEntries struct {
 	Version int            `json:"version"`
 	Entries []SkippedEntry `json:"entries"`
@@ -61,7 +60,7 @@ func (d *Dir) SkippedEntries() (s SkippedEntries, err error) {
 	return s, nil
 }
 
-// Contains says whether an entry is passed over.
+// Contains says whether an entry is skipped.
 func (s *SkippedEntries) Contains(l *raft.Log) bool {
 	if len(s.Entries) == 0 {
 		return false

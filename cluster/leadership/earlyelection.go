@@ -17,9 +17,10 @@ import (
 
 // Timeouts are raft's, all derived from one setting.
 type Timeouts struct {
-	Election time.Duration // a follower that hears nothing of the leader for so long asks to be elected
+	Election time.Duration // a follower starts an election if the leader is silent for this long
 
-	// Early is the same after the leader has closed its links. A leader that hears no majority for so long steps down.
+	// Early is the same after the leader has closed its links. A leader that does not hear from a majority for this
+	// long steps down.
 	Early   time.Duration
 	stagger time.Duration // between two followers
 }
@@ -29,12 +30,12 @@ func TimeoutsOf(election time.Duration) Timeouts {
 	return Timeouts{election, election / 2, election / 20}
 }
 
-// earlyPause is for how many election timeouts closed links are ignored in the same term, so that a leader whose links
-// come and go disturbs nobody.
+// earlyPause is the number of election timeouts for which closed links are ignored in the same term, so that a leader
+// with unstable links causes no disruption.
 const earlyPause = 10
 
-// EarlyElection makes a follower ask earlier to be elected when the leader has closed its links, as a process does that
-// ends (docs/decisions/0078).
+// EarlyElection makes a follower start an election sooner when the leader has closed its links, as happens when its
+// process ends (docs/decisions/0078).
 //
 // It does not elect anybody by itself. It only shortens raft's timeouts on this node for a while: raft still wants a
 // silence of Timeouts.Early, two heartbeats or more, and pre-vote refuses the node while a majority hears the leader.
@@ -93,7 +94,7 @@ func (e *EarlyElection) awaitSilence(ctx context.Context, leader string, d time.
 	}
 }
 
-// Rank returns the position of this node among those that may follow a leader, from 0. A node with less of the log
+// Rank returns the position of this node among the leader's possible successors, from 0. A node with less of the log
 // comes first, then the lower ID. Pre-vote requires that order: a node refuses others as long as it counts on the
 // leader, which is until its own turn, and it refuses nodes that have less than itself. So the last one is elected at
 // its first attempt. Rank waits for answers no longer than wait.

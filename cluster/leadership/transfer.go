@@ -22,7 +22,7 @@ const (
 	transferPause   = 50 * time.Millisecond // between two attempts
 
 	candidateTimeout = 2 * time.Second
-	candidatePause   = 10 * time.Millisecond // between two looks at the progress of a candidate
+	candidatePause   = 10 * time.Millisecond // between two checks of the progress of a candidate
 )
 
 // ErrNoVoter says that no other voter answers.
@@ -80,7 +80,7 @@ func (t *Transferer) Transfer(ctx context.Context, node string, which Choice) er
 	return raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransferToServer(to.ID, to.Address))
 }
 
-// StepDown makes another node lead, if this one does and there are others, so that they need not miss it first. It
+// StepDown makes another node lead, if this one does and there are others, so that they need not wait for a timeout. It
 // returns once this node knows the new leader, which takes milliseconds. It gives up after transferTimeout, when ctx
 // ends, or when no other voter answers any more: all are being stopped together. Meanwhile this node continues to
 // serve.

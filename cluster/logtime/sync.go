@@ -81,7 +81,7 @@ func (s *Synchronizer) Synchronize(ctx context.Context) error {
 	case ahead > stepMin:
 		_, err = s.step(ctx, aheadMs)
 		return err
-	case ahead < -stepMax: // slower for years would help nobody
+	case ahead < -stepMax: // running slower for years would not help
 		aheadMs = 0
 	}
 	s.options.Clock.slew(aheadMs, syncInterval)

@@ -26,15 +26,15 @@ type Directory struct {
 	options  Options // without Control
 	join     *JoinList
 	promises *transport.Promises
-	self     state.Member  // what this node says of itself
+	self     state.Member  // this node's own description
 	changed  chan struct{} // cap 1: a node has said something new
 
 	mu         sync.Mutex
-	hellos     map[string]state.Member // Guarded by mu. What nodes said on their links, by ID; without addresses.
+	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
 	discovered map[string]string       // Guarded by mu. Members that another member named: addresses by ID.
 }
 
-// NewDirectory makes a directory. self is what this node says of itself.
+// NewDirectory makes a directory. self describes this node.
 func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self state.Member) *Directory {
 	return &Directory{options: o, join: join, promises: promises, self: self, changed: make(chan struct{}, 1),
 		hellos: map[string]state.Member{}}
@@ -67,7 +67,7 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	return fmt.Errorf("node %s is no member of the cluster", h.From)
 }
 
-// note stores what a node says of itself.
+// note stores a node's description of itself.
 func (d *Directory) note(h *protocol.PeerHello) {
 	m := state.Member{Node: h.From, Disk: h.Disk, Client: h.Client, Software: h.Software, Commands: h.Commands}
 	if len(h.EncryptionKey) == len(m.EncryptionKey) {
@@ -85,7 +85,7 @@ func (d *Directory) note(h *protocol.PeerHello) {
 	}
 }
 
-// latest returns what a node, or this one, last said of itself.
+// latest returns the latest description that a node, or this one, gave of itself.
 func (d *Directory) latest(node string) (state.Member, bool) {
 	if node == d.self.Node {
 		return d.self, true

@@ -4,6 +4,6 @@
 // leader then makes raft's configuration follow (Reconciler). If the leader fails in between, the next one continues.
 //
 // The other parts: empty nodes begin a cluster together (Bootstrapper); a node decides which nodes may open links to it
-// (Directory) and finds members when it has no leader (Discovery); the leader publishes what nodes say of themselves
-// (Registrar); a node notices that it was removed or has lost data (Removal).
+// (Directory) and finds members when it has no leader (Discovery); the leader publishes the nodes' descriptions of
+// themselves (Registrar); a node notices that it was removed or has lost data (Removal).
 package membership

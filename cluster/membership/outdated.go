@@ -20,7 +20,7 @@ func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.Refuse
 		return
 	}
 	err := fmt.Errorf("%w; node %s says: %s", datadir.ErrOutdated, node, refused.Text)
-	links.Suspend(err) // no vote from now on, whatever becomes of the rest
+	links.Suspend(err) // no vote from now on, even if the rest fails
 	if failed := r.dir.MarkOutdated(refused.Text); failed != nil {
 		r.options.Logger.Warn("the data folder could not be marked as outdated", "error", failed)
 	}

@@ -19,8 +19,7 @@ import (
 // reconcileInterval is how often the leader compares raft's configuration with the replicated state.
 const reconcileInterval = time.Second
 
-// A nonvoter becomes a voter after it was at most promoteLag entries behind the leader for promoteAfter without a
-// break.
+// A nonvoter becomes a voter once it has stayed within promoteLag entries of the leader for promoteAfter.
 const (
 	promoteLag   = 1_000
 	promoteAfter = 3 * time.Second
@@ -30,7 +29,7 @@ const (
 const (
 	configureTimeout = 5 * time.Second
 	notifyTimeout    = 3 * time.Second        // for a node that is removed to learn it
-	notifyPause      = 100 * time.Millisecond // between two looks whether it has
+	notifyPause      = 100 * time.Millisecond // between two checks of that
 )
 
 // Reconciler makes raft's configuration follow the replicated state, while this node leads.
@@ -63,8 +62,8 @@ func (r *Reconciler) Wake() {
 }
 
 // anyIndex makes a change without the condition that raft's configuration is still that of an index: raft does not say
-// which it has (GetConfiguration().Index() is always 0). If another leader has changed it since this one looked, the
-// next look puts it right: the state decides, and it is the same for both.
+// which it has (GetConfiguration().Index() is always 0). If another leader has changed it since this one read it, the
+// next pass corrects it: the state decides, and it is the same for both.
 const anyIndex = 0
 
 // reconcile makes at most one change to raft's configuration. The caller holds the lock.

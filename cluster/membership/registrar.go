@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// Registrar writes into the replicated state what the nodes say of themselves, while this node leads.
+// Registrar writes the nodes' descriptions of themselves into the replicated state, while this node leads.
 type Registrar struct {
 	options   Options
 	directory *Directory
@@ -52,7 +52,7 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 	return errors.Join(errs...)
 }
 
-// register proposes what is new of a node.
+// register proposes a node's description if it has changed.
 func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	old, _ := r.options.View().Member(next.Node)
 	if old.Removed {

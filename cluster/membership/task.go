@@ -10,7 +10,7 @@ import (
 // leaderTask is work on the members that the leader repeats.
 type leaderTask struct {
 	lock    leadership.Lock // held during do
-	wake    <-chan struct{} // calls do before its time
+	wake    <-chan struct{} // calls do early
 	do      func(context.Context) error
 	warning string // logged once for each new error
 }

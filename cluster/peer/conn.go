@@ -10,12 +10,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Conn is an open link: who is at the other end was checked by both. It ends with the certificate of the other node.
+// Conn is an open link whose ends have authenticated each other. It ends when the other node's certificate expires.
 type Conn struct {
 	net.Conn
 	links    *Links
 	peer     identity.Peer
-	hello    *protocol.PeerHello // what the other node said of itself
+	hello    *protocol.PeerHello // the other node's hello
 	key      Key
 	accepted bool        // Guarded by Links.mu. Counted in Links.accepted.
 	expiry   *time.Timer // Guarded by Links.mu. nil until it is registered.
@@ -38,14 +38,14 @@ func (c *Conn) Node() string { return c.peer.Node }
 // Key is what the link is for.
 func (c *Conn) Key() Key { return c.key }
 
-// Hello is what the other node said of itself; From and To are checked. Nobody may change it.
+// Hello returns the other node's hello, with From and To checked. It is read-only.
 func (c *Conn) Hello() *protocol.PeerHello { return c.hello }
 
-// Close ends the link. It may be called by several.
+// Close ends the link. It may be called by several goroutines.
 func (c *Conn) Close() error {
 	c.once.Do(func() {
 		c.links.remove(c)
-		// Not tls.Conn.Close, which waits for room to say goodbye: the other end may take nothing.
+		// Not tls.Conn.Close: it waits to send its closing alert, and the other end may not be reading.
 		c.closeErr = c.Conn.(*tls.Conn).NetConn().Close()
 	})
 	return c.closeErr

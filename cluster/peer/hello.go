@@ -69,7 +69,7 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 	return nil, &RefusedError{protocol.CodeMalformed, fmt.Sprintf("PEER_HELLO was answered by %v", m.Kind())}
 }
 
-// readFirst reads the one frame that comes before what a link is for. What follows it must not be there yet: it would
+// readFirst reads the one frame that precedes the link's own protocol. No later bytes may have arrived yet: they would
 // be lost in the reader.
 func readFirst(t *tls.Conn) (uint64, protocol.Message, error) {
 	t.SetReadDeadline(time.Now().Add(helloTimeout))
@@ -86,7 +86,7 @@ func readFirst(t *tls.Conn) (uint64, protocol.Message, error) {
 	return id, m, err
 }
 
-// writeFrame sends one frame within the time of a greeting.
+// writeFrame sends one frame within the timeout of the hello.
 func writeFrame(t *tls.Conn, frame []byte) error {
 	t.SetWriteDeadline(time.Now().Add(helloTimeout))
 	defer t.SetWriteDeadline(time.Time{})
@@ -94,7 +94,7 @@ func writeFrame(t *tls.Conn, frame []byte) error {
 	return err
 }
 
-// check holds the PEER_HELLO of an accepted link to every rule.
+// check validates the PEER_HELLO of an accepted link.
 func (l *Links) check(peer *identity.Peer, h *protocol.PeerHello) error {
 	if !slices.Contains(h.Versions, protocol.PeerVersion) {
 		return &RefusedError{protocol.CodeUnsupported,
@@ -111,7 +111,7 @@ func (l *Links) check(peer *identity.Peer, h *protocol.PeerHello) error {
 	return nil
 }
 
-// checkNode holds what the other node says of itself to its certificate, our cluster and its members. Both ends do.
+// checkNode checks the other node's hello against its certificate, this cluster and its members. Both ends call it.
 func (l *Links) checkNode(peer *identity.Peer, h *protocol.PeerHello) error {
 	o := &l.options
 	switch {
@@ -131,7 +131,7 @@ func (l *Links) checkNode(peer *identity.Peer, h *protocol.PeerHello) error {
 	return l.member(h)
 }
 
-// member asks the owner.
+// member asks the owner whether a node is a member.
 func (l *Links) member(h *protocol.PeerHello) error {
 	err := l.options.Member(h)
 	if err == nil {

@@ -314,7 +314,7 @@ func (l *Link) onFrame(body []byte) error {
 	return l.options.OnMessage(id, m)
 }
 
-// onAnswer answers a request. Nobody waits any more for one whose caller has given up.
+// onAnswer completes a request, unless its caller has given up.
 func (l *Link) onAnswer(id uint64, m protocol.Message, body []byte) (err error) {
 	r, waits := l.take(id)
 	if !waits {

@@ -71,7 +71,7 @@ func TestLinkCall(t *testing.T) {
 	})
 }
 
-// TestLinkCallGivesUp: a caller that gives up gets its own reason, and the link goes on.
+// TestLinkCallGivesUp: a caller that gives up gets its own reason, and the link continues.
 func TestLinkCallGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _, _ := linked(t)

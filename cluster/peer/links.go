@@ -27,7 +27,7 @@ const (
 	acceptPause      = 50 * time.Millisecond // gives the machine time when it has run out of descriptors
 )
 
-// keepAlive finds links to a machine that vanished, also those over which nothing is said: after 12 s.
+// keepAlive detects within 12 s that the other machine has vanished, even on an idle link.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: 3 * time.Second, Count: 3}
 
 // Options of Links. Zero values mean defaults where there is one.
@@ -44,14 +44,14 @@ type Options struct {
 
 	Client        string // HOST:PORT by which clients reach this node, told to others
 	Commands      uint64 // the highest kind of command that it can apply, told to others
-	EncryptionKey []byte // public key to which secrets for it are sealed, told to others
+	EncryptionKey []byte // public key with which secrets for it are encrypted, told to others
 	Start         protocol.NodeStart
 
-	// OnRefused hears why another node wants no link to this one; nil = nobody wants to know.
+	// OnRefused is called with the reason when another node refuses a link. It may be nil.
 	OnRefused func(node string, err *RefusedError)
 
-	// Member says whether a node may have a link now: nil, or why not. An error that is no *RefusedError is told as
-	// not_member.
+	// Member says whether a node may have a link now: nil, or why not. An error that is not a *RefusedError is reported
+	// as not_member.
 	Member func(h *protocol.PeerHello) error
 
 	// Handlers serve accepted links, by group and purpose. A handler owns the link until it returns; then the link is
@@ -60,7 +60,7 @@ type Options struct {
 
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
 	Logger     *slog.Logger
-	Audit      *slog.Logger // who came and left: package audit
+	Audit      *slog.Logger // logs connections (package audit)
 	Registerer prometheus.Registerer
 }
 
@@ -84,10 +84,10 @@ type Links struct {
 
 	mu        sync.Mutex
 	closing   bool                  // Guarded by mu.
-	suspended error                 // Guarded by mu. Why no link may be; nil = they may.
+	suspended error                 // Guarded by mu. Why links are refused; nil = they are allowed.
 	listener  net.Listener          // Guarded by mu.
 	conns     map[*Conn]struct{}    // Guarded by mu.
-	raw       map[net.Conn]struct{} // Guarded by mu. Accepted, and still shaking hands.
+	raw       map[net.Conn]struct{} // Guarded by mu. Accepted, and still in the handshake.
 	accepted  map[string]int        // Guarded by mu. Links by node.
 }
 
@@ -113,8 +113,7 @@ func New(o Options) *Links {
 		conns: map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{}}
 }
 
-// Run holds living links to the rules until ctx ends: after a change of certificates or revocations each is checked
-// again.
+// Run checks all open links again after each change of certificates or revocations, until ctx ends.
 func (l *Links) Run(ctx context.Context) error {
 	changed, cancel := l.options.Identity.Changed()
 	defer cancel()
@@ -162,7 +161,7 @@ func (l *Links) Resume() {
 	l.suspended = nil
 }
 
-// Serve accepts links until the listener fails or Shutdown is called. The listener is theirs.
+// Serve accepts links until the listener fails or Shutdown is called. It takes ownership of the listener.
 func (l *Links) Serve(ctx context.Context, listener net.Listener) error {
 	l.mu.Lock()
 	l.listener = listener
@@ -220,12 +219,12 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 	})
 }
 
-// welcome takes an accepted connection to the point where its handler may have it.
+// welcome prepares an accepted connection for its handler.
 func (l *Links) welcome(ctx context.Context, raw net.Conn) (*Conn, error) {
-	defer l.shaken(raw)
+	defer l.endHandshake(raw)
 	guard := identity.Guard(raw)
 	t := tls.Server(guard, l.options.Identity.ServerConfig(identity.PeerPort))
-	if err := shake(ctx, t); err != nil {
+	if err := tlsHandshake(ctx, t); err != nil {
 		l.metrics.refused("tls")
 		l.log.Warn("peer refused in TLS", "remote", raw.RemoteAddr().String(), "error", err)
 		l.options.Audit.Info("refused", "port", "peer", "remote", raw.RemoteAddr().String(), "code", "tls", "reason",
@@ -248,7 +247,7 @@ func (l *Links) welcome(ctx context.Context, raw net.Conn) (*Conn, error) {
 	if err := l.add(c, true); err != nil {
 		return nil, l.refuse(t, &peer, err)
 	}
-	if err := l.options.Identity.Recheck(&c.peer); err != nil { // a revocation may have come between
+	if err := l.options.Identity.Recheck(&c.peer); err != nil { // it may have been revoked meanwhile
 		c.Close()
 		return nil, err
 	}
@@ -266,21 +265,21 @@ func (l *Links) record(c *Conn, event string) {
 	l.options.Audit.Info(event, append(list, "purpose", c.key.Purpose.String())...)
 }
 
-// shake is a handshake within its time.
-func shake(ctx context.Context, t *tls.Conn) error {
+// tlsHandshake runs a TLS handshake with a timeout.
+func tlsHandshake(ctx context.Context, t *tls.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	return t.HandshakeContext(ctx)
 }
 
-// shaken forgets a connection that no longer shakes hands.
-func (l *Links) shaken(raw net.Conn) {
+// endHandshake forgets a connection whose handshake has ended.
+func (l *Links) endHandshake(raw net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.raw, raw)
 }
 
-// add registers a link, unless there may be none. From then on it ends with its certificate.
+// add registers a link, unless links are refused. From then on it ends with its certificate.
 func (l *Links) add(c *Conn, accepted bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -385,7 +384,7 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (
 	defer stop()
 	guard := identity.Guard(raw)
 	t := tls.Client(guard, l.options.Identity.DialConfig(node))
-	if err := shake(ctx, t); err != nil {
+	if err := tlsHandshake(ctx, t); err != nil {
 		return nil, err
 	}
 	guard.Open()

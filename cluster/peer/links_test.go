@@ -21,7 +21,7 @@ import (
 
 var raftLinks = peer.Key{Group: "0", Purpose: protocol.PeerRaft}
 
-// world is nodes of one CA on a network in memory.
+// world is a set of nodes of one CA on a network in memory.
 type world struct {
 	t       *testing.T
 	pki     *identitytest.PKI
@@ -92,7 +92,7 @@ func (w *world) dial(from *node, to string) *peer.Conn {
 	return c
 }
 
-// isOpen sends a byte around.
+// isOpen sends a byte and waits for its echo.
 func isOpen(c net.Conn) error {
 	if _, err := c.Write([]byte("x")); err != nil {
 		return err
@@ -279,7 +279,7 @@ func TestNewNode(t *testing.T) {
 	})
 }
 
-// TestLinkEnds: every reason for which a link that lives must end, on the node where it happens, and so on the other.
+// TestLinkEnds: each reason to end an open link closes it, first on the node where it arises and then on the other.
 func TestLinkEnds(t *testing.T) {
 	tests := map[string]func(w *world, n2 *node){
 		"revoked": func(_ *world, n2 *node) {
@@ -347,7 +347,7 @@ func TestSuspend(t *testing.T) {
 	})
 }
 
-// TestLinksPerNode: one node cannot take all the room.
+// TestLinksPerNode: one node cannot use up all links.
 func TestLinksPerNode(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n3 := w.start("n1", nil), w.start("n3", nil)
@@ -366,7 +366,7 @@ func TestLinksPerNode(t *testing.T) {
 	})
 }
 
-// TestHandshakes: connections that stall in the handshake hold their places for no more than 5 s.
+// TestHandshakes: connections that stall in the handshake hold their slots for no more than 5 s.
 func TestHandshakes(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1 := w.start("n1", nil)

@@ -30,7 +30,7 @@ type ReconnectorOptions struct {
 	// Serve uses a link until the link fails or ctx ends. The link is closed when Serve returns.
 	Serve func(ctx context.Context, c *Conn) error
 
-	// Failed hears why there is no link any more, unless the target has changed. nil = nobody wants to know.
+	// Failed is called with the reason why there is no link, unless the target has changed. It may be nil.
 	Failed func(to Node, err error)
 
 	// PauseMin is the pause after a failure. It doubles up to PauseMax while failures follow each other. A Wake ends

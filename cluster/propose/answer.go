@@ -10,7 +10,7 @@ import (
 
 // This file is the only place where outcomes become frames between nodes, and frames outcomes.
 
-// forwardCodes are the reasons of a rejection on a link, the more special first.
+// forwardCodes are the reasons of a rejection on a link, the most specific first.
 var forwardCodes = []struct {
 	err  error
 	code protocol.Code

@@ -29,7 +29,7 @@ type Options struct {
 	// Append hands commands to raft as one entry. wait returns a reply for each, within limits of its own.
 	Append func(cmds [][]byte) (wait func() []Reply)
 
-	// CurrentAuth is what this node decides by now, and the last entry that it has applied.
+	// CurrentAuth returns this node's current AuthVersion, and the last entry that it has applied.
 	CurrentAuth func() (AuthVersion, uint64)
 
 	BytesMax int // of commands without an answer; then Submit and Propose wait

@@ -54,7 +54,7 @@ func FuzzChecksum(f *testing.F) {
 	})
 }
 
-// FuzzLogFiles (P-04): any MARK and META are refused or read; META says the same again when it is written.
+// FuzzLogFiles (P-04): any MARK and META are refused or read; META survives a round trip.
 func FuzzLogFiles(f *testing.F) {
 	seeds := [][]byte{{1, 0, 0, 0, 0, 0, 0, 0, 9}, []byte("\x01{}"), []byte("\x01{\"NextSegmentID\":1}"),
 		[]byte("\x01{\"unknown\":1}"), {2}, nil}

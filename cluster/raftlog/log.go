@@ -37,7 +37,7 @@ type Options struct {
 
 	Logger   *slog.Logger
 	OnFatal  func(error)                                   // called when a read or write failed: the process must end
-	OnAppend func(entries []*raft.Log, took time.Duration) // for metrics; nil = nobody wants to know
+	OnAppend func(entries []*raft.Log, took time.Duration) // for metrics; may be nil
 }
 
 // Log is the log and stable store that raft uses. raft itself goes on after some failures; here each one is final,
@@ -46,7 +46,7 @@ type Log struct {
 	options  Options
 	wal      *wal.WAL
 	mark     *mark // the entry that the log must reach at the next start
-	markErr  error // why the mark cannot say; nil = it can
+	markErr  error // why the mark is unusable; nil = it is usable
 	readOnly bool  // the log of a stopped node: nothing may be written
 
 	Writes PendingWrites
@@ -151,9 +151,9 @@ func (s *Log) checkSealed(first, last uint64) error {
 }
 
 // checkInstalled is for a newest segment that came from another node (docs/design.md section 8, rule 8). The log may
-// begin right behind it, or be empty. A log that ends before it, or has another entry there, is from before the
-// install: the node crashed before raft emptied the log. No vote depends on its entries, since the leader had
-// everything that was committed up to the segment.
+// begin right after it, or be empty. A log that ends before it, or has another entry there, is from before the install:
+// the node crashed before raft emptied the log. No vote depends on its entries, since the leader had everything that
+// was committed up to the segment.
 func (s *Log) checkInstalled(fit plan.Fit, first, last uint64, h *storage.Head) (plan.Fit, error) {
 	switch {
 	case fit == plan.BeginsLate && first == h.Point.Index+1, last == 0:
@@ -185,7 +185,7 @@ func (s *Log) AllowWipe(index uint64) {
 	s.replacedTo.Store(index)
 }
 
-// errRestartNeeded ends the node after an install that replaced entries behind its own index: raft would still believe
+// errRestartNeeded ends the node after an install that replaced entries after its own index: raft would still believe
 // that it has them.
 var errRestartNeeded = errors.New("an install replaced entries that were never committed, and raft must start anew; " +
 	"start the node again, nothing is lost")
@@ -245,7 +245,7 @@ func (s *Log) LastIndex() (uint64, error)  { return s.wal.LastIndex() }
 
 // GetLog reads and checks an entry. Below the first index it returns raft.ErrLogNotFound itself: raft-wal would still
 // find deleted entries in its newest file, and raft compares the error with ==. The entry of the sealed point is known
-// even if the log begins behind it (docs/design.md section 8, rule 9).
+// even if the log begins after it (docs/design.md section 8, rule 9).
 func (s *Log) GetLog(index uint64, out *raft.Log) error {
 	first, err := s.wal.FirstIndex()
 	if err != nil {

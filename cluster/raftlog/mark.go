@@ -16,7 +16,7 @@ import (
 )
 
 // The file MARK holds an entry that was durable once: the log must reach it at the next start. raft-wal takes damage in
-// its newest file for an interrupted write and drops everything behind it without an error, and the log alone cannot
+// its newest file for an interrupted write and drops everything after it without an error, and the log alone cannot
 // tell the two apart. The file is one small block, overwritten after each append and synced now and then: after a kill
 // it is exact, after a power cut a little behind, and it is never ahead. It is created with the data folder, so a
 // missing or empty file is damage too.

@@ -34,7 +34,7 @@ func Open(o Options) (*Log, error) {
 	return s, nil
 }
 
-// corrupt makes raft-wal's errors about damage ours.
+// corrupt converts raft-wal's errors about damage to ErrCorrupt.
 func corrupt(err error) error {
 	if errors.Is(err, wal.ErrCorrupt) || errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)

@@ -149,7 +149,7 @@ func indexEntries(f io.ReaderAt, start uint64) (int, error) {
 	return int(bytes) / walOffsetBytes, err
 }
 
-// committedEnd is the end of the commit frame behind a number of entries.
+// committedEnd is the end of the commit frame after a number of entries.
 func committedEnd(f io.ReaderAt, entries int) (int64, error) {
 	if entries == 0 {
 		return 0, nil

@@ -69,9 +69,9 @@ func walFiles(t *testing.T, dir string) []string {
 	return files
 }
 
-// goesOn opens the log, which must end at an entry, appends over two more files, and reads all of it, also after
-// another start.
-func goesOn(t *testing.T, dir string, last uint64) {
+// checkAppendable opens the log, which must end at an entry, appends over two more files, and reads all of it, also
+// after another start.
+func checkAppendable(t *testing.T, dir string, last uint64) {
 	t.Helper()
 	w, err := raftlog.OpenWAL(dir, walFileBytes)
 	if err != nil {
@@ -120,14 +120,14 @@ func TestHalfRotated(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	goesOn(t, dir, last)
+	checkAppendable(t, dir, last)
 	if files := walFiles(t, dir); len(files) < 3 {
 		t.Errorf("files %v", files)
 	}
 }
 
-// TestHalfRotatedAndTorn tears the last write of the full file, which carries the index as well: what was never
-// acknowledged goes, and the file goes on.
+// TestHalfRotatedAndTorn tears the last write of the full file, which carries the index as well: unacknowledged entries
+// are dropped, and the file stays in use.
 func TestHalfRotatedAndTorn(t *testing.T) {
 	lane.Slow(t)
 	base := t.TempDir()
@@ -143,13 +143,13 @@ func TestHalfRotatedAndTorn(t *testing.T) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			torn := bytes.Clone(whole)
 			clear(torn[at:])
-			goesOn(t, withFile(t, base, name, torn), last-1)
+			checkAppendable(t, withFile(t, base, name, torn), last-1)
 		})
 	}
-	t.Run("commit", func(t *testing.T) { // all of it is there but for the sum
+	t.Run("commit", func(t *testing.T) { // complete except for the checksum
 		torn := bytes.Clone(whole)
 		torn[write+200] ^= 1
-		goesOn(t, withFile(t, base, name, torn), last-1)
+		checkAppendable(t, withFile(t, base, name, torn), last-1)
 	})
 }
 

@@ -30,7 +30,7 @@ type Options struct {
 	// commit index that it sends to DurableIndex.
 	AsyncLog bool
 
-	WrapLog func(raft.LogStore) raft.LogStore // of tests: a log between raft and Log
+	WrapLog func(raft.LogStore) raft.LogStore // for tests: a log between raft and Log
 }
 
 // Node is raft on this node. Its methods may be used by many goroutines.

@@ -23,7 +23,7 @@ type StoppedEntry struct {
 	Bytes    int
 	SHA256   string
 	Contents state.Described
-	Skipped  bool // the node passes over it already
+	Skipped  bool // the node already skips it
 
 	dir     *datadir.Dir
 	skipped datadir.SkippedEntries
@@ -84,7 +84,7 @@ func (e *StoppedEntry) read() (err error) {
 	return nil
 }
 
-// Skip makes the node pass over the entry from the next start on. Repeating it changes nothing.
+// Skip makes the node skip the entry from the next start on. Repeating it changes nothing.
 func (e *StoppedEntry) Skip(by string) error {
 	if e.Skipped {
 		return nil

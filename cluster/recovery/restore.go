@@ -41,7 +41,7 @@ type RestoreReport struct {
 	Cluster string // id of the new cluster
 }
 
-// Restore creates a data folder from a snapshot: that of a new cluster with this node alone, whose log continues behind
+// Restore creates a data folder from a snapshot: that of a new cluster with this node alone, whose log continues after
 // the snapshot's index. Records, offsets, publishers, topics, policy, revocations and producers are those of that
 // index.
 //
@@ -125,7 +125,7 @@ func (r *restorer) run() error {
 	return errors.Join(err, dir.Close())
 }
 
-// write writes the locked folder. A mark stands in it until everything is durable.
+// write writes the locked folder. It contains a marker file until everything is durable.
 func (r *restorer) write(dir *datadir.Dir) error {
 	again, err := r.target()
 	if err != nil {
@@ -141,7 +141,7 @@ func (r *restorer) write(dir *datadir.Dir) error {
 		return errors.Join(durable.WriteFile(mark, []byte(r.out.Digest+"\n")), durable.SyncDir(r.Dir))
 	})
 	if again && err == nil {
-		err = r.clean() // a crash in it is harmless: the mark stands
+		err = r.clean() // a crash here is harmless: the marker file remains
 	}
 	var head storage.Head
 	step("restore.segments", func() (err error) { head, err = r.segments(); return err })

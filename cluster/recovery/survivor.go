@@ -56,10 +56,10 @@ type SurvivorReport struct {
 	Removed []string // nodes that have a tombstone, or get one by a recovery; by id
 
 	Missing     string // what is known to be lost of the log's end; "" = nothing
-	First, Last uint64 // entries of the raft log; Last is the sealed point if there is none behind it
+	First, Last uint64 // entries of the raft log; Last is the sealed point if there is none after it
 	LastTerm    uint64 // of entry Last. Of several survivors the one with the higher (LastTerm, Last) has more
 	Segment     uint64 // newest sealed segment; 0 = none
-	Sealed      uint64 // entry up to which is sealed
+	Sealed      uint64 // last sealed entry
 	Partitions  []SurvivorPartition
 }
 
@@ -122,7 +122,7 @@ func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)
 		err = s.replay(ctx)
 	}
 	if err == nil {
-		err = s.judge()
+		err = s.classify()
 	}
 	if err == nil {
 		err = s.verify(ctx, report)
@@ -151,7 +151,7 @@ func (s *Survivor) restore() (err error) {
 	return err
 }
 
-// replay applies the log behind the sealed point. All of it counts as committed, since the nodes that could tell are
+// replay applies the log after the sealed point. All of it counts as committed, since the nodes that could tell are
 // lost.
 func (s *Survivor) replay(ctx context.Context) error {
 	log, err := raftlog.OpenReadOnly(s.dir.Raft(), s.sealed)
@@ -235,8 +235,8 @@ func (s *Survivor) apply(l *raft.Log) (err error) {
 	return err
 }
 
-// judge decides whether this is a node of a cluster, and whether it needs a recovery.
-func (s *Survivor) judge() error {
+// classify decides whether this is a node of a cluster, and whether it needs a recovery.
+func (s *Survivor) classify() error {
 	f, view := &s.Report, s.machine.View()
 	f.Cluster = view.ClusterID()
 	own, others := -1, 0

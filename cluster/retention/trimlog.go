@@ -32,8 +32,8 @@ type LogTrimmer struct {
 	Logger       *slog.Logger
 }
 
-// Trim deletes the raft log behind the newest sealed segment, except for that segment's own entries and a window. The
-// last entry of the segment stays, since raft compares with it (docs/design.md section 8, rule 4).
+// Trim deletes the raft log covered by the newest sealed segment, except for that segment's own entries and a window.
+// The last entry of the segment stays, since raft compares with it (docs/design.md section 8, rule 4).
 func (t *LogTrimmer) Trim(h storage.Head) {
 	keep := plan.KeepLog(h.From, h.Point.Index, plan.LogWindow)
 	if from, ok := t.Log.RepairLogStart(); ok {

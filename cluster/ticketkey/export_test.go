@@ -6,8 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// Due says whether a leader makes a ticket key now if the newest was made at one time and first seen at another,
-// and all nodes can open it.
+// Due says whether a leader makes a ticket key now if the newest was made at one time and first seen at another, and
+// all nodes can decrypt it.
 func Due(now, made, seen time.Time) bool {
 	m := state.New(state.Limits{})
 	entry := state.AppendEntryHeader(nil, made.UnixMilli())

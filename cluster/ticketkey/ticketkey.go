@@ -26,8 +26,8 @@ import (
 const (
 	keyInterval = 12 * time.Hour // between two keys; each decrypts tickets for state.TicketKeyTTL
 
-	// retryInterval is between two keys that are made because a node could not decrypt the newest. A new key waits so
-	// long for nodes whose encryption key is not known yet.
+	// retryInterval is the time between two keys that are made because a node could not decrypt the newest. A new key
+	// waits this long for nodes whose encryption key is not known yet.
 	retryInterval = 10 * time.Second
 )
 

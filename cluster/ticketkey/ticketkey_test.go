@@ -7,7 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/ticketkey"
 )
 
-// TestTicketKeyByAge: while all goes on a key is replaced by its age, also if the clock was far ahead when it was made.
+// TestTicketKeyByAge: in normal operation a key is replaced by its age, also if the clock was far ahead when it was
+// made.
 func TestTicketKeyByAge(t *testing.T) {
 	now := time.Date(2026, 5, 4, 3, 2, 1, 0, time.UTC)
 	for name, c := range map[string]struct {

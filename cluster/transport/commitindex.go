@@ -14,9 +14,9 @@ type sendFunc func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest
 // commitIndexSender sends followers the commit index as soon as it has grown. raft itself sends it with the next
 // entries, or 50 to 100 ms later (CommitTimeout); until then a follower would not show a record that was acknowledged.
 //
-// It sends the request that raft would send later: an AppendEntries without entries, behind the last entry that the
-// follower has acknowledged (docs/decisions/0215). It sends nothing while raft has entries for the follower, since
-// they carry the commit index, and nothing to a follower on which no reader waits (commitwatch.go).
+// It sends the request that raft would send later: an AppendEntries without entries, after the last entry that the
+// follower has acknowledged (docs/decisions/0215). It sends nothing while raft has entries for the follower, since they
+// carry the commit index, and nothing to a follower on which no reader waits (commitwatch.go).
 type commitIndexSender struct {
 	node *raftnode.Node
 	send sendFunc

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Progress is what the leader knows of other nodes from their answers to AppendEntries. raft keeps the same to itself.
+// Progress is what the leader knows of other nodes from their answers to AppendEntries. raft does not expose this.
 //
 // A caller that must know what is true after a certain moment starts a new round and waits for answers to requests of
 // that round.

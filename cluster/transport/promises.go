@@ -74,8 +74,7 @@ func OpenPromises(store raft.StableStore) (*Promises, error) {
 	return p, nil
 }
 
-// Check compares what a member says of itself when a link begins. It stores a new start of the member before it
-// returns.
+// Check checks a member's hello when a link begins. It stores a new start of the member before it returns.
 func (p *Promises) Check(h *protocol.PeerHello) error {
 	if known, err := p.compare(h); known || err != nil {
 		return err

@@ -93,7 +93,7 @@ func releaseLocked() {
 	hung = nil
 }
 
-// ArmFromEnv arms what Env says. Only test binaries call it.
+// ArmFromEnv arms the points in EnvVar. Only test binaries call it.
 func ArmFromEnv() error {
 	text := os.Getenv(EnvVar)
 	if text == "" {

@@ -5,7 +5,7 @@ import "slices"
 // points lists the persistent steps. A test compares the list with the code. Other tests inject each of Failures at
 // each point, and fail if a point is never reached.
 var points = []string{
-	"node.write", "node.rename", "node.syncdir", "part.write", "sealkey.write", // whose folder it is, and its parts
+	"node.write", "node.rename", "node.syncdir", "part.write", "sealkey.write", // the folder's owner and parts
 	// the raft log
 	"meta.write", "meta.rename", "meta.syncdir", "raft.set", "raft.append", "raft.delete", "raft.compact",
 	"fsm.apply",
@@ -14,12 +14,12 @@ var points = []string{
 	"seal.syncdir",
 	"merge.swap", "segment.unseal", "segment.delete", "file.sync",
 	"install.begin", "install.write", "install.sync", "install.seal", // a segment from another node
-	"install.commit", "install.clear", "install.move", "install.done", "raft.wipe", // and in its place
-	"repair.move", "repair.leave", // and in the place of a damaged one
+	"install.commit", "install.clear", "install.move", "install.done", "raft.wipe", // installing it
+	"repair.move", "repair.leave", // replacing a damaged segment
 	// a backup
 	"snapshot.create", "export.read", "snapshot.write", "snapshot.sync", "snapshot.prove", "snapshot.rename",
 	"snapshot.syncdir",
-	// and its way back
+	// a restore
 	"restore.mkdir", "restore.mark", "restore.segments", "restore.log", "restore.node", "restore.unmark",
 	"restore.syncdir",
 }

@@ -19,8 +19,8 @@ import (
 // pointName is what names of points look like, and nothing else that is passed to a function in a file with points.
 var pointName = regexp.MustCompile(`^[a-z]+\.[a-z-]+$`)
 
-// TestPoints holds the list of points to the code, both ways: a new one is met by the tests of every point from then
-// on.
+// TestPoints compares the list of failpoints with the code, in both directions, so that the tests of all failpoints
+// cover a new one.
 func TestPoints(t *testing.T) {
 	used := map[string]string{} // by name: the file
 	root := filepath.Join("..", "..")

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 )
 
-// TestStop sees the process stand still on the right side of the step, and go on when it may.
+// TestStop checks that the process stops on the correct side of the step, and can be resumed.
 func TestStop(t *testing.T) {
 	for action, sofar := range map[failpoint.Action]string{failpoint.StopBefore: "", failpoint.StopAfter: "done"} {
 		t.Run(string(action), func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 const (
 	Unsettled = "unsettled"                 // the ack floor has passed a record that no member settled
 	Passed    = "passed over"               // the group has gone on, and the record was never delivered
-	Fell      = "fell"                      // the floor went back, or the number of a delivery did
+	Fell      = "fell"                      // the ack floor or the delivery number decreased
 	Zombie    = "a stale settlement counts" // a settlement counted although another member held the record
 )
 
@@ -20,7 +20,7 @@ const (
 type GroupEvent struct {
 	Member  string
 	Kind    GroupKind
-	Offset  int64 // Floored: the floor
+	Offset  int64 // Floored: the ack floor
 	Attempt uint64
 	Call    int64
 	Return  int64
@@ -31,11 +31,11 @@ type GroupEvent struct {
 type GroupKind string
 
 const (
-	Delivered GroupKind = "delivered" // a record came
-	Acked     GroupKind = "acked"     // the member said that it is done
+	Delivered GroupKind = "delivered" // the member received a record
+	Acked     GroupKind = "acked"     // the member acked it
 	Returned  GroupKind = "returned"  // the member gave it back
-	Left      GroupKind = "left"      // the member is none any more, or its connection was lost
-	Floored   GroupKind = "floored"   // everything below is settled, said the broker
+	Left      GroupKind = "left"      // the member left, or lost its connection
+	Floored   GroupKind = "floored"   // the broker reported the ack floor
 )
 
 // GroupRecorder notes what the members of one group see of one partition. It may be used by many goroutines.
@@ -46,11 +46,11 @@ type GroupRecorder struct {
 	events []GroupEvent // Guarded by mu. In the order of their return.
 }
 
-// NewGroupRecorder makes one, whose clock starts now.
+// NewGroupRecorder makes a recorder, whose clock starts now.
 func NewGroupRecorder() *GroupRecorder { return &GroupRecorder{start: time.Now()} }
 
-// Begin notes that something begins; end notes how it ended. A record that was there without waiting may have come long
-// before.
+// Begin records the start of an event; end records its outcome. A record that was available without waiting may have
+// arrived long before.
 func (r *GroupRecorder) Begin(member string, kind GroupKind) (end func(o Outcome, offset int64, attempt uint64)) {
 	e := GroupEvent{Member: member, Kind: kind, Call: int64(time.Since(r.start))}
 	return func(o Outcome, offset int64, attempt uint64) {
@@ -61,12 +61,12 @@ func (r *GroupRecorder) Begin(member string, kind GroupKind) (end func(o Outcome
 	}
 }
 
-// Note notes something that takes no time.
+// Note records an event without a duration.
 func (r *GroupRecorder) Note(member string, kind GroupKind, offset int64, attempt uint64) {
 	r.Begin(member, kind)(OK, offset, attempt)
 }
 
-// Events are those that have ended.
+// Events returns the events that have ended.
 func (r *GroupRecorder) Events() []GroupEvent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,7 +111,7 @@ func (c *groupCheck) fault(kind string, offset int64, format string, args ...any
 	c.faults = append(c.faults, Fault{kind, c.partition, offset, fmt.Sprintf(format, args...)})
 }
 
-// floor compares a floor with the highest that was known before it was asked for.
+// floor compares an ack floor with the highest one that was known before the request for it.
 func (c *groupCheck) floor(e *GroupEvent) {
 	known, _ := slices.BinarySearchFunc(c.floors, e.Call,
 		func(old *GroupEvent, call int64) int { return cmp.Compare(old.Return, call) })
@@ -167,7 +167,7 @@ func (c *groupCheck) counted(at int64, e *GroupEvent, events []*GroupEvent) {
 	}
 }
 
-// settledBefore says whether anybody had begun to speak of the delivery d, or a later one, before a time.
+// settledBefore says whether any member had begun to settle the delivery d, or a later one, before a time.
 func settledBefore(d *GroupEvent, before int64, events []*GroupEvent) bool {
 	for _, e := range events {
 		if (e.Kind == Acked || e.Kind == Returned) && e.Attempt >= d.Attempt && e.Call < before {

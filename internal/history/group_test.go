@@ -15,7 +15,7 @@ func event(member string, kind history.GroupKind, offset int64, attempt uint64, 
 }
 
 // shared is a history without a fault: record 0 is done at once; 1 is held by a until its time is up, then done by b,
-// and what a says is stale.
+// and the settlement of a is stale.
 func shared() []history.GroupEvent {
 	late := event("a", history.Acked, 1, 1, 120)
 	late.Outcome = history.Rejected

@@ -14,7 +14,7 @@ import (
 
 const partition = "orders/0"
 
-// as is who a client is.
+// as returns the identity of a client.
 func as(client string) string { return "spiffe://test/client/" + client }
 
 // appended is an append that was acknowledged.
@@ -72,7 +72,7 @@ func good() ([]history.Op, []history.Record) {
 	}, log
 }
 
-// TestGood: both checkers accept what can be.
+// TestGood: both checkers accept a valid history.
 func TestGood(t *testing.T) {
 	ops, log := good()
 	for _, f := range history.CheckLog(partition, log, ops, as) {
@@ -210,8 +210,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// TestRandom: a log that does one operation after the other is accepted, whatever overlaps; with the end of one read or
-// tail moved to a time before its client could have meant it, it is not.
+// TestRandom: the history of a sequential log is accepted, however its operations overlap. It is refused if one read or
+// tail returns an end that is too old for its client.
 func TestRandom(t *testing.T) {
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -266,7 +266,7 @@ func simulate(random *rand.Rand) (ops []history.Op, log []history.Record) {
 			happens := true
 			switch random.IntN(6) {
 			case 0:
-				o = ended(name, c.appends, call, call, history.Unknown) // told before it happens
+				o = ended(name, c.appends, call, call, history.Unknown) // answered before it happens
 			case 1:
 				o, happens = ended(name, c.appends, call, ret, history.Unknown), false
 			default:

@@ -25,7 +25,7 @@ func Visualize(info porcupine.LinearizationInfo, file string) error {
 	return porcupine.VisualizePath(model, info, file)
 }
 
-// operations are those of a partition that have an effect or an answer, and that the log was read back.
+// operations returns the operations on a partition that have an effect or an answer, plus the final read of the log.
 func operations(partition string, final []Record, ops []Op) (list []porcupine.Operation) {
 	at := make(map[string]int64, len(final))
 	for _, r := range final {

@@ -2,7 +2,7 @@ package history
 
 import "fmt"
 
-// Fault is something that must not be.
+// Fault is a violated guarantee.
 type Fault struct {
 	Kind      string // one of the constants below
 	Partition string
@@ -16,11 +16,11 @@ const (
 	Misplaced = "misplaced"       // acknowledged at another offset than it has
 	Doubled   = "doubled"         // there twice
 	Refused   = "refused"         // rejected, and there
-	Reordered = "reordered"       // behind a later one of its client
+	Reordered = "reordered"       // after a later record of its client
 	Skipped   = "skipped"         // an offset is missing, or comes twice
 	Wrong     = "wrong bytes"     // nobody wrote that
-	Forged    = "wrong publisher" // by another than its client
-	Diverged  = "diverged"        // read at one time as one record, at another as another
+	Forged    = "wrong publisher" // the publisher is not its client
+	Diverged  = "diverged"        // two reads returned different records
 )
 
 func (f Fault) String() string {

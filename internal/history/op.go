@@ -20,7 +20,7 @@ const (
 	Unknown  Outcome = "unknown"
 )
 
-// Record is a message at its place.
+// Record is a message with its offset.
 type Record struct {
 	Offset    int64  `json:"offset"`
 	Value     string `json:"value"` // the body, or a sum of it; no two appends have the same

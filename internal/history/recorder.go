@@ -18,7 +18,7 @@ type Recorder struct {
 	seen    map[string]seen // Guarded by mu. By client and partition.
 }
 
-// seen is what a client knows of a partition: at some time since then it ended at least there.
+// seen is what a client knows of a partition: a lower bound of its end, and a time since which the client saw it.
 type seen struct{ end, since int64 }
 
 // NewRecorder makes a recorder, whose clock starts now.
@@ -111,7 +111,7 @@ func (r *Recorder) Ops() []Op {
 	return ops
 }
 
-// Count says how many operations of a kind ended how.
+// Count counts the operations of a kind by outcome.
 func Count(ops []Op) string {
 	n := map[[2]string]int{}
 	for i := range ops {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestHouse holds the project to its own structure.
+// TestHouse checks the structure of the project.
 func TestHouse(t *testing.T) {
 	problems, files, err := Check("../..")
 	if err != nil {

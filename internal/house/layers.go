@@ -63,7 +63,7 @@ var components = []component{
 	{"internal/sim", 4},
 	{"internal/powercut", 5},
 	{"internal/powercut/cmd", 6},
-	{"internal/history", 6}, // of tests only: no component is above it
+	{"internal/history", 6}, // for tests only: no component is above it
 	{"internal/durable", -1},
 	{"internal/failpoint", -1},
 	{"internal/lane", -1},
@@ -80,8 +80,8 @@ type owner struct {
 	by      []string
 }
 
-// owners is the last column of the table in docs/design.md section 1. Tests are free to
-// use a dependency as an oracle, so only non-test files are held to it.
+// owners is the last column of the table in docs/design.md section 1. Tests are free to use a dependency as an oracle,
+// so only non-test files must follow it.
 var owners = []owner{
 	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},
 	{imports: "github.com/spf13/pflag", by: []string{"cmd"}},

@@ -14,8 +14,8 @@ import (
 	"unicode/utf8"
 )
 
-// reference is a Go file in a document, from the root of the project or beside the document, and names that stand in
-// it: `policy/rule.go` `Rule`, `match`.
+// reference is a Go file in a document, from the root of the project or beside the document, and names that it
+// contains: `policy/rule.go` `Rule`, `match`.
 var reference = regexp.MustCompile("`([a-z][\\w-]*/[\\w./-]+\\.go)`((?:,? `\\w+`)*)")
 
 const root = "../.."
@@ -59,7 +59,7 @@ func TestLinesAreShort(t *testing.T) {
 // mentioned is a name of Go code in a comment, such as readLoop or ErrClosed, but not a part of a path.
 var mentioned = regexp.MustCompile(`(?:^|[^\w/.])([a-z]+[A-Z]\w*|Err[A-Z]\w*)`)
 
-// TestCommentsNameWhatExists: a name in a comment is one of the code's. Others were renamed, or are misspelt.
+// TestCommentsNameWhatExists: every name in a comment exists in the code. This finds outdated and misspelt names.
 func TestCommentsNameWhatExists(t *testing.T) {
 	names, comments := map[string]bool{}, map[string]string{} // by position
 	fset := token.NewFileSet()

@@ -52,9 +52,8 @@ func Pick[T any](one, two, three T) T {
 	return three
 }
 
-// Third is for tables that are too long for lane 2: there it skips t unless i, a number of the row, divides by three.
-// When i adds the numbers of a point and of what happens at it, each point and each fault has its turn. Lane 3 runs
-// every row.
+// Third shortens long tables in lane 2: there it skips t unless the row number i is divisible by three. If i is the sum
+// of the numbers of a failpoint and an action, every failpoint and every action still runs. Lane 3 runs every row.
 func Third(t testing.TB, i int, rows string) {
 	t.Helper()
 	switch {

@@ -14,13 +14,13 @@ const bufferBytes = 256 << 10
 
 // buffer is one direction of a connection.
 type buffer struct {
-	mu     sync.Mutex
-	data   []byte
-	closed bool          // by the writer: reads drain, then io.EOF
-	broken bool          // by the reader: writes fail
-	held   bool          // the network holds what was written: reads wait
-	deaf   bool          // the network holds what the reader says: writes do not fail
-	change chan struct{} // closed and replaced at every change
+	mu          sync.Mutex
+	data        []byte
+	closed      bool          // by the writer: reads drain, then io.EOF
+	broken      bool          // by the reader: writes fail
+	held        bool          // the network holds what was written: reads wait
+	reverseHeld bool          // the reverse direction is held: writes do not fail
+	change      chan struct{} // closed and replaced at every change
 }
 
 func newBuffer() *buffer { return &buffer{change: make(chan struct{})} }
@@ -70,7 +70,7 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 		case b.closed:
 			b.mu.Unlock()
 			return n, net.ErrClosed
-		case b.broken && !b.deaf:
+		case b.broken && !b.reverseHeld:
 			b.mu.Unlock()
 			return n, io.ErrClosedPipe
 		}
@@ -91,11 +91,11 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 	}
 }
 
-// hold says what the network lets through: what was written, and what the reader says.
+// hold sets which directions are blocked: from the writer, and from the reader.
 func (b *buffer) hold(written, read bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.held, b.deaf = written, read
+	b.held, b.reverseHeld = written, read
 	b.signalLocked()
 }
 

@@ -130,8 +130,8 @@ func TestListenerClosed(t *testing.T) {
 	}
 }
 
-// TestHold: what is sent a way that is held arrives after Release, and not before; the other way stays open; the end of
-// a connection is held, too; a dial waits for both ways.
+// TestHold: data in a held direction arrives only after Release, and so does the end of a connection. The other
+// direction stays open. A dial waits for both directions.
 func TestHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var n memnet.Network

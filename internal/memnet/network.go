@@ -27,7 +27,7 @@ type way struct{ from, to string }
 
 // pipes is a connection between two hosts.
 type pipes struct {
-	way         // from who dialed
+	way         // from the dialing host
 	there, back *buffer
 }
 
@@ -83,7 +83,7 @@ func (n *Network) From(host string) func(ctx context.Context, network, address s
 	}
 }
 
-// awaitOpen waits until both ways between two hosts are open.
+// awaitOpen waits until both directions between two hosts are open.
 func (n *Network) awaitOpen(ctx context.Context, w way) error {
 	for {
 		n.mu.Lock()
@@ -113,8 +113,8 @@ func (n *Network) add(p pipes) {
 	n.applyLocked(p)
 }
 
-// Hold cuts the way from one host to another, for connections that a dialer of From made, and those that it will make.
-// Nothing that is sent that way arrives, also not the end of a connection; nothing fails either.
+// Hold blocks the direction from one host to another, for existing and future connections made with From. Nothing
+// arrives in that direction, not even the end of a connection, and nothing fails.
 func (n *Network) Hold(from, to string) { n.set(way{from, to}, true) }
 
 // Release ends Hold: what was sent arrives.

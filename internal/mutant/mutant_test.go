@@ -68,7 +68,7 @@ func testSource(t *testing.T, dir, test string) string {
 	return ""
 }
 
-// TestS03Mutants plants each fault and demands that its test turns red. `make mutants` runs it and shows the table.
+// TestS03Mutants plants each fault and demands that its test fails. `make mutants` runs it and shows the table.
 func TestS03Mutants(t *testing.T) {
 	lane.Need(t, 3, "S-03")
 	list := load(t)

@@ -14,7 +14,7 @@ import (
 // Verdict is what a run of a mutant's test showed.
 type Verdict string
 
-// Verdicts. Only Red is good once the fault is planted, only Green before.
+// Verdicts. A test must be Green without the fault, and Red with it.
 const (
 	Green   Verdict = "green"
 	Red     Verdict = "red"     // the test itself failed

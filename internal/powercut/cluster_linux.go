@@ -20,8 +20,8 @@ const clusterNodes = 3
 // outage is how long a power cut takes from the first node to the last.
 const outage = 50 * time.Millisecond
 
-// Cluster is three brokers, each on a disk of its own, and a client that publishes to them. The power of all three goes
-// at once, or nearly; every disk then is what its cut left. One goroutine uses it.
+// Cluster is three brokers, each on a disk of its own, and a client that publishes to them. All three lose power at
+// nearly the same time, and continue with what is left on their disks. One goroutine uses it.
 type Cluster struct {
 	options Options
 	site    *site
@@ -29,12 +29,12 @@ type Cluster struct {
 	servers []string
 	disks   [clusterNodes]*Disk
 	nodes   [clusterNodes]*node // nil = not running
-	ended   chan int            // which of them have
+	ended   chan int            // the nodes that have ended
 	cuts    int
 
 	journal journal
 	client  *client.Client
-	gate    gate // to all nodes; closed while the power is out and what is left is looked at
+	gate    gate // to all nodes; closed during a power cut and the check after it
 	ctx     context.Context
 	cancel  context.CancelFunc
 	failed  chan error // the first failure of a publisher
@@ -42,8 +42,8 @@ type Cluster struct {
 }
 
 // OpenCluster starts three brokers and begins to publish. CutsMax of the options is not used, and Under runs the
-// brokers until the first cut. The nodes listen on addresses of 127.0.0.0/8 that are drawn, since each must know those
-// of the others before it starts.
+// brokers until the first cut. The nodes listen on random addresses in 127.0.0.0/8, since each must know those of the
+// others before it starts.
 func OpenCluster(ctx context.Context, o Options) (c *Cluster, err error) {
 	s, err := o.open()
 	if err != nil {
@@ -133,7 +133,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 			ended <- i
 		}()
 	}
-	for _, n := range c.nodes { // none serves before most do
+	for _, n := range c.nodes { // no node serves without a majority
 		stopped, err := n.awaitReady(ctx)
 		if stopped && err == nil {
 			err = n.explain(errors.New("it stopped by itself"))
@@ -208,8 +208,8 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 	return nil
 }
 
-// recover starts the nodes and looks at what each holds. The acknowledgements that were on their way when the nodes
-// stopped count.
+// recover starts the nodes and checks their records. The acknowledgements that were in transit when the nodes stopped
+// count.
 func (c *Cluster) recover(ctx context.Context, cut *Cut) error {
 	e := c.journal.expect()
 	for _, acked := range e.acked {
@@ -309,10 +309,10 @@ func (c *Cluster) Close() error {
 	err := c.discard()
 	c.wg.Wait()
 	if c.client != nil {
-		c.client.Close(c.ctx) // what is unanswered stays so; that is no error here
+		c.client.Close(c.ctx) // unanswered publishes are not an error here
 	}
 	if err != nil {
-		return err // the folder may still be a mount: what is in it is not ours to remove
+		return err // the folder may still be mounted, so its contents must not be removed
 	}
 	return os.RemoveAll(c.site.dir)
 }

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// copySparse makes to a copy of from: by reference where the file system can, else what is no hole.
+// copySparse copies a file: by reference if the file system supports that, else without its holes.
 func copySparse(from, to string) (err error) {
 	src, err := os.Open(from)
 	if err != nil {
@@ -34,7 +34,7 @@ func copySparse(from, to string) (err error) {
 	return copyExtents(src, dst)
 }
 
-// copyExtents copies every stretch of data to its place.
+// copyExtents copies every range of data to the same offset.
 func copyExtents(src, dst *os.File) error {
 	for end := int64(0); ; {
 		start, err := src.Seek(end, unix.SEEK_DATA)

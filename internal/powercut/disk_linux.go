@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mountOptions keep the kernel from writing what nobody asked it to write: without an fsync,
-// nothing reaches the device for minutes, and so nothing is in a copy by luck.
+// mountOptions delay the kernel's write-back: without an fsync, nothing reaches the device for minutes, so nothing is
+// in a copy by luck.
 const mountOptions = "noinit_itable,commit=300"
 
 // Disk is an ext4 file system in an image file, mounted.
@@ -84,7 +84,7 @@ func (d *Disk) Cut(to string) error {
 	return fmt.Errorf("copy image: the disk was written to in each of %d tries; does the broker stand still?", cutTries)
 }
 
-// Discard unmounts the disk and removes its image. Nothing is written for it: the content is over.
+// Discard unmounts the disk and removes its image. Unwritten data is dropped.
 func (d *Disk) Discard() error {
 	if d == nil {
 		return nil
@@ -92,7 +92,7 @@ func (d *Disk) Discard() error {
 	shutdown(d.Dir)
 	err := unix.Unmount(d.Dir, 0)
 	if errors.Is(err, unix.EBUSY) {
-		err = unix.Unmount(d.Dir, unix.MNT_DETACH) // somebody looks into it; it goes when they do
+		err = unix.Unmount(d.Dir, unix.MNT_DETACH) // still in use; it is unmounted when the last user leaves
 	}
 	if err != nil {
 		err = fmt.Errorf("unmount %s: %w", d.Dir, err)

@@ -9,10 +9,10 @@ import (
 type gate struct {
 	mu      sync.Mutex
 	address string        // Guarded by mu. "" = closed.
-	opened  chan struct{} // Guarded by mu. Made by who waits first, closed by open.
+	opened  chan struct{} // Guarded by mu. Made by the first waiter, closed by open.
 }
 
-// open lets through to address; "" closes.
+// open lets dialers connect to address; "" closes the gate.
 func (g *gate) open(address string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

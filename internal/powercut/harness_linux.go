@@ -21,8 +21,8 @@ type Options struct {
 	ImageBytes int64          // size of the disk; default 2 GiB, sparse
 	CutsMax    int            // cuts of one disk before a new one is made; default 10
 	BodyMax    int            // bytes of most bodies on every second disk; default 1 KiB
-	// Under is a program and its arguments that run the broker from its second start on a disk on,
-	// such as strace with a fault of the system. The recovered broker runs without it.
+	// Under is a command that wraps the broker, except at its first start on a disk, such as strace with fault
+	// injection. The recovered broker runs without it.
 	Under []string
 	// Keep is a folder for the image of a cut that went wrong; "" = it is removed.
 	Keep string
@@ -73,7 +73,7 @@ func (h *Harness) Close() error {
 	err := h.machine.discard()
 	h.machine = nil
 	if err != nil {
-		return err // the folder may still be a mount: what is in it is not ours to remove
+		return err // the folder may still be mounted, so its contents must not be removed
 	}
 	return os.RemoveAll(h.site.dir)
 }
@@ -95,7 +95,7 @@ func (h *Harness) Cut(ctx context.Context, moment Moment) (*Cut, error) {
 	err := h.cut(ctx, c)
 	c.Took = time.Since(begin)
 	if err != nil {
-		// The error of the cut says more than one of the clearing up.
+		// The error of the cut is more useful than an error of the cleanup.
 		_ = h.machine.discard()
 		h.machine = nil
 		return c, fmt.Errorf("power cut at %v: %w", moment, err)
@@ -139,7 +139,7 @@ func (h *Harness) cut(ctx context.Context, c *Cut) error {
 	return h.goOn(ctx)
 }
 
-// prepare has a machine that publishes, or for a first start one that never ran.
+// prepare provides a machine that publishes or, for a first start, one that never ran.
 func (h *Harness) prepare(ctx context.Context, moment Moment) error {
 	if h.machine != nil && !moment.FirstStart && h.machine.cuts < h.options.CutsMax {
 		return nil
@@ -206,7 +206,7 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 	return m.node.stop()
 }
 
-// goOn lets the stopped broker go on as if nothing had been, or kills it.
+// goOn resumes the stopped broker, or kills it.
 func (h *Harness) goOn(ctx context.Context) error {
 	m := h.machine
 	if h.random.IntN(2) == 0 {

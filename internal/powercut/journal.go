@@ -42,14 +42,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func checksum(body []byte) uint32 { return crc32.Checksum(body, castagnoli) }
 
-// created enters that there is a topic.
+// created records that the topic exists.
 func (j *journal) created() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.topic = true
 }
 
-// published enters the next record of a partition before it is sent.
+// published notes the next record of a partition before it is sent.
 func (j *journal) published(partition uint32, body []byte) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -57,7 +57,7 @@ func (j *journal) published(partition uint32, body []byte) {
 	l.sums = append(l.sums, checksum(body))
 }
 
-// acknowledged enters the acknowledgement of the next record of a partition.
+// acknowledged notes the acknowledgement of the next record of a partition.
 func (j *journal) acknowledged(partition uint32, offset int64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -91,15 +91,15 @@ func (j *journal) expect() *expectation {
 	defer j.mu.Unlock()
 	e := &expectation{topic: j.topic}
 	for i := range j.parts {
-		// Appending to the ledgers goes on and does not reach into these.
+		// Later appends to the ledgers do not change these.
 		l := &j.parts[i]
 		e.sums[i], e.acked[i] = l.sums[:len(l.sums):len(l.sums)], int64(len(l.offsets))
 	}
 	return e
 }
 
-// expectation is what must be found after a cut: every acknowledged record, and of those that were
-// published and not acknowledged any first part.
+// expectation is what must be found after a cut: every acknowledged record, followed by any prefix of the
+// unacknowledged ones.
 type expectation struct {
 	topic bool
 	sums  [partitions][]uint32

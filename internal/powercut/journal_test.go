@@ -47,7 +47,7 @@ func TestExpectation(t *testing.T) {
 	}
 }
 
-// look compares what was got with the journal.
+// look compares the received records with the journal.
 func look(t *testing.T, got []record) error {
 	t.Helper()
 	var j journal

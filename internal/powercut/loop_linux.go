@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loop is a block device whose blocks are a file. The kernel lets go of it when its last user
-// does, so that an unmounted image leaves nothing behind.
+// loop is a block device whose blocks are a file. The kernel releases it when its last user does, so that an unmounted
+// image leaves nothing behind.
 type loop struct {
 	device string // /dev/loopN
 	file   *os.File

@@ -125,7 +125,7 @@ func (m *machine) discard() error {
 	m.wg.Wait()
 	var err error
 	if m.client != nil {
-		m.client.Close(m.ctx) // what is unanswered stays so; that is no error here
+		m.client.Close(m.ctx) // unanswered publishes are not an error here
 	}
 	select {
 	case err = <-m.failed:

@@ -27,7 +27,7 @@ func (m Moment) String() string {
 	return text
 }
 
-// arm is the moment as the child reads it.
+// arm encodes the moment for the child process.
 func (m Moment) arm() string {
 	if m.Point == "" {
 		return ""
@@ -39,7 +39,7 @@ func (m Moment) arm() string {
 type Cut struct {
 	Moment  Moment
 	Reached bool // the failpoint; if not, the moment was random
-	Adopted bool // the disk goes on from what the cut left; else from before the cut
+	Adopted bool // the run continues on the copy; else on the original disk
 	Acked   int64
 	Found   int64
 	Copy    time.Duration // of the image

@@ -52,7 +52,7 @@ func (n *node) awaitReady(ctx context.Context) (stopped bool, err error) {
 	}
 }
 
-// stop makes the process stand still, unless it does already.
+// stop suspends the process, unless it is suspended already.
 func (n *node) stop() error {
 	if err := n.p.Signal(syscall.SIGSTOP); err != nil {
 		return fmt.Errorf("stop broker: %w", err)
@@ -84,7 +84,7 @@ func (n *node) kill() {
 	}
 }
 
-// shutdown ends the process as an operator does, and wants a clean end.
+// shutdown ends the process as an operator does, and expects a clean exit.
 func (n *node) shutdown(ctx context.Context) error {
 	if err := n.p.Stop(ctx); err != nil {
 		return n.explain(fmt.Errorf("stop broker: %w", err))
@@ -92,7 +92,7 @@ func (n *node) shutdown(ctx context.Context) error {
 	return nil
 }
 
-// serve starts the broker that is alone and waits until it serves.
+// serve starts a single-node broker and waits until it serves.
 func serve(ctx context.Context, s *site, d *Disk) (*node, error) {
 	n, err := spawnNode(ctx, s, nodeName, d, nil)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 const (
 	topicName     = "journal"
 	inFlightMax   = 128       // unacknowledged records of a partition, at most
-	inFlightBytes = 192 << 10 // and about so many bytes of them
+	inFlightBytes = 192 << 10 // and their approximate size in bytes
 )
 
 // inFlight is how many records of a partition are unacknowledged at a time.
@@ -44,8 +44,8 @@ func publish(ctx context.Context, c *client.Client, j *journal, partition uint32
 	return nil
 }
 
-// The topic beside the journal: most of it is trimmed soon, so that segments die, thin out and are merged. It has twice
-// the journal's bytes in flight, so that about a third of a segment stays readable whatever the bodies of the journal.
+// A second topic, which is not in the journal. Most of it is trimmed soon, so that segments are deleted and merged. It
+// has twice the journal's bytes in flight, so that about a third of a segment stays readable with any body size.
 const (
 	churnName     = "churn"
 	churnKeeps    = 512 << 10
@@ -69,7 +69,7 @@ func churn(ctx context.Context, c *client.Client, bodyMax int) {
 const (
 	longOneIn = 64
 	longBytes = 64 << 10
-	longShare = longBytes / longOneIn // of them in the length of all, about
+	longShare = longBytes / longOneIn // their approximate share of the average length
 )
 
 // body returns record n of a partition: its number and some unique bytes. A few are longer, to reveal length errors.
@@ -105,7 +105,7 @@ func verify(ctx context.Context, c *client.Client, e *expectation) error {
 	return e.done()
 }
 
-// goOnRecords is the number of records that a recovered broker must take, a partition.
+// goOnRecords is the number of records that a recovered broker must accept in each partition.
 const goOnRecords = 20
 
 // goOn publishes on the recovered broker and reads that back.

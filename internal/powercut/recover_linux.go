@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// ErrNoStart says that no broker starts on what a cut left: a finding, like a *LossError.
+// ErrNoStart says that the broker does not start after a cut. Like a *LossError, it is a fault of the broker.
 var ErrNoStart = errors.New("the broker does not start on what is left")
 
-// recoverMax is for the recovered broker to start, answer and end.
+// recoverMax is the time limit for the recovered broker to start, answer and end.
 const recoverMax = 3 * time.Minute
 
 // recover starts a broker on the copy and compares it with the journal, including acknowledgements that were in transit

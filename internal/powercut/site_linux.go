@@ -43,8 +43,8 @@ func newSite(dir string, start launch.Options) (*site, error) {
 	return s, errors.Join(s.write("roots.crt", authority.RootsPEM()), s.write("policy.yaml", policy.Dev(trustDomain)))
 }
 
-// configure writes certificate and configuration of a node that listens on ip; a configuration without more than that
-// is of one that is alone.
+// configure writes certificate and configuration of a node that listens on ip. Without further settings it is a single
+// node.
 func (s *site) configure(id string, ip net.IP, listen, more string) error {
 	node, err := s.authority.Issue(ca.Request{Name: id, Role: identity.RoleBroker, DNS: []string{"localhost"},
 		IPs: []net.IP{ip}})
@@ -53,7 +53,7 @@ func (s *site) configure(id string, ip net.IP, listen, more string) error {
 	}
 	config := fmt.Appendf(nil, "node: {id: %s}\ntrust_domain: %s\nlisten: {%s, https: \"\"}\n"+
 		"tls: {cert: %q, key: %q, ca: %q}\npolicy: {file: %q}\n"+
-		// many segments in a short life
+		// many segments in a short run
 		"storage: {segment_bytes: 1048576, retention_interval: 1s, guard_bytes: 268435456}\n%s",
 		id, trustDomain, listen, s.path(id+".crt"), s.path(id+".key"), s.path("roots.crt"), s.path("policy.yaml"), more)
 	return errors.Join(s.write(id+".crt", node.CertPEM), s.write(id+".key", node.KeyPEM), s.write(id+".yaml", config))
@@ -99,7 +99,7 @@ func (s *site) dial(ctx context.Context, name string, g *gate) (*client.Client, 
 	})
 }
 
-// connect connects a client that never gives up on what it was given.
+// connect connects a client that never gives up on a publish.
 func (s *site) connect(ctx context.Context, name string, servers []string,
 	dialer func(ctx context.Context, network, address string) (net.Conn, error)) (*client.Client, error) {
 	issued, err := s.authority.Issue(ca.Request{Name: name})

@@ -5,7 +5,7 @@ import "iter"
 // blockRecords is a power of two, and the bits of block.there.
 const blockRecords = 16
 
-// Place is a record.
+// Place identifies a record.
 type Place struct {
 	ID     uint64 // of the partition
 	Offset int64
@@ -70,7 +70,7 @@ func (r *Rows[T]) Set(id uint64, offset int64, v T) (fresh bool) {
 	return fresh
 }
 
-// Delete takes the value of a record away, if it has one.
+// Delete removes the value of a record, if it has one.
 func (r *Rows[T]) Delete(id uint64, offset int64) {
 	at, i := split(id, offset)
 	b := r.block(at)
@@ -88,7 +88,7 @@ func (r *Rows[T]) Delete(id uint64, offset int64) {
 // Len is the number of values.
 func (r *Rows[T]) Len() int { return r.count }
 
-// All goes over the values, in no order. They may be deleted on the way.
+// All yields the values in any order. They may be deleted during the iteration.
 func (r *Rows[T]) All() iter.Seq2[Place, *T] {
 	return func(yield func(Place, *T) bool) {
 		for at, b := range r.blocks {

@@ -44,7 +44,7 @@ func (w *world) live(id topic.PartitionID, e *extent) uint64 {
 func (w *world) compactionStep() error {
 	if w.compaction == nil {
 		if !w.ending && w.r.IntN(3) > 0 {
-			return nil // later: what has died by then may be several neighbours
+			return nil // later: by then several adjacent segments may be dead
 		}
 		if w.compaction = w.findCompaction(); w.compaction == nil {
 			return nil
@@ -125,7 +125,7 @@ func (w *world) merge(run []*segment) *job {
 		}
 	}
 	j.steps = append(j.steps, func() error {
-		if to.bytes() == 0 { // all of it died meanwhile
+		if to.bytes() == 0 { // nothing in it is readable any more
 			w.disk.remove(to)
 			j.steps = append(j.steps, w.retire(run, nil)...)
 			return nil

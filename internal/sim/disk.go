@@ -59,7 +59,7 @@ func (s *segment) bytes() (n uint64) {
 
 func (s *segment) partitions() []topic.PartitionID { return slices.Sorted(maps.Keys(s.extents)) }
 
-// entry is one of the raft log.
+// entry is an entry of the raft log.
 type entry struct {
 	index, term uint64
 	data        []byte // nil = raft's own

@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// model is what must hold, in the plainest form: it never crashes and forgets nothing.
+// model is the expected state, in the simplest form: it never crashes and forgets nothing.
 type model struct {
 	truth   *state.Machine      // has applied every entry once, and was never restored
 	digests map[uint64][32]byte // of the state after each rotation

@@ -97,7 +97,7 @@ func (w *world) resolve() error {
 	return nil
 }
 
-// fit holds the raft log against the newest sealed segment.
+// fit checks the raft log against the newest sealed segment.
 func (w *world) fit() error {
 	first, last := w.disk.bounds()
 	var index, term uint64
@@ -198,7 +198,7 @@ func (w *world) check(when string) error {
 	return nil
 }
 
-// covered asks as a start does whether a record is missing.
+// covered checks for missing records, as a start does.
 func (w *world) covered(id topic.PartitionID, p *modelPart) error {
 	var spans []plan.Span
 	for _, s := range w.list {

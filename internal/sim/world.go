@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Sizes that make a few hundred entries a long life.
+// These sizes are small, so that a few hundred entries simulate a long run.
 const (
 	segmentBytes = 12_000
 	logWindow    = 6
@@ -65,7 +65,7 @@ func Run(seed uint64, steps int) (stats Stats, trace []string, err error) {
 		err = w.step()
 	}
 	w.ending = true
-	// let everything come to its end
+	// let all work finish
 	for n := 0; err == nil && (w.seal != nil || w.compaction != nil || len(w.waiting) > 0); n++ {
 		err = errors.Join(w.sealStep(), w.compactionStep())
 	}
@@ -103,7 +103,7 @@ func (w *world) propose() error {
 	for range 1 + w.r.IntN(3) {
 		c := w.model.draw(w.r)
 		if len(cmds) > 0 && (c.publish == nil || cmds[0].publish == nil) {
-			break // what the rest is about may change under it
+			break // it may change the objects of the remaining commands
 		}
 		w.say("entry %d: %s", e.index, c.what)
 		cmds, e.data = append(cmds, c), state.AppendCommand(e.data, c.bytes)
@@ -219,7 +219,7 @@ func (w *world) runStep(j *job) (done bool, err error) {
 	return len(j.steps) == 0, err
 }
 
-// seals are the steps from closed to durable. before does nothing to a disk that counts.
+// seals are the steps from closed to durable. The first three have no lasting effect on the disk.
 func (w *world) seals(s *segment) []func() error {
 	nothing := func() error { return nil } // close, fsync, read back: the folder is still without SEALED
 	return []func() error{

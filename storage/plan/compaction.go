@@ -1,7 +1,7 @@
 package plan
 
-// Rules for merging. They keep the disk below twice the live data, the two newest segments apart, and the number of
-// segments small.
+// Rules for merging. They keep the disk below twice the live data, not counting the two newest segments, and the number
+// of segments small.
 const (
 	newestKept       = 2  // segments that a start needs
 	mergeLivePercent = 60 // a segment with less than this readable is worth writing again
@@ -11,8 +11,8 @@ const (
 // Old returns how many of the oldest sealed segments may be deleted or merged. A start needs the newest two.
 func Old(sealed int) int { return max(sealed-newestKept, 0) }
 
-// Live is how many of the bytes of records base..next-1 are still readable when the first readable one is low. A part
-// of them counts by records.
+// Live returns how many bytes of the records base..next-1 are readable from the offset low on. For a part of the range,
+// it estimates this from the number of records.
 func Live(base, next, low int64, bytes uint64) uint64 {
 	switch {
 	case low >= next:
@@ -29,11 +29,11 @@ type Usage struct {
 	Fixed       bool
 }
 
-// Dead says whether a segment holds nothing readable and may go.
+// Dead says whether a segment holds nothing readable and may be deleted.
 func (u Usage) Dead() bool { return u.Live == 0 && !u.Fixed }
 
-// Merge finds neighbours among old segments that are worth writing again and fit into one segment of most bytes:
-// from..to-1; empty if there are none. The first that are mostly dead, or else small ones.
+// Merge finds adjacent old segments, from..to-1, that are worth rewriting and fit into one segment of most bytes. It
+// prefers the first run that is mostly dead, then a run of small segments. The range is empty if there is none.
 func Merge(old []Usage, most int64) (from, to int) {
 	var dead run
 	for i, u := range old {
@@ -65,7 +65,7 @@ func small(old []Usage, most uint64) (from, to int) {
 	return 0, 0
 }
 
-// run is neighbours that may become one segment.
+// run is a sequence of adjacent segments that may become one segment.
 type run struct {
 	from, count int
 	live        uint64

@@ -15,10 +15,10 @@ func KeepLog(from, point, window uint64) uint64 {
 	return max(keep, 1)
 }
 
-// Fit is how a raft log and the newest sealed segment go together.
+// Fit says whether a raft log matches the newest sealed segment.
 type Fit uint8
 
-// Fits. Only the first may start.
+// Values of Fit. A node may start only with the first.
 const (
 	Fits       Fit = iota
 	NoSegment      // it begins after entry 1, and no segment has the earlier entries
@@ -27,7 +27,7 @@ const (
 	OtherTerm      // its entry of the point has another term
 )
 
-// FitLog holds a log of entries first..last (0, 0: empty) against the newest sealed point (index and term; 0: none).
+// FitLog checks a log of entries first..last (0, 0: empty) against the newest sealed point (index and term; 0: none).
 // termAt is asked for the term of the log's own entry of the point, if the log has it.
 func FitLog(first, last, index, term uint64, termAt func() (uint64, error)) (Fit, error) {
 	switch {

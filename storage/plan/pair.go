@@ -8,7 +8,7 @@ type Pair struct {
 }
 
 // Pairs sorts the segments of two nodes, each oldest first and none inside another, into the smallest such runs. Each
-// node merges when it likes, so one segment here may be several there, or parts of two.
+// node merges independently, so one segment here may be several there, or parts of two.
 func Pairs(own, other []Numbers) (list []Pair) {
 	for i, j := 0, 0; i < len(own) || j < len(other); {
 		p := Pair{From: i, OtherFrom: j}

@@ -148,7 +148,7 @@ func TestMerge(t *testing.T) {
 	}
 }
 
-// TestPairs: which segments of two nodes stand for each other.
+// TestPairs: which segments of two nodes correspond to each other.
 func TestPairs(t *testing.T) {
 	numbers := func(list ...[2]uint64) (out []plan.Numbers) {
 		for _, c := range list {

@@ -22,7 +22,7 @@ func (o *Overlap) Error() string {
 	return fmt.Sprintf("segments %v and %v overlap: one of them does not belong here", o.A, o.B)
 }
 
-// Resolve sorts the sealed segments that a start finds, and sorts out those that a merged one covers: a crash came
+// Resolve sorts the sealed segments that a start finds, and excludes those that a merged one covers: a crash came
 // between its SEALED and their deletion. It returns indexes: of those to keep, in order, and of those to delete. An
 // error is an *Overlap.
 func Resolve(found []Numbers) (keep, covered []int, err error) {
