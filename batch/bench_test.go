@@ -65,7 +65,7 @@ func BenchmarkScanWorst(b *testing.B) {
 	}
 }
 
-// TestAllocations guards the ways of the broker (Scan, Append) and of a consumer (Parse, Records), headers included.
+// TestAllocations guards the paths of the broker (Scan, Append) and of a consumer (Parse, Records), headers included.
 func TestAllocations(t *testing.T) {
 	blob := blobOf(batch.Record{Key: []byte("k"),
 		Headers: []batch.Header{{"trace", "0123456789abcdef"}, {"type", "order"}}, Body: make([]byte, 256), TTL: 1e9})

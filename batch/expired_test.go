@@ -35,7 +35,7 @@ func TestDrop(t *testing.T) {
 		records uint32
 	}{
 		{500, all, 12},  // a clock behind the leader's
-		{1009, all, 12}, // 5 ms ones are dead, each beside one of 10 ms
+		{1009, all, 12}, // 5 ms ones have expired, each beside one of 10 ms
 		{1010, join(forever, mixed, long), 6},
 		{1099, join(forever, mixed, long), 6},
 		{1100, join(forever, mixed), 5},
@@ -74,7 +74,7 @@ func TestDropUnwanted(t *testing.T) {
 	}
 }
 
-// TestDropDamaged: what would be left out is checked before; what is sent on is checked by who gets it.
+// TestDropDamaged: batches are checked before they are dropped; the receiver checks the others.
 func TestDropDamaged(t *testing.T) {
 	b := living(0, 5)
 	b[len(b)-1] ^= 1

@@ -53,8 +53,8 @@ func FuzzScan(f *testing.F) {
 	})
 }
 
-// FuzzParse looks for bytes that pass as a stored batch and are none. Random bytes have no right checksum, so the
-// header is fuzzed on its own, too: as what stands between a right frame.
+// FuzzParse looks for bytes that pass as a stored batch but are not one. Random bytes have no valid checksum, so the
+// header is fuzzed on its own, too, inside a valid frame.
 func FuzzParse(f *testing.F) {
 	blob := blobOf(batch.Record{Body: []byte("b")})
 	for _, m := range metas() {

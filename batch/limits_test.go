@@ -100,7 +100,7 @@ func TestLargestRecord(t *testing.T) {
 	}
 }
 
-// TestRecordLen checks that the bound is one, and near.
+// TestRecordLen checks that the bound holds and is tight.
 func TestRecordLen(t *testing.T) {
 	for _, r := range []batch.Record{{}, {Key: []byte{}}, {Key: []byte("k"), Body: make([]byte, 256)},
 		{Headers: headers(20, 300), Body: make([]byte, 70000), TTL: time.Hour}} {
@@ -129,7 +129,7 @@ func TestTimeToLive(t *testing.T) {
 	}
 }
 
-// TestKeyIsAKey checks that an empty key stays one.
+// TestKeyIsAKey checks that an empty key is still a key.
 func TestKeyIsAKey(t *testing.T) {
 	var r batch.Record
 	c := batch.Records(blobOf(batch.Record{Key: []byte{}}, batch.Record{}))

@@ -12,7 +12,7 @@ type Meta struct {
 	Partition     topic.PartitionID
 	BaseOffset    topic.Offset // of record 0
 	Count         uint32
-	TimeMs        int64  // append time, unix ms, never falling within a partition
+	TimeMs        int64  // append time, unix ms, never decreasing within a partition
 	MinTTLMs      uint64 // shortest time to live; 0 = no record has one
 	Publisher     string // verified principal
 	SPKI          [32]byte

@@ -29,7 +29,7 @@ func raw(t testing.TB, text string) []byte {
 	return b
 }
 
-// wireRecord and wireBatch are the vectors in words; bytes are hex.
+// wireRecord and wireBatch are the vectors in readable form; bytes are hex.
 type wireRecord struct {
 	Name    string         `json:"name"`
 	Key     *string        `json:"key"`
@@ -105,7 +105,7 @@ func golden(t *testing.T, file string, v any) {
 	}
 }
 
-// TestRecordVectors holds the bytes of records: testdata/records.json.
+// TestRecordVectors checks the bytes of records: testdata/records.json.
 func TestRecordVectors(t *testing.T) {
 	var all []wireRecord
 	for _, c := range records {
@@ -138,7 +138,7 @@ func metas() map[string]batch.Meta {
 	return map[string]batch.Meta{"plain": m, "with origin": full}
 }
 
-// TestBatchVectors holds the bytes of stored batches: testdata/batches.json.
+// TestBatchVectors checks the bytes of stored batches: testdata/batches.json.
 func TestBatchVectors(t *testing.T) {
 	var blob []byte
 	for _, c := range records {

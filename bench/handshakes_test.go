@@ -18,8 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// shakesOf reads the handshakes that a broker has counted.
-func shakesOf(registry *prometheus.Registry) func(context.Context) (full, resumed uint64, err error) {
+// handshakesOf reads the handshakes that a broker has counted.
+func handshakesOf(registry *prometheus.Registry) func(context.Context) (full, resumed uint64, err error) {
 	return func(context.Context) (full, resumed uint64, err error) {
 		families, err := registry.Gather()
 		for _, f := range families {
@@ -51,7 +51,7 @@ func TestHandshakeShares(t *testing.T) {
 	target.Nodes = []bench.Node{{ID: "n1", Usage: func(context.Context) (bench.Usage, error) {
 		return bench.Usage{},
 			nil
-	}, Handshakes: shakesOf(n.Registry)}}
+	}, Handshakes: handshakesOf(n.Registry)}}
 	target.StartBaseline = func(context.Context) (string, func(context.Context) (bench.Usage, error), func() error,
 		error) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -170,8 +170,8 @@ func (p *pacer) rotateAll(rotation, seal *[]span) (stop func()) {
 				return
 			case <-tick.C:
 			}
-			number, begin := p.n.Group.View().Segment(), time.Now()
-			if err := p.n.Group.Rotate(p.b.Context()); err != nil {
+			number, begin := p.n.Replica.View().Segment(), time.Now()
+			if err := p.n.Replica.Rotate(p.b.Context()); err != nil {
 				p.b.Error(err)
 				return
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// auditLine is what the tests look at.
+// auditLine has the audit fields that the tests check.
 type auditLine struct {
 	Event, Of, Identity, Serial, Key, Remote, Request, Verb, Resource, Decision, Rule, Outcome, Code, Reason string
 

@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// patient connects a client that wants to know how the cluster does, whatever the node has.
-func patient(t *testing.T, n *brokertest.Node, name string) *brokertest.Raw {
+// dialStatusOnly connects a client that may ask for the cluster status even without a quorum.
+func dialStatusOnly(t *testing.T, n *brokertest.Node, name string) *brokertest.Raw {
 	t.Helper()
 	c := n.Connect(t, n.PKI.Client(name))
 	c.Send(&protocol.Hello{Versions: []uint64{protocol.Version}, Features: []string{"no_quorum"}})
@@ -35,7 +35,7 @@ func revoke(t *testing.T, admin *brokertest.Raw, id string) {
 // no_quorum gets the status and no record, also when it had subscribed before.
 func TestStaleAuthorityAfterPartition(t *testing.T) {
 	lane.Slow(t)
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		cut := s.Nodes[ids[2]]
 		admin := s.Nodes[ids[0]].Dial(t, "admin")
@@ -45,7 +45,7 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
-		victim := patient(t, cut, "victim")
+		victim := dialStatusOnly(t, cut, "victim")
 		subscribe := &protocol.Subscribe{Sub: 1, Patterns: []string{"busy"}, Start: protocol.StartEarliest}
 		if m := victim.Request(subscribe); m.Kind() != protocol.KindSubscribed {
 			t.Fatalf("%#v", m)
@@ -93,10 +93,10 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 	})
 }
 
-// TestStaleAuthorityWithLeader: a node that has a leader and does not get on serves by its old revocation list for
+// TestStaleAuthorityWithLeader: a node that has a leader and makes no progress serves with its old revocation list for
 // 15 s at most.
 func TestStaleAuthorityWithLeader(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		defer failpoint.Disarm()
 		time.Sleep(3 * time.Second)
 		ids := leaderFirst(s)
@@ -115,7 +115,7 @@ func TestStaleAuthorityWithLeader(t *testing.T) {
 			switch code := brokertest.Code(last); {
 			case code == protocol.CodeNoQuorum && took < 16*time.Second:
 				lags++
-				if leader, _ := s.Nodes[id].Group.Leader(); leader != ids[0] {
+				if leader, _ := s.Nodes[id].Replica.Leader(); leader != ids[0] {
 					t.Errorf("%s follows %q: the test proves little", id, leader)
 				}
 			case code != protocol.CodeRevoked:

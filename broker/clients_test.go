@@ -19,7 +19,7 @@ import (
 // TestClients: any node lists the connections of all nodes, over several pages, and names nodes that do not answer.
 // The metric has only the identities that expire soonest.
 func TestClients(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // until each node has a link to the others
 		ids := leaderFirst(s)
 		asked, busy := s.Nodes[ids[0]], s.Nodes[ids[1]]

@@ -11,7 +11,7 @@ import (
 // TestClusterStatus: each node shows all of them; a bad id is refused before the leader hears of it; a change through a
 // follower takes place.
 func TestClusterStatus(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		for id, n := range s.Nodes {
 			time.Sleep(3 * time.Second) // all hear of the leader
 			c := n.Dial(t, "admin")
@@ -33,7 +33,7 @@ func TestClusterStatus(t *testing.T) {
 				t.Errorf("transfer to %s: %+v", id, m)
 			}
 			time.Sleep(time.Second) // the answer says that the old one leads no more; the new one has yet to be elected
-			if _, self := n.Group.Leader(); !self {
+			if _, self := n.Replica.Leader(); !self {
 				t.Errorf("%s does not lead", id)
 			}
 			c.Close()
@@ -41,9 +41,10 @@ func TestClusterStatus(t *testing.T) {
 	})
 }
 
-// TestClusterStatusNoQuorum: a client that says so may ask a node without a leader for the members, and nothing else.
+// TestClusterStatusNoQuorum: a client that offers no_quorum may ask a node without a leader for the members, and
+// nothing else.
 func TestClusterStatusNoQuorum(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		leader := s.Leader()
 		var left *brokertest.Node
@@ -52,7 +53,7 @@ func TestClusterStatusNoQuorum(t *testing.T) {
 				left = n
 			}
 		}
-		patient := func() *brokertest.Raw {
+		dialStatusOnly := func() *brokertest.Raw {
 			c := left.Connect(t, left.PKI.Client("admin"))
 			c.Send(&protocol.Hello{Versions: []uint64{protocol.Version}, Features: []string{"no_quorum", "other"}})
 			w, ok := c.Receive().(*protocol.Welcome)
@@ -61,7 +62,7 @@ func TestClusterStatusNoQuorum(t *testing.T) {
 			}
 			return c
 		}
-		before := patient()
+		before := dialStatusOnly()
 		if m := before.Request(&protocol.TopicList{}); m.Kind() != protocol.KindTopics {
 			t.Errorf("with a leader: %+v", m)
 		}
@@ -71,7 +72,7 @@ func TestClusterStatusNoQuorum(t *testing.T) {
 			}
 		}
 		time.Sleep(15 * time.Second)
-		for _, c := range []*brokertest.Raw{before, patient()} {
+		for _, c := range []*brokertest.Raw{before, dialStatusOnly()} {
 			if got, ok := c.Request(&protocol.ClusterStatus{}).(*protocol.Cluster); !ok || got.Leader != "" ||
 				len(got.Members) != 3 {
 				t.Errorf("%+v", got)

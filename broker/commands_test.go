@@ -189,7 +189,7 @@ func accepted(m protocol.Message) bool {
 	return err == nil
 }
 
-// leaves calls visit for each field that is no struct; of lists also for the first item.
+// leaves calls visit for each field that is not a struct, and for the first item of each list.
 func leaves(path string, v reflect.Value, visit func(string, reflect.Value)) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -243,7 +243,7 @@ func limit(m protocol.Message, v reflect.Value, n int) bool {
 		return n < len(values)
 	}
 	values := []uint64{math.MaxUint64, math.MaxInt64, 365 * 24 * 3_600_000, math.MaxUint32, math.MaxUint16, 2, 1, 0}
-	v.SetUint(values[min(n, len(values)-1)]) // what does not fit is cut
+	v.SetUint(values[min(n, len(values)-1)]) // truncated if too large
 	return n < len(values)
 }
 

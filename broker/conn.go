@@ -17,10 +17,10 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Times of a connection.
+// Timeouts of a connection.
 const (
 	writeTimeout = 30 * time.Second // a client that reads nothing for this long is disconnected
-	writePiece   = 64 << 10         // bytes that must be taken in that time
+	writePiece   = 64 << 10         // bytes that the client must read in that time
 	// applies three times: to the current write, to the last frame, and to the client's close
 	finishTimeout = 300 * time.Millisecond
 )
@@ -45,9 +45,9 @@ type conn struct {
 	// Owned by readLoop.
 	frames     *protocol.FrameReader
 	publish    protocol.Publish
-	frameBegan time.Time // of the frame that is not yet whole
-	frameBytes int       // that the last frame has of the identity's budget
-	keepAlive  keepAlive // while a frame keeps the reader
+	frameBegan time.Time // start of the incomplete frame
+	frameBytes int       // the last frame's share of the identity's budget
+	keepAlive  keepAlive // runs while a frame blocks the reader
 
 	ending sync.Mutex
 	ended  bool // Guarded by ending. finish was called.
@@ -137,14 +137,14 @@ func (c *conn) onLargeFrame(bytes int) error {
 	return nil
 }
 
-// noDeadline lifts the deadlines of the beginning.
+// noDeadline clears the deadlines of connection setup.
 func (c *conn) noDeadline() {
 	c.tls.SetDeadline(time.Time{})
 	c.keepEndDeadlines()
 }
 
-// keepEndDeadlines follows each change of a deadline: finish may have set its own meanwhile, which must hold. It
-// cancels ctx before it does.
+// keepEndDeadlines must follow each deadline change, to restore deadlines that finish has set meanwhile. finish cancels
+// ctx before it sets them.
 func (c *conn) keepEndDeadlines() {
 	if c.ctx.Err() != nil {
 		c.endDeadlines()
@@ -204,7 +204,7 @@ func (c *conn) readLoop() error {
 		if err := c.awaitRoom(); err != nil {
 			return err
 		}
-		if c.ctx.Err() != nil { // what the reader still holds of a client that was ended is not looked at
+		if c.ctx.Err() != nil { // drop the buffered frames of a disconnected client
 			return context.Cause(c.ctx)
 		}
 		c.requests++
@@ -219,7 +219,7 @@ func (c *conn) readLoop() error {
 	}
 }
 
-// frameError tells frames that cannot be from connections that ended.
+// frameError distinguishes invalid frames from a closed connection.
 func frameError(err error) error {
 	var large *protocol.FrameTooLargeError
 	switch {
@@ -270,8 +270,8 @@ func (c *conn) write(buf []byte) error {
 		buf = buf[len(piece):]
 		c.sent += uint64(len(piece))
 	}
-	// TLS itself may answer while we have nothing to say (a client's new keys): a deadline of the past would fail it,
-	// and with it every write after it.
+	// TLS may write on its own, to answer a client's key update. An expired deadline would fail that write and all
+	// later ones.
 	c.noWriteDeadline()
 	return nil
 }

@@ -15,9 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestO06Topics fills a node with so many topics as its default limit allows, but one: all are listed, page by page,
-// once each and in order; one more can be made, altered, written to and deleted; and a restart from the checkpoint has
-// them all.
+// TestO06Topics fills a node to one topic below its default limit: all are listed, page by page, once each and in
+// order; one more can be made, altered, written to and deleted; and a restart from the checkpoint has them all.
 func TestO06Topics(t *testing.T) {
 	n := lane.Pick(3_000, 5_000, 99_999)
 	dir := t.TempDir()
@@ -48,10 +47,10 @@ func TestO06Topics(t *testing.T) {
 			t.Errorf("%#v", m)
 		}
 	}
-	if err := node.Group.Rotate(t.Context()); err != nil {
+	if err := node.Replica.Rotate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := node.Log.WaitSealed(t.Context(), node.Group.View().Segment()-1); err != nil {
+	if err := node.Log.WaitSealed(t.Context(), node.Replica.View().Segment()-1); err != nil {
 		t.Fatal(err)
 	}
 	size := 0
@@ -78,11 +77,11 @@ func createMany(t *testing.T, node *brokertest.Node, n int) {
 	t.Helper()
 	var wg sync.WaitGroup
 	window := make(chan struct{}, 256)
-	makers := []string{"admin", "second", "third"} // one may have half of the topics
+	makers := []string{"admin", "second", "third"} // one identity may own half of the topics
 	for i := range n {
 		window <- struct{}{}
 		wg.Add(1)
-		node.Group.Propose(state.AppendCreateTopic(nil,
+		node.Replica.Propose(state.AppendCreateTopic(nil,
 			&state.CreateTopic{Name: manyName(i), By: "spiffe://test.example/client/" + makers[i%len(makers)]}),
 			func(r state.Result, _ uint64, err error) {
 				defer wg.Done()

@@ -8,9 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestA04DenyOnEveryPath: a wildcard subscription whose grant overlaps a deny delivers nothing of the denied topic: not
-// what is kept already, from the start, by time, the last ones or by cursor; not what comes; not a topic that is born
-// later.
+// TestA04DenyOnEveryPath: a wildcard subscription whose grant overlaps a deny delivers nothing of the denied topic: no
+// stored records (from the start, by time, from the tail or by cursor), no new records, and no topic created later.
 func TestA04DenyOnEveryPath(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{
 		Policy: brokertest.PolicyFor("c", "subscribe",
@@ -104,9 +103,9 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 	})
 }
 
-// nextSequence is where the admin's producer goes on: it alone publishes, so records and sequence are one.
+// nextSequence returns the next sequence of the admin's producer. Nobody else publishes, so it equals the record count.
 func nextSequence(n *brokertest.Node, name string) uint64 {
-	t, _ := n.Group.View().Topic(topic.Name(name))
-	p, _ := n.Group.View().Partition(t.Partitions[0])
+	t, _ := n.Replica.View().Topic(topic.Name(name))
+	p, _ := n.Replica.View().Partition(t.Partitions[0])
 	return uint64(p.Next)
 }

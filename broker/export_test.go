@@ -8,7 +8,7 @@ import (
 // Node is what the callers of a server share.
 func Node(s *Server) *session.Node { return s.node }
 
-// HoldTurns takes every turn of handshakes, until release.
+// HoldTurns takes every handshake slot until release.
 func HoldTurns(s *Server) (release func()) {
 	for range cap(s.handshakes.slots) {
 		s.handshakes.slots <- struct{}{}

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// slowClose is a connection whose Close takes until release.
+// slowClose is a connection whose Close blocks until release.
 type slowClose struct {
 	net.Conn
 	closing, release chan struct{}

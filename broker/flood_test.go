@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestO03UnreadAnswers floods the broker with requests and reads no answer: the broker stops reading once so much
-// waits, holds no more than that, and goes on when the answers are read. A small request may have a large answer.
+// TestO03UnreadAnswers floods the broker with requests and reads no answer: the broker stops reading at the outbox
+// limit, holds no more than that, and continues when the answers are read. A small request may have a large answer.
 func TestO03UnreadAnswers(t *testing.T) {
 	lane.Slow(t)
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("reader", "subscribe", `">"`)})
@@ -53,8 +53,8 @@ func TestO03UnreadAnswers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			// Beyond the mark the answers of requests under way: 16 at once, each at most a page. Sockets hold a few
-			// MiB.
+			// On top of the limit come the answers to requests in progress: 16 at once, each at most a page. Sockets
+			// hold a few MiB.
 			if grown := int64(heap()) - int64(before); grown > 32<<20 {
 				t.Errorf("the broker grew by %d MiB over %d MiB of requests", grown>>20, sent>>20)
 			}
@@ -72,8 +72,8 @@ func TestO03UnreadAnswers(t *testing.T) {
 	}
 }
 
-// TestDenialsAreBounded asks for many names without a right: an identity gets so many lines a second, whatever it asks
-// for, and the next line says how many were kept back. Others are not concerned.
+// TestDenialsAreBounded asks for many names without a right: an identity gets a limited number of lines a second,
+// whatever it asks for, and the next line says how many were suppressed. Others are not affected.
 func TestDenialsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var d session.LogLimiter

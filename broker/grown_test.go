@@ -67,8 +67,8 @@ func TestSubscriptionGrows(t *testing.T) {
 	}
 }
 
-// TestSubscriptionsAreBounded (O-05): the memory of positions is bounded for each identity. What a subscription then
-// leaves out is said, and it goes on.
+// TestSubscriptionsAreBounded (O-05): the memory of positions is bounded for each identity. A subscription reports the
+// partitions it leaves out, and continues.
 func TestSubscriptionsAreBounded(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	r := n.Dial(t, "monitor")

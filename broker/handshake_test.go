@@ -23,8 +23,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestO01Handshakes stalls as many handshakes as may be under way: one more is turned away at once, clients that are
-// connected go on, and the places are free again after the deadline.
+// TestO01Handshakes stalls as many handshakes as may be under way: one more is rejected at once, clients that are
+// connected go on, and the slots are free again after the deadline.
 func TestO01Handshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 4 })
@@ -32,11 +32,11 @@ func TestO01Handshakes(t *testing.T) {
 		start := time.Now()
 		var stalled []net.Conn
 		for range 4 {
-			synctest.Wait() // whoever shook hands has given the place back
-			stalled = append(stalled, knock(t, network))
+			synctest.Wait() // finished handshakes have freed their slots
+			stalled = append(stalled, dialSilent(t, network))
 		}
 		synctest.Wait()
-		fifth := knock(t, network)
+		fifth := dialSilent(t, network)
 		if got, err := io.ReadAll(fifth); len(got) > 0 || time.Since(start) > 0 {
 			t.Errorf("one more: %q, %v after %v", got, err, time.Since(start))
 		}
@@ -54,14 +54,14 @@ func TestO01Handshakes(t *testing.T) {
 	})
 }
 
-// TestO01SilentMakeRoom takes every place for connections that say nothing: whoever comes a second later is served, and
-// the one that was silent for longest is gone.
+// TestO01SilentMakeRoom fills every slot with silent connections. A client that connects a second later is served, and
+// the longest-silent connection is evicted.
 func TestO01SilentMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 4 })
 		var silent []net.Conn
 		for range 4 {
-			silent = append(silent, knock(t, network))
+			silent = append(silent, dialSilent(t, network))
 			synctest.Wait()
 			time.Sleep(time.Millisecond)
 		}
@@ -110,8 +110,8 @@ func TestO02Turns(t *testing.T) {
 	})
 }
 
-// knock connects and says nothing.
-func knock(t *testing.T, network *memnet.Network) net.Conn {
+// dialSilent connects and sends nothing.
+func dialSilent(t *testing.T, network *memnet.Network) net.Conn {
 	t.Helper()
 	c, err := network.DialContext(t.Context(), "tcp", bubbleAddress)
 	if err != nil {
@@ -121,7 +121,7 @@ func knock(t *testing.T, network *memnet.Network) net.Conn {
 	return c
 }
 
-// TestO01HandshakesPerSecond begins handshakes faster than they may begin: what is too much is turned away and counted.
+// TestO01HandshakesPerSecond exceeds the handshake rate: the excess is rejected and counted.
 func TestO01HandshakesPerSecond(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.HandshakesPerSecond = 1 })
 	conf := n.PKI.ClientConfig(n.PKI.Client("c"), identity.ALPNClient)
@@ -138,7 +138,7 @@ func TestO01HandshakesPerSecond(t *testing.T) {
 	}
 }
 
-// TestO03StoppedReaderIsCut takes nothing of what it has asked for until the broker cuts it, and says so in log and
+// TestO03StoppedReaderIsCut stops reading until the broker disconnects the client and reports it in the log and a
 // metric.
 func TestO03StoppedReaderIsCut(t *testing.T) {
 	lane.Need(t, 2, "O-03") // it waits for the broker's own 30 s

@@ -72,7 +72,7 @@ type pendingConn struct {
 	deadline time.Time // the client's deadline
 
 	waitingSince time.Time     // Guarded by handshakeLimiter.mu. When it began to wait for the client.
-	waitingEntry *list.Element // Guarded by handshakeLimiter.mu. In handshakeLimiter.silent; nil = it does not wait.
+	waitingEntry *list.Element // Guarded by handshakeLimiter.mu. In handshakeLimiter.waiting; nil = it does not wait.
 	evicted      bool          // Guarded by handshakeLimiter.mu. Another connection has replaced it.
 }
 
@@ -89,7 +89,7 @@ func (c *pendingConn) limitConfig(conf *tls.Config) *tls.Config {
 			return nil, hello.Context().Err()
 		}
 		c.hasSlot = true
-		c.SetDeadline(c.deadline.Add(time.Since(began))) // the client did not wait for itself
+		c.SetDeadline(c.deadline.Add(time.Since(began))) // time in the queue is not the client's
 		return next(hello)
 	}
 	return conf

@@ -51,7 +51,7 @@ func TestT03NotTLS(t *testing.T) {
 			"half a hello": "\x16\x03\x01\x02\x00\x01\x00",
 			"nothing":      "",
 		} {
-			c := knock(t, network)
+			c := dialSilent(t, network)
 			start := time.Now()
 			io.WriteString(c, hello)
 			got, _ := io.ReadAll(c)
@@ -66,12 +66,12 @@ func TestT03NotTLS(t *testing.T) {
 		for _, version := range []uint16{tls.VersionTLS10, tls.VersionTLS11, tls.VersionTLS12} {
 			conf := n.PKI.ClientConfig(cert, identity.ALPNClient)
 			conf.MinVersion, conf.MaxVersion = version, version
-			if err := tls.Client(knock(t, network), conf).Handshake(); err == nil {
+			if err := tls.Client(dialSilent(t, network), conf).Handshake(); err == nil {
 				t.Errorf("%s was accepted", tls.VersionName(version))
 			}
 		}
 		for name, alpn := range map[string][]string{"none": nil, "peer": {identity.ALPNPeer}, "http": {"h2"}} {
-			c := tls.Client(knock(t, network), n.PKI.ClientConfig(cert, alpn...))
+			c := tls.Client(dialSilent(t, network), n.PKI.ClientConfig(cert, alpn...))
 			if err := c.Handshake(); err != nil {
 				continue
 			}

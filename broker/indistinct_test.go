@@ -17,13 +17,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestA10SameAnswers: a client with every right on its own names and none on others sends each kind of the table with
-// a foreign name in each field that can have one. Whether that name exists or not, what it hears is the same, at the
-// leader and at another node. Two worlds of equal names, "here" and "gone", differ in the foreign topics and groups
-// alone. New kinds and fields are covered by themselves.
+// TestA10SameAnswers: a client with every right on its own names and none on others sends each kind of the table with a
+// foreign name in each field that can have one. Whether that name exists or not, the answer is the same, at the leader
+// and at another node. Two worlds of equal names, "here" and "gone", differ in the foreign topics and groups alone. New
+// kinds and fields are covered automatically.
 func TestA10SameAnswers(t *testing.T) {
 	lane.Slow(t)
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // the nodes tell the leader what they know
 		ids := leaderFirst(s)
 		s.Nodes[ids[0]].SetPolicy(t, ownPolicy)
@@ -48,7 +48,7 @@ func TestA10SameAnswers(t *testing.T) {
 		for _, at := range ids[:2] {
 			kinds := slices.Sorted(maps.Keys(broker.RequestKinds()))
 			for _, k := range kinds {
-				if k == protocol.KindSnapshotOpen || k == protocol.KindPolicyApply { // of admins, and they name nothing
+				if k == protocol.KindSnapshotOpen || k == protocol.KindPolicyApply { // admin only, and without names
 					continue
 				}
 				compare(t, s.Nodes[at], k, "own."+at+".")
@@ -81,7 +81,7 @@ func compare(t *testing.T, n *brokertest.Node, k protocol.Kind, own string) {
 	here, gone := variants(requestOf(t, k, own+"here"), "other.here"),
 		variants(requestOf(t, k, own+"gone"), "other.gone")
 	if k == protocol.KindSubscribe { // as if it had been read elsewhere
-		other, _ := n.Group.View().Topic("other.here")
+		other, _ := n.Replica.View().Topic("other.here")
 		cursor := protocol.Cursor{Incarnation: uint64(other.Incarnation), Offset: 1_000}
 		for world, list := range map[string]*[]protocol.Message{"here": &here, "gone": &gone} {
 			cursor.Topic = "other." + world
@@ -90,7 +90,7 @@ func compare(t *testing.T, n *brokertest.Node, k protocol.Kind, own string) {
 		}
 	}
 	for i := range here {
-		a, b := hears(t, n, here[i]), hears(t, n, gone[i])
+		a, b := responsesTo(t, n, here[i]), responsesTo(t, n, gone[i])
 		if a != b {
 			t.Errorf("%v: what a client hears depends on names that it has no right to\n%+v\n"+
 				"answer if it exists: %s\nif not:              %s", k, here[i], a, b)
@@ -98,22 +98,23 @@ func compare(t *testing.T, n *brokertest.Node, k protocol.Kind, own string) {
 	}
 }
 
-// variants are a request as it is, and with a foreign name in each of its texts.
+// variants returns a request unchanged, and with a foreign name in each of its string fields.
 func variants(m protocol.Message, name string) []protocol.Message {
 	list := []protocol.Message{m}
 	for i := 0; ; i++ {
 		next := protocol.New(m.Kind())
 		reflect.ValueOf(next).Elem().Set(reflect.ValueOf(m).Elem())
 		left := i
-		if !plant(reflect.ValueOf(next).Elem(), name, &left) {
+		if !setStringField(reflect.ValueOf(next).Elem(), name, &left) {
 			return list
 		}
 		list = append(list, next)
 	}
 }
 
-// plant puts a name into the text of a number. Lists are made anew: they are shared with the request before.
-func plant(v reflect.Value, name string, left *int) bool {
+// setStringField puts a name into the string field with the given number. It copies lists, which are shared with the
+// previous request.
+func setStringField(v reflect.Value, name string, left *int) bool {
 	switch v.Kind() {
 	case reflect.String:
 		*left--
@@ -123,7 +124,7 @@ func plant(v reflect.Value, name string, left *int) bool {
 		return *left < 0
 	case reflect.Struct:
 		for _, field := range v.Fields() {
-			if plant(field, name, left) {
+			if setStringField(field, name, left) {
 				return true
 			}
 		}
@@ -135,7 +136,7 @@ func plant(v reflect.Value, name string, left *int) bool {
 		if v.Len() > 0 {
 			one.Index(0).Set(v.Index(0))
 		}
-		if plant(one.Index(0), name, left) {
+		if setStringField(one.Index(0), name, left) {
 			v.Set(one)
 			return true
 		}
@@ -145,13 +146,14 @@ func plant(v reflect.Value, name string, left *int) bool {
 
 func uuid() []byte { return []byte(rand.Text()[:16]) }
 
-// changing are the parts of answers that tell two questions apart, whatever they are about.
+// changing matches the parts of answers that differ between any two requests.
 var changing = regexp.MustCompile(
 	`(Applied|\w+Ms|Incarnation|ID|Token|Resets|Free|Bytes|Count|SPKI|Serial|RemoteAddr|Value):\S+|` +
 		`[\d-]{10} [\d:.]{8,} [+-]\d{4} \w+`) // a time
 
-// hears is what a new connection hears for a request, until all is quiet, without what is the same question's luck.
-func hears(t *testing.T, n *brokertest.Node, m protocol.Message) string {
+// responsesTo returns all that a new connection receives for a request, without the parts that vary between identical
+// requests.
+func responsesTo(t *testing.T, n *brokertest.Node, m protocol.Message) string {
 	t.Helper()
 	c := n.Dial(t, "client")
 	defer c.Close()

@@ -10,14 +10,14 @@ import (
 
 const (
 	servingEvery = 100 * time.Millisecond // how often a node checks that its authority and its disk let it serve
-	quorumWait   = 10 * time.Second       // without a leader for so long a node serves nobody (docs/design.md section 3)
+	quorumWait   = 10 * time.Second       // stop serving after this long without a leader (docs/design.md section 3)
 )
 
 // leadership is what a node knows of the leader. Owned by Run.
 type leadership struct {
 	changed <-chan struct{}  // closed when the leader changes
 	lost    <-chan time.Time // fires after quorumWait without a leader; nil = there is one
-	told    string           // what clients were told
+	told    string           // the leader last announced to clients
 	refuses bool             // this node serves nobody
 }
 
@@ -50,10 +50,10 @@ func (s *Server) checkAuthority(l *leadership) {
 		l.refuses = refuses
 		s.node.Logger.Warn("clients are served", "now", !refuses, "leader_known", l.lost == nil)
 	}
-	if refuses { // also those that came in meanwhile
+	if refuses { // includes clients that connected meanwhile
 		s.node.EndWithoutQuorum()
 	}
 }
 
-// noQuorumFeature of HELLO: the client wants to know how the cluster is doing, also from a node without a leader.
+// noQuorumFeature in HELLO means that the client wants the cluster status, even from a node without a leader.
 const noQuorumFeature = "no_quorum"

@@ -40,7 +40,7 @@ func reached(t *testing.T, n *brokertest.Node, m protocol.Message, code protocol
 	}
 }
 
-// counted is a counter with one label.
+// counted returns the value of a counter with one label.
 func counted(t *testing.T, n *brokertest.Node, name, label string) float64 {
 	t.Helper()
 	families, err := n.Registry.Gather()
@@ -69,9 +69,9 @@ func TestO05ConnectionsPerIdentity(t *testing.T) {
 	r := n.Connect(t, cert)
 	r.Send(&protocol.Hello{Versions: []uint64{1}})
 	reached(t, n, r.Receive(), protocol.CodeLimit, "connections_per_identity", "limits.connections_per_identity", "3")
-	n.Dial(t, "another") // others are not concerned
+	n.Dial(t, "another") // others are not affected
 	open[0].Close()
-	for { // the place is free once the broker has seen the end
+	for { // the slot is free once the broker has seen the end
 		r := n.Connect(t, cert)
 		r.Send(&protocol.Hello{Versions: []uint64{1}})
 		if _, ok := r.Receive().(*protocol.Welcome); ok {
@@ -83,7 +83,7 @@ func TestO05ConnectionsPerIdentity(t *testing.T) {
 	}
 }
 
-// TestO05ConnectsPerSecond opens and closes connections faster than one identity may; others are not concerned.
+// TestO05ConnectsPerSecond opens and closes connections faster than one identity may; others are not affected.
 func TestO05ConnectsPerSecond(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.ConnectsPerSecond = 2 })
 	cert := n.PKI.Client("hasty")
@@ -101,7 +101,7 @@ func TestO05ConnectsPerSecond(t *testing.T) {
 	n.Dial(t, "another")
 }
 
-// TestAccountsAreForgotten: an identity costs memory while it is connected, and until its pace is of no account.
+// TestAccountsAreForgotten: an identity costs memory while it is connected, and until its rate limit has recovered.
 func TestAccountsAreForgotten(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.ConnectsPerSecond = 2 })
 	r := n.Dial(t, "c")
@@ -173,7 +173,7 @@ func TestO05Topics(t *testing.T) {
 	reached(t, n, r.Publish("d", 0, "x"), protocol.CodeLimit, "topics", "2 topics")
 }
 
-// TestO05InFlight sends one byte more than an identity may have on its way.
+// TestO05InFlight sends one byte more than an identity may have in flight.
 func TestO05InFlight(t *testing.T) {
 	n := limited(t, func(l *session.Limits) {
 		l.BatchBytes, l.RecordBytes, l.WindowBytes, l.InFlightBytes = 1000, 1000, 1000, 1000
@@ -350,7 +350,7 @@ func TestO05Requests(t *testing.T) {
 	})
 }
 
-// TestLimitsAreChecked refuses limits that make no sense, all at once.
+// TestLimitsAreChecked refuses invalid limits, all at once.
 func TestLimitsAreChecked(t *testing.T) {
 	l := session.DefaultLimits()
 	if err := l.Check(); err != nil {

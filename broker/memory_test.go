@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// grownBy is how much more the process holds after f, once everything that f caused has come to rest. Call it in a
+// grownBy returns how much more memory the process holds after f, once everything that f caused is idle. Call it in a
 // bubble.
 func grownBy(f func()) int64 {
 	synctest.Wait()
@@ -52,7 +52,7 @@ func TestO03ManySubscriptions(t *testing.T) {
 			t.Errorf("%d clients with %d subscriptions, none of which reads, made the broker grow by %d MiB, want at most %d",
 				conns, subscriptions, grown>>20, most>>20)
 		}
-		for delivered := 0; delivered < subscriptions; { // whoever reads after all gets everything
+		for delivered := 0; delivered < subscriptions; { // a client that resumes reading gets everything
 			if d, ok := stopped[0].Receive().(*protocol.Deliver); ok {
 				delivered += int(d.Records)
 			}
@@ -85,8 +85,8 @@ func TestP01BytesThatDoNotArrive(t *testing.T) {
 	})
 }
 
-// TestO03MemberThatReadsNothing grants a member of a group 100 MB of records that it does not take: the broker reads
-// them as they leave.
+// TestO03MemberThatReadsNothing leases to a member of a group 100 MB of records that it does not read: the broker loads
+// them only as it sends them.
 func TestO03MemberThatReadsNothing(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {

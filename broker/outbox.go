@@ -20,7 +20,7 @@ const (
 // at once, so a burst of answers is one write.
 type outbox struct {
 	wake  chan struct{} // cap 1
-	taken chan struct{} // cap 1: the reader, which waited for room, may look again
+	taken chan struct{} // cap 1: wakes the reader that waits for space
 
 	mu      sync.Mutex
 	buf     []byte          // Guarded by mu.
@@ -28,9 +28,9 @@ type outbox struct {
 	waiting bool            // Guarded by mu. A subscription waits for room.
 	stopped bool            // Guarded by mu. The reader waits for room.
 	drained chan struct{}   // Guarded by mu. Closed by take; nil = nobody waits in WaitRoom.
-	ended   bool            // Guarded by mu. Nothing more is taken.
+	ended   bool            // Guarded by mu. No more frames are accepted.
 	shared  *session.Unsent // Guarded by mu, and set once. Of the identity; nil = nobody counts yet.
-	counted int             // Guarded by mu. Bytes of buf that shared has.
+	counted int             // Guarded by mu. Bytes of buf counted in shared.
 	writing int             // Guarded by mu. The same for the buffer that is being written.
 }
 
@@ -120,7 +120,7 @@ func (o *outbox) sent(counted int) {
 	}
 }
 
-// Wake lets the reader look again whether there is room.
+// Wake makes the reader check again for space.
 func (o *outbox) Wake() {
 	select {
 	case o.taken <- struct{}{}:

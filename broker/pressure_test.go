@@ -21,8 +21,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// halfOpen opens connections that never finish a handshake, a thousand a second, so many at a time, until stop: half of
-// them say nothing, the others begin a hello. It returns once so many were opened.
+// halfOpen opens connections that never finish a handshake, a thousand a second, up to a given number at a time, until
+// stop: half of them send nothing, the others begin a hello. It returns once that number was opened.
 func halfOpen(address string, many int) (stop func()) {
 	var ended atomic.Bool
 	var wg sync.WaitGroup
@@ -61,7 +61,7 @@ func halfOpen(address string, many int) (stop func()) {
 	}
 }
 
-// roundTrips asks so often and returns how long the 99th of a hundred took.
+// roundTrips sends a number of requests and returns the 99th percentile of their latency.
 func roundTrips(r *brokertest.Raw, many int) time.Duration {
 	var took []time.Duration
 	for range many {
@@ -75,8 +75,8 @@ func roundTrips(r *brokertest.Raw, many int) time.Duration {
 	return took[len(took)*99/100]
 }
 
-// TestO01HalfOpen keeps 5,000 connections half open, and new ones coming: who is connected is served as before, and
-// when they are gone others get in. BenchmarkO01HalfOpen says what it costs the connected.
+// TestO01HalfOpen keeps 5,000 connections half open, and new ones coming: connected clients are served as before, and
+// when the half-open ones are gone others get in. BenchmarkO01HalfOpen measures the cost to connected clients.
 func TestO01HalfOpen(t *testing.T) {
 	lane.Need(t, 2, "O-01")
 	n := brokertest.Start(t, brokertest.Options{})
@@ -103,8 +103,8 @@ func TestO01HalfOpen(t *testing.T) {
 	t.Error("nobody gets in after it")
 }
 
-// BenchmarkO01HalfOpen compares the 99th percentile of a connected client's requests with and without them. The floor:
-// twice.
+// BenchmarkO01HalfOpen compares the 99th percentile of a connected client's requests with and without half-open
+// connections. The limit is a factor of two.
 func BenchmarkO01HalfOpen(b *testing.B) {
 	n := brokertest.Start(b, brokertest.Options{})
 	r := n.Dial(b, "good")
@@ -118,8 +118,8 @@ func BenchmarkO01HalfOpen(b *testing.B) {
 	}
 }
 
-// TestO03SlowLine sends a subscriber more than it takes: after 30 s without a piece it is cut, the log says so, and
-// what it finds when it comes back is all there; one behind a slow line, that takes a little all the time, is not cut.
+// TestO03SlowLine sends a subscriber more than it reads. After 30 s without progress it is disconnected, which is
+// logged, and it misses nothing when it reconnects. A subscriber that reads slowly but steadily stays connected.
 func TestO03SlowLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// numbered is a record under the numbers of a producer, alone or as an atomic publish.
+// numbered returns a record with a producer's id, epoch and sequence, alone or as an atomic publish.
 func numbered(atomic bool, topic string, producer byte, epoch, sequence uint64, body string) protocol.Message {
 	records := batch.AppendRecord(nil, &batch.Record{Body: []byte(body)})
 	if atomic {
@@ -22,8 +22,8 @@ func numbered(atomic bool, topic string, producer byte, epoch, sequence uint64, 
 		Records: records}
 }
 
-// placed is where an answer says that a record is: -1 = nowhere.
-func placed(m protocol.Message) (offset int64, duplicate bool) {
+// storedOffset returns the record's offset from an answer; -1 = not stored.
+func storedOffset(m protocol.Message) (offset int64, duplicate bool) {
 	switch m := m.(type) {
 	case *protocol.Published:
 		return m.Offset, m.Duplicate
@@ -33,8 +33,8 @@ func placed(m protocol.Message) (offset int64, duplicate bool) {
 	return -1, false
 }
 
-// TestA09ForgedProducer: whoever uses the producer id of another identity has a producer of its own, and is refused for
-// good where it goes on with the other's numbers. The same identity is fenced with an old epoch, and gets the old
+// TestA09ForgedProducer: whoever uses the producer id of another identity has a producer of its own, and is refused
+// permanently if it continues the other's sequence. The same identity is fenced with an old epoch, and gets the old
 // answer with an old sequence. The victim notices nothing.
 func TestA09ForgedProducer(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
@@ -45,7 +45,7 @@ func TestA09ForgedProducer(t *testing.T) {
 			return c.Request(numbered(atomic, topic, 9, epoch, sequence, "r"))
 		}
 		for seq := range uint64(3) {
-			if at, again := placed(send(victim, 5, seq)); at != int64(seq) || again {
+			if at, again := storedOffset(send(victim, 5, seq)); at != int64(seq) || again {
 				t.Fatalf("%s: record %d is at %d, %v", topic, seq, at, again)
 			}
 		}
@@ -65,29 +65,30 @@ func TestA09ForgedProducer(t *testing.T) {
 				t.Errorf("%s: %s: %+v", topic, name, m)
 			}
 		}
-		if at, again := placed(send(twin, 5, 1)); at != 1 || !again {
+		if at, again := storedOffset(send(twin, 5, 1)); at != 1 || !again {
 			t.Errorf("%s: a repeat by the same identity is at %d, %v", topic, at, again)
 		}
-		if at, _ := placed(send(other, 5, 0)); at != 3 {
+		if at, _ := storedOffset(send(other, 5, 0)); at != 3 {
 			t.Errorf("%s: the first record of the other identity is at %d", topic, at)
 		}
-		if at, again := placed(send(victim, 5, 3)); at != 4 || again {
+		if at, again := storedOffset(send(victim, 5, 3)); at != 4 || again {
 			t.Errorf("%s: the victim's next record is at %d, %v", topic, at, again)
 		}
 	}
 }
 
-// TestG02WindowOutlives: what a producer has sent is known, as far back as promised, under another leader and after a
-// restart from a sealed segment; what is older is refused and never stored again.
+// TestG02WindowOutlives: a producer's batches are remembered, as far back as promised, under another leader and after a
+// restart from a sealed segment; older ones are refused and never stored again.
 func TestG02WindowOutlives(t *testing.T) {
 	lane.Slow(t)
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		const sent = state.WindowBatches + 6
 		c := s.Leader().Dial(t, "orders")
 		for seq := range uint64(sent) {
 			for _, atomic := range []bool{false, true} {
-				if at, _ := placed(c.Request(numbered(atomic, map[bool]string{false: "plain", true: "atomic"}[atomic],
+				if at, _ := storedOffset(c.Request(numbered(atomic,
+					map[bool]string{false: "plain", true: "atomic"}[atomic],
 					1, 0, seq, "r"))); at != int64(seq) {
 					t.Fatalf("record %d is at %d", seq, at)
 				}
@@ -105,7 +106,7 @@ func TestG02WindowOutlives(t *testing.T) {
 						if brokertest.Code(m) != protocol.CodeSequence {
 							t.Errorf("%s: %s: record %d is too old: %+v", when, topic, seq, m)
 						}
-					} else if at, again := placed(m); at != int64(seq) || !again {
+					} else if at, again := storedOffset(m); at != int64(seq) || !again {
 						t.Errorf("%s: %s: record %d again: at %d, %v, %+v", when, topic, seq, at, again, m)
 					}
 				}
@@ -117,7 +118,7 @@ func TestG02WindowOutlives(t *testing.T) {
 		}
 		check("the same leader")
 		for _, id := range s.IDs { // every node leads once, after a restart on a sealed segment
-			if err := s.Leader().Group.Rotate(t.Context()); err != nil {
+			if err := s.Leader().Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			s.Kill(id)

@@ -17,15 +17,15 @@ import (
 // refusalsAtOnce is how many clients RefuseClients answers at once. Other connections are closed without an answer.
 const refusalsAtOnce = 64
 
-// DeadlineListener is a listener that can stop to accept and go on later, such as a *net.TCPListener.
+// DeadlineListener is a listener that can stop accepting and resume later, such as a *net.TCPListener.
 type DeadlineListener interface {
 	net.Listener
 	SetDeadline(t time.Time) error
 }
 
-// RefuseClients answers the clients of a node that cannot serve yet, since it waits for a majority: whoever has shaken
-// hands is refused with no_quorum, and why. It returns soon after ctx has ended; the listener is then as it was, for
-// Serve. Certificate requests go to i, because other nodes may need a renewal to form the majority.
+// RefuseClients answers the clients of a node that cannot serve yet, since it waits for a majority: after the
+// handshake, each client is refused with no_quorum and the reason. It returns soon after ctx has ended; Serve can then
+// use the listener. Certificate requests go to i, because other nodes may need a renewal to form the majority.
 func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Source, i *issuer.Issuer,
 	why func() error) error {
 	interrupted := make(chan struct{})
@@ -70,7 +70,7 @@ func refuseClients(ctx context.Context, l net.Listener, source *identity.Source,
 	}
 }
 
-// refuseClient refuses one client. The end of ctx cuts it short: the client comes again.
+// refuseClient refuses one client. If ctx ends, it stops early and the client retries.
 func refuseClient(ctx context.Context, raw net.Conn, source *identity.Source, i *issuer.Issuer, why error) {
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.Close() })()

@@ -29,7 +29,7 @@ func respond(t *testing.T, r *brokertest.Raw, pattern string, window uint32) {
 	}
 }
 
-// next reads the next frame that is no event.
+// next reads the next frame that is not an event.
 func next(t *testing.T, r *brokertest.Raw) protocol.Message {
 	t.Helper()
 	for {
@@ -39,8 +39,8 @@ func next(t *testing.T, r *brokertest.Raw) protocol.Message {
 	}
 }
 
-// called reads the next request.
-func called(t *testing.T, r *brokertest.Raw) *protocol.Call {
+// nextCall reads the next request.
+func nextCall(t *testing.T, r *brokertest.Raw) *protocol.Call {
 	t.Helper()
 	m, ok := next(t, r).(*protocol.Call)
 	if !ok {
@@ -59,14 +59,14 @@ func errorOf(t *testing.T, m protocol.Message) (protocol.Code, protocol.Outcome)
 	return e.Code, e.Outcome
 }
 
-// inOne runs a test with one node in a bubble.
-func inOne(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
+// withNode runs a test with one node in a bubble.
+func withNode(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) { test(t, brokertest.StartCluster(t, "n1")) })
 }
 
-// TestRequestReply: the responder learns who asks, who asks learns who answers, and neither can say so itself.
+// TestRequestReply: responder and requester learn each other's identity, and neither can choose its own.
 func TestRequestReply(t *testing.T) {
-	inOne(t, func(t *testing.T, s *brokertest.Cluster) {
+	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		shop, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
 		if code, outcome := errorOf(t, shop.Request(askFor("prices.eu", "tea"))); code != protocol.CodeNoResponders ||
@@ -75,7 +75,7 @@ func TestRequestReply(t *testing.T) {
 		}
 		respond(t, prices, "prices.*", 10)
 		id := shop.Send(askFor("prices.eu", "tea"))
-		call := called(t, prices)
+		call := nextCall(t, prices)
 		if call.Sub != 1 || call.Topic != "prices.eu" || call.Publisher != "spiffe://test.example/client/shop" ||
 			len(call.SPKI) != 32 || call.PolicyVer != 1 || string(call.Record) != string(recordOf("tea")) ||
 			call.TimeoutMs != 60_000 {
@@ -91,7 +91,7 @@ func TestRequestReply(t *testing.T) {
 			t.Errorf("request %d: %+v", id, reply)
 		}
 		shop.Send(askFor("prices.eu", "gold"))
-		prices.Request(&protocol.Answer{Call: called(t, prices).Call, Failed: true, Text: "not for sale"})
+		prices.Request(&protocol.Answer{Call: nextCall(t, prices).Call, Failed: true, Text: "not for sale"})
 		if reply, ok := next(t, shop).(*protocol.Reply); !ok || !reply.Failed || reply.Text != "not for sale" {
 			t.Errorf("%+v", reply)
 		}
@@ -104,9 +104,9 @@ func TestRequestReply(t *testing.T) {
 	})
 }
 
-// TestRequestRules: what makes no sense is refused, before anybody gets it.
+// TestRequestRules: invalid requests are refused before a responder gets them.
 func TestRequestRules(t *testing.T) {
-	inOne(t, func(t *testing.T, s *brokertest.Cluster) {
+	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		c, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
 		respond(t, prices, "prices", 10)
@@ -139,7 +139,7 @@ func TestRequestRules(t *testing.T) {
 			t.Errorf("a number in use: %v", code)
 		}
 		c.Send(askFor("prices", "tea"))
-		call := called(t, prices) // the first that came
+		call := nextCall(t, prices) // the first that came
 		for name, m := range map[string]*protocol.Answer{
 			"no record":     {Call: call.Call},
 			"two records":   {Call: call.Call, Record: two},
@@ -163,7 +163,7 @@ func TestRequestRules(t *testing.T) {
 // TestA09ForgedAnswers: an answer counts from the connection that was given the request, once, and from nobody else:
 // not another connection of the same identity, not another responder, not with an old number.
 func TestA09ForgedAnswers(t *testing.T) {
-	inOne(t, func(t *testing.T, s *brokertest.Cluster) {
+	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		cert := s.PKI.Client("prices")
 		var prices [2]*brokertest.Raw
@@ -175,11 +175,11 @@ func TestA09ForgedAnswers(t *testing.T) {
 		respond(t, prices[0], "prices", 10)
 		respond(t, thief, "other", 10)
 		shop.Send(askFor("prices", "first"))
-		old := called(t, prices[0])
+		old := nextCall(t, prices[0])
 		prices[0].Request(&protocol.Answer{Call: old.Call, Record: recordOf("true")})
 		next(t, shop)
 		shop.Send(askFor("prices", "second"))
-		call := called(t, prices[0])
+		call := nextCall(t, prices[0])
 		for number := range call.Call + 3 {
 			for name, r := range map[string]*brokertest.Raw{"the same identity": prices[1], "another responder": thief,
 				"who asks": shop} {
@@ -208,10 +208,10 @@ func TestA09ForgedAnswers(t *testing.T) {
 	})
 }
 
-// TestRequestTimeout: who asks hears in time that nobody knows; the answer that comes later is refused, and the
-// responder goes on.
+// TestRequestTimeout: the requester learns in time that the outcome is unknown. A late answer is refused, and the
+// responder continues.
 func TestRequestTimeout(t *testing.T) {
-	inOne(t, func(t *testing.T, s *brokertest.Cluster) {
+	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		shop, slow := n.Dial(t, "shop"), n.Dial(t, "slow")
 		respond(t, slow, "prices", 1)
@@ -226,22 +226,22 @@ func TestRequestTimeout(t *testing.T) {
 			outcome != protocol.OutcomeRejected {
 			t.Errorf("its window is full: %v, %v", code, outcome)
 		}
-		if code, _ := errorOf(t, slow.Request(&protocol.Answer{Call: called(t, slow).Call,
+		if code, _ := errorOf(t, slow.Request(&protocol.Answer{Call: nextCall(t, slow).Call,
 			Record: recordOf("late")})); code != protocol.CodeTimeout {
 			t.Errorf("late: %v", code)
 		}
 		shop.Send(m)
-		slow.Request(&protocol.Answer{Call: called(t, slow).Call, Record: recordOf("3.20")})
+		slow.Request(&protocol.Answer{Call: nextCall(t, slow).Call, Record: recordOf("3.20")})
 		if m := next(t, shop); m.Kind() != protocol.KindReply {
 			t.Errorf("%#v", m)
 		}
 	})
 }
 
-// TestResponderGoes: a request is given once. When its responder goes, who asked hears that nobody knows, and the other
-// responder does not get it.
+// TestResponderGoes: a request is assigned once. If its responder leaves, the requester learns that the outcome is
+// unknown, and the other responder does not get it.
 func TestResponderGoes(t *testing.T) {
-	inOne(t, func(t *testing.T, s *brokertest.Cluster) {
+	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		shop := n.Dial(t, "shop")
 		responders := map[string]*brokertest.Raw{}
@@ -252,7 +252,7 @@ func TestResponderGoes(t *testing.T) {
 		}
 		shop.Send(askFor("prices", "one"))
 		shop.Send(askFor("prices", "two")) // each has one
-		first, second := called(t, responders["prices0"]), called(t, responders["prices1"])
+		first, second := nextCall(t, responders["prices0"]), nextCall(t, responders["prices1"])
 		responders["prices0"].Close()
 		if code, outcome := errorOf(t, next(t, shop)); code != protocol.CodeUnknownOutcome ||
 			outcome != protocol.OutcomeUnknown {
@@ -263,13 +263,13 @@ func TestResponderGoes(t *testing.T) {
 			t.Errorf("%+v", reply)
 		}
 		shop.Send(askFor("prices", "three"))
-		if got := called(t, responders["prices1"]); string(got.Record) != string(recordOf("three")) {
+		if got := nextCall(t, responders["prices1"]); string(got.Record) != string(recordOf("three")) {
 			t.Errorf("it got %q", got.Record)
 		}
 	})
 }
 
-// denyPolicy takes something from one client; all others may everything.
+// denyPolicy denies one client something; all others may do everything.
 const denyPolicy = `
 bindings:
   - identity: "spiffe://test.example/client/*"
@@ -278,10 +278,10 @@ bindings:
     deny: [{verbs: [%s], topics: [%s]}]
 `
 
-// TestA05Responder: whoever may not answer any more is cut off at once, with what it has in hand; a topic that a deny
-// cuts out of a pattern goes to nobody; whoever may not ask any more gets no answer.
+// TestA05Responder: a responder that loses its right is ended at once, with its open requests. Requests on a denied
+// topic within its pattern go to nobody. A requester that loses its right gets no answer.
 func TestA05Responder(t *testing.T) {
-	inOne(t, func(t *testing.T, s *brokertest.Cluster) {
+	withNode(t, func(t *testing.T, s *brokertest.Cluster) {
 		n := s.Nodes["n1"]
 		shop, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
 		respond(t, prices, ">", 10)
@@ -290,7 +290,7 @@ func TestA05Responder(t *testing.T) {
 		}
 		ask := func(name string) *protocol.Call {
 			shop.Send(askFor(name, name))
-			return called(t, prices)
+			return nextCall(t, prices)
 		}
 		open, secret := ask("open"), ask("secret")
 		deny("prices", "consume", "secret")
@@ -335,22 +335,22 @@ func TestA05Responder(t *testing.T) {
 	})
 }
 
-// TestA05AnswerMeetsPolicy: an answer that comes while its responder's right ends is judged by the policy of the moment
-// at which it is passed on.
+// TestA05AnswerMeetsPolicy: an answer that comes while its responder's right ends is checked against the policy in
+// force when it is passed on.
 func TestA05AnswerMeetsPolicy(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: fmt.Sprintf(denyPolicy, "nobody", "consume", "secret")})
 	shop, prices := n.Dial(t, "shop"), n.Dial(t, "prices")
 	respond(t, prices, ">", 10)
 	set := func(client string) <-chan uint64 {
 		version := make(chan uint64, 1)
-		n.Group.Propose(state.AppendSetPolicy(nil, &state.SetPolicy{Expect: n.Group.View().Policy().Version,
+		n.Replica.Propose(state.AppendSetPolicy(nil, &state.SetPolicy{Expect: n.Replica.View().Policy().Version,
 			Document: fmt.Appendf(nil, denyPolicy, client, "consume", "secret")}),
 			func(r state.Result, _ uint64, _ error) { version <- r.Version })
 		return version
 	}
 	for range 200 {
 		shop.Send(askFor("secret", ""))
-		call := called(t, prices).Call
+		call := nextCall(t, prices).Call
 		denied := <-set("prices")
 		prices.Request(&protocol.Answer{Call: call, Record: recordOf("x")})
 		if r, ok := next(t, shop).(*protocol.Reply); ok {
@@ -360,11 +360,11 @@ func TestA05AnswerMeetsPolicy(t *testing.T) {
 	}
 }
 
-// TestO05Asked asks as often as a connection, and an identity, may without an answer, and once more.
+// TestO05Asked opens as many unanswered requests as a connection, and an identity, may have, and one more.
 func TestO05Asked(t *testing.T) {
 	const most, mostOfIdentity, step = 1_024, 16_384, 128
 	n := brokertest.Start(t, brokertest.Options{})
-	var prices [2]*brokertest.Raw // one cannot have them all in hand
+	var prices [2]*brokertest.Raw // too many requests for one responder
 	for i := range prices {
 		prices[i] = n.Dial(t, "prices")
 		respond(t, prices[i], "prices", 10_000)
@@ -382,8 +382,8 @@ func TestO05Asked(t *testing.T) {
 				shop.Send(askFor("prices", ""))
 			}
 			for range step / len(prices) {
-				called(t, prices[0])
-				called(t, prices[1])
+				nextCall(t, prices[0])
+				nextCall(t, prices[1])
 			}
 		}
 		if i == 0 {

@@ -36,7 +36,7 @@ func wantResumedAndRefused(t *testing.T, n *brokertest.Node, conf *tls.Config, w
 // TestRequireKeyExchange: a new policy ends classical connections on other nodes, too, and a ticket from a hybrid
 // handshake does not let a classical one in.
 func TestRequireKeyExchange(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // until the nodes share their ticket keys
 		n := s.Nodes[leaderFirst(s)[1]]
 		conf := resuming(n, "orders", tls.X25519MLKEM768)

@@ -10,10 +10,10 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestRevokedUnseen: whoever revokes hears whether a node has ever seen what is named, whichever node that was. A
-// misspelt name is revoked all the same, in advance.
+// TestRevokedUnseen: the admin learns whether any node has seen the subject of a revocation. A misspelt name is revoked
+// all the same, in advance.
 func TestRevokedUnseen(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // until each node has a link to the others
 		ids := leaderFirst(s)
 		cert := s.PKI.Client("orders")
@@ -39,7 +39,7 @@ func TestRevokedUnseen(t *testing.T) {
 				t.Errorf("%+v: %+v", c.entry, m)
 			}
 		}
-		if list := s.Nodes[ids[2]].Group.View().Revocations(); len(list) != 6 {
+		if list := s.Nodes[ids[2]].Replica.View().Revocations(); len(list) != 6 {
 			t.Errorf("%d entries", len(list))
 		}
 	})

@@ -59,7 +59,7 @@ type Server struct {
 	conns     map[*conn]struct{}        // Guarded by mu.
 }
 
-// New builds a server and takes over the policy and the revocations that the state holds.
+// New builds a server and loads the policy and the revocations from the state.
 func New(o Options) (*Server, error) {
 	if o.Limits == (session.Limits{}) {
 		o.Limits = session.DefaultLimits()
@@ -131,7 +131,7 @@ func (s *Server) Run(ctx context.Context) error {
 			return nil
 		case <-l.changed:
 			s.followLeader(&l)
-		case <-l.lost: // what was confirmed before is not enough once there is a leader again
+		case <-l.lost: // require a new confirmation once there is a leader again
 			s.node.Authority.Expire()
 			s.checkAuthority(&l)
 		case <-look.C:
@@ -177,7 +177,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 // acceptPause gives the machine time when it has run out of descriptors.
 const acceptPause = 50 * time.Millisecond
 
-// isTemporary reports whether accepting may work again: a net.Error that is no closed listener.
+// isTemporary reports whether accepting may work again: a net.Error other than a closed listener.
 func isTemporary(err error) bool {
 	var failed net.Error
 	return errors.As(err, &failed) && !errors.Is(err, net.ErrClosed)
@@ -239,8 +239,8 @@ func (s *Server) isClosing() bool {
 	return s.closing
 }
 
-// Shutdown stops accepting, tells every client, also who leads if another node does, and waits for the connections to
-// end; when ctx ends first they are cut.
+// Shutdown stops accepting, notifies every client (naming the leader if it is another node), and waits for the
+// connections to end. If ctx ends first, it closes them.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true

@@ -51,8 +51,8 @@ func (c *Session) Handle(id uint64, m protocol.Message) error {
 		func(j cluster.AuthVersion) (protocol.Message, *request.Error) { return r.handle(c, id, j, m) })
 }
 
-// unknownKind answers a kind that clients do not send. A kind of a later version is an
-// error answer; a frame that only brokers send ends the connection.
+// unknownKind answers a kind that clients do not send. A kind of a later version gets an error answer; a frame that
+// only brokers send ends the connection.
 func (c *Session) unknownKind(kind protocol.Kind, id uint64) error {
 	if kind.Known() {
 		return &request.Error{Code: protocol.CodeMalformed,

@@ -28,8 +28,8 @@ func sessionBytes(topicName string, producer byte) (stream []byte, ends []int) {
 	return stream, ends
 }
 
-// TestP07Pieces sends one session whole, in single bytes, and cut at every byte: what was whole takes effect, what
-// was not leaves nothing.
+// TestP07Pieces sends one session whole, in single bytes, and cut at every byte: complete frames take effect, and
+// incomplete ones have none.
 func TestP07Pieces(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -83,8 +83,8 @@ func TestP07Pieces(t *testing.T) {
 	})
 }
 
-// TestA10DeniedIsDenied asks, without the right, for what is there and for what is not: code and text are the same
-// but for the name, and so is the time it takes.
+// TestA10DeniedIsDenied asks, without the right, for existing and missing names: code and text are the same but for the
+// name, and so is the time it takes.
 func TestA10DeniedIsDenied(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("nobody", "publish", "elsewhere")})
 	if m := n.Dial(t, "admin").Request(&protocol.TopicCreate{Name: "present"}); brokertest.Code(m) != 0 {
@@ -94,7 +94,7 @@ func TestA10DeniedIsDenied(t *testing.T) {
 	samples := lane.Pick(200, 4_000, 10_000)
 	for _, k := range []protocol.Kind{protocol.KindPublish, protocol.KindSubscribe, protocol.KindTopicGet,
 		protocol.KindTopicAlter, protocol.KindTopicDelete} {
-		for try := 1; ; try++ { // a busy machine may tell one apart once; a broker would each time
+		for try := 1; ; try++ { // a busy machine may cause a difference once; a real leak would every time
 			ratio := denials(t, r, k, samples)
 			if lane.Current() == 1 || ratio > 0.8 && ratio < 1.25 {
 				break
@@ -107,7 +107,7 @@ func TestA10DeniedIsDenied(t *testing.T) {
 	}
 }
 
-// denials asks for both, so many times in turn, and compares the median times.
+// denials asks for both, alternately and repeatedly, and compares the median times.
 func denials(t *testing.T, r *brokertest.Raw, k protocol.Kind, samples int) (ratio float64) {
 	t.Helper()
 	var took [2][]time.Duration
@@ -135,7 +135,7 @@ func denials(t *testing.T, r *brokertest.Raw, k protocol.Kind, samples int) (rat
 	return ratio
 }
 
-// TestT16Expiry keeps a connection whose certificate ends: it is warned, and closed then.
+// TestT16Expiry keeps a connection whose certificate expires: it is warned, and closed then.
 func TestT16Expiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})

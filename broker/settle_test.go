@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestSettleRuns: a settlement names records that follow each other, and the answer those of them that did not count,
-// by their number through all settlements.
+// TestSettleRuns: a settlement names consecutive records. The answer lists those that did not count, numbered across
+// all settlements.
 func TestSettleRuns(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("*", "publish, consume, manage",
 		`">"], groups: [">"`)})
@@ -63,8 +63,8 @@ func TestSettleRuns(t *testing.T) {
 	}
 }
 
-// TestSettleNobodyHolds: what a member says of a record that nobody holds changes nothing, whatever number it gives the
-// delivery, and neither does a delivery that it claims to hold and that never was.
+// TestSettleNobodyHolds: settling a record that nobody holds changes nothing, whatever the delivery number. Neither
+// does claiming a delivery that never happened.
 func TestSettleNobodyHolds(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("*", "publish, consume, manage",
 		`">"], groups: [">"`)})

@@ -9,15 +9,15 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// inSeveral runs a test with three whole nodes in a bubble.
-func inSeveral(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
+// withCluster runs a test with three whole nodes in a bubble.
+func withCluster(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) { test(t, brokertest.StartCluster(t, "n1", "n2", "n3")) })
 }
 
 // TestSeveralAnyNode: each node serves every request; a client reads on its node what it wrote through it; WELCOME
 // names the leader.
 func TestSeveralAnyNode(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second) // the leader notes where clients reach each node
 		leader := s.Leader()
 		version := uint64(1)
@@ -60,7 +60,7 @@ func TestSeveralAnyNode(t *testing.T) {
 
 // TestSeveralLeaderEvent: when another node leads, clients are told where it is.
 func TestSeveralLeaderEvent(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		old := s.Leader()
 		var left *brokertest.Node
@@ -95,14 +95,14 @@ func TestSeveralLeaderEvent(t *testing.T) {
 // TestSeveralPlannedStop: a leader keeps serving after a transfer: a publish through it is done by the next leader.
 // Then it tells its clients who leads, and only then to go.
 func TestSeveralPlannedStop(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		old := s.Leader()
 		c := old.Dial(t, "orders")
 		if p, ok := c.Publish("orders", 0, "first").(*protocol.Published); !ok || p.Offset != 0 {
 			t.Fatalf("publish: %+v", p)
 		}
-		old.Group.TransferLeadership(t.Context())
+		old.Replica.TransferLeadership(t.Context())
 		leader := s.Leader()
 		if leader == old {
 			t.Fatal("it leads, and has transferred leadership")
@@ -128,10 +128,10 @@ func TestSeveralPlannedStop(t *testing.T) {
 	})
 }
 
-// TestSeveralTopicUnknown: the leader is cut off while it creates a topic for its first record, and nobody knows what
-// became of the topic. The record was not sent: it is there, or the client hears that it may try again.
+// TestSeveralTopicUnknown: the leader is cut off while it creates a topic for its first record, and the outcome of the
+// creation is unknown. The record was not sent: it is there, or the client learns that it may try again.
 func TestSeveralTopicUnknown(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		c := s.Nodes[ids[0]].Dial(t, "orders")
 		change := func(do func(from, to string)) {
@@ -159,7 +159,7 @@ func TestSeveralTopicUnknown(t *testing.T) {
 
 // TestSeveralNoQuorum: a node without a leader for 10 s ends its connections, and takes none until there is one.
 func TestSeveralNoQuorum(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		var left *brokertest.Node
 		for _, n := range s.Nodes {
 			if n != s.Leader() {
@@ -189,9 +189,9 @@ func TestSeveralNoQuorum(t *testing.T) {
 }
 
 // TestSeveralCursorAhead: a node that lags says so to a client that has read more elsewhere, and serves it once it has
-// caught up. The leader knows that there is no such place.
+// caught up. The leader knows that there is no such position.
 func TestSeveralCursorAhead(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, lags := s.Leader(), ""
 		for id, n := range s.Nodes {
 			if n != leader {
@@ -248,10 +248,10 @@ func TestSeveralCursorAhead(t *testing.T) {
 	})
 }
 
-// TestLifeSign: while a publish keeps the reader waiting for a leader, the client hears that the broker lives: the
-// answer to a PING of its own would have to wait as well. A client that asks for nothing hears nothing.
+// TestLifeSign: while a publish keeps the reader waiting for a leader, the client gets a keep-alive, because the answer
+// to a PING of its own would have to wait as well. A client that asks for nothing gets none.
 func TestLifeSign(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		alone := s.IDs[0]
 		waits, idle := s.Nodes[alone].Dial(t, "orders"), s.Nodes[s.IDs[1]].Dial(t, "orders")
 		defer waits.Close()

@@ -27,8 +27,8 @@ func lease(t *testing.T, r *brokertest.Raw) *protocol.Leased {
 	}
 }
 
-// TestA06GroupOnALaggingNode: what a member says after its right, or its certificate, was taken does not count, also
-// when the node that it is connected to has not heard of that: the leader has.
+// TestA06GroupOnALaggingNode: a member's settlements do not count after it lost its right or its certificate, even if
+// only the leader knows that and the member's node does not.
 func TestA06GroupOnALaggingNode(t *testing.T) {
 	for name, take := range map[string]func(cert string) protocol.Message{
 		"right": func(string) protocol.Message {
@@ -39,7 +39,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+			withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 				time.Sleep(3 * time.Second) // the leader notes which commands each node knows
 				ids := leaderFirst(s)
 				admin := s.Nodes[ids[0]].Dial(t, "admin")
@@ -58,7 +58,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 				user.Send(&protocol.Consume{Sub: 1, Group: "billing", Member: [16]byte{1}, Window: 10,
 					After: protocol.AfterLinearizable})
 				got := lease(t, user)
-				for _, id := range ids { // what others send; what the node says still arrives there
+				for _, id := range ids { // inbound only; what the node sends still arrives
 					s.Peers.Hold(id, ids[2])
 				}
 				if m := admin.Request(take(cert.ID)); m.Kind() == protocol.KindError {
@@ -84,7 +84,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 // TestGroupLeasesEnd: the leader forgets the leases of a group that is removed, and its members are told, on whichever
 // node.
 func TestGroupLeasesEnd(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
 		ids := leaderFirst(s)
 		admin := s.Nodes[ids[0]].Dial(t, "admin")

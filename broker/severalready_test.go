@@ -10,7 +10,7 @@ import (
 // TestSeveralReadiness: an election, also one that takes seconds, does not make a node unready, since it goes on
 // serving; being without a leader for so long that clients are refused does, and only as long as they are.
 func TestSeveralReadiness(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		each := func(set func(from, to string)) {
 			for id := range s.Nodes {
 				for other := range s.Nodes {
@@ -36,7 +36,7 @@ func TestSeveralReadiness(t *testing.T) {
 				t.Fatalf("unready in an election: %v", list)
 			}
 			for _, n := range s.Nodes {
-				if leader, _ := n.Group.Leader(); leader == "" {
+				if leader, _ := n.Replica.Leader(); leader == "" {
 					without++
 				}
 			}

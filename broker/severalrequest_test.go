@@ -13,9 +13,9 @@ import (
 const linkTime = time.Second
 
 // TestSeveralRequest: a request through any node finds the responder on any other, and its answer comes back; the nodes
-// hear of responders that come and go, also behind a link that was lost.
+// hear of responders that come and go, even after a lost link.
 func TestSeveralRequest(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		for _, there := range ids {
 			name := "prices." + there
@@ -25,7 +25,7 @@ func TestSeveralRequest(t *testing.T) {
 			for _, here := range ids {
 				shop := s.Nodes[here].Dial(t, "shop")
 				shop.Send(askFor(name, here))
-				call := called(t, prices)
+				call := nextCall(t, prices)
 				if call.Publisher != "spiffe://test.example/client/shop" ||
 					string(call.Record) != string(recordOf(here)) {
 					t.Errorf("%s to %s: %+v", here, there, call)
@@ -49,9 +49,9 @@ func TestSeveralRequest(t *testing.T) {
 	})
 }
 
-// TestSeveralRequestLocalFirst: who answers on the same node is asked before others; when it has enough, others are.
+// TestSeveralRequestLocalFirst: responders on the same node are preferred until they are full.
 func TestSeveralRequestLocalFirst(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		near, far := s.Nodes[ids[1]].Dial(t, "near"), s.Nodes[ids[2]].Dial(t, "far")
 		respond(t, near, "prices", 2)
@@ -61,8 +61,8 @@ func TestSeveralRequestLocalFirst(t *testing.T) {
 		for range 3 {
 			shop.Send(askFor("prices", "tea"))
 		}
-		calls := []*protocol.Call{called(t, near), called(t, near)}
-		called(t, far)
+		calls := []*protocol.Call{nextCall(t, near), nextCall(t, near)}
+		nextCall(t, far)
 		if code, outcome := errorOf(t, shop.Request(askFor("prices", "tea"))); code != protocol.CodeOverloaded ||
 			outcome != protocol.OutcomeRejected {
 			t.Errorf("all are busy: %v, %v", code, outcome)
@@ -76,17 +76,17 @@ func TestSeveralRequestLocalFirst(t *testing.T) {
 	})
 }
 
-// TestSeveralRequestNodeDies: the node of a responder dies with a request. Who asked hears that nobody knows; the next
-// request goes to a responder elsewhere, and the node that comes back is found again.
+// TestSeveralRequestNodeDies: the node of a responder dies with a request. The requester learns that the outcome is
+// unknown; the next request goes to a responder elsewhere, and the node that comes back is found again.
 func TestSeveralRequestNodeDies(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		for _, dies := range []string{ids[0], ids[2]} { // who leads is irrelevant
 			shop, prices := s.Nodes[ids[1]].Dial(t, "shop"), s.Nodes[dies].Dial(t, "prices")
 			respond(t, prices, "prices", 10)
 			time.Sleep(linkTime)
 			shop.Send(askFor("prices", "tea"))
-			called(t, prices)
+			nextCall(t, prices)
 			s.Kill(dies)
 			if code, outcome := errorOf(t, next(t, shop)); code != protocol.CodeUnknownOutcome ||
 				outcome != protocol.OutcomeUnknown {
@@ -100,7 +100,7 @@ func TestSeveralRequestNodeDies(t *testing.T) {
 			respond(t, again, "prices", 10)
 			time.Sleep(linkTime)
 			shop.Send(askFor("prices", "more tea"))
-			again.Request(&protocol.Answer{Call: called(t, again).Call, Record: recordOf("")})
+			again.Request(&protocol.Answer{Call: nextCall(t, again).Call, Record: recordOf("")})
 			if m := next(t, shop); m.Kind() != protocol.KindReply {
 				t.Errorf("%#v", m)
 			}
@@ -110,10 +110,10 @@ func TestSeveralRequestNodeDies(t *testing.T) {
 	})
 }
 
-// TestSeveralRequestCutOff: nothing comes from the node of the responder any more, and nobody hangs up. Who asks hears
-// of it at the latest when the request's time is up; then the node is given up, and nobody is asked there.
+// TestSeveralRequestCutOff: the responder's node goes silent without closing the link. The requester gets an error by
+// its timeout at the latest. Then the node is dropped and gets no more requests.
 func TestSeveralRequestCutOff(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		shop, prices := s.Nodes[ids[0]].Dial(t, "shop"), s.Nodes[ids[2]].Dial(t, "prices")
 		respond(t, prices, "prices", 10)
@@ -140,7 +140,7 @@ func TestSeveralRequestCutOff(t *testing.T) {
 // TestSeveralRequestCrowd: a hundred requests at once to three responders on three nodes: each is answered once, with
 // its own answer.
 func TestSeveralRequestCrowd(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		const requests = 100
 		for id, n := range s.Nodes {
 			r := n.Dial(t, "prices-"+id)
@@ -180,10 +180,10 @@ func TestSeveralRequestCrowd(t *testing.T) {
 	})
 }
 
-// TestA06RequestOnALaggingNode: a node that has not heard that the right to ask was taken passes a request on; the node
-// of the responder has heard it, and the responder gets nothing.
+// TestA06RequestOnALaggingNode: a lagging node passes on a request from a client that has lost its right. The
+// responder's node has the new policy, so the responder gets nothing.
 func TestA06RequestOnALaggingNode(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		prices, shop := s.Nodes[ids[0]].Dial(t, "prices"), s.Nodes[ids[2]].Dial(t, "shop")
 		respond(t, prices, "prices", 10)
@@ -211,10 +211,10 @@ func TestA06RequestOnALaggingNode(t *testing.T) {
 	})
 }
 
-// TestT06RevokedResponder: a responder whose certificate is revoked through any node is cut off at once; who asked it,
-// on another node, hears that nobody knows, and nobody asks it again.
+// TestT06RevokedResponder: a responder whose certificate is revoked through any node is cut off at once; its requester,
+// on another node, learns that the outcome is unknown, and it gets no more requests.
 func TestT06RevokedResponder(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		cert := s.PKI.Client("prices")
 		prices, shop := s.Nodes[ids[1]].Connect(t, cert), s.Nodes[ids[2]].Dial(t, "shop")
@@ -222,7 +222,7 @@ func TestT06RevokedResponder(t *testing.T) {
 		respond(t, prices, "prices", 10)
 		time.Sleep(linkTime)
 		shop.Send(askFor("prices", "tea"))
-		called(t, prices)
+		nextCall(t, prices)
 		began := time.Now()
 		if m := s.Nodes[ids[0]].Dial(t, "admin").Request(&protocol.Revoke{
 			Entry: protocol.Revocation{What: protocol.RevokeIdentity,

@@ -76,7 +76,7 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 	lane.Slow(t)
 	for through := range 3 {
 		t.Run(fmt.Sprint("through ", through), func(t *testing.T) {
-			inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+			withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 				ids := leaderFirst(s)
 				admin := s.Nodes[ids[through]].Dial(t, "admin")
 				if m := admin.Publish("busy", 0, "before"); m.Kind() != protocol.KindPublished {
@@ -162,14 +162,13 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 	}
 }
 
-// healTime is how long a node that was cut off may take to hear of what it missed: raft waits longer before each
-// attempt.
+// healTime is how long a node that was cut off may take to catch up: raft waits longer before each attempt.
 const healTime = 10 * time.Second
 
 // TestA06EachNode: a right that was granted through one node holds on every other one for a request that names the
-// change, and one that was taken holds nowhere: a request is judged by the change or a later one, or refused.
+// change, and one that was removed holds nowhere: a request is checked against the change or a later one, or refused.
 func TestA06EachNode(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		version := uint64(1)
 		apply := func(admin *brokertest.Raw, verbs, topics string) *protocol.Policy {
@@ -279,10 +278,10 @@ func policyOf(t *testing.T, d *protocol.Deliver) uint64 {
 	return b.PolicyVersion
 }
 
-// TestA06PublishOnALaggingNode: a publish names no index. On a node that has not heard that the right was taken it is
-// refused all the same, because the leader has: with the node's old policy it would be in the log.
+// TestA06PublishOnALaggingNode: a publish names no index. A node that does not know yet that the right was removed
+// still refuses it, because the leader knows: with the node's old policy it would be in the log.
 func TestA06PublishOnALaggingNode(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		ids := leaderFirst(s)
 		admin, user := s.Nodes[ids[0]].Dial(t, "admin"), s.Nodes[ids[2]].Dial(t, "user")
 		if m := admin.Request(&protocol.TopicCreate{Name: "orders"}); m.Kind() != protocol.KindTopic {

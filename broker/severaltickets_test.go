@@ -11,13 +11,13 @@ import (
 )
 
 // TestT07AcrossCluster: a session that was saved on one node resumes on every other, also when the one that gave it is
-// gone. After a revocation of somebody else each node wants a full handshake, once; who is revoked is refused by each,
-// with a ticket and without.
+// gone. After a revocation of somebody else each node wants a full handshake, once; a revoked client is refused by
+// each, with a ticket and without.
 func TestT07AcrossCluster(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
-		time.Sleep(5 * time.Second) // the leader learns to what to seal, and makes a key
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
+		time.Sleep(5 * time.Second) // the leader learns the keys to encrypt to, and makes a key
 		leader := s.Leader()
-		orders, victim := keeping(leader, "orders"), keeping(leader, "victim")
+		orders, victim := configWithSessions(leader, "orders"), configWithSessions(leader, "victim")
 		visit := func(n *brokertest.Node, conf *tls.Config, resumed bool) {
 			t.Helper()
 			r := n.ConnectWith(t, conf)
@@ -46,11 +46,11 @@ func TestT07AcrossCluster(t *testing.T) {
 				t.Fatal("not revoked")
 			}
 			for _, n := range s.Nodes {
-				if err := n.Group.WaitApplied(t.Context(), ok.Applied); err != nil {
+				if err := n.Replica.WaitApplied(t.Context(), ok.Applied); err != nil {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(time.Second) // each broker takes it over
+			time.Sleep(time.Second) // each broker loads it
 		}
 		revoke("somebody")
 		first := true
@@ -59,10 +59,11 @@ func TestT07AcrossCluster(t *testing.T) {
 			first = false
 		}
 		revoke("victim")
-		// even who is refused gets a ticket, which is refused again
+		// even a refused client gets a ticket, which is refused again
 		victim.ClientSessionCache = saved{victim.ClientSessionCache}
 		for id, n := range s.Nodes {
-			for how, conf := range map[string]*tls.Config{"with a ticket": victim, "anew": keeping(n, "victim")} {
+			for how, conf := range map[string]*tls.Config{"with a ticket": victim,
+				"anew": configWithSessions(n, "victim")} {
 				r := n.ConnectWith(t, conf)
 				r.Send(&protocol.Hello{Versions: []uint64{protocol.Version}})
 				if m := r.Receive(); brokertest.Code(m) != protocol.CodeRevoked || r.ConnectionState().DidResume {
@@ -85,13 +86,13 @@ func TestT07AcrossCluster(t *testing.T) {
 	})
 }
 
-// saved is a session that is not replaced by what comes later.
+// saved is a TLS session that later tickets do not replace.
 type saved struct{ tls.ClientSessionCache }
 
 func (saved) Put(string, *tls.ClientSessionState) {}
 
-// keeping is a client's config that keeps sessions.
-func keeping(n *brokertest.Node, name string) *tls.Config {
+// configWithSessions is a client's config that keeps sessions.
+func configWithSessions(n *brokertest.Node, name string) *tls.Config {
 	conf := n.PKI.ClientConfig(n.PKI.Client(name), identity.ALPNClient)
 	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	return conf

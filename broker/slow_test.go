@@ -51,12 +51,11 @@ func heap() uint64 {
 	return m.HeapInuse + m.StackInuse
 }
 
-// TestO03SlowReaders stops ten readers, with all the credit they want, on a topic that grows by 128 MiB:
-// what they cost stays within outbox and socket, others read everything meanwhile, and the slow ones, read on, miss
-// nothing.
+// TestO03SlowReaders stops ten readers, with all the credit they want, on a topic that grows by 128 MiB: what they cost
+// stays within outbox and socket, others read everything meanwhile, and the slow ones miss nothing when they resume.
 func TestO03SlowReaders(t *testing.T) {
 	lane.Slow(t)
-	synctest.Test(t, func(t *testing.T) { // a stopped reader is cut after 30 s: a slow disk does not use them up here
+	synctest.Test(t, func(t *testing.T) { // fake time: a slow disk cannot use up the 30 s write timeout
 		n, _ := inBubble(t, func(*session.Limits) {})
 		publisher := dial(t, n, "publisher")
 		publishMany(t, publisher, "hot", 1, 8)
@@ -105,8 +104,8 @@ func TestO03SlowReaders(t *testing.T) {
 	})
 }
 
-// TestIdleConnectionMemory opens idle connections and divides what the process holds more by them. Client and broker
-// are both in this process, so the bound holds for the two ends together.
+// TestIdleConnectionMemory opens idle connections and measures the added memory per connection. Client and broker are
+// both in this process, so the bound holds for the two ends together.
 func TestIdleConnectionMemory(t *testing.T) {
 	lane.Slow(t)
 	n := brokertest.Start(t, brokertest.Options{})
@@ -115,7 +114,7 @@ func TestIdleConnectionMemory(t *testing.T) {
 		r := n.Connect(t, cert)
 		r.Hello()
 	}
-	for range 50 { // what is paid once
+	for range 50 { // one-time costs
 		open()
 	}
 	const conns = 400

@@ -35,7 +35,7 @@ func openSnapshot(t *testing.T, c *brokertest.Raw) *protocol.Snapshot {
 	return s
 }
 
-// TestSnapshotStream reads a snapshot in small parts: it is whole and good, of the index that was told, and its token
+// TestSnapshotStream reads a snapshot in small parts: it is complete and valid, has the announced index, and its token
 // is gone afterwards.
 func TestSnapshotStream(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
@@ -71,8 +71,7 @@ func TestSnapshotStream(t *testing.T) {
 	}
 }
 
-// TestSnapshotRules: an offset that is not the next, another connection's token, the limit, and what gives a place
-// back.
+// TestSnapshotRules: an offset that is not the next, another connection's token, the limit, and what frees a slot.
 func TestSnapshotRules(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	c, other := n.Dial(t, "ops"), n.Dial(t, "ops")
@@ -93,7 +92,7 @@ func TestSnapshotRules(t *testing.T) {
 	c.Request(&protocol.SnapshotClose{Token: first.Token})
 	second := openSnapshot(t, c)
 	other.Close()
-	for { // the connection's end gives its place back, a moment later
+	for { // the connection's end frees its slot, a moment later
 		if m, ok := c.Request(&protocol.SnapshotOpen{}).(*protocol.Snapshot); ok {
 			if m.Token == second.Token || m.Token == first.Token {
 				t.Errorf("token %d again", m.Token)
@@ -140,7 +139,7 @@ func TestSnapshotIdle(t *testing.T) {
 			m) != protocol.CodeNotFound {
 			t.Errorf("nobody read it for 150 s: %#v", m)
 		}
-		openSnapshot(t, c) // its place is free
+		openSnapshot(t, c) // its slot is free
 		c.Close()
 		n.Close()
 	})

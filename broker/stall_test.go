@@ -39,7 +39,7 @@ func inBubble(t *testing.T, change func(*session.Limits)) (*brokertest.Node, *me
 		network
 }
 
-// short is a connection that lets so many bytes out, and swallows the rest.
+// short is a connection that sends a limited number of bytes and drops the rest.
 type short struct {
 	net.Conn
 	left int
@@ -56,7 +56,7 @@ func (s *short) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestT13StallAtEachByte begins handshakes that stop at each byte of what the client says, HELLO included: each ends
+// TestT13StallAtEachByte begins handshakes that stop at each byte of what the client sends, HELLO included: each ends
 // when its time is over, in silence or with an alert, and never before.
 func TestT13StallAtEachByte(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -161,7 +161,7 @@ type rawTLS struct {
 	secret []byte
 }
 
-// dialRaw shakes hands as a client and says HELLO.
+// dialRaw does a client's TLS handshake and sends HELLO.
 func dialRaw(t *testing.T, n *brokertest.Node, network *memnet.Network, name string) *rawTLS {
 	t.Helper()
 	return dialRawCert(t, n, network, n.PKI.Client(name))
@@ -267,8 +267,8 @@ func (r *rawTLS) ended() error {
 	return err
 }
 
-// TestT13KeyUpdates lets a client take new keys, which is its right, also after a long silence, and flood the broker
-// with it, or begin a second handshake, which ends the connection.
+// TestT13KeyUpdates checks that a client may update its keys, even after a long silence. A flood of updates or a second
+// handshake ends the connection.
 func TestT13KeyUpdates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
@@ -292,7 +292,7 @@ func TestT13KeyUpdates(t *testing.T) {
 			if flood.update() != nil {
 				break
 			}
-			if updates%8 == 0 { // so that it is not cut for that the broker's answers fill the pipe
+			if updates%8 == 0 { // or the broker's answers would fill the pipe and end the connection
 				synctest.Wait()
 			}
 		}

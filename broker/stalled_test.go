@@ -12,7 +12,7 @@ import (
 // TestStalledNode: one of three nodes whose disk hangs ends the connections of its clients, so that they go to another
 // one; the others serve theirs.
 func TestStalledNode(t *testing.T) {
-	inSeveral(t, func(t *testing.T, s *brokertest.Cluster) {
+	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		clients := map[string]*brokertest.Raw{}
 		for id, n := range s.Nodes {
 			clients[id] = n.Dial(t, "orders")
@@ -29,11 +29,11 @@ func TestStalledNode(t *testing.T) {
 		stalled := 0
 		for id, n := range s.Nodes {
 			away := !serves(clients[id])
-			if n.Group.Stalled() {
+			if n.Replica.Stalled() {
 				stalled++
 			}
-			if away != n.Group.Stalled() {
-				t.Errorf("%s: its disk hangs: %v; its client was sent away: %v", id, n.Group.Stalled(), away)
+			if away != n.Replica.Stalled() {
+				t.Errorf("%s: its disk hangs: %v; its client was sent away: %v", id, n.Replica.Stalled(), away)
 			}
 		}
 		if stalled != 1 {

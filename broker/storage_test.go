@@ -28,7 +28,7 @@ func TestStorageRequests(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}
-		if err := n.Group.Rotate(t.Context()); err != nil {
+		if err := n.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

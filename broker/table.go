@@ -46,41 +46,41 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindPong:          {right: anybody, inline: func(*Session, uint64, protocol.Message) error { return nil }},
 	protocol.KindSubscribe:     {right: subscribing, handle: onWithID(callerOf, (*session.Caller).Subscribe)},
 	protocol.KindUnsubscribe:   {right: anybody, handle: on((*session.Caller).CloseStream)},
-	protocol.KindTopicCreate:   {right: managing, handle: onJudged(manage.CreateTopic)},
+	protocol.KindTopicCreate:   {right: managing, handle: onWithAuthVersion(manage.CreateTopic)},
 	protocol.KindTopicGet:      {right: filtered, handle: on(manage.GetTopic)},
 	protocol.KindTopicList:     {right: filtered, handle: on(manage.ListTopics)},
-	protocol.KindTopicAlter:    {right: managing, handle: onJudged(manage.AlterTopic)},
-	protocol.KindTopicDelete:   {right: managing, handle: onJudged(manage.DeleteTopic)},
+	protocol.KindTopicAlter:    {right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
+	protocol.KindTopicDelete:   {right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
 	protocol.KindPolicyGet:     {right: admin, logged: never, handle: on(manage.GetPolicy)},
-	protocol.KindPolicyApply:   {right: admin, handle: onJudged(manage.ApplyPolicy)},
+	protocol.KindPolicyApply:   {right: admin, handle: onWithAuthVersion(manage.ApplyPolicy)},
 	protocol.KindPolicyExplain: {right: anybody, handle: on(manage.ExplainPolicy)},
-	protocol.KindRevoke:        {right: admin, handle: onJudged(manage.Revoke)},
+	protocol.KindRevoke:        {right: admin, handle: onWithAuthVersion(manage.Revoke)},
 	protocol.KindRevokeList:    {right: admin, logged: never, handle: on(manage.ListRevocations)},
-	protocol.KindTokenCreate:   {right: admin, handle: onJudged(manage.CreateToken)},
+	protocol.KindTokenCreate:   {right: admin, handle: onWithAuthVersion(manage.CreateToken)},
 	protocol.KindCertList:      {right: admin, logged: never, handle: on(manage.ListCertificates)},
 	protocol.KindWhoAmI:        {right: anybody, handle: on(manage.WhoAmI)},
 	protocol.KindSnapshotOpen:  {right: admin, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
 	protocol.KindSnapshotRead:  {right: admin, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Read)},
 	protocol.KindSnapshotClose: {right: admin, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Close)},
 
-	protocol.KindScheduleList:   {right: anybody, handle: on(manage.ListScheduled)}, // their own
-	protocol.KindScheduleCancel: {right: anybody, logged: always, handle: onJudged(manage.CancelScheduled)},
+	protocol.KindScheduleList:   {right: anybody, handle: on(manage.ListScheduled)}, // only the caller's own
+	protocol.KindScheduleCancel: {right: anybody, logged: always, handle: onWithAuthVersion(manage.CancelScheduled)},
 
-	protocol.KindGroupCreate: {right: managing, handle: onJudged(manage.CreateGroup)},
+	protocol.KindGroupCreate: {right: managing, handle: onWithAuthVersion(manage.CreateGroup)},
 	protocol.KindGroupGet:    {right: consuming, handle: on(manage.GetGroup)},
 	protocol.KindGroupList:   {right: filtered, handle: on(manage.ListGroups)},
-	protocol.KindGroupPause:  {right: managing, handle: onJudged(manage.PauseGroup)},
-	protocol.KindGroupDelete: {right: managing, handle: onJudged(manage.DeleteGroup)},
-	protocol.KindGroupReset:  {right: managing, handle: onJudged(manage.ResetGroup)},
-	protocol.KindGroupAlter:  {right: managing, handle: onJudged(manage.AlterGroup)},
+	protocol.KindGroupPause:  {right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
+	protocol.KindGroupDelete: {right: managing, handle: onWithAuthVersion(manage.DeleteGroup)},
+	protocol.KindGroupReset:  {right: managing, handle: onWithAuthVersion(manage.ResetGroup)},
+	protocol.KindGroupAlter:  {right: managing, handle: onWithAuthVersion(manage.AlterGroup)},
 	protocol.KindDeadList:    {right: consuming, handle: on(manage.ListDeadRecords)},
-	protocol.KindDeadSettle:  {right: managing, handle: onJudged(manage.SettleDeadRecords)},
+	protocol.KindDeadSettle:  {right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},
 	protocol.KindConsume:     {right: consuming, handle: onWithID(callerOf, (*session.Caller).Consume)},
 	protocol.KindSettle:      {right: anybody, inline: inline(callerOf, (*session.Caller).Settle)},
 
 	protocol.KindRequest: {right: publishing, inline: inline(callsOf, (*call.Client).Request)},
 	protocol.KindRespond: {right: consuming, handle: onWithID(callsOf, (*call.Client).Respond)},
-	// to a request that it has; the right is checked again
+	// answers a request assigned to the caller; the right is checked again
 	protocol.KindAnswer: {right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
 
 	protocol.KindClusterStatus:  {right: observing, handle: on(manage.ClusterStatus)},
@@ -92,26 +92,27 @@ var requests = map[protocol.Kind]operation{
 
 	protocol.KindStorageStatus:  {right: observing, handle: on(manage.StorageStatus)},
 	protocol.KindStorageExtents: {right: observing, handle: on(manage.SegmentExtents)},
-	protocol.KindStorageVerify:  {right: admin, handle: on(manage.VerifySegment)}, // it costs the disk's time
+	protocol.KindStorageVerify:  {right: admin, handle: on(manage.VerifySegment)}, // it loads the disk
 	protocol.KindStorageScrub:   {right: admin, handle: on(manage.Scrub)},
 }
 
-// on gives a handler of one message type the table's shape.
+// on adapts a handler of one message type to the table.
 func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *request.Error)) handler {
 	return func(c *Session, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
 		return h(c.caller, m.(M))
 	}
 }
 
-// onJudged is on for a handler that proposes a command, which carries the version that authorised it.
-func onJudged[M protocol.Message](
+// onWithAuthVersion is like on, for a handler that proposes a command, which carries the version that authorised it.
+func onWithAuthVersion[M protocol.Message](
 	h func(*session.Caller, cluster.AuthVersion, M) (protocol.Message, *request.Error)) handler {
 	return func(c *Session, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
 		return h(c.caller, j, m.(M))
 	}
 }
 
-// onWithID is on for a handler that answers by itself. part returns the part of the connection that it belongs to.
+// onWithID is like on, for a handler that answers by itself. part returns the part of the connection that it belongs
+// to.
 func onWithID[P any, M protocol.Message](part func(*Session) P,
 	h func(P, uint64, M) (protocol.Message, *request.Error)) handler {
 	return func(c *Session, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
@@ -123,7 +124,7 @@ func callerOf(c *Session) *session.Caller      { return c.caller }
 func callsOf(c *Session) *call.Client          { return c.calls }
 func snapshotsOf(c *Session) *manage.Snapshots { return c.snapshots }
 
-// inline gives a handler that runs in the reader the table's shape. part is as for onWithID.
+// inline adapts a handler that runs in the reader to the table. part is as for onWithID.
 func inline[P any, M protocol.Message](part func(*Session) P, h func(P, uint64, M) error) inlineHandler {
 	return func(c *Session, id uint64, m protocol.Message) error { return h(part(c), id, m.(M)) }
 }

@@ -136,7 +136,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 					t.Fatalf("%#v", m)
 				}
 			case protocol.KindPolicyApply: // the same document again
-				current := n.Group.View().Policy()
+				current := n.Replica.View().Policy()
 				request = &protocol.PolicyApply{Expect: current.Version, Force: true, Document: current.Document}
 			}
 			m := n.Dial(t, "one-verb").Request(request)

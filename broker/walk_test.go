@@ -12,13 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// walker sends any kind in any state, and knows what must come of it.
+// walker sends any kind in any state, and knows the expected result.
 type walker struct {
 	t      *testing.T
 	n      *brokertest.Node
 	random *rand.Rand
 	r      *brokertest.Raw
-	hello  bool            // said on this connection
+	hello  bool            // sent on this connection
 	subs   map[uint64]bool // open on this connection
 	topics map[string]int  // records of those that exist
 	spec   map[string]bool // those that were altered
@@ -35,7 +35,7 @@ bindings:
 `
 
 // TestP08RandomWalk sends frames of all kinds, right and wrong, before and after HELLO, and compares what comes back
-// and what is left behind with a model: what is illegal is an error, and never has a part of its effect.
+// and what is left behind with a model: an illegal frame is an error and never has a partial effect.
 func TestP08RandomWalk(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -60,7 +60,7 @@ func TestP08RandomWalk(t *testing.T) {
 	w.compare()
 }
 
-// kinds are all there are, those of clients more often, and one that is unknown.
+// kinds lists all kinds, those of clients more often, and one that is unknown.
 func (w *walker) kinds() (kinds []protocol.Kind) {
 	for k := protocol.Kind(1); k < 255; k++ {
 		if k.Known() || k == 250 {
@@ -119,7 +119,7 @@ func (w *walker) ends(kind protocol.Kind) {
 	w.r = nil
 }
 
-// answer reads the next frame that is no event.
+// answer reads the next frame that is not an event.
 func (w *walker) answer() protocol.Message {
 	w.t.Helper()
 	for {
@@ -185,7 +185,7 @@ func (w *walker) request(k protocol.Kind) {
 		}
 		w.ask(m, code, protocol.KindTopic)
 	case protocol.KindCredit:
-		w.r.Send(&protocol.Credit{Sub: w.random.Uint64N(4)}) // of nothing: it has no answer
+		w.r.Send(&protocol.Credit{Sub: w.random.Uint64N(4)}) // unknown subscription: no answer
 	case protocol.KindPong:
 		w.r.Send(&protocol.Pong{})
 	case protocol.KindUnsubscribe:
@@ -259,7 +259,7 @@ func (w *walker) request(k protocol.Kind) {
 			delete(w.groups, name)
 		}
 		w.ask(requestOf(w.t, k, name), code, kind)
-	default: // what only admins may
+	default: // admin-only requests
 		w.ask(requestOf(w.t, k, name), protocol.CodeDenied, 0)
 	}
 }
@@ -322,7 +322,7 @@ func (w *walker) subscribe(name string, code protocol.Code) {
 	w.ask(m, code, protocol.KindSubscribed)
 }
 
-// compare holds what the broker has to the model.
+// compare compares the broker's state with the model.
 func (w *walker) compare() {
 	list, ok := w.n.Dial(w.t, "admin").Request(&protocol.TopicList{}).(*protocol.Topics)
 	if !ok || len(list.Topics) != len(w.topics) {

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Deadlines of a connection's beginning.
+// Deadlines of connection setup.
 const (
 	handshakeTimeout = 5 * time.Second
 	helloTimeout     = 5 * time.Second
@@ -34,7 +34,7 @@ func (s *Server) welcome(ctx context.Context, raw *pendingConn) {
 	})
 }
 
-// greet shakes hands and answers HELLO. Whoever is refused is told why, and nil is returned.
+// greet does the TLS handshake and answers HELLO. If the client is refused, greet tells it why and returns nil.
 func (s *Server) greet(ctx context.Context, raw *pendingConn) *conn {
 	t := tls.Server(raw, raw.limitConfig(s.node.Identity.ServerConfig(identity.ClientPort)))
 	err := t.HandshakeContext(ctx)
@@ -77,7 +77,7 @@ func (c *conn) introduce() *request.Error {
 	if fail == nil {
 		return nil
 	}
-	// revoked meanwhile: that is why, not the read that failed
+	// If the client was revoked meanwhile, report that instead of the failed read.
 	if ended := request.As(context.Cause(c.ctx)); ended != nil {
 		return ended
 	}

@@ -21,10 +21,10 @@ const (
 type refusal uint8
 
 const (
-	refusedForGood  refusal = iota // the same batch would be refused again
-	refusedForNow                  // the same batch may be accepted later
-	refusedSequence                // the broker expects another sequence
-	refusedStale                   // the client's data about the topic is out of date
+	refusedPermanently refusal = iota // the same batch would be refused again
+	refusedForNow                     // the same batch may be accepted later
+	refusedSequence                   // the broker expects another sequence
+	refusedStale                      // the client's data about the topic is out of date
 )
 
 func refusalOf(c protocol.Code) refusal {
@@ -36,7 +36,7 @@ func refusalOf(c protocol.Code) refusal {
 	case retryable(c):
 		return refusedForNow
 	}
-	return refusedForGood
+	return refusedPermanently
 }
 
 // classify decides what happens to a batch whose answer is an error.
@@ -49,7 +49,7 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 		return failKnown
 	case b.unknown:
 		return q.classifyUnknown(b, kind)
-	case kind == refusedForGood, kind == refusedStale && q.atomic:
+	case kind == refusedPermanently, kind == refusedStale && q.atomic:
 		return failKnown
 	}
 	return renumber
@@ -146,8 +146,8 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) (stale []*topicS
 	return stale
 }
 
-// outdateLocked marks the topics of a batch as out of date. It returns those to ask the broker about; it is being asked
-// about the others.
+// outdateLocked marks the topics of a batch as out of date. It returns those to ask the broker about; requests for the
+// others are already in flight.
 func (p *producer) outdateLocked(b *pubBatch) (stale []*topicState) {
 	for i := range b.parts {
 		if t := p.topics[b.parts[i].Topic]; t != nil && !t.refreshing {

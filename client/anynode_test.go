@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// groupInCrowd makes a topic with records, and a group that consumes it.
-func (s *crowd) groupInCrowd(records int, spec client.GroupSpec) *client.Client {
+// createClusterGroup makes a topic with records, and a group that consumes it.
+func (s *testCluster) createClusterGroup(records int, spec client.GroupSpec) *client.Client {
 	s.t.Helper()
 	c := s.dial(s.Leader())
 	if _, err := c.Topics().Create(s.t.Context(), "orders", client.TopicSpec{}); err != nil {
@@ -25,7 +25,7 @@ func (s *crowd) groupInCrowd(records int, spec client.GroupSpec) *client.Client 
 }
 
 // member is a member of the group on a node, whose client stays there.
-func (s *crowd) member(n *brokertest.Node, window int) *client.Consumer {
+func (s *testCluster) member(n *brokertest.Node, window int) *client.Consumer {
 	s.t.Helper()
 	return openConsumer(s.t, s.dial(n, func(o *client.Options) { o.StayOnServer = true }), window)
 }
@@ -33,9 +33,9 @@ func (s *crowd) member(n *brokertest.Node, window int) *client.Consumer {
 // TestGroupAnyNode (G-01): members on every node share a group. Then another node leads. What members hold stays
 // theirs, and nobody else gets it; nothing is skipped.
 func TestGroupAnyNode(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records, window = 60, 5
-		s.groupInCrowd(records, client.GroupSpec{AckWait: time.Hour})
+		s.createClusterGroup(records, client.GroupSpec{AckWait: time.Hour})
 		var members []*client.Consumer
 		held := map[*client.Consumer][]*client.Delivery{}
 		for _, id := range s.IDs {
@@ -55,7 +55,7 @@ func TestGroupAnyNode(t *testing.T) {
 			}
 		}
 		old := s.Leader()
-		old.Group.TransferLeadership(t.Context())
+		old.Replica.TransferLeadership(t.Context())
 		if s.Leader() == old { // its broker has not seen it yet
 			t.Fatal("the same node leads")
 		}
@@ -75,9 +75,9 @@ func TestGroupAnyNode(t *testing.T) {
 // TestGroupRegisterWait: after an election nothing is handed out for 2 s. A member whose node cannot reach the new
 // leader for a second keeps what it holds, though others have room.
 func TestGroupRegisterWait(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records = 5
-		s.groupInCrowd(records, client.GroupSpec{AckWait: time.Hour})
+		s.createClusterGroup(records, client.GroupSpec{AckWait: time.Hour})
 		old := s.Leader()
 		slow := s.member(old, records)
 		var held []*client.Delivery
@@ -93,7 +93,7 @@ func TestGroupRegisterWait(t *testing.T) {
 				others = append(others, s.member(s.Nodes[id], records))
 			}
 		}
-		old.Group.TransferLeadership(t.Context())
+		old.Replica.TransferLeadership(t.Context())
 		for _, id := range s.IDs {
 			s.Peers.Hold(away, id)
 		}

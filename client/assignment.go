@@ -21,7 +21,7 @@ func (s *Subscription) Assignments() []Assignment {
 	return all
 }
 
-// assign takes over the partitions of a SUBSCRIBED.
+// assign adopts the partitions of a SUBSCRIBED.
 func (s *Subscription) assign(as []protocol.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -80,7 +80,7 @@ func TestAtomic(t *testing.T) {
 	}
 }
 
-// TestAtomicRecreated: a topic that was made anew is found again, unless the record is for the old one.
+// TestAtomicRecreated: a recreated topic is found again, unless the record is for the old one.
 func TestAtomicRecreated(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	c := dialNode(t, nodeOptions(n, "orders"))

@@ -93,7 +93,7 @@ func (q *batchQueue) pop() *pubBatch {
 	return b
 }
 
-// sequenceKey is what the broker counts the records of a producer by.
+// sequenceKey identifies a sequence: the broker counts a producer's records per key.
 type sequenceKey struct {
 	topic       string
 	partition   uint32
@@ -159,7 +159,7 @@ func (q *batchQueue) leaveGap(b *pubBatch) {
 	q.gap = min(q.gap, b.parts[0].Sequence)
 }
 
-// settle takes the sequences back once every sent batch has its outcome, if that is due.
+// settle clears the sequences, if renumbering is due and every sent batch has its outcome.
 func (q *batchQueue) settle() {
 	if !q.renumber || q.sent+q.lost > 0 {
 		return

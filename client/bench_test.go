@@ -16,7 +16,7 @@ const benchBytes = 256
 // BenchmarkPublish is the client's share of a flood of records: encode, batch, TLS,
 // acknowledge. The fake broker answers without looking, on the same cores.
 func BenchmarkPublish(b *testing.B) {
-	w := newWorld(b)
+	w := newFixture(b)
 	w.broker.create("orders", 1)
 	offset := int64(0)
 	w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
@@ -65,7 +65,7 @@ func BenchmarkConsume(b *testing.B) {
 
 // One record costs the program at most a share of a slab of futures.
 func TestPublishAllocs(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.broker.create("orders", 1)
 	c := w.dial()
 	publishMany(t, c, 1)

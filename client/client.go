@@ -35,7 +35,7 @@ type Client struct {
 	events   *eventQueue
 	applied  atomic.Uint64 // highest raft index in an answer
 	sessions atomic.Uint64 // number of the latest session
-	hinted   chan struct{} // holds 1: leaderLoop has something to look at
+	hinted   chan struct{} // cap 1: wakes leaderLoop
 	// one change of the producer's session at a time; taken before all other locks, and held while a session is drained
 	choosing sync.Mutex
 
@@ -46,10 +46,10 @@ type Client struct {
 	// Guarded by mu.
 	sess          *session      // nil while disconnected
 	leaderSession *session      // a second one, to the leader, for publishing; nil = the producer shares sess
-	same          string        // address of a leader that is the node of sess
-	sameAs        uint64        // the number of sess then
-	last          lastSession   // what the latest session was welcomed with
-	refused       error         // the broker refuses us for good; cleared by a connect
+	same          string        // leader address that turned out to be the node of sess
+	sameAs        uint64        // the number of sess at that time
+	last          lastSession   // details of the latest session
+	refused       error         // a permanent refusal; cleared by a connect
 	lastErr       error         // why the latest attempt failed
 	closed        bool          // Close was called
 	changed       chan struct{} // closed and replaced when sess, refused or closed changes
@@ -150,8 +150,8 @@ func (c *Client) connectLoop(ctx context.Context, s *session) {
 	}
 }
 
-// reconnect tries until it has a session, or returns nil when ctx ends. The pause
-// grows until a connection was of use.
+// reconnect tries until it has a session, or returns nil when ctx ends. The pause grows until a connection has carried
+// an ack or records.
 func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 	pause := wait.next()
 	for sleep(ctx, pause) == nil {
@@ -166,7 +166,7 @@ func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 	return nil
 }
 
-// attach makes s the session: publishes and subscriptions go on over it.
+// attach makes s the current session. Publishes and subscriptions continue over it.
 func (c *Client) attach(s *session) {
 	s.start()
 	c.mu.Lock()
@@ -182,7 +182,7 @@ func (c *Client) attach(s *session) {
 		s.welcome.Resumed)
 	c.events.put(&ConnectedEvent{Server: s.server, Node: s.welcome.Node, Resumed: s.welcome.Resumed})
 	c.chooseSession()
-	poke(c.hinted)
+	trySignal(c.hinted)
 	for _, sub := range streamsOf[*Subscription](c) {
 		sub.resume(s)
 	}
@@ -212,8 +212,8 @@ func (c *Client) detach(s *session, err error) {
 	}
 }
 
-// connectFailed notes a failed attempt. A refusal for good ends everything that
-// waits; attempts go on, because the certificate files may be replaced.
+// connectFailed notes a failed attempt. A permanent refusal fails all waiting calls. Attempts continue, because the
+// certificate files may be replaced.
 func (c *Client) connectFailed(err error, retry time.Duration) {
 	c.log.Warn("reconnect failed", "error", err, "retry", retry)
 	c.events.put(&ConnectFailedEvent{Err: err, Retry: retry})
@@ -237,7 +237,7 @@ func (c *Client) changedLocked() {
 	c.changed = make(chan struct{})
 }
 
-// maintainLoop does what needs a clock.
+// maintainLoop runs the periodic checks.
 func (c *Client) maintainLoop(ctx context.Context) {
 	for now := range tick.Every(ctx, min(tickEvery, c.opts.KeepAlive/2)) {
 		c.mu.Lock()
@@ -249,12 +249,12 @@ func (c *Client) maintainLoop(ctx context.Context) {
 			}
 		}
 		c.producer.expire(now, lastErr)
-		c.producer.lookAgain(now)
+		c.producer.refreshTopics(now)
 	}
 }
 
-// watchFiles reloads the certificate files when they change. Connections that are up
-// keep what they were made with; the next one uses the new.
+// watchFiles reloads the certificate files when they change. Open connections keep the old certificate; the next one
+// uses the new one.
 func (c *Client) watchFiles(ctx context.Context) {
 	err := c.source.Run(ctx, func(err error) {
 		if err != nil {
@@ -312,15 +312,14 @@ func (c *Client) connectError() error {
 	return c.lastErr
 }
 
-// identity is who the broker last said we are.
+// identity returns the client's identity as the broker last reported it.
 func (c *Client) identity() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last.welcome.Identity
 }
 
-// Welcome returns what the broker said when it last welcomed the client: node,
-// cluster, version, limits, and the identity as it sees it.
+// Welcome returns the broker's latest WELCOME: node, cluster, version, limits, and the identity as it sees it.
 func (c *Client) Welcome() protocol.Welcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,15 +10,15 @@ import (
 )
 
 // TestLogTimeAhead: all nodes began with clocks that were 40 s or years ahead, which were set right later. Log time
-// never goes back, and whatever waits waits as long as it should all the same, over a change of the leader as well.
+// never goes back, and all delays still last as long as they should, even across a leader change.
 func TestLogTimeAhead(t *testing.T) {
 	lane.Slow(t)
 	for name, by := range map[string]time.Duration{"40 s": 40 * time.Second, "years": 5 * 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			var ahead atomic.Int64
 			ahead.Store(int64(by))
-			inCrowdAt(t, func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
-				func(t *testing.T, s *crowd) {
+			withClusterAt(t, func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) },
+				func(t *testing.T, s *testCluster) {
 					ahead.Store(0)
 					c := s.dial(s.follower())
 					if _, _, err := c.Groups().Create(t.Context(), "billing",

@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// MemberRole is what a node is in the cluster.
+// MemberRole is a node's role in the cluster.
 type MemberRole string
 
 // Roles.
@@ -36,10 +36,10 @@ type MemberInfo struct {
 	Applied   uint64        // raft index
 	Last      uint64        // last index of its raft log
 	Lag       uint64        // entries that the furthest node has and this one has not applied
-	Contact   time.Duration // since the last sign of the leader; below 0 = there was none
+	Contact   time.Duration // since the last contact with the leader; below 0 = there was none
 	Version   string        // of its program
 	PID       int
-	CertUntil time.Time // when its certificate ends
+	CertUntil time.Time // when its certificate expires
 	DiskFree  uint64    // bytes
 	DiskTotal uint64
 	DiskGuard uint64 // with less free space the node does not take publishes
@@ -53,7 +53,7 @@ type MemberInfo struct {
 // ClusterInfo is the cluster as one node sees it.
 type ClusterInfo struct {
 	ID      string
-	Node    string       // that was asked
+	Node    string       // the node that answered
 	Leader  string       // "" = that node knows of none
 	Members []MemberInfo // by id; removed ones included
 }
@@ -87,8 +87,8 @@ func (m *Cluster) Join(ctx context.Context, node, address string) error {
 	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
 }
 
-// Remove removes a node from the cluster for ever; its id cannot be used again. Repeating it is harmless. With force it
-// also removes a node without which the cluster stops until others are back. It needs the right "admin".
+// Remove removes a node from the cluster permanently; its id cannot be used again. Repeating it is harmless. With force
+// it removes the node even if the cluster then stops until other nodes return. It needs the right "admin".
 func (m *Cluster) Remove(ctx context.Context, node string, force bool) error {
 	return m.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: force})
 }
@@ -111,7 +111,7 @@ func (m *Cluster) change(ctx context.Context, op, node string, r repeat, request
 	return m.c.change(ctx, op, node, r, request)
 }
 
-// memberRoles are the words for the wire's roles.
+// memberRoles maps the protocol's roles to their names.
 var memberRoles = map[protocol.MemberRole]MemberRole{
 	protocol.MemberLeader: MemberLeader, protocol.MemberFollower: MemberFollower, protocol.MemberLearner: MemberLearner,
 	protocol.MemberRemoved: MemberRemoved,

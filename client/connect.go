@@ -38,7 +38,7 @@ func (c *Client) connect(ctx context.Context) (*session, error) {
 	return nil, errors.Join(errs...)
 }
 
-// shareMin is the least time for one attempt, if there is that much.
+// shareMin is the minimum time for one attempt, if the deadline allows it.
 const shareMin = 2 * time.Second
 
 // share divides the time until the deadline of ctx among n servers, so that one that accepts connections and stays
@@ -51,9 +51,8 @@ func share(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, max(time.Until(end)/time.Duration(n), shareMin))
 }
 
-// connectTo makes one attempt: network, TLS, HELLO, WELCOME. TLS 1.3 lets a client
-// believe in success before the broker has looked at its certificate, so nothing
-// counts before WELCOME.
+// connectTo makes one attempt: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's handshake succeeds before the
+// broker has checked its certificate, so only WELCOME means success.
 func (c *Client) connectTo(ctx context.Context, addr string) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
@@ -62,9 +61,9 @@ func (c *Client) connectTo(ctx context.Context, addr string) (*session, error) {
 		return nil, &ConnectError{Server: addr, Err: err}
 	}
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
-	s, err := c.shakeHands(ctx, raw, addr)
+	s, err := c.doHandshake(ctx, raw, addr)
 	if !stop() && err == nil {
-		err = context.Cause(ctx) // the deadline is spoilt
+		err = context.Cause(ctx) // the connection's deadline is no longer usable
 	}
 	if err != nil {
 		raw.Close()
@@ -84,7 +83,7 @@ func attemptError(ctx context.Context, err error) error {
 	return ctx.Err()
 }
 
-func (c *Client) shakeHands(ctx context.Context, raw net.Conn, addr string) (*session, error) {
+func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*session, error) {
 	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
 	if err != nil {
 		return nil, err
@@ -117,7 +116,7 @@ func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, fram
 	}
 }
 
-// readWelcome waits for the broker's verdict.
+// readWelcome waits for the broker's acceptance or refusal.
 func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, error) {
 	body, err := frames.Next()
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 
 func TestDialRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.refuse = &protocol.Refused{Code: protocol.CodeRevoked, Text: "revoked by root",
 			Identity: "spiffe://test/client/orders"}
 		_, err := client.Dial(t.Context(), w.options)
@@ -35,7 +35,7 @@ func TestDialRefused(t *testing.T) {
 
 func TestDialNoBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.options.Servers = []string{"nobody.test:7420"}
 		_, err := client.Dial(t.Context(), w.options)
 		if e, ok := errors.AsType[*client.ConnectError](err); !ok || e.Server != "nobody.test:7420" {
@@ -47,7 +47,7 @@ func TestDialNoBroker(t *testing.T) {
 // A server that accepts and says nothing costs DialTimeout, then the next one is tried.
 func TestDialNextServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		deaf, err := w.network.Listen("deaf.test:7420")
 		if err != nil {
 			t.Fatal(err)
@@ -100,10 +100,10 @@ func TestDialBadOptions(t *testing.T) {
 	}
 }
 
-// A reconnect resumes the TLS session and is told as an event.
+// A reconnect resumes the TLS session and is reported as an event.
 func TestReconnectResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		events := make(chan client.Event, 16)
 		c := w.dial(func(o *client.Options) { o.OnEvent = func(e client.Event) { events <- e } })
 		synctest.Wait()
@@ -123,17 +123,17 @@ func TestReconnectResumes(t *testing.T) {
 	})
 }
 
-// A broker that welcomes and hangs up is not called without pause.
+// The client pauses before it redials a broker that accepts it and hangs up.
 func TestReconnectBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.wrapConns(func(c net.Conn) net.Conn { return &fuse{Conn: c, left: 6000} })
+		w := newFixture(t)
+		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 6000} })
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			if _, hello := m.(*protocol.Hello); !hello {
 				return false
 			}
 			w.broker.hello(fc, id)
-			fc.send(0, &protocol.Event{Type: protocol.EventClosing, Text: string(make([]byte, 6000))}) // blows the fuse
+			fc.send(0, &protocol.Event{Type: protocol.EventClosing, Text: string(make([]byte, 6000))}) // disconnects
 			return true
 		}
 		w.dial()
@@ -146,10 +146,10 @@ func TestReconnectBacksOff(t *testing.T) {
 	})
 }
 
-// A broker that falls silent is noticed, and the connection made anew.
+// A broker that falls silent is noticed, and the client reconnects.
 func TestKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		pings := 0
 		w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 			_, ping := m.(*protocol.Ping)
@@ -177,10 +177,10 @@ func TestKeepAlive(t *testing.T) {
 	})
 }
 
-// A refusal for good ends what waits and what comes, until a connect works again.
+// A permanent refusal fails waiting and new calls until a connect succeeds.
 func TestRefusedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)
@@ -217,7 +217,7 @@ func TestRefusedLater(t *testing.T) {
 // unknown outcome.
 func TestRequestThroughCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		cuts := 2
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
@@ -241,7 +241,7 @@ func TestRequestThroughCut(t *testing.T) {
 
 func TestRequestTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		w.broker.onFrame = func(*fakeConn, uint64, protocol.Message) bool { return true }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -262,7 +262,7 @@ func TestRequestTimeouts(t *testing.T) {
 // Close publishes what is buffered and leaves nothing behind.
 func TestCloseDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		var last *client.Future
@@ -295,7 +295,7 @@ func TestCloseDrains(t *testing.T) {
 // Close does not wait for ever: what is unanswered then has an unknown outcome.
 func TestCloseGivesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)
@@ -320,10 +320,10 @@ func TestCloseGivesUp(t *testing.T) {
 	})
 }
 
-// Close lets go of a publisher that waits for room, and of a client whose broker is gone.
+// Close unblocks a publisher that waits for room, and a client whose broker is gone.
 func TestCloseWithoutBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial(func(o *client.Options) { o.WindowBytes = 1000 })
 		publishMany(t, c, 1)
@@ -356,7 +356,7 @@ func TestCloseWithoutBroker(t *testing.T) {
 // Every request of a client may come from another goroutine.
 func TestConcurrentUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 4)
 		c := w.dial()
 		var ok atomic.Int64

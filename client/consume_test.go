@@ -10,7 +10,7 @@ import (
 
 // TestConsumeSlowHandler: a handler may take many times the acknowledgement time, and each record comes once.
 func TestConsumeSlowHandler(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ func TestConsumeSlowHandler(t *testing.T) {
 // TestConsumeCancelled: Consume returns when its context ends, whatever is queued. What the handler never got was not
 // delivered.
 func TestConsumeCancelled(t *testing.T) {
-	_, c := groupWorld(t, 20, client.GroupSpec{})
+	_, c := groupFixture(t, 20, client.GroupSpec{})
 	ctx, cancel := context.WithCancel(t.Context())
 	handled := 0
 	if err := c.Consume(ctx, "billing", func(context.Context, *client.Delivery) error {

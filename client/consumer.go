@@ -38,17 +38,17 @@ type Consumer struct {
 	group  string
 	member [16]byte
 	window int
-	opened chan struct{} // closed at the first CONSUME that was granted, or the end
+	opened chan struct{} // closed when the first CONSUME is accepted or the consumer ends
 	wake   chan struct{} // closed and replaced when queue or err changed; guarded by mu
 
 	mu sync.Mutex
 	// Guarded by mu.
 	sess       *session // where it is a member, or asks to be one; nil = nowhere
-	granted    bool     // sess has granted it
+	granted    bool     // the broker accepted CONSUME on sess
 	retry      backoff
 	queue      []*Delivery
 	renewed    time.Time         // when the leases of the queued records were last extended
-	ackWait    time.Duration     // that time
+	ackWait    time.Duration     // the duration of a lease
 	held       rows.Rows[uint64] // attempts of the records that are delivered and not settled
 	resets     uint64            // resets of the group when it delivered the held records
 	resetCount int               // how often the held records were dropped because of a reset
@@ -65,7 +65,7 @@ type settling struct {
 	done       func(error) // nil if nobody waits
 }
 
-// Bounds of what is sent at once.
+// Limits on settlements sent at once.
 const (
 	settleFrames  = 4
 	settleItems   = 500
@@ -103,8 +103,8 @@ func (c *Client) Consume(ctx context.Context, group string, fn func(context.Cont
 	return nil
 }
 
-// OpenConsumer joins a group. It returns when the broker has accepted the member; every broker does that. Errors:
-// *DeniedError, ErrNotFound, *RejectedError, or as Dial.
+// OpenConsumer joins a group. It returns when the broker has accepted the member; any broker can accept members.
+// Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.
 func (c *Client) OpenConsumer(ctx context.Context, group string, o ConsumeOptions) (*Consumer, error) {
 	setDefault(&o.Window, DefaultConsumeWindow)
 	k := &Consumer{client: c, group: group, window: o.Window, opened: make(chan struct{}), wake: make(chan struct{})}
@@ -209,7 +209,7 @@ func (k *Consumer) reportStale(w *settling) {
 	w.complete(fmt.Errorf("settle record %d of %q: %w", w.item.Offset, k.group, ErrStaleDelivery))
 }
 
-// lost says that a session has ended.
+// lost handles the end of a session.
 func (k *Consumer) lost(s *session) {
 	k.mu.Lock()
 	if k.sess == s {
@@ -342,7 +342,7 @@ func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	for i := range int64(m.Count) {
 		again = !k.held.Set(m.ID, m.Offset+i, m.Attempt) || again
 	}
-	if again { // the program gets the newest delivery alone
+	if again { // the program gets only the newest delivery
 		k.queue = slices.DeleteFunc(k.queue, func(d *Delivery) bool {
 			return d.id == m.ID && d.Offset >= m.Offset && d.Offset < m.Offset+int64(m.Count)
 		})
@@ -405,7 +405,7 @@ func (k *Consumer) renewLocked(d *Delivery) bool {
 	return k.readyLocked()
 }
 
-// keepAliveParts is how often the lease of a record is extended in its time while the program works on it.
+// keepAliveParts is how often a record's lease is extended per lease period while the program works on it.
 const keepAliveParts = 3
 
 // renewAll extends the leases of d and of the queued records.

@@ -15,7 +15,7 @@ import (
 // DeadRecord is a record that the group does not get any more, because it was delivered too often or a member rejected
 // it. It is parked in its topic, or copied to the group's dead-letter topic.
 type DeadRecord struct {
-	Topic     string // where it was consumed from, as the next ones
+	Topic     string // where it was consumed from, like the next fields
 	Partition uint32
 	Offset    int64
 	Published time.Time
@@ -102,8 +102,8 @@ func (g *Groups) Replay(ctx context.Context, name string, records ...*DeadRecord
 	return g.settleDead(ctx, "replay dead records of group", name, protocol.DeadReplay, records)
 }
 
-// Purge forgets dead records for good and returns how many. A dead letter is deleted from its topic when the group has
-// settled everything before it.
+// Purge forgets dead records permanently and returns how many. A dead letter is deleted from its topic when the group
+// has settled everything before it.
 func (g *Groups) Purge(ctx context.Context, name string, records ...*DeadRecord) (uint64, error) {
 	return g.settleDead(ctx, "purge dead records of group", name, protocol.DeadPurge, records)
 }

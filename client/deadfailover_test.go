@@ -7,12 +7,12 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// TestDeadLetterFailover (G-01): deliveries are counted over a failover, and each dead record has one letter: it is
-// settled in the entry that has the letter, so the leader cannot die between the two.
+// TestDeadLetterFailover (G-01): deliveries are counted over a failover, and each dead record has one dead letter: it
+// is settled in the entry that has the dead letter, so the leader cannot die between the two.
 func TestDeadLetterFailover(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records, most = 30, 3
-		s.groupInCrowd(records, client.GroupSpec{DeadLetter: "orders.dead", MaxDeliver: most})
+		s.createClusterGroup(records, client.GroupSpec{DeadLetter: "orders.dead", MaxDeliver: most})
 		c := s.dial(s.follower())
 		k := openConsumer(t, c, 4)
 		count, dead, left := map[int64]uint64{}, 0, records
@@ -62,7 +62,7 @@ func TestDeadLetterFailover(t *testing.T) {
 // once.
 func TestHundredNacks(t *testing.T) {
 	const nacks = 100
-	node, c := groupWorld(t, 1, client.GroupSpec{})
+	node, c := groupFixture(t, 1, client.GroupSpec{})
 	deliveries := make(chan *client.Delivery)
 	for _, who := range []string{"a", "b", "c"} {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, who)), 1)

@@ -22,7 +22,7 @@ func deadOf(t *testing.T, c *client.Client) (list []*client.DeadRecord) {
 	return list
 }
 
-// settleAll gives up the records with these offsets, and acknowledges the others.
+// settleAll rejects the records with these offsets, and acknowledges the others.
 func settleAll(t *testing.T, k *client.Consumer, n int, dead ...int64) {
 	t.Helper()
 	for range n {
@@ -40,10 +40,10 @@ func settleAll(t *testing.T, k *client.Consumer, n int, dead ...int64) {
 	}
 }
 
-// TestDeadLetter (A-08): a dead record is in the topic that the group has for it, with all that was known of it; it is
-// delivered again to this group alone, as often as it dies; and a purge deletes it from there.
+// TestDeadLetter (A-08): a dead record is in the group's dead-letter topic, with all its metadata; it is delivered
+// again to this group alone, as often as it dies; and a purge deletes it from there.
 func TestDeadLetter(t *testing.T) {
-	node, admin := groupWorld(t, 4, client.GroupSpec{DeadLetter: "orders.dead", MaxDeliver: 2})
+	node, admin := groupFixture(t, 4, client.GroupSpec{DeadLetter: "orders.dead", MaxDeliver: 2})
 	if _, _, err := admin.Groups().Create(t.Context(), "audit", client.GroupSpec{Topics: []string{"orders"}},
 		client.Earliest()); err != nil {
 		t.Fatal(err)
@@ -90,7 +90,7 @@ func TestDeadLetter(t *testing.T) {
 			t.Errorf("letter %d from %s: %+v", m.Offset, m.Publisher, o)
 		}
 	}
-	// Again, to this group alone, counted anew.
+	// Replayed to this group only, with attempts counted from 1.
 	for range 2 { // to repeat it changes nothing
 		if _, err := admin.Groups().Replay(t.Context(), "billing", list...); err != nil {
 			t.Fatal(err)
@@ -116,10 +116,10 @@ func TestDeadLetter(t *testing.T) {
 	}
 }
 
-// TestDeadLetterDenied (A-04, A-08): whoever may not read the topic that a dead letter comes from gets it in no way:
-// not as a subscriber to everything, not as a member of a group, and not by looking at what is dead.
+// TestDeadLetterDenied (A-04, A-08): a client that may not read a dead letter's original topic never gets it: not as a
+// subscriber to everything, not as a member of a group, and not by listing dead records.
 func TestDeadLetterDenied(t *testing.T) {
-	node, admin := groupWorld(t, 2, client.GroupSpec{DeadLetter: "dead"})
+	node, admin := groupFixture(t, 2, client.GroupSpec{DeadLetter: "dead"})
 	settleAll(t, openConsumer(t, admin, 1), 2, 0)
 	if _, _, err := admin.Groups().Create(t.Context(), "undertaker", client.GroupSpec{Topics: []string{"dead"}},
 		client.Earliest()); err != nil {
@@ -163,15 +163,15 @@ func TestDeadLetterDenied(t *testing.T) {
 	} else if err := d.AckSync(t.Context()); err != nil {
 		t.Error(err)
 	}
-	k.Close() // who may read both gets the other one
+	k.Close() // a client that may read both gets the other one
 	if d := next(t, open(admin)); d.Offset != 0 || d.Origin == nil || d.Origin.Topic != "orders" ||
 		d.Origin.Reason != "cannot read record 0" {
 		t.Errorf("%+v, from %+v", d, d.Origin)
 	}
 }
 
-// TestDeadLetterRights (A-08): a topic of dead letters is one that its group's maker may publish to, when it is made
-// and when a record dies. What cannot go there is parked, and can be replayed.
+// TestDeadLetterRights (A-08): the group's creator needs the right to publish to the dead-letter topic, when the group
+// is created and when a record dies. Otherwise the record is parked, and can be replayed.
 func TestDeadLetterRights(t *testing.T) {
 	const maker = `
   - identity: "spiffe://test.example/client/maker"
@@ -210,7 +210,7 @@ func TestDeadLetterRights(t *testing.T) {
 	}
 	k := openConsumer(t, c, 1)
 	settleAll(t, k, 1, 0)
-	grant("orders") // its maker may not publish there any more
+	grant("orders") // its creator may not publish there any more
 	settleAll(t, k, 1, 1)
 	grant("orders, dead")
 	if err := admin.Topics().Delete(t.Context(), "dead"); err != nil {

@@ -56,8 +56,8 @@ func (d *Delivery) Extend(ctx context.Context) error {
 	return d.wait(ctx, d.item(protocol.SettleExtend))
 }
 
-// KeepAlive extends the lease of the record again and again until stop is called. Use it while the program works on a
-// record for longer than the group's acknowledgement time. stop may be called more than once.
+// KeepAlive extends the lease of the record repeatedly until stop is called. Use it while the program works on a record
+// for longer than the group's acknowledgement time. stop may be called more than once.
 func (d *Delivery) KeepAlive() (stop func()) {
 	k := d.consumer
 	k.mu.Lock()

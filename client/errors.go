@@ -21,7 +21,7 @@ var (
 	ErrRevoked    = errors.New("revoked")                                // the identity, key or certificate
 	ErrInvalid    = errors.New("invalid request")                        // a name or value cannot be used
 	ErrNotFound   = errors.New("not found")                              // no such topic, partition or entry
-	ErrExists     = errors.New("already exists")                         // there, with other settings
+	ErrExists     = errors.New("already exists")                         // it exists with different settings
 	ErrConflict   = errors.New("changed by someone else meanwhile")      // a compare-and-set failed
 	ErrRecreated  = errors.New("topic was deleted or recreated")         // the topic has another incarnation
 	ErrTooLarge   = errors.New("too large")                              // a size limit
@@ -30,13 +30,13 @@ var (
 	ErrFull       = errors.New("broker's disk is full")                  // publishes are refused until space returns
 	ErrNoQuorum   = errors.New("no quorum")                              // the broker has no contact to a leader
 	ErrPolicy     = errors.New("policy document is not valid")           // it does not compile, or its tests fail
-	ErrLockout    = errors.New("change would lock out an administrator") // force to go on
+	ErrLockout    = errors.New("change would lock out an administrator") // use force to override
 	ErrCorrupt    = errors.New("stored data is damaged")                 // nothing was skipped
 
 	ErrNoResponders = errors.New("nobody answers requests there") // nobody got the request
 )
 
-// sentinels is what a *RejectedError with this code matches.
+// sentinel returns the error that a *RejectedError with this code matches.
 func sentinel(c protocol.Code) error {
 	switch c {
 	case protocol.CodeDenied:
@@ -88,10 +88,10 @@ type DeniedError struct {
 	Rule          string // the deciding rule; "" means no rule allows it
 	Line          uint64 // its line in the policy document, 0 if none
 	PolicyVersion uint64 // the version of the document that decided
-	Text          string // the broker's words
+	Text          string // the broker's message
 }
 
-// Error tells what was denied, to whom, by which rule.
+// Error says what was denied, to whom, by which rule.
 func (e *DeniedError) Error() string {
 	var b strings.Builder
 	b.WriteString(where(e.Op, e.Resource))
@@ -116,8 +116,8 @@ func (e *DeniedError) Error() string {
 // Is makes errors.Is(err, ErrDenied) true.
 func (e *DeniedError) Is(target error) bool { return target == ErrDenied }
 
-// RejectedError says that the broker (or the client, before it sent anything)
-// definitely did not do it: a rejected record will never appear.
+// RejectedError says that the broker (or the client, before it sent anything) definitely did not carry out the request:
+// a rejected record will never appear.
 type RejectedError struct {
 	Op       string
 	Resource string
@@ -126,7 +126,7 @@ type RejectedError struct {
 	Incident string // id to look up in the broker's log, "" if none
 }
 
-// Error tells what was rejected and why.
+// Error says what was rejected and why.
 func (e *RejectedError) Error() string {
 	s := fmt.Sprintf("%s: rejected (%s)", where(e.Op, e.Resource), e.Code)
 	if e.Text != "" {
@@ -161,16 +161,15 @@ func (e *OffsetError) Error() string {
 // Is makes errors.Is(err, ErrConflict) true.
 func (e *OffsetError) Is(target error) bool { return target == ErrConflict }
 
-// UnknownOutcomeError says that a write may have happened, once, or may not: its
-// answer did not come. Publishing the same record again could store it twice; to
-// find out, read the topic. Err says why the answer is missing.
+// UnknownOutcomeError says that a write got no answer, so it happened either once or not at all. Publishing the same
+// record again could store it twice; to find out, read the topic. Err says why the answer is missing.
 type UnknownOutcomeError struct {
 	Op       string
 	Resource string
 	Err      error
 }
 
-// Error tells which write it was and why its outcome is unknown.
+// Error says which write it was and why its outcome is unknown.
 func (e *UnknownOutcomeError) Error() string {
 	return fmt.Sprintf("%s: outcome unknown (it happened once or not at all; read back before repeating it): %v",
 		where(e.Op, e.Resource), e.Err)
@@ -187,7 +186,7 @@ type RefusedError struct {
 	Identity string // the identity that the broker saw, "" if it saw none
 }
 
-// Error tells which broker refused whom and why.
+// Error says which broker refused whom and why.
 func (e *RefusedError) Error() string {
 	as := ""
 	if e.Identity != "" {
@@ -202,14 +201,13 @@ func (e *RefusedError) Is(target error) bool {
 	return want != nil && target == want
 }
 
-// ConnectError says that a broker could not be reached, or hung up before it
-// welcomed the client.
+// ConnectError says that a broker could not be reached, or closed the connection before it accepted the client.
 type ConnectError struct {
 	Server string
 	Err    error
 }
 
-// Error tells which broker and why.
+// Error says which broker and why.
 func (e *ConnectError) Error() string {
 	return fmt.Sprintf("connect to %s: %v; check the address and that the broker is running", e.Server, e.Err)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Every code becomes a typed error whose text has the broker's words and the code,
-// and the codes that programs branch on match their sentinel.
+// Every code becomes a typed error whose text has the broker's message and the code, and the codes that programs branch
+// on match their sentinel.
 func TestErrorOfEveryCode(t *testing.T) {
 	sentinels := map[protocol.Code]error{
 		protocol.CodeDenied: client.ErrDenied, protocol.CodeNotFound: client.ErrNotFound,
@@ -85,7 +85,7 @@ func TestErrorTexts(t *testing.T) {
 // A damaged batch ends the subscription; nothing is skipped.
 func TestSubscribeCorrupt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 10)

@@ -33,8 +33,8 @@ type ConnectFailedEvent struct {
 	Retry time.Duration // when the next attempt is made
 }
 
-// ExpiringEvent warns that the certificate of this connection ends soon; the broker
-// closes the connection then, and the client reconnects with what its files hold.
+// ExpiringEvent warns that the certificate of this connection expires soon; the broker closes the connection then, and
+// the client reconnects with the certificate in its files.
 type ExpiringEvent struct{ NotAfter time.Time }
 
 // ClosingEvent says that the broker is about to close the connection, and why.

@@ -12,7 +12,7 @@ const eventsMax = 64
 // nor the connect loop ever waits for the program.
 type eventQueue struct {
 	handler func(Event)
-	wake    chan struct{} // holds 1: there is something
+	wake    chan struct{} // cap 1: events are waiting
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -34,7 +34,7 @@ func (q *eventQueue) put(e Event) {
 	}
 	q.waiting = append(q.waiting, e)
 	q.mu.Unlock()
-	poke(q.wake)
+	trySignal(q.wake)
 }
 
 func (q *eventQueue) take() []Event {
@@ -45,7 +45,7 @@ func (q *eventQueue) take() []Event {
 	return es
 }
 
-// loop runs until ctx ends and hands over what is left then.
+// loop runs until ctx ends, and then delivers the remaining events.
 func (q *eventQueue) loop(ctx context.Context) {
 	for {
 		for _, e := range q.take() {
@@ -62,8 +62,8 @@ func (q *eventQueue) loop(ctx context.Context) {
 	}
 }
 
-// poke fills a channel that holds one element, unless it is full.
-func poke(c chan struct{}) {
+// trySignal signals a channel of capacity 1 without blocking.
+func trySignal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

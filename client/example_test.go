@@ -32,7 +32,7 @@ func (tb *exampleTB) stop() {
 // exampleBroker stands for your broker and its certificates.
 func exampleBroker() (options client.Options, stop func()) {
 	tb := &exampleTB{}
-	w := newWorld(tb)
+	w := newFixture(tb)
 	w.broker.create("orders", 1)
 	return w.options, tb.stop
 }
@@ -71,8 +71,8 @@ func Example() {
 	// 3 apples from spiffe://test/client/orders
 }
 
-// Records that are published without waiting travel together. Keep the futures, or
-// call Flush, to learn what became of them.
+// Records that are published without waiting are sent together. Keep the futures, or call Flush, to learn their
+// outcomes.
 func ExampleClient_PublishAsync() {
 	options, stop := exampleBroker()
 	defer stop()

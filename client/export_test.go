@@ -45,7 +45,7 @@ func (f *Feed) Next() *Message {
 	return m
 }
 
-// Subscription is what the feed feeds.
+// Subscription returns the feed's subscription.
 func (f *Feed) Subscription() *Subscription { return f.sub }
 
 // ServerOrder tries a list of servers with a leader hint and says the order.

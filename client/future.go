@@ -7,8 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Future is the answer to one PublishAsync that is still to come. Futures of one
-// partition are completed in the order of its records.
+// Future is the pending result of one PublishAsync. Futures of one partition are completed in the order of its records.
 type Future struct {
 	batch *pubBatch
 	part  uint32 // of the batch
@@ -18,10 +17,9 @@ type Future struct {
 // Done is closed when the outcome is known; Wait then returns at once.
 func (f *Future) Done() <-chan struct{} { return f.batch.done }
 
-// Wait returns where the record is, or why it is not there: *DeniedError,
-// *RejectedError, *UnknownOutcomeError, or an error that matches ErrClosed or
-// ErrTimeout. When ctx ends first the error is an *UnknownOutcomeError, because the
-// record is still on its way; Wait may be called again.
+// Wait returns where the record is, or why it is not there: *DeniedError, *RejectedError, *UnknownOutcomeError, or an
+// error that matches ErrClosed or ErrTimeout. When ctx ends first the error is an *UnknownOutcomeError, because the
+// record is still in flight; Wait may be called again.
 func (f *Future) Wait(ctx context.Context) (Ack, error) {
 	b := f.batch
 	select {
@@ -37,14 +35,14 @@ func (f *Future) Wait(ctx context.Context) (Ack, error) {
 	}
 }
 
-// failed is a future that has its outcome from the start.
+// failed returns a future that has already failed.
 func failed(topicName string, err error) *Future {
 	b := &pubBatch{parts: []protocol.AtomicPart{{Topic: topicName}}, done: make(chan struct{}), err: err}
 	close(b.done)
 	return &Future{batch: b}
 }
 
-// outcome returns what became of the record. The batch must be done.
+// outcome returns the record's result. The batch must be done.
 func (f *Future) outcome() (Ack, error) {
 	b := f.batch
 	if b.err != nil {

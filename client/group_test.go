@@ -19,8 +19,8 @@ bindings:
     allow: [{verbs: [publish, consume, manage], topics: [">"], groups: [">"]}]
 `
 
-// groupWorld is a node with a topic of n records and a group.
-func groupWorld(t *testing.T, n int, spec client.GroupSpec) (*brokertest.Node, *client.Client) {
+// groupFixture is a node with a topic of n records and a group.
+func groupFixture(t *testing.T, n int, spec client.GroupSpec) (*brokertest.Node, *client.Client) {
 	t.Helper()
 	node := brokertest.Start(t, brokertest.Options{Policy: groupPolicy})
 	c := dialNode(t, nodeOptions(node, "admin"))
@@ -57,7 +57,7 @@ func next(t *testing.T, k *client.Consumer) *client.Delivery {
 // TestGroupShares: members share the records of a group; each is delivered to one of them, and none is skipped.
 func TestGroupShares(t *testing.T) {
 	const records = 300
-	node, c := groupWorld(t, records, client.GroupSpec{})
+	node, c := groupFixture(t, records, client.GroupSpec{})
 	seen := make(chan int64, records+1)
 	for m := range 3 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 50)
@@ -94,7 +94,7 @@ func TestGroupShares(t *testing.T) {
 // TestGroupWide: a member gets all that its window has room for, also if it is more than a node reads at once.
 func TestGroupWide(t *testing.T) {
 	const records, size = 700, 1000
-	_, c := groupWorld(t, 0, client.GroupSpec{AckWait: time.Hour})
+	_, c := groupFixture(t, 0, client.GroupSpec{AckWait: time.Hour})
 	for range records {
 		c.PublishAsync(t.Context(), "orders", client.Record{Body: make([]byte, size)})
 	}
@@ -114,7 +114,7 @@ func TestGroupWide(t *testing.T) {
 // TestGroupNack: a record that a member returns is delivered again, with its number; one that was delivered too often
 // or rejected is parked.
 func TestGroupNack(t *testing.T) {
-	_, c := groupWorld(t, 3, client.GroupSpec{MaxDeliver: 3})
+	_, c := groupFixture(t, 3, client.GroupSpec{MaxDeliver: 3})
 	k := openConsumer(t, c, 1)
 	for attempt := uint64(1); attempt <= 3; attempt++ {
 		if d := next(t, k); d.Offset != 0 || d.Attempt != attempt {
@@ -147,7 +147,7 @@ func TestGroupNack(t *testing.T) {
 
 // TestGroupMemberLeaves: what a member held goes to another one at once when its connection ends.
 func TestGroupMemberLeaves(t *testing.T) {
-	node, c := groupWorld(t, 2, client.GroupSpec{AckWait: time.Hour})
+	node, c := groupFixture(t, 2, client.GroupSpec{AckWait: time.Hour})
 	first := dialNode(t, nodeOptions(node, "first"))
 	a := openConsumer(t, first, 1)
 	held := next(t, a)
@@ -167,7 +167,7 @@ func TestGroupMemberLeaves(t *testing.T) {
 // TestGroupDenied (A-04, A-05): a denied topic is not delivered to a member, and what it may not consume any more ends
 // at once.
 func TestGroupDenied(t *testing.T) {
-	node, c := groupWorld(t, 1, client.GroupSpec{})
+	node, c := groupFixture(t, 1, client.GroupSpec{})
 	if _, err := c.Topics().Create(t.Context(), "secret", client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
@@ -203,10 +203,10 @@ func TestGroupDenied(t *testing.T) {
 	}
 }
 
-// TestGroupFailover (G-01): the leader dies while members hold records. Another node leads; what was acknowledged stays
-// so, what a member holds it may still settle, and nothing is skipped.
+// TestGroupFailover (G-01): the leader dies while members hold records. Another node leads; acks stay valid, members
+// can still settle the records they hold, and nothing is skipped.
 func TestGroupFailover(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records = 60
 		c := s.dial(s.follower())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {

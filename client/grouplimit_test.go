@@ -11,7 +11,7 @@ import (
 // and must stay within what the state machine takes.
 func TestGroupBackoffLimit(t *testing.T) {
 	const records = 40 // half of the random tenths are above the limit
-	_, c := groupWorld(t, records, client.GroupSpec{Backoff: []time.Duration{365 * 24 * time.Hour}})
+	_, c := groupFixture(t, records, client.GroupSpec{Backoff: []time.Duration{365 * 24 * time.Hour}})
 	k := openConsumer(t, c, records)
 	for range records {
 		next(t, k).Nack()

@@ -10,7 +10,7 @@ import (
 // TestGroupMembers: every node says who holds records of a group, wherever members are connected, and how far it is
 // behind; a node that cannot ask the leader says that it does not know.
 func TestGroupMembers(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)

@@ -10,9 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// ledger checks that the records of a key are worked on one at a time and in order. Bodies are numbers from 0, for each
-// key.
-type ledger struct {
+// orderChecker checks that the records of a key are worked on one at a time and in order. Bodies are numbers from 0,
+// for each key.
+type orderChecker struct {
 	t    *testing.T
 	left sync.WaitGroup // records that are not done
 
@@ -21,7 +21,7 @@ type ledger struct {
 	done map[string]int
 }
 
-func (l *ledger) begin(d *client.Delivery) {
+func (l *orderChecker) begin(d *client.Delivery) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.busy[string(d.Key)] {
@@ -33,7 +33,7 @@ func (l *ledger) begin(d *client.Delivery) {
 	l.busy[string(d.Key)] = true
 }
 
-func (l *ledger) end(d *client.Delivery, done bool) {
+func (l *orderChecker) end(d *client.Delivery, done bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.busy[string(d.Key)] = false; done {
@@ -42,7 +42,7 @@ func (l *ledger) end(d *client.Delivery, done bool) {
 }
 
 // work takes records until the member ends. Every third one fails at first.
-func (l *ledger) work(k *client.Consumer) {
+func (l *orderChecker) work(k *client.Consumer) {
 	for d, err := range k.Deliveries(l.t.Context()) {
 		if err != nil {
 			l.t.Error(err)
@@ -88,15 +88,15 @@ func publishKeys(t *testing.T, c *client.Client, records, keys int) {
 // when members come and go.
 func TestGroupKeyOrder(t *testing.T) {
 	const records, keys = 400, 7
-	node, c := groupWorld(t, 0, client.GroupSpec{Order: client.OrderKey})
+	node, c := groupFixture(t, 0, client.GroupSpec{Order: client.OrderKey})
 	publishKeys(t, c, records, keys)
-	l := &ledger{t: t, busy: map[string]bool{}, done: map[string]int{}}
+	l := &orderChecker{t: t, busy: map[string]bool{}, done: map[string]int{}}
 	l.left.Add(records)
 	var members sync.WaitGroup
 	defer members.Wait()
 	for m := range 4 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 20)
-		if m == 0 { // it goes with what it holds
+		if m == 0 { // it leaves while it holds records
 			d := next(t, k)
 			l.begin(d)
 			l.end(d, false)
@@ -116,9 +116,9 @@ func TestGroupKeyOrder(t *testing.T) {
 // TestGroupTotalOrder: with one record in flight, members take turns, and what failed comes again before anything else.
 func TestGroupTotalOrder(t *testing.T) {
 	const records = 60
-	node, c := groupWorld(t, 0, client.GroupSpec{MaxInFlight: 1})
+	node, c := groupFixture(t, 0, client.GroupSpec{MaxInFlight: 1})
 	publishKeys(t, c, records, 1)
-	l := &ledger{t: t, busy: map[string]bool{}, done: map[string]int{}}
+	l := &orderChecker{t: t, busy: map[string]bool{}, done: map[string]int{}}
 	l.left.Add(records)
 	var members sync.WaitGroup
 	defer members.Wait()
@@ -133,7 +133,7 @@ func TestGroupTotalOrder(t *testing.T) {
 // TestGroupFilter: only records with the headers are delivered, and the others are settled all the same, also by the
 // next leader.
 func TestGroupFilter(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records = 3_000
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
@@ -154,7 +154,7 @@ func TestGroupFilter(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(time.Second) // what is behind the last one is settled in the background
+			time.Sleep(time.Second) // records after the last one are settled in the background
 			if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Positions[0].Pending != 0 ||
 				info.Positions[0].Retries != 0 {
 				t.Errorf("%+v, %v", info, err)
@@ -167,7 +167,7 @@ func TestGroupFilter(t *testing.T) {
 }
 
 // killLeader ends the node that leads.
-func (s *crowd) killLeader() {
+func (s *testCluster) killLeader() {
 	for _, id := range s.IDs {
 		if n := s.Nodes[id]; n == s.Leader() {
 			s.Kill(id)

@@ -46,7 +46,7 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 // meantime: plan again.
 func (g *Groups) Reset(ctx context.Context, plan *ResetPlan) ([]ResetMove, error) {
 	m := plan.request
-	if m.Start == protocol.StartAgo { // the same place as when it was planned
+	if m.Start == protocol.StartAgo { // the same position as when it was planned
 		m.Value += time.Since(plan.planned).Milliseconds()
 	}
 	answer, err := call[*protocol.GroupPlan](ctx, g.c, "reset group", plan.Group, once, &m)

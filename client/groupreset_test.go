@@ -12,7 +12,7 @@ import (
 // TestGroupReset: a plan says what a reset would do and changes nothing; the reset does it once, and the group goes on
 // from there.
 func TestGroupReset(t *testing.T) {
-	_, c := groupWorld(t, 5, client.GroupSpec{})
+	_, c := groupFixture(t, 5, client.GroupSpec{})
 	k := openConsumer(t, c, 1)
 	settleAll(t, k, 4)
 	k.Close()
@@ -48,9 +48,9 @@ func TestGroupReset(t *testing.T) {
 	}
 }
 
-// TestGroupResetMembers: members go on by themselves. What they were given before a reset does not count any more.
+// TestGroupResetMembers: members continue automatically. Deliveries from before a reset no longer count.
 func TestGroupResetMembers(t *testing.T) {
-	_, c := groupWorld(t, 5, client.GroupSpec{})
+	_, c := groupFixture(t, 5, client.GroupSpec{})
 	k := openConsumer(t, c, 2)
 	settleAll(t, k, 3)
 	held := next(t, k)
@@ -80,7 +80,7 @@ func TestGroupResetMembers(t *testing.T) {
 
 // TestGroupAlter: members go on under the new settings.
 func TestGroupAlter(t *testing.T) {
-	_, c := groupWorld(t, 3, client.GroupSpec{})
+	_, c := groupFixture(t, 3, client.GroupSpec{})
 	k := openConsumer(t, c, 1)
 	next(t, k).Nack()
 	most, dead, backoff := uint64(2), "orders.dead", []time.Duration{time.Millisecond}

@@ -54,7 +54,7 @@ type Groups struct {
 // Groups returns the part of the client that manages consumer groups.
 func (c *Client) Groups() *Groups { return &Groups{c: c} }
 
-// Local returns the same, but Get, List, DeadRecords and PeekDeadRecords show the state of the connected node; see
+// Local returns a Groups whose Get, List, DeadRecords and PeekDeadRecords show the state of the connected node; see
 // Topics.Local.
 func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
 
@@ -92,7 +92,7 @@ func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) 
 	return GroupInfo{answer.Info, l.Known, l.InFlight, l.Count, l.Members}, answer.Created, nil
 }
 
-// Alter takes the settings that which selects, such as AlterAckWait|AlterBackoff, from spec. They apply to the members
+// Alter copies from spec the settings selected by which, such as AlterAckWait|AlterBackoff. They apply to the members
 // at once. It returns the group with its new settings.
 func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, which uint8) (GroupInfo, error) {
 	if err := checkDurations("alter group", name, &spec); err != nil {

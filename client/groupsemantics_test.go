@@ -10,10 +10,10 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// TestGroupEnsured: to ask for a group that is there is no error, one with other settings is, and one that is not there
-// is not found.
+// TestGroupEnsured: creating a group again succeeds with the same settings and fails with different ones. A missing
+// group is not found.
 func TestGroupEnsured(t *testing.T) {
-	_, c := groupWorld(t, 0, client.GroupSpec{MaxDeliver: 3})
+	_, c := groupFixture(t, 0, client.GroupSpec{MaxDeliver: 3})
 	spec := client.GroupSpec{Topics: []string{"orders"}, MaxDeliver: 3}
 	if info, created, err := c.Groups().Create(t.Context(), "billing", spec, client.Latest()); err != nil || created ||
 		info.Name != "billing" {
@@ -31,7 +31,7 @@ func TestGroupEnsured(t *testing.T) {
 // TestGroupNackedByMany: three members give one record back a hundred times, and it is delivered again at once each
 // time.
 func TestGroupNackedByMany(t *testing.T) {
-	node, c := groupWorld(t, 1, client.GroupSpec{})
+	node, c := groupFixture(t, 1, client.GroupSpec{})
 	deliveries := make(chan *client.Delivery)
 	for m := range 3 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 1)
@@ -65,7 +65,7 @@ func TestGroupNackedByMany(t *testing.T) {
 // TestGroupOneByOne: 20 publishers send 500 records each, and one member takes them one at a time.
 func TestGroupOneByOne(t *testing.T) {
 	const publishers, records = 20, 500
-	node, c := groupWorld(t, 0, client.GroupSpec{})
+	node, c := groupFixture(t, 0, client.GroupSpec{})
 	k := openConsumer(t, c, client.DefaultConsumeWindow)
 	var work sync.WaitGroup
 	for p := range publishers {
@@ -97,12 +97,12 @@ func TestGroupOneByOne(t *testing.T) {
 // sent.
 func TestGroupCrowd(t *testing.T) {
 	lane.Slow(t)
-	const crowd, records = 50, 20
-	node, _ := groupWorld(t, 0, client.GroupSpec{})
+	const clientCount, records = 50, 20
+	node, _ := groupFixture(t, 0, client.GroupSpec{})
 	sent := []client.Header{{Name: "a\x00b\nc", Value: "\x00\n"}, {Name: "", Value: ""}}
 	var left sync.WaitGroup
-	left.Add(crowd * records)
-	for i := range crowd {
+	left.Add(clientCount * records)
+	for i := range clientCount {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", i))), 4)
 		go func() {
 			for d, err := range k.Deliveries(t.Context()) {
@@ -118,7 +118,7 @@ func TestGroupCrowd(t *testing.T) {
 			}
 		}()
 	}
-	for i := range crowd {
+	for i := range clientCount {
 		pub := dialNode(t, nodeOptions(node, fmt.Sprintf("publisher%d", i)))
 		for range records {
 			pub.PublishAsync(t.Context(), "orders", client.Record{Headers: sent})

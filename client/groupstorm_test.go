@@ -17,29 +17,29 @@ import (
 
 // storm is members of a group that come and go on changing nodes, and what they saw.
 type storm struct {
-	*crowd
+	*testCluster
 	seen    *history.GroupRecorder
 	ackWait time.Duration
 	done    context.Context // every record is settled
 }
 
 // TestG01Storm: members join, leave, crash and come back too late, on changing nodes, while records are published and
-// other nodes lead or are killed. Every record is acknowledged in the end, none is passed over, and what is said of a
-// delivery that was followed by another never counts.
+// other nodes lead or are killed. Every record is acknowledged in the end, none is skipped, and settling a superseded
+// delivery never counts.
 func TestG01Storm(t *testing.T) {
 	lane.Slow(t)
 	for seed := range uint64(lane.Pick(1, 2, 50)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inCrowd(t, func(t *testing.T, s *crowd) { runStorm(s, rand.New(rand.NewPCG(seed, 0))) })
+			withCluster(t, func(t *testing.T, s *testCluster) { runStorm(s, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }
 
-func runStorm(c *crowd, random *rand.Rand) {
+func runStorm(c *testCluster, random *rand.Rand) {
 	const records, members = 400, 5
 	done, finish := context.WithCancel(c.t.Context())
-	s := &storm{crowd: c, seen: history.NewGroupRecorder(), ackWait: 5 * time.Second, done: done}
-	admin := s.groupInCrowd(1, client.GroupSpec{AckWait: s.ackWait})
+	s := &storm{testCluster: c, seen: history.NewGroupRecorder(), ackWait: 5 * time.Second, done: done}
+	admin := s.createClusterGroup(1, client.GroupSpec{AckWait: s.ackWait})
 	var work sync.WaitGroup
 	for m := range members {
 		r := rand.New(rand.NewPCG(random.Uint64(), 0))
@@ -62,7 +62,7 @@ func runStorm(c *crowd, random *rand.Rand) {
 	})
 	for range 3 {
 		time.Sleep(time.Duration(2+random.IntN(4)) * time.Second)
-		s.strike(random)
+		s.disruptCluster(random)
 	}
 	if err := <-published; err != nil {
 		c.t.Errorf("publish: %v", err)
@@ -83,11 +83,11 @@ func runStorm(c *crowd, random *rand.Rand) {
 	}
 }
 
-// strike makes another node lead, or kills one and starts it again.
-func (s *storm) strike(random *rand.Rand) {
+// disruptCluster makes another node lead, or kills one and starts it again.
+func (s *storm) disruptCluster(random *rand.Rand) {
 	id := s.IDs[random.IntN(len(s.IDs))]
 	if random.IntN(2) == 0 {
-		s.Leader().Group.TransferLeadership(s.t.Context())
+		s.Leader().Replica.TransferLeadership(s.t.Context())
 		return
 	}
 	s.Kill(id)
@@ -96,7 +96,7 @@ func (s *storm) strike(random *rand.Rand) {
 	s.Start(id)
 }
 
-// live is one membership: a client on some node takes some records, treats each in its way, and goes.
+// live runs one membership: a client on some node takes some records, handles each in some way, and leaves.
 func (s *storm) live(name string, random *rand.Rand) {
 	cert := s.PKI.Client("orders")
 	o := client.Options{ServerName: "localhost", Dialer: s.Clients.DialContext, CertPEM: cert.CertPEM,
@@ -132,14 +132,14 @@ func (s *storm) live(name string, random *rand.Rand) {
 			continue
 		case 1: // it forgets it
 			continue
-		case 2: // it stands still for longer than it may
+		case 2: // it stalls beyond its lease
 			time.Sleep(s.ackWait + time.Duration(random.IntN(2000))*time.Millisecond)
 		}
 		s.say(name, history.Acked, d, func() error { return d.AckSync(s.t.Context()) })
 	}
 }
 
-// say notes what a member says of a delivery, and what it was told.
+// say records a member's settlement of a delivery, and the answer.
 func (s *storm) say(name string, kind history.GroupKind, d *client.Delivery, f func() error) {
 	end := s.seen.Begin(name, kind)
 	switch err := f(); {

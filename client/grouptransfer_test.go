@@ -9,14 +9,14 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// TestR03Group hands leadership over again and again while members on every node work on what is published. Nobody
-// fails and no time is up, so every record is delivered once, and every acknowledgement counts, also those that are on
-// their way when the leases move.
+// TestR03Group transfers leadership repeatedly while members on every node work on what is published. Nobody fails and
+// no lease expires, so every record is delivered once, and every acknowledgement counts, even those in flight when the
+// coordinator moves.
 func TestR03Group(t *testing.T) {
 	lane.Slow(t)
 	transfers := lane.Pick(2, 4, 100)
-	inCrowd(t, func(t *testing.T, s *crowd) {
-		admin := s.groupInCrowd(0, client.GroupSpec{AckWait: time.Minute})
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		admin := s.createClusterGroup(0, client.GroupSpec{AckWait: time.Minute})
 		var mu sync.Mutex
 		seen := map[int64]int{} // guarded by mu
 		var work sync.WaitGroup
@@ -50,7 +50,7 @@ func TestR03Group(t *testing.T) {
 			}
 			if time.Now().After(handOver) {
 				handOver = time.Now().Add(3 * time.Second)
-				s.Leader().Group.TransferLeadership(t.Context())
+				s.Leader().Replica.TransferLeadership(t.Context())
 			}
 			time.Sleep(20 * time.Millisecond)
 		}

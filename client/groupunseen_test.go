@@ -7,10 +7,10 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// TestGroupUnseen: a member that closes gives back what its program never got, and that was no delivery; what the
-// program had does count.
+// TestGroupUnseen: when a member closes, records that its program never got do not count as delivered. Those that it
+// got do.
 func TestGroupUnseen(t *testing.T) {
-	_, c := groupWorld(t, 20, client.GroupSpec{MaxDeliver: 2})
+	_, c := groupFixture(t, 20, client.GroupSpec{MaxDeliver: 2})
 	for round := range int64(5) {
 		k := openConsumer(t, c, 10)
 		if d := next(t, k); d.Offset != round || d.Attempt != 1 {
@@ -44,10 +44,10 @@ func TestGroupUnseen(t *testing.T) {
 	}
 }
 
-// TestGroupSlowProgram: what waits in the client while the program works on another record stays with the member,
-// however many there are; who is stuck loses them.
+// TestGroupSlowProgram: records buffered in the client stay with the member while the program works on another, however
+// many there are. A stuck member loses them.
 func TestGroupSlowProgram(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)

@@ -13,12 +13,12 @@ import (
 // second connection is lost, the producer returns to the first one at once. Unanswered batches are sent again
 // unchanged, so a move neither loses nor duplicates records, and keeps their order.
 
-// Times of moving to the leader.
+// Timing of the move to the leader.
 const (
-	// to twice that, before a move: clients do not come all at once, and an election may not be the last
+	// A move waits one to two times this long, to spread out clients and in case another election follows.
 	moveDelay    = 200 * time.Millisecond
-	moveDelayMax = time.Minute // at most before the next attempt at a leader that cannot be used
-	drainTimeout = time.Second // what has no answer after that is sent again elsewhere
+	moveDelayMax = time.Minute // longest pause before retrying an unusable leader
+	drainTimeout = time.Second // batches still unanswered then are sent again elsewhere
 )
 
 var errMoved = errors.New("publishing has moved to another connection")
@@ -160,7 +160,7 @@ func (c *Client) leaderLost(s *session, err error) {
 	if !errors.Is(err, errMoved) && !errors.Is(err, ErrClosed) {
 		c.log.Info("the connection to the leader was lost; publishing is back", "server", s.server, "error", err)
 	}
-	poke(c.hinted)
+	trySignal(c.hinted)
 }
 
 // chooseSession gives the producer its session: the one to the leader, else the client's own.
@@ -179,5 +179,5 @@ func (c *Client) chooseSession() {
 // hint remembers who the leader is.
 func (c *Client) hint(leader string) {
 	c.servers.setLeader(leader)
-	poke(c.hinted)
+	trySignal(c.hinted)
 }

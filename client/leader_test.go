@@ -17,8 +17,8 @@ import (
 
 // These tests run against three whole nodes, in a bubble.
 
-// crowd is three nodes, and the connections that a client has dialed to them.
-type crowd struct {
+// testCluster is three nodes, and the connections that a client has dialed to them.
+type testCluster struct {
 	*brokertest.Cluster
 	t      *testing.T
 	events chan client.Event // of the client
@@ -32,12 +32,12 @@ type crowd struct {
 	conns map[string][]net.Conn // Guarded by mu.
 }
 
-func inCrowd(t *testing.T, test func(t *testing.T, s *crowd)) { inCrowdAt(t, nil, test) }
+func withCluster(t *testing.T, test func(t *testing.T, s *testCluster)) { withClusterAt(t, nil, test) }
 
-// inCrowdAt is inCrowd with a clock that all nodes have.
-func inCrowdAt(t *testing.T, wall func() time.Time, test func(t *testing.T, s *crowd)) {
+// withClusterAt is withCluster with a clock that all nodes have.
+func withClusterAt(t *testing.T, wall func() time.Time, test func(t *testing.T, s *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &crowd{Cluster: brokertest.StartClusterAt(t, wall, "n1", "n2", "n3"), t: t,
+		s := &testCluster{Cluster: brokertest.StartClusterAt(t, wall, "n1", "n2", "n3"), t: t,
 			events: make(chan client.Event, 10_000),
 			down:   map[string]bool{}, held: map[string]bool{}, dials: map[string]int{}, conns: map[string][]net.Conn{}}
 		s.pass = sync.NewCond(&s.mu)
@@ -47,7 +47,7 @@ func inCrowdAt(t *testing.T, wall func() time.Time, test func(t *testing.T, s *c
 }
 
 // follower is a node that does not lead.
-func (s *crowd) follower() *brokertest.Node {
+func (s *testCluster) follower() *brokertest.Node {
 	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
 		if s.Nodes[id] != s.Leader() {
 			return s.Nodes[id]
@@ -56,10 +56,10 @@ func (s *crowd) follower() *brokertest.Node {
 	return nil
 }
 
-// heldConn is a connection that can be held.
+// heldConn is a connection whose reads can be blocked.
 type heldConn struct {
 	net.Conn
-	s       *crowd
+	s       *testCluster
 	address string
 }
 
@@ -73,8 +73,8 @@ func (c *heldConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// hold lets nothing come from an address, or all of it.
-func (s *crowd) hold(address string, held bool) {
+// hold blocks or unblocks data from an address.
+func (s *testCluster) hold(address string, held bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held[address] = held
@@ -82,7 +82,7 @@ func (s *crowd) hold(address string, held bool) {
 }
 
 // cut ends the connections to an address.
-func (s *crowd) cut(address string) {
+func (s *testCluster) cut(address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.conns[address] {
@@ -91,13 +91,13 @@ func (s *crowd) cut(address string) {
 	s.conns[address] = nil
 }
 
-func (s *crowd) dialed(address string) int {
+func (s *testCluster) dialed(address string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.dials[address]
 }
 
-func (s *crowd) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
+func (s *testCluster) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	s.mu.Lock()
 	s.dials[address]++
 	down := s.down[address]
@@ -116,7 +116,7 @@ func (s *crowd) dialContext(ctx context.Context, network, address string) (net.C
 }
 
 // dial connects a client that begins with one node.
-func (s *crowd) dial(first *brokertest.Node, change ...func(*client.Options)) *client.Client {
+func (s *testCluster) dial(first *brokertest.Node, change ...func(*client.Options)) *client.Client {
 	s.t.Helper()
 	cert := first.PKI.Client("orders")
 	o := client.Options{Servers: []string{first.Addr}, ServerName: "localhost", Dialer: s.dialContext,
@@ -134,7 +134,7 @@ func (s *crowd) dial(first *brokertest.Node, change ...func(*client.Options)) *c
 }
 
 // moved waits until publishing has moved to a node.
-func (s *crowd) moved(to string) {
+func (s *testCluster) moved(to string) {
 	s.t.Helper()
 	for {
 		select {
@@ -146,14 +146,14 @@ func (s *crowd) moved(to string) {
 				}
 				return
 			}
-		case <-time.After(2 * time.Minute): // the longest wait between two attempts is one
+		case <-time.After(2 * time.Minute): // attempts are at most a minute apart
 			s.t.Fatal("publishing did not move to the leader within two minutes")
 		}
 	}
 }
 
-// moves counts what events have come of moves so far.
-func (s *crowd) moves() (n int) {
+// moves counts the move events so far.
+func (s *testCluster) moves() (n int) {
 	for len(s.events) > 0 {
 		e := <-s.events
 		s.heard = append(s.heard, e)
@@ -164,10 +164,10 @@ func (s *crowd) moves() (n int) {
 	return n
 }
 
-// stayed wants the client's own connection to be the first one still.
-func (s *crowd) stayed(c *client.Client) {
+// stayed checks that the client still uses its first connection.
+func (s *testCluster) stayed(c *client.Client) {
 	s.t.Helper()
-	if _, err := c.WhoAmI(s.t.Context()); err != nil { // its answer comes behind all others
+	if _, err := c.WhoAmI(s.t.Context()); err != nil { // its answer comes after all others
 		s.t.Error(err)
 	}
 	s.moves()
@@ -178,8 +178,8 @@ func (s *crowd) stayed(c *client.Client) {
 	}
 }
 
-// publish publishes records [from, to), one every 10 ms, and wants each acknowledged at its own offset.
-func (s *crowd) publish(c *client.Client, from, to int) {
+// publish publishes records [from, to), one every 10 ms, and checks that each is acknowledged at its own offset.
+func (s *testCluster) publish(c *client.Client, from, to int) {
 	s.t.Helper()
 	var futures []*client.Future
 	for i := from; i < to; i++ {
@@ -193,8 +193,8 @@ func (s *crowd) publish(c *client.Client, from, to int) {
 	}
 }
 
-// holds wants exactly records 0 to n-1, in order.
-func (s *crowd) holds(c *client.Client, n int) {
+// holds checks that exactly records 0 to n-1 are stored, in order.
+func (s *testCluster) holds(c *client.Client, n int) {
 	s.t.Helper()
 	sub := subscribe(s.t, c, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	i := 0
@@ -209,16 +209,15 @@ func (s *crowd) holds(c *client.Client, n int) {
 	}
 }
 
-// TestMoveToLeader: a client that publishes through a follower moves publishing to the leader, and after it when
-// another node leads, its own among them; each time once. The connection for the rest stays. Nothing is lost, doubled
-// or out of order.
+// TestMoveToLeader: a client that publishes through a follower moves publishing to the leader, and follows each leader
+// change once, even to its own node. Its first connection stays. Nothing is lost, duplicated or out of order.
 func TestMoveToLeader(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		c := s.dial(home)
 		s.publish(c, 0, 1)
 		s.moved(s.Leader().Addr)
-		const records, turns = 700, 5 // publishing goes on behind the last turn
+		const records, turns = 700, 5 // publishing continues after the last turn
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -227,7 +226,7 @@ func TestMoveToLeader(t *testing.T) {
 		elsewhere := 0
 		for range turns {
 			time.Sleep(time.Second)
-			s.Leader().Group.TransferLeadership(t.Context())
+			s.Leader().Replica.TransferLeadership(t.Context())
 			if s.Leader() != home {
 				elsewhere++
 			}
@@ -244,7 +243,7 @@ func TestMoveToLeader(t *testing.T) {
 // TestMoveUnreachable: a client stays on the follower when it cannot reach the leader, tries again at longer and longer
 // intervals, and moves once it can. One that does not publish, and one that is told to stay, do not try.
 func TestMoveUnreachable(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		leader := s.Leader().Addr
 		s.down[leader] = true
 		c := s.dial(s.follower())
@@ -272,9 +271,9 @@ func TestMoveUnreachable(t *testing.T) {
 }
 
 // TestMoveCut: connections to the leader end again and again. Publishing goes on through the client's own node; it
-// comes back to the leader at a bounded rate, and nothing is lost, doubled or out of order.
+// comes back to the leader at a bounded rate, and nothing is lost, duplicated or out of order.
 func TestMoveCut(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		leader := s.Leader().Addr
 		c := s.dial(s.follower())
 		s.publish(c, 0, 1)
@@ -297,10 +296,10 @@ func TestMoveCut(t *testing.T) {
 	})
 }
 
-// TestMoveUnanswered: what has no answer when publishing moves is sent again to the leader, which has it already. The
-// answers that come late over the old connection are no harm.
+// TestMoveUnanswered: a batch that is unanswered when publishing moves is sent again to the leader, which has it
+// already. The answers that come late over the old connection are harmless.
 func TestMoveUnanswered(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		c := s.dial(home)
 		s.publish(c, 0, 1)

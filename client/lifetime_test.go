@@ -63,7 +63,7 @@ func lifetimes(t *testing.T, keyOrder bool) {
 	}
 }
 
-// nextSoon is next for a bubble, in which waiting for ever would take for ever.
+// nextSoon is next with a timeout, so that a test in a bubble cannot hang.
 func nextSoon(t *testing.T, k *client.Consumer) *client.Delivery {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)

@@ -13,13 +13,14 @@ import (
 // to PING does not.
 
 const (
-	answerProbeAfter  = time.Second     // of a connection with an unanswered request: then it is probed
-	deliverProbeAfter = 5 * time.Second // of one with a subscription, a group member or a responder
-	// ticks for the answer; ticks, because a client that was stopped itself has heard nothing either
+	answerProbeAfter  = time.Second     // silence before a probe, with an unanswered request
+	deliverProbeAfter = 5 * time.Second // the same with a subscription, a group member or a responder
+	// How long to wait for the answer. It counts ticks so that time while the client itself was suspended does not
+	// count.
 	pongTicks = 4
 )
 
-// activityReader reads from a connection, and notes that something came: also a part of a large frame.
+// activityReader reads from a connection, and notes when any bytes arrive, even part of a large frame.
 type activityReader struct {
 	io.Reader
 	heard atomic.Bool // since the last tick
@@ -33,11 +34,11 @@ func (h *activityReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// liveness is for how long a session has heard nothing.
+// liveness tracks how long a session has received nothing.
 type liveness struct {
-	heard  time.Time // when it last had
+	heard  time.Time // when it last received something
 	pinged int       // ticks since an unanswered PING, from 1; 0 = there is none
-	taken  uint64    // bytes that the other machine had taken then
+	taken  uint64    // bytes that the peer had received by then
 }
 
 // checkLiveness probes a silent connection and closes a dead one, so a blocked Write needs no deadline. A slow broker
@@ -56,11 +57,11 @@ func (s *session) checkLiveness(now time.Time, keepAlive time.Duration) {
 	case now.Sub(q.heard) >= min(keepAlive, s.probeAfter()):
 		s.isSending()
 		q.pinged = 1
-		s.cast(&protocol.Ping{Payload: uint64(now.UnixNano())})
+		s.sendOneWay(&protocol.Ping{Payload: uint64(now.UnixNano())})
 	}
 }
 
-// probeAfter is how long the broker may say nothing before it is asked whether it lives.
+// probeAfter is how long the broker may be silent before it is probed.
 func (s *session) probeAfter() time.Duration {
 	waits := s.client.producer.waitsFor(s)
 	s.mu.Lock()
@@ -74,7 +75,7 @@ func (s *session) probeAfter() time.Duration {
 	return s.client.opts.KeepAlive
 }
 
-// isSending says whether the other machine has taken something since the last call, and there is more for it.
+// isSending reports whether the peer has received bytes since the last call and more are queued.
 func (s *session) isSending() bool {
 	taken, more := sendQueue(s.conn.NetConn())
 	progress := more && taken > s.liveness.taken

@@ -13,7 +13,7 @@ import (
 )
 
 // vanish takes a node's machine off all networks: nothing that was sent arrives, and no connection ends.
-func (s *crowd) vanish(n *brokertest.Node) {
+func (s *testCluster) vanish(n *brokertest.Node) {
 	host, _, _ := strings.Cut(n.Addr, ":")
 	s.Clients.Hold("app", host)
 	s.Clients.Hold(host, "app")
@@ -27,7 +27,7 @@ func (s *crowd) vanish(n *brokertest.Node) {
 }
 
 // reappear brings it back, so that the test can end.
-func (s *crowd) reappear(n *brokertest.Node) {
+func (s *testCluster) reappear(n *brokertest.Node) {
 	host, _, _ := strings.Cut(n.Addr, ":")
 	s.Clients.Release("app", host)
 	s.Clients.Release(host, "app")
@@ -44,10 +44,10 @@ func (s *crowd) reappear(n *brokertest.Node) {
 // at another node within 8 s, and those that only wait for records within 12 s. Each record is there once, in order.
 func TestMachineVanishes(t *testing.T) {
 	lane.Slow(t)
-	for name, pick := range map[string]func(*crowd) *brokertest.Node{
-		"leader": func(s *crowd) *brokertest.Node { return s.Leader() }, "follower": (*crowd).follower} {
+	for name, pick := range map[string]func(*testCluster) *brokertest.Node{
+		"leader": func(s *testCluster) *brokertest.Node { return s.Leader() }, "follower": (*testCluster).follower} {
 		t.Run(name, func(t *testing.T) {
-			inCrowd(t, func(t *testing.T, s *crowd) {
+			withCluster(t, func(t *testing.T, s *testCluster) {
 				const before, after = 20, 40
 				gone := pick(s)
 				admin := s.dial(gone)

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Every management call sends one request and gives back its answer in Go's terms.
+// Every management call sends one request and returns its answer as Go types.
 func TestManagementCalls(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_123)
 	info := protocol.TopicInfo{Name: "orders", Incarnation: 3, CreatedMs: at.UnixMilli(),
@@ -144,7 +144,7 @@ func TestManagementCalls(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
+				w := newFixture(t)
 				c := w.dial()
 				var sent protocol.Message
 				w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
@@ -167,10 +167,10 @@ func TestManagementCalls(t *testing.T) {
 	}
 }
 
-// A list goes on page after page, from behind the last name.
+// A list comes in pages, each starting after the last name.
 func TestTopicListPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		var from []string
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
@@ -199,10 +199,10 @@ func TestTopicListPages(t *testing.T) {
 	})
 }
 
-// Segments and extents come in pages, each from behind the last.
+// Segments and extents come in pages, each starting after the last.
 func TestStoragePages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			switch m := m.(type) {
@@ -226,10 +226,10 @@ func TestStoragePages(t *testing.T) {
 	})
 }
 
-// The revocation list comes in pages, each from behind the last.
+// The revocation list comes in pages, each starting after the last.
 func TestRevocationPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		var skips []uint32
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
@@ -248,10 +248,10 @@ func TestRevocationPages(t *testing.T) {
 	})
 }
 
-// What a client has changed it sees: reads ask for the index of its last change.
+// A client sees its own changes: reads ask for the index of its last change.
 func TestReadYourWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		var after uint64
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
@@ -273,10 +273,10 @@ func TestReadYourWrites(t *testing.T) {
 	})
 }
 
-// U-03: a broker that chooses a version this client does not speak is refused in words.
+// U-03: a broker that chooses a version this client does not speak is refused with a clear message.
 func TestU03OtherVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		var offered []uint64
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			offered = m.(*protocol.Hello).Versions

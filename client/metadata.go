@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// metadataEvery is how often topics in use are looked at for new partitions.
+// metadataEvery is how often topics in use are checked for new partitions.
 const metadataEvery = 5 * time.Minute
 
 // topicState is what the producer knows about a topic. All of it is guarded by
@@ -59,7 +59,7 @@ func (p *producer) findLocked(name string) (*topicState, error) {
 	}
 	t := &topicState{producer: p, name: name, known: make(chan struct{}), refreshing: true, sticky: rand.Uint32()}
 	p.topics[name] = t
-	poke(p.client.hinted)      // from now on it matters who leads
+	trySignal(p.client.hinted) // the producer now needs to know the leader
 	if s := p.sess; s != nil { // else attach asks
 		p.mu.Unlock()
 		p.ask(s, t)
@@ -120,8 +120,7 @@ func (p *producer) ask(s *session, t *topicState) {
 	})
 }
 
-// askWhy finds the rule that forbids publishing: the denial at hand is about looking at
-// the topic.
+// askWhy finds the rule that forbids publishing. The denial already received is only about describing the topic.
 func (p *producer) askWhy(s *session, t *topicState, denied *protocol.Error) {
 	s.send(&protocol.PolicyExplain{Action: "publish", Resource: t.name}, func(m protocol.Message, err error) {
 		if d, ok := m.(*protocol.Decision); ok && !d.Allow {
@@ -138,9 +137,9 @@ func (p *producer) askToCreate(s *session, t *topicState) {
 	})
 }
 
-// lookAgain asks about every topic in use from time to time, because a topic may get
+// refreshTopics asks about every topic in use from time to time, because a topic may get
 // more partitions without anything failing. Only a description counts as an answer.
-func (p *producer) lookAgain(now time.Time) {
+func (p *producer) refreshTopics(now time.Time) {
 	p.mu.Lock()
 	s := p.sess
 	if s == nil || now.Sub(p.lookedAt) < metadataEvery {
@@ -222,8 +221,7 @@ func (t *topicState) recreated(inc uint64) {
 	}
 }
 
-// failTopicLocked ends everything of the topic and forgets it, so that the next
-// record asks again.
+// failTopicLocked fails all batches of the topic and forgets it, so that the next record asks again.
 func (p *producer) failTopicLocked(t *topicState, err error) {
 	t.err = err
 	delete(p.topics, t.name)

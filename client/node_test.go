@@ -63,8 +63,8 @@ func TestNodeRoundTrip(t *testing.T) {
 	}
 }
 
-// Connections of publisher and reader break at random points: nothing is lost, doubled
-// or reordered, and the reader sees it all as one stream.
+// Connections of publisher and reader break at random points: nothing is lost, duplicated or reordered, and the reader
+// sees it all as one stream.
 func TestNodeThroughCuts(t *testing.T) {
 	lane.Slow(t)
 	n := brokertest.Start(t, brokertest.Options{})
@@ -120,7 +120,7 @@ func (d *cuttingDialer) dial(ctx context.Context, network, addr string) (net.Con
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.dials++
-	return &fuse{Conn: conn, left: d.least + d.rnd.IntN(d.most-d.least)}, nil
+	return &breakingConn{Conn: conn, left: d.least + d.rnd.IntN(d.most-d.least)}, nil
 }
 
 func (d *cuttingDialer) count() int {
@@ -176,7 +176,7 @@ func TestNodeResumes(t *testing.T) {
 	if e := <-connected; e.Resumed {
 		t.Error("the first connection is resumed")
 	}
-	if _, err := c.WhoAmI(t.Context()); err != nil { // its answer comes behind the session tickets
+	if _, err := c.WhoAmI(t.Context()); err != nil { // its answer comes after the session tickets
 		t.Fatal(err)
 	}
 	mu.Lock()
@@ -194,7 +194,7 @@ func TestNodeResumes(t *testing.T) {
 	}
 }
 
-// The life of a topic as a subscriber with a pattern sees it: born, deleted, born anew.
+// The life of a topic as a subscriber with a pattern sees it: created, deleted, recreated.
 func TestNodeTopicLife(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	c := dialNode(t, nodeOptions(n, "orders"))
@@ -285,7 +285,7 @@ func TestNodeManagement(t *testing.T) {
 	}
 }
 
-// A revoked client is thrown out and told so; what it does then fails at once.
+// A revoked client is disconnected and told why; its later calls fail at once.
 func TestNodeRevoked(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	admin := dialNode(t, nodeOptions(n, "admin"))
@@ -314,8 +314,8 @@ func TestNodeRevoked(t *testing.T) {
 	dialNode(t, nodeOptions(n, "orders"))
 }
 
-// A certificate of another CA is refused in TLS, and the client says so in words: the
-// broker's alert is not lost although the client has already sent HELLO.
+// A certificate of another CA is refused in TLS, and the client explains it: the broker's alert is not lost although
+// the client has already sent HELLO.
 func TestNodeStranger(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	stranger := identitytest.New(t).ClientFiles("orders")
@@ -481,7 +481,7 @@ func TestT17NodeRotation(t *testing.T) {
 	renewed := n.PKI.Client("orders")
 	replace(t, opts.CertFile, renewed.CertPEM)
 	replace(t, opts.KeyFile, renewed.KeyPEM)
-	for after := before; after.Serial == before.Serial; { // the load wears out connections
+	for after := before; after.Serial == before.Serial; { // the load keeps breaking connections
 		if after, err = c.WhoAmI(t.Context()); err != nil {
 			t.Fatal(err)
 		}

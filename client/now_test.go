@@ -8,11 +8,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// TestReadsUpToNow: what one client was told is stored, another one finds at once on every node: as the end of a
-// subscription, of a partition, and of what a group has before it. Nobody asked for more than the default.
+// TestReadsUpToNow: with default options, a record acknowledged to one client is visible to another at once on every
+// node: in the end of a subscription, of a partition, and of a group's backlog.
 func TestReadsUpToNow(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
-		writer := s.groupInCrowd(1, client.GroupSpec{})
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		writer := s.createClusterGroup(1, client.GroupSpec{})
 		readers := map[string]*client.Client{}
 		for id, n := range s.Nodes {
 			readers[id] = s.dial(n, func(o *client.Options) { o.StayOnServer = true })

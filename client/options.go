@@ -57,7 +57,7 @@ type Options struct {
 	// client replaces CertFile and KeyFile, so their folder must be writable. See the function Renew.
 	Renew bool
 
-	// WithoutQuorum has a node welcome the client also while it has no leader. Then it answers Cluster.Status, and
+	// WithoutQuorum makes a node accept the client even while it has no leader. Then it answers Cluster.Status, and
 	// refuses everything else; see ErrNoQuorum.
 	WithoutQuorum bool
 
@@ -71,14 +71,12 @@ type Options struct {
 	// DialTimeout bounds one attempt at one server, from the first packet to the
 	// broker's WELCOME. Default 10 s.
 	DialTimeout time.Duration
-	// RequestTimeout bounds how long a record, or a request whose context has no
-	// deadline, may stay without an answer, over all retries and reconnects.
-	// Default 1 min; negative means for ever.
+	// RequestTimeout bounds how long a record, or a request whose context has no deadline, may stay without an answer,
+	// over all retries and reconnects. Default 1 min; negative means no limit.
 	RequestTimeout time.Duration
-	// KeepAlive is how long an idle connection may be silent before it is probed. One
-	// with an unanswered request is probed after a second, one with a subscription or
-	// a group member after 5 s. A broker that does not answer the probe within 5 s is
-	// given up, and the client tries the next server. Default 15 s.
+	// KeepAlive is how long an idle connection may be silent before it is probed. One with an unanswered request is
+	// probed after a second, one with a subscription or a group member after 5 s. If the broker does not answer the
+	// probe within 5 s, the client disconnects and tries the next server. Default 15 s.
 	KeepAlive time.Duration
 
 	// WindowBytes bounds the encoded records that are buffered or unacknowledged;
@@ -109,7 +107,7 @@ func (o *Options) Identity() identity.ClientOptions {
 		ServerName: o.ServerName, TrustDomain: o.TrustDomain, AnyKeyMode: o.AnyKeyMode}
 }
 
-// withDefaults fills in what is zero and reports what is wrong.
+// withDefaults fills in defaults and reports invalid options.
 func (o Options) withDefaults() (Options, error) {
 	if len(o.Servers) == 0 {
 		return o, fmt.Errorf("%w: no servers; set Servers to at least one \"host:port\" of a broker", ErrOptions)

@@ -16,7 +16,7 @@ import (
 
 func TestPartitionOfKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 7)
 		c := w.dial()
 		for i := range 50 {
@@ -29,10 +29,10 @@ func TestPartitionOfKey(t *testing.T) {
 	})
 }
 
-// Records without a key stay together in a batch, and batches go round.
+// Records without a key stay together in a batch, and batches rotate over the partitions.
 func TestPartitionWithoutKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 3)
 		c := w.dial(smallBatches)
 		var futures []*client.Future
@@ -61,7 +61,7 @@ func TestPartitionWithoutKey(t *testing.T) {
 
 func TestPartitionAskedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 3)
 		c := w.dial()
 		ack, err := c.Publish(t.Context(), "orders", client.Record{Key: []byte("k")}, client.ToPartition(2))
@@ -77,7 +77,7 @@ func TestPartitionAskedFor(t *testing.T) {
 
 func TestPublishCreatesMissingTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		c := w.dial()
 		if _, err := c.Publish(t.Context(), "orders", client.Record{}); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("without auto_create: %v", err)
@@ -92,10 +92,10 @@ func TestPublishCreatesMissingTopic(t *testing.T) {
 	})
 }
 
-// A topic that was recreated is looked at again, and its log counted from 0.
+// A topic that was recreated is looked up again, and its log counted from 0.
 func TestPublishThroughRecreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 5)
@@ -108,7 +108,7 @@ func TestPublishThroughRecreation(t *testing.T) {
 // A topic that got more partitions is used in full some minutes later.
 func TestPublishToGrowingTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)
@@ -124,10 +124,10 @@ func TestPublishToGrowingTopic(t *testing.T) {
 	})
 }
 
-// The broker's limits are kept to before anything is sent.
+// The broker's limits are enforced before anything is sent.
 func TestPublishLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		big := strings.Repeat("x", 1<<20)
@@ -158,7 +158,7 @@ func TestPublishLimits(t *testing.T) {
 // than its context.
 func TestPublishWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial(func(o *client.Options) { o.WindowBytes = 1000 })
 		publishMany(t, c, 1)
@@ -208,7 +208,7 @@ func TestPublishWindow(t *testing.T) {
 // A record that nobody answers ends after RequestTimeout: unknown if it was sent.
 func TestPublishTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)
@@ -229,10 +229,10 @@ func TestPublishTimeout(t *testing.T) {
 	})
 }
 
-// A context that ends while a record travels says that its outcome is unknown.
+// If a context ends while a record is in flight, the outcome is unknown.
 func TestPublishContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)

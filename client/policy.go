@@ -21,8 +21,7 @@ type PolicyChange struct {
 	// Expect is the version the change was made for. If another one is in force by
 	// now, nothing happens and the error is ErrConflict.
 	Expect uint64
-	// Force allows a change that takes the right "admin" from the caller or from
-	// the last one who has it.
+	// Force allows a change that takes the right "admin" from the caller or from the last identity that has it.
 	Force bool
 }
 
@@ -41,7 +40,7 @@ type Policy struct {
 // Policy returns the part of the client that handles the policy.
 func (c *Client) Policy() *Policy { return &Policy{c: c} }
 
-// Local returns the same, but Get shows what the node has; see Topics.Local.
+// Local returns a Policy whose Get reads the state of the connected node; see Topics.Local.
 func (p *Policy) Local() *Policy { return &Policy{p.c, true} }
 
 // Get returns the policy in force, with every change that was acknowledged before the call; see Local.

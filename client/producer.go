@@ -32,7 +32,7 @@ type producer struct {
 	closed       bool
 	recordLimits batch.Limits
 	window       int // bytes that may be unresolved
-	used         int // bytes that are
+	used         int // unresolved bytes
 	waiters      []chan struct{}
 	topics       map[string]*topicState
 	atomic       []*batchQueue // as many as slots
@@ -40,7 +40,7 @@ type producer struct {
 	ready        []*batchQueue // sendable ones, first come first served
 	floor        uint64        // first epoch of a partition that is new to us
 	free         [][]byte
-	lookedAt     time.Time // when growing topics were last looked for
+	lookedAt     time.Time // when topics were last checked for new partitions
 }
 
 func newProducer(c *Client) *producer {
@@ -157,7 +157,7 @@ func (p *producer) offerLocked(q *batchQueue) {
 	}
 	q.ready = true
 	p.ready = append(p.ready, q)
-	poke(p.sess.wake)
+	trySignal(p.sess.wake)
 }
 
 // fill appends the frames of ready queues, one batch of each in turn, until buf is about limit long.

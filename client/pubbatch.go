@@ -51,7 +51,7 @@ func (b *pubBatch) add(part int, r *batch.Record) *Future {
 	p := &b.parts[part]
 	p.Records = batch.AppendRecord(p.Records, r)
 	if len(b.futures) == cap(b.futures) {
-		// the full slab lives on in its futures
+		// existing futures keep the full slab alive
 		b.futures = make([]Future, 0, min(futuresPerSlab, max(1, int(p.Count))))
 	}
 	b.futures = append(b.futures, Future{batch: b, part: uint32(part), index: p.Count})

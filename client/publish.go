@@ -27,13 +27,12 @@ func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts .
 	return c.PublishAsync(ctx, topicName, r, opts...).Wait(ctx)
 }
 
-// PublishAsync hands a record over and returns without waiting for the broker, so
-// that many travel together. It waits only for the description of a topic on its
-// first use, and while Options.WindowBytes of records are unacknowledged; ctx bounds
-// that wait and nothing else. The record's slices may be reused at once.
+// PublishAsync queues a record and returns without waiting for the broker, so that many are sent together. It waits
+// only for the description of a topic on its first use, and while Options.WindowBytes of records are unacknowledged;
+// ctx bounds that wait and nothing else. The record's slices may be reused at once.
 //
-// Every future should be waited for, or Flush called: that is where errors show.
-// Records of one partition are stored in the order of the calls.
+// Wait for every future or call Flush, because errors are reported there. Records of one partition are stored in the
+// order of the calls.
 func (c *Client) PublishAsync(ctx context.Context, topicName string, r Record, opts ...PublishOption) *Future {
 	opt := optionsOf(opts)
 	if opt.atomic() {
@@ -58,8 +57,7 @@ func (c *Client) Flush(ctx context.Context) error {
 	return nil
 }
 
-// checkRecord refuses a record that the broker would refuse, before it can take
-// others of its batch with it.
+// checkRecord refuses a record that the broker would refuse, so that it does not fail the rest of its batch.
 func checkRecord(name string, r *batch.Record, limits *batch.Limits) error {
 	if r.TTL < 0 || r.TTL > 0 && r.TTL < time.Millisecond {
 		return &RejectedError{Op: "publish", Resource: name, Code: protocol.CodeInvalid,

@@ -13,7 +13,7 @@ import (
 
 func TestPublish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		for i := range 3 {
@@ -53,15 +53,15 @@ func publishMany(t *testing.T, c *client.Client, n int) (duplicates int) {
 // smallBatches makes many batches out of few records.
 func smallBatches(o *client.Options) { o.BatchBytes, o.WindowBytes = 512, 16<<10 }
 
-// A connection that breaks at random points loses, doubles and reorders nothing.
+// A connection that breaks at random points loses, duplicates and reorders nothing.
 func TestPublishThroughCuts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		w.wrapConns(func(c net.Conn) net.Conn { return &fuse{Conn: c, left: 8_000 + rnd.IntN(60_000)} })
+		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 8_000 + rnd.IntN(60_000)} })
 		c := w.dial(smallBatches)
 		const n = 20_000
 		publishMany(t, c, n)
@@ -74,10 +74,10 @@ func TestPublishThroughCuts(t *testing.T) {
 	})
 }
 
-// A rejection in the middle makes the client number anew; order holds.
+// A rejection in the middle makes the client renumber its batches; order holds.
 func TestPublishThroughRejections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		rnd := rand.New(rand.NewPCG(1, 2))
 		codes := []protocol.Code{protocol.CodeOverloaded, protocol.CodeNotLeader, protocol.CodeNoQuorum,
@@ -100,7 +100,7 @@ func TestPublishThroughRejections(t *testing.T) {
 // batch was stored or not.
 func TestPublishThroughUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		rnd := rand.New(rand.NewPCG(3, 4))
 		w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
@@ -109,10 +109,10 @@ func TestPublishThroughUnknown(t *testing.T) {
 				return false
 			}
 			switch rnd.IntN(30) {
-			case 0: // stored, but nobody knows
+			case 0: // stored, outcome unknown
 				w.broker.appendBatch(w.broker.topics["orders"].parts[0], p)
 				c.reject(id, protocol.CodeUnknownOutcome, protocol.OutcomeUnknown)
-			case 1: // not stored, and nobody knows
+			case 1: // not stored, outcome unknown
 				c.reject(id, protocol.CodeUnknownOutcome, protocol.OutcomeUnknown)
 			case 2: // known not to be stored
 				c.reject(id, protocol.CodeOverloaded, protocol.OutcomeRejected)
@@ -130,10 +130,10 @@ func TestPublishThroughUnknown(t *testing.T) {
 	})
 }
 
-// A batch that is refused for good fails alone; those behind it are stored.
+// A batch that is refused permanently fails alone; those behind it are stored.
 func TestPublishRefusedForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		count := 0
 		w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {

@@ -32,9 +32,9 @@ type reader struct {
 	unfinished int // StopAtEnd: partitions that have not reached their end
 }
 
-// Messages goes over the messages until the subscription ends. After Close and, with
-// StopAtEnd, at the end the loop just ends; any other end is yielded as an error.
-// Leaving the loop does not close the subscription: another loop continues after the last message.
+// Messages iterates over the messages until the subscription ends. After Close and, with StopAtEnd, at the end the loop
+// just ends; any other end is yielded as an error. Leaving the loop does not close the subscription: another loop
+// continues after the last message.
 func (s *Subscription) Messages() iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		for {
@@ -72,7 +72,7 @@ func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 	}
 }
 
-// nextRecord returns the next record of the current batch that is to be handed out.
+// nextRecord returns the next record of the current batch for the program.
 func (s *Subscription) nextRecord() *Message {
 	for s.left > 0 && s.records.Next(&s.record) {
 		offset := s.offset
@@ -95,8 +95,8 @@ func (s *Subscription) wanted(offset int64) bool {
 	return !s.hasTTL || !s.batch.Expired(&s.record, s.current.nowMs())
 }
 
-// nowMs is log time: what it was when the broker sent the delivery, and the time since. The clock of this machine may
-// be wrong.
+// nowMs returns log time: the delivery's send time plus the time since. It avoids this machine's clock, which may be
+// wrong.
 func (d *delivery) nowMs() int64 { return d.sentMs + time.Since(d.at).Milliseconds() }
 
 func (s *Subscription) message(offset int64) *Message {
@@ -132,7 +132,7 @@ func (s *Subscription) advance(ctx context.Context) error {
 	return s.nextDelivery(ctx)
 }
 
-// checkBatch says whether the current batch held what it promised.
+// checkBatch checks that the current batch's records matched its header.
 func (s *Subscription) checkBatch() error {
 	if s.left == 0 {
 		return nil
@@ -205,7 +205,7 @@ func (s *Subscription) giveBack(c credit) {
 	if 2*s.returned.bytes < s.opts.WindowBytes && 2*s.returned.records < s.opts.WindowRecords {
 		return
 	}
-	s.sess.cast(&protocol.Credit{Sub: s.id, Bytes: uint64(s.returned.bytes), Records: uint64(s.returned.records)})
+	s.sess.sendOneWay(&protocol.Credit{Sub: s.id, Bytes: uint64(s.returned.bytes), Records: uint64(s.returned.records)})
 	s.returned = credit{}
 }
 
@@ -234,8 +234,7 @@ func (s *Subscription) nextDelivery(ctx context.Context) error {
 	return s.notify(s.current.event)
 }
 
-// takeQueue takes all deliveries at once; it returns the reason of the end when there
-// are none and none will come.
+// takeQueue takes all deliveries at once. If there are none and the subscription has ended, it returns the reason.
 func (s *Subscription) takeQueue() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,8 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Header is one name and value that travels beside a record's body. Both are any
-// UTF-8 text; a name may appear once per record.
+// Header is one name and value sent with a record's body. Both are any UTF-8 text; a name may appear once per record.
 type Header = batch.Header
 
 // Record is what a client publishes. The client copies it before Publish or
@@ -19,13 +18,12 @@ type Record struct {
 	// Key chooses the partition: records of one key keep their order. Nil means no
 	// key; an empty key is a key. At most 4 KiB by default.
 	Key []byte
-	// Headers travel beside the body, at most 128 entries and 64 KiB by default.
+	// Headers are sent with the body, at most 128 entries and 64 KiB by default.
 	Headers []Header
 	// Body is the payload, any bytes, may be empty. A whole encoded record has at
 	// most 1 MiB by default.
 	Body []byte
-	// TTL is how long after it was appended the record is still delivered, in steps
-	// of a millisecond. 0 means for ever.
+	// TTL is how long after it was appended the record is still delivered, in steps of a millisecond. 0 means no limit.
 	TTL time.Duration
 }
 

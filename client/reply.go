@@ -32,10 +32,10 @@ type Reply struct {
 type ResponderError struct {
 	Topic     string
 	Responder string // as in Reply
-	Text      string // the responder's words
+	Text      string // the responder's message
 }
 
-// Error tells who failed at what.
+// Error says which responder failed, and on what.
 func (e *ResponderError) Error() string {
 	return fmt.Sprintf("%s: %s answers that it failed: %s", where("request", e.Topic), e.Responder, e.Text)
 }
@@ -69,7 +69,7 @@ func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Repl
 		ResponderSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}, nil
 }
 
-// timeLeft is how long an answer is of use, in ms.
+// timeLeft returns how long the caller will still wait for an answer, in ms.
 func timeLeft(ctx context.Context) uint32 {
 	left := requestTimeoutMax
 	if until, ok := ctx.Deadline(); ok {
@@ -78,7 +78,7 @@ func timeLeft(ctx context.Context) uint32 {
 	return uint32(math.Ceil(max(left, time.Millisecond).Seconds() * 1000))
 }
 
-// encodeRecord is a record that travels alone.
+// encodeRecord encodes a single record outside a batch.
 func encodeRecord(op, name string, r Record, l *protocol.Limits) ([]byte, error) {
 	if r.TTL != 0 {
 		return nil, &RejectedError{Op: op, Resource: name, Code: protocol.CodeInvalid,
@@ -91,7 +91,7 @@ func encodeRecord(op, name string, r Record, l *protocol.Limits) ([]byte, error)
 	return batch.AppendRecord(nil, &record), nil
 }
 
-// decodeRecord is the reverse, beside the hash of the sender's key.
+// decodeRecord reverses encodeRecord, and checks the length of the sender's key hash.
 func decodeRecord(record, spki []byte) (r batch.Record, err error) {
 	records := batch.Records(record)
 	if !records.Next(&r) || len(spki) != 32 {

@@ -15,11 +15,11 @@ type repeat bool
 
 const (
 	again repeat = true  // a read, or a change that may be made twice: ask again
-	once  repeat = false // a second time could answer wrongly: the outcome is unknown
+	once  repeat = false // a repeat could give a wrong answer, so the outcome is unknown
 )
 
-// call sends a request and returns its answer, waiting for a connection if there is
-// none and asking again where that is right. op and resource are for error texts.
+// call sends a request and returns its answer, waiting for a connection if there is none and retrying where that is
+// safe. op and resource are for error texts.
 func call[T protocol.Message](ctx context.Context, c *Client, op, resource string, r repeat,
 	m protocol.Message) (T, error) {
 	var none T
@@ -49,7 +49,7 @@ func (c *Client) change(ctx context.Context, op, resource string, r repeat, m pr
 func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
 	m protocol.Message) (protocol.Message, error) {
 	var wait backoff
-	var last error // what the broker said to the attempt before
+	var last error // the broker's answer to the previous attempt
 	for {
 		s, err := c.session(ctx)
 		if err != nil {
@@ -81,7 +81,7 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
 	}
 }
 
-// lostAnswer says what a missing answer means.
+// lostAnswer returns the error for a missing answer.
 func lostAnswer(op, resource string, r repeat, err error) error {
 	if r == once {
 		return &UnknownOutcomeError{Op: op, Resource: resource, Err: err}
@@ -105,7 +105,7 @@ func (s *session) ask(ctx context.Context, m protocol.Message) (protocol.Message
 	}
 }
 
-// bounded gives a context without a deadline that of Options.RequestTimeout.
+// bounded applies Options.RequestTimeout to a context without a deadline.
 func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	return withDefaultTimeout(ctx, c.opts.RequestTimeout)
 }
@@ -118,8 +118,8 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	return context.WithTimeout(ctx, d)
 }
 
-// after is what a read must show: everything that was acknowledged to anybody before the read or, of a local one, what
-// this client has seen.
+// after returns the index that a read must include: everything acknowledged to any client or, for a local read,
+// everything this client has seen.
 func (c *Client) after(local bool) uint64 {
 	if local {
 		return c.applied.Load()
@@ -137,7 +137,7 @@ func (c *Client) sawApplied(index uint64) {
 	}
 }
 
-// ended says that ctx ended, in a way that matches both ErrTimeout and ctx's own error.
+// ended returns the error for an ended ctx. It matches both ErrTimeout and ctx's own error.
 func ended(ctx context.Context) error {
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return fmt.Errorf("%w: %w", ErrTimeout, ctx.Err())
@@ -157,5 +157,5 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// when converts a time of the wire.
+// when converts a protocol timestamp.
 func when(ms int64) time.Time { return codec.TimeOf(ms) }

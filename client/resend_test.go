@@ -10,23 +10,23 @@ import (
 )
 
 // step is what the broker does with one PUBLISH.
-type step func(w *world, c *fakeConn, id uint64, m *protocol.Publish)
+type step func(w *fixture, c *fakeConn, id uint64, m *protocol.Publish)
 
 // The steps of a script.
-func swallow(*world, *fakeConn, uint64, *protocol.Publish)               {}
-func swallowAndCut(_ *world, c *fakeConn, _ uint64, _ *protocol.Publish) { c.conn.Close() }
+func swallow(*fixture, *fakeConn, uint64, *protocol.Publish)               {}
+func swallowAndCut(_ *fixture, c *fakeConn, _ uint64, _ *protocol.Publish) { c.conn.Close() }
 
-func storeAndCut(w *world, c *fakeConn, _ uint64, m *protocol.Publish) {
+func storeAndCut(w *fixture, c *fakeConn, _ uint64, m *protocol.Publish) {
 	w.broker.appendBatch(w.broker.topics["orders"].parts[0], m)
 	c.conn.Close()
 }
 
 func answer(code protocol.Code, outcome protocol.Outcome) step {
-	return func(_ *world, c *fakeConn, id uint64, _ *protocol.Publish) { c.reject(id, code, outcome) }
+	return func(_ *fixture, c *fakeConn, id uint64, _ *protocol.Publish) { c.reject(id, code, outcome) }
 }
 
 // play makes the broker follow the script, one step a PUBLISH, then behave.
-func (w *world) play(script []step) {
+func (w *fixture) play(script []step) {
 	w.broker.mu.Lock()
 	defer w.broker.mu.Unlock()
 	w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
@@ -70,7 +70,7 @@ func TestResend(t *testing.T) {
 			want:   []int{0}, fates: []int{unknown},
 		},
 		"stored, answered unknown, resend refused before the log": {
-			script: []step{func(w *world, c *fakeConn, id uint64, m *protocol.Publish) {
+			script: []step{func(w *fixture, c *fakeConn, id uint64, m *protocol.Publish) {
 				w.broker.appendBatch(w.broker.topics["orders"].parts[0], m)
 				c.reject(id, protocol.CodeUnknownOutcome, protocol.OutcomeUnknown)
 			}, overloaded},
@@ -95,7 +95,7 @@ func TestResend(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
+				w := newFixture(t)
 				w.broker.create("orders", 1)
 				c := w.dial()
 				if err := c.Flush(t.Context()); err != nil {

@@ -27,11 +27,11 @@ type Call struct {
 	Headers []Header
 	Body    []byte
 
-	// Publisher is the identity whose certificate asks, as the broker has verified it, and PublisherSPKI the SHA-256 of
-	// that certificate's public key.
+	// Publisher is the identity whose certificate sent the request, as the broker has verified it, and PublisherSPKI
+	// the SHA-256 of that certificate's public key.
 	Publisher     string
 	PublisherSPKI [32]byte
-	// PolicyVersion is the version of the policy that allowed it to ask.
+	// PolicyVersion is the version of the policy that allowed the request.
 	PolicyVersion uint64
 }
 
@@ -51,7 +51,7 @@ type Responder struct {
 	handle  func(context.Context, *Call) (Record, error)
 	ctx     context.Context // of the handlers
 	cancel  context.CancelFunc
-	opened  chan struct{} // closed at the first RESPOND that was granted, or the end
+	opened  chan struct{} // closed when the first RESPOND is accepted or the responder ends
 	done    chan struct{} // closed at the end
 	calls   sync.WaitGroup
 
@@ -59,8 +59,8 @@ type Responder struct {
 	// Guarded by mu.
 	sess    *session // where it answers, or asks to; nil = nowhere
 	retry   backoff
-	closing bool // it is not to be attached any more
-	full    bool // no request is taken any more
+	closing bool // it must not be attached again
+	full    bool // it accepts no more requests
 	refused error
 	err     error
 }
@@ -155,7 +155,7 @@ func (r *Responder) onRefused(s *session, e *protocol.Error) {
 	}
 }
 
-// onCall handles a request on a goroutine of its own. There are at most as many as the window, which the broker keeps.
+// onCall handles a request on a goroutine of its own. The broker limits their number to the window.
 func (r *Responder) onCall(s *session, m *protocol.Call) error {
 	record, err := decodeRecord(m.Record, m.SPKI)
 	if err != nil {
@@ -208,7 +208,7 @@ func (r *Responder) closeWithin(ctx context.Context) error {
 	}
 	r.closing = true
 	r.mu.Unlock()
-	if s != nil { // every request that was given comes before the answer
+	if s != nil { // all assigned requests arrive before this answer
 		_, _ = s.ask(ctx, &protocol.Unsubscribe{Sub: r.id})
 	}
 	r.mu.Lock()

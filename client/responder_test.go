@@ -29,8 +29,8 @@ func respond(t testing.TB, c *client.Client, pattern string, o client.RespondOpt
 	return r
 }
 
-// TestRequest: a record goes there and one comes back, each with who sent it; failures and refusals keep apart who did
-// what.
+// TestRequest: request and reply each carry their sender's identity. Responder failures and refusals are distinct
+// errors.
 func TestRequest(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	shop, prices := dialNode(t, nodeOptions(n, "shop")), dialNode(t, nodeOptions(n, "prices"))
@@ -82,7 +82,7 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-// TestRequestUnanswered: when the time is up, or the responder has gone, nobody knows, and the client says so.
+// TestRequestUnanswered: after a timeout, or if the responder has left, the client reports an unknown outcome.
 func TestRequestUnanswered(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	shop, prices := dialNode(t, nodeOptions(n, "shop")), dialNode(t, nodeOptions(n, "prices"))
@@ -128,7 +128,7 @@ func TestRequestUnanswered(t *testing.T) {
 	}
 }
 
-// TestResponderClose: what is in hand is answered before Close returns, and nothing new is taken.
+// TestResponderClose: open requests are answered before Close returns, and no new ones are accepted.
 func TestResponderClose(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	shop, prices := dialNode(t, nodeOptions(n, "shop")), dialNode(t, nodeOptions(n, "prices"))
@@ -167,7 +167,7 @@ func TestResponderClose(t *testing.T) {
 	}
 }
 
-// TestResponderDenied: a responder that may not, or may not any more, ends with the reason.
+// TestResponderDenied: a responder that lacks or loses its right ends with the reason.
 func TestResponderDenied(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("prices", "consume", "prices")})
 	prices := dialNode(t, nodeOptions(n, "prices"))
@@ -186,7 +186,7 @@ func TestResponderDenied(t *testing.T) {
 // TestRequestCrowd: many clients on three nodes ask three responders, and each gets the answer to its own request,
 // once.
 func TestRequestCrowd(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		const each = 100
 		var mu sync.Mutex
 		asked, by := map[string]int{}, map[string]int{}
@@ -230,7 +230,7 @@ func TestRequestCrowd(t *testing.T) {
 
 // TestResponderMoves: when its node dies, a responder goes on at another one.
 func TestResponderMoves(t *testing.T) {
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		prices, shop := s.dial(home), s.dial(s.Leader())
 		respond(t, prices, "prices", client.RespondOptions{}, echo)

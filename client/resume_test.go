@@ -13,13 +13,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// What a subscription makes of a broker that is not what it was when the connection
-// broke. Each case changes the broker while the client is away; want is what the
-// program then sees, in order: bodies and events.
+// How a subscription handles a broker that changed after the connection broker that is not what it was when the
+// connection broke. Each case changes the broker while the client is away; want is what the program then sees, in
+// order: bodies and events.
 func TestResume(t *testing.T) {
 	for name, tt := range map[string]struct {
 		topics []string
-		change func(w *world)
+		change func(w *fixture)
 		want   []string
 	}{
 		"nothing changed": {
@@ -28,22 +28,22 @@ func TestResume(t *testing.T) {
 		},
 		"records were removed": {
 			topics: []string{"shop.orders"},
-			change: func(w *world) { w.broker.topics["shop.orders"].parts[0].low = 1; trim(w, 5) },
+			change: func(w *fixture) { w.broker.topics["shop.orders"].parts[0].low = 1; trim(w, 5) },
 			want:   []string{"gap 2-5", "resumed", "after"},
 		},
 		"the topic was recreated": {
 			topics: []string{"shop.orders"},
-			change: func(w *world) { w.broker.createLocked("shop.orders", 1) },
+			change: func(w *fixture) { w.broker.createLocked("shop.orders", 1) },
 			want:   []string{"recreated shop.orders", "assigned shop.orders/0", "resumed", "after"},
 		},
 		"another topic was born": {
 			topics: []string{"shop.>"},
-			change: func(w *world) { w.broker.createLocked("shop.more", 1) },
+			change: func(w *fixture) { w.broker.createLocked("shop.more", 1) },
 			want:   []string{"assigned shop.more/0", "resumed", "after"},
 		},
 		"a partition was born": {
 			topics: []string{"shop.>"},
-			change: func(w *world) {
+			change: func(w *fixture) {
 				orders := w.broker.topics["shop.orders"]
 				orders.parts = append(orders.parts, &fakePart{producers: make(map[[16]byte]*fakeProducer)})
 			},
@@ -51,12 +51,12 @@ func TestResume(t *testing.T) {
 		},
 		"one topic was deleted": {
 			topics: []string{"shop.>"},
-			change: func(w *world) { delete(w.broker.topics, "shop.other") },
+			change: func(w *fixture) { delete(w.broker.topics, "shop.other") },
 			want:   []string{"recreated shop.other", "resumed", "after"},
 		},
 		"it is another cluster": {
 			topics: []string{"shop.orders"},
-			change: func(w *world) {
+			change: func(w *fixture) {
 				w.broker.cluster = "another"
 				w.broker.createLocked("shop.orders", 1)
 			},
@@ -64,7 +64,7 @@ func TestResume(t *testing.T) {
 		},
 		"the broker refuses the cursors": {
 			topics: []string{"shop.orders"},
-			change: func(w *world) {
+			change: func(w *fixture) {
 				w.broker.createLocked("shop.orders", 1)
 				w.refuseOnce(protocol.CodeRecreated)
 			},
@@ -72,13 +72,13 @@ func TestResume(t *testing.T) {
 		},
 		"the broker is busy at first": {
 			topics: []string{"shop.orders"},
-			change: func(w *world) { w.refuseOnce(protocol.CodeOverloaded) },
+			change: func(w *fixture) { w.refuseOnce(protocol.CodeOverloaded) },
 			want:   []string{"resumed", "after"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
+				w := newFixture(t)
 				w.broker.create("shop.orders", 1)
 				w.broker.create("shop.other", 1)
 				publisher := w.dial()
@@ -123,13 +123,13 @@ func TestResume(t *testing.T) {
 }
 
 // trim removes records of shop.orders below offset n, which a later one then gets.
-func trim(w *world, n int64) {
+func trim(w *fixture, n int64) {
 	p := w.broker.topics["shop.orders"].parts[0]
 	p.low, p.next, p.batches = n, n, nil
 }
 
 // refuseOnce answers the next SUBSCRIBE with an error; call it with the broker's lock.
-func (w *world) refuseOnce(code protocol.Code) {
+func (w *fixture) refuseOnce(code protocol.Code) {
 	w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 		if _, ok := m.(*protocol.Subscribe); !ok {
 			return false
@@ -158,7 +158,7 @@ func short(e client.Event) string {
 // A plain name that is gone when the client comes back ends the subscription.
 func TestResumeTopicGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		sub := subscribe(t, w.dial(), client.SubscribeOptions{})
 		w.broker.mu.Lock()
@@ -174,7 +174,7 @@ func TestResumeTopicGone(t *testing.T) {
 // The broker may close a subscription because it is busy; it is opened again where it was.
 func TestSubscriptionReopened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 3)
@@ -198,10 +198,10 @@ func TestSubscriptionReopened(t *testing.T) {
 	})
 }
 
-// Metadata that cannot be had at the moment is asked for again.
+// Metadata that is temporarily unavailable is asked for again.
 func TestPublishBeforeQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		refused := 0
@@ -219,7 +219,7 @@ func TestPublishBeforeQuorum(t *testing.T) {
 	})
 }
 
-// Every event says what happened in words that name the place.
+// Every event's text says what happened and where.
 func TestEventTexts(t *testing.T) {
 	boom := errors.New("boom")
 	for _, tt := range []struct {

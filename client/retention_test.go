@@ -36,8 +36,8 @@ func publishEach(t *testing.T, c *client.Client, ttl time.Duration, numbers ...i
 	}
 }
 
-// TestNodeExpired: a record whose time to live has passed is handed out on no path. The broker leaves batches out of
-// which nothing lives, and the client what has expired in the others, or while it waited in the client.
+// TestNodeExpired: a record whose time to live has passed is never delivered. The broker drops fully expired batches.
+// The client drops expired records of other batches, and those that expire in its buffer.
 func TestNodeExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
@@ -72,7 +72,7 @@ func TestNodeExpired(t *testing.T) {
 				t.Errorf("what waited in the client: %v, %v; want %q", m, err, want)
 			}
 		}
-		if got := delivered(t, n, c); got < 3 || got > 5 { // 2, and those of 3 to 6 whose batch has one that lives
+		if got := delivered(t, n, c); got < 3 || got > 5 { // 2, and those of 3 to 6 whose batch has a live record
 			t.Errorf("the broker delivers %v records, in batches of which some live, want 3 to 5", got)
 		}
 	})
@@ -112,8 +112,8 @@ func metric(t *testing.T, n *brokertest.Node, name string) float64 {
 	return 0
 }
 
-// TestNodeGap: whoever comes for records that retention took, or is overtaken by it, learns what is missing, and goes
-// on behind it.
+// TestNodeGap: a reader whose records were deleted by retention, before or while it reads, learns of the gap and
+// continues after it.
 func TestNodeGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, c := memoryNode(t)
@@ -127,7 +127,7 @@ func TestNodeGap(t *testing.T) {
 			numbers[i] = i
 		}
 		publishEach(t, c, 0, numbers...)
-		time.Sleep(time.Minute) // retention looks every 10 s
+		time.Sleep(time.Minute) // retention runs every 10 s
 		overtaken := wantGap(t, slow, 90)
 		if overtaken == 0 || overtaken == 90 {
 			t.Errorf("the slow reader got %d records before the gap", overtaken)

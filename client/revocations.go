@@ -7,8 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Revocation names what is no longer welcome: exactly one of an identity, a key, or
-// a certificate by serial and issuer.
+// Revocation names what is revoked: exactly one of an identity, a key, or a certificate by serial and issuer.
 type Revocation struct {
 	Identity string // principal, for example "spiffe://example.org/client/orders"
 	SPKI     string // SHA-256 of the SubjectPublicKeyInfo, lower-case hex
@@ -30,13 +29,12 @@ type Revocations struct {
 // Revocations returns the part of the client that handles the revocation list.
 func (c *Client) Revocations() *Revocations { return &Revocations{c: c} }
 
-// Local returns the same, but List shows what the node has; see Topics.Local.
+// Local returns a Revocations whose List reads the state of the connected node; see Topics.Local.
 func (r *Revocations) Local() *Revocations { return &Revocations{r.c, true} }
 
-// Add revokes. Live connections of what is revoked are closed within a second on
-// every node. Adding an entry that is there changes nothing. Force allows revoking
-// the caller itself, which otherwise is ErrLockout.
-// An entry may also name something that the broker has never seen; check its spelling.
+// Add adds a revocation. Matching connections are closed within a second on every node. Adding an existing entry
+// changes nothing. Force allows revoking the caller itself, which otherwise is ErrLockout. An entry may also name
+// something that the broker has never seen; check its spelling.
 func (r *Revocations) Add(ctx context.Context, entry Revocation, force bool) (Revoked, error) {
 	return r.change(ctx, "add revocation", &protocol.Revoke{Entry: entry.wire(), Force: force})
 }
@@ -44,7 +42,7 @@ func (r *Revocations) Add(ctx context.Context, entry Revocation, force bool) (Re
 // Revoked says whether the nodes know the revoked identity, key or certificate.
 type Revoked struct {
 	Seen   bool     // it has connected to a node since that one started
-	Silent []string // nodes that could not say
+	Silent []string // nodes that did not answer
 }
 
 // Remove takes an entry off the list. Removing one that is not there changes nothing.

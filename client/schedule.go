@@ -49,7 +49,7 @@ func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at Wh
 	return Scheduled{ID: uint64(done.Offset), Topic: topicName, Partition: done.Partition, Due: done.Time}, nil
 }
 
-// Schedules iterates over the scheduled records of the caller, or with all over those of everybody, which needs the
+// Schedules iterates over the scheduled records of the caller, or of all publishers if all is set, which needs the
 // right "admin". It loads one page at a time. An error ends it.
 func (c *Client) Schedules(ctx context.Context, all bool) iter.Seq2[Scheduled, error] {
 	return func(yield func(Scheduled, error) bool) {

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// waiting lists what waits.
+// waiting lists the scheduled records.
 func waiting(t *testing.T, c *client.Client, all bool) (list []client.Scheduled) {
 	t.Helper()
 	for s, err := range c.Schedules(t.Context(), all) {
@@ -25,8 +25,8 @@ func waiting(t *testing.T, c *client.Client, all bool) (list []client.Scheduled)
 	return list
 }
 
-// as makes a client another identity.
-func (s *crowd) as(name string) func(*client.Options) {
+// as gives a client another identity.
+func (s *testCluster) as(name string) func(*client.Options) {
 	cert := s.PKI.Client(name)
 	return func(o *client.Options) { o.CertPEM, o.KeyPEM = cert.CertPEM, cert.KeyPEM }
 }
@@ -35,7 +35,7 @@ func (s *crowd) as(name string) func(*client.Options) {
 // with its publisher. What was cancelled is not, and no subscription or group sees the ones that wait.
 func TestSchedule(t *testing.T) {
 	lane.Slow(t)
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.follower())
 		everything := subscribe(t, c, client.SubscribeOptions{Topics: []string{">"}, From: client.Earliest()})
 		const records = 40
@@ -59,7 +59,7 @@ func TestSchedule(t *testing.T) {
 		}
 		for range 4 { // while they come due
 			time.Sleep(5 * time.Minute)
-			if err := s.Leader().Group.Rotate(t.Context()); err != nil {
+			if err := s.Leader().Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			for id, n := range s.Nodes {
@@ -101,7 +101,7 @@ func TestSchedule(t *testing.T) {
 // it is held, where publisher and admins see it, and tried again.
 func TestScheduleAsksAgain(t *testing.T) {
 	lane.Slow(t)
-	inCrowd(t, func(t *testing.T, s *crowd) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
 		policy := func(who, topics string) {
 			s.Leader().SetPolicy(t, brokertest.PolicyFor(who, "publish", topics))
 		}

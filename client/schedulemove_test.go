@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// TestPatientRecord: the leader moves a record that waits for long out of the way, so that those delivered since do not
-// stay on the disk. It is delivered as it was published.
+// TestPatientRecord: the leader moves a long-waiting record forward, so that those delivered since do not stay on the
+// disk. It is delivered as it was published.
 func TestPatientRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
@@ -23,7 +23,7 @@ func TestPatientRecord(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * time.Second)
-		view := n.Group.View()
+		view := n.Replica.View()
 		if home, _ := view.Partition(view.SchedulePartition()); home.Low < 1_000 || view.ScheduleCount() != 1 {
 			t.Errorf("%d wait, and %d to %d are kept", view.ScheduleCount(), home.Low, home.Next)
 		}

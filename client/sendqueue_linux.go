@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sendQueue says how many bytes the other machine has taken from a TCP connection, and whether there are more for it.
+// sendQueue returns how many bytes the peer has received on a TCP connection, and whether more are queued.
 func sendQueue(c net.Conn) (taken uint64, more bool) {
 	raw, ok := c.(syscall.Conn)
 	if !ok {

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
-// TestSendQueue: of a line that takes nothing more, the bytes that were taken stay as they are, and there are more;
-// they grow once the other end reads.
+// TestSendQueue: while the peer does not read, the count of received bytes stays the same and more are queued. It grows
+// once the peer reads.
 func TestSendQueue(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -11,13 +11,13 @@ type serverList struct {
 
 	mu sync.Mutex
 	// Guarded by mu.
-	last   int    // index of the one that welcomed us last
+	last   int    // index of the server that last accepted the client
 	leader string // leader hint, "" if none
 }
 
-// order returns all servers, from the last good one on; for a client that publishes the leader first, when it is one of
-// them. A hint that is not in the list is not followed: the list is the program's word on whom to talk to. Others do
-// not go to the leader: when a node ends, all its clients would be at the one node that every publish needs.
+// order returns all servers, starting with the last good one. A client that publishes tries the leader first, but only
+// if it is in the list, because the program decides which servers to use. Other clients do not prefer the leader: when
+// a node stops, all its clients would move to the one node that every publish needs.
 func (l *serverList) order(publishes bool) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

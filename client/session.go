@@ -21,8 +21,8 @@ var (
 	errLostRequest = errors.New("the connection was lost before the answer came")
 )
 
-// session is one welcomed connection. It lives from connect to the first error and
-// is never reused. readLoop is the only reader, writeLoop the only writer.
+// session is one connection that a broker has accepted. It lives from connect to the first error and is never reused.
+// readLoop is the only reader, writeLoop the only writer.
 type session struct {
 	client  *Client
 	server  string
@@ -37,7 +37,7 @@ type session struct {
 	ids    atomic.Uint64 // last request id
 	in     *activityReader
 	useful atomic.Bool   // an acknowledgement or records came
-	wake   chan struct{} // holds 1: there is something to write
+	wake   chan struct{} // cap 1: there is something to write
 	done   chan struct{} // closed by fail
 	wg     sync.WaitGroup
 
@@ -64,7 +64,7 @@ func (s *session) start() {
 	s.wg.Go(s.writeLoop)
 }
 
-// waitOr returns why the session ended, once both loops have. The end of ctx ends it.
+// waitOr returns why the session ended, after both loops have stopped. If ctx ends, it ends the session.
 func (s *session) waitOr(ctx context.Context) error {
 	select {
 	case <-s.done:
@@ -113,8 +113,7 @@ func (s *session) fail(err error) {
 	}
 }
 
-// send puts a request on its way. done is called exactly once, from readLoop or
-// fail, and must not block.
+// send queues a request. done is called exactly once, from readLoop or fail, and must not block.
 func (s *session) send(m protocol.Message, done func(protocol.Message, error)) {
 	id := s.ids.Add(1)
 	s.mu.Lock()
@@ -126,17 +125,17 @@ func (s *session) send(m protocol.Message, done func(protocol.Message, error)) {
 	s.pending[id] = done
 	s.control = protocol.AppendFrame(s.control, m, id)
 	s.mu.Unlock()
-	poke(s.wake)
+	trySignal(s.wake)
 }
 
-// cast sends a frame that has no answer.
-func (s *session) cast(m protocol.Message) {
+// sendOneWay sends a frame that has no answer.
+func (s *session) sendOneWay(m protocol.Message) {
 	s.mu.Lock()
 	if s.err == nil {
 		s.control = protocol.AppendFrame(s.control, m, 0)
 	}
 	s.mu.Unlock()
-	poke(s.wake)
+	trySignal(s.wake)
 }
 
 // writeLoop is the only writer: control frames first, then batches that are ready.
@@ -223,7 +222,7 @@ func (s *session) onFrame(body []byte) error {
 			return r.onCall(s, m)
 		}
 	case *protocol.Ping:
-		s.cast(&protocol.Pong{Payload: m.Payload})
+		s.sendOneWay(&protocol.Pong{Payload: m.Payload})
 	case *protocol.Pong:
 	default:
 		return s.onAnswer(id, m)
@@ -231,8 +230,7 @@ func (s *session) onFrame(body []byte) error {
 	return nil
 }
 
-// onError is an answer to a batch or to another request; with id 0 it is about the
-// connection itself.
+// onError handles an ERROR in answer to a batch or to another request; with id 0 it is about the connection itself.
 func (s *session) onError(id uint64, m *protocol.Error) error {
 	if id == 0 {
 		return translate("connection", s.server, s.welcome.Identity, m)
@@ -273,7 +271,7 @@ func (s *session) onEvent(m *protocol.Event) {
 	case m.Sub == 0 && !s.publishes:
 		s.client.onEvent(m)
 		return
-	case m.Sub == 0: // the rest the client hears over its own connection
+	case m.Sub == 0: // other events arrive on the client's own connection
 		if m.Type == protocol.EventLeader {
 			s.client.hint(m.Text)
 		}

@@ -14,7 +14,7 @@ import (
 // closed client reports them.
 func TestImpossibleDurations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newWorld(t).dial()
+		c := newFixture(t).dial()
 		if err := c.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/snapshot"
 )
 
-// Times that the broker may take for requests about snapshots, if the caller sets none.
+// Timeouts of snapshot requests, if the caller sets none.
 const (
 	snapshotOpenTimeout = 3 * time.Minute // it seals everything published until now
 	snapshotReadTimeout = time.Minute
@@ -36,10 +36,10 @@ type SnapshotOptions struct {
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
-// revocations, producers. What was acknowledged before the call is in it. It needs the right "admin". It is a backup:
-// `waxwing snapshot restore` makes a data folder of it.
+// revocations, producers. It includes everything acknowledged before the call. It needs the right "admin". It is a
+// backup: `waxwing snapshot restore` makes a data folder of it.
 //
-// The stream is checked as it comes: checksums, order, digest, end. After an error what w got is worth nothing. A
+// The stream is checked as it arrives: checksums, order, digest, end. After an error discard what was written to w. A
 // snapshot belongs to one connection: when that is lost, begin again. The bytes are not encrypted.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOptions) (Snapshot, error) {
 	s, err := c.session(ctx)
@@ -88,9 +88,9 @@ type snapshotStream struct {
 	about    uint64
 	progress func(bytes, about uint64)
 	offset   uint64
-	part     []byte // what of the last part was not read yet
+	part     []byte // unread rest of the last part
 	last     bool
-	err      error // the first of a request
+	err      error // the first request error
 }
 
 // Read implements io.Reader.
@@ -125,7 +125,7 @@ func (s *snapshotStream) copy(w io.Writer) (Snapshot, error) {
 		_, err = r.Next()
 	}
 	if s.err != nil {
-		return Snapshot{}, s.err // the reader would take the end of a connection for that of the stream
+		return Snapshot{}, s.err // the reader would mistake a lost connection for the end of the stream
 	}
 	if !errors.Is(err, io.EOF) {
 		return Snapshot{}, err

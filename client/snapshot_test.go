@@ -59,7 +59,7 @@ func (w *errWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// endingConn is a connection that ends as one does whose other end went away.
+// endingConn is a connection that ends as if its peer had gone.
 type endingConn struct {
 	net.Conn
 	ended atomic.Bool
@@ -108,7 +108,7 @@ func TestNodeSnapshotLost(t *testing.T) {
 }
 
 // TestNodeSnapshotEnds: without the right, with a writer that fails, with a context that ends and with a lost
-// connection there is an error, and the broker has its place back.
+// connection there is an error, and the broker frees the snapshot's slot.
 func TestNodeSnapshotEnds(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("orders", "publish", "\">\"")})
 	if _, err := dialNode(t, nodeOptions(n, "orders")).SaveSnapshot(t.Context(), io.Discard,
@@ -125,7 +125,7 @@ func TestNodeSnapshotEnds(t *testing.T) {
 		}
 	}
 	full := errors.New("full")
-	for range 3 { // more than there are places
+	for range 3 { // more than there are slots
 		if _, err := c.SaveSnapshot(t.Context(), &errWriter{1000, full, func() {}},
 			client.SnapshotOptions{}); !errors.Is(err, full) {
 			t.Errorf("a writer that fails: %v", err)

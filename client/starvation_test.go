@@ -22,7 +22,7 @@ func TestO08SmallBesideLarge(t *testing.T) {
 	var flood, first sync.WaitGroup
 	for i := range 3 {
 		o := nodeOptions(n, fmt.Sprint("large", i))
-		o.WindowBytes = 2 << 20 // the small one waits behind what they have on the way
+		o.WindowBytes = 2 << 20 // the small one waits behind what they have in flight
 		c := dialNode(t, o)
 		first.Add(1)
 		flood.Go(func() {

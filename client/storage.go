@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// SegmentState is where a segment of a node's log is in its life.
+// SegmentState is the lifecycle state of a segment of a node's log.
 type SegmentState = protocol.SegmentState
 
 // States of segments.
@@ -28,7 +28,7 @@ type SegmentFile = protocol.SegmentFile
 // SegmentExtent is what a segment holds of one partition: records Base to Next-1.
 type SegmentExtent = protocol.ExtentInfo
 
-// ScrubInfo is how far a node's scrub is, which reads sealed segments again.
+// ScrubInfo is the progress of a node's scrub, which rereads sealed segments.
 type ScrubInfo = protocol.ScrubInfo
 
 // StorageInfo is what a node has on its disk.
@@ -41,10 +41,10 @@ type StorageInfo struct {
 	Segments          []SegmentInfo // oldest first
 }
 
-// Storage looks at the log of the node that the client is connected to. Get it from Client.Storage.
+// Storage inspects the log of the node that the client is connected to. Get it from Client.Storage.
 type Storage struct{ c *Client }
 
-// Storage returns the part of the client that looks at a node's log.
+// Storage returns the part of the client that inspects a node's log.
 func (c *Client) Storage() *Storage { return &Storage{c} }
 
 // Status lists the node's segments. It needs the right "observe".
@@ -106,8 +106,8 @@ func (s *Storage) Verify(ctx context.Context, segment string, bytesPerSecond uin
 	return answer.Segment, nil
 }
 
-// Scrub tells how far the scrub is; with start all sealed segments are due now, and are read again in the background.
-// It needs the right "admin".
+// Scrub returns the scrub's progress. If start is set, all sealed segments are read again now, in the background. It
+// needs the right "admin".
 func (s *Storage) Scrub(ctx context.Context, start bool) (ScrubInfo, error) {
 	answer, err := call[*protocol.StorageScrubbed](ctx, s.c, "storage scrub", "", again,
 		&protocol.StorageScrub{Start: start})

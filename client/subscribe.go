@@ -25,11 +25,10 @@ type SubscribeOptions struct {
 	From Start
 	// Partition, if set, reads only this partition of the topics.
 	Partition *uint32
-	// StopAtEnd ends the subscription when everything was read that was there when
-	// it began; later records are not delivered.
+	// StopAtEnd ends the subscription after all records that existed at its start; later records are not delivered.
 	StopAtEnd bool
-	// Local begins, and with StopAtEnd ends, with what the node has; see Topics.Local. Default: everything that was
-	// acknowledged, to any client, before the call lies before Latest and before the end.
+	// Local takes the start, and the end for StopAtEnd, from the state of the connected node; see Topics.Local. By
+	// default, Latest and the end come after every record acknowledged to any client before the call.
 	Local bool
 	// WindowBytes and WindowRecords bound what the broker sends ahead of the program,
 	// and so the memory of a slow reader. Default 4 MiB and 131,072 records. One
@@ -42,9 +41,8 @@ type SubscribeOptions struct {
 	OnEvent func(Event)
 }
 
-// Subscribe opens a subscription and waits until the broker has granted it. It lives
-// until ctx ends, Close is called or, with StopAtEnd, all is read; after a lost
-// connection it continues after the last record received, without loss or
+// Subscribe opens a subscription and waits until the broker has accepted it. It lives until ctx ends, Close is called
+// or, with StopAtEnd, all is read; after a lost connection it continues after the last record received, without loss or
 // repetition.
 //
 // Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.

@@ -56,7 +56,7 @@ func subscribe(t *testing.T, c *client.Client, opts client.SubscribeOptions) *cl
 
 func TestSubscribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial(smallBatches)
 		publishMany(t, c, 500)
@@ -70,7 +70,7 @@ func TestSubscribe(t *testing.T) {
 
 func TestSubscribeMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		headers := []client.Header{{Name: "a", Value: "1"}, {Name: "b", Value: "2"}}
@@ -101,7 +101,7 @@ func TestSubscribeMessage(t *testing.T) {
 // Deliveries go on at the next record when the connection breaks at random points.
 func TestSubscribeThroughCuts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial(smallBatches)
 		const n = 20_000
@@ -109,7 +109,7 @@ func TestSubscribeThroughCuts(t *testing.T) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		w.wrapConns(func(c net.Conn) net.Conn { return &fuse{Conn: c, left: 8_000 + rnd.IntN(100_000)} })
+		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 8_000 + rnd.IntN(100_000)} })
 		reader := w.dial()
 		sub := subscribe(t, reader,
 			client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true, WindowBytes: 32 << 10})
@@ -125,7 +125,7 @@ func TestSubscribeThroughCuts(t *testing.T) {
 // at the time of Subscribe.
 func TestSubscribeInsideBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 100)
@@ -140,7 +140,7 @@ func TestSubscribeInsideBatch(t *testing.T) {
 // A partition that has reached its end delivers nothing newer while others are read.
 func TestSubscribeStopsPerPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 2)
 		c := w.dial()
 		put := func(partition uint32, text string) {
@@ -163,7 +163,7 @@ func TestSubscribeStopsPerPartition(t *testing.T) {
 
 func TestSubscribeEmptyStopsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 3)
 		sub := subscribe(t, w.dial(), client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 		wantBodies(t, readAll(t, sub), 0, 0)
@@ -173,7 +173,7 @@ func TestSubscribeEmptyStopsAtOnce(t *testing.T) {
 // A reader that does not read gets no more than its window.
 func TestSubscribeWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial(smallBatches)
 		const n = 5_000
@@ -204,7 +204,7 @@ func (m *meter) Read(b []byte) (int, error) {
 
 func TestSubscribeExpiredRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		for i := range 4 {
@@ -225,11 +225,11 @@ func TestSubscribeExpiredRecords(t *testing.T) {
 	})
 }
 
-// Missing records are never silent: without OnEvent they are errors that reading can
-// go on behind, with OnEvent they come in order with the messages.
+// Missing records are never silent: without OnEvent they are errors after which reading can continue; with OnEvent they
+// come in order with the messages.
 func TestSubscribeGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		sub := subscribe(t, c, client.SubscribeOptions{})
@@ -254,11 +254,11 @@ func TestSubscribeGap(t *testing.T) {
 	})
 }
 
-// What leaves a subscription counts as read, so that StopAtEnd still ends.
+// A partition that leaves a subscription counts as read, so that StopAtEnd still ends.
 func TestSubscribeStopAtEndWithoutTheRest(t *testing.T) {
 	for _, e := range []protocol.EventType{protocol.EventRecreated, protocol.EventDenied} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
+			w := newFixture(t)
 			w.broker.create("orders", 1)
 			w.broker.create("orders2", 1)
 			c := w.dial()
@@ -288,7 +288,7 @@ func TestSubscribeStopAtEndWithoutTheRest(t *testing.T) {
 // The context of Subscribe ends the subscription, the one of Next only the wait.
 func TestSubscribeContexts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		whole, cancel := context.WithCancel(t.Context())
@@ -316,7 +316,7 @@ func TestSubscribeContexts(t *testing.T) {
 
 func TestSubscribeFunc(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 10)
@@ -335,7 +335,7 @@ func TestSubscribeFunc(t *testing.T) {
 
 func TestSubscribeBadOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newWorld(t).dial()
+		c := newFixture(t).dial()
 		for _, opts := range []client.SubscribeOptions{{}, {Topics: []string{"a b"}},
 			{Topics: []string{"a"}, WindowBytes: -1}} {
 			if _, err := c.Subscribe(t.Context(), opts); err == nil || !strings.HasPrefix(err.Error(), "subscribe") {

@@ -20,8 +20,8 @@ var errOvershoot = errors.New("the broker delivers far beyond the credit it was 
 // Subscription is a stream of messages. One goroutine at a time may read from it;
 // Close may be called by any.
 //
-// readLoop puts deliveries and events into queue; the reading goroutine takes them
-// out, cuts them into messages and gives the credit back.
+// readLoop puts deliveries and events into queue; the reading goroutine takes them out, splits them into messages and
+// gives the credit back.
 type Subscription struct {
 	client *Client
 	id     uint64
@@ -29,7 +29,7 @@ type Subscription struct {
 	start  protocol.StartKind
 	value  int64
 	opened chan struct{} // closed at the first SUBSCRIBED or the end
-	wake   chan struct{} // holds 1: queue or err changed
+	wake   chan struct{} // cap 1: queue or err changed
 
 	aborted atomic.Bool // Close or the context: do not even drain the queue
 
@@ -43,7 +43,7 @@ type Subscription struct {
 	held     credit      // received and not yet consumed
 	returned credit      // consumed and not yet granted again
 	err      error       // why it ended
-	refused  error       // why it is not open yet, as the broker said the last time
+	refused  error       // the broker's latest reason for not opening it
 	unwatch  func() bool // ends the watch on Subscribe's context
 
 	reader // owned by the reading goroutine
@@ -75,7 +75,7 @@ type subPartition struct {
 const noStop = 1<<63 - 1
 
 // Bounds of the positions in one SUBSCRIBE. A subscription that has grown beyond them gets the other partitions from
-// their first record on, and passes over what it has seen.
+// their first record on, and skips the records it has already seen.
 const (
 	cursorsMax   = 10_000
 	cursorBytes  = 45 // besides the topic's name
@@ -88,7 +88,7 @@ type delivery struct {
 	part    *subPartition
 	batches []byte
 	next    int64 // position of part after this delivery
-	sentMs  int64 // log time at at
+	sentMs  int64 // log time that corresponds to the field at
 	at      time.Time
 	credit  credit
 	event   Event
@@ -124,8 +124,7 @@ func (s *Subscription) abort(err error) {
 	s.aborted.Store(true)
 }
 
-// end ends the subscription; the first reason counts. Next hands out what is queued
-// and then returns err.
+// end ends the subscription; the first reason counts. Next returns the queued messages and then err.
 func (s *Subscription) end(err error) {
 	s.mu.Lock()
 	if s.err != nil {
@@ -139,7 +138,7 @@ func (s *Subscription) end(err error) {
 	if unwatch != nil {
 		unwatch()
 	}
-	poke(s.wake)
+	trySignal(s.wake)
 	s.client.unregister(s.id)
 	if sess != nil {
 		sess.unwatch(s.id)
@@ -236,7 +235,7 @@ func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 
 func (s *Subscription) pushLocked(d delivery) {
 	s.queue = append(s.queue, d)
-	poke(s.wake)
+	trySignal(s.wake)
 }
 
 // onDeliver queues a copy of the batches; the frame's buffer belongs to the session.

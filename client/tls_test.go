@@ -34,7 +34,7 @@ func TestT18WrongServer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
+				w := newFixture(t)
 				issuer := w.ca
 				if tt.otherCA {
 					issuer = newCA(t)
@@ -62,10 +62,10 @@ func TestT18WrongServer(t *testing.T) {
 	}
 }
 
-// A broker that does not take the client's certificate is a TLS error in words.
+// If a broker refuses the client's certificate, the TLS error explains it.
 func TestDialCertificateRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.options.CertPEM, w.options.KeyPEM = newCA(t).issue("spiffe://test/client/orders", "")
 		_, err := client.Dial(t.Context(), w.options)
 		if e, ok := errors.AsType[*client.TLSError](err); !ok || e.Next == "" {
@@ -77,7 +77,7 @@ func TestDialCertificateRefused(t *testing.T) {
 // A plain TCP server is told apart from a broker.
 func TestDialNotTLS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		l, err := w.network.Listen("web.test:80")
 		if err != nil {
 			t.Fatal(err)
@@ -105,7 +105,7 @@ func TestDialNotTLS(t *testing.T) {
 // next connection uses the new ones, and bad files change nothing and are reported.
 func TestT17RotationUnderLoad(t *testing.T) {
 	lane.Need(t, 2, "T-17")
-	w := newWorld(t)
+	w := newFixture(t)
 	w.broker.create("orders", 1)
 	cert, key, root := writeFiles(t, t.TempDir(), w.options.CertPEM, w.options.KeyPEM, w.options.CAPEM)
 	serials := make(chan string, 64)
@@ -138,7 +138,7 @@ func TestT17RotationUnderLoad(t *testing.T) {
 	replace(t, cert, newCert)
 	<-failed // certificate and key do not fit yet
 	replace(t, key, newKey)
-	// each cut is a new connection; the reload comes soon, or within a minute where the system tells of no changes
+	// each cut is a new connection; the reload comes soon, or within a minute where the system reports no changes
 	for serial := first; serial == first; {
 		w.broker.cut()
 		serial = <-serials
@@ -191,11 +191,10 @@ func (l *load) stop() int {
 	return <-l.records
 }
 
-// The certificate of a connection may end; the client then comes back by itself, as
-// with any other loss.
+// The certificate of a connection may expire; the client then reconnects, as with any other loss.
 func TestExpiringAndClosingEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		events := make(chan client.Event, 16)
 		w.dial(func(o *client.Options) { o.OnEvent = func(e client.Event) { events <- e } })
 		<-events // connected

@@ -56,7 +56,7 @@ func (c *Client) Topics() *Topics { return &Topics{c: c} }
 // error is ErrNoQuorum.
 func (t *Topics) Local() *Topics { return &Topics{t.c, true} }
 
-// Create creates a topic. One that exists is ErrExists.
+// Create creates a topic. If it exists, the error is ErrExists.
 func (t *Topics) Create(ctx context.Context, name string, spec TopicSpec) (TopicInfo, error) {
 	info, _, err := t.create(ctx, &protocol.TopicCreate{Name: name}, spec, once)
 	return info, err
@@ -92,8 +92,8 @@ func (t *Topics) Get(ctx context.Context, name string) (TopicInfo, error) {
 	return topicInfo(&answer.Info), nil
 }
 
-// List goes over the topics that match the pattern and that the caller may see, in
-// name order, a page at a time. The pattern ">" is all. An error ends it.
+// List iterates over the topics that match the pattern and that the caller may see, in name order, a page at a time.
+// The pattern ">" matches all. An error ends it.
 func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, error] {
 	return func(yield func(TopicInfo, error) bool) {
 		from := ""

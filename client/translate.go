@@ -37,7 +37,7 @@ func connectFailed(explain func(error) *identity.TLSError, server string, err er
 	return &ConnectError{Server: server, Err: err}
 }
 
-// retryable says whether a definite rejection may go away by itself.
+// retryable reports whether a definite rejection may be temporary.
 func retryable(c protocol.Code) bool {
 	switch c {
 	case protocol.CodeOverloaded, protocol.CodeNotLeader, protocol.CodeNoQuorum, protocol.CodeStale,
@@ -47,8 +47,7 @@ func retryable(c protocol.Code) bool {
 	return false
 }
 
-// final says whether a refusal ends what waits for a connection: waiting for another
-// attempt would be waiting for an administrator.
+// final reports whether a refusal needs an administrator to fix it. Calls that wait for a connection then fail.
 func final(err error) bool {
 	r, ok := errors.AsType[*RefusedError](err)
 	if !ok {

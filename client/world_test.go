@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/memnet"
 )
 
-// world is a fake broker, a network to it that can be cut, and a way to dial.
-type world struct {
+// fixture is a fake broker, a network to it that can be cut, and a way to dial.
+type fixture struct {
 	t       testing.TB
 	ca      *testCA
 	network *memnet.Network
@@ -25,15 +25,15 @@ type world struct {
 	dials int                     // guarded by mu
 }
 
-func newWorld(t testing.TB) *world {
+func newFixture(t testing.TB) *fixture {
 	ca, serverTLS, options := newPKI(t)
-	w := &world{t: t, ca: ca, network: new(memnet.Network), options: options}
+	w := &fixture{t: t, ca: ca, network: new(memnet.Network), options: options}
 	w.broker = startFake(t, w.network, serverTLS)
 	w.options.Dialer = w.dialContext
 	return w
 }
 
-func (w *world) dialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+func (w *fixture) dialContext(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := w.network.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
@@ -47,14 +47,14 @@ func (w *world) dialContext(ctx context.Context, network, addr string) (net.Conn
 	return conn, nil
 }
 
-func (w *world) wrapConns(wrap func(net.Conn) net.Conn) {
+func (w *fixture) wrapConns(wrap func(net.Conn) net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.wrap = wrap
 }
 
 // dial connects and closes at the end of the test.
-func (w *world) dial(change ...func(*client.Options)) *client.Client {
+func (w *fixture) dial(change ...func(*client.Options)) *client.Client {
 	w.t.Helper()
 	opts := w.options
 	for _, f := range change {
@@ -72,14 +72,14 @@ func (w *world) dial(change ...func(*client.Options)) *client.Client {
 	return c
 }
 
-// fuse is a connection that breaks after some bytes have gone either way.
-type fuse struct {
+// breakingConn is a connection that breaks after some bytes have gone either way.
+type breakingConn struct {
 	net.Conn
 	mu   sync.Mutex
 	left int // guarded by mu
 }
 
-func (f *fuse) burn(n int) {
+func (f *breakingConn) countBytes(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.left -= n; f.left <= 0 {
@@ -87,23 +87,23 @@ func (f *fuse) burn(n int) {
 	}
 }
 
-func (f *fuse) Read(b []byte) (int, error) {
+func (f *breakingConn) Read(b []byte) (int, error) {
 	n, err := f.Conn.Read(b)
-	f.burn(n)
+	f.countBytes(n)
 	return n, err
 }
 
-func (f *fuse) Write(b []byte) (int, error) {
+func (f *breakingConn) Write(b []byte) (int, error) {
 	n, err := f.Conn.Write(b)
-	f.burn(n)
+	f.countBytes(n)
 	return n, err
 }
 
-// body is what record i says.
+// body returns the body of record i.
 func body(i int) []byte { return fmt.Appendf(nil, "record %06d", i) }
 
 // wantRecords checks that a partition holds records 0 to n-1 once and in order.
-func (w *world) wantRecords(topic string, n int) {
+func (w *fixture) wantRecords(topic string, n int) {
 	w.t.Helper()
 	got := w.broker.records(topic, 0)
 	for i := range min(n, len(got)) {

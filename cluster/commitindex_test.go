@@ -24,7 +24,7 @@ func TestCommitIndexAtOnce(t *testing.T) {
 				t.Fatalf("%+v", p)
 			}
 			for id, node := range s.Nodes {
-				if err := node.Group.WaitApplied(t.Context(), p.Applied); err != nil {
+				if err := node.Replica.WaitApplied(t.Context(), p.Applied); err != nil {
 					t.Fatalf("%s: %v", id, err)
 				}
 			}
@@ -50,7 +50,7 @@ func testCommitIndexOfAnotherLog(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	leader, others := leaderOf(s)
 	follower, majority := others[0], others[1:]
-	defer s.Nodes[follower].Group.WatchCommits()()
+	defer s.Nodes[follower].Replica.WatchCommits()()
 	writer := s.Nodes[leader].Dial(t, "orders")
 	defer writer.Close()
 	if _, ok := writer.Request(&protocol.TopicCreate{Name: "orders"}).(*protocol.Topic); !ok {
@@ -69,13 +69,13 @@ func testCommitIndexOfAnotherLog(t *testing.T) {
 	s.Peers.Hold(follower, leader) // from now on it only listens
 	next := leaderAmong(t, s, majority)
 	between(majority, []string{leader}, s.Peers.Release)
-	last := s.Nodes[next].Group.Status().Last // may be an entry of raft itself, which WaitApplied never sees
-	eventually(t, leader+" follows", func() bool { return s.Nodes[leader].Group.Status().Applied >= last })
+	last := s.Nodes[next].Replica.Status().Last // may be an entry of raft itself, which WaitApplied never sees
+	eventually(t, leader+" follows", func() bool { return s.Nodes[leader].Replica.Status().Applied >= last })
 	time.Sleep(time.Second)
 	between(majority, []string{follower}, s.Peers.Release)
 	s.Peers.Release(follower, leader)
 	time.Sleep(5 * time.Second)
-	if here, there := s.Nodes[follower].Group.Digest(), s.Nodes[next].Group.Digest(); here != there {
+	if here, there := s.Nodes[follower].Replica.Digest(), s.Nodes[next].Replica.Digest(); here != there {
 		t.Errorf("%s has applied what was never committed: its state is not that of %s", follower, next)
 	}
 }
@@ -95,7 +95,7 @@ func leaderAmong(t *testing.T, s *brokertest.Cluster, ids []string) string {
 	for range 200 {
 		time.Sleep(100 * time.Millisecond)
 		for _, id := range ids {
-			if s.Nodes[id].Group.IsLeader() {
+			if s.Nodes[id].Replica.IsLeader() {
 				return id
 			}
 		}

@@ -57,7 +57,7 @@ func TestR03TransferUnderLoad(t *testing.T) {
 			transfers := 0
 			what := scenario{"", func(s *historyRun) {
 				s.sleep(1, 500)
-				if s.Nodes[s.leading()].Group.Raft().LeadershipTransfer().Error() == nil {
+				if s.Nodes[s.leading()].Replica.Raft().LeadershipTransfer().Error() == nil {
 					transfers++
 				}
 			}}
@@ -382,9 +382,9 @@ func (s *historyRun) readBack(probes map[string]*client.Client) {
 			s.final[name][id] = records
 		}
 	}
-	first := s.Nodes["n1"].Group.Digest()
+	first := s.Nodes["n1"].Replica.Digest()
 	for id, n := range s.Nodes {
-		if n.Group.Digest() != first {
+		if n.Replica.Digest() != first {
 			s.t.Errorf("%s and n1 have other states", id)
 		}
 	}
@@ -394,11 +394,11 @@ func (s *historyRun) readBack(probes map[string]*client.Client) {
 func (s *historyRun) settle() {
 	s.t.Helper()
 	time.Sleep(20 * time.Second) // more than any client waits
-	last := s.Leader().Group.Raft().LastIndex()
+	last := s.Leader().Replica.Raft().LastIndex()
 	for id, n := range s.Nodes {
-		for wait := 0; n.Group.Raft().AppliedIndex() < last; wait++ {
+		for wait := 0; n.Replica.Raft().AppliedIndex() < last; wait++ {
 			if wait > 600 {
-				s.t.Fatalf("%s has applied entry %d, the leader has %d", id, n.Group.Raft().AppliedIndex(), last)
+				s.t.Fatalf("%s has applied entry %d, the leader has %d", id, n.Replica.Raft().AppliedIndex(), last)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -110,13 +110,13 @@ var scenarios = []scenario{
 	}},
 	{"transfer", func(s *historyRun) {
 		for range 1 + s.random.IntN(8) {
-			s.Nodes[s.leading()].Group.Raft().LeadershipTransfer()
+			s.Nodes[s.leading()].Replica.Raft().LeadershipTransfer()
 			s.sleep(1, 1500)
 		}
 	}},
 	{"links", func(s *historyRun) {
 		for range 1 + s.random.IntN(4) {
-			links := s.Nodes[s.shuffled()[0]].Group.Links()
+			links := s.Nodes[s.shuffled()[0]].Replica.Links()
 			links.Suspend(errors.New("the test stops them"))
 			s.sleep(1, 3000)
 			links.Resume()
@@ -129,7 +129,7 @@ var scenarios = []scenario{
 func (s *historyRun) leading() string {
 	for _, id := range s.IDs {
 		if n := s.Nodes[id]; n != nil {
-			if _, self := n.Group.Leader(); self {
+			if _, self := n.Replica.Leader(); self {
 				s.cut = id
 				return id
 			}

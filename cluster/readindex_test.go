@@ -42,7 +42,7 @@ func nextOf(m protocol.Message) int64 {
 // leaderOf returns the leader and the other nodes.
 func leaderOf(s *brokertest.Cluster) (leader string, others []string) {
 	for _, id := range s.IDs {
-		if _, self := s.Nodes[id].Group.Leader(); self {
+		if _, self := s.Nodes[id].Replica.Leader(); self {
 			leader = id
 		} else {
 			others = append(others, id)
@@ -136,7 +136,7 @@ func TestLinearizableReadWaits(t *testing.T) {
 func TestReadIndexAnswersOfBefore(t *testing.T) {
 	inCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		leader, others := leaderOf(s)
-		group := s.Nodes[leader].Group
+		group := s.Nodes[leader].Replica
 		writer := s.Nodes[leader].Dial(t, "orders")
 		defer writer.Close()
 		nextOf(writer.Request(linearizable("orders")))

@@ -21,13 +21,13 @@ import (
 
 const ordersID = "spiffe://test.example/client/orders"
 
-// present shakes hands with a certificate that nothing on the client side has checked.
-func present(source *identity.Source, pki *identitytest.PKI, cert *tls.Certificate, alpn ...string) meeting {
+// present does a handshake with a certificate that nothing on the client side has checked.
+func present(source *identity.Source, pki *identitytest.PKI, cert *tls.Certificate, alpn ...string) handshakeResult {
 	conf := pki.ClientConfig(nil, alpn...)
 	if cert != nil {
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
-	return meet(source.ServerConfig(identity.ClientPort), conf)
+	return runHandshake(source.ServerConfig(identity.ClientPort), conf)
 }
 
 func key(t *testing.T, make func() (crypto.Signer, error)) crypto.Signer {
@@ -143,7 +143,8 @@ func TestT04ALPN(t *testing.T) {
 	}
 }
 
-// TestT08T09Identities presents SANs of every sort, byte for byte. TLS completes; the broker hears why not.
+// TestT08T09Identities presents SANs of every sort, byte for byte. TLS completes; the broker gets the reason for a
+// refusal.
 func TestT08T09Identities(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil) // without name constraints, by which x509 would refuse some of them
 	source := sourceBelow(t, root, nil)
@@ -217,7 +218,7 @@ func TestT08T09Identities(t *testing.T) {
 	}
 }
 
-// checkIdentity presents a certificate and compares what the broker makes of it.
+// checkIdentity presents a certificate and compares the broker's result.
 func checkIdentity(t *testing.T, source *identity.Source, o identitytest.Odd, uris []string, want identity.Reason) {
 	t.Helper()
 	cert, err := identitytest.TryMint(o)

@@ -130,8 +130,7 @@ func (o *ClientOptions) ownPair(texts *Credentials) (certPEM, keyPEM []byte, err
 	return certPEM, keyPEM, err
 }
 
-// whoAmI stores the client's own identity. If no trust domain is configured, it takes that of the identity, if there is
-// one.
+// whoAmI stores the client's own identity. Its trust domain, if it has one, is the default trust domain.
 func (f *clientFiles) whoAmI() error {
 	uris, err := rawURIs(f.cert.Leaf)
 	if err != nil {
@@ -230,9 +229,8 @@ func (f *clientFiles) verifyServer(cs tls.ConnectionState, serverName string) er
 	return f.checkBroker(leaf)
 }
 
-// checkBroker makes sure that a server is no client. A certificate with a SPIFFE ID must be a broker's, in the trust
-// domain if that is known. Without one, the certificate is an ordinary server's, and that it names the host is all that
-// can be asked.
+// checkBroker makes sure that a server is not a client. A certificate with a SPIFFE ID must be a broker's, in the trust
+// domain if that is known. Without one, the certificate is an ordinary server's, and only its host name can be checked.
 func (f *clientFiles) checkBroker(leaf *x509.Certificate) error {
 	trustDomain := f.trustDomain
 	uris, err := rawURIs(leaf)

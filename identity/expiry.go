@@ -6,7 +6,7 @@ import "time"
 var expirySteps = []time.Duration{24 * time.Hour, 7 * 24 * time.Hour, 30 * 24 * time.Hour}
 
 // expiryShare is the part of a certificate's lifetime that must be left for no warning: short-lived certificates always
-// end soon.
+// expire soon.
 const expiryShare = 3
 
 // expiryStep returns the step that a certificate has reached, or 0.

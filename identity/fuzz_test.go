@@ -84,7 +84,7 @@ func FuzzCertificate(f *testing.F) {
 	})
 }
 
-// agree checks that an identity is one of the names by which x509 judges name constraints.
+// agree checks that an identity is one of the names that x509 checks against name constraints.
 func agree(t *testing.T, c *x509.Certificate) {
 	t.Helper()
 	id, err := identity.Identify(c, "test.example", fuzzRules)
@@ -111,8 +111,8 @@ func agree(t *testing.T, c *x509.Certificate) {
 	}
 }
 
-// FuzzFiles (P-04): any text as certificates, key or revocation list is refused or read, without a panic; what a broker
-// would make of a certificate can always be said.
+// FuzzFiles (P-04): any text as certificates, key or revocation list is refused or read, without a panic; every
+// certificate can be inspected.
 func FuzzFiles(f *testing.F) {
 	root := authorityOf(f, "root", nil, nil, nil)
 	leaf := root.leaf(identitytest.Odd{}, root)

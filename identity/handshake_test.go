@@ -25,7 +25,7 @@ func TestHandshakeKeepsTheSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	// connect is one attempt, which the broker's side takes as it likes.
+	// connect is one attempt, which the broker's side handles as it likes.
 	connect := func(take func(net.Conn)) (resumed bool, err error) {
 		t.Helper()
 		done := make(chan struct{})

@@ -115,18 +115,18 @@ func filesBelow(t testing.TB, root *authority, crl []byte, more ...*authority) i
 	return o
 }
 
-// presentTo shakes hands with the bound on bytes, and says what the broker makes of it.
+// presentTo does a handshake under the byte limit, and returns the broker's result.
 func presentTo(source *identity.Source, cert *tls.Certificate) (identity.Peer, error) {
 	conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{identity.ALPNClient},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }}
-	m := meetGuarded(source.ServerConfig(identity.ClientPort), conf)
+	m := runGuardedHandshake(source.ServerConfig(identity.ClientPort), conf)
 	if m.serverErr != nil {
 		return identity.Peer{}, m.serverErr
 	}
 	return source.Peer(m.server)
 }
 
-// TestT10Chains presents chains that lead to the root by ways that it did not mean.
+// TestT10Chains presents chains that lead to the root by unintended paths.
 func TestT10Chains(t *testing.T) {
 	root, stranger := authorityOf(t, "root", nil, nil, nil), authorityOf(t, "stranger", nil, nil, nil)
 	impostor := authorityOf(t, "root", nil, nil, nil) // another key under the same name
@@ -201,7 +201,7 @@ func TestT10Chains(t *testing.T) {
 }
 
 // TestT10ConstructedNames: a CA that may only issue for another trust domain hides an identity of this one in an
-// encoding that x509 passes over when it checks name constraints.
+// encoding that x509 skips when it checks name constraints.
 func TestT10ConstructedNames(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	elsewhere := authorityOf(t, "elsewhere", root, nil, func(c *x509.Certificate) {
@@ -265,7 +265,7 @@ func TestT06RevokedIssuer(t *testing.T) {
 	}
 }
 
-// bombs are certificates that would cost a lot to look at.
+// bombs are certificates that would be expensive to check.
 func bombs(t testing.TB, root *authority) map[string]tls.Certificate {
 	plain := identitytest.Odd{}
 	short := func(n int) (names []string) {
@@ -279,7 +279,7 @@ func bombs(t testing.TB, root *authority) map[string]tls.Certificate {
 		last = authorityOf(t, "x", last, nil, nil)
 		deep = append([]*authority{last}, deep...)
 	}
-	// Ten keys that all certify each other under one name: the ways through them are many.
+	// Ten keys that all certify each other under one name: there are many possible chains.
 	web := []*authority{authorityOf(t, "w", nil, nil, nil)}
 	for range 9 {
 		web = append(web, authorityOf(t, "w", web[0], nil, nil))
@@ -345,7 +345,7 @@ func TestT12Bombs(t *testing.T) {
 	}
 }
 
-// BenchmarkT12Bombs is a whole handshake of both ends with each of them, beside a good certificate. The floor: 50 ms.
+// BenchmarkT12Bombs is a whole handshake of both ends with each of them, beside a good certificate. The limit is 50 ms.
 func BenchmarkT12Bombs(b *testing.B) {
 	root := authorityOf(b, "root", nil, nil, nil)
 	source := sourceBelow(b, root, nil)

@@ -16,7 +16,7 @@ func (a *authority) issuer(identities ...string) identity.Issuer {
 	return identity.Issuer{SPKI: hex.EncodeToString(key[:]), Identities: identities}
 }
 
-// TestIssuers limits the CA of clients to clients and that of nodes to nodes, on every port, also for who is below
+// TestIssuers limits the CA of clients to clients and that of nodes to nodes, on every port, including issuers below
 // them.
 func TestIssuers(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
@@ -64,9 +64,9 @@ func TestIssuers(t *testing.T) {
 		refusedFor(t, name, err, c.want)
 	}
 
-	// The other end of a link that this node dials is held to them, too.
+	// The other end of a link that this node dials is checked against them, too.
 	impostor := clients.leaf(node, clients)
-	m := meet(&tls.Config{Certificates: []tls.Certificate{impostor}, ClientAuth: tls.RequireAnyClientCert,
+	m := runHandshake(&tls.Config{Certificates: []tls.Certificate{impostor}, ClientAuth: tls.RequireAnyClientCert,
 		NextProtos: []string{identity.ALPNPeer}}, source.DialConfig("n2"))
 	refusedFor(t, "a node that is dialed", m.clientErr, identity.ReasonIssuer)
 }
@@ -79,7 +79,7 @@ func presentAt(t *testing.T, source *identity.Source, port identity.Port, cert *
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := meet(server, &tls.Config{InsecureSkipVerify: true, NextProtos: server.NextProtos,
+	m := runHandshake(server, &tls.Config{InsecureSkipVerify: true, NextProtos: server.NextProtos,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }})
 	if m.serverErr != nil {
 		return identity.Peer{}, m.serverErr
@@ -92,9 +92,9 @@ func TestIssuersChange(t *testing.T) {
 	pki := identitytest.New(t)
 	source, f := openSource(t, pki)
 	client := clientSource(t, pki.ClientFiles("orders"))
-	var m meeting
+	var m handshakeResult
 	for range 2 {
-		if m = meet(source.ServerConfig(identity.ClientPort), client.Config("localhost")); m.serverErr != nil {
+		if m = runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost")); m.serverErr != nil {
 			t.Fatal(m.serverErr)
 		}
 	}
@@ -110,7 +110,7 @@ func TestIssuersChange(t *testing.T) {
 	}
 	<-changed
 	refusedFor(t, "live", source.Recheck(&live), identity.ReasonIssuer)
-	m = meet(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
+	m = runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	if m.server.DidResume {
 		t.Error("an old ticket resumed")
 	}

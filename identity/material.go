@@ -72,7 +72,7 @@ func (m *material) readCAs(o *Options) error {
 // stay in use.
 func (m *material) fit(o *Options, before *material, vouches func(ID, *validChain) error) error {
 	if before != nil && m.hash() == before.hash() {
-		return nil // they are in use; that a certificate has expired since keeps no revocation list from being read
+		return nil // already in use; an expired certificate must not block reading revocation lists
 	}
 	err := m.checkSelf(o, vouches)
 	if err == nil || before == nil {

@@ -136,13 +136,13 @@ func TestOpensslCertificates(t *testing.T) {
 				p.chain(role, c.edit)
 				p.write(role+".key", c.edit(p.read(role+".key")))
 			}
-			p.meet()
+			p.runHandshake()
 		})
 	}
 }
 
-// meet shakes hands between what openssl made.
-func (p *opensslPKI) meet() {
+// runHandshake does a handshake with certificates that openssl made.
+func (p *opensslPKI) runHandshake() {
 	t := p.t
 	t.Helper()
 	source, err := identity.Open(identity.Options{TrustDomain: "test.example", CertFile: p.path("broker.pem"),
@@ -155,7 +155,7 @@ func (p *opensslPKI) meet() {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := meet(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
+	m := runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	if m.clientErr != nil || m.serverErr != nil {
 		t.Fatal(m.clientErr, m.serverErr)
 	}
@@ -192,7 +192,7 @@ func TestOpensslRevocationList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := meet(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
+	m := runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	peer, err := source.Peer(m.server)
 	if err != nil {
 		t.Fatal(err)
@@ -209,7 +209,7 @@ func TestOpensslRevocationList(t *testing.T) {
 	if err := source.Recheck(&peer); err == nil {
 		t.Error("a live connection survives the revocation list")
 	}
-	m = meet(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
+	m = runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	if m.server.DidResume {
 		t.Error("an old ticket resumed after the revocation list changed")
 	}

@@ -19,7 +19,7 @@ func presentToPort(source *identity.Source, port identity.Port, alpn string, cer
 	error) {
 	conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{alpn},
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }}
-	m := meet(source.ServerConfig(port), conf)
+	m := runHandshake(source.ServerConfig(port), conf)
 	if m.serverErr != nil {
 		return identity.Peer{}, m.serverErr
 	}
@@ -78,7 +78,7 @@ func TestMappedNodes(t *testing.T) {
 	}
 }
 
-// TestOrdinaryServer: a client believes a server without a SPIFFE ID only if it has the name that was dialed, and one
+// TestOrdinaryServer: a client trusts a server without a SPIFFE ID only if it has the name that was dialed, and one
 // with a SPIFFE ID only if that is a node's.
 func TestOrdinaryServer(t *testing.T) {
 	pki := identitytest.New(t)
@@ -110,7 +110,7 @@ func TestOrdinaryServer(t *testing.T) {
 			URIs: []string{"spiffe://test.example/broker/n1"}}, true},
 	} {
 		server := &tls.Config{Certificates: []tls.Certificate{root.leaf(c.cert)}, NextProtos: []string{identity.ALPNClient}}
-		if m := meet(server, client.Config("broker.example")); (m.clientErr == nil) != c.ok {
+		if m := runHandshake(server, client.Config("broker.example")); (m.clientErr == nil) != c.ok {
 			t.Errorf("%s: %v", name, m.clientErr)
 		}
 	}
@@ -156,7 +156,7 @@ func TestCommonNameNodes(t *testing.T) {
 		server := &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{identity.ALPNClient}}
 		for serverName, ok := range map[string]bool{"cn:*.brokers": true, "cn:n2.brokers": true, "n2.brokers": false,
 			"cn:*": false, "cn:": false} {
-			if m := meet(server, client.Config(serverName)); (m.clientErr == nil) != (ok && name == "node") {
+			if m := runHandshake(server, client.Config(serverName)); (m.clientErr == nil) != (ok && name == "node") {
 				t.Errorf("%s as %s: %v", name, serverName, m.clientErr)
 			}
 		}

@@ -75,7 +75,7 @@ func TestReloadGoodAndBad(t *testing.T) {
 			t.Errorf("%s: status %+v", name, source.Status())
 		}
 		write(bad.file, before)
-		if m := meet(source.ServerConfig(identity.ClientPort),
+		if m := runHandshake(source.ServerConfig(identity.ClientPort),
 			clientSource(t, pki.ClientFiles("orders")).Config("localhost")); m.clientErr != nil || m.serverErr != nil {
 			t.Errorf("%s: what was loaded before is not in use: %v, %v", name, m.clientErr, m.serverErr)
 		}

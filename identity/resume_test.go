@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
 
-// returning is a client that keeps its TLS sessions, and checks nothing of the broker.
-type returning struct {
+// resumingClient is a client that keeps its TLS sessions, and checks nothing of the broker.
+type resumingClient struct {
 	t         *testing.T
 	config    *tls.Config
 	listeners map[listener]*tls.Config // one each, as in a broker: ticket keys of Go's own would live in it
@@ -25,16 +25,16 @@ type listener struct {
 	port   identity.Port
 }
 
-func newReturning(t *testing.T, cert tls.Certificate) *returning {
-	return &returning{t: t, listeners: map[listener]*tls.Config{},
+func newResumingClient(t *testing.T, cert tls.Certificate) *resumingClient {
+	return &resumingClient{t: t, listeners: map[listener]*tls.Config{},
 		config: &tls.Config{InsecureSkipVerify: true, NextProtos: []string{identity.ALPNClient},
 			ClientSessionCache:   tls.NewLRUClientSessionCache(8),
 			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil },
 			ServerName:           "localhost"}}
 }
 
-// visit shakes hands with a listener; resumed is what both ends must say of it.
-func (r *returning) visit(source *identity.Source, port identity.Port, alpn string,
+// visit does a handshake with a listener; resumed is what both ends must report.
+func (r *resumingClient) visit(source *identity.Source, port identity.Port, alpn string,
 	resumed bool) (identity.Peer, error) {
 	r.t.Helper()
 	conf := r.config.Clone()
@@ -43,7 +43,7 @@ func (r *returning) visit(source *identity.Source, port identity.Port, alpn stri
 	if r.listeners[at] == nil {
 		r.listeners[at] = source.ServerConfig(port)
 	}
-	m := meet(r.listeners[at], conf)
+	m := runHandshake(r.listeners[at], conf)
 	if m.serverErr != nil {
 		return identity.Peer{}, m.serverErr
 	}
@@ -57,8 +57,8 @@ func (r *returning) visit(source *identity.Source, port identity.Port, alpn stri
 	return p, err
 }
 
-// come visits the client port twice: the second time resumes.
-func (r *returning) come(source *identity.Source) {
+// visitTwice visits the client port twice: the second time resumes.
+func (r *resumingClient) visitTwice(source *identity.Source) {
 	r.t.Helper()
 	for i := range 2 {
 		if _, err := r.visit(source, identity.ClientPort, identity.ALPNClient, i > 0); err != nil {
@@ -129,8 +129,8 @@ func TestT07Resumption(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			roots(pki.RootsPEM())
-			s, client := open(), newReturning(t, cert)
-			client.come(s)
+			s, client := open(), newResumingClient(t, cert)
+			client.visitTwice(s)
 			c.change(s)
 			if _, err := client.visit(s, identity.ClientPort, identity.ALPNClient,
 				c.resumed); reasonOf(err) != c.want || (err == nil) != (c.want == "") {
@@ -140,8 +140,8 @@ func TestT07Resumption(t *testing.T) {
 	}
 	t.Run("its root goes", func(t *testing.T) {
 		roots(pki.RootsPEM(), other.RootsPEM())
-		s, stranger := open(), newReturning(t, other.Client("orders").TLS())
-		stranger.come(s)
+		s, stranger := open(), newResumingClient(t, other.Client("orders").TLS())
+		stranger.visitTwice(s)
 		roots(pki.RootsPEM())
 		reload(s)
 		if _, err := stranger.visit(s, identity.ClientPort, identity.ALPNClient, false); err == nil {
@@ -151,10 +151,10 @@ func TestT07Resumption(t *testing.T) {
 	t.Run("identity rules change", func(t *testing.T) { // which takes a restart
 		roots(pki.RootsPEM())
 		parent, key := pki.Signer()
-		legacy := newReturning(t,
+		legacy := newResumingClient(t,
 			identitytest.Mint(t,
 				identitytest.Odd{Parent: parent, ParentKey: key, DNS: []string{"a.example", "b.example"}}))
-		legacy.come(open(identity.Rule{From: "dns", Match: "a.example"}))
+		legacy.visitTwice(open(identity.Rule{From: "dns", Match: "a.example"}))
 		if p, err := legacy.visit(open(identity.Rule{From: "dns", Match: "b.example"}), identity.ClientPort,
 			identity.ALPNClient, false); err != nil || p.Principal != "dns:b.example" {
 			t.Errorf("%q, %v", p.Principal, err)
@@ -166,8 +166,8 @@ func TestT07Resumption(t *testing.T) {
 	})
 	t.Run("at another listener", func(t *testing.T) {
 		roots(pki.RootsPEM())
-		s, client, node := open(), newReturning(t, cert), newReturning(t, pki.Broker("n2").TLS())
-		client.come(s)
+		s, client, node := open(), newResumingClient(t, cert), newResumingClient(t, pki.Broker("n2").TLS())
+		client.visitTwice(s)
 		if p, err := client.visit(s, identity.WebPort, "h2", false); err != nil || p.Principal != ordersID {
 			t.Errorf("https: %q, %v", p.Principal, err)
 		}
@@ -186,13 +186,13 @@ func TestT07Resumption(t *testing.T) {
 	})
 }
 
-// TestT07ExpiredTicket lets the certificate end while its ticket still lives.
+// TestT07ExpiredTicket lets the certificate expire while its ticket is still valid.
 func TestT07ExpiredTicket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pki := identitytest.New(t)
 		source := pki.Source("n1")
-		client := newReturning(t, pki.Must(ca.Request{Name: "orders", TTL: time.Hour}).TLS())
-		client.come(source)
+		client := newResumingClient(t, pki.Must(ca.Request{Name: "orders", TTL: time.Hour}).TLS())
+		client.visitTwice(source)
 		time.Sleep(time.Hour - time.Minute)
 		if _, err := client.visit(source, identity.ClientPort, identity.ALPNClient, true); err != nil {
 			t.Errorf("just before the end: %v", err)

@@ -9,16 +9,16 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
 
-// TestT07RulesAreInVerifyConnection: the rules of a listener hang where a resumed handshake passes, and not in
-// VerifyPeerCertificate, which it skips. The state of a connection that was resumed is good for the source that it met
-// and refused by one with other roots.
+// TestT07RulesAreInVerifyConnection: the rules of a listener are in VerifyConnection, which a resumed handshake calls,
+// and not in VerifyPeerCertificate, which it skips. The state of a connection that was resumed is accepted by its own
+// source and refused by one with other roots.
 func TestT07RulesAreInVerifyConnection(t *testing.T) {
 	pki, other := identitytest.New(t), identitytest.New(t)
 	source, stranger := pki.Source("n1"), other.Source("n1")
 	client := clientSource(t, pki.ClientFiles("orders"))
-	var m meeting
+	var m handshakeResult
 	for range 2 {
-		if m = meet(source.ServerConfig(identity.ClientPort), client.Config("localhost")); m.serverErr != nil {
+		if m = runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost")); m.serverErr != nil {
 			t.Fatal(m.serverErr)
 		}
 	}
@@ -44,7 +44,7 @@ func TestT07RulesAreInVerifyConnection(t *testing.T) {
 	}
 }
 
-// TestT14ClientWithBothUsages: a client's certificate is no node's, even if its CA gave it the usages of one.
+// TestT14ClientWithBothUsages: a client's certificate is not a node's, even if its CA gave it the usages of one.
 func TestT14ClientWithBothUsages(t *testing.T) {
 	pki := identitytest.New(t)
 	source := pki.Source("n1")
@@ -58,7 +58,7 @@ func TestT14ClientWithBothUsages(t *testing.T) {
 		}
 		client := pki.ClientConfig(nil, conf.NextProtos...)
 		client.Certificates = append(client.Certificates, cert)
-		m := meet(source.ServerConfig(port), client)
+		m := runHandshake(source.ServerConfig(port), client)
 		var refused *identity.RefusedError
 		if ok != (m.serverErr == nil) || !ok &&
 			(!errors.As(m.serverErr, &refused) || refused.Reason != identity.ReasonRole) {

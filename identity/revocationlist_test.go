@@ -33,7 +33,7 @@ func (a *authority) list(life time.Duration, revoked ...*x509.Certificate) []byt
 	return pemOf("X509 CRL", der)
 }
 
-// refusedFor wants a reason, "" = accepted.
+// refusedFor checks the reason of a refusal; "" = accepted.
 func refusedFor(t *testing.T, what string, err error, want identity.Reason) {
 	t.Helper()
 	refused, _ := errors.AsType[*identity.RefusedError](err)

@@ -93,7 +93,7 @@ type Source struct {
 	issuers  issuers                    // Guarded by mu. Not changed once it is there.
 	removed  map[string]struct{}        // Guarded by mu. Node ids; not changed once it is there.
 	status   Status                     // Guarded by mu.
-	expired  []*revocationList          // Guarded by mu. What was warned of last.
+	expired  []*revocationList          // Guarded by mu. The lists in the last warning.
 	warned   time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
 	watchers map[chan struct{}]struct{} // Guarded by mu.
 	shared   []TicketSecret             // Guarded by mu. Of the cluster, newest first.

@@ -12,27 +12,27 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/memnet"
 )
 
-// meeting is what both ends know after a handshake and one byte each way.
-type meeting struct {
+// handshakeResult is what both ends know after a handshake and one byte each way.
+type handshakeResult struct {
 	client, server       tls.ConnectionState
 	clientErr, serverErr error
 }
 
-// meet shakes hands in memory; the server sends a byte so that the client reads the ticket.
-func meet(server, client *tls.Config) meeting {
+// runHandshake does a handshake in memory; the server sends a byte so that the client reads the ticket.
+func runHandshake(server, client *tls.Config) handshakeResult {
 	a, b := memnet.Pipe()
 	return shake(a, b, server, client)
 }
 
-// meetGuarded is meet with the server's bound on bytes.
-func meetGuarded(server, client *tls.Config) meeting {
+// runGuardedHandshake is runHandshake with the server's bound on bytes.
+func runGuardedHandshake(server, client *tls.Config) handshakeResult {
 	a, b := memnet.Pipe()
 	return shake(a, identity.Guard(b), server, client)
 }
 
-func shake(a, b net.Conn, server, client *tls.Config) meeting {
+func shake(a, b net.Conn, server, client *tls.Config) handshakeResult {
 	s, c := tls.Server(b, server), tls.Client(a, client)
-	var m meeting
+	var m handshakeResult
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -68,7 +68,8 @@ func clientSource(t *testing.T, f identitytest.Files) *identity.ClientSource {
 func TestClientIsIdentified(t *testing.T) {
 	pki := identitytest.New(t)
 	source := pki.Source("n1")
-	m := meet(source.ServerConfig(identity.ClientPort), clientSource(t, pki.ClientFiles("orders")).Config("localhost"))
+	m := runHandshake(source.ServerConfig(identity.ClientPort),
+		clientSource(t, pki.ClientFiles("orders")).Config("localhost"))
 	if m.clientErr != nil || m.serverErr != nil {
 		t.Fatal(m.clientErr, m.serverErr)
 	}
@@ -103,7 +104,7 @@ func TestT14T15Roles(t *testing.T) {
 		config := c.config.Clone()
 		config.NextProtos = map[identity.Port][]string{identity.ClientPort: {identity.ALPNClient},
 			identity.PeerPort: {identity.ALPNPeer}, identity.WebPort: {"h2"}}[c.port]
-		m := meet(source.ServerConfig(c.port), config)
+		m := runHandshake(source.ServerConfig(c.port), config)
 		if (m.serverErr != nil) != c.inTLS {
 			t.Errorf("%s: handshake: %v", name, m.serverErr)
 			continue
@@ -120,7 +121,7 @@ func TestT14T15Roles(t *testing.T) {
 	}
 }
 
-// TestT18ClientRefusesWrongServers offers servers that a client must not believe.
+// TestT18ClientRefusesWrongServers offers servers that a client must not trust.
 func TestT18ClientRefusesWrongServers(t *testing.T) {
 	pki, stranger := identitytest.New(t), identitytest.New(t)
 	client := clientSource(t, pki.ClientFiles("orders"))
@@ -135,7 +136,7 @@ func TestT18ClientRefusesWrongServers(t *testing.T) {
 			IPs: []net.IP{net.IPv4(10, 0, 0, 1)}}), "127.0.0.1"},
 	} {
 		server := &tls.Config{Certificates: []tls.Certificate{c.cert.TLS()}, NextProtos: []string{identity.ALPNClient}}
-		m := meet(server, client.Config(c.host))
+		m := runHandshake(server, client.Config(c.host))
 		if m.clientErr == nil {
 			t.Errorf("%s: the client believed it", name)
 			continue

@@ -21,8 +21,8 @@ func revokedBy(version uint64, who string) identity.Revocations {
 		Identities: map[identity.Principal]struct{}{identity.Principal(who): {}}}
 }
 
-// TestT07ResumptionAcrossNodes saves a session on one node and comes to another: with the same secret, files, rules and
-// revocation list it resumes there, and with none of them different.
+// TestT07ResumptionAcrossNodes saves a session on one node and connects to another: with the same secret, files, rules
+// and revocation list it resumes there, but not if any of them differs.
 func TestT07ResumptionAcrossNodes(t *testing.T) {
 	pki, other := identitytest.New(t), identitytest.New(t)
 	old, now := identity.NewTicketSecret(), identity.NewTicketSecret()
@@ -55,10 +55,11 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 		}, false, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			first, second, client := pki.Source("n1"), pki.Source("n2"), newReturning(t, pki.Client("orders").TLS())
+			first, second := pki.Source("n1"), pki.Source("n2")
+			client := newResumingClient(t, pki.Client("orders").TLS())
 			first.SetTicketSecrets([]identity.TicketSecret{old})
 			second.SetTicketSecrets([]identity.TicketSecret{old})
-			client.come(first)
+			client.visitTwice(first)
 			c.change(first, second)
 			if _, err := client.visit(second, identity.ClientPort, identity.ALPNClient,
 				c.resumed); reasonOf(err) != c.want || (err == nil) != (c.want == "") {
@@ -67,12 +68,12 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 		})
 	}
 	t.Run("the same list again", func(t *testing.T) {
-		first, second, client := pki.Source("n1"), pki.Source("n2"), newReturning(t, pki.Client("orders").TLS())
+		first, second, client := pki.Source("n1"), pki.Source("n2"), newResumingClient(t, pki.Client("orders").TLS())
 		for _, s := range []*identity.Source{first, second} { // in another order of what each of them did before
 			s.SetTicketSecrets([]identity.TicketSecret{now, old})
 			s.SetRevocations(revokedBy(7, "spiffe://test.example/client/x"))
 		}
-		client.come(first)
+		client.visitTwice(first)
 		if _, err := client.visit(second, identity.ClientPort, identity.ALPNClient, true); err != nil {
 			t.Error(err)
 		}
@@ -92,10 +93,10 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			first, client := pki.Source("n1"), newReturning(t, pki.Client("orders").TLS())
+			first, client := pki.Source("n1"), newResumingClient(t, pki.Client("orders").TLS())
 			first.SetTicketSecrets([]identity.TicketSecret{now})
 			second.SetTicketSecrets([]identity.TicketSecret{now})
-			client.come(first)
+			client.visitTwice(first)
 			if _, err := client.visit(second, identity.ClientPort, identity.ALPNClient, false); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -103,7 +104,7 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 	})
 }
 
-// TestSealKey: what is sealed to a key is opened with it and the same info, and with nothing else.
+// TestSealKey: a secret can only be decrypted with the key that it was encrypted to, and the same info.
 func TestSealKey(t *testing.T) {
 	key, err := identity.NewEncryptionKey()
 	if err != nil {

@@ -68,7 +68,7 @@ func follow(ctx context.Context, files []string, unwatched func(error), tick <-c
 		case <-events:
 			settled.Reset(settle)
 		case <-lost:
-			settled.Reset(settle) // events were lost: look
+			settled.Reset(settle) // events were lost: check the files
 		case <-settled.C:
 			changed()
 		case <-poll.C:

@@ -44,5 +44,5 @@ func (n *Node) Reload() error {
 	return n.identity.Reload()
 }
 
-// SetIssuers replaces the list of who may vouch for which identities.
+// SetIssuers replaces the list of which issuers may certify which identities.
 func (n *Node) SetIssuers(list []identity.Issuer) error { return n.identity.SetIssuers(list) }

@@ -41,7 +41,7 @@ func startAudit(o *audit.Options, node string, log *slog.Logger, registry *prome
 	return a
 }
 
-// stop writes what still waits. A disk that hangs does not keep the node from stopping.
+// stop writes the queued lines. A disk that hangs does not keep the node from stopping.
 func (a *auditLog) stop() {
 	if a.log == nil {
 		return

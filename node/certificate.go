@@ -71,7 +71,7 @@ func (n *Node) askIssuingNodes(ctx context.Context) error {
 	return client.Renew(ctx, o)
 }
 
-// authority is what the node judges clients by; nil before clients are served.
+// authority returns the policy and the revocation list in force; nil before clients are served.
 func (n *Node) authority() *authority.Authority {
 	if b := n.serving.Load(); b != nil {
 		return b.Authority()

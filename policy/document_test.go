@@ -153,8 +153,7 @@ func TestReasons(t *testing.T) {
 	}
 }
 
-// TestDocumentTests: what a document says of itself is checked, and a failure says what,
-// where and why.
+// TestDocumentTests: a document's own tests are run, and a failure says what, where and why.
 func TestDocumentTests(t *testing.T) {
 	p := compile(t, []byte(`bindings:
   - identity: spiffe://x/client/a

@@ -76,7 +76,7 @@ type match struct {
 	captured captures
 }
 
-// matches lists the bindings that count for a principal.
+// matches lists the bindings that apply to a principal.
 func (p *Policy) matches(principal string) []match {
 	if isBroker(principal) {
 		return nil

@@ -28,7 +28,7 @@ func (s *Subject) Explain(v Verb, resource string) (Decision, error) {
 	return q.ask(s), nil
 }
 
-// ask puts the question about a subject.
+// ask decides the question for a subject.
 func (q *question) ask(s *Subject) Decision {
 	switch {
 	case !q.verb.HasResource():

@@ -48,7 +48,7 @@ func (r Requirements) Check(c Connection) error {
 	return nil
 }
 
-// tighten takes over what is stricter in other.
+// tighten adopts the stricter requirements of other.
 func (r *Requirements) tighten(other Requirements) {
 	if !r.HybridKex {
 		r.HybridKex, r.KexLine = other.HybridKex, other.KexLine

@@ -29,9 +29,8 @@ func noSubject(version uint64, reason string) *Subject {
 	return &Subject{none: Decision{Version: version, Reason: reason}}
 }
 
-// bind adds the rules of a binding. If a captured segment could not stand in a topic,
-// the binding allows nothing; its denies hold, and those with a capture deny all that
-// begins like them.
+// bind adds the rules of a binding. If a captured segment is not valid in a topic, the binding allows nothing. Its
+// denies still apply, and those with a capture deny everything with the same prefix.
 func (s *Subject) bind(b *binding, caps captures) {
 	s.require.tighten(b.require)
 	safe := caps.safe()

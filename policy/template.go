@@ -85,7 +85,7 @@ func parseCapture(seg string) (name string, ok bool, err error) {
 	return name, true, nil
 }
 
-// safeSegment reports whether s can stand in a topic as one plain segment.
+// safeSegment reports whether s is valid in a topic as one plain segment.
 func safeSegment(s string) bool {
 	for i := range len(s) {
 		if !safeByte(s[i]) {

@@ -55,7 +55,7 @@ func (n *node) insert(p topic.Pattern, r *rule) {
 	n.end.add(r)
 }
 
-// child returns the node behind a segment, made if need be.
+// child returns the node for a segment, and creates it if necessary.
 func (n *node) child(seg string) *node {
 	if seg == "*" {
 		if n.star == nil {

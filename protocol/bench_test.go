@@ -18,8 +18,8 @@ func records64() []batch.Record {
 	return rs
 }
 
-// publishing is the way of a batch: the client encodes records and frame, the broker reads, decodes and scans,
-// and a consumer walks the records.
+// publishing is the path of a batch: the client encodes records and frame, the broker reads, decodes and scans, and a
+// consumer walks the records.
 type publishing struct {
 	records []batch.Record
 	blob    []byte
@@ -66,7 +66,7 @@ func (p *publishing) decode(tb testing.TB) {
 	}
 }
 
-// TestHotPathAllocatesNothing guards the whole way of a batch, 64 records of 256 bytes.
+// TestHotPathAllocatesNothing guards the whole path of a batch, 64 records of 256 bytes.
 func TestHotPathAllocatesNothing(t *testing.T) {
 	p := newPublishing()
 	if got := testing.AllocsPerRun(100, func() { p.encode(); p.decode(t) }); got >= 1 {

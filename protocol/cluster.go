@@ -60,7 +60,7 @@ func (m *Cluster) fields(f *codec.Fields) {
 	codec.Structs(f, &m.Members, membersMax, (*MemberInfo).fields)
 }
 
-// MemberRole is what a node is in the cluster.
+// MemberRole is a node's role in the cluster.
 type MemberRole uint8
 
 // Roles.
@@ -103,10 +103,10 @@ type NodeFigures struct {
 	Applied     uint64 // raft index
 	Last        uint64 // last index of its raft log
 	Lag         uint64 // entries that it is behind the most advanced node; the node that answers a client sets it
-	ContactMs   int64  // since the last sign of the leader; -1 = there was none
+	ContactMs   int64  // since the last contact with the leader; -1 = there was none
 	Software    string
 	PID         uint64
-	CertUntilMs int64 // when its certificate ends, unix ms
+	CertUntilMs int64 // when its certificate expires, unix ms
 	DiskFree    uint64
 	DiskTotal   uint64
 	DiskGuard   uint64 // with less free space the node does not take publishes
@@ -148,10 +148,10 @@ func (m *MemberJoin) fields(f *codec.Fields) {
 	codec.Str(f, &m.Address, addressBytes)
 }
 
-// MemberRemove removes a node from the cluster for ever. Repeating it changes nothing.
+// MemberRemove removes a node from the cluster permanently. Repeating it changes nothing.
 type MemberRemove struct {
 	Node  string
-	Force bool // also if the cluster then stops until others are back
+	Force bool // even if the cluster then stops until others are back
 }
 
 func (*MemberRemove) Kind() Kind { return KindMemberRemove }
@@ -162,7 +162,7 @@ func (m *MemberRemove) fields(f *codec.Fields) {
 
 // LeaderTransfer transfers leadership to another node.
 type LeaderTransfer struct {
-	Node string // "" = whoever has most of the log
+	Node string // "" = the node with the most complete log
 }
 
 func (*LeaderTransfer) Kind() Kind               { return KindLeaderTransfer }

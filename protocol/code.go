@@ -22,7 +22,7 @@ const (
 	CodeFenced         Code = 14 // a higher producer epoch exists
 	CodeConflict       Code = 15 // compare-and-set failed; the text names the current version
 	CodePolicyInvalid  Code = 16 // the policy does not compile or its tests fail
-	CodeLockout        Code = 17 // the change would remove the caller's or the last admin; force to go on
+	CodeLockout        Code = 17 // the change would remove the caller's or the last admin; force overrides
 	CodeFull           Code = 18 // disk guard: publishes are refused until space returns
 	CodeOverloaded     Code = 19 // queues are full; try again later
 	CodeNotLeader      Code = 20 // refused before dispatch; nothing was written

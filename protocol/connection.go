@@ -150,7 +150,7 @@ type EventType uint8
 
 // Events.
 const (
-	EventExpiring  EventType = 1 // certificate ends soon; Value = unix ms
+	EventExpiring  EventType = 1 // certificate expires soon; Value = unix ms
 	EventClosing   EventType = 2 // the broker is about to close the connection; Code and Text say why
 	EventLeader    EventType = 3 // Text = advertised client address of the leader
 	EventSubClosed EventType = 4 // subscription Sub ended; Code and Text say why

@@ -41,7 +41,7 @@ type Consume struct {
 	Member [16]byte
 	Window uint32 // most records that it holds
 	Held   []HeldRecord
-	Resets uint64 // as LEASED had it; counts if it holds something
+	Resets uint64 // as in LEASED; only used if it holds records
 	After  uint64
 }
 

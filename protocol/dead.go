@@ -28,7 +28,7 @@ const (
 // DeadList asks for the dead records of a group, from a position on.
 type DeadList struct {
 	Group  string
-	ID     uint64 // of the partition to go on in; 0 = from the start
+	ID     uint64 // of the partition to continue in; 0 = from the start
 	Offset int64
 	Max    uint32 // 0 = 1000
 	Bodies bool   // with the records themselves
@@ -49,7 +49,7 @@ func (m *DeadList) fields(f *codec.Fields) {
 type DeadRecord struct {
 	Topic            string
 	Partition        uint32
-	ID               uint64 // of the partition; 0 = the topic is not what it was, and the record cannot be replayed
+	ID               uint64 // of the partition; 0 = the topic was deleted or recreated: no replay
 	Offset           int64
 	Attempts         uint64
 	TimeMs           int64 // when it died

@@ -44,7 +44,7 @@ func document(t *testing.T) map[string][]row {
 	return tables
 }
 
-// TestDocument holds the tables of PROTOCOL.md to the code: every kind, every field, its type and its limit.
+// TestDocument checks the tables of PROTOCOL.md against the code: every kind, every field, its type and its limit.
 func TestDocument(t *testing.T) {
 	tables := document(t)
 	for _, k := range protocol.Kinds() {

@@ -59,7 +59,7 @@ type ForwardResult struct {
 	Outcome Outcome // OutcomeNone = applied, and Result says how it ended
 	Code    Code    // why not; 0 with OutcomeNone
 	Text    string
-	Index   uint64 // of its entry; for CodeStale: what the sender must have applied before it judges again
+	Index   uint64 // of its entry; for CodeStale: what the sender must have applied before it reauthorises
 	Result  []byte // as package state encodes it; empty unless applied
 }
 

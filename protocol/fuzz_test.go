@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// FuzzDecode looks for a body of any kind that panics, takes more memory than its size excuses, or decodes to a
-// message that does not come back (P-04, P-05).
+// FuzzDecode looks for a body of any kind that panics, takes more memory than its size justifies, or decodes to a
+// message that does not survive a round trip (P-04, P-05).
 func FuzzDecode(f *testing.F) {
 	seeds := 0
 	for _, fill := range fills() {

@@ -117,7 +117,7 @@ type GroupPosition struct {
 	Pending   uint64    // records that are not settled
 	Retries   uint64    // deliveries that failed
 	Parked    uint64    // parked records
-	Lost      uint64    // records that retention took before they were settled
+	Lost      uint64    // records that retention deleted before they were settled
 	Replayed  uint64    // dead records that are to be delivered again; also below the ack floor
 	Oldest    time.Time // append time of the record at the ack floor; zero = none, or not looked up
 	AgeMs     int64     // how long ago that was
@@ -233,8 +233,8 @@ type GroupReset struct {
 	Partition    uint32
 	Start        StartKind
 	Value        int64
-	Dry          bool   // change nothing: say what would be
-	Resets       uint64 // of the plan that was looked at; not for Dry
+	Dry          bool   // only return the plan
+	Resets       uint64 // from the reviewed plan; not for Dry
 }
 
 func (*GroupReset) Kind() Kind { return KindGroupReset }

@@ -34,7 +34,7 @@ const (
 // member on this link.
 type LeaseJoin struct {
 	Registration  uint64
-	RevocationVer uint64 // of the list that the client was held to
+	RevocationVer uint64 // of the list that the client was checked against
 	Group         string
 	ID            uint64 // of the group, as the sender has it
 	Resets        uint64
@@ -91,7 +91,7 @@ func (m *LeaseSettle) fields(f *codec.Fields) {
 type LeaseReturn struct {
 	Registration uint64
 	Range        LeasedRange
-	DelayMs      uint64 // before they are granted again
+	DelayMs      uint64 // before they are leased again
 }
 
 func (*LeaseReturn) Kind() Kind { return KindLeaseReturn }

@@ -94,7 +94,7 @@ func TestInvalid(t *testing.T) {
 	}
 }
 
-// TestErrorsKeepTheID checks that a fault behind the head still tells which request it answers.
+// TestErrorsKeepTheID checks that an error after the head still tells which request it answers.
 func TestErrorsKeepTheID(t *testing.T) {
 	if id, _, err := protocol.Decode(raw(t, "930607a161")); id != 7 || err == nil {
 		t.Errorf("id %d, %v", id, err)
@@ -130,7 +130,7 @@ func TestLengthBombs(t *testing.T) {
 					decodeHot(bad)
 				}
 			})
-			if got > 1<<20+uint64(len(b))<<12 { // a refusal costs its words
+			if got > 1<<20+uint64(len(b))<<12 { // an error allocates its text
 				t.Errorf("%v: %s at each of %d places: %d bytes allocated", k, bomb, len(b), got)
 			}
 		}
@@ -255,8 +255,8 @@ func TestClientSetsNoFacts(t *testing.T) {
 	}
 }
 
-// TestIdentifiersAreNotCut checks that a name that is too long is refused and never becomes another
-// name, and that words for people are cut at a character.
+// TestIdentifiersAreNotCut checks that a name that is too long is refused and never becomes another name, and that
+// texts for people are cut at a character.
 func TestIdentifiersAreNotCut(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	for _, m := range []protocol.Message{&protocol.TopicGet{Name: long}, &protocol.Publish{Topic: long},

@@ -61,7 +61,7 @@ type PeerHello struct {
 	Client        string // HOST:PORT of the sender for clients
 	Commands      uint64 // the highest kind of command that the sender can apply
 	Bootstrap     string // of a node without a log: which nodes it waits for, as one word; "" = it has a log
-	EncryptionKey []byte // public key to which secrets for the sender are sealed, 32 bytes; empty = it has none
+	EncryptionKey []byte // public key that encrypts secrets for the sender, 32 bytes; empty = none
 	Start         NodeStart
 }
 

@@ -40,10 +40,10 @@ type FrameReader struct {
 	small *[smallBytes]byte // borrowed, nil when not
 	large *[largeBytes]byte // borrowed, nil when not
 
-	onPartial func(bytes int) // nil = nobody wants to know
+	onPartial func(bytes int) // nil = no callback
 	partial   bool            // onPartial was told of a frame that is not yet whole
 
-	onLarge func(bytes int) error // nil = nobody wants to know
+	onLarge func(bytes int) error // nil = no callback
 	told    bool                  // onLarge was told of the frame that was returned last
 }
 

@@ -58,8 +58,7 @@ func TestDribbleAndFlood(t *testing.T) {
 	}
 }
 
-// TestEdgeOfBuffer reads frames around the size of the idle buffer, where a body moves from
-// one memory to the other.
+// TestEdgeOfBuffer reads frames around the size of the idle buffer, where a body moves from one buffer to the other.
 func TestEdgeOfBuffer(t *testing.T) {
 	for n := 4080; n <= 4110; n++ {
 		var stream []byte

@@ -93,7 +93,7 @@ func (m *Revocations) fields(f *codec.Fields) {
 type Revoked struct {
 	Applied uint64   // as in OK
 	Seen    bool     // the identity or certificate has connected to a node since the node started
-	Silent  []string // nodes that did not say in time
+	Silent  []string // nodes that did not answer in time
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }

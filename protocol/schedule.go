@@ -71,7 +71,7 @@ func (m *Scheduled) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
 }
 
-// ScheduleList asks for the records that wait, by id from From on, at most Max (0 = 1000).
+// ScheduleList asks for the scheduled records, by id from From on, at most Max (0 = 1000).
 type ScheduleList struct {
 	From  uint64
 	Max   uint32
@@ -87,10 +87,10 @@ func (m *ScheduleList) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 }
 
-// ScheduledRecord is a record that waits.
+// ScheduledRecord is a record that waits for its due time.
 type ScheduledRecord struct {
 	ID        uint64
-	Topic     string // "" = it was deleted, and the record goes when it is due
+	Topic     string // "" = it was deleted, and the record is dropped when it is due
 	Partition uint32
 	Due       time.Time
 	Created   time.Time
@@ -122,7 +122,7 @@ func (m *Schedules) fields(f *codec.Fields) {
 	f.Bool(&m.More)
 }
 
-// ScheduleCancel removes a record that waits. That of another identity needs admin.
+// ScheduleCancel removes a scheduled record. Records of another identity need admin.
 type ScheduleCancel struct{ ID uint64 }
 
 func (*ScheduleCancel) Kind() Kind               { return KindScheduleCancel }

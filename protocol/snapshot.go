@@ -70,7 +70,7 @@ func (m *SnapshotData) fields(f *codec.Fields) {
 	f.Bin(&m.Data, snapshotBytes)
 }
 
-// SnapshotClose ends a snapshot; one that is gone is no error.
+// SnapshotClose ends a snapshot. Closing one that has already ended succeeds.
 type SnapshotClose struct{ Token uint64 }
 
 func (*SnapshotClose) Kind() Kind               { return KindSnapshotClose }

@@ -42,8 +42,8 @@ const (
 	digestBytes      = 32
 )
 
-// StorageStatus asks for the segments of this node's log, oldest first: those behind number After, at most Max (0 =
-// as many as the broker likes).
+// StorageStatus asks for the segments of this node's log, oldest first: those after number After, at most Max (0 = the
+// broker's choice).
 type StorageStatus struct {
 	After uint64
 	Max   uint32
@@ -77,7 +77,7 @@ func (m *Storage) fields(f *codec.Fields) {
 	f.Bool(&m.More)
 }
 
-// StorageSpace is what the file system has; publishes are refused while Free is below Guard. Bytes.
+// StorageSpace is the file system's space in bytes; publishes are refused while Free is below Guard.
 type StorageSpace struct {
 	Free, Total, Guard uint64
 }
@@ -88,7 +88,7 @@ func (s *StorageSpace) fields(f *codec.Fields) {
 	codec.Uint(f, &s.Guard)
 }
 
-// SegmentState is where a segment is in its life.
+// SegmentState is the lifecycle state of a segment.
 type SegmentState uint8
 
 // States of segments.
@@ -123,7 +123,7 @@ type SegmentInfo struct {
 	Bytes      uint64 // of stored batches
 	DiskBytes  uint64
 	Digest     string    // of its batches, whatever their order, hex; the same on every replica
-	Checked    time.Time // when it was read whole the last time; zero = never
+	Checked    time.Time // when it was last read completely; zero = never
 	Fault      string    // what that found; "" = nothing
 	Files      []SegmentFile
 }
@@ -238,7 +238,7 @@ type StorageScrubbed struct{ Scrub ScrubInfo }
 func (*StorageScrubbed) Kind() Kind               { return KindStorageScrubbed }
 func (m *StorageScrubbed) fields(f *codec.Fields) { f.Struct(m.Scrub.fields) }
 
-// ScrubInfo is how far the scrub is.
+// ScrubInfo is the progress of the scrub.
 type ScrubInfo struct {
 	Segment        string    // being read; "" = none
 	Asked          time.Time // when a pass was asked for; zero = never since the start

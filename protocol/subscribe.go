@@ -24,8 +24,8 @@ var subscribeKinds = []kindInfo{
 	kindOf[Unsubscribe]("UNSUBSCRIBE"),
 }
 
-// AfterLinearizable as After asks for a linearizable answer: one that shows everything that was acknowledged, to
-// whomever, before the request came.
+// AfterLinearizable as After asks for a linearizable answer: one that shows everything that was acknowledged, to any
+// client, before the request came.
 const AfterLinearizable = math.MaxUint64
 
 // StartKind says where a subscription starts.

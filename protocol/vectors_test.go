@@ -20,7 +20,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// vector is one golden frame: a message in words, and its bytes.
+// vector is one golden frame: a message in readable form, and its bytes.
 type vector struct {
 	Name   string  `json:"name"`
 	Kind   uint8   `json:"kind"`
@@ -29,8 +29,8 @@ type vector struct {
 	Frame  string  `json:"frame"`  // hex, with the length
 }
 
-// field is a value in words: uint and int as numbers (up to 64 bits), bin as hex, list and
-// array as lists of fields. Values in a list have no name.
+// field is a value in readable form: uint and int as numbers (up to 64 bits), bin as hex, list and array as lists of
+// fields. Values in a list have no name.
 type field struct {
 	Name  string `json:"name,omitempty"`
 	Type  string `json:"type"`
@@ -65,7 +65,7 @@ func onWire(v reflect.Value) reflect.Value {
 	return v
 }
 
-// describe puts a value in words.
+// describe converts a value to its readable form.
 func describe(name string, v reflect.Value) field {
 	switch v = onWire(v); v.Kind() {
 	case reflect.Struct:
@@ -148,7 +148,7 @@ func TestVectors(t *testing.T) {
 	golden(t, "testdata/frames.json", all)
 }
 
-// TestNames holds the numbers and names of kinds and codes.
+// TestNames checks the numbers and names of kinds and codes.
 func TestNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, k := range protocol.Kinds() {

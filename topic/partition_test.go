@@ -22,7 +22,7 @@ type place struct {
 
 var counts = map[string]uint32{"1": 1, "2": 2, "3": 3, "12": 12, "64": 64, "1000": 1000, "4294967295": 1<<32 - 1}
 
-// TestPartitionVectors holds the placement of keys, which must never change: testdata/partition.json.
+// TestPartitionVectors checks the placement of keys, which must never change: testdata/partition.json.
 func TestPartitionVectors(t *testing.T) {
 	const file = "testdata/partition.json"
 	var want []place

@@ -23,8 +23,8 @@ import (
 	"github.com/waxwing-mq/waxwing/web"
 )
 
-// surface is a server on an in-memory network in a synctest bubble.
-type surface struct {
+// testServer is a server on an in-memory network in a synctest bubble.
+type testServer struct {
 	t       *testing.T
 	pki     *identitytest.PKI
 	network *memnet.Network
@@ -34,8 +34,8 @@ type surface struct {
 
 const surfaceAddress = "n1.test:7422"
 
-func newSurface(t *testing.T) *surface {
-	s := &surface{t: t, pki: identitytest.New(t), network: new(memnet.Network)}
+func newTestServer(t *testing.T) *testServer {
+	s := &testServer{t: t, pki: identitytest.New(t), network: new(memnet.Network)}
 	p, err := policy.Compile([]byte("bindings:\n  - {identity: spiffe://test.example/client/ops, allow: [{verbs: "+
 		"[observe]}]}\n"), 1)
 	if err != nil {
@@ -64,7 +64,7 @@ func newSurface(t *testing.T) *surface {
 	return s
 }
 
-func (s *surface) dial() net.Conn {
+func (s *testServer) dial() net.Conn {
 	s.t.Helper()
 	c, err := s.network.DialContext(s.t.Context(), "tcp", surfaceAddress)
 	if err != nil {
@@ -74,11 +74,11 @@ func (s *surface) dial() net.Conn {
 }
 
 // live requests /livez as a client.
-func (s *surface) live(name string) (int, error) {
+func (s *testServer) live(name string) (int, error) {
 	return s.liveAs(s.pki.Client(name).TLS())
 }
 
-func (s *surface) liveAs(cert tls.Certificate) (int, error) {
+func (s *testServer) liveAs(cert tls.Certificate) (int, error) {
 	transport := &http.Transport{DialTLSContext: func(context.Context, string, string) (net.Conn, error) {
 		c := tls.Client(s.dial(), &tls.Config{RootCAs: s.pki.Roots(), ServerName: "localhost",
 			NextProtos: []string{identity.ALPNHTTP}, Certificates: []tls.Certificate{cert}})
@@ -94,15 +94,15 @@ func (s *surface) liveAs(cert tls.Certificate) (int, error) {
 	return answer.StatusCode, err
 }
 
-// TestT13StalledCallers fills all places for handshakes. A further connection is closed at once. After the deadline has
-// ended the stalled ones, others are served again.
+// TestT13StalledCallers fills all handshake slots. A further connection is closed at once. After the deadline has ended
+// the stalled ones, others are served again.
 func TestT13StalledCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSurface(t)
+		s := newTestServer(t)
 		if code, err := s.live("ops"); code != 200 || err != nil {
 			t.Fatal(code, err)
 		}
-		synctest.Wait() // the handshake has released its place
+		synctest.Wait() // the handshake has released its slot
 		start := time.Now()
 		var stalled []net.Conn
 		for range 32 {
@@ -133,7 +133,7 @@ func TestT13StalledCallers(t *testing.T) {
 // second.
 func TestRefusalsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSurface(t)
+		s := newTestServer(t)
 		for range 50 {
 			if code, err := s.live("somebody"); code != 403 || err != nil {
 				t.Fatal(code, err)
@@ -152,7 +152,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 // TestPolicyUnknown: until the node knows the policy, it only answers itself.
 func TestPolicyUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSurface(t)
+		s := newTestServer(t)
 		s.unknown.Store(true)
 		for who, c := range map[string]struct {
 			cert tls.Certificate

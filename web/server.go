@@ -28,7 +28,7 @@ const (
 type Options struct {
 	NodeID   string // this node's own certificate may read health
 	Identity *identity.Source
-	Policy   func() *policy.Policy // whether the policy is unknown
+	Policy   func() *policy.Policy // returns nil while the policy is unknown
 	Gatherer prometheus.Gatherer
 	Checks   []Check // readiness, in the order they are shown
 	Logger   *slog.Logger

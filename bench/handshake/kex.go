@@ -10,7 +10,7 @@ type Kex string
 
 // Key exchanges.
 const (
-	PQ     Kex = "pq" // X25519MLKEM768: hybrid, what clients and brokers use by themselves
+	PQ     Kex = "pq" // X25519MLKEM768: hybrid, the default of clients and brokers
 	X25519 Kex = "x25519"
 	P256   Kex = "p256"
 )

@@ -19,7 +19,7 @@ type job struct {
 	run  func(ctx context.Context, s *settings, sys system) (result, error)
 }
 
-// result is what one run of a job gave.
+// result is the result of one run of a job.
 type result struct {
 	records  int
 	rate     float64 // records per second
@@ -38,7 +38,7 @@ var allJobs = []job{
 	{"publish to subscriber, 1,000/s", steady},
 }
 
-// with is a job for so many clients.
+// with returns the job for a given number of clients.
 func with(run func(context.Context, *settings, system, int) (result, error), clients int) func(context.Context,
 	*settings, system) (result, error) {
 	return func(ctx context.Context, s *settings, sys system) (result, error) { return run(ctx, s, sys, clients) }
@@ -206,8 +206,8 @@ func inOrder(ctx context.Context, c conn, n int, ready chan<- struct{}, each fun
 	return err
 }
 
-// steady publishes 1,000 records a second at even times, and times each from when it was due until a subscriber has it:
-// no wait is hidden by a publisher that waits too.
+// steady publishes 1,000 records a second at even intervals, and times each from when it was due until a subscriber has
+// it, so a blocked publisher hides no latency.
 func steady(ctx context.Context, s *settings, sys system) (result, error) {
 	clients, err := connect(ctx, sys, 2)
 	if err != nil {

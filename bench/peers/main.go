@@ -1,6 +1,6 @@
-// Command peers runs the same jobs against Waxwing and against other brokers, one after the other in turn, on this
-// machine, and prints one table: everything over mutual TLS, and the durability that an acknowledgement means in every
-// row. It is a module of its own, so that no other broker's client enters Waxwing's.
+// Command peers runs the same jobs against Waxwing and against other brokers, in turn, on this machine, and prints one
+// table. All use mutual TLS, and each row says how durable an acknowledgement is. It is a module of its own, so that no
+// other broker's client becomes a dependency of Waxwing.
 //
 //	go run . -rounds 5
 //

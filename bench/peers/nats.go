@@ -233,7 +233,7 @@ func (c *natsConn) send(ctx context.Context, body []byte) error {
 	if c.fast {
 		return c.sendFast(body)
 	}
-	// by itself it gives up when the window stays full for 0.2 s
+	// by default it gives up when the window stays full for 0.2 s
 	f, err := c.js.PublishAsync(c.topic, body, jetstream.WithStallWait(time.Minute))
 	if err != nil {
 		return err
@@ -311,7 +311,8 @@ func (c *natsConn) read(ctx context.Context, n int, ready chan<- struct{}, each 
 	return nil
 }
 
-// group makes a durable pull consumer, which is its way for groups, with as many copies of its state as the stream has.
+// group makes a durable pull consumer, the NATS equivalent of a consumer group, with as many copies of its state as the
+// stream has.
 func (c *natsConn) group(ctx context.Context) error {
 	_, err := c.js.CreateConsumer(ctx, c.topic,
 		jetstream.ConsumerConfig{Durable: groupName, DeliverPolicy: jetstream.DeliverAllPolicy,

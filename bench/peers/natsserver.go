@@ -16,7 +16,7 @@ import (
 // serverEnv makes this program a nats-server with the configuration that is its value.
 const serverEnv = "WAXWING_PEERS_NATS"
 
-// natsConfig is what a child is told.
+// natsConfig is the configuration of a child process.
 type natsConfig struct {
 	Name, Dir     string
 	Port          int

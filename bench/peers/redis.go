@@ -98,7 +98,7 @@ func (r *redisServer) stop() {
 	}
 }
 
-// topic has nothing to make: the first XADD does.
+// topic does nothing: the first XADD creates the stream.
 func (r *redisServer) topic(context.Context, string) error { return nil }
 
 func (r *redisServer) dial(ctx context.Context, topic string) (conn, error) {

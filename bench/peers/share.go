@@ -19,7 +19,7 @@ type tally struct {
 	mu   sync.Mutex
 	seen []bool // Guarded by mu. By number.
 	left int    // Guarded by mu.
-	bad  error  // Guarded by mu. The first record that was not right.
+	bad  error  // Guarded by mu. The first invalid record.
 }
 
 // add notes a record, and says whether there are no more to come. A record may come again.
@@ -43,10 +43,10 @@ func (t *tally) add(body []byte) (over bool) {
 	return t.left == 0
 }
 
-// group are the members of a group, and what they have got.
+// group holds the members of a group and the records they received.
 type group struct {
 	members []conn
-	asks    conn // for what is left
+	asks    conn // asks how many records are left
 	tally   tally
 }
 
@@ -79,7 +79,7 @@ func (g *group) consume(ctx context.Context, n int) error {
 	return g.settled(ctx)
 }
 
-// unlessOver is an error, unless it only says that the others were done before a member was there.
+// unlessOver returns the error, unless it only means that the others finished before this member joined.
 func unlessOver(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil

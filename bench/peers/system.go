@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// system is a broker, or several, that run.
+// system is a running broker or cluster.
 type system interface {
 	// topic makes a log of its own for a job; it returns when records can be published to it.
 	topic(ctx context.Context, name string) error
@@ -33,15 +33,15 @@ type conn interface {
 	send(ctx context.Context, body []byte) error
 	flush(ctx context.Context) error
 
-	// read hands over the first n records, and then those to come, in order. ready is closed when the subscription
-	// stands.
+	// read delivers the first n records, and then those to come, in order. ready is closed when the subscription is
+	// open.
 	read(ctx context.Context, n int, ready chan<- struct{}, each func(body []byte)) error
 
 	// group makes the topic's one group, which begins with the first record.
 	group(ctx context.Context) error
 
-	// share has the connection be a member of the group. each sees a record before it is acknowledged. When ctx ends,
-	// what was acknowledged is sent, and nil returned.
+	// share makes the connection a member of the group. each sees a record before it is acknowledged. When ctx ends,
+	// share sends the pending acknowledgements and returns nil.
 	share(ctx context.Context, each func(body []byte)) error
 
 	// unsettled asks the broker how many records the group has not acknowledged.
@@ -55,7 +55,7 @@ type kind struct {
 	name       string
 	durability string
 	start      func(ctx context.Context, s *settings, dir string) (system, error)
-	need       func() error // says what this machine lacks; nil = nothing can
+	need       func() error // says what this machine lacks; nil = no requirements
 }
 
 var kinds = []kind{

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	validFor        = 15 * time.Second       // after the last confirmation a node still serves clients
+	validFor        = 15 * time.Second       // how long a node serves clients after the last confirmation
 	confirmInterval = 2 * time.Second        // between two confirmations
 	confirmRetry    = 100 * time.Millisecond // after a confirmation that failed
 )
@@ -32,7 +32,7 @@ var ErrNoQuorum = &request.Error{Code: protocol.CodeNoQuorum,
 	Text: "this node cannot tell whether its policy and revocation list are " +
 		"up to date, because it has no contact with a leader or is too far behind; connect to another node, or try again"}
 
-// Options are what an Authority works with. Its functions are called one at a time.
+// Options configure an Authority. The functions are called one at a time.
 type Options struct {
 	Replica  *cluster.Replica
 	Identity *identity.Source // gets the revocation list
@@ -147,7 +147,7 @@ func (a *Authority) Run(ctx context.Context) {
 	}
 }
 
-// confirm notes that nothing newer was in force at a time.
+// confirm records that no newer versions were in force at the given time.
 func (a *Authority) confirm(at time.Time) {
 	restored := !a.Valid()
 	a.confirmed.Store(&at)

@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// Sync puts the policy and the revocation list in force that the state holds. Two calls at once wait for each other, so
-// an older list never replaces a newer one.
+// Sync puts the state's policy and revocation list in force. Concurrent calls wait for each other, so an older list
+// never replaces a newer one.
 func (a *Authority) Sync() {
 	a.syncing.Lock()
 	defer a.syncing.Unlock()

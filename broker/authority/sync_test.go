@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// TestA06LostAdmin applies a policy in the moment in which another change takes admin away from the caller, before the
-// broker has taken that change over: the right is decided by the version that is replaced.
+// TestA06LostAdmin applies a policy just as another change takes admin away from the caller, before the broker has put
+// that change in force: the right is decided by the version that is replaced.
 func TestA06LostAdmin(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	mallory := n.Dial(t, "mallory") // brokertest.Policy makes everybody an admin
@@ -21,7 +21,7 @@ func TestA06LostAdmin(t *testing.T) {
 			release()
 		}
 	}()
-	r, _, err := n.Group.ProposeAndWait(t.Context(),
+	r, _, err := n.Replica.ProposeAndWait(t.Context(),
 		state.AppendSetPolicy(nil, &state.SetPolicy{Expect: 1,
 			Document: []byte(brokertest.PolicyFor("c", "publish", `">"`)), By: "test"}))
 	if err != nil || !r.Status.Done() {
@@ -34,7 +34,7 @@ func TestA06LostAdmin(t *testing.T) {
 	if m := mallory.Receive(); brokertest.Code(m) != protocol.CodeDenied {
 		t.Errorf("a policy applied without admin: %#v", m)
 	}
-	if v := n.Group.View().Policy().Version; v != r.Version {
+	if v := n.Replica.View().Policy().Version; v != r.Version {
 		t.Errorf("the policy has version %d, want %d", v, r.Version)
 	}
 }

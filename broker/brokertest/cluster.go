@@ -13,15 +13,15 @@ import (
 	"github.com/waxwing-mq/waxwing/node"
 )
 
-// Cluster is whole nodes that form a cluster over networks in memory. Use it in a synctest bubble. Its methods are for
-// one goroutine.
+// Cluster is a cluster of complete nodes on in-memory networks. Use it in a synctest bubble. Its methods are for one
+// goroutine.
 type Cluster struct {
 	IDs     []string
-	Nodes   map[string]*Node // those that run
+	Nodes   map[string]*Node // the running nodes
 	PKI     *identitytest.PKI
 	Peers   memnet.Network   // between nodes; their ids are hosts
 	Clients memnet.Network   // from clients to Address of a node
-	Wall    func() time.Time // the clock of every node; nil = the right one
+	Wall    func() time.Time // the clock of every node; nil = the real clock
 
 	t    testing.TB
 	root string
@@ -34,7 +34,7 @@ func Address(id string) string { return id + ".client:7420" }
 // StartCluster starts nodes and waits until they serve clients.
 func StartCluster(t testing.TB, ids ...string) *Cluster { return StartClusterAt(t, nil, ids...) }
 
-// StartClusterAt is StartCluster with a clock that all nodes have.
+// StartClusterAt is StartCluster with a clock shared by all nodes.
 func StartClusterAt(t testing.TB, wall func() time.Time, ids ...string) *Cluster {
 	t.Helper()
 	s := &Cluster{IDs: ids, Nodes: map[string]*Node{}, PKI: identitytest.New(t), Wall: wall, t: t, root: t.TempDir()}
@@ -76,7 +76,7 @@ func (s *Cluster) open(id string) (*Node, error) {
 		Listen: node.Addresses{Client: Address(id), Peer: id}, NewListener: listen})
 }
 
-// Start starts a node that was ended, on its folder, and waits until it is ready: for that it must reach a leader.
+// Start restarts a stopped node on its folder and waits until it is ready, which needs a leader.
 func (s *Cluster) Start(id string) {
 	s.t.Helper()
 	n, err := s.open(id)
@@ -90,7 +90,7 @@ func (s *Cluster) Start(id string) {
 func (s *Cluster) Leader() *Node {
 	s.t.Helper()
 	for _, n := range s.Nodes {
-		if _, self := n.Group.Leader(); self {
+		if _, self := n.Replica.Leader(); self {
 			return n
 		}
 	}
@@ -106,7 +106,7 @@ func (s *Cluster) Kill(id string) {
 	n.Close()
 }
 
-// stop stops all nodes at once: one after the other, they would wait for a majority.
+// stop stops all nodes at once. If stopped one by one, they would wait for a majority.
 func (s *Cluster) stop() {
 	var stopping sync.WaitGroup
 	for _, n := range s.Nodes {

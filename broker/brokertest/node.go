@@ -51,7 +51,7 @@ type Options struct {
 
 // Node is a running node.
 type Node struct {
-	Group    *cluster.Replica
+	Replica  *cluster.Replica
 	Log      *storage.Log
 	PKI      *identitytest.PKI
 	Broker   *broker.Server
@@ -101,7 +101,7 @@ func start(t testing.TB, o Options, options node.Options) (*Node, error) {
 		return nil, err
 	}
 	store, server, registry := n.Parts()
-	return &Node{Group: store.Replica, Log: store.Log, PKI: o.PKI, Broker: server, Identity: options.Source,
+	return &Node{Replica: store.Replica, Log: store.Log, PKI: o.PKI, Broker: server, Identity: options.Source,
 		Registry: registry, Addr: n.ClientAddr(), dial: o.Dial, node: n, t: t}, nil
 }
 

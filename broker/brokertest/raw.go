@@ -14,12 +14,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Raw is a connection that speaks frames and nothing else: for what a good client never does.
-// It is for one goroutine.
+// Raw is a connection that only sends and reads frames, to test what a correct client never does. It is for one
+// goroutine.
 type Raw struct {
 	*tls.Conn
 	Welcome *protocol.Welcome
-	Pings   int // that the broker sent; no read returns them
+	Pings   int // PINGs from the broker; reads skip them
 
 	t      testing.TB
 	frames *protocol.FrameReader
@@ -29,7 +29,7 @@ type Raw struct {
 // rawTimeout bounds each read: a broker that says nothing fails the test instead of hanging it.
 const rawTimeout = time.Minute
 
-// Connect shakes hands with a certificate and sends nothing.
+// Connect does the TLS handshake with a certificate and sends nothing.
 func (n *Node) Connect(t testing.TB, cert *ca.Issued) *Raw {
 	t.Helper()
 	r, err := n.connect(t, n.PKI.ClientConfig(cert, identity.ALPNClient))
@@ -39,7 +39,7 @@ func (n *Node) Connect(t testing.TB, cert *ca.Issued) *Raw {
 	return r
 }
 
-// ConnectWith is Connect with a config, for sessions that are kept.
+// ConnectWith is Connect with a config, for TLS session resumption.
 func (n *Node) ConnectWith(t testing.TB, conf *tls.Config) *Raw {
 	t.Helper()
 	r, err := n.connect(t, conf)
@@ -136,7 +136,7 @@ func (r *Raw) read() (uint64, protocol.Message, error) {
 	}
 }
 
-// Request sends a request and returns its answer. Frames that answer something else are passed over.
+// Request sends a request and returns its answer. Frames that answer something else are skipped.
 func (r *Raw) Request(m protocol.Message) protocol.Message {
 	r.t.Helper()
 	got, err := r.TryRequest(m)
@@ -221,7 +221,7 @@ func (n *Node) SetPolicy(t testing.TB, doc string) {
 	t.Helper()
 	admin := n.Dial(t, "admin")
 	defer admin.Close()
-	version := n.Group.View().Policy().Version
+	version := n.Replica.View().Policy().Version
 	if m := admin.Request(&protocol.PolicyApply{Expect: version, Force: true, Document: []byte(doc)}); Code(m) != 0 {
 		t.Fatalf("apply policy: %#v", m)
 	}

@@ -176,7 +176,7 @@ func (a *peerRequester) reply(m protocol.Message) (*protocol.Reply, *request.Err
 	case *protocol.Reply:
 		return m, nil
 	case *protocol.Error:
-		if m.Code == protocol.CodeNoResponders { // they have just gone, and there may be others
+		if m.Code == protocol.CodeNoResponders { // its responders just left; others may exist
 			return nil, &request.Error{Code: protocol.CodeOverloaded, Outcome: m.Outcome,
 				Text: fmt.Sprintf("the last responder on node %s has just disconnected; try again", a.node.ID)}
 		}

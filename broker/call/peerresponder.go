@@ -32,7 +32,7 @@ func (rt *Router) ServeNode(c *peer.Conn) {
 		l.link.Notify(&protocol.Responders{Added: list})
 	}
 	rt.mu.Unlock()
-	rt.wakePeer(c.Node()) // it is there: this node may have waited for it
+	rt.wakePeer(c.Node()) // it is up; this node may be waiting to reconnect
 	err := l.link.Run(context.Background())
 	rt.mu.Lock()
 	delete(rt.peerLinks, l)

@@ -21,9 +21,9 @@ type Router struct {
 	seen seenIdentities
 
 	mu         sync.Mutex
-	clients    map[*Client]struct{} // Guarded by mu. Those that have had a responder.
+	clients    map[*Client]struct{} // Guarded by mu. Clients that have had a responder.
 	responders Table[*responder]    // Guarded by mu. Of this node.
-	policy     uint64               // Guarded by mu. Version that they were held to.
+	policy     uint64               // Guarded by mu. Version of their last check.
 	// Guarded by mu. Other nodes, by the patterns that have responders there.
 	peerResponders Table[*peerRequester]
 	peers          map[string]*peerRequester // Guarded by mu. Other nodes, by id.
@@ -45,8 +45,8 @@ type pendingRequest struct {
 	until       time.Time
 	publisher   string
 	spki        []byte
-	authVersion cluster.AuthVersion // by what the publisher may ask
-	record      []byte              // nobody keeps it
+	authVersion cluster.AuthVersion // version that authorised the request
+	record      []byte              // must not be retained
 	// done gets the answer, once, or why there is none. It must not block.
 	done func(*protocol.Reply, *request.Error)
 }
@@ -216,7 +216,7 @@ func (c *Client) Leave() {
 	rt.mu.Lock()
 	c.left = true // from now on nothing gets an entry
 	delete(rt.clients, c)
-	hand := c.assigned
+	inFlight := c.assigned
 	c.assigned = nil
 	rt.mu.Unlock()
 	for _, st := range c.caller.Streams() {
@@ -224,7 +224,7 @@ func (c *Client) Leave() {
 			r.Unsubscribe(nil)
 		}
 	}
-	for _, h := range hand {
+	for _, h := range inFlight {
 		h.timer.Stop()
 		rt.failReply(h.awaitedReply, unanswered(protocol.CodeUnknownOutcome,
 			"the responder disconnected before it answered; it may have handled the request"))

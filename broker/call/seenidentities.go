@@ -14,7 +14,7 @@ import (
 // Revoking a misspelt identity has no effect, so the admin needs a warning. Each node remembers the identities that it
 // has seen since its start, and the node that handles a revocation asks the others.
 
-const seenMax = 200_000 // remembered, 8 bytes each; beyond it the node cannot say any more
+const seenMax = 200_000 // identities kept, 8 bytes each; beyond that the node cannot tell
 
 // seenIdentities are the identities, keys and certificates that have connected to this node.
 type seenIdentities struct {
@@ -63,7 +63,7 @@ func (a *seenIdentities) has(e *protocol.Revocation) bool {
 // AddSeen notes a client that has connected to this node.
 func (rt *Router) AddSeen(p *identity.Peer) { rt.seen.add(p) }
 
-// Seen asks all nodes whether they have seen whom a revocation names, and lists those that did not answer.
+// Seen asks all nodes whether they have seen the subject of a revocation, and lists those that did not answer.
 func (rt *Router) Seen(ctx context.Context, e *protocol.Revocation) (seen bool, silent []string) {
 	if rt.seen.has(e) {
 		return true, nil

@@ -6,19 +6,19 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// looks is how many responders are compared for each matching pattern. The least busy of a few is nearly as good as the
-// least busy of all, and thousands of responders cost no more than eight.
-const looks = 8
+// candidatesMax is how many responders are compared for each matching pattern. The least busy of a few is nearly as
+// good as the least busy of all, and thousands of responders cost no more than eight.
+const candidatesMax = 8
 
 // Entry is a responder for the topics of a pattern.
 type Entry[W any] struct {
 	Who     W
 	Pattern topic.Pattern
-	Window  int // requests that it has in hand at most
+	Window  int // maximum number of open requests
 
-	hand int    // requests that it has
-	last uint64 // when it got its latest one, in requests of the table
-	at   int    // its place in branch.entries
+	inFlight int    // open requests
+	last     uint64 // the table's request count at its latest request
+	at       int    // its index in branch.entries
 }
 
 // Table finds the responder for a request. The zero value is ready. It is not safe for concurrent use.
@@ -34,7 +34,7 @@ type branch[W any] struct {
 	from    int         // where the next comparison begins
 }
 
-// Add takes an entry in, and says whether its pattern is new.
+// Add adds an entry and reports whether its pattern is new.
 func (t *Table[W]) Add(e *Entry[W]) (first bool) {
 	b := &t.root
 	for seg := range strings.SplitSeq(e.Pattern.String(), ".") {
@@ -107,11 +107,11 @@ type Standing uint8
 const (
 	Free   Standing = iota
 	Busy            // not now
-	Barred          // not this one
+	Barred          // may not receive this request
 )
 
-// Pick gives a request on a topic to someone: of those that are free one with the fewest in hand, and of these the one
-// whose latest is the longest ago. Without one, busy says whether there is anybody at all.
+// Pick assigns a request on a topic to the free entry with the fewest open requests; ties go to the least recently
+// used. If none is free, busy reports whether a busy one exists.
 func (t *Table[W]) Pick(name topic.Name, standing func(W) Standing) (e *Entry[W], busy bool) {
 	p := pick[W]{standing: standing}
 	p.visit(&t.root, string(name))
@@ -119,13 +119,13 @@ func (t *Table[W]) Pick(name topic.Name, standing func(W) Standing) (e *Entry[W]
 		return nil, p.busy
 	}
 	t.turns++
-	p.best.hand++
+	p.best.inFlight++
 	p.best.last = t.turns
 	return p.best, false
 }
 
-// Done takes a request off an entry's hands.
-func (t *Table[W]) Done(e *Entry[W]) { e.hand-- }
+// Done ends one of an entry's open requests.
+func (t *Table[W]) Done(e *Entry[W]) { e.inFlight-- }
 
 // pick is a search for one entry.
 type pick[W any] struct {
@@ -137,7 +137,7 @@ type pick[W any] struct {
 // visit looks at the patterns below b that match a name, or what is left of it.
 func (p *pick[W]) visit(b *branch[W], name string) {
 	if rest := b.next[">"]; rest != nil {
-		p.look(rest)
+		p.compareEntries(rest)
 	}
 	seg, left, more := strings.Cut(name, ".")
 	for _, n := range []*branch[W]{b.next[seg], b.next["*"]} {
@@ -146,13 +146,13 @@ func (p *pick[W]) visit(b *branch[W], name string) {
 		case more:
 			p.visit(n, left)
 		default:
-			p.look(n)
+			p.compareEntries(n)
 		}
 	}
 }
 
-// look compares the entries of one pattern, beginning with another one each time.
-func (p *pick[W]) look(b *branch[W]) {
+// compareEntries compares the entries of one pattern, beginning with a different one each time.
+func (p *pick[W]) compareEntries(b *branch[W]) {
 	n, seen := len(b.entries), 0
 	if n == 0 {
 		return
@@ -160,9 +160,9 @@ func (p *pick[W]) look(b *branch[W]) {
 	b.from = (b.from + 1) % n
 	for i := range n {
 		e := b.entries[(b.from+i)%n]
-		full := e.hand >= e.Window
+		full := e.inFlight >= e.Window
 		if full && p.busy {
-			continue // it would teach nothing
+			continue // it cannot change the result
 		}
 		switch standing := p.standing(e.Who); {
 		case standing == Barred:
@@ -172,7 +172,7 @@ func (p *pick[W]) look(b *branch[W]) {
 			if p.best == nil || e.before(p.best) {
 				p.best = e
 			}
-			if seen++; seen == looks {
+			if seen++; seen == candidatesMax {
 				return
 			}
 		}
@@ -181,5 +181,5 @@ func (p *pick[W]) look(b *branch[W]) {
 
 // before says whether e should get a request rather than o.
 func (e *Entry[W]) before(o *Entry[W]) bool {
-	return e.hand < o.hand || e.hand == o.hand && e.last < o.last
+	return e.inFlight < o.inFlight || e.inFlight == o.inFlight && e.last < o.last
 }

@@ -22,7 +22,7 @@ func entry(t testing.TB, who, pattern string, window int) *call.Entry[string] {
 
 func free(string) call.Standing { return call.Free }
 
-// TestFindsWhoMatches compares the table with one look at every pattern, while entries come and go.
+// TestFindsWhoMatches compares the table with a scan of every pattern, while entries come and go.
 func TestFindsWhoMatches(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	segments := []string{"a", "b", "c"}
@@ -80,8 +80,8 @@ func TestFindsWhoMatches(t *testing.T) {
 	}
 }
 
-// TestLeastBusy: requests go in turn to those who have the fewest, whatever their pattern; who is slow gets no more
-// than the window.
+// TestLeastBusy: requests go in turn to the responders with the fewest, whatever their pattern. A slow one gets no more
+// than its window.
 func TestLeastBusy(t *testing.T) {
 	var table call.Table[string]
 	entries := map[string]*call.Entry[string]{"one": entry(t, "one", "a.b", 3), "two": entry(t, "two", "a.*", 3),
@@ -124,7 +124,7 @@ func TestLeastBusy(t *testing.T) {
 	}
 }
 
-// TestManyEntries: the one who is free is found among thousands who are not.
+// TestManyEntries: the only free responder is found among thousands of busy ones.
 func TestManyEntries(t *testing.T) {
 	var table call.Table[string]
 	for i := range 5000 {

@@ -22,12 +22,12 @@ type coordinator struct {
 	name       topic.Name
 	id         state.GroupID
 	resets     uint64
-	grantsFrom time.Time     // before, nothing is handed out
+	grantsFrom time.Time     // no records are leased before this time
 	wake       chan struct{} // cap 1
 
 	mu      sync.Mutex
-	closed  *request.Error           // Guarded by mu. Why there are no leases here any more.
-	running bool                     // Guarded by mu. There is a loop.
+	closed  *request.Error           // Guarded by mu. Why the coordinator has ended.
+	running bool                     // Guarded by mu. The loop is running.
 	table   *lease.Table             // Guarded by mu.
 	members map[lease.Member]*member // Guarded by mu.
 	skipped skippedRecords           // Guarded by mu.
@@ -227,7 +227,7 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 		l.mu.Unlock()
 		return time.Time{}, false
 	}
-	view = l.options.Replica.View() // the table may know of settlements that the one from before has not
+	view = l.options.Replica.View() // the table may know of settlements that the older view lacks
 	l.table.Configure(settingsOf(g))
 	if fresh {
 		l.table.SetParts(Partitions(view, g), l.source(view))
@@ -277,7 +277,7 @@ func (l *coordinator) watchPartitions(p *watchedPartitions, view *state.View, g 
 	}
 	for _, w := range p.waiters {
 		part, _ := view.Partition(w.Partition)
-		if w.From == part.Next { // it still waits: a partition is known to be longer before its records are readable
+		if w.From == part.Next { // still waiting: a partition's end advances before its records are readable
 			continue
 		}
 		l.options.Store.RemoveWaiter(w)

@@ -28,7 +28,7 @@ const (
 // RetryDelay is the time between two tries to reach a coordinator, or to read records that this node could not read.
 const RetryDelay = 100 * time.Millisecond
 
-// Options are what Coordinators work with.
+// Options configure Coordinators.
 type Options struct {
 	NodeID    string
 	Replica   *cluster.Replica

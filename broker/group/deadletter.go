@@ -39,7 +39,7 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 		return nil
 	}
 	w := &deadLetterWriter{options: l.options, view: view, group: g, records: RecordReader{Log: l.options.Store}}
-	// Who chose the topic must still have the right to publish there.
+	// The identity that chose the topic must still have the right to publish there.
 	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
 	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && subject.Decide(policy.Publish, t.Name).Allow {
 		w.target = t
@@ -72,7 +72,7 @@ type pendingProposals struct {
 	done func(*request.Error, uint64)
 
 	mu    sync.Mutex
-	open  int            // Guarded by mu. Answers that have not come.
+	open  int            // Guarded by mu. Outstanding answers.
 	err   *request.Error // Guarded by mu. The first one.
 	index uint64         // Guarded by mu. The highest one.
 }

@@ -131,7 +131,7 @@ func grantOf(r *protocol.LeasedRange) lease.Grant {
 		Count: r.Count, Attempt: r.Attempt}
 }
 
-// onMessage handles what the leader sends by itself.
+// onMessage handles messages from the leader that are not answers.
 func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.LeaseGrant:

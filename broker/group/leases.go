@@ -36,7 +36,7 @@ func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.Grou
 	}
 }
 
-// localLeases is what this node knows if it leads.
+// localLeases returns the leases that this node knows as the leader.
 func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupLeases, ok bool) {
 	if !c.options.Replica.IsLeader() {
 		return m, false

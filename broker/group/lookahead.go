@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	lookaheadRecords = 1_024       // looked at before they are handed out, of a partition; 8 bytes each
+	lookaheadRecords = 1_024       // read ahead per partition before leasing; 8 bytes each
 	lookaheadRetry   = time.Second // after an error
 	lookaheadBytes   = 256 << 10   // of one read
 )

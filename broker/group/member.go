@@ -19,7 +19,7 @@ type Member struct {
 	Name      lease.Member
 	Principal identity.Principal
 	SPKI      [32]byte
-	Window    int // records that it holds at most
+	Window    int // maximum number of records it holds
 	Receiver  Receiver
 }
 

@@ -14,10 +14,10 @@ import (
 const (
 	groupSeries     = 100        // groups with series of their own: the oldest ones
 	otherGroups     = "(others)" // the label of the rest together; no group can have that name
-	groupPartitions = 100_000    // looked at for one answer; groups beyond are left out
+	groupPartitions = 100_000    // read per scrape; further groups are left out
 )
 
-// groupMetrics reads what the state knows of groups, and the leases of a node that leads, when somebody asks.
+// groupMetrics reads the state of groups on each scrape and, on the leader, their leases.
 type groupMetrics struct {
 	c                                       *Coordinators
 	pending, inFlight, retries, dead, times *prometheus.Desc
@@ -59,7 +59,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// figures are those of all groups, by label.
+// figures returns the values of all groups, by label.
 func (m *groupMetrics) figures() map[string]*groupFigures {
 	view := m.c.options.Replica.View()
 	var groups []*state.Group
@@ -86,7 +86,7 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 	return figures
 }
 
-// positions adds what the state knows, as long as left lasts.
+// positions adds the positions from the state until the budget left is used up.
 func (f *groupFigures) positions(view *state.View, g *state.Group, left *int) {
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		for _, id := range t.Partitions {
@@ -111,7 +111,7 @@ var settleBounds = [...]float64{0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.2
 type settleTimes struct {
 	count   uint64
 	seconds float64
-	upTo    [len(settleBounds)]uint64 // by bound, not cumulated
+	upTo    [len(settleBounds)]uint64 // per bound, not cumulative
 }
 
 func (t *settleTimes) observe(d time.Duration) {

@@ -15,7 +15,7 @@ type RecordReader struct {
 	batch batch.Batch // parsed from buf; Count 0 = none
 }
 
-// At finds a record: its batch and its bytes, as batch.Scan accepts them. Both are good until the next call.
+// At finds a record: its batch and its bytes, as batch.Scan accepts them. Both are valid until the next call.
 func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, []byte, error) {
 	if b := &r.batch; b.Count == 0 || b.Partition != id || at < b.BaseOffset || at >= b.End() {
 		if err := r.read(id, at); err != nil {

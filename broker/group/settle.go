@@ -75,7 +75,7 @@ func (m *member) checkRecord(now time.Time, r lease.Record, s *protocol.Settleme
 	spec *state.GroupSpec, items *[]state.Settlement) bool {
 	table := m.coordinator.table
 	if now.Before(m.coordinator.grantsFrom) && !cur.Settled(r.Offset) && s.Attempt <= cur.Attempt(r.Offset).Count {
-		return false // that delivery is known to be over, and who has the record by now may not have said so yet
+		return false // that delivery is over; the current holder may not have registered yet
 	}
 	if s.Op == protocol.SettleExtend {
 		return table.Extend(now, m.Name, r, s.Attempt) || cur.Settled(r.Offset)

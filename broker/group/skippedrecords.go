@@ -14,7 +14,7 @@ import (
 type skippedRecords struct {
 	list    []state.Settlement
 	sending bool
-	after   time.Time // the last command failed: not before
+	after   time.Time // earliest retry after a failed command
 }
 
 // skipMax is the most records of one range.

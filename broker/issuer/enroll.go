@@ -24,7 +24,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, m *protocol.CertRequ
 	if fail != nil {
 		return nil, fail
 	}
-	judged, replica := a.Version(), i.options.Replica
+	authVersion, replica := a.Version(), i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
 	if !ok || !a.Policy().For(token.Creator.Principal).Has(policy.Admin).Allow {
 		return nil, &request.Error{Code: protocol.CodeDenied, Text: state.UnusableToken}
@@ -34,7 +34,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, m *protocol.CertRequ
 		return nil, fail
 	}
 	done.command.Token = token.Hash
-	return done, i.record(ctx, judged, &done.command)
+	return done, i.record(ctx, authVersion, &done.command)
 }
 
 func requestOf(t *state.Token) ca.Request {

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// Options are what an Issuer works with.
+// Options configure an Issuer.
 type Options struct {
 	CA         *ca.Authority
 	Identity   *identity.Source
@@ -105,10 +105,11 @@ func (i *Issuer) catchUp(ctx context.Context) (*authority.Authority, *request.Er
 // recordTries is how often a command is sent while its outcome is unknown. A repeat changes nothing.
 const recordTries = 3
 
-// record writes a certificate into the log. judged is the version under which the request was allowed.
-func (i *Issuer) record(ctx context.Context, judged cluster.AuthVersion, c *state.IssueCertificate) *request.Error {
+// record writes a certificate into the log. authVersion is the version under which the request was allowed.
+func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
+	c *state.IssueCertificate) *request.Error {
 	for try := 1; try <= recordTries; try++ {
-		r, _, err := i.options.Replica.SubmitAndWait(ctx, judged, state.AppendIssueCertificate(nil, c))
+		r, _, err := i.options.Replica.SubmitAndWait(ctx, authVersion, state.AppendIssueCertificate(nil, c))
 		if err == nil {
 			return request.FromResult(&r)
 		}

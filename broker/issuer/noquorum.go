@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// allowWithoutQuorum judges the renewal of a node's certificate by this node's disk, and keeps it for Run.
+// allowWithoutQuorum checks the renewal of a node's certificate against this node's disk, and keeps it for Run.
 func (i *Issuer) allowWithoutQuorum(node string, c *state.IssueCertificate) *request.Error {
 	view, err := cluster.PreviewRevocations(i.options.Replica)
 	if err != nil {

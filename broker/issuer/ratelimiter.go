@@ -16,7 +16,7 @@ const (
 	requestsBurst     = 20
 )
 
-// rateLimiter limits requests by a key. Keys share a fixed number of buckets, so strangers cannot make it grow.
+// rateLimiter limits requests by a key. Keys share a fixed number of buckets, so unknown clients cannot make it grow.
 type rateLimiter struct {
 	seed    maphash.Seed
 	buckets [1024]*rate.Limiter

@@ -15,12 +15,12 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Bounds of one answer to DEAD_LIST. Behind them the client asks again.
+// Limits of one answer to DEAD_LIST. The client asks again for the rest.
 const (
 	deadPageMax   = 1_000
 	deadBodiesMax = 512 << 10 // or one larger record
-	deadReadBytes = 256 << 10 // at a time, of the topic of dead letters
-	deadScanBytes = 4 << 20   // of the topic of dead letters, which may hold those of others
+	deadReadBytes = 256 << 10 // per read of the dead-letter topic
+	deadScanBytes = 4 << 20   // of the dead-letter topic, which other groups may share
 )
 
 // deadLetterPage fills one answer to DEAD_LIST.
@@ -79,7 +79,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	return p.answer, nil
 }
 
-// deadPartitions are those in which a group can have dead records, by id.
+// deadPartitions returns the partitions in which a group can have dead records, by id.
 func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
 	ids := group.Partitions(view, g)
 	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok {
@@ -89,18 +89,18 @@ func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
 	return ids
 }
 
-// partition adds what is dead in a partition, and says whether the page is full.
+// partition adds a partition's dead records, and reports whether the page is full.
 func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, err error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
-	letters := part.Topic == p.group.Spec.DeadLetterTopic()
+	deadLetters := part.Topic == p.group.Spec.DeadLetterTopic()
 	switch {
-	case !letters && cur.ParkedCount() == 0:
+	case !deadLetters && cur.ParkedCount() == 0:
 		return false, nil
 	case !p.subject.Decide(policy.Consume, part.Topic).Allow:
 		return false, nil
-	case letters:
-		return p.letters(&part, cur, max(from, cur.AckFloor))
+	case deadLetters:
+		return p.addDeadLetters(&part, cur, max(from, cur.AckFloor))
 	}
 	for at, parked := range cur.ParkedFrom(from) {
 		if p.full() {
@@ -119,8 +119,9 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 	return false, nil
 }
 
-// letters adds the group's own dead letters of a partition.
-func (p *deadLetterPage) letters(part *state.Partition, cur *state.Cursor, from topic.Offset) (full bool, err error) {
+// addDeadLetters adds the group's own dead letters of a partition.
+func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor,
+	from topic.Offset) (full bool, err error) {
 	var buf []byte
 	for seen := 0; from < part.Next; {
 		if seen > deadScanBytes {
@@ -128,7 +129,7 @@ func (p *deadLetterPage) letters(part *state.Partition, cur *state.Cursor, from 
 		}
 		buf, _, _, err = p.node.Store.Read(part.ID, from, deadReadBytes, buf[:0])
 		if errors.Is(err, storage.ErrTrimmed) || len(buf) == 0 {
-			return false, nil // trimmed just now: the next look sees it
+			return false, nil // trimmed just now: the next request sees it
 		} else if err != nil {
 			return false, err
 		}
@@ -143,15 +144,15 @@ func (p *deadLetterPage) letters(part *state.Partition, cur *state.Cursor, from 
 			}
 			if from = b.End(); group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
 				!cur.Settled(b.BaseOffset) {
-				p.letter(part, &b)
+				p.addDeadLetter(part, &b)
 			}
 		}
 	}
 	return false, nil
 }
 
-// letter adds a dead letter, if the client may see where it comes from.
-func (p *deadLetterPage) letter(part *state.Partition, b *batch.Batch) {
+// addDeadLetter adds a dead letter, if the client may see where it comes from.
+func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 	o := b.Origin
 	if !p.subject.Decide(policy.Consume, topic.Name(o.Topic)).Allow {
 		return

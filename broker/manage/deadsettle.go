@@ -32,9 +32,9 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 		cmd = state.AppendReplayDead(nil, &state.ReplayDead{Group: name, ID: g.ID, Items: redeliveries(m.Items),
 			By: string(c.Peer.Principal)})
 	case protocol.DeadPurge:
-		spans, letters := spansOf(m.Items)
+		spans, deadLetters := spansOf(m.Items)
 		purge := state.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
-		if letters { // they are deleted from a topic
+		if deadLetters { // they are deleted from a topic
 			if fail := c.Allowed(policy.Manage, g.Spec.DeadLetterTopic()); fail != nil {
 				return nil, fail
 			}
@@ -60,11 +60,11 @@ func redeliveries(items []protocol.DeadItem) (list []state.ReplayItem) {
 }
 
 // spansOf merges adjacent records into spans, and reports whether there are dead letters among them.
-func spansOf(items []protocol.DeadItem) (list []state.Span, letters bool) {
+func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
 	for _, i := range items {
 		at := positionOf(i.ID, i.Offset)
 		if i.DeadLetterID != 0 {
-			at, letters = positionOf(i.DeadLetterID, i.DeadLetterOffset), true
+			at, deadLetters = positionOf(i.DeadLetterID, i.DeadLetterOffset), true
 		}
 		if last := len(list) - 1; last >= 0 && list[last].Partition == at.Partition &&
 			list[last].Offset+topic.Offset(list[last].Count) == at.Offset {
@@ -73,7 +73,7 @@ func spansOf(items []protocol.DeadItem) (list []state.Span, letters bool) {
 		}
 		list = append(list, state.Span{Position: at, Count: 1})
 	}
-	return list, letters
+	return list, deadLetters
 }
 
 func positionOf(id uint64, offset int64) state.Position {

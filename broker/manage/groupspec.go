@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// normalized returns the settings of a group in the form that the state machine stores. That checks their values.
+// normalized returns the settings of a group in the form that the state machine stores. The state machine checks their
+// values.
 func normalized(c *session.Caller, spec protocol.GroupSpec) (protocol.GroupSpec, *request.Error) {
 	for _, text := range spec.Topics {
 		if _, err := topic.ParsePattern(text); err != nil {

@@ -1,4 +1,4 @@
-// Package schedule delivers records whose time has come, while its node leads.
+// Package schedule delivers scheduled records when they are due, while this node is the leader.
 package schedule
 
 import (
@@ -17,8 +17,8 @@ import (
 
 // Delivery of records that are due.
 const (
-	dueEvery  = 100 * time.Millisecond // how often the leader looks
-	dueAtOnce = 256                    // records on their way together
+	dueEvery  = 100 * time.Millisecond // how often the leader checks
+	dueAtOnce = 256                    // records in flight at once
 	heldFor   = 10 * time.Minute       // until a record that was not allowed, or could not be read, is tried again
 )
 
@@ -28,8 +28,8 @@ type Deliverer struct{ node *session.Node }
 // New makes the deliverer of a node.
 func New(n *session.Node) *Deliverer { return &Deliverer{n} }
 
-// Run delivers what is due, while this node leads. What two leaders do, or one twice, counts once: the record
-// waits until one command has taken it.
+// Run delivers due records while this node is the leader. Each record is delivered once, even if it is proposed twice
+// or by two leaders: it stays scheduled until one command removes it.
 func (d *Deliverer) Run(ctx context.Context) { d.node.Replica.Leadership().Lead(ctx, d.deliverLoop) }
 
 func (d *Deliverer) deliverLoop(ctx context.Context) {
@@ -40,7 +40,7 @@ func (d *Deliverer) deliverLoop(ctx context.Context) {
 	}
 }
 
-// deliverDue delivers some of what is due at a log time. It says whether there may be more, and all is well.
+// deliverDue delivers some of the records due at a log time. It returns true if nothing failed and more may be due.
 func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 	if d.node.Authority.PolicyError() != nil {
 		return false
@@ -54,8 +54,8 @@ func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 	})
 	answers := make(chan bool, dueAtOnce)
 	for _, r := range list {
-		judged := d.node.Authority.Version()
-		d.node.Replica.Submit(judged, d.dueCommand(view, r, nowMs), func(r state.Result, _ uint64, err error) {
+		authVersion := d.node.Authority.Version()
+		d.node.Replica.Submit(authVersion, d.dueCommand(view, r, nowMs), func(r state.Result, _ uint64, err error) {
 			answers <- err == nil
 		})
 	}
@@ -69,14 +69,14 @@ func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 // movedAtOnce is how many records are moved together; each may be as large as a record can be.
 const movedAtOnce = 16
 
-// moveStuck copies records that wait for long out of the way of others that were delivered.
+// moveStuck copies long-waiting records forward, away from records that were already delivered.
 func (d *Deliverer) moveStuck() {
 	view, moving := d.node.Replica.View(), 0
 	answers := make(chan struct{}, movedAtOnce)
 	view.StaleScheduled(func(r *state.Scheduled) bool {
 		b, err := d.storedRecord(view.SchedulePartition(), r.At)
 		if err != nil {
-			return false // its delivery will say so
+			return false // its delivery will report the error
 		}
 		c := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
 		c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
@@ -90,8 +90,8 @@ func (d *Deliverer) moveStuck() {
 	}
 }
 
-// dueCommand is what becomes of a record that is due. Its publisher needs the right now: who lost it, or was revoked,
-// is not heard any more, and the record is held, for its publisher and admins to see.
+// dueCommand returns the command for a due record. If its publisher has lost the right to publish or is revoked, the
+// record is held back, and the publisher and admins can still see it.
 func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64) []byte {
 	target, ok := view.Partition(r.Target)
 	if !ok {
@@ -125,7 +125,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	return state.AppendPublishScheduled(nil, &c)
 }
 
-// storedRecord reads a record that waits.
+// storedRecord reads a scheduled record.
 func (d *Deliverer) storedRecord(home topic.PartitionID, at topic.Offset) (b batch.Batch, err error) {
 	raw, _, _, err := d.node.Store.Read(home, at, 1, nil)
 	if err != nil {

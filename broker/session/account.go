@@ -22,7 +22,7 @@ type Account struct {
 	OpenRequests atomic.Int64 // requests to others without an answer
 	Partitions   atomic.Int64 // in which subscriptions have a position
 
-	publishes Budget // that are not answered
+	publishes Budget // unanswered publishes
 }
 
 // Accounts are the accounts of all identities that are connected to a node.
@@ -66,7 +66,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 	return a, nil
 }
 
-// Disconnect takes back a Connect, when the connection has ended.
+// Disconnect undoes Connect when the connection has ended.
 func (s *Accounts) Disconnect(c *Caller) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// describeChange says for the audit log what an administrative request is about, and what it asks for beside its kind.
+// describeChange returns the target and the parameters of an administrative request, for the audit log.
 func describeChange(m protocol.Message) (resource, detail string) {
 	switch m := m.(type) {
 	case *protocol.TopicCreate:

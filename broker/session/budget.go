@@ -80,7 +80,7 @@ var ErrBudget = errors.New("the budget is used up")
 // frames that are being received. Connections wait in order of arrival, so each gets its share.
 type Budget struct {
 	max  int
-	wait time.Duration // how long one waits; 0 = as long as its connection lives
+	wait time.Duration // maximum wait; 0 = until the connection ends
 
 	mu      sync.Mutex
 	used    int             // Guarded by mu.
@@ -90,7 +90,7 @@ type Budget struct {
 // budgetWaiter is a publish that waits.
 type budgetWaiter struct {
 	bytes    int
-	admitted chan struct{} // closed when the bytes are its
+	admitted chan struct{} // closed when its bytes are reserved
 }
 
 // TryAcquire takes n bytes if they are free and no other publish waits.

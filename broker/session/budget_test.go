@@ -47,8 +47,8 @@ func TestBudgetInTurn(t *testing.T) {
 	})
 }
 
-// TestBudgetPatience: who waits for too long is refused, at the same time for all, and whoever stood behind may fit
-// then.
+// TestBudgetPatience: a publish that waits too long is refused. The timeout is the same for all, and publishes queued
+// behind it may then fit.
 func TestBudgetPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Budget{max: 100, wait: budgetWait}

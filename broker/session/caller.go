@@ -46,7 +46,7 @@ type Output interface {
 	// WaitRoom waits until more records may be delivered.
 	WaitRoom(ctx context.Context) error
 
-	// Wake lets whatever waits for room look again.
+	// Wake makes everything that waits for space check again.
 	Wake()
 }
 

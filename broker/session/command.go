@@ -70,7 +70,7 @@ func (n *Node) unconfirmed(err error) *request.Error {
 	case errors.Is(err, cluster.ErrMixedVersions):
 		return request.From(n.Logger, err)
 	}
-	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request waited for it no longer
+	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request stopped waiting for it
 		err = cluster.ErrUnconfirmed
 	}
 	return &request.Error{Code: protocol.CodeNoQuorum,

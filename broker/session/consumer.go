@@ -29,7 +29,7 @@ type consumer struct {
 	id          state.GroupID
 	name        lease.Member
 	window      int
-	resets      uint64 // of the group, when it became a member
+	resets      uint64 // the group's reset count when this member joined
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	wake        chan struct{} // cap 1
@@ -39,10 +39,10 @@ type consumer struct {
 	// Owned by loop.
 	registerAfter time.Time // earliest time of the next registration
 
-	sending sync.Mutex // what the client says goes to the leases in order
+	sending sync.Mutex // keeps the client's settlements in order
 
 	mu         sync.Mutex
-	membership *membership           // Guarded by mu. nil = the leases do not know it.
+	membership *membership           // Guarded by mu. nil = not registered.
 	leases     []pendingLease        // Guarded by mu. Not sent; no more records than the window.
 	held       rows.Rows[heldRecord] // Guarded by mu.
 	pending    []*pendingSettlement  // Guarded by mu. Without an answer.
@@ -50,7 +50,7 @@ type consumer struct {
 	leaving       bool
 	heldByProgram []protocol.HeldRecord
 	settleAfter   time.Time      // Guarded by mu. Earliest time to send settlements again.
-	ended         *request.Error // Guarded by mu. Why it is no member any more.
+	ended         *request.Error // Guarded by mu. Why the membership ended.
 	closed        bool           // Guarded by mu. The loop has ended.
 }
 
@@ -246,7 +246,7 @@ func (k *consumer) deliver(g *lease.Grant, registration group.Registration, buff
 		}
 		k.send(&part, &b, g)
 	}
-	if next <= from && g.Count > 0 { // nothing to read, though the state has it
+	if next <= from && g.Count > 0 { // nothing to read, although the state has it
 		giveBack(group.RetryDelay)
 	}
 	return nil
@@ -335,7 +335,7 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 		c.Answer(id, answer, fail)
 		select {
 		case <-k.settleSlots:
-		default: // the member had ended when it was said
+		default: // the membership had already ended
 		}
 	})
 	return nil

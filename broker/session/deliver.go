@@ -241,7 +241,7 @@ func (s *subscription) joinOne(view *state.View, key cursorKey, id topic.Partiti
 	s.add(key, id, p.Low)
 	s.c.Output.Push(&protocol.Event{Type: protocol.EventAssigned, Sub: s.id, Topic: string(key.name),
 		Partition: key.partition, Value: uint64(key.incarnation)}, 0)
-	if p.Low > 0 { // its client may have read some of it before it was cut off
+	if p.Low > 0 { // its client may have read some of it before it was disconnected
 		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(key.name),
 			Partition: key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)
 	}

@@ -16,7 +16,7 @@ const settlesMax = 16
 // heldRecord is a record that was sent to the client and is not settled.
 type heldRecord struct {
 	attempt uint64
-	until   time.Time // about when its time is up
+	until   time.Time // approximate end of its lease
 }
 
 // pendingSettlement is a SETTLE request of the client without an answer.

@@ -41,7 +41,7 @@ func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*C
 	if fail != nil {
 		return nil, fail
 	}
-	if err := n.Identity.Recheck(&c.Peer); err != nil { // a revocation since the handshake did not find the caller
+	if err := n.Identity.Recheck(&c.Peer); err != nil { // a revocation since the handshake missed this caller
 		c.Lifetime.Disconnect()
 		return nil, request.FromIdentity(err)
 	}

@@ -22,7 +22,7 @@ type Limits struct {
 	ConnectionsPerIdentity int
 	ConnectsPerSecond      int // connections that one identity opens
 	InFlightBytes          int // publishes of one identity that are not yet answered
-	WindowBytes            int // the same of one connection; beyond it the broker stops reading
+	WindowBytes            int // the same per connection; beyond it the broker stops reading
 	HandshakesAtOnce       int
 	HandshakesPerSecond    int
 
@@ -55,13 +55,13 @@ func DefaultLimits() Limits {
 	}
 }
 
-// LimitProblem is a limit that makes no sense.
+// LimitProblem describes an invalid limit.
 type LimitProblem struct {
 	Key  string // "limits.topics"
 	Text string // the value, and what it may be
 }
 
-// Check reports limits that make no sense, all at once.
+// Check reports all invalid limits at once.
 func (l *Limits) Check() error {
 	var errs []error
 	for _, f := range l.Problems() {
@@ -70,7 +70,7 @@ func (l *Limits) Check() error {
 	return errors.Join(errs...)
 }
 
-// Problems are the limits that make no sense, in the order of the keys.
+// Problems lists the invalid limits, in key order.
 func (l *Limits) Problems() []LimitProblem {
 	var problems []LimitProblem
 	for _, v := range []struct {
@@ -124,7 +124,7 @@ func (l *Limits) FrameBytes() int {
 	return max(l.BatchBytes, 1<<20) + frameSlack
 }
 
-// Batch are the limits of a record blob.
+// Batch returns the limits of a record blob.
 func (l *Limits) Batch() batch.Limits {
 	return batch.Limits{RecordBytes: l.RecordBytes, KeyBytes: l.KeyBytes, HeaderBytes: l.HeaderBytes,
 		HeaderCount: l.HeaderCount, Records: recordsMax, Bytes: l.BatchBytes}
@@ -139,7 +139,7 @@ func (l *Limits) atomicBytes() int {
 // recordsMax is the format's own limit on records of a batch.
 const recordsMax = 65535
 
-// Wire are the limits as WELCOME tells them.
+// Wire returns the limits as sent in WELCOME.
 func (l *Limits) Wire() protocol.Limits {
 	return protocol.Limits{
 		FrameBytes: uint64(l.FrameBytes()), BatchBytes: uint64(l.BatchBytes), RecordBytes: uint64(l.RecordBytes),

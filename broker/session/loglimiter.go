@@ -19,7 +19,7 @@ type logKey struct{ who, why string }
 type logCount struct {
 	since   time.Time // of the period
 	lines   int       // written in it
-	skipped int       // kept back since the last line
+	skipped int       // suppressed since the last line
 }
 
 const (
@@ -28,7 +28,7 @@ const (
 	logLinesMax = 20   // of one identity in a period, whatever the reasons
 )
 
-// Allow reports whether a line may be written, and how many were kept back before it.
+// Allow reports whether a line may be written, and how many were suppressed before it.
 func (d *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -66,5 +66,5 @@ func (d *LogLimiter) entry(k logKey, now time.Time) *logCount {
 	return e
 }
 
-// Printable makes a text from a peer fit for the log.
+// Printable makes a text from a peer safe to log.
 func Printable(s string) string { return identity.Printable(s, 256) }

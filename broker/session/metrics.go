@@ -6,8 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/request"
 )
 
-// Metrics are the counters of a node's callers. No identity and no topic is a label: their number is
-// the clients' choice. Of groups, groupMetrics names a limited number.
+// Metrics are the counters of a node's callers. Identities and topics are never labels, because clients control how
+// many there are. groupMetrics labels a limited number of groups.
 type Metrics struct {
 	Connections    prometheus.Gauge
 	Subscriptions  prometheus.Gauge

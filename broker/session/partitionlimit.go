@@ -6,7 +6,7 @@ import "github.com/waxwing-mq/waxwing/protocol"
 // Subscriptions grow when others create topics, so none ends at the limit: new partitions are left out and reported.
 const PartitionsPerIdentity = 500_000
 
-// follow takes room for positions in n more partitions, if there is any.
+// follow reserves positions in n more partitions, if the limit allows it.
 func (a *Account) follow(n int) bool {
 	if a.Partitions.Add(int64(n)) <= PartitionsPerIdentity {
 		return true
@@ -25,7 +25,7 @@ const (
 	assignmentBytes  = 45 // besides the name
 )
 
-// assignmentRoom is what SUBSCRIBED has for partitions that the client has no position in.
+// assignmentRoom is the space in SUBSCRIBED for partitions that the client has no position in.
 func (s *subscription) assignmentRoom(m *protocol.Subscribe) *assignmentsRoom {
 	r := &assignmentsRoom{s.c.Node.Limits.PartitionsPerSubscription - len(m.Cursors), assignmentsBytes}
 	for i := range m.Cursors {

@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Has decides on a verb without a resource.
+// Has checks the right to a verb without a resource.
 func (c *Caller) Has(v policy.Verb) *request.Error {
 	if d := c.Subject().Has(v); !d.Allow {
 		return c.Denied(v, "", d)
@@ -15,7 +15,7 @@ func (c *Caller) Has(v policy.Verb) *request.Error {
 	return nil
 }
 
-// Allowed decides on a verb and a name.
+// Allowed checks the right to a verb on a name.
 func (c *Caller) Allowed(v policy.Verb, name topic.Name) *request.Error {
 	if d := c.Subject().Decide(v, name); !d.Allow {
 		return c.Denied(v, string(name), d)
@@ -53,7 +53,7 @@ func MayUse(subject *policy.Subject, name topic.Name) bool {
 		subject.Decide(policy.Manage, name).Allow || subject.Decide(policy.Consume, name).Allow
 }
 
-// GroupName parses the name of a group and decides on a verb on it.
+// GroupName parses the name of a group and checks the right to a verb on it.
 func (c *Caller) GroupName(v policy.Verb, text string) (topic.Name, *request.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
@@ -65,7 +65,7 @@ func (c *Caller) GroupName(v policy.Verb, text string) (topic.Name, *request.Err
 	return name, c.Allowed(v, name)
 }
 
-// MayConsume decides on the name of a group. The rights on its topics are checked at delivery.
+// MayConsume checks the right to consume a group. The rights on its topics are checked at delivery.
 func (c *Caller) MayConsume(name topic.Name) *request.Error {
 	if d := c.Subject().DecideGroup(name); !d.Allow {
 		return c.Denied(policy.Consume, "group:"+string(name), d)

@@ -34,8 +34,8 @@ func (c *Caller) publishCommand(j cluster.AuthVersion, m *protocol.Publish) ([]b
 	return state.AppendPublish(make([]byte, 0, room), &p), nil
 }
 
-// checkPublish decides on a batch for one partition, finds its place and scans its records. It returns place and
-// shape, and the version of the policy that allowed it.
+// checkPublish authorises a batch for one partition, finds its place and scans its records. It returns place and shape,
+// and the version of the policy that allowed it.
 func (c *Caller) checkPublish(j cluster.AuthVersion, m *protocol.Publish) (p state.Publish, version uint64,
 	fail *request.Error) {
 	name, err := topic.ParseName(m.Topic)
@@ -78,7 +78,7 @@ func (c *Caller) findOrCreate(j cluster.AuthVersion, name topic.Name) (*state.To
 		return t, nil
 	}
 	r, _, fail := c.AutoCreate(j, name)
-	if fail != nil && fail.Outcome == protocol.OutcomeUnknown { // that is the topic; the records have not left
+	if fail != nil && fail.Outcome == protocol.OutcomeUnknown { // only topic creation is unknown; no record was sent
 		fail = &request.Error{Code: protocol.CodeStale,
 			Text: "it is unknown whether topic " + string(name) + " was created; the records were not published; try again"}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Connection returns what the requirements of a policy look at.
+// Connection returns the connection properties that a policy's requirements check.
 func Connection(peer *identity.Peer) policy.Connection {
 	return policy.Connection{HybridKex: peer.PostQuantum, CertificateAge: time.Since(peer.Leaf.NotBefore)}
 }

@@ -59,7 +59,7 @@ func (c *Caller) Streams() []Stream {
 	return slices.Collect(maps.Values(c.streams))
 }
 
-// WakeStreams lets every stream look again.
+// WakeStreams signals every stream.
 func (c *Caller) WakeStreams() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 
 var errUnsubscribed = errors.New("unsubscribed")
 
-// deliverBytes is about how much one DELIVER frame carries; a larger batch travels alone.
+// deliverBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
 const deliverBytes = 256 << 10
 
 // subscription delivers the records of its partitions, as far as its credit goes. Its loop is one
@@ -38,7 +38,7 @@ type subscription struct {
 	generation   uint64            // of topics, as last seen
 	policy       *policy.Policy    // as last seen
 	staleCursors []protocol.Cursor // cursors of SUBSCRIBE whose partition is gone
-	leftOut      int               // partitions that its identity has no room for
+	leftOut      int               // partitions left out by the identity's limit
 
 	mu      sync.Mutex
 	ready   []*cursor // Guarded by mu. Cursors with records, each once, served from the front.
@@ -53,7 +53,7 @@ type cursorKey struct {
 	partition   uint32
 }
 
-// cursor is a subscription's place in a partition.
+// cursor is a subscription's position in a partition.
 type cursor struct {
 	key     cursorKey
 	id      topic.PartitionID

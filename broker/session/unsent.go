@@ -55,7 +55,7 @@ func (c *Caller) wake() {
 // not reading, however many connections they open.
 type Unsent struct {
 	readBytes int          // bytes that one read may have: the largest batch
-	total     atomic.Int64 // that wait, and read for each delivery that is being read
+	total     atomic.Int64 // queued bytes, plus readBytes for each read in progress
 
 	deliveries, answers sendThreshold
 }

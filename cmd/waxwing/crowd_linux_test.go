@@ -16,9 +16,9 @@ import (
 
 const (
 	crowdTopic      = "crowd"
-	crowdIdentities = 4         // an identity may have 1,000 connections
-	crowdHandshakes = 32        // in progress at each node; further clients are refused and try again
-	crowdMemory     = 256 << 20 // of a broker
+	stormIdentities = 4         // an identity may have 1,000 connections
+	stormHandshakes = 32        // in progress at each node; further clients are refused and try again
+	stormMemory     = 256 << 20 // of a broker
 )
 
 // TestO02ReconnectStorm connects thousands of clients to the leader and kills it. All reconnect to the other two nodes
@@ -29,7 +29,7 @@ func TestO02ReconnectStorm(t *testing.T) {
 	count := lane.Pick(0, 200, 2000)
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
-		s.spawn(name, fmt.Sprint("WAXWING_LIMITS_HANDSHAKES_AT_ONCE=", crowdHandshakes))
+		s.spawn(name, fmt.Sprint("WAXWING_LIMITS_HANDSHAKES_AT_ONCE=", stormHandshakes))
 	}
 	s.await(threeNames...)
 	s.share(s.keepsSession("visitor"))
@@ -39,10 +39,10 @@ func TestO02ReconnectStorm(t *testing.T) {
 	j := beginJournal(t, s.dialFrom("orders", lost+1), "")
 	<-j.acked
 
-	h := newCrowd(s, count, lost)
+	h := newSubscriberSet(s, count, lost)
 	t.Logf("%d clients at %s: connected within %v", count, leader, h.connect(t, leader))
 	publisher := s.dialFrom("publisher", lost+1)
-	h.hears(t, publisher, "before")
+	h.checkDelivery(t, publisher, "before")
 	var peak atomic.Int64
 	measureMemory := func() {
 		for name, p := range s.nodes {
@@ -65,32 +65,32 @@ func TestO02ReconnectStorm(t *testing.T) {
 	if lane.Current() >= 3 && took > 30*time.Second {
 		t.Errorf("all are back after %v", took)
 	}
-	h.hears(t, publisher, "after")
+	h.checkDelivery(t, publisher, "after")
 	measureMemory()
-	if peak.Load() > crowdMemory {
-		t.Errorf("a broker has %d bytes of memory, at most %d are expected", peak.Load(), crowdMemory)
+	if peak.Load() > stormMemory {
+		t.Errorf("a broker has %d bytes of memory, at most %d are expected", peak.Load(), stormMemory)
 	}
 
 	j.some(1)
 	j.verify(s.brokerProcess, j.end())
 }
 
-// crowd is many clients, each with a subscription.
-type crowd struct {
+// subscriberSet is many clients, each with a subscription.
+type subscriberSet struct {
 	s       *threeNodes
 	options []client.Options
 	clients []*client.Client
 	subs    []*client.Subscription
 }
 
-// newCrowd creates clients that prefer one node.
-func newCrowd(s *threeNodes, count, first int) *crowd {
-	h := &crowd{s: s, clients: make([]*client.Client, count), subs: make([]*client.Subscription, count)}
-	for i := range crowdIdentities {
+// newSubscriberSet creates clients that prefer one node.
+func newSubscriberSet(s *threeNodes, count, first int) *subscriberSet {
+	h := &subscriberSet{s: s, clients: make([]*client.Client, count), subs: make([]*client.Subscription, count)}
+	for i := range stormIdentities {
 		s.issue(ca.Request{Name: fmt.Sprint("crowd-", i)})
 	}
 	for i := range count {
-		name := fmt.Sprint("crowd-", i%crowdIdentities)
+		name := fmt.Sprint("crowd-", i%stormIdentities)
 		o := client.Options{CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key"),
 			CAFile: s.path("roots.crt"), ServerName: threeShared, RequestTimeout: -1, DialTimeout: time.Minute}
 		for n := range threeNames { // half of the clients continue with each of the others
@@ -102,7 +102,7 @@ func newCrowd(s *threeNodes, count, first int) *crowd {
 }
 
 // each calls a function for all clients at once.
-func (h *crowd) each(t *testing.T, do func(ctx context.Context, i int) error) {
+func (h *subscriberSet) each(t *testing.T, do func(ctx context.Context, i int) error) {
 	t.Helper()
 	var work sync.WaitGroup
 	for i := range h.options {
@@ -119,14 +119,14 @@ func (h *crowd) each(t *testing.T, do func(ctx context.Context, i int) error) {
 }
 
 // connect connects all clients to one node, each with a subscription.
-func (h *crowd) connect(t *testing.T, node string) time.Duration {
+func (h *subscriberSet) connect(t *testing.T, node string) time.Duration {
 	t.Helper()
 	admin := h.s.dial("admin")
 	if _, err := admin.Topics().Create(t.Context(), crowdTopic, client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()
-	places := make(chan struct{}, crowdHandshakes/2) // stay below the limit: a refused client would go to the next node
+	places := make(chan struct{}, stormHandshakes/2) // stay below the limit: a refused client would go to the next node
 	h.each(t, func(ctx context.Context, i int) (err error) {
 		places <- struct{}{}
 		defer func() { <-places }()
@@ -151,8 +151,8 @@ func (h *crowd) connect(t *testing.T, node string) time.Duration {
 	return took
 }
 
-// hears publishes a record that every client must receive next.
-func (h *crowd) hears(t *testing.T, publisher *client.Client, word string) {
+// checkDelivery publishes a record that every client must receive next.
+func (h *subscriberSet) checkDelivery(t *testing.T, publisher *client.Client, word string) {
 	t.Helper()
 	if _, err := publisher.Publish(t.Context(), crowdTopic, client.Record{Body: []byte(word)}); err != nil {
 		t.Fatal(err)
@@ -167,7 +167,7 @@ func (h *crowd) hears(t *testing.T, publisher *client.Client, word string) {
 }
 
 // back waits until all clients are connected to other nodes, and returns how many have resumed their sessions.
-func (h *crowd) back(t *testing.T, gone string) int {
+func (h *subscriberSet) back(t *testing.T, gone string) int {
 	t.Helper()
 	var resumed atomic.Int64
 	h.each(t, func(ctx context.Context, i int) error {

@@ -190,7 +190,7 @@ func (s *brokerProcess) checkEnd(p *launch.Process, first injectedFault, j *ackJ
 		s.t.Fatalf("after %s\nthe broker ended with %v\n%s", first.line, err, p.Log())
 	}
 	codes := []int{cli.ExitStorage, cli.ExitStuck, cli.ExitUnreadable}
-	// What counts the starts of the node stands in each folder, and is the data folder's.
+	// The node's start counter is in each folder, but counts as part of the data folder.
 	if !strings.Contains(first.line, s.path("data/storage")) || strings.Contains(first.line, "/START") {
 		codes = append(codes, cli.ExitRaftLog)
 	}

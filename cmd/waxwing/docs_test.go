@@ -204,7 +204,7 @@ func (w *pageCommands) step(line string) string {
 	return out
 }
 
-// filled puts real values where the page has words for them.
+// filled replaces the page's placeholders with real values.
 func (w *pageCommands) filled(line string) string {
 	server := ""
 	if w.broker != nil {
@@ -221,7 +221,7 @@ func (w *pageCommands) filled(line string) string {
 	return line
 }
 
-// expected is the exit code that the page speaks of.
+// expected is the exit code that the page states.
 func expected(line string) int {
 	if strings.HasPrefix(line, "waxwing pub payments") || strings.HasPrefix(line, "waxwing policy explain") {
 		return cli.ExitDenied

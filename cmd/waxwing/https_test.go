@@ -147,16 +147,16 @@ func TestRefusalsAreLogged(t *testing.T) {
 	} {
 		for reason, try := range map[string]func() error{
 			"untrusted": func() error {
-				return s.knock(port.address, tls.VersionTLS13, port.alpn,
+				return s.tryHandshake(port.address, tls.VersionTLS13, port.alpn,
 					s.certificate("stranger"))
 			},
-			"no_certificate": func() error { return s.knock(port.address, tls.VersionTLS13, port.alpn, nil) },
+			"no_certificate": func() error { return s.tryHandshake(port.address, tls.VersionTLS13, port.alpn, nil) },
 			"alpn": func() error {
-				return s.knock(port.address, tls.VersionTLS13, "other/1",
+				return s.tryHandshake(port.address, tls.VersionTLS13, "other/1",
 					s.certificate("orders"))
 			},
 			"version": func() error {
-				return s.knock(port.address, tls.VersionTLS12, port.alpn,
+				return s.tryHandshake(port.address, tls.VersionTLS12, port.alpn,
 					s.certificate("orders"))
 			},
 			"not_tls": func() error { return plain(port.address) },
@@ -177,8 +177,8 @@ func TestRefusalsAreLogged(t *testing.T) {
 	}
 }
 
-// knock tries a handshake and waits until the broker has closed the connection.
-func (s *brokerProcess) knock(address string, version uint16, alpn string, cert *tls.Certificate) error {
+// tryHandshake tries a handshake and waits until the broker has closed the connection.
+func (s *brokerProcess) tryHandshake(address string, version uint16, alpn string, cert *tls.Certificate) error {
 	conf := &tls.Config{InsecureSkipVerify: true, MaxVersion: version, NextProtos: []string{alpn}}
 	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		if cert == nil {

@@ -23,8 +23,8 @@ func main() {
 
 // signals returns a context that ends with the first signal to stop.
 func signals() (context.Context, context.CancelFunc) {
-	// Without a reader for its output the program ends in order, and gives back the records that nobody saw. Commands
-	// that it runs get the signal as usual.
+	// Without a reader for its output the program shuts down cleanly, and gives back the records that nobody saw.
+	// Commands that it runs get the signal as usual.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 }

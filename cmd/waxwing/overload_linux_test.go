@@ -151,9 +151,9 @@ func (o *overload) run(connections int) {
 	}
 }
 
-// connection keeps one publish of each lane in flight. It reconnects when its node closes it for lack of a leader.
+// connection keeps one publish of each producer in flight. It reconnects when its node closes it for lack of a leader.
 func (o *overload) connection(name, address string, conf *tls.Config) error {
-	lanes := make([]overloadLane, overloadInFlight()/(overloadBody+1<<10))
+	lanes := make([]overloadProducer, overloadInFlight()/(overloadBody+1<<10))
 	for i := range lanes {
 		rand.Read(lanes[i].producer[:])
 		lanes[i].name = fmt.Sprint(name, "-", i)
@@ -172,8 +172,8 @@ func (o *overload) connection(name, address string, conf *tls.Config) error {
 // errNoQuorum is the answer of a node without contact to a leader.
 var errNoQuorum = errors.New("no quorum")
 
-// carry sends the current record of each lane, and the following ones, over one connection.
-func (o *overload) carry(lanes []overloadLane, address string, conf *tls.Config) error {
+// carry sends the current record of each producer, and the following ones, over one connection.
+func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Config) error {
 	conn, err := tls.Dial("tcp", address, conf)
 	if err != nil {
 		return err
@@ -238,21 +238,21 @@ func nextFrame(frames *protocol.FrameReader) (uint64, protocol.Message, error) {
 	}
 }
 
-// overloadLane is a producer with one record in flight.
-type overloadLane struct {
+// overloadProducer is a producer with one record in flight.
+type overloadProducer struct {
 	name     string
 	producer [16]byte
 	sequence uint64
 	tries    uint64            // records started
-	insists  int               // how often the current record was refused and sent again
+	resends  int               // how often the current record was refused and sent again
 	unsure   bool              // the record may already be stored, so a refusal does not end it
-	message  *protocol.Publish // nil = the lane has ended
+	message  *protocol.Publish // nil = the producer has ended
 	end      func(history.Outcome, int64, error)
 }
 
 // begin prepares the next record.
-func (l *overloadLane) begin(o *overload) {
-	l.tries, l.insists, l.unsure = l.tries+1, 0, false
+func (l *overloadProducer) begin(o *overload) {
+	l.tries, l.resends, l.unsure = l.tries+1, 0, false
 	value := fmt.Sprint(l.name, " ", l.tries)
 	body := make([]byte, overloadBody)
 	binary.BigEndian.PutUint16(body, uint16(len(value)))
@@ -273,7 +273,7 @@ func overloadValue(body []byte) string {
 
 // answered handles an answer and chooses what to send next: the same record if its outcome is unknown or it was refused
 // as overloaded or for lack of a leader; after many refusals, the next record with the same sequence number.
-func (l *overloadLane) answered(o *overload, m protocol.Message) error {
+func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.Published:
 		l.end(history.OK, m.Offset, nil)
@@ -294,8 +294,8 @@ func (l *overloadLane) answered(o *overload, m protocol.Message) error {
 			o.refused.Add(1)
 			o.once.Do(func() { close(o.overloaded) })
 		}
-		if l.unsure || l.insists < overloadInsists && !o.over() {
-			l.insists++
+		if l.unsure || l.resends < overloadInsists && !o.over() {
+			l.resends++
 			return nil
 		}
 		l.end(history.Rejected, 0, errors.New(m.Text))

@@ -56,7 +56,7 @@ func TestT03EveryPort(t *testing.T) {
 			"an endless record": "\x16\x03\x01\xff\xff" + strings.Repeat("x", 70<<10),
 			"nothing":           "",
 		} {
-			wg.Go(func() { endsUntold(t, port+": "+name, at.address, hello) })
+			wg.Go(func() { sendUntilClosed(t, port+": "+name, at.address, hello) })
 		}
 		for name, conf := range map[string]*tls.Config{
 			"TLS 1.0": {MaxVersion: tls.VersionTLS10, MinVersion: tls.VersionTLS10},
@@ -87,8 +87,8 @@ func TestT03EveryPort(t *testing.T) {
 	}
 }
 
-// endsUntold sends bytes to a port and reads until the connection ends.
-func endsUntold(t *testing.T, name, address, hello string) {
+// sendUntilClosed sends bytes to a port and reads until the connection ends.
+func sendUntilClosed(t *testing.T, name, address, hello string) {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Errorf("%s: %v", name, err)

@@ -105,8 +105,8 @@ func (p *PKI) Source(node string) *identity.Source {
 	return s
 }
 
-// ClientConfig is a bare config for raw TLS tests: it trusts the CA and presents the
-// certificate, and checks nothing of ours.
+// ClientConfig is a bare config for raw TLS tests: it trusts the CA and presents the certificate, and applies none of
+// Waxwing's rules.
 func (p *PKI) ClientConfig(i *ca.Issued, alpn ...string) *tls.Config {
 	c := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: p.Roots(), ServerName: "localhost", NextProtos: alpn}
 	if i != nil {

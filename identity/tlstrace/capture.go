@@ -29,8 +29,7 @@ type Capture struct {
 }
 
 // Handshake does a TLS handshake as a client over conn, and closes the connection. conf gets its own KeyLogWriter.
-// There is a capture whenever the server sent anything, also beside an error: the handshake's own, or one of decoding
-// it.
+// There is a capture whenever the server sent anything, even if the handshake or its decoding failed.
 func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, error) {
 	defer conn.Close()
 	r := &recorder{Conn: conn}
@@ -55,7 +54,7 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 	return c, undecoded
 }
 
-// readRest reads what the server sends in the given time after the handshake. In TLS 1.3 the server judges the client's
+// readRest reads what the server sends in the given time after the handshake. In TLS 1.3 the server checks the client's
 // certificate only then.
 func readRest(c *tls.Conn, wait time.Duration) error {
 	if err := c.SetReadDeadline(time.Now().Add(wait)); err != nil {

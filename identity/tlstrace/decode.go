@@ -40,11 +40,11 @@ type Message struct {
 	At         time.Duration // after the first byte
 	Size       int           // bytes, without the record around it
 	Encrypted  bool
-	Fields     []Field // what it says
+	Fields     []Field // its contents
 	Proves     string  // what it proves to the other side
 }
 
-// Field is something that a message says.
+// Field is one value in a message.
 type Field struct{ Name, Value string }
 
 // Bytes is the size of all messages of one side.
@@ -170,7 +170,7 @@ func (d *decoder) alert(side *direction, body []byte, encrypted bool) {
 		Fields: []Field{{"alert", alert.Error()}}, Proves: "this side has refused the connection"})
 }
 
-// handshake takes the handshake messages of a record; a message may go over several records.
+// handshake takes the handshake messages of a record; a message may span several records.
 func (d *decoder) handshake(side *direction, body []byte, encrypted bool) error {
 	side.messages = append(side.messages, body...)
 	for len(side.messages) >= 4 {

@@ -282,7 +282,7 @@ func newSessionTicket(d *decoder, m *Message, s cryptobyte.String) bool {
 	return true
 }
 
-// prefixed returns a list behind its length.
+// prefixed returns a length-prefixed list.
 func prefixed(s cryptobyte.String) (list cryptobyte.String) {
 	s.ReadUint16LengthPrefixed(&list)
 	return list

@@ -50,7 +50,7 @@ func TestFieldLimits(t *testing.T) {
 	}
 }
 
-// TestFaultSticks checks that reads behind a fault return nothing.
+// TestFaultSticks checks that reads after an error return nothing.
 func TestFaultSticks(t *testing.T) {
 	b := raw(t, "c0 05 a161 c40162 c3 91 01 81a161 02")
 	c, d := codec.NewCursor(b), codec.NewDecoder(b)
@@ -118,7 +118,7 @@ func TestFieldsRepairText(t *testing.T) {
 	}
 }
 
-// FuzzCursor runs any reads in any order over any bytes: no panic, no way back, nothing outside.
+// FuzzCursor runs any reads in any order over any bytes: no panic, no step backwards, no read out of bounds.
 func FuzzCursor(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3}, raw(f, "94 05 a161 c40162 c3"))
 	f.Add([]byte{4, 6, 7}, raw(f, "82 a161 c0 a162 90"))

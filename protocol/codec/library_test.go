@@ -20,10 +20,10 @@ func NewDecoder(b []byte) *Decoder {
 	return &Decoder{in: in, lib: msgpack.NewDecoder(in)}
 }
 
-// Err is the first fault.
+// Err is the first error.
 func (d *Decoder) Err() error { return d.err }
 
-// Fail makes err the decoder's fault, unless it has one.
+// Fail makes err the decoder's error, unless it has one.
 func (d *Decoder) Fail(err error) {
 	if d.err == nil {
 		d.err = err

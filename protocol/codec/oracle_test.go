@@ -60,7 +60,7 @@ func library(b []byte) (any, int, error) {
 	return plainValue(v), len(b) - in.Len(), err
 }
 
-// plainValue levels the library's types.
+// plainValue normalises the library's types.
 func plainValue(v any) any {
 	switch v := v.(type) {
 	case []any:

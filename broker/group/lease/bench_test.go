@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// BenchmarkTable takes a record, settles it and hears that it is in the state, while seven other members hold 1,000
-// each. A turn of the leases is 100 records. An operation is one record.
+// BenchmarkTable takes a record, settles it and reports it as applied, while seven other members hold 1,000 each. One
+// round leases 100 records. An operation is one record.
 func BenchmarkTable(b *testing.B) {
 	const others, window, turn = 7, 1000, 100
 	table, cursor, part, now := lease.New(time.Hour, 0), new(state.Cursor), topic.PartitionID(1), time.Now()

@@ -14,8 +14,8 @@ const (
 	queuedPartMin = 100
 )
 
-// queueKey names the queue of a key: its records that were looked at and may not be settled, in order. The first one is
-// held or waiting, the others come behind it, one by one.
+// queueKey names the queue of a key: its checked records that may still be unsettled, in order. The first is leased or
+// waiting; the others follow one by one.
 type queueKey struct {
 	id   topic.PartitionID
 	mark Mark
@@ -23,7 +23,7 @@ type queueKey struct {
 
 func (t *Table) queueMax() int { return max(queuedMax/max(len(t.parts), 1), queuedPartMin) }
 
-// enqueue puts a record behind those of its key, and says whether there are any.
+// enqueue queues a record behind others with the same key, and reports whether there are any.
 func (t *Table) enqueue(p *part, at topic.Offset, mark Mark) bool {
 	if mark < keyMark {
 		return false

@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestKeyOrderAhead (O-08): of a key with an endless backlog a share of 100,000 records is looked at, and then no more
-// until one is settled. Other partitions go on.
+// TestKeyOrderAhead (O-08): if a key has an endless backlog, its share of 100,000 records is read ahead, and then no
+// more until one is settled. Other partitions go on.
 func TestKeyOrderAhead(t *testing.T) {
 	now, m := time.UnixMilli(1), lease.Member{1}
 	table := lease.NewMarked(time.Minute, 0)

@@ -15,7 +15,7 @@ import (
 // Member is the name that a member has chosen for itself, at random.
 type Member [16]byte
 
-// Record is a place in a partition.
+// Record is a position in a partition.
 type Record struct {
 	Partition topic.PartitionID
 	Offset    topic.Offset
@@ -37,7 +37,7 @@ type held struct {
 	member   Member
 	attempt  uint64
 	until    time.Time
-	settling bool // its end is proposed
+	settling bool // its settlement is proposed
 	mark     Mark
 }
 
@@ -47,25 +47,25 @@ type part struct {
 	next    topic.Offset
 	marks   []Mark         // of the records from next on, as far as they are known
 	queued  int            // records behind another one of their key
-	replays uint64         // of the cursor, when it was last asked what is to be delivered again
-	again   []topic.Offset // such records, below next, without a mark
+	replays uint64         // the cursor's replay count at the last check
+	again   []topic.Offset // records to replay, below next, without a mark
 }
 
 // Table has the leases of one group. It measures elapsed time.
 type Table struct {
-	When func(logMs int64) time.Time // when it will be that log time, by elapsed time; nil = both are the same
+	When func(logMs int64) time.Time // converts log time to elapsed time; nil = both are the same
 
 	ackWait     time.Duration
 	maxInFlight int
 	marked      bool // nobody gets a record without a mark
 	seed        maphash.Seed
-	now         time.Time // of the last call that brought it
+	now         time.Time // the latest time that a caller passed
 
 	parts   []*part
-	turn    int // of parts, who is next
+	turn    int // index of the next part to serve
 	held    rows.Rows[held]
-	ends    time.Time      // no time is up before; zero = nothing is held
-	count   map[Member]int // of held
+	ends    time.Time      // no lease expires before this; zero = no leases
+	count   map[Member]int // leased records per member
 	waiting waiting
 	queues  map[queueKey][]topic.Offset
 }
@@ -172,11 +172,11 @@ func (t *Table) takeWaiting(now time.Time, n *int, src Source, may func(topic.Pa
 		}
 		a, h := c.Attempt(w.Offset), t.heldAt(w.Record)
 		switch due := t.dueOf(&a); {
-		case h != nil: // a member has it from before this table, or it is there twice
+		case h != nil: // leased before this table existed, or queued twice
 			if h.mark == unknown {
 				h.mark = w.mark
 			}
-		case due.After(now): // it was put off again since
+		case due.After(now): // postponed again since
 			later = append(later, retry{w.Record, due, w.mark})
 		case !may(w.Partition):
 			later = append(later, w)
@@ -238,7 +238,7 @@ func (t *Table) reach(p *part, c *state.Cursor) {
 	}
 	for at := range c.PendingReplays() {
 		switch {
-		case at >= p.next: // it comes anyway
+		case at >= p.next: // it will be delivered anyway
 			return
 		case at < from:
 		case t.marked:
@@ -327,11 +327,11 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 	h := t.heldAt(r)
 	switch {
 	case c.Settled(r.Offset):
-		if h != nil && !h.settling { // retention took it
+		if h != nil && !h.settling { // retention deleted it
 			t.Done(r, time.Time{})
 		}
 		return Settled
-	case h == nil && attempt > c.Attempt(r.Offset).Count: // nobody holds it, so that delivery never was
+	case h == nil && attempt > c.Attempt(r.Offset).Count: // nobody holds it, so that delivery never happened
 		return Stale
 	case h == nil:
 		t.hold(r, held{member: m, attempt: attempt, until: now.Add(t.ackWait), settling: true})
@@ -339,7 +339,7 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 	case h.member != m || h.attempt != attempt:
 		return Stale
 	case h.settling:
-		return Settled // the same is on its way; the first one counts
+		return Settled // already proposed; the first settlement counts
 	}
 	h.settling = true
 	return Accepted
@@ -367,7 +367,7 @@ func (t *Table) Done(r Record, due time.Time) {
 	switch {
 	case due.IsZero():
 		t.settled(r, mark)
-	case mark != unknown: // else it is waiting already, or was not looked at
+	case mark != unknown: // else it is waiting already, or was not checked
 		t.again(retry{r, due, mark})
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// world is a table over a real state machine, and what the members know.
-type world struct {
+// fixture is a table over a real state machine, and what the members know.
+type fixture struct {
 	t     *rapid.T
 	m     *state.Machine
 	index uint64
@@ -24,15 +24,15 @@ type world struct {
 	part  topic.PartitionID
 	has   map[lease.Record]delivery // the newest delivery of a record
 	taken map[lease.Record]bool     // it is held now, as far as its member knows
-	keys  []int                     // of the records; 0 = none, -1 = nobody is to get it
+	keys  []int                     // of the records; 0 = none, -1 = skipped
 	rules rules
-	sent  []func()              // settlements on their way
-	going map[lease.Record]bool // those of sent
+	sent  []func()              // settlements in flight
+	going map[lease.Record]bool // the records in sent
 
 	replayed int
 }
 
-// rules are how a table hands out.
+// rules are a table's ordering rules.
 type rules struct {
 	keys  bool // one record of a key at a time
 	total bool // one record at a time
@@ -46,7 +46,7 @@ type delivery struct {
 
 const ackWait = 30 * time.Second
 
-func (w *world) apply(cmd []byte) state.Result {
+func (w *fixture) apply(cmd []byte) state.Result {
 	w.index++
 	var e state.Effects
 	if err := w.m.Apply(w.index, state.AppendCommand(state.AppendEntryHeader(nil, w.now.UnixMilli()), cmd),
@@ -56,7 +56,7 @@ func (w *world) apply(cmd []byte) state.Result {
 	return e.Results[0]
 }
 
-func (w *world) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
+func (w *fixture) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
 	c, ok := w.m.View().Cursor(1, id)
 	if !ok {
 		return nil, 0, false
@@ -65,13 +65,13 @@ func (w *world) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool)
 	return c, p.Next, true
 }
 
-func (w *world) cursor() *state.Cursor {
+func (w *fixture) cursor() *state.Cursor {
 	c, _, _ := w.source(w.part)
 	return c
 }
 
 // settle proposes one settlement and tells the table.
-func (w *world) settle(r lease.Record, op state.SettleOp, attempt, delayMs uint64) {
+func (w *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uint64) {
 	s := state.Settlement{Op: op, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: attempt,
 		DelayMs: delayMs}
 	if op == state.SettleDead {
@@ -93,7 +93,7 @@ func (w *world) settle(r lease.Record, op state.SettleOp, attempt, delayMs uint6
 // that was followed by another never counts, and in the end every record was handed out and is settled.
 func TestG01Leases(t *testing.T) { checkLeases(t, rules{}) }
 
-// TestKeyOrder: so it is with order by key, where besides no record is handed out before all earlier ones of its key
+// TestKeyOrder: the same holds with order by key. In addition, no record is leased before all earlier ones of its key
 // are settled.
 func TestKeyOrder(t *testing.T) { checkLeases(t, rules{keys: true}) }
 
@@ -104,8 +104,9 @@ func checkLeases(t *testing.T, rules rules) {
 	taken, replayed := 0, 0
 	for range lane.Pick(3, 10, 200) {
 		rapid.Check(t, func(rt *rapid.T) {
-			w := newWorld(rt, rules)
-			rt.Repeat(map[string]func(*rapid.T){"publish": w.publish, "take": w.take, "say": w.say, "land": w.land,
+			w := newFixture(rt, rules)
+			rt.Repeat(map[string]func(*rapid.T){"publish": w.publish, "take": w.take, "say": w.settleDelivery,
+				"land": w.applySent,
 				"wait": w.wait, "leave": w.leave, "lose": w.lose, "failover": w.failover, "replay": w.replay})
 			taken += len(w.has)
 			replayed += w.replayed
@@ -117,8 +118,8 @@ func checkLeases(t *testing.T, rules rules) {
 	}
 }
 
-func newWorld(rt *rapid.T, rules rules) *world {
-	w := &world{t: rt, rules: rules, m: state.New(state.Limits{}), now: time.UnixMilli(1_000_000), part: 1}
+func newFixture(rt *rapid.T, rules rules) *fixture {
+	w := &fixture{t: rt, rules: rules, m: state.New(state.Limits{}), now: time.UnixMilli(1_000_000), part: 1}
 	w.apply(state.AppendCreateTopic(nil, &state.CreateTopic{Name: "t"}))
 	w.apply(state.AppendCreateGroup(nil,
 		&state.CreateGroup{Name: "g", Spec: state.GroupSpec{Topics: []string{"t"}, AckWait: ackWait}}))
@@ -126,7 +127,7 @@ func newWorld(rt *rapid.T, rules rules) *world {
 	return w
 }
 
-func (w *world) publish(rt *rapid.T) {
+func (w *fixture) publish(rt *rapid.T) {
 	n := rapid.IntRange(1, 5).Draw(rt, "records")
 	var b []byte
 	for range n {
@@ -138,7 +139,7 @@ func (w *world) publish(rt *rapid.T) {
 		Info: batch.Info{Count: uint32(n)}, Records: b}))
 }
 
-func (w *world) take(rt *rapid.T) {
+func (w *fixture) take(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
 	w.look(rapid.IntRange(0, 4).Draw(rt, "looks"), rapid.IntRange(1, 6).Draw(rt, "marks"))
 	for _, g := range w.table.Take(w.now, m, rapid.IntRange(0, 4).Draw(rt, "n"), w.source, anywhere) {
@@ -165,8 +166,8 @@ func (w *world) take(rt *rapid.T) {
 
 func anywhere(topic.PartitionID) bool { return true }
 
-// look gives the table up to n marks, some times. What nobody is to get is settled, as the leader does.
-func (w *world) look(times, n int) {
+// look gives the table up to n marks, a few times. It settles skipped records, as the leader does.
+func (w *fixture) look(times, n int) {
 	for range times {
 		r, ok := w.table.Unmarked(w.source, anywhere)
 		if !ok || !w.rules.keys {
@@ -190,11 +191,11 @@ func (w *world) look(times, n int) {
 }
 
 // inOrder checks that a record may be handed out now.
-func (w *world) inOrder(at topic.Offset) {
+func (w *fixture) inOrder(at topic.Offset) {
 	if w.rules.keys && w.keys[at] < 0 {
 		w.t.Fatalf("record %d is for nobody and handed out", at)
 	}
-	again := slices.Collect(w.cursor().PendingReplays()) // those have lost their place
+	again := slices.Collect(w.cursor().PendingReplays()) // replayed records are out of order
 	for i := range topic.Offset(len(w.keys)) {
 		same := w.rules.total || w.rules.keys && w.keys[at] > 0 && w.keys[i] == w.keys[at]
 		if r := (lease.Record{Partition: w.part, Offset: i}); !same || i == at || slices.Contains(again, i) ||
@@ -206,8 +207,8 @@ func (w *world) inOrder(at topic.Offset) {
 	}
 }
 
-// say settles some record by what a member was once told.
-func (w *world) say(rt *rapid.T) {
+// settleDelivery settles a record, using a delivery that a member once received.
+func (w *fixture) settleDelivery(rt *rapid.T) {
 	_, end, _ := w.source(w.part)
 	if end == 0 {
 		rt.Skip("no record")
@@ -239,17 +240,17 @@ func (w *world) say(rt *rapid.T) {
 		w.going[r] = true
 		w.sent = append(w.sent, func() { w.settle(r, op, attempt, delay) })
 		if rapid.Bool().Draw(rt, "at once") {
-			w.land(rt)
+			w.applySent(rt)
 		}
 	}
 }
 
-// replay makes what was parked be delivered again.
-func (w *world) replay(rt *rapid.T) {
+// replay redelivers parked records.
+func (w *fixture) replay(rt *rapid.T) {
 	c := state.ReplayDead{Group: "g", ID: 1}
 	for at := range w.cursor().Parked() {
 		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: w.part, Offset: at}})
-		delete(w.has, lease.Record{Partition: w.part, Offset: at}) // it begins anew: what was said of it counts no more
+		delete(w.has, lease.Record{Partition: w.part, Offset: at}) // earlier deliveries no longer count
 	}
 	if res := w.apply(state.AppendReplayDead(nil, &c)); res.Status != state.StatusOK ||
 		res.Version != uint64(len(c.Items)) {
@@ -258,15 +259,15 @@ func (w *world) replay(rt *rapid.T) {
 	w.replayed += len(c.Items)
 }
 
-// land brings what was said into the state.
-func (w *world) land(*rapid.T) {
+// applySent applies settlements in flight to the state.
+func (w *fixture) applySent(*rapid.T) {
 	for _, settle := range w.sent {
 		settle()
 	}
 	w.sent, w.going = nil, map[lease.Record]bool{}
 }
 
-func (w *world) wait(rt *rapid.T) {
+func (w *fixture) wait(rt *rapid.T) {
 	w.now = w.now.Add(time.Duration(rapid.Int64Range(0, 40_000).Draw(rt, "ms")) * time.Millisecond)
 	w.end(w.table.Expire(w.now))
 	for r := range w.taken {
@@ -276,10 +277,10 @@ func (w *world) wait(rt *rapid.T) {
 	}
 }
 
-func (w *world) leave(rt *rapid.T) {
+func (w *fixture) leave(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
 	w.end(w.table.Leave(m))
-	w.land(rt)
+	w.applySent(rt)
 	if w.table.Held(m) != 0 {
 		rt.Fatalf("%v has left and holds %d records", m, w.table.Held(m))
 	}
@@ -287,8 +288,8 @@ func (w *world) leave(rt *rapid.T) {
 
 // lose says that records never reached their member: as the node that could not send them, or as the member that lists
 // what it has.
-func (w *world) lose(rt *rapid.T) {
-	w.land(rt)
+func (w *fixture) lose(rt *rapid.T) {
+	w.applySent(rt)
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
 	kept := func(r lease.Record, attempt uint64) bool { return r.Offset%2 == 0 && w.has[r].attempt == attempt }
 	byMember := rapid.Bool().Draw(rt, "by member")
@@ -301,7 +302,7 @@ func (w *world) lose(rt *rapid.T) {
 			continue
 		}
 		if !byMember {
-			w.table.GiveBack(lease.Member{9}, r, d.attempt, w.now) // somebody else has no say
+			w.table.GiveBack(lease.Member{9}, r, d.attempt, w.now) // ignored: another member
 			w.table.GiveBack(m, r, d.attempt, w.now)
 		}
 		delete(w.taken, r)
@@ -312,14 +313,14 @@ func (w *world) lose(rt *rapid.T) {
 	}
 }
 
-func (w *world) end(list []lease.Ended) {
+func (w *fixture) end(list []lease.Ended) {
 	for _, e := range list {
 		w.settle(e.Record, state.SettleRetry, e.Attempt, 0)
 	}
 }
 
 // failover begins a new table. Some members say what they hold; the other leases are forgotten.
-func (w *world) failover(rt *rapid.T) {
+func (w *fixture) failover(rt *rapid.T) {
 	switch {
 	case w.rules.keys:
 		w.table = lease.NewMarked(ackWait, 0)
@@ -329,7 +330,7 @@ func (w *world) failover(rt *rapid.T) {
 		w.table = lease.New(ackWait, 0)
 	}
 	w.table.SetParts([]topic.PartitionID{w.part}, w.source)
-	w.land(rt)
+	w.applySent(rt)
 	has, taken := w.has, w.taken
 	w.has, w.taken = map[lease.Record]delivery{}, map[lease.Record]bool{}
 	for i := range w.keys {
@@ -344,7 +345,7 @@ func (w *world) failover(rt *rapid.T) {
 }
 
 // finish lets one member settle everything that is left.
-func (w *world) finish() {
+func (w *fixture) finish() {
 	_, end, _ := w.source(w.part)
 	for range 10_000 {
 		if w.cursor().Pending(end) == 0 {
@@ -359,7 +360,7 @@ func (w *world) finish() {
 					g.Attempt, 0)
 			}
 		}
-		w.land(w.t)
+		w.applySent(w.t)
 	}
 	w.t.Fatalf("%d records are never delivered; the floor is %d of %d", w.cursor().Pending(end), w.cursor().AckFloor,
 		end)
@@ -368,7 +369,7 @@ func (w *world) finish() {
 // TestLateNack: a member gives back what it held too long, and nobody else had it since. It is delivered again.
 func TestLateNack(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newWorld(rt, rules{keys: rapid.Bool().Draw(rt, "keys")})
+		w := newFixture(rt, rules{keys: rapid.Bool().Draw(rt, "keys")})
 		w.publish(rt)
 		w.look(1, 10)
 		for _, g := range w.table.Take(w.now, lease.Member{1}, 1, w.source, anywhere) {

@@ -12,7 +12,7 @@ type retry struct {
 	mark Mark
 }
 
-// waiting is a heap by time, then by place.
+// waiting is a heap by time, then by position.
 type waiting []retry
 
 func (w waiting) Len() int { return len(w) }

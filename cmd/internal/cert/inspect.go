@@ -42,7 +42,7 @@ or -c the command verifies the chain, and with --key it checks the private key a
 	return c
 }
 
-// inspectOptions returns what a certificate is judged by. Flags override the configuration.
+// inspectOptions returns the options for checking a certificate. Flags override the configuration.
 func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options, err error) {
 	if configFile != "" {
 		conf, err := config.Load(configFile, a.Env, nil)

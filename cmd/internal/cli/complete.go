@@ -51,7 +51,7 @@ func (a *App) groups(ctx context.Context, c *client.Client, add func(string) boo
 	return nil
 }
 
-// lister passes names to add until that is false.
+// lister passes names to add until add returns false.
 type lister = func(ctx context.Context, c *client.Client, add func(string) bool) error
 
 func (a *App) completeFirst(list lister) Completion {

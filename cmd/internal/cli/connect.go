@@ -91,7 +91,7 @@ func (a *App) ClientOptions() (client.Options, error) {
 // expiryShare is the part of a certificate's lifetime below which commands warn.
 const expiryShare = 5
 
-// warnExpiry says that the client's certificate ends soon. Problems with the file are reported when it is used.
+// warnExpiry warns that the client's certificate expires soon. Problems with the file are reported when it is used.
 func (a *App) warnExpiry(certFile string) {
 	certs, err := identity.ReadCertificates(certFile)
 	if err != nil {

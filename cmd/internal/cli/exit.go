@@ -48,7 +48,7 @@ func (e *ExitError) Unwrap() error { return e.Err }
 // Report prints an error and returns the exit code.
 func (a *App) Report(ctx context.Context, err error) int {
 	code := ExitCode(ctx, err)
-	if errors.Is(err, syscall.EPIPE) { // whoever read the output has enough
+	if errors.Is(err, syscall.EPIPE) { // the reader closed the pipe
 		return ExitOK
 	}
 	var silent *ExitError

@@ -169,7 +169,7 @@ func (k *configChecker) identity() {
 	}
 	for i, v := range k.c.Issuers {
 		if err := v.Check(k.c.TrustDomain); err != nil {
-			k.errs = append(k.errs, &cli.ValueError{At: k.c.vouchers[i], Text: fmt.Sprintf("%s: issuer %d: %v",
+			k.errs = append(k.errs, &cli.ValueError{At: k.c.issuerOrigins[i], Text: fmt.Sprintf("%s: issuer %d: %v",
 				issuersKey, i+1,
 				err)})
 		}

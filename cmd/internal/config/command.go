@@ -146,7 +146,7 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 	}
 	for n, i := range c.Issuers {
 		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", issuersKey, n), i.SPKI + " " +
-			strings.Join(i.Identities, " "), c.vouchers[n].String()})
+			strings.Join(i.Identities, " "), c.issuerOrigins[n].String()})
 	}
 	return a.Print(rows, func() *cli.Table {
 		t := &cli.Table{Head: []string{"KEY", "VALUE"}}

@@ -56,7 +56,7 @@ type Config struct {
 
 	origins        map[string]cli.Origin // by key
 	ruleOrigins    []cli.Origin          // one for each element of Rules
-	vouchers       []cli.Origin          // one for each element of Issuers
+	issuerOrigins  []cli.Origin          // one for each element of Issuers
 	issuingOrigins []cli.Origin          // one for each element of IssuingNodes
 	joinOrigins    []cli.Origin          // one for each element of Join
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestLimitsAreDocumented holds docs/limits.md to the configuration and to the tests: each key is there with its
+// TestLimitsAreDocumented checks docs/limits.md against the configuration and the tests: each key is there with its
 // default, and each row names tests that exist.
 func TestLimitsAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/limits.md")
@@ -89,7 +89,7 @@ func testNames(t *testing.T) map[string]bool {
 	return names
 }
 
-// TestConfigBytes reads a file as long as one may be, and one byte more.
+// TestConfigBytes reads a file of the maximum size, and one byte more.
 func TestConfigBytes(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "long.yaml")
 	base := example() + "#"

@@ -194,7 +194,7 @@ func (r *configReader) issuers(v *yaml.Node) {
 				}
 			}
 			r.c.Issuers = append(r.c.Issuers, i)
-			r.c.vouchers = append(r.c.vouchers, cli.Origin{Text: r.file, Line: item.Line})
+			r.c.issuerOrigins = append(r.c.issuerOrigins, cli.Origin{Text: r.file, Line: item.Line})
 		}, "spki", "identities")
 }
 

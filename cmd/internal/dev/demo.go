@@ -82,8 +82,8 @@ func (d *Demo) show(what, format string, values ...any) {
 // File returns a path in the demo's folder.
 func (d *Demo) File(name string) string { return filepath.Join(d.Dir, name) }
 
-// plant runs the injected fault of a step, if a test has set one.
-func (d *Demo) plant(step string) {
+// injectFault runs the injected fault of a step, if a test has set one.
+func (d *Demo) injectFault(step string) {
 	if f := d.faults[step]; f != nil {
 		f(d)
 	}

@@ -109,7 +109,7 @@ func (d *Demo) makeCertificates(context.Context) (err error) {
 		}
 		d.tell("%s is %s", name, identity.ClientID(demoTrustDomain, name))
 	}
-	d.plant("certificates")
+	d.injectFault("certificates")
 	return d.checkCertificates()
 }
 
@@ -156,7 +156,7 @@ func (d *Demo) startBroker(ctx context.Context) error {
 	if err := os.WriteFile(d.File("broker.yaml"), []byte(text), 0o600); err != nil {
 		return err
 	}
-	d.plant("start")
+	d.injectFault("start")
 	if err := d.launch(ctx); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (d *Demo) publishOrders(ctx context.Context) error {
 	if err := d.service(ctx, ordersCommand, "orders", &d.Orders, "--count", fmt.Sprint(demoOrders)); err != nil {
 		return err
 	}
-	d.plant("publish")
+	d.injectFault("publish")
 	r := &d.Orders
 	if want := identity.ClientID(demoTrustDomain, "orders"); r.Identity != want || r.Count != demoOrders ||
 		r.FirstOffset != 0 || r.LastOffset != demoOrders-1 || r.Duplicates != 0 {
@@ -227,7 +227,7 @@ func (d *Demo) readOrders(ctx context.Context) error {
 	if err := d.service(ctx, billingCommand, "billing", &d.Billing); err != nil {
 		return err
 	}
-	d.plant("read")
+	d.injectFault("read")
 	if err := d.compare(&d.Billing); err != nil {
 		return err
 	}
@@ -265,7 +265,7 @@ func (d *Demo) dial(ctx context.Context, folder, name string, more func(*client.
 // refuseIntruder tries to publish and to read without rights.
 func (d *Demo) refuseIntruder(ctx context.Context) error {
 	d.Intruder = "intruder"
-	d.plant("intruder")
+	d.injectFault("intruder")
 	c, err := d.dial(ctx, "", d.Intruder, nil)
 	if err != nil {
 		return err
@@ -304,7 +304,7 @@ func (d *Demo) refuseStranger(ctx context.Context) error {
 	if err := d.Issue(other, ca.Request{Name: "orders", TTL: time.Hour}, d.Stranger); err != nil {
 		return err
 	}
-	d.plant("stranger")
+	d.injectFault("stranger")
 	c, err := d.dial(ctx, d.Stranger, "orders", nil)
 	if err == nil {
 		c.Close(ctx)
@@ -322,7 +322,7 @@ func (d *Demo) refuseStranger(ctx context.Context) error {
 
 // resume cuts a connection and checks at both ends that the TLS session was resumed.
 func (d *Demo) resume(ctx context.Context) error {
-	d.plant("resume")
+	d.injectFault("resume")
 	var mu sync.Mutex
 	var last net.Conn
 	connected := make(chan *client.ConnectedEvent, 4)
@@ -381,7 +381,7 @@ func (d *Demo) checkResumed(ctx context.Context, c *client.Client) error {
 func (d *Demo) killAndRestart(ctx context.Context) error {
 	old := d.broker.PID()
 	d.broker.Kill()
-	d.plant("kill")
+	d.injectFault("kill")
 	start := time.Now()
 	if err := d.launch(ctx); err != nil {
 		return err

@@ -117,7 +117,7 @@ func show(a *cli.App, results []result) error {
 	})
 }
 
-// text is an error without what the settings check says anyway.
+// text returns an error's text without the part that the settings check prints.
 func text(err error) string {
 	var usage *cli.ExitError
 	if errors.As(err, &usage) && usage.Err != nil {

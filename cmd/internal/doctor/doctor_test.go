@@ -28,8 +28,8 @@ type setup struct {
 	more                  []string
 }
 
-// clinic has a broker, and everything from which broken set-ups are made.
-type clinic struct {
+// fixture has a broker, and everything from which broken set-ups are made.
+type fixture struct {
 	t        *testing.T
 	node     *brokertest.Node
 	pki      *identitytest.PKI
@@ -38,7 +38,7 @@ type clinic struct {
 }
 
 // write writes a file of a case.
-func (c *clinic) write(name string, text []byte, mode os.FileMode) string {
+func (c *fixture) write(name string, text []byte, mode os.FileMode) string {
 	path := filepath.Join(c.dir, name)
 	if err := os.WriteFile(path, text, mode); err != nil {
 		c.t.Fatal(err)
@@ -47,7 +47,7 @@ func (c *clinic) write(name string, text []byte, mode os.FileMode) string {
 }
 
 // odd makes a certificate of any shape from the broker's CA, and sets it up.
-func (c *clinic) odd(s *setup, o identitytest.Odd, chain int) {
+func (c *fixture) odd(s *setup, o identitytest.Odd, chain int) {
 	issuer, key := c.pki.Signer()
 	o.Parent, o.ParentKey = issuer, key
 	cert := identitytest.Mint(c.t, o)
@@ -64,7 +64,7 @@ func (c *clinic) odd(s *setup, o identitytest.Odd, chain int) {
 }
 
 // serve accepts connections and gives each to f, until the test ends.
-func (c *clinic) serve(f func(net.Conn)) string {
+func (c *fixture) serve(f func(net.Conn)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		c.t.Fatal(err)
@@ -86,7 +86,7 @@ func (c *clinic) serve(f func(net.Conn)) string {
 }
 
 // tls serves TLS with a certificate and a change to the configuration.
-func (c *clinic) tls(i *ca.Issued, change func(*tls.Config)) string {
+func (c *fixture) tls(i *ca.Issued, change func(*tls.Config)) string {
 	conf := &tls.Config{Certificates: []tls.Certificate{i.TLS()}, NextProtos: []string{identity.ALPNClient}}
 	change(conf)
 	return c.serve(func(conn net.Conn) {
@@ -102,7 +102,7 @@ func same(*tls.Config) {}
 // TestBrokenSetups: the doctor names the step that fails, and says what to do next.
 func TestBrokenSetups(t *testing.T) {
 	pki := identitytest.New(t)
-	c := &clinic{t: t, pki: pki, stranger: identitytest.New(t), node: brokertest.Start(t, brokertest.Options{PKI: pki,
+	c := &fixture{t: t, pki: pki, stranger: identitytest.New(t), node: brokertest.Start(t, brokertest.Options{PKI: pki,
 		Policy: brokertest.PolicyFor("orders", "publish", "orders") +
 			`  - {identity: "spiffe://test.example/client/orders", require: {kex: hybrid, max_age: 24h}}`})}
 	name := "spiffe://test.example/client/orders"

@@ -27,7 +27,7 @@ func TestDiffLines(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
-	// Two texts whose table would be too large: everything goes, everything comes.
+	// Two texts whose table would be too large: all lines are removed and added.
 	if got := diffLines(many("x"), many("y")); len(got) != 6000 || got[0] != "-x" || got[5999] != "+y" {
 		t.Errorf("%d lines", len(got))
 	}

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipePoll is how often a full pipe is looked at.
+// pipePoll is how often a full pipe is polled.
 const pipePoll = 100 * time.Microsecond
 
 // awaitReader waits until the program behind a pipe has read everything. If that program has ended, it returns EPIPE.
