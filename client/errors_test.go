@@ -70,7 +70,7 @@ func TestErrorTexts(t *testing.T) {
 		{&client.UnknownOutcomeError{Op: "publish", Resource: "orders", Err: io.EOF},
 			`publish "orders": outcome unknown (it happened once or not at all; read back before repeating it): EOF`},
 		{&client.RefusedError{Server: "a:1", Code: protocol.CodeIdentity, Text: "two URI SANs"},
-			`connect to a:1: refused (identity) as a certificate without identity: two URI SANs`},
+			`connect to a:1: refused (identity): two URI SANs`},
 		{&client.ConnectError{Server: "a:1", Err: io.EOF},
 			`connect to a:1: EOF; check the address and that the broker is running`},
 		{&client.GapEvent{Topic: "orders", Partition: 1, From: 3, To: 5},

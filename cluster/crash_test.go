@@ -189,6 +189,8 @@ var sampled = map[string]bool{"raft.append@60": true, "seal.rename@1": true}
 
 // elsewhere lists the failpoints that the child does not reach, and the tests that do.
 var elsewhere = map[string]string{
+	"policyreset.remove": "TestPolicyResetInCluster",
+
 	"export.read":   "TestExportFaults of storage",
 	"install.begin": anInstall, "install.write": anInstall, "install.sync": anInstall, "install.seal": anInstall,
 	"install.commit": anInstall, "install.clear": anInstall, "install.move": anInstall, "install.done": anInstall,

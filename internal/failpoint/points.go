@@ -22,6 +22,7 @@ var points = []string{
 	// a restore
 	"restore.mkdir", "restore.mark", "restore.segments", "restore.log", "restore.node", "restore.unmark",
 	"restore.syncdir",
+	"policyreset.remove",
 }
 
 // Points lists every persistent step of the program.

@@ -46,7 +46,7 @@ func newCertIssue(a *cli.App) *cobra.Command {
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
 	p.StringVar(&f.ttl, "ttl", "720h", "lifetime, such as 24h or 30d")
 	f.addRole(c)
-	f.to.addFlags(c)
+	f.to.addFlags(c, "output", "o")
 	return c
 }
 

@@ -27,7 +27,7 @@ Keep the certificate current with 'waxwing cert agent'.`,
 		},
 	}
 	c.Flags().StringVar(&token, "token", "", "the token; WAXWING_TOKEN hides it from other users of this machine")
-	to.addFlags(c)
+	to.addFlags(c, "dir", "")
 	return c
 }
 

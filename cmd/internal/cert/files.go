@@ -23,9 +23,9 @@ type destination struct {
 	force, ifMissing bool
 }
 
-func (d *destination) addFlags(c *cobra.Command) {
+func (d *destination) addFlags(c *cobra.Command, dirFlag, shorthand string) {
 	p := c.Flags()
-	p.StringVarP(&d.dir, "output", "o", ".", "folder for NAME.crt, NAME.key and "+ca.RootsFile)
+	p.StringVarP(&d.dir, dirFlag, shorthand, ".", "folder for NAME.crt, NAME.key and "+ca.RootsFile)
 	p.BoolVar(&d.force, "force", false, "replace existing files")
 	p.BoolVar(&d.ifMissing, "if-missing", false,
 		"keep existing files without an error, unless the certificate has expired")
