@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/bench"
@@ -224,7 +223,7 @@ func TestBenchFailoverContext(t *testing.T) {
 	lane.Need(t, 2, "bench")
 	d := newCommandLine(t)
 	p, _ := d.dev("--nodes", "3")
-	pids := devPIDs(p.Log())
+	nodes := devProcesses(t, p)
 	cmd := d.command(d.program, "bench", "failover", "--against", "dev", "--duration", "5s", "--warmup", "10ms", "-o",
 		"json")
 	var out strings.Builder
@@ -245,7 +244,7 @@ func TestBenchFailoverContext(t *testing.T) {
 			continue
 		}
 		killed = m[1]
-		if err := syscall.Kill(pids[killed], syscall.SIGKILL); err != nil {
+		if err := nodes[killed].Kill(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -231,21 +231,18 @@ func TestDevNodes(t *testing.T) {
 	if leader == nil {
 		t.Fatal("whoami names no node")
 	}
-	pids := devPIDs(p.Log())
-	if len(pids) != 3 {
-		t.Fatalf("three nodes are told, got %v: %s", pids, p.Log())
-	}
-	if err := syscall.Kill(pids[leader[1]], syscall.SIGKILL); err != nil {
+	nodes := devProcesses(t, p)
+	if err := nodes[leader[1]].Kill(); err != nil {
 		t.Fatal(err)
 	}
 	d.must("pub", "greetings.en", "again")
 	if lane.Current() > 1 { // it takes 10 s
-		minority(d, pids, leader[1])
+		minority(d, nodes, leader[1])
 	}
 	if err := p.Stop(t.Context()); err != nil {
 		t.Errorf("stopped with %v", err)
 	}
-	if !strings.Contains(p.Log(), "has ended: signal: killed; 2 of 3 still run") {
+	if !strings.Contains(p.AwaitLog("still run"), "has ended: signal: killed; 2 of 3 still run") {
 		t.Errorf("the end of a node is not told: %s", p.Log())
 	}
 	if out, code := d.run("dev", "--dir", "kept"); code != cli.ExitUsage || !strings.Contains(out,
@@ -295,23 +292,26 @@ func TestDevNodesKeepPorts(t *testing.T) {
 	}
 }
 
-// devPIDs returns the process IDs that dev prints, by node.
-func devPIDs(log string) map[string]int {
-	pids := map[string]int{}
-	for _, m := range regexp.MustCompile(`(?m)^node (dev-\d) on .*, pid (\d+)$`).FindAllStringSubmatch(log, -1) {
-		if n, err := strconv.Atoi(m[2]); err == nil {
-			pids[m[1]] = n
-		}
+// devProcesses returns the three processes that dev prints, by node.
+func devProcesses(t *testing.T, dev *launch.Process) map[string]*os.Process {
+	t.Helper()
+	log, nodes := dev.AwaitLog("3 brokers."), map[string]*os.Process{}
+	for _, m := range regexp.MustCompile(`(?m)^node (dev-\d) on .*, pid ([1-9]\d*)$`).FindAllStringSubmatch(log, -1) {
+		pid, _ := strconv.Atoi(m[2])
+		nodes[m[1]], _ = os.FindProcess(pid) // it never fails on Unix
 	}
-	return pids
+	if len(nodes) != 3 {
+		t.Fatalf("dev does not name three processes: %s", log)
+	}
+	return nodes
 }
 
 // minority kills a second node. The last one must report that it has no quorum.
-func minority(d *commandLine, pids map[string]int, dead string) {
+func minority(d *commandLine, nodes map[string]*os.Process, dead string) {
 	d.t.Helper()
-	for name, pid := range pids { // one of three is no majority
+	for name, process := range nodes { // one of three is no majority
 		if name != dead {
-			if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+			if err := process.Kill(); err != nil {
 				d.t.Fatal(err)
 			}
 			break

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 )
@@ -80,7 +81,7 @@ func spawn(o Options, ready *os.File) (*Process, error) {
 		binary = self
 	}
 	p := &Process{cmd: exec.Command(binary, o.Args...), ready: make(chan []byte, 1), done: make(chan struct{}),
-		tail: &tail{also: o.Stderr}}
+		tail: &tail{also: o.Stderr, written: make(chan struct{}, 1)}}
 	p.cmd.Env = append(append(os.Environ(), o.Env...), ReadyFD+"=3")
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr = o.Dir, o.Stdout, p.tail
 	p.cmd.ExtraFiles = []*os.File{ready}
@@ -161,14 +162,28 @@ func (p *Process) Stop(ctx context.Context) error {
 // Log returns the last part of the child's standard error.
 func (p *Process) Log() string { return p.tail.String() }
 
+// AwaitLog returns Log once it contains a text, or the child has ended. The log comes through a pipe of its own, so it
+// can be behind Ready. Only one goroutine at a time may wait.
+func (p *Process) AwaitLog(text string) string {
+	for !strings.Contains(p.Log(), text) {
+		select {
+		case <-p.tail.written:
+		case <-p.done:
+			return p.Log()
+		}
+	}
+	return p.Log()
+}
+
 // tailBytes is how much of a child's standard error is kept.
 const tailBytes = 64 << 10
 
 // tail is a writer that keeps the last tailBytes.
 type tail struct {
-	also io.Writer
-	mu   sync.Mutex
-	data []byte // Guarded by mu.
+	also    io.Writer
+	written chan struct{} // gets a signal after each write
+	mu      sync.Mutex
+	data    []byte // Guarded by mu.
 }
 
 func (t *tail) Write(b []byte) (int, error) {
@@ -178,6 +193,10 @@ func (t *tail) Write(b []byte) (int, error) {
 		t.data = append(t.data[:0], t.data[over:]...)
 	}
 	t.mu.Unlock()
+	select {
+	case t.written <- struct{}{}:
+	default:
+	}
 	if t.also != nil {
 		return t.also.Write(b)
 	}
