@@ -187,6 +187,8 @@ func TestRepairLate(t *testing.T) {
 		c.stop(last.id)
 		for i, m := range both {
 			flipFile(t, one(t, segmentOf(t, m, 2), "*.vlog"), 100+int64(i), 3)
+		}
+		for _, m := range both { // only now, or the first node could fetch the intact segment of the second
 			if s, err := m.Log.VerifySegment(t.Context(), second, 0); err != nil || s.Error == "" {
 				t.Fatalf("%+v, %v", s, err)
 			}

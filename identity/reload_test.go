@@ -1,7 +1,6 @@
 package identity_test
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"os"
@@ -160,9 +159,13 @@ func TestExpiryWarning(t *testing.T) {
 			return pki.Save("n1", pki.Must(ca.Request{Name: "n1", Role: identity.RoleBroker, TTL: 3 * time.Hour}))
 		}
 		f := save()
-		var said bytes.Buffer
+		log, err := os.Create(filepath.Join(t.TempDir(), "log")) // a buffer would need a lock
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
 		source, err := identity.Open(identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert,
-			KeyFile: f.Key, CAFile: f.CA, Logger: slog.New(slog.NewTextHandler(&said, nil))})
+			KeyFile: f.Key, CAFile: f.CA, Logger: slog.New(slog.NewTextHandler(log, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,8 +174,9 @@ func TestExpiryWarning(t *testing.T) {
 			t.Helper()
 			time.Sleep(after)
 			synctest.Wait()
-			if n := strings.Count(said.String(), "certificate ends soon"); n != want {
-				t.Errorf("%d warnings, want %d:\n%s", n, want, said.String())
+			said, _ := os.ReadFile(log.Name())
+			if n := strings.Count(string(said), "certificate ends soon"); n != want {
+				t.Errorf("%d warnings, want %d:\n%s", n, want, said)
 			}
 		}
 		warned(110*time.Minute, 0)
