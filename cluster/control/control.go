@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -119,4 +120,21 @@ func (c *Client) ClockAheadMs(ctx context.Context, node, address string) (int64,
 		return 0, err
 	}
 	return s.Figures.AheadMs, nil
+}
+
+// How often, and at which interval, FollowerState asks.
+const (
+	followerTries = 5
+	followerPause = 50 * time.Millisecond
+)
+
+// FollowerState is State for a leader that wants to know whether a node follows it. Right after an election the node
+// may not have heard of the leader, so it is asked again for a moment.
+func (c *Client) FollowerState(ctx context.Context, node, address string) (*protocol.NodeState, error) {
+	for try := 1; ; try++ {
+		s, err := c.State(ctx, node, address)
+		if err != nil || s.Figures.Leader == c.Node.ID() || try == followerTries || !tick.Pause(ctx, followerPause) {
+			return s, err
+		}
+	}
 }

@@ -175,7 +175,7 @@ func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 		c.err = err
 		return c
 	}
-	state, err := t.Control.State(ctx, node, address)
+	state, err := t.Control.FollowerState(ctx, node, address)
 	switch {
 	case err != nil:
 		c.err = fmt.Errorf("it does not answer: %w", err)

@@ -337,7 +337,7 @@ func (c *Changer) countFollowing(ctx context.Context, servers []raft.Server) int
 			continue
 		}
 		requests.Go(func() {
-			state, err := c.options.Control.State(ctx, node, address)
+			state, err := c.options.Control.FollowerState(ctx, node, address)
 			here[i] = err == nil && state.Figures.Leader == c.options.Node.ID()
 		})
 	}
