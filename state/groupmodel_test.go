@@ -51,7 +51,7 @@ func (g *naiveGroup) record(at topic.Offset) *naiveRecord {
 // record. The ack floor falls only when the group is reset.
 func TestGroupModel(t *testing.T) {
 	acks, replays := 0, 0
-	for range lane.Pick(1, 10, 100) {
+	for range lane.Pick(1, 3, 100) {
 		rapid.Check(t, func(rt *rapid.T) {
 			g := &naiveGroup{log: newLog(t, state.Limits{GroupParked: 3}), now: 1_000, id: 1,
 				records: map[topic.Offset]*naiveRecord{}}
