@@ -138,6 +138,7 @@ func TestUnwatchedFiles(t *testing.T) {
 		pki := identitytest.New(t)
 		source, f := openSource(t, pki)
 		defer runUnwatched(t, source, f)()
+		time.Sleep(time.Second) // past the first look
 		if next := pki.Save("n1", pki.Broker("n1")); next != f {
 			t.Fatalf("saved as %+v, not %+v", next, f)
 		}
@@ -145,6 +146,21 @@ func TestUnwatchedFiles(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if !source.Status().LoadedAt.After(before) {
+			t.Error("the new certificate was not found")
+		}
+	})
+}
+
+// TestChangeBeforeTheWatch: no event reports a change between Open and Run, and it must not wait for the poll.
+func TestChangeBeforeTheWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pki := identitytest.New(t)
+		source, f := openSource(t, pki)
+		next := pki.Broker("n1")
+		pki.Save("n1", next)
+		defer runUnwatched(t, source, f)()
+		time.Sleep(time.Second)
+		if !source.Leaf().Equal(next.Leaf) {
 			t.Error("the new certificate was not found")
 		}
 	})

@@ -57,10 +57,7 @@ func follow(ctx context.Context, files []string, unwatched func(error), tick <-c
 	}
 	poll := time.NewTicker(pollEvery)
 	defer poll.Stop()
-	settled := time.NewTimer(0)
-	if !settled.Stop() {
-		<-settled.C
-	}
+	settled := time.NewTimer(settle) // the files may have changed before the watch began
 	for {
 		select {
 		case <-ctx.Done():
