@@ -295,8 +295,11 @@ func TestD01Stall(t *testing.T) {
 	}
 	s.start("WAXWING_STORAGE_STALL_REJECT=5s")
 	c := s.dial("orders")
+	_, err := c.Publish(t.Context(), journalTopic, client.Record{}) // creates the topic while the disk works
+	if err != nil {
+		t.Fatal(err)
+	}
 	gone, release := hang()
-	var err error
 	for err == nil { // until strace has attached
 		select {
 		case <-gone:
