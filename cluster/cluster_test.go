@@ -451,7 +451,7 @@ func TestR08NewDisk(t *testing.T) {
 				if err := os.Rename(f.dir(lost), f.dir(lost)+".old"); err != nil {
 					t.Fatal(err)
 				}
-				var warned strings.Builder // read when the node has stopped
+				var warned logBuffer
 				f.log = slog.New(slog.NewTextHandler(&warned, &slog.HandlerOptions{Level: slog.LevelWarn}))
 				empty := f.start(lost)
 				f.log = nil
