@@ -33,6 +33,7 @@ func gauge(t *testing.T, r *prometheus.Registry, name, peer string) (value float
 func TestRaftFigures(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		n, p := f.startWithRecords()
+		time.Sleep(3 * time.Second) // the leader learns how far a node is from its next heartbeat
 		want := func(node, name, peer string, low, high float64) {
 			t.Helper()
 			if got, found := gauge(t, f.registries[node], name, peer); !found || got < low || got > high {
