@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,7 +133,7 @@ func (n *Node) Running() *raft.Raft { return n.raft.Load() }
 // never end; Await returns raft.ErrRaftShutdown for them. If stalled is closed first, it returns ErrStalled.
 func (n *Node) Await(f raft.Future, stalled <-chan struct{}) error {
 	answered := make(chan error, 1)
-	// This goroutine outlives Await only for a forgotten future, in a process that ends, and while the disk stalls.
+	defer close(interruptible(f))
 	go func() { answered <- f.Error() }()
 	otherwise := raft.ErrRaftShutdown
 	select {
@@ -155,11 +156,22 @@ func AwaitFor(ctx context.Context, d time.Duration, f raft.Future) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, d, errors.New("raft did not answer in time"))
 	defer cancel()
 	answered := make(chan error, 1)
-	go func() { answered <- f.Error() }() // outlives AwaitFor only for a forgotten future, see Await
+	defer close(interruptible(f))
+	go func() { answered <- f.Error() }()
 	select {
 	case err := <-answered:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// interruptible returns a channel whose closing ends f.Error, so that a forgotten future leaks no goroutine. raft's
+// futures have an exported field for this, but their types are private, and raft leaves the field empty.
+func interruptible(f raft.Future) chan struct{} {
+	interrupt := make(chan struct{})
+	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() {
+		field.Set(reflect.ValueOf(interrupt))
+	}
+	return interrupt
 }
