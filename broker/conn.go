@@ -46,7 +46,6 @@ type conn struct {
 	frames     *protocol.FrameReader
 	publish    protocol.Publish
 	frameBegan time.Time // start of the incomplete frame
-	frameBytes int       // the last frame's share of the identity's budget
 	keepAlive  keepAlive // runs while a frame blocks the reader
 
 	ending sync.Mutex
@@ -115,26 +114,18 @@ func (c *conn) onPartialFrame(bytes int) {
 // onLargeFrame reserves a large frame in the identity's budget before memory is allocated; 0 releases it. Waiting does
 // not count against the client's deadline.
 func (c *conn) onLargeFrame(bytes int) error {
-	frames := &c.caller.Account.Frames
 	if bytes == 0 {
-		frames.Release(c.frameBytes)
-		c.frameBytes = 0
+		c.caller.Input.Release()
 		return nil
 	}
-	share := min(bytes, frames.Max())
-	if !frames.TryAcquire(share) {
-		c.s.node.Metrics.Limits.WithLabelValues("in_flight_bytes").Inc()
-		since := time.Now()
-		c.keepAlive.begin(&c.out)
-		if err := frames.Acquire(c.ctx, share); err != nil {
-			return err
-		}
-		c.keepAlive.end()
-		c.frameBegan = c.frameBegan.Add(time.Since(since))
+	c.keepAlive.begin(&c.out)
+	defer c.keepAlive.end()
+	waited, err := c.caller.Input.Reserve(bytes)
+	if waited > 0 {
+		c.frameBegan = c.frameBegan.Add(waited)
 		c.onPartialFrame(bytes)
 	}
-	c.frameBytes = share
-	return nil
+	return err
 }
 
 // noDeadline clears the deadlines of connection setup.
@@ -175,21 +166,6 @@ func (c *conn) serve(ctx context.Context) {
 	identity.Drain(c.tls)
 }
 
-// awaitRoom blocks the reader while the client does not read its answers, or its identity has too many unsent bytes on
-// all connections.
-func (c *conn) awaitRoom() error {
-	for {
-		if err := c.out.awaitRoom(c.ctx); err != nil || c.caller.MayAnswer() {
-			return err
-		}
-		select {
-		case <-c.out.taken:
-		case <-c.ctx.Done():
-			return context.Cause(c.ctx)
-		}
-	}
-}
-
 // readLoop reads frames and dispatches them until the connection ends.
 func (c *conn) readLoop() error {
 	c.frames.OnPartial(c.onPartialFrame)
@@ -201,11 +177,11 @@ func (c *conn) readLoop() error {
 			return frameError(err)
 		}
 		c.keepAlive.begin(&c.out)
-		if err := c.awaitRoom(); err != nil {
+		if err := c.out.awaitRoom(c.ctx); err != nil {
 			return err
 		}
-		if c.ctx.Err() != nil { // drop the buffered frames of a disconnected client
-			return context.Cause(c.ctx)
+		if err := c.caller.Input.AwaitRoom(); err != nil { // also drops the buffered frames of a disconnected client
+			return err
 		}
 		c.requests++
 		c.received += uint64(len(body))

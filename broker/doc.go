@@ -1,6 +1,6 @@
 // Package broker accepts connections of the Waxwing protocol and holds the request table (table.go), which maps each
 // kind of request to the right it needs and to its handler. Package session enforces all rules about callers. The
-// connection code only limits handshakes, reads and writes frames, and passes requests to a Session.
+// connection code only reads and writes frames, and passes requests to a Session.
 //
 // Each connection has two goroutines: readLoop dispatches, and writeLoop is the only writer. Each subscription has one
 // more.

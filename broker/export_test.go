@@ -8,14 +8,14 @@ import (
 // Node is what the callers of a server share.
 func Node(s *Server) *session.Node { return s.node }
 
-// HoldTurns takes every handshake slot until release.
-func HoldTurns(s *Server) (release func()) {
-	for range cap(s.handshakes.slots) {
-		s.handshakes.slots <- struct{}{}
+// TakeHandshakeSlots takes every handshake slot until release.
+func TakeHandshakeSlots(s *Server) (release func()) {
+	for range cap(s.node.Handshakes.Slots) {
+		s.node.Handshakes.Slots <- struct{}{}
 	}
 	return func() {
-		for range cap(s.handshakes.slots) {
-			<-s.handshakes.slots
+		for range cap(s.node.Handshakes.Slots) {
+			<-s.node.Handshakes.Slots
 		}
 	}
 }

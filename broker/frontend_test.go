@@ -2,13 +2,18 @@ package broker_test
 
 import (
 	"context"
+	"net"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -70,4 +75,41 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 	if want := []string{"connect", "change", "denied", "denied", "disconnect"}; !slices.Equal(events, want) {
 		t.Errorf("the audit log has %v, want %v", events, want)
 	}
+}
+
+// Another front end shares the limit of handshakes and the budgets of an identity with the native protocol.
+func TestFrontEndsShareLimits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 1 })
+		native := n.Dial(t, "web")
+		dialSilent(t, network)
+		synctest.Wait()
+		if raw, _ := net.Pipe(); n.Broker.AdmitHandshake(raw, identity.WebPort) != nil {
+			t.Error("a second handshake was admitted")
+		}
+
+		node := broker.Node(n.Broker)
+		s, fail := n.Broker.Connect(t.Context(), node.Callers()[0].Peer, session.Transport{Output: frontEnd{}})
+		if fail != nil {
+			t.Fatal(fail)
+		}
+		c, began := s.Caller(), time.Now()
+		defer c.Lifetime.Disconnect()
+		if _, err := c.Input.Reserve(node.Limits.InFlightBytes); err != nil {
+			t.Fatal(err)
+		}
+		const held = 500 * time.Millisecond
+		time.AfterFunc(held, c.Input.Release)
+		m := native.Publish("t", 0, strings.Repeat("x", 512<<10))
+		if m.Kind() != protocol.KindPublished || time.Since(began) < held {
+			t.Errorf("a large frame was answered with %v after %v", m.Kind(), time.Since(began))
+		}
+
+		unread, began := 2*node.Limits.InFlightBytes, time.Now()
+		c.Account.Unsent.Add(unread)
+		time.AfterFunc(held, func() { c.Account.Unsent.Sent(unread) })
+		if err := c.Input.AwaitRoom(); err != nil || time.Since(began) != held {
+			t.Errorf("waited for unread bytes for %v: %v", time.Since(began), err)
+		}
+	})
 }

@@ -88,7 +88,7 @@ func TestO02Turns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		good, conf := n.Dial(t, "good"), n.PKI.ClientConfig(n.PKI.Client("waits"), identity.ALPNClient)
-		release := broker.HoldTurns(n.Broker)
+		release := broker.TakeHandshakeSlots(n.Broker)
 		var waiting sync.WaitGroup
 		start := time.Now()
 		for range 10 {

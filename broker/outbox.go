@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -120,14 +121,6 @@ func (o *outbox) sent(counted int) {
 	}
 }
 
-// Wake makes the reader check again for space.
-func (o *outbox) Wake() {
-	select {
-	case o.taken <- struct{}{}:
-	default:
-	}
-}
-
 func (o *outbox) signal() {
 	select {
 	case o.wake <- struct{}{}:
@@ -198,7 +191,7 @@ func (o *outbox) take() (buf []byte, wanted bool) {
 	wanted, o.waiting = o.waiting, false
 	if o.stopped {
 		o.stopped = false
-		o.Wake()
+		tick.Wake(o.taken)
 	}
 	if o.drained != nil {
 		close(o.drained)

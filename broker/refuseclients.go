@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/issuer"
 	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -74,7 +75,7 @@ func refuseClients(ctx context.Context, l net.Listener, source *identity.Source,
 func refuseClient(ctx context.Context, raw net.Conn, source *identity.Source, i *issuer.Issuer, why error) {
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
-	raw.SetDeadline(time.Now().Add(handshakeTimeout))
+	raw.SetDeadline(time.Now().Add(session.HandshakeTimeout))
 	t := tls.Server(identity.Guard(raw), source.ServerConfig(identity.ClientPort))
 	if t.HandshakeContext(ctx) != nil {
 		return

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/call"
@@ -47,10 +46,7 @@ type Options struct {
 type Server struct {
 	node            *session.Node
 	advertiseClient string
-	issuer          *issuer.Issuer
 	calls           *call.Router
-	handshakes      *handshakeLimiter
-	handshakeRate   *rate.Limiter
 	connections     sync.WaitGroup
 
 	mu        sync.Mutex
@@ -75,13 +71,11 @@ func New(o Options) (*Server, error) {
 	}
 	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Log, Identity: o.Identity,
 		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits), Snapshots: make(chan struct{}, manage.SnapshotsMax),
+		Issuer: o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits),
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
 	s := &Server{
 		node:            n,
 		advertiseClient: o.AdvertiseClient,
-		issuer:          o.Issuer,
-		handshakes:      newHandshakeLimiter(o.Limits.HandshakesAtOnce),
-		handshakeRate:   rate.NewLimiter(rate.Limit(o.Limits.HandshakesPerSecond), o.Limits.HandshakesPerSecond),
 		listeners:       map[net.Listener]struct{}{},
 		conns:           map[*conn]struct{}{},
 	}
@@ -197,30 +191,18 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // admit starts a connection if there is room for its handshake.
 func (s *Server) admit(ctx context.Context, raw net.Conn) {
-	c := s.handshakes.admit(raw)
+	c := s.AdmitHandshake(raw, identity.ClientPort)
 	if c == nil {
-		s.rejectConn(raw, "handshakes_at_once")
-		return
-	}
-	if !s.handshakeRate.Allow() {
-		c.release()
-		s.rejectConn(raw, "handshakes_per_second")
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
-		c.release()
+		c.Release()
 		raw.Close()
 		return
 	}
 	s.connections.Go(func() { s.welcome(ctx, c) })
-}
-
-// rejectConn closes a connection silently, because a TLS alert would cost the work that the limit saves.
-func (s *Server) rejectConn(raw net.Conn, limit string) {
-	s.node.RefusedByLimit(raw.RemoteAddr().String(), limit)
-	raw.Close()
 }
 
 func (s *Server) addListener(l net.Listener) bool {

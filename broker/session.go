@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"net"
 
 	"github.com/waxwing-mq/waxwing/broker/call"
 	"github.com/waxwing-mq/waxwing/broker/manage"
@@ -15,11 +16,18 @@ import (
 
 // Session joins a caller to the request table. It is all that a front end needs, whatever protocol it speaks:
 //
-//	Server.Connect, Lifetime.Admit, Lifetime.Begin, Handle for each request, Finish, Lifetime.Disconnect
+//	Server.AdmitHandshake, PendingConn.Handshake, identity.Source.Peer, Server.Connect, Lifetime.Admit, Lifetime.Begin
+//	for each request: Input.Reserve if it is large, Input.AwaitRoom, Handle, Input.Release
+//	Finish, Lifetime.Disconnect
 type Session struct {
 	caller    *session.Caller
 	calls     *call.Client
 	snapshots *manage.Snapshots
+}
+
+// AdmitHandshake applies the limits of handshakes to a new connection; see session.Node.AdmitHandshake.
+func (s *Server) AdmitHandshake(raw net.Conn, port identity.Port) *session.PendingConn {
+	return s.node.AdmitHandshake(raw, port)
 }
 
 // Connect opens a session for a peer that has finished its handshake; see session.Node.Connect.

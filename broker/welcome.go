@@ -8,20 +8,20 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Deadlines of connection setup.
 const (
-	handshakeTimeout = 5 * time.Second
-	helloTimeout     = 5 * time.Second
-	refuseTimeout    = time.Second
+	helloTimeout  = 5 * time.Second
+	refuseTimeout = time.Second
 )
 
 // welcome takes a connection from its first byte to WELCOME. It is served on a goroutine of its own: a handshake takes
 // a large stack, which the goroutine that reads frames would keep for as long as the connection lives.
-func (s *Server) welcome(ctx context.Context, raw *pendingConn) {
+func (s *Server) welcome(ctx context.Context, raw *session.PendingConn) {
 	c := s.greet(ctx, raw)
 	if c == nil {
 		raw.Close()
@@ -35,25 +35,12 @@ func (s *Server) welcome(ctx context.Context, raw *pendingConn) {
 }
 
 // greet does the TLS handshake and answers HELLO. If the client is refused, greet tells it why and returns nil.
-func (s *Server) greet(ctx context.Context, raw *pendingConn) *conn {
-	t := tls.Server(raw, raw.limitConfig(s.node.Identity.ServerConfig(identity.ClientPort)))
-	err := t.HandshakeContext(ctx)
-	if err == nil && identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
-		s.issuer.Serve(ctx, t, raw.release)
+func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
+	t := raw.Handshake(ctx)
+	if t == nil {
 		return nil
 	}
-	if raw.release() {
-		s.rejectConn(raw, "handshakes_at_once")
-		return nil
-	}
-	if err != nil {
-		s.node.RefusedInTLS(raw.RemoteAddr().String(), err)
-		return nil
-	}
-	raw.Open()
-	state := t.ConnectionState()
-	peer, err := s.node.Identity.Peer(state)
-	s.node.Metrics.Handshakes.WithLabelValues(handshakeKind(&state)).Inc()
+	peer, err := s.node.Identity.Peer(t.ConnectionState())
 	if err != nil {
 		s.refuse(t, &peer, request.FromIdentity(err))
 		return nil
@@ -82,13 +69,6 @@ func (c *conn) introduce() *request.Error {
 		return ended
 	}
 	return fail
-}
-
-func handshakeKind(cs *tls.ConnectionState) string {
-	if cs.DidResume {
-		return "resumed"
-	}
-	return "full"
 }
 
 // refuse tells the peer why it is refused. Nothing that the peer sent after HELLO was interpreted.

@@ -1,6 +1,10 @@
 package protocol
 
-import "github.com/waxwing-mq/waxwing/protocol/codec"
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol/codec"
+)
 
 // Kinds of messages in this file. A comment names the answer.
 const (
@@ -54,6 +58,10 @@ func (m *TokenCreate) fields(f *codec.Fields) {
 	codec.Uint(f, &m.LifetimeMs)
 }
 
+func (m *TokenCreate) AuditDetail() (resource, detail string) {
+	return m.Identity, fmt.Sprintf("broker %v, hosts %q, valid for %d ms", m.Broker, m.Hosts, m.TTLMs)
+}
+
 // TokenCreated answers TokenCreate.
 type TokenCreated struct {
 	Identity  string   // the whole SPIFFE ID
@@ -99,6 +107,8 @@ func (m *CertList) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 	codec.Str(f, &m.From, fingerprintBytes)
 }
+
+func (m *CertList) AfterIndex() uint64 { return m.After }
 
 // CertInfo describes an issued certificate.
 type CertInfo struct {

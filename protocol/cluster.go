@@ -1,6 +1,9 @@
 package protocol
 
 import (
+	"cmp"
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -148,6 +151,8 @@ func (m *MemberJoin) fields(f *codec.Fields) {
 	codec.Str(f, &m.Address, addressBytes)
 }
 
+func (m *MemberJoin) AuditDetail() (resource, detail string) { return m.Node, m.Address }
+
 // MemberRemove removes a node from the cluster permanently. Repeating it changes nothing.
 type MemberRemove struct {
 	Node  string
@@ -160,6 +165,10 @@ func (m *MemberRemove) fields(f *codec.Fields) {
 	f.Bool(&m.Force)
 }
 
+func (m *MemberRemove) AuditDetail() (resource, detail string) {
+	return m.Node, fmt.Sprintf("forced %v", m.Force)
+}
+
 // LeaderTransfer transfers leadership to another node.
 type LeaderTransfer struct {
 	Node string // "" = the node with the most complete log
@@ -168,11 +177,17 @@ type LeaderTransfer struct {
 func (*LeaderTransfer) Kind() Kind               { return KindLeaderTransfer }
 func (m *LeaderTransfer) fields(f *codec.Fields) { codec.Str(f, &m.Node, nameBytes) }
 
+func (m *LeaderTransfer) AuditDetail() (resource, detail string) {
+	return cmp.Or(m.Node, "any node"), ""
+}
+
 // ClockAccept advances log time to the time of the nodes' clocks, however far they are ahead.
 type ClockAccept struct{}
 
 func (*ClockAccept) Kind() Kind           { return KindClockAccept }
 func (*ClockAccept) fields(*codec.Fields) {}
+
+func (*ClockAccept) AuditDetail() (resource, detail string) { return "clock", "" }
 
 // NodeStatus asks a node for its figures.
 type NodeStatus struct {

@@ -56,6 +56,8 @@ func (m *Consume) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 }
 
+func (m *Consume) AfterIndex() uint64 { return m.After }
+
 // Leased delivers consecutive records of one batch to the member, which holds them until it settles them.
 type Leased struct {
 	Sub         uint64

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -44,6 +46,8 @@ func (m *DeadList) fields(f *codec.Fields) {
 	f.Bool(&m.Bodies)
 	codec.Uint(f, &m.After)
 }
+
+func (m *DeadList) AfterIndex() uint64 { return m.After }
 
 // DeadRecord is a record that the group does not get any more. It is parked, or copied to the dead-letter topic.
 type DeadRecord struct {
@@ -136,3 +140,9 @@ func (m *DeadSettle) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Op)
 	codec.Structs(f, &m.Items, deadMax, (*DeadItem).fields)
 }
+
+func (m *DeadSettle) AuditDetail() (resource, detail string) {
+	return m.Group, fmt.Sprintf("%s, %d places", deadLetterActions[m.Op], len(m.Items))
+}
+
+var deadLetterActions = map[uint8]string{DeadReplay: "replay", DeadPurge: "purge"}

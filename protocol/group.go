@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -64,6 +65,10 @@ func (m *GroupCreate) fields(f *codec.Fields) {
 	f.Int(&m.Value)
 }
 
+func (m *GroupCreate) AuditDetail() (resource, detail string) {
+	return m.Name, fmt.Sprintf("%+v", m.Spec)
+}
+
 // GroupGet asks for one group.
 type GroupGet struct {
 	Name  string
@@ -75,6 +80,8 @@ func (m *GroupGet) fields(f *codec.Fields) {
 	codec.Str(f, &m.Name, topic.MaxBytes)
 	codec.Uint(f, &m.After)
 }
+
+func (m *GroupGet) AfterIndex() uint64 { return m.After }
 
 // GroupList asks for the groups that the caller may use, sorted by name, after the name From, at most Max (0 = 1000).
 type GroupList struct {
@@ -90,6 +97,8 @@ func (m *GroupList) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 }
 
+func (m *GroupList) AfterIndex() uint64 { return m.After }
+
 // GroupPause stops the deliveries of a group, or resumes them.
 type GroupPause struct {
 	Name   string
@@ -102,11 +111,17 @@ func (m *GroupPause) fields(f *codec.Fields) {
 	f.Bool(&m.Paused)
 }
 
+func (m *GroupPause) AuditDetail() (resource, detail string) {
+	return m.Name, fmt.Sprintf("paused %v", m.Paused)
+}
+
 // GroupDelete removes a group.
 type GroupDelete struct{ Name string }
 
 func (*GroupDelete) Kind() Kind               { return KindGroupDelete }
 func (m *GroupDelete) fields(f *codec.Fields) { codec.Str(f, &m.Name, topic.MaxBytes) }
+
+func (m *GroupDelete) AuditDetail() (resource, detail string) { return m.Name, "" }
 
 // GroupPosition is the position of a group in a partition.
 type GroupPosition struct {
@@ -225,6 +240,10 @@ func (m *GroupAlter) fields(f *codec.Fields) {
 	f.Struct(m.Spec.fields)
 }
 
+func (m *GroupAlter) AuditDetail() (resource, detail string) {
+	return m.Name, fmt.Sprintf("mask %#x %+v", m.Mask, m.Spec)
+}
+
 // GroupReset moves a group to other positions. Start and Value are as in Subscribe.
 type GroupReset struct {
 	Name         string
@@ -247,6 +266,10 @@ func (m *GroupReset) fields(f *codec.Fields) {
 	f.Int(&m.Value)
 	f.Bool(&m.Dry)
 	codec.Uint(f, &m.Resets)
+}
+
+func (m *GroupReset) AuditDetail() (resource, detail string) {
+	return m.Name, fmt.Sprintf("topic %q start %d value %d dry %v", m.Topic, m.Start, m.Value, m.Dry)
 }
 
 // GroupMove says how a reset moves a group in one partition.

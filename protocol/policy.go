@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -28,6 +30,8 @@ type PolicyGet struct{ After uint64 }
 func (*PolicyGet) Kind() Kind               { return KindPolicyGet }
 func (m *PolicyGet) fields(f *codec.Fields) { codec.Uint(f, &m.After) }
 
+func (m *PolicyGet) AfterIndex() uint64 { return m.After }
+
 // PolicyApply replaces the policy if the current version is Expect.
 type PolicyApply struct {
 	Expect   uint64
@@ -40,6 +44,10 @@ func (m *PolicyApply) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Expect)
 	f.Bool(&m.Force)
 	f.Bin(&m.Document, documentBytes)
+}
+
+func (m *PolicyApply) AuditDetail() (resource, detail string) {
+	return "policy", fmt.Sprintf("version %d, %d bytes, forced %v", m.Expect+1, len(m.Document), m.Force)
 }
 
 // Policy answers PolicyGet and PolicyApply.

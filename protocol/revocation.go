@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -64,6 +66,10 @@ func (m *Revoke) fields(f *codec.Fields) {
 	f.Struct(m.Entry.fields)
 }
 
+func (m *Revoke) AuditDetail() (resource, detail string) {
+	return m.Entry.Value, fmt.Sprintf("remove %v, issuer %q, reason %q", m.Remove, m.Entry.Issuer, m.Entry.Reason)
+}
+
 // RevokeList asks for the entries of the revocation list after the first Skip, in a fixed order.
 type RevokeList struct {
 	After uint64
@@ -75,6 +81,8 @@ func (m *RevokeList) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 	codec.Uint(f, &m.Skip)
 }
+
+func (m *RevokeList) AfterIndex() uint64 { return m.After }
 
 // Revocations answers RevokeList. More is set if the list continues.
 type Revocations struct {

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"fmt"
 	"math"
 	"time"
 
@@ -87,6 +88,8 @@ func (m *ScheduleList) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 }
 
+func (m *ScheduleList) AfterIndex() uint64 { return m.After }
+
 // ScheduledRecord is a record that waits for its due time.
 type ScheduledRecord struct {
 	ID        uint64
@@ -127,3 +130,5 @@ type ScheduleCancel struct{ ID uint64 }
 
 func (*ScheduleCancel) Kind() Kind               { return KindScheduleCancel }
 func (m *ScheduleCancel) fields(f *codec.Fields) { codec.Uint(f, &m.ID) }
+
+func (m *ScheduleCancel) AuditDetail() (resource, detail string) { return fmt.Sprint(m.ID), "" }

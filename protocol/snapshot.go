@@ -28,6 +28,8 @@ type SnapshotOpen struct{}
 func (*SnapshotOpen) Kind() Kind           { return KindSnapshotOpen }
 func (*SnapshotOpen) fields(*codec.Fields) {}
 
+func (*SnapshotOpen) AuditDetail() (resource, detail string) { return "snapshot", "" }
+
 // Snapshot answers SnapshotOpen.
 type Snapshot struct {
 	Token   uint64 // names the snapshot on this connection

@@ -219,6 +219,10 @@ func (m *StorageVerify) fields(f *codec.Fields) {
 	codec.Uint(f, &m.BytesPerSecond)
 }
 
+func (m *StorageVerify) AuditDetail() (resource, detail string) {
+	return fmt.Sprint(m.Segment), ""
+}
+
 // StorageVerified answers StorageVerify.
 type StorageVerified struct{ Segment SegmentInfo }
 
@@ -231,6 +235,10 @@ type StorageScrub struct{ Start bool }
 
 func (*StorageScrub) Kind() Kind               { return KindStorageScrub }
 func (m *StorageScrub) fields(f *codec.Fields) { f.Bool(&m.Start) }
+
+func (m *StorageScrub) AuditDetail() (resource, detail string) {
+	return "segments", fmt.Sprintf("start %v", m.Start)
+}
 
 // StorageScrubbed answers StorageScrub.
 type StorageScrubbed struct{ Scrub ScrubInfo }

@@ -84,6 +84,8 @@ func (m *Subscribe) fields(f *codec.Fields) {
 	codec.Uint(f, &m.OnlyPartition)
 }
 
+func (m *Subscribe) AfterIndex() uint64 { return m.After }
+
 // Assignment is one partition of a subscription and the range it held at SUBSCRIBE.
 type Assignment struct {
 	Topic       string

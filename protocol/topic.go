@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"fmt"
 	"math"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -60,6 +61,10 @@ func (m *TopicCreate) fields(f *codec.Fields) {
 	f.Bool(&m.Auto)
 }
 
+func (m *TopicCreate) AuditDetail() (resource, detail string) {
+	return m.Name, fmt.Sprintf("%+v", m.Spec)
+}
+
 // TopicGet asks for one topic.
 type TopicGet struct {
 	Name  string
@@ -71,6 +76,8 @@ func (m *TopicGet) fields(f *codec.Fields) {
 	codec.Str(f, &m.Name, topic.MaxBytes)
 	codec.Uint(f, &m.After)
 }
+
+func (m *TopicGet) AfterIndex() uint64 { return m.After }
 
 // TopicList asks for the topics that match Pattern and that the caller may see, sorted by name, after the name From, at
 // most Max (0 = 1000).
@@ -89,6 +96,8 @@ func (m *TopicList) fields(f *codec.Fields) {
 	codec.Uint(f, &m.After)
 }
 
+func (m *TopicList) AfterIndex() uint64 { return m.After }
+
 // TopicAlter changes settings: bit i of Mask selects field i of TopicSpec.
 type TopicAlter struct {
 	Name string
@@ -101,6 +110,10 @@ func (m *TopicAlter) fields(f *codec.Fields) {
 	codec.Str(f, &m.Name, topic.MaxBytes)
 	codec.Uint(f, &m.Mask)
 	f.Struct(m.Spec.fields)
+}
+
+func (m *TopicAlter) AuditDetail() (resource, detail string) {
+	return m.Name, fmt.Sprintf("mask %#x %+v", m.Mask, m.Spec)
 }
 
 // Bits of TopicAlter.Mask.
@@ -123,6 +136,8 @@ func (m *TopicDelete) fields(f *codec.Fields) {
 	codec.Str(f, &m.Name, topic.MaxBytes)
 	codec.Uint(f, &m.Incarnation)
 }
+
+func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "" }
 
 // PartitionInfo is one partition's range.
 type PartitionInfo struct {

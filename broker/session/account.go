@@ -18,10 +18,10 @@ type Account struct {
 	connectRate *rate.Limiter // of connections
 
 	Unsent       *Unsent      // bytes that clients have not read yet
-	Frames       Budget       // of large frames that are being received
 	OpenRequests atomic.Int64 // requests to others without an answer
 	Partitions   atomic.Int64 // in which subscriptions have a position
 
+	receiving Budget // large requests that are being received
 	publishes Budget // unanswered publishes
 }
 
@@ -52,7 +52,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 		s.sweepLocked(now)
 		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
 		a = &Account{connectRate: rate.NewLimiter(rate.Limit(most), most),
-			publishes: Budget{max: bytes, wait: budgetWait}, Frames: Budget{max: bytes},
+			publishes: Budget{max: bytes, wait: budgetWait}, receiving: Budget{max: bytes},
 			Unsent: newUnsent(bytes, s.limits.BatchBytes)}
 		s.byPrincipal[p] = a
 	}

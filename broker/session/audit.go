@@ -84,3 +84,10 @@ func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail
 	c.Audit("change", "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason)
 }
+
+func describeChange(m protocol.Message) (resource, detail string) {
+	if change, ok := m.(protocol.ChangeRequest); ok {
+		return change.AuditDetail()
+	}
+	return "", ""
+}

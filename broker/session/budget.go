@@ -157,6 +157,3 @@ func (b *Budget) nextLocked() {
 		b.waiting = slices.Delete(b.waiting, 0, 1)
 	}
 }
-
-// Max is the size of the budget.
-func (b *Budget) Max() int { return b.max }

@@ -16,6 +16,7 @@ type Caller struct {
 	Peer       identity.Peer
 	RemoteAddr string
 	Account    *Account
+	Input      Input
 	Output     Output
 	Lifetime   *Lifetime
 
@@ -45,9 +46,6 @@ type Output interface {
 
 	// WaitRoom waits until more records may be delivered.
 	WaitRoom(ctx context.Context) error
-
-	// Wake makes everything that waits for space check again.
-	Wake()
 }
 
 func newCaller(ctx context.Context, n *Node, peer identity.Peer, account *Account, t Transport) *Caller {

@@ -27,6 +27,7 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 		n.callers = map[*Caller]struct{}{}
 	}
 	c := newCaller(ctx, n, peer, account, t)
+	c.Input = Input{caller: c, room: make(chan struct{}, 1)}
 	n.lastCaller++
 	c.Lifetime = &Lifetime{caller: c, end: t.End, number: n.lastCaller}
 	n.callers[c] = struct{}{}

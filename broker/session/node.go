@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/group"
+	"github.com/waxwing-mq/waxwing/broker/issuer"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/policy"
@@ -22,6 +23,8 @@ type Node struct {
 	Replica    *cluster.Replica
 	Store      *storage.Log
 	Identity   *identity.Source
+	Issuer     *issuer.Issuer // nil = this node issues no certificates
+	Handshakes *HandshakeLimiter
 	Authority  *authority.Authority
 	Groups     *group.Coordinators
 	Limits     Limits

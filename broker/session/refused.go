@@ -7,12 +7,12 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// RefusedInTLS counts, audits and logs a handshake that failed; the peer got an alert.
-func (n *Node) RefusedInTLS(remote string, err error) {
-	refused := n.Identity.Refusal(identity.ClientPort, err)
+// refusedInTLS counts, audits and logs a handshake that failed; the peer got an alert.
+func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
+	refused := n.Identity.Refusal(port, err)
 	reason := string(refused.Reason)
 	n.Metrics.Refused(reason)
-	n.Audit.Info("refused", "port", "client", "remote", remote, "code", "tls",
+	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "tls",
 		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
 	host, _, _ := net.SplitHostPort(remote)
 	if skipped, ok := n.LogLimiter.Allow(host, reason); ok {
@@ -34,13 +34,14 @@ func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) 
 	}
 }
 
-// RefusedByLimit counts, audits and logs a connection that a limit kept from its handshake.
-func (n *Node) RefusedByLimit(remote, limit string) {
+// refuseByLimit counts, audits, logs and closes a connection that a limit kept from its handshake. It sends no TLS
+// alert, because that would cost the work that the limit saves.
+func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
+	remote := raw.RemoteAddr().String()
 	n.Metrics.Refused("limit_" + limit)
-	n.Audit.Info("refused", "port", "client", "remote", remote,
-		"code", "limit", "reason", limit)
+	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "limit", "reason", limit)
 	if skipped, ok := n.LogLimiter.Allow(limit, "limit"); ok {
-		n.Logger.Warn("connection turned away", "limit", limit, "remote", remote,
-			"suppressed", skipped)
+		n.Logger.Warn("connection turned away", "limit", limit, "remote", remote, "suppressed", skipped)
 	}
+	raw.Close()
 }

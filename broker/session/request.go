@@ -71,8 +71,10 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 // handle waits for the index that a request names, authorises it and runs it. The decision is for the audit log.
 func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message, policy.Decision, *request.Error) {
 	var d policy.Decision
-	if fail := c.After(afterOf(m)); fail != nil {
-		return nil, d, fail
+	if read, ok := m.(protocol.ReadRequest); ok {
+		if fail := c.After(read.AfterIndex()); fail != nil {
+			return nil, d, fail
+		}
 	}
 	j := c.Node.Authority.Version()
 	if r.Right.Needed && !r.Right.Named {
@@ -85,33 +87,4 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 	}
 	answer, fail := h(j)
 	return answer, d, fail
-}
-
-// afterOf is the index that a request wants to see applied, 0 = none.
-func afterOf(m protocol.Message) uint64 {
-	switch m := m.(type) {
-	case *protocol.Subscribe:
-		return m.After
-	case *protocol.TopicGet:
-		return m.After
-	case *protocol.TopicList:
-		return m.After
-	case *protocol.GroupGet:
-		return m.After
-	case *protocol.GroupList:
-		return m.After
-	case *protocol.Consume:
-		return m.After
-	case *protocol.DeadList:
-		return m.After
-	case *protocol.ScheduleList:
-		return m.After
-	case *protocol.PolicyGet:
-		return m.After
-	case *protocol.CertList:
-		return m.After
-	case *protocol.RevokeList:
-		return m.After
-	}
-	return 0
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // readsMax is how many deliveries of one connection are read at once, for all its subscriptions together.
@@ -42,13 +44,10 @@ func (c *Caller) hasRoom() bool {
 	return c.Output.HasRoom() && c.Account.Unsent.below(&c.Account.Unsent.deliveries, c)
 }
 
-// MayAnswer reports whether the caller's identity may get more answers. If not, Output.Wake is called when it may.
-func (c *Caller) MayAnswer() bool { return c.Account.Unsent.below(&c.Account.Unsent.answers, c) }
-
 // wake lets everything that waits for space on this connection check again.
 func (c *Caller) wake() {
 	c.WakeStreams()
-	c.Output.Wake()
+	tick.Wake(c.Input.room)
 }
 
 // Unsent counts what the connections of one identity have to send. It bounds the memory that clients can use by

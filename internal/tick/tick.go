@@ -1,4 +1,4 @@
-// Package tick repeats work at intervals.
+// Package tick paces loops: it repeats, pauses and wakes them.
 package tick
 
 import (
@@ -33,5 +33,13 @@ func Pause(ctx context.Context, d time.Duration) bool {
 		return true
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// Wake signals a channel of capacity 1 without blocking. Signals that arrive before the receiver looks count as one.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

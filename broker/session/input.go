@@ -1,0 +1,53 @@
+package session
+
+import (
+	"context"
+	"time"
+)
+
+// Input makes a front end stop reading requests while the caller's identity uses too much memory, on all its
+// connections together. Only the goroutine that reads requests may use it. An error means that the session has ended.
+type Input struct {
+	caller   *Caller
+	room     chan struct{} // cap 1: the identity may get answers again
+	reserved int           // bytes of the current request
+}
+
+// Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
+// memory is allocated for the request.
+func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
+	c := in.caller
+	budget := &c.Account.receiving
+	bytes = min(bytes, budget.max)
+	if !budget.TryAcquire(bytes) {
+		c.Node.Metrics.Limits.WithLabelValues("in_flight_bytes").Inc()
+		began := time.Now()
+		if err := budget.Acquire(c.ctx, bytes); err != nil {
+			return 0, err
+		}
+		waited = time.Since(began)
+	}
+	in.reserved = bytes
+	return waited, nil
+}
+
+// Release undoes Reserve. It must come before the next Reserve, and before the session is finished.
+func (in *Input) Release() {
+	in.caller.Account.receiving.Release(in.reserved)
+	in.reserved = 0
+}
+
+// AwaitRoom waits while the identity's clients have too many bytes left to read. Call it before a request is decoded.
+func (in *Input) AwaitRoom() error {
+	c := in.caller
+	for unsent := c.Account.Unsent; c.ctx.Err() == nil; {
+		if unsent.below(&unsent.answers, c) {
+			return nil
+		}
+		select {
+		case <-in.room:
+		case <-c.ctx.Done():
+		}
+	}
+	return context.Cause(c.ctx)
+}
