@@ -9,10 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
+	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -176,4 +178,25 @@ func responsesTo(t *testing.T, n *brokertest.Node, m protocol.Message) string {
 		words = append(words, changing.ReplaceAllString(strings.NewReplacer("here", "X", "gone", "X").Replace(text),
 			"$1"))
 	}
+}
+
+// The age of a group's oldest record never comes from a topic that the caller may not see.
+func TestOldestOfHiddenTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := inBubble(t, func(*session.Limits) {})
+		admin := n.Dial(t, "admin")
+		admin.Publish("hidden", 0, "x")
+		time.Sleep(time.Second)
+		admin.Publish("visible", 0, "x")
+		admin.Request(&protocol.GroupCreate{Name: "g", Start: protocol.StartEarliest,
+			Spec: protocol.GroupSpec{Topics: []string{">"}}})
+		n.SetPolicy(t, brokertest.PolicyFor("member", "consume", "visible], groups: [g"))
+		positions := func(r *brokertest.Raw) []protocol.GroupPosition {
+			return r.Request(&protocol.GroupGet{Name: "g"}).(*protocol.ConsumerGroup).Info.Positions
+		}
+		all, own := positions(admin), positions(n.Dial(t, "member"))
+		if len(own) != 1 || !own[0].Oldest.Equal(all[1].Oldest) || !own[0].Oldest.After(all[0].Oldest) {
+			t.Errorf("the member sees %+v of %+v", own, all)
+		}
+	})
 }

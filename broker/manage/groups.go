@@ -100,7 +100,7 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 	view := c.Node.Replica.View()
 	if g, ok := view.Group(name); ok && fail == nil {
 		answer := m.(*protocol.ConsumerGroup)
-		addOldestTimes(c.Node, view, g, answer.Info.Positions)
+		addOldestTimes(c.Node, view, answer.Info.Positions)
 		answer.Leases = c.Node.Groups.Leases(c.Context(), g)
 	}
 	return m, fail
@@ -190,28 +190,23 @@ func groupInfo(g *state.Group) protocol.GroupInfo {
 const oldestReads = 64
 
 // addOldestTimes adds the times at which the oldest unsettled records were appended.
-func addOldestTimes(n *session.Node, view *state.View, g *state.Group, list []protocol.GroupPosition) {
-	reads, at := 0, 0
+func addOldestTimes(n *session.Node, view *state.View, list []protocol.GroupPosition) {
 	var buf []byte
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
-		for _, id := range t.Partitions {
-			if at == len(list) || reads == oldestReads {
-				return false
-			}
-			p := &list[at]
-			if at++; p.AckFloor >= p.End {
-				continue
-			}
-			reads++
-			var b batch.Batch
-			var err error
-			if buf, _, _, err = n.Store.Read(id, topic.Offset(p.AckFloor), 1, buf[:0]); err != nil || len(buf) == 0 {
-				continue
-			}
-			if _, err := batch.Parse(buf, &b); err == nil {
-				p.Oldest, p.AgeMs = codec.TimeOf(b.TimeMs), max(n.Replica.LogTimeMs()-b.TimeMs, 0)
-			}
+	for i, reads := 0, 0; i < len(list) && reads < oldestReads; i++ {
+		p := &list[i]
+		t, ok := view.Topic(topic.Name(p.Topic))
+		if !ok || int(p.Partition) >= len(t.Partitions) || p.AckFloor >= p.End {
+			continue
 		}
-		return true
-	})
+		reads++
+		var err error
+		buf, _, _, err = n.Store.Read(t.Partitions[p.Partition], topic.Offset(p.AckFloor), 1, buf[:0])
+		if err != nil || len(buf) == 0 {
+			continue
+		}
+		var b batch.Batch
+		if _, err := batch.Parse(buf, &b); err == nil {
+			p.Oldest, p.AgeMs = codec.TimeOf(b.TimeMs), max(n.Replica.LogTimeMs()-b.TimeMs, 0)
+		}
+	}
 }
