@@ -25,8 +25,8 @@ func TestRoundTrip(t *testing.T) {
 	rs := []batch.Record{
 		{Body: []byte("plain")},
 		{Key: []byte{}, Body: []byte{}},
-		{Key: []byte("k"), Headers: []batch.Header{{"a", "1"}, {"ü", ""}}, Body: bytes.Repeat([]byte("x"), 70000),
-			TTL: 3 * time.Second},
+		{Key: []byte("k"), Headers: batch.Headers{{"a", []byte("1")}, {"ü", []byte("")}},
+			Body: bytes.Repeat([]byte("x"), 70000), TTL: 3 * time.Second},
 	}
 	blob := blobOf(rs...)
 	info, err := batch.Scan(blob, batch.DefaultLimits())

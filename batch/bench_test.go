@@ -68,7 +68,8 @@ func BenchmarkScanWorst(b *testing.B) {
 // TestAllocations guards the paths of the broker (Scan, Append) and of a consumer (Parse, Records), headers included.
 func TestAllocations(t *testing.T) {
 	blob := blobOf(batch.Record{Key: []byte("k"),
-		Headers: []batch.Header{{"trace", "0123456789abcdef"}, {"type", "order"}}, Body: make([]byte, 256), TTL: 1e9})
+		Headers: batch.Headers{{"trace", []byte("0123456789abcdef")}, {"type", []byte("order")}},
+		Body:    make([]byte, 256), TTL: 1e9})
 	blob = bytes.Repeat(blob, 64)
 	meta := batch.Meta{Count: 64, Publisher: "spiffe://td/client/a"}
 	stored := batch.Append(nil, &meta, blob)

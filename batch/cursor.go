@@ -16,43 +16,66 @@ type Cursor struct {
 	n int
 }
 
-// Records starts at the first record of blob.
+// Records starts at the first record of a plain blob (see Unpack).
 func Records(blob []byte) Cursor { return Cursor{c: codec.NewCursor(blob)} }
 
-// Next decodes the next record into r and reports whether there was one. Key and Body are slices of the blob. It reuses
-// the slice and the strings of r.Headers where they are equal.
+// Next decodes the next record into r and reports whether there was one. Key, Body and header values are slices of the
+// blob. It reuses the slice r.Headers, and its names where they are equal.
 func (c *Cursor) Next(r *Record) bool {
 	if !c.c.More() {
 		return false
 	}
-	if c.c.Array(fields) != fields {
-		c.c.Fail(codec.ErrCount)
-	}
-	r.Key = nil
-	if !c.c.Nil() {
-		r.Key = c.c.Bin(math.MaxInt32)
-	}
+	timed := beginRecord(&c.c)
+	r.Key = binOrNil(&c.c)
 	r.Headers = r.Headers[:0]
 	if !c.c.Nil() {
 		c.headers(r)
 	}
-	r.Body = c.c.Bin(math.MaxInt32)
-	r.TTL = 0
+	r.Body = binOrNil(&c.c)
+	r.TTL, r.EventTime = 0, time.Time{}
 	if !c.c.Nil() {
 		r.TTL = time.Duration(c.c.UintMax(ttlMsMax)) * time.Millisecond
+	}
+	if timed {
+		r.EventTime = EventTime(c.c.Int())
 	}
 	c.n++
 	return c.c.Err() == nil
 }
 
-// headers reads the header map into r.
+// headers reads the list of headers into r.
 func (c *Cursor) headers(r *Record) {
-	n := c.c.Map(math.MaxInt32)
+	n := beginHeaders(&c.c)
 	for i := 0; i < n && c.c.Err() == nil; i++ {
 		r.Headers = slices.Grow(r.Headers, 1)[:i+1]
 		c.c.StrInto(&r.Headers[i].Name, math.MaxInt32)
-		c.c.StrInto(&r.Headers[i].Value, math.MaxInt32)
+		r.Headers[i].Value = binOrNil(&c.c)
 	}
+}
+
+// beginRecord reads the head of a record and reports whether the record has an event time.
+func beginRecord(c *codec.Cursor) (timed bool) {
+	n := c.Array(timedFields)
+	if n < fields {
+		c.Fail(codec.ErrCount)
+	}
+	return n == timedFields
+}
+
+// beginHeaders reads the head of a list of headers and returns their number. A record without headers has nil instead.
+func beginHeaders(c *codec.Cursor) int {
+	n := c.Array(math.MaxInt32)
+	if n == 0 || n%2 != 0 {
+		c.Fail(codec.ErrCount)
+	}
+	return n / 2
+}
+
+func binOrNil(c *codec.Cursor) []byte {
+	if c.Nil() {
+		return nil
+	}
+	return c.Bin(math.MaxInt32)
 }
 
 // Rest returns the part of the blob that was not read.

@@ -4,9 +4,9 @@
 // broker validates the blob once (Scan) and then puts a header in front of it (Append). This stored batch is written to
 // disk and sent to consumers (Parse, Records). Records are never encoded again.
 //
-// One record is a msgpack array:
+// One record is a msgpack array. Only a record with an event time has the fifth element:
 //
-//	[key: bin|nil, headers: map str->str|nil, body: bin, ttl_ms: uint|nil]
+//	[key: bin|nil, headers: [name: str, value: bin|nil, ...]|nil, body: bin|nil, ttl_ms: uint|nil, event_ms: int]
 //
 // A stored batch, all integers big-endian:
 //

@@ -16,7 +16,7 @@ type Limits struct {
 func DefaultLimits() Limits {
 	return Limits{
 		RecordBytes: 1 << 20,
-		KeyBytes:    4 << 10,
+		KeyBytes:    32 << 10,
 		HeaderBytes: 64 << 10,
 		HeaderCount: 128,
 		Records:     65535,

@@ -16,9 +16,9 @@ func small() batch.Limits {
 	return batch.Limits{RecordBytes: 100, KeyBytes: 8, HeaderBytes: 20, HeaderCount: 3, Records: 4, Bytes: 300}
 }
 
-func headers(n, bytesEach int) (hs []batch.Header) {
+func headers(n, bytesEach int) (hs batch.Headers) {
 	for i := range n {
-		hs = append(hs, batch.Header{Name: strconv.Itoa(i), Value: strings.Repeat("v", bytesEach-1)})
+		hs = append(hs, batch.Header{Name: strconv.Itoa(i), Value: []byte(strings.Repeat("v", bytesEach-1))})
 	}
 	return hs
 }
@@ -42,7 +42,7 @@ func TestLimits(t *testing.T) {
 		{"4 records", "", []batch.Record{body(1), body(1), body(1), body(1)}},
 		{"5 records", "batch records", []batch.Record{body(1), body(1), body(1), body(1), body(1)}},
 		{"300 bytes", "", []batch.Record{body(94), body(94), body(94)}},
-		{"306 bytes", "batch bytes", []batch.Record{body(94), body(94), body(94), {}}},
+		{"306 bytes", "batch bytes", []batch.Record{body(94), body(94), body(94), body(0)}},
 	} {
 		_, err := batch.Scan(blobOf(c.rs...), small())
 		checkLimit(t, c.name+", scan", err, c.what)
@@ -75,9 +75,9 @@ func TestCheckFaults(t *testing.T) {
 		r    batch.Record
 		want error
 	}{
-		{batch.Record{Headers: []batch.Header{{"a", "\xff"}}}, codec.ErrUTF8},
-		{batch.Record{Headers: []batch.Header{{"\xff", ""}}}, codec.ErrUTF8},
-		{batch.Record{Headers: []batch.Header{{"a", "1"}, {"b", "1"}, {"a", "2"}}}, codec.ErrDuplicate},
+		{batch.Record{Headers: batch.Headers{{"a", []byte("\xff")}}}, nil},
+		{batch.Record{Headers: batch.Headers{{"\xff", []byte("")}}}, codec.ErrUTF8},
+		{batch.Record{Headers: batch.Headers{{"a", []byte("1")}, {"b", []byte("1")}, {"a", []byte("2")}}}, nil},
 	} {
 		if err := batch.Check(&c.r, &lim); !errors.Is(err, c.want) {
 			t.Errorf("%v: %v", c.r.Headers, err)
@@ -103,7 +103,7 @@ func TestLargestRecord(t *testing.T) {
 // TestRecordLen checks that the bound holds and is tight.
 func TestRecordLen(t *testing.T) {
 	for _, r := range []batch.Record{{}, {Key: []byte{}}, {Key: []byte("k"), Body: make([]byte, 256)},
-		{Headers: headers(20, 300), Body: make([]byte, 70000), TTL: time.Hour}} {
+		{Headers: headers(20, 300), Body: make([]byte, 70000), TTL: 1 << 62, EventTime: time.Now()}} {
 		if got, want := batch.MaxRecordLen(&r), len(blobOf(r)); got < want || got > want+32+10*len(r.Headers) {
 			t.Errorf("%d for a record of %d", got, want)
 		}
@@ -143,15 +143,16 @@ func TestKeyIsAKey(t *testing.T) {
 
 // TestReusedRecord checks that nothing of a record stays in the next.
 func TestReusedRecord(t *testing.T) {
-	blob := blobOf(batch.Record{Key: []byte("k"), Headers: []batch.Header{{"a", "1"}, {"b", "2"}}, Body: []byte("x"),
-		TTL: time.Second}, batch.Record{}, batch.Record{Headers: []batch.Header{{"c", "3"}}})
+	blob := blobOf(batch.Record{Key: []byte("k"), Headers: batch.Headers{{"a", []byte("1")}, {"b", []byte("2")}},
+		Body: []byte("x"), TTL: time.Second, EventTime: time.Now()},
+		batch.Record{}, batch.Record{Headers: batch.Headers{{"c", []byte("3")}}})
 	c := batch.Records(blob)
 	var r batch.Record
 	c.Next(&r)
-	if c.Next(&r); r.Key != nil || len(r.Headers) != 0 || len(r.Body) != 0 || r.TTL != 0 {
+	if c.Next(&r); r.Key != nil || len(r.Headers) != 0 || r.Body != nil || r.TTL != 0 || !r.EventTime.IsZero() {
 		t.Errorf("%+v", r)
 	}
-	if c.Next(&r); len(r.Headers) != 1 || r.Headers[0] != (batch.Header{Name: "c", Value: "3"}) {
+	if c.Next(&r); len(r.Headers) != 1 || r.Headers.Get("c") != "3" {
 		t.Errorf("%+v", r)
 	}
 	if !bytes.Equal(r.Body, nil) {

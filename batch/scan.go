@@ -1,7 +1,6 @@
 package batch
 
 import (
-	"bytes"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -26,8 +25,8 @@ type Info struct {
 	MinTTLMs uint64 // the shortest time to live in it; 0 = no record has one
 }
 
-// Scan validates a blob from a client: complete records within lim, and headers with distinct, valid names. The error
-// is a *LimitError or *FormatError. It allocates only if it fails, or for a record of more than 16 headers.
+// Scan validates a blob from a client: complete records within lim, and headers with valid names. The error
+// is a *LimitError or *FormatError. It allocates only if it fails.
 func Scan(blob []byte, lim Limits) (Info, error) {
 	var info Info
 	if len(blob) == 0 {
@@ -52,12 +51,10 @@ func Scan(blob []byte, lim Limits) (Info, error) {
 // scanRecord checks the next record and adds it to info.
 func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 	start := c.Off()
-	if c.Array(fields) != fields {
-		c.Fail(codec.ErrCount)
-	}
-	if !c.Nil() {
-		if n := len(c.Bin(lim.RecordBytes)); n > lim.KeyBytes {
-			return &LimitError{"key bytes", n, lim.KeyBytes}
+	timed := beginRecord(c)
+	if key := binOrNil(c); key != nil {
+		if len(key) > lim.KeyBytes {
+			return &LimitError{"key bytes", len(key), lim.KeyBytes}
 		}
 		info.Flags |= HasKeys
 	}
@@ -66,9 +63,12 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 			return err
 		}
 	}
-	c.Bin(lim.Bytes)
+	binOrNil(c)
 	if !c.Nil() {
 		info.addTTL(c)
+	}
+	if timed {
+		c.Int()
 	}
 	if err := c.Err(); err != nil {
 		return &FormatError{fmt.Sprintf("record %d", info.Count), err}
@@ -94,37 +94,16 @@ func (info *Info) addTTL(c *codec.Cursor) {
 
 // scanHeaders checks a record's headers.
 func scanHeaders(c *codec.Cursor, lim *Limits) error {
-	const most = 1 << 16
-	n := c.Map(most)
+	n := beginHeaders(c)
 	if n > lim.HeaderCount {
 		return &LimitError{"headers", n, lim.HeaderCount}
 	}
-	if n == 0 {
-		c.Fail(codec.ErrCount) // no headers are nil
-	}
-	var room [16][]byte
-	names, bytes := room[:0], 0
+	bytes := 0
 	for range n {
-		name := c.Str(lim.RecordBytes)
-		bytes += len(name) + len(c.Str(lim.RecordBytes))
-		if contains(names, name) {
-			c.Fail(codec.ErrDuplicate)
-		}
-		if names = append(names, name); c.Err() != nil {
-			return nil // the caller reports it with the record's number
-		}
+		bytes += len(c.Str(lim.Bytes)) + len(binOrNil(c))
 	}
 	if bytes > lim.HeaderBytes {
 		return &LimitError{"header bytes", bytes, lim.HeaderBytes}
 	}
 	return nil
-}
-
-func contains(names [][]byte, name []byte) bool {
-	for _, n := range names {
-		if bytes.Equal(n, name) {
-			return true
-		}
-	}
-	return false
 }

@@ -31,12 +31,25 @@ func raw(t testing.TB, text string) []byte {
 
 // wireRecord and wireBatch are the vectors in readable form; bytes are hex.
 type wireRecord struct {
-	Name    string         `json:"name"`
-	Key     *string        `json:"key"`
-	Headers []batch.Header `json:"headers"` // in this order
-	Body    string         `json:"body"`
-	TTLMs   int64          `json:"ttl_ms"` // 0 = none
-	Bytes   string         `json:"bytes"`
+	Name    string       `json:"name"`
+	Key     *string      `json:"key"`
+	Headers []wireHeader `json:"headers"` // in this order
+	Body    *string      `json:"body"`
+	TTLMs   int64        `json:"ttl_ms"` // 0 = none
+	EventMs *int64       `json:"event_ms"`
+	Bytes   string       `json:"bytes"`
+}
+
+type wireHeader struct {
+	Name  string  `json:"name"`
+	Value *string `json:"value"`
+}
+
+func hexOrNil(b []byte) *string {
+	if b == nil {
+		return nil
+	}
+	return new(hex.EncodeToString(b))
 }
 
 type wireBatch struct {
@@ -73,14 +86,20 @@ var records = []struct {
 	name string
 	r    batch.Record
 }{
-	{"empty", batch.Record{}},
+	{"empty", batch.Record{Body: []byte{}}},
+	{"tombstone", batch.Record{Key: []byte("k")}},
+	{"repeated, nil and binary headers",
+		batch.Record{Headers: batch.Headers{{"a", nil}, {"", []byte{0, 255}}, {"a", []byte{}}}}},
+	{"event time 0", batch.Record{EventTime: time.UnixMilli(0)}},
+	{"event time before 1970", batch.Record{EventTime: time.UnixMilli(-1)}},
+	{"event time at the start of year 1", batch.Record{EventTime: batch.EventTime(time.Time{}.UnixMilli())}},
 	{"body", batch.Record{Body: []byte("hello")}},
 	{"empty key", batch.Record{Key: []byte{}, Body: []byte{0, 255}}},
 	{"key", batch.Record{Key: []byte("order-17"), Body: []byte(`{"total":12}`)}},
-	{"headers", batch.Record{Headers: []batch.Header{{"trace", "abc"}, {"größe", ""}}, Body: []byte("x")}},
+	{"headers", batch.Record{Headers: batch.Headers{{"trace", []byte("abc")}, {"größe", []byte("")}}, Body: []byte("x")}},
 	{"time to live", batch.Record{Body: []byte("x"), TTL: time.Minute}},
-	{"everything", batch.Record{Key: []byte("k"), Headers: []batch.Header{{"a", "1"}},
-		Body: bytes.Repeat([]byte("b"), 256), TTL: time.Millisecond}},
+	{"everything", batch.Record{Key: []byte("k"), Headers: batch.Headers{{"a", []byte("1")}},
+		Body: bytes.Repeat([]byte("b"), 256), TTL: time.Millisecond, EventTime: time.UnixMilli(1_789_000_000_000)}},
 }
 
 // golden compares v with a file of testdata, or writes it.
@@ -109,11 +128,17 @@ func golden(t *testing.T, file string, v any) {
 func TestRecordVectors(t *testing.T) {
 	var all []wireRecord
 	for _, c := range records {
-		v := wireRecord{Name: c.name, Headers: c.r.Headers, Body: hex.EncodeToString(c.r.Body),
+		v := wireRecord{Name: c.name, Key: hexOrNil(c.r.Key), Body: hexOrNil(c.r.Body),
 			TTLMs: c.r.TTL.Milliseconds(), Bytes: hex.EncodeToString(blobOf(c.r))}
-		if c.r.Key != nil {
-			key := hex.EncodeToString(c.r.Key)
-			v.Key = &key
+		for _, h := range c.r.Headers {
+			v.Headers = append(v.Headers, wireHeader{h.Name, hexOrNil(h.Value)})
+		}
+		if !c.r.EventTime.IsZero() {
+			v.EventMs = new(c.r.EventTime.UnixMilli())
+		}
+		var back batch.Record
+		if cursor := batch.Records(blobOf(c.r)); !cursor.Next(&back) || !cmp.Equal(back, c.r) {
+			t.Errorf("%s comes back as %#v: %v", c.name, back, cursor.Err())
 		}
 		all = append(all, v)
 	}
@@ -185,17 +210,20 @@ var refused = []struct {
 	{"nothing", "", codec.ErrShort},
 	{"nil", "c0", codec.ErrType},
 	{"3 fields", "93c0c0c400", codec.ErrCount},
-	{"5 fields: a client sets a fact", "95c0c0c400c0a161", codec.ErrCount},
+	{"6 fields: a client sets a fact", "96c0c0c400c000a161", codec.ErrCount},
+	{"event time is nil", "95c0c0c400c0c0", codec.ErrType},
+	{"event time is a str", "95c0c0c400c0a161", codec.ErrType},
+	{"event time of 2^63", "95c0c0c400c0cf8000000000000000", codec.ErrRange},
 	{"key is a str", "94a161c0c400c0", codec.ErrType},
-	{"no body", "94c0c0c0c0", codec.ErrType},
 	{"body is a str", "94c0c0a161c0", codec.ErrType},
-	{"empty headers", "94c080c400c0", codec.ErrCount},
-	{"headers are an array", "94c09161c400c0", codec.ErrType},
-	{"header name is a bin", "94c081c40161a161c400c0", codec.ErrType},
-	{"header value is an integer", "94c081a16101c400c0", codec.ErrType},
-	{"header value is nil", "94c081a161c0c400c0", codec.ErrType},
-	{"header name twice", "94c082a161a162a161a163c400c0", codec.ErrDuplicate},
-	{"header is no UTF-8", "94c081a161a1ffc400c0", codec.ErrUTF8},
+	{"empty headers", "94c090c400c0", codec.ErrCount},
+	{"headers are a map", "94c081a161c400c400c0", codec.ErrType},
+	{"header without a value", "94c091a161c400c0", codec.ErrCount},
+	{"header name is a bin", "94c092c40161c400c400c0", codec.ErrType},
+	{"header name is nil", "94c092c0c400c400c0", codec.ErrType},
+	{"header name is no UTF-8", "94c092a1ffc400c400c0", codec.ErrUTF8},
+	{"header value is an integer", "94c092a16101c400c0", codec.ErrType},
+	{"header value is a str", "94c092a161a161c400c0", codec.ErrType},
 	{"time to live of 0", "94c0c0c40000", codec.ErrRange},
 	{"negative time to live", "94c0c0c400ff", codec.ErrRange},
 	{"time to live of 2^64-1", "94c0c0c400cfffffffffffffffff", codec.ErrRange},
@@ -204,7 +232,7 @@ var refused = []struct {
 	{"lying long body", "94c0c0c6000fffff61", codec.ErrShort},
 	{"bin16 for 255 bytes", "94c0c0c500ff6100", codec.ErrMinimal},
 	{"body behind the end", "94c0c0c4ff61", codec.ErrShort},
-	{"map32 of headers", "94c0dfffffffffc400c0", codec.ErrCount},
+	{"array32 of headers", "94c0ddffffffffc400c0", codec.ErrCount},
 	{"half a second record", "94c0c0c40161c0" + "94c0c0", codec.ErrCount},
 	{"zero bytes behind", "94c0c0c40161c0" + "00", codec.ErrType},
 	{"extension", "94c0c0d40100c0", codec.ErrExt},

@@ -21,7 +21,7 @@ func commandFrames(id uint64) []protocol.Message {
 	one := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: []byte("b")})
 	spec := protocol.GroupSpec{Topics: []string{"orders"}, AckWait: time.Hour, MaxDeliver: 1 << 20,
 		Backoff: []time.Duration{365 * 24 * time.Hour}, DeadLetter: "dead", MaxInFlight: 9_000,
-		Filters: []protocol.HeaderFilter{{Name: "a", Value: "b"}}}
+		Filters: []protocol.HeaderFilter{{Name: "a", Value: []byte("b")}}}
 	all := spec
 	all.Filters, all.DeadLetter = nil, ""
 	nack := protocol.Settlement{Op: protocol.SettleNack, ID: id, Count: 1, Attempt: 1, HasDelay: true, DelayMs: 1}

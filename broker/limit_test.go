@@ -213,11 +213,11 @@ func TestP09RecordLimits(t *testing.T) {
 		"key at":     {[]batch.Record{{Key: body(10)}}, "", ""},
 		"key beyond": {[]batch.Record{{Key: body(11)}}, "key bytes", "key_bytes"},
 		"headers at": {[]batch.Record{
-			{Headers: []batch.Header{{Name: "aaaaa", Value: "bbbbb"}, {Name: "ccccc", Value: "ddddd"}}}}, "", ""},
+			{Headers: batch.Headers{{Name: "aaaaa", Value: []byte("bbbbb")}, {Name: "ccccc", Value: []byte("ddddd")}}}}, "", ""},
 		"header bytes": {[]batch.Record{
-			{Headers: []batch.Header{{Name: "aaaaa", Value: "bbbbb"}, {Name: "ccccc", Value: "dddddd"}}}},
+			{Headers: batch.Headers{{Name: "aaaaa", Value: []byte("bbbbb")}, {Name: "ccccc", Value: []byte("dddddd")}}}},
 			"header bytes", "header_bytes"},
-		"header count": {[]batch.Record{{Headers: []batch.Header{{Name: "a"}, {Name: "b"}, {Name: "c"}}}}, "headers",
+		"header count": {[]batch.Record{{Headers: batch.Headers{{Name: "a"}, {Name: "b"}, {Name: "c"}}}}, "headers",
 			"header_count"},
 		"record at":     {[]batch.Record{{Body: body(4000 - 1 - 1 - 1 - 3 - 1)}}, "", ""},
 		"record beyond": {[]batch.Record{{Body: body(4000 - 1 - 1 - 1 - 3)}}, "record bytes", "record_bytes"},
@@ -243,10 +243,8 @@ func TestP09RecordLimits(t *testing.T) {
 		"bad topic": {Topic: "t..u", Sequence: sequence, Count: 1,
 			Records: batch.AppendRecord(nil, &batch.Record{})},
 		"wildcard": {Topic: "t.*", Sequence: sequence, Count: 1, Records: batch.AppendRecord(nil, &batch.Record{})},
-		"header twice": {Topic: "t", Sequence: sequence, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Headers: []batch.Header{{Name: "a"}, {Name: "a"}}})},
 		"bad UTF-8": {Topic: "t", Sequence: sequence, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Headers: []batch.Header{{Name: "\xff"}}})},
+			Records: batch.AppendRecord(nil, &batch.Record{Headers: batch.Headers{{Name: "\xff"}}})},
 	} {
 		if m := r.Request(m); brokertest.Code(m) != protocol.CodeInvalid {
 			t.Errorf("%s: %#v", name, m)

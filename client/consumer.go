@@ -336,7 +336,7 @@ func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
 		if !records.Next(&r) {
 			return fmt.Errorf("leased: %d of %d records: %w", i, m.Count, errors.Join(ErrCorrupt, records.Err()))
 		}
-		d.Key, d.Headers, d.Body = r.Key, r.Headers, r.Body
+		d.Record = Record(r)
 	}
 	again := false
 	for i := range int64(m.Count) {

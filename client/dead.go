@@ -31,10 +31,7 @@ type DeadRecord struct {
 	// Gone says that the record is not in its topic any more, so it cannot be replayed.
 	Gone bool
 
-	// Only PeekDeadRecords sets these fields.
-	Key     []byte
-	Headers []Header
-	Body    []byte
+	Record // only PeekDeadRecords sets it
 
 	item protocol.DeadItem
 }
@@ -92,7 +89,7 @@ func deadRecord(m *protocol.DeadRecord, body bool) (*DeadRecord, error) {
 	if records := batch.Records(m.Record); !records.Next(&record) {
 		return nil, fmt.Errorf("dead record %d of %q: %w", m.Offset, m.Topic, errors.Join(ErrCorrupt, records.Err()))
 	}
-	r.Key, r.Headers, r.Body = record.Key, record.Headers, record.Body
+	r.Record = Record(record)
 	return r, nil
 }
 

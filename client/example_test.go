@@ -106,12 +106,12 @@ func ExampleClient_SubscribeFunc() {
 	}
 	defer c.Close(ctx)
 	c.Publish(ctx, "orders", client.Record{Body: []byte("one"),
-		Headers: []client.Header{{Name: "priority", Value: "high"}}})
+		Headers: client.Headers{{Name: "priority", Value: []byte("high")}}})
 	c.Publish(ctx, "orders", client.Record{Body: []byte("two")})
 
 	read := client.SubscribeOptions{Topics: []string{"orders"}, From: client.AtOffset(0), StopAtEnd: true}
 	err = c.SubscribeFunc(ctx, read, func(m *client.Message) error {
-		priority, _ := m.Header("priority")
+		priority := m.Headers.Get("priority")
 		fmt.Printf("%d: %s %s\n", m.Offset, m.Body, priority)
 		return nil
 	})

@@ -140,7 +140,7 @@ func TestGroupFilter(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec := client.GroupSpec{Topics: []string{"orders"},
-			Filters: []client.HeaderFilter{{Name: "size", Value: "l"}, {Name: "region", Value: "eu"}}}
+			Filters: []client.HeaderFilter{{Name: "size", Value: []byte("l")}, {Name: "region", Value: []byte("eu")}}}
 		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
@@ -182,12 +182,12 @@ func publishSizes(t *testing.T, c *client.Client, records int) {
 	t.Helper()
 	var futures []*client.Future
 	for i := range records {
-		h := []client.Header{{Name: "region", Value: "eu"}}
+		h := client.Headers{{Name: "region", Value: []byte("eu")}}
 		switch i % 1_000 {
 		case 500:
-			h = append(h, client.Header{Name: "size", Value: "l"})
+			h = append(h, client.Header{Name: "size", Value: []byte("l")})
 		case 501:
-			h = append(h, client.Header{Name: "size", Value: "xl"})
+			h = append(h, client.Header{Name: "size", Value: []byte("xl")})
 		}
 		futures = append(futures, c.PublishAsync(t.Context(), "orders", client.Record{Headers: h}))
 	}

@@ -3,6 +3,7 @@ package client_test
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"testing"
 
@@ -99,7 +100,7 @@ func TestGroupCrowd(t *testing.T) {
 	lane.Slow(t)
 	const clientCount, records = 50, 20
 	node, _ := groupFixture(t, 0, client.GroupSpec{})
-	sent := []client.Header{{Name: "a\x00b\nc", Value: "\x00\n"}, {Name: "", Value: ""}}
+	sent := client.Headers{{Name: "a\x00b\nc", Value: []byte("\x00\n")}, {Name: "", Value: []byte("")}}
 	var left sync.WaitGroup
 	left.Add(clientCount * records)
 	for i := range clientCount {
@@ -109,7 +110,7 @@ func TestGroupCrowd(t *testing.T) {
 				if err != nil {
 					return
 				}
-				if len(d.Headers) != 2 || d.Headers[0] != sent[0] || d.Headers[1] != sent[1] || len(d.Body) != 0 {
+				if !reflect.DeepEqual(d.Headers, sent) || len(d.Body) != 0 {
 					t.Errorf("record %d: %q, %q", d.Offset, d.Headers, d.Body)
 				}
 				if d.AckSync(t.Context()) == nil {

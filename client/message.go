@@ -16,9 +16,7 @@ type Message struct {
 	Offset      int64
 	Time        time.Time // when the broker appended it
 
-	Key     []byte // nil if the record has none
-	Headers []Header
-	Body    []byte
+	Record // as it was published
 
 	// Publisher is the identity whose certificate published the record. The broker
 	// stamps it; a publisher cannot choose it.
@@ -50,14 +48,4 @@ func originOf(o *batch.Origin) *Origin {
 		return nil
 	}
 	return &Origin{o.Topic, o.Partition, int64(o.Offset), when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
-}
-
-// Header returns the value of a header and whether the record has it.
-func (m *Message) Header(name string) (string, bool) {
-	for _, h := range m.Headers {
-		if h.Name == name {
-			return h.Value, true
-		}
-	}
-	return "", false
 }

@@ -133,10 +133,9 @@ func TestPublishLimits(t *testing.T) {
 		big := strings.Repeat("x", 1<<20)
 		for name, r := range map[string]client.Record{
 			"body":        {Body: []byte(big)},
-			"key":         {Key: make([]byte, 5000)},
-			"headers":     {Headers: []client.Header{{Name: "a", Value: big[:70_000]}}},
-			"twice":       {Headers: []client.Header{{Name: "a"}, {Name: "a"}}},
-			"not UTF-8":   {Headers: []client.Header{{Name: "\xff"}}},
+			"key":         {Key: make([]byte, 32<<10+1)},
+			"headers":     {Headers: client.Headers{{Name: "a", Value: []byte(big[:70_000])}}},
+			"not UTF-8":   {Headers: client.Headers{{Name: "\xff"}}},
 			"negative":    {TTL: -1},
 			"nanoseconds": {TTL: 1},
 		} {

@@ -106,7 +106,8 @@ func (s *Subscription) message(offset int64) *Message {
 	m := &s.slab[0]
 	s.slab = s.slab[1:]
 	*m = s.template
-	m.Offset, m.Key, m.Body = offset, s.record.Key, s.record.Body
+	m.Offset, m.Record = offset, Record(s.record)
+	m.Headers = nil // the cursor reuses its list
 	if len(s.record.Headers) > 0 {
 		m.Headers = slices.Clone(s.record.Headers)
 	}

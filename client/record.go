@@ -9,22 +9,29 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Header is one name and value sent with a record's body. Both are any UTF-8 text; a name may appear once per record.
+// Header is a name (UTF-8) and a value (any bytes, or nil).
 type Header = batch.Header
+
+// Headers is an ordered list in which names may repeat. Get and Set work with text, Values and Add with bytes.
+type Headers = batch.Headers
 
 // Record is what a client publishes. The client copies it before Publish or
 // PublishAsync returns, so the slices may be reused at once.
 type Record struct {
 	// Key chooses the partition: records of one key keep their order. Nil means no
-	// key; an empty key is a key. At most 4 KiB by default.
+	// key; an empty key is a key. At most 32 KiB by default.
 	Key []byte
 	// Headers are sent with the body, at most 128 entries and 64 KiB by default.
-	Headers []Header
-	// Body is the payload, any bytes, may be empty. A whole encoded record has at
-	// most 1 MiB by default.
+	Headers Headers
+	// Body is the payload, any bytes. Nil makes the record a tombstone, which says that its key was deleted; an empty
+	// body is []byte{}. A whole encoded record has at most 1 MiB by default.
 	Body []byte
 	// TTL is how long after it was appended the record is still delivered, in steps of a millisecond. 0 means no limit.
+	// A dead letter keeps the value, but does not expire.
 	TTL time.Duration
+	// EventTime is when the event happened, rounded down to a millisecond. The zero time means none. The broker only
+	// carries it: retention, TTL and seeking use the append time.
+	EventTime time.Time
 }
 
 // Ack is the proof that a record is durable: it is in the log of a majority of the

@@ -16,9 +16,7 @@ const requestTimeoutMax = 5 * time.Minute
 
 // Reply is the answer to a request.
 type Reply struct {
-	Key     []byte
-	Headers []Header
-	Body    []byte
+	Record
 
 	// Responder is the identity whose certificate answered, as the broker has verified it, and ResponderSPKI the
 	// SHA-256 of that certificate's public key.
@@ -65,7 +63,7 @@ func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Repl
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", where("request", topicName), err)
 	}
-	return &Reply{Key: answer.Key, Headers: answer.Headers, Body: answer.Body, Responder: m.Responder,
+	return &Reply{Record: Record(answer), Responder: m.Responder,
 		ResponderSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}, nil
 }
 

@@ -22,10 +22,8 @@ type RespondOptions struct {
 
 // Call is a request that a responder is to answer.
 type Call struct {
-	Topic   string
-	Key     []byte
-	Headers []Header
-	Body    []byte
+	Topic string
+	Record
 
 	// Publisher is the identity whose certificate sent the request, as the broker has verified it, and PublisherSPKI
 	// the SHA-256 of that certificate's public key.
@@ -33,12 +31,6 @@ type Call struct {
 	PublisherSPKI [32]byte
 	// PolicyVersion is the version of the policy that allowed the request.
 	PolicyVersion uint64
-}
-
-// Header returns the value of a header and whether the request has it.
-func (q *Call) Header(name string) (string, bool) {
-	m := Message{Headers: q.Headers}
-	return m.Header(name)
 }
 
 // Responder answers requests until it is closed. It reconnects after a lost connection; replies to the requests it was
@@ -166,7 +158,7 @@ func (r *Responder) onCall(s *session, m *protocol.Call) error {
 	if r.err != nil || r.full {
 		return nil
 	}
-	call := &Call{Topic: m.Topic, Key: record.Key, Headers: record.Headers, Body: record.Body, Publisher: m.Publisher,
+	call := &Call{Topic: m.Topic, Record: Record(record), Publisher: m.Publisher,
 		PublisherSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}
 	until := time.Now().Add(time.Duration(m.TimeoutMs) * time.Millisecond)
 	r.calls.Go(func() {

@@ -50,13 +50,13 @@ func TestRequest(t *testing.T) {
 			return echo(ctx, q)
 		})
 	reply, err := shop.Request(t.Context(), "prices.eu",
-		client.Record{Key: []byte("k"), Headers: []client.Header{{Name: "a", Value: "b\n\x00"}}, Body: []byte("tea")})
+		client.Record{Key: []byte("k"), Headers: client.Headers{{Name: "a", Value: []byte("b\n\x00")}}, Body: []byte("tea")})
 	if err != nil || string(reply.Body) != "re: tea" || string(reply.Key) != "k" || len(reply.Headers) != 1 ||
-		reply.Headers[0].Value != "b\n\x00" || reply.Responder != "spiffe://test.example/client/prices" ||
+		reply.Headers.Get("a") != "b\n\x00" || reply.Responder != "spiffe://test.example/client/prices" ||
 		reply.PolicyVersion != 1 {
 		t.Errorf("%+v, %v", reply, err)
 	}
-	if h, ok := asked.Header("a"); !ok || h != "b\n\x00" || asked.Topic != "prices.eu" ||
+	if asked.Headers.Get("a") != "b\n\x00" || asked.Topic != "prices.eu" ||
 		asked.Publisher != "spiffe://test.example/client/shop" || asked.PolicyVersion != 1 {
 		t.Errorf("%+v", asked)
 	}

@@ -73,7 +73,7 @@ func TestSubscribeMessage(t *testing.T) {
 		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
-		headers := []client.Header{{Name: "a", Value: "1"}, {Name: "b", Value: "2"}}
+		headers := client.Headers{{Name: "a", Value: []byte("1")}, {Name: "b", Value: []byte("2")}}
 		ack, err := c.Publish(t.Context(), "orders",
 			client.Record{Key: []byte("k"), Headers: headers, Body: []byte("x"), TTL: time.Hour})
 		if err != nil {
@@ -89,10 +89,10 @@ func TestSubscribeMessage(t *testing.T) {
 			m.Publisher != "spiffe://test/client/orders" || m.PolicyVersion != 7 || m.Incarnation != 1 {
 			t.Errorf("message %+v", m)
 		}
-		if v, ok := m.Header("b"); !ok || v != "2" {
-			t.Errorf("header b is %q, %t", v, ok)
+		if v := m.Headers.Get("b"); v != "2" {
+			t.Errorf("header b is %q", v)
 		}
-		if _, ok := m.Header("c"); ok {
+		if m.Headers.Values("c") != nil {
 			t.Error("header c is there")
 		}
 	})

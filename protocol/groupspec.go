@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"bytes"
+	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -37,11 +38,34 @@ const (
 )
 
 // HeaderFilter is a header that a record must have to be delivered.
-type HeaderFilter struct{ Name, Value string }
+type HeaderFilter struct {
+	Name  string
+	Value []byte
+	Nil   bool // the header's value is nil; Value must be empty
+}
 
 func (r *HeaderFilter) fields(f *codec.Fields) {
 	codec.Str(f, &r.Name, filterBytes)
-	codec.Str(f, &r.Value, filterBytes)
+	f.Bin(&r.Value, filterBytes)
+	f.Bool(&r.Nil)
+}
+
+// Matches reports whether a header has the filter's name and value.
+func (r *HeaderFilter) Matches(name string, value []byte) bool {
+	return name == r.Name && (value == nil) == r.Nil && bytes.Equal(value, r.Value)
+}
+
+// CompareFilters orders filters by name, then by value, with nil first.
+func CompareFilters(a, b HeaderFilter) int {
+	switch {
+	case a.Name != b.Name:
+		return cmp.Compare(a.Name, b.Name)
+	case a.Nil == b.Nil:
+		return bytes.Compare(a.Value, b.Value)
+	case a.Nil:
+		return -1
+	}
+	return 1
 }
 
 // Bits of GroupAlter.Mask.
@@ -114,7 +138,7 @@ func (s *GroupSpec) StoredFields(f *codec.Fields) {
 	codec.List(f, &s.Backoff, backoffsMax, (*codec.Fields).Duration)
 	codec.Str(f, &s.DeadLetter, topic.MaxBytes)
 	codec.Uint(f, &s.MaxInFlight)
-	codec.Pairs(f, &s.Filters, filtersMax, func(f *codec.Fields, h *HeaderFilter) { h.fields(f) })
+	codec.Packed(f, &s.Filters, filtersMax, (*HeaderFilter).fields)
 }
 
 // Same reports whether all settings are the same.

@@ -22,7 +22,7 @@ func DefaultLimits() Limits {
 		FrameBytes:    1<<20 + frameSlack,
 		BatchBytes:    1 << 20,
 		RecordBytes:   1 << 20,
-		KeyBytes:      4 << 10,
+		KeyBytes:      32 << 10,
 		HeaderBytes:   64 << 10,
 		HeaderCount:   128,
 		BatchRecords:  65535,

@@ -446,7 +446,7 @@ func TestDigestSeesEverything(t *testing.T) {
 	add("group", base[1], base[14])
 	for _, value := range []string{"eu", "us"} {
 		spec := groupSpec("orders.eu")
-		spec.Filters = []protocol.HeaderFilter{{Name: "region", Value: value}}
+		spec.Filters = []protocol.HeaderFilter{{Name: "region", Value: []byte(value)}}
 		add("group with a filter on "+value, base[1],
 			state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: spec}))
 	}

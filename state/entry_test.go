@@ -114,7 +114,7 @@ func fullSpec() state.GroupSpec {
 	return state.GroupSpec{Topics: []string{"orders.eu", "bills.>"}, Order: protocol.OrderKey,
 		AckWait: 30 * time.Second, MaxDeliver: 5,
 		Backoff: []time.Duration{time.Second, 30 * time.Second}, DeadLetter: "dead.billing", MaxInFlight: 1_000,
-		Filters: []protocol.HeaderFilter{{Name: "region", Value: "eu"}, {Name: "size", Value: ""}}}
+		Filters: []protocol.HeaderFilter{{Name: "region", Value: []byte("eu")}, {Name: "size", Value: []byte("")}}}
 }
 
 func entryOf(cmds ...[]byte) []byte {

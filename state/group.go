@@ -38,7 +38,10 @@ func GroupProblem(s *GroupSpec) string {
 		return "a delay is longer than a year"
 	}
 	for i, f := range s.Filters {
-		if i > 0 && f.Name <= s.Filters[i-1].Name {
+		if f.Nil && len(f.Value) > 0 {
+			return fmt.Sprintf("header %q cannot be nil and have a value", f.Name)
+		}
+		if i > 0 && protocol.CompareFilters(f, s.Filters[i-1]) <= 0 {
 			return fmt.Sprintf("header %q is listed twice, or the headers are not sorted", f.Name)
 		}
 	}

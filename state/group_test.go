@@ -49,7 +49,7 @@ func (s *scenarioRun) group(name string, a args) []byte {
 	if text, ok := a.vals["filters"]; ok {
 		for pair := range strings.SplitSeq(text, ",") {
 			header, value, _ := strings.Cut(pair, ":")
-			spec.Filters = append(spec.Filters, protocol.HeaderFilter{Name: header, Value: value})
+			spec.Filters = append(spec.Filters, protocol.HeaderFilter{Name: header, Value: []byte(value)})
 		}
 	}
 	if list, ok := a.vals["topics"]; ok {

@@ -123,9 +123,10 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 	return marks, nil
 }
 
-func matches(filters []protocol.HeaderFilter, headers []batch.Header) bool {
+// matches reports whether each filter matches one of the headers.
+func matches(filters []protocol.HeaderFilter, headers batch.Headers) bool {
 	for _, f := range filters {
-		if !slices.Contains(headers, batch.Header(f)) {
+		if !slices.ContainsFunc(headers, func(h batch.Header) bool { return f.Matches(h.Name, h.Value) }) {
 			return false
 		}
 	}

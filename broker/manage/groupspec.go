@@ -22,6 +22,6 @@ func normalized(c *session.Caller, spec protocol.GroupSpec) (protocol.GroupSpec,
 		return spec, request.Invalid("unknown order %d; 0 is none, 1 is by key", spec.Order)
 	}
 	spec.AckWait = cmp.Or(spec.AckWait, protocol.DefaultAckWait)
-	slices.SortFunc(spec.Filters, func(a, b protocol.HeaderFilter) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(spec.Filters, protocol.CompareFilters)
 	return spec, nil
 }

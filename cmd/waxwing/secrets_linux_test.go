@@ -48,8 +48,8 @@ func TestA11Secrets(t *testing.T) {
 	s.write("broker.yaml", append(conf, "log: {level: debug}\n"...))
 	s.start()
 	c := s.dial("orders")
-	record := client.Record{Key: []byte("marker-key"), Body: []byte("marker-body"), Headers: []client.Header{
-		{Name: "marker-name", Value: "marker-value"}}}
+	record := client.Record{Key: []byte("marker-key"), Body: []byte("marker-body"), Headers: client.Headers{
+		{Name: "marker-name", Value: []byte("marker-value")}}}
 	if _, err := c.Publish(t.Context(), "open", record); err != nil {
 		t.Fatal(err)
 	}

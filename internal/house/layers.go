@@ -98,6 +98,7 @@ var owners = []owner{
 	{imports: "github.com/spiffe/go-spiffe/v2/workloadapi", by: []string{"identity/workload"}},
 	{imports: "google.golang.org/grpc", by: []string{"identity/workload"}},
 	{imports: "github.com/vmihailenco/msgpack", by: []string{"protocol/codec"}},
+	{imports: "github.com/klauspost/compress", by: []string{"batch"}},
 	{imports: "github.com/fsnotify/fsnotify", by: []string{"identity", "cmd"}},
 	{imports: "github.com/anishathalye/porcupine", by: []string{"internal/history"}},
 	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "web"}},

@@ -249,31 +249,18 @@ func Structs[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 
 // List visits an array of at most most values. The reader allocates as values arrive, so a false count costs no memory.
 func List[T any](f *Fields, vs *[]T, most int, visit func(*Fields, *T)) {
-	flatList(f, vs, most, 1, visit)
-}
-
-// Pairs visits an array that has two values for each of at most most items.
-func Pairs[T any](f *Fields, vs *[]T, most int, visit func(*Fields, *T)) {
-	flatList(f, vs, most, 2, visit)
-}
-
-// flatList visits an array that has width values for each item.
-func flatList[T any](f *Fields, vs *[]T, most, width int, visit func(*Fields, *T)) {
 	f.next()
 	n, have := f.n, f.have
 	if !f.reading {
-		f.out = AppendArray(f.out, width*len(*vs))
+		f.out = AppendArray(f.out, len(*vs))
 		for i := range *vs {
 			visit(f, &(*vs)[i])
 		}
 	} else {
-		count := f.in.Array(width * most)
-		if count%width != 0 {
-			f.in.Fail(ErrCount)
-		}
+		count := f.in.Array(most)
 		f.have = math.MaxInt
 		*vs = nil
-		for range count / width {
+		for range count {
 			if f.in.Err() != nil {
 				break
 			}

@@ -156,7 +156,7 @@ func printable(cells []any) []string {
 // Printable escapes unprintable characters.
 func Printable(s string) string {
 	for _, r := range s {
-		if !strconv.IsPrint(r) {
+		if !strconv.IsPrint(r) || r == utf8.RuneError {
 			q := strconv.Quote(s)
 			return q[1 : len(q)-1]
 		}

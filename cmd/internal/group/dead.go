@@ -184,22 +184,18 @@ func counted(a *cli.App, what string, n uint64) error {
 
 // deadJSON is a dead record as -o json prints it.
 type deadJSON struct {
-	Topic      string            `json:"topic"`
-	Partition  uint32            `json:"partition"`
-	Offset     int64             `json:"offset"`
-	Attempts   uint64            `json:"attempts"`
-	Died       string            `json:"died"`
-	Reason     string            `json:"reason"`
-	Time       string            `json:"time"`
-	Publisher  string            `json:"publisher"`
-	SPKI       string            `json:"publisher_spki"`
-	DeadLetter string            `json:"dead_letter,omitempty"`
-	Gone       bool              `json:"gone,omitempty"`
-	Key        *string           `json:"key,omitempty"`
-	KeyBase64  *string           `json:"key_base64,omitempty"`
-	Headers    map[string]string `json:"headers,omitempty"`
-	Body       *string           `json:"body,omitempty"`
-	BodyBase64 *string           `json:"body_base64,omitempty"`
+	Topic      string `json:"topic"`
+	Partition  uint32 `json:"partition"`
+	Offset     int64  `json:"offset"`
+	Attempts   uint64 `json:"attempts"`
+	Died       string `json:"died"`
+	Reason     string `json:"reason"`
+	Time       string `json:"time"`
+	Publisher  string `json:"publisher"`
+	SPKI       string `json:"publisher_spki"`
+	DeadLetter string `json:"dead_letter,omitempty"`
+	Gone       bool   `json:"gone,omitempty"`
+	pubsub.FieldsJSON
 }
 
 func deadOf(r *client.DeadRecord) *deadJSON {
@@ -211,12 +207,11 @@ func deadOf(r *client.DeadRecord) *deadJSON {
 // dead prints a dead record with its body.
 func dead(p *pubsub.Printer, r *client.DeadRecord) error {
 	m := &client.Message{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Published,
-		Publisher: r.Publisher, Key: r.Key, Headers: r.Headers, Body: r.Body}
+		Publisher: r.Publisher, Record: r.Record}
 	switch p.Form {
 	case "json", "jsonl":
-		j, whole := deadOf(r), pubsub.MessageJSON(m)
-		j.Key, j.KeyBase64, j.Headers, j.Body, j.BodyBase64 = whole.Key, whole.KeyBase64, whole.Headers, whole.Body,
-			whole.BodyBase64
+		j := deadOf(r)
+		j.FieldsJSON = pubsub.FieldsOf(&r.Record)
 		return p.JSON.Encode(j)
 	case "raw":
 		return p.Print(m)

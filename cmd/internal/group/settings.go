@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -40,11 +42,11 @@ func (s setting) Set(text string) (err error) {
 		}
 		*v = protocol.Order(slices.Index(orders, text))
 	case *[]protocol.HeaderFilter:
-		name, value, ok := strings.Cut(text, "=")
-		if !ok || slices.ContainsFunc(*v, func(f protocol.HeaderFilter) bool { return f.Name == name }) {
-			return errors.New("use NAME=VALUE, and each name only once")
+		h, err := pubsub.ParseHeader(text)
+		if err != nil {
+			return err
 		}
-		*v = append(*v, protocol.HeaderFilter{Name: name, Value: value})
+		*v = append(*v, protocol.HeaderFilter{Name: h.Name, Value: h.Value, Nil: h.Value == nil})
 	}
 	return nil
 }
@@ -82,9 +84,12 @@ func (s setting) value() any {
 			return orders[v]
 		}
 	case []protocol.HeaderFilter:
-		headers := map[string]string{}
+		var headers []pubsub.HeaderJSON
 		for _, f := range v {
-			headers[f.Name] = f.Value
+			if f.Nil {
+				f.Value = nil
+			}
+			headers = append(headers, pubsub.HeaderOf(client.Header{Name: f.Name, Value: f.Value}))
 		}
 		return headers
 	}
@@ -98,8 +103,16 @@ func (s setting) String() string {
 		return ""
 	case []string:
 		return strings.Join(v, " ")
-	case map[string]string:
-		return strings.TrimPrefix(fmt.Sprintf("%q", v), "map")
+	case []pubsub.HeaderJSON:
+		var list []string
+		for _, f := range *s.Field.(*[]protocol.HeaderFilter) {
+			value := strconv.Quote(string(f.Value))
+			if f.Nil {
+				value = "nil"
+			}
+			list = append(list, strconv.Quote(f.Name)+"="+value)
+		}
+		return strings.Join(list, " ")
 	default:
 		return fmt.Sprint(v)
 	}

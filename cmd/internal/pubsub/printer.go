@@ -2,13 +2,11 @@ package pubsub
 
 import (
 	"bufio"
-	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -68,6 +66,12 @@ func (p *Printer) Pretty(m *client.Message) error {
 	if m.Key != nil {
 		fmt.Fprintf(p.Out, " key=%s", cli.Printable(string(m.Key)))
 	}
+	if !m.EventTime.IsZero() {
+		fmt.Fprintf(p.Out, " event_time=%v", formatEventTime(m.EventTime))
+	}
+	if m.Body == nil {
+		fmt.Fprint(p.Out, " tombstone")
+	}
 	fmt.Fprintf(p.Out, " from %s%s\n", cli.Printable(m.Publisher), plain)
 	if o := m.Origin; o != nil {
 		fmt.Fprintf(p.Out, "%swas %s/%d@%d %s from %s, %d deliveries: %s%s\n", dim, o.Topic, o.Partition, o.Offset,
@@ -75,8 +79,15 @@ func (p *Printer) Pretty(m *client.Message) error {
 	}
 	if p.headers {
 		for _, h := range m.Headers {
-			fmt.Fprintf(p.Out, "%s%s: %s%s\n", dim, cli.Printable(h.Name), cli.Printable(h.Value), plain)
+			text := cli.Printable(h.Name)
+			if h.Value != nil {
+				text += ": " + cli.Printable(string(h.Value))
+			}
+			fmt.Fprintln(p.Out, dim+text+plain)
 		}
+	}
+	if m.Body == nil {
+		return nil
 	}
 	_, err := io.WriteString(p.Out, cli.Printable(strings.TrimSuffix(string(m.Body), "\n"))+"\n")
 	return err
@@ -84,20 +95,16 @@ func (p *Printer) Pretty(m *client.Message) error {
 
 // RecordJSON is a line of -o jsonl. pub --jsonl accepts it.
 type RecordJSON struct {
-	Handle     string            `json:"handle,omitempty"` // only with sub --ack manual
-	Topic      string            `json:"topic"`
-	Partition  uint32            `json:"partition"`
-	Offset     int64             `json:"offset"`
-	Time       string            `json:"time"`
-	Key        *string           `json:"key,omitempty"`
-	KeyBase64  *string           `json:"key_base64,omitempty"`
-	Headers    map[string]string `json:"headers,omitempty"`
-	Body       *string           `json:"body,omitempty"`
-	BodyBase64 *string           `json:"body_base64,omitempty"`
-	Publisher  string            `json:"publisher"`
-	SPKI       string            `json:"publisher_spki"`
-	Policy     uint64            `json:"policy_version"`
-	Origin     *originJSON       `json:"origin,omitempty"`
+	Handle    string `json:"handle,omitempty"` // only with sub --ack manual
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Time      string `json:"time"`
+	FieldsJSON
+	Publisher string      `json:"publisher"`
+	SPKI      string      `json:"publisher_spki"`
+	Policy    uint64      `json:"policy_version"`
+	Origin    *originJSON `json:"origin,omitempty"`
 }
 
 // originJSON says where a record was before the broker moved it.
@@ -121,35 +128,7 @@ func originOf(o *client.Origin) *originJSON {
 }
 
 func MessageJSON(m *client.Message) *RecordJSON {
-	j := &RecordJSON{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Time: cli.FormatTime(m.Time),
+	return &RecordJSON{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Time: cli.FormatTime(m.Time),
 		Publisher: m.Publisher, SPKI: hex.EncodeToString(m.PublisherSPKI[:]), Policy: m.PolicyVersion,
-		Origin: originOf(m.Origin)}
-	j.Body, j.BodyBase64 = textOrEncoded(m.Body)
-	if m.Key != nil {
-		j.Key, j.KeyBase64 = textOrEncoded(m.Key)
-	}
-	j.Headers = headersJSON(m.Headers)
-	return j
-}
-
-// headersJSON returns the headers as a map, or nil if there are none.
-func headersJSON(headers []client.Header) map[string]string {
-	if len(headers) == 0 {
-		return nil
-	}
-	list := map[string]string{}
-	for _, h := range headers {
-		list[h.Name] = h.Value
-	}
-	return list
-}
-
-// textOrEncoded returns b as text if it is valid UTF-8, and otherwise as base64.
-func textOrEncoded(b []byte) (text, encoded *string) {
-	if utf8.Valid(b) {
-		s := string(b)
-		return &s, nil
-	}
-	s := base64.StdEncoding.EncodeToString(b)
-	return nil, &s
+		Origin: originOf(m.Origin), FieldsJSON: FieldsOf(&m.Record)}
 }

@@ -25,6 +25,8 @@ type pubOptions struct {
 	headers   []string
 	rate      float64
 	ttl       string
+	eventTime string
+	tombstone bool
 	partition int
 	atomic    bool
 	expect    int64
@@ -42,9 +44,9 @@ on disk (fsynced).
 
 The body is the argument BODY. Without BODY, or if it is '-', the body is read from standard input.
 With --lines, each line of the input is a record. With --jsonl, each line is a JSON object with
-"body" or "body_base64" and, optionally, "key" or "key_base64", "headers", "ttl" and "partition".
-Lines are published as they arrive. With -o json, the command prints one line for each acknowledged
-record.
+"body" or "body_base64" and, optionally, "key" or "key_base64", "headers", "ttl", "event_time" and
+"partition", as 'sub -o jsonl' prints them. "body": null is a tombstone. Lines are published as they
+arrive. With -o json, the command prints one line for each acknowledged record.
 
 With --delay or --at, the broker stores the records and delivers them when they are due, at most a
 year later.
@@ -79,6 +81,8 @@ appear once, or never.`,
 	f.StringArrayVarP(&o.headers, "header", "H", nil, "header NAME=VALUE, repeatable")
 	f.Float64Var(&o.rate, "rate", 0, "publish at most this many records per second (default: no limit)")
 	f.StringVar(&o.ttl, "ttl", "", "time to live of the records, such as 30s")
+	f.StringVar(&o.eventTime, "event-time", "", "when the event happened, such as 2026-12-24T18:00:00Z")
+	f.BoolVar(&o.tombstone, "tombstone", false, "publish a record without a body, which says that its key was deleted")
 	f.IntVar(&o.partition, "partition", -1, "publish to this partition instead of choosing one by key")
 	f.BoolVar(&o.atomic, "atomic", false,
 		"publish all JSON lines or none; each line can have its own topic and expect_offset")
@@ -101,6 +105,8 @@ func (o *pubOptions) check(body []string) error {
 			body[0])
 	case o.count < 1 || input && o.count > 1:
 		return cli.UsageError("pub: -n must be at least 1, and does not work with --lines, --jsonl or --atomic")
+	case o.tombstone && (input || o.file != "" || len(body) > 0):
+		return cli.UsageError(`pub: --tombstone takes no body and no input; in JSON lines, write "body": null`)
 	case o.rate < 0:
 		return cli.UsageError("pub: --rate must not be negative")
 	}
@@ -119,9 +125,9 @@ func (o *pubOptions) record() (client.Record, error) {
 		r.Key = []byte(o.key)
 	}
 	for _, text := range o.headers {
-		h, err := parseHeader(text)
+		h, err := ParseHeader(text)
 		if err != nil {
-			return r, err
+			return r, cli.UsageError("-H %q: %w", text, err)
 		}
 		r.Headers = append(r.Headers, h)
 	}
@@ -131,6 +137,13 @@ func (o *pubOptions) record() (client.Record, error) {
 			return r, cli.UsageError("pub: --ttl %q: give a duration above zero, such as 30s", o.ttl)
 		}
 		r.TTL = d
+	}
+	if o.eventTime != "" {
+		t, err := parseEventTime(o.eventTime)
+		if err != nil {
+			return r, cli.UsageError("%w", err)
+		}
+		r.EventTime = t
 	}
 	return r, nil
 }

@@ -4,16 +4,10 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
-	"slices"
-	"strings"
-	"time"
 
 	"golang.org/x/time/rate"
 
@@ -22,8 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// lineBytesMax limits a line of input. The largest record that a broker can accept fits, even as base64.
-const lineBytesMax = protocol.RecordBytesMax/3*4 + 1<<20
+// lineBytesMax limits a line of input. The largest record that a broker can accept fits, even if JSON escapes
+// every byte.
+const lineBytesMax = protocol.RecordBytesMax*6 + 1<<20
 
 // item is one record to publish.
 type item struct {
@@ -82,6 +77,8 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 			}
 			return i, err
 		})
+	case o.tombstone:
+		in.read = repeated(item{record: base, partition: o.partition, expect: o.expect}, o.count)
 	default:
 		whole, err := wholeBody(r, body)
 		if err != nil {
@@ -98,12 +95,12 @@ func wholeBody(r io.Reader, body []string) ([]byte, error) {
 	if len(body) > 0 && body[0] != "-" {
 		return []byte(body[0]), nil
 	}
-	b, err := io.ReadAll(io.LimitReader(r, lineBytesMax+1))
+	b, err := io.ReadAll(io.LimitReader(r, protocol.RecordBytesMax+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the body: %w", err)
 	}
-	if len(b) > lineBytesMax {
-		return nil, cli.UsageError("pub: the body is larger than %d bytes", lineBytesMax)
+	if len(b) > protocol.RecordBytesMax {
+		return nil, cli.UsageError("pub: the body is larger than %d bytes", protocol.RecordBytesMax)
 	}
 	return b, nil
 }
@@ -139,15 +136,10 @@ func byLine(r io.Reader, make func(n int, line []byte) (*item, error)) func() (*
 
 // jsonRecord is a line of --jsonl. It accepts the output of sub -o jsonl.
 type jsonRecord struct {
-	Key        *string           `json:"key"`
-	KeyBase64  *string           `json:"key_base64"`
-	Headers    map[string]string `json:"headers"`
-	Body       *string           `json:"body"`
-	BodyBase64 *string           `json:"body_base64"`
-	TTL        string            `json:"ttl"`
-	Partition  *int              `json:"partition"`
-	Topic      string            `json:"topic"`         // printed by sub; the target only with --atomic
-	Expect     *int64            `json:"expect_offset"` // with --atomic
+	FieldsJSON
+	Partition *int   `json:"partition"`
+	Topic     string `json:"topic"`         // printed by sub; the target only with --atomic
+	Expect    *int64 `json:"expect_offset"` // with --atomic
 
 	// Printed by sub and ignored here.
 	Handle    string `json:"handle"`
@@ -161,31 +153,13 @@ type jsonRecord struct {
 
 // jsonItem parses one line of --jsonl. Its fields take precedence over the flags, except --partition.
 func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, error) {
-	where := fmt.Sprintf("line %d", n)
 	var j jsonRecord
-	d := json.NewDecoder(bytes.NewReader(line))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&j); err != nil {
-		return nil, cli.UsageError("pub: %s: %w", where, err)
+	if err := decodeStrictly(line, &j); err != nil {
+		return nil, cli.UsageError("pub: line %d: %w", n, err)
 	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, cli.UsageError("pub: %s: something follows the object; write one object per line", where)
-	}
-	r := base
-	var err error
-	if r.Body, err = textOrBase64(j.Body, j.BodyBase64, nil); err != nil {
-		return nil, cli.UsageError("pub: %s: body: %w", where, err)
-	}
-	if r.Key, err = textOrBase64(j.Key, j.KeyBase64, base.Key); err != nil {
-		return nil, cli.UsageError("pub: %s: key: %w", where, err)
-	}
-	for _, name := range slices.Sorted(maps.Keys(j.Headers)) {
-		r.Headers = append(slices.Clip(r.Headers), client.Header{Name: name, Value: j.Headers[name]})
-	}
-	if j.TTL != "" {
-		if r.TTL, err = time.ParseDuration(j.TTL); err != nil {
-			return nil, cli.UsageError("pub: %s: ttl: %w", where, err)
-		}
+	r, err := j.record(base)
+	if err != nil {
+		return nil, cli.UsageError("pub: line %d: %w", n, err)
 	}
 	// The partition that a record had in another topic may not exist here, or may not be that of its key.
 	partition, sameTopic := o.partition, o.atomic || j.Topic == "" || j.Topic == o.topic
@@ -197,27 +171,6 @@ func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, err
 		i.expect = *j.Expect
 	}
 	return i, nil
-}
-
-func textOrBase64(text, encoded *string, none []byte) ([]byte, error) {
-	switch {
-	case text != nil && encoded != nil:
-		return nil, errors.New("give it as text or as base64, not both")
-	case text != nil:
-		return []byte(*text), nil
-	case encoded != nil:
-		return base64.StdEncoding.DecodeString(*encoded)
-	}
-	return none, nil
-}
-
-// parseHeader reads NAME=VALUE.
-func parseHeader(text string) (client.Header, error) {
-	name, val, ok := strings.Cut(text, "=")
-	if !ok || name == "" {
-		return client.Header{}, cli.UsageError("-H %q: write NAME=VALUE", text)
-	}
-	return client.Header{Name: name, Value: val}, nil
 }
 
 // next returns the next item, or nil at the end. When ctx ends, it abandons a blocked read from a terminal or pipe,

@@ -76,7 +76,7 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, list []string) er
 				case len(list) > 1:
 					return client.Record{Body: []byte(list[1])}, nil
 				}
-				return client.Record{Key: q.Key, Headers: q.Headers, Body: q.Body}, nil
+				return q.Record, nil
 			})
 		if err != nil {
 			return err
@@ -111,7 +111,7 @@ func runFor(ctx context.Context, command string, q *client.Call, most int) ([]by
 	if out.over {
 		err = fmt.Errorf("the command printed more than %d bytes", most)
 	}
-	return out.text.Bytes(), err
+	return append([]byte{}, out.text.Bytes()...), err // no output is an empty body, not a tombstone
 }
 
 // limitedBuffer is a buffer with a maximum size.

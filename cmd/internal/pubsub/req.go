@@ -38,6 +38,7 @@ reported an error.`,
 	f.StringVarP(&o.file, "file", "f", "", "read the body from a file instead of standard input")
 	f.StringVarP(&o.key, "record-key", "k", "", "key of the request")
 	f.StringArrayVarP(&o.headers, "header", "H", nil, "header NAME=VALUE, repeatable")
+	f.StringVar(&o.eventTime, "event-time", "", "when the event happened, such as 2026-12-24T18:00:00Z")
 	return c
 }
 
@@ -64,14 +65,10 @@ func request(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 
 // replyJSON is an answer as -o json prints it.
 type replyJSON struct {
-	Key        *string           `json:"key,omitempty"`
-	KeyBase64  *string           `json:"key_base64,omitempty"`
-	Headers    map[string]string `json:"headers,omitempty"`
-	Body       *string           `json:"body,omitempty"`
-	BodyBase64 *string           `json:"body_base64,omitempty"`
-	Responder  string            `json:"responder"`
-	SPKI       string            `json:"responder_spki"`
-	Policy     uint64            `json:"policy_version"`
+	FieldsJSON
+	Responder string `json:"responder"`
+	SPKI      string `json:"responder_spki"`
+	Policy    uint64 `json:"policy_version"`
 }
 
 // printReply prints the body, or with -o json the whole answer.
@@ -83,12 +80,8 @@ func printReply(a *cli.App, r *client.Reply) error {
 		}
 		return err
 	}
-	j := replyJSON{Headers: headersJSON(r.Headers), Responder: r.Responder,
+	j := replyJSON{FieldsJSON: FieldsOf(&r.Record), Responder: r.Responder,
 		SPKI: hex.EncodeToString(r.ResponderSPKI[:]), Policy: r.PolicyVersion}
-	j.Body, j.BodyBase64 = textOrEncoded(r.Body)
-	if r.Key != nil {
-		j.Key, j.KeyBase64 = textOrEncoded(r.Key)
-	}
 	e := json.NewEncoder(a.Stdout)
 	e.SetEscapeHTML(false)
 	return e.Encode(j)

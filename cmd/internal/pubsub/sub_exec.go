@@ -24,6 +24,10 @@ func run(ctx context.Context, a *cli.App, command string, d *client.Delivery) {
 	c.Env = append(os.Environ(), "WAXWING_TOPIC="+d.Topic, "WAXWING_PARTITION="+strconv.FormatUint(uint64(d.Partition),
 		10), "WAXWING_OFFSET="+strconv.FormatInt(d.Offset, 10),
 		"WAXWING_ATTEMPT="+strconv.FormatUint(d.Attempt, 10), "WAXWING_PUBLISHER="+d.Publisher)
+	c.Env = append(c.Env, "WAXWING_TOMBSTONE="+strconv.FormatBool(d.Body == nil))
+	if !d.EventTime.IsZero() {
+		c.Env = append(c.Env, fmt.Sprint("WAXWING_EVENT_TIME=", formatEventTime(d.EventTime)))
+	}
 	c.Env = append(c.Env, headerEnv(d.Headers)...)
 	stop := d.KeepAlive() // the command may take longer than the group's acknowledgement time
 	err := c.Run()
@@ -40,7 +44,7 @@ func run(ctx context.Context, a *cli.App, command string, d *client.Delivery) {
 
 // headerEnv converts headers into environment variables. The variable is WAXWING_HEADER_ and the header's name in
 // capitals, with _ for everything but ASCII letters and digits. If two headers map to the same variable, the first one
-// wins. It omits values that contain a NUL byte, and headers that do not fit into headerEnvBytes.
+// wins. It omits values that are nil or contain a NUL byte, and headers that do not fit into headerEnvBytes.
 func headerEnv(headers []client.Header) (env []string) {
 	seen, left := map[string]bool{}, headerEnvBytes
 	for _, h := range headers {
@@ -54,11 +58,11 @@ func headerEnv(headers []client.Header) (env []string) {
 			return '_'
 		}, h.Name)
 		size := len(name) + len(h.Value) + 2
-		if seen[name] || size > left || strings.ContainsRune(h.Value, 0) {
+		if seen[name] || size > left || h.Value == nil || bytes.ContainsRune(h.Value, 0) {
 			continue
 		}
 		seen[name], left = true, left-size
-		env = append(env, name+"="+h.Value)
+		env = append(env, name+"="+string(h.Value))
 	}
 	return env
 }

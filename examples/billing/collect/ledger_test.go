@@ -10,7 +10,7 @@ import (
 
 func message(offset int64, number int) *client.Message {
 	return &client.Message{Topic: "orders", Offset: offset, Publisher: "spiffe://td/client/orders",
-		Body: fmt.Appendf(nil, `{"order":%d,"items":2,"cents":100}`, number)}
+		Record: client.Record{Body: fmt.Appendf(nil, `{"order":%d,"items":2,"cents":100}`, number)}}
 }
 
 // Every possible mistake in the records is an error that names the position.
@@ -31,7 +31,8 @@ func TestLedger(t *testing.T) {
 		"twice":             {messages: []*client.Message{message(0, 0), message(1, 0)}, want: "behind order 0"},
 		"order is missing":  {messages: []*client.Message{message(0, 0), message(1, 2)}, want: "order 1 is missing"},
 		"other publisher":   {messages: []*client.Message{message(0, 0), forged}, want: "intruder"},
-		"not an order":      {messages: []*client.Message{{Body: []byte("x")}}, want: "not an order"},
+		"not an order": {messages: []*client.Message{{
+			Record: client.Record{Body: []byte("x")}}}, want: "not an order"},
 	} {
 		err := readAll(tt.messages)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {

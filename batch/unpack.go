@@ -1,0 +1,103 @@
+package batch
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// A compressed blob. Its first byte is not valid msgpack, so no plain blob begins with it.
+//
+//	 0      1             2                   6
+//	+------+-------------+-------------------+-------------+
+//	| 0xc1 | 0x01 = zstd | unpacked size u32 | zstd frames |
+//	+------+-------------+-------------------+-------------+
+const (
+	compressedTag = 0xc1
+	codecZstd     = 1
+	sizeAt        = 2
+	framesAt      = 6
+)
+
+// Limits of a compressed blob.
+const (
+	ratioMax         = 32       // bounds the work and memory that one byte from a client can cause
+	unpackedBytesMax = 16 << 20 // protocol.RecordBytesMax; also the largest zstd window
+)
+
+// decoderSlack is spare capacity that lets the decoder use its faster way of copying.
+const decoderSlack = 16
+
+// decoder uses the caller's buffer as its window, and fails within one block (128 KiB) after the buffer is full. It
+// starts no goroutines. NewReader fails only for invalid options.
+var decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true),
+	zstd.WithDecoderMaxWindow(unpackedBytesMax))
+
+// IsCompressed reports whether a blob is compressed.
+func IsCompressed(blob []byte) bool { return len(blob) > 0 && blob[0] == compressedTag }
+
+// UnpackedLen returns the length of a blob's records without unpacking them. Limits and budgets count this length. It
+// is never less than len(blob), and Unpack never returns more.
+func UnpackedLen(blob []byte) int {
+	if IsCompressed(blob) {
+		if size, err := declaredSize(blob); err == nil {
+			return size
+		}
+	}
+	return len(blob)
+}
+
+// declaredSize checks the first bytes of a compressed blob and returns its unpacked size.
+func declaredSize(blob []byte) (int, error) {
+	if len(blob) <= framesAt {
+		return 0, badCompression("%d bytes are too few", len(blob))
+	}
+	if blob[1] != codecZstd {
+		return 0, badCompression("codec %d is unknown; this version knows %d (zstd)", blob[1], codecZstd)
+	}
+	size, packed := int64(binary.BigEndian.Uint32(blob[sizeAt:])), int64(len(blob))
+	if most := min(packed*ratioMax, unpackedBytesMax); size < packed || size > most {
+		return 0, badCompression("its unpacked size is %d, and must be from %d to %d", size, packed, most)
+	}
+	return int(size), nil
+}
+
+// Unpack returns the plain form of a blob: the blob itself, or new memory if it is compressed. It is safe on any bytes.
+// The error is a *FormatError.
+func Unpack(blob []byte) ([]byte, error) {
+	if !IsCompressed(blob) {
+		return blob, nil
+	}
+	return unpackInto(nil, blob)
+}
+
+// Unpack makes b.Records plain. Readers call it before they walk the records. b.Raw stays as it was stored.
+func (b *Batch) Unpack() (err error) {
+	if b.Records, err = Unpack(b.Records); err != nil {
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return nil
+}
+
+// unpackInto unpacks a compressed blob. It overwrites buf if that is large enough.
+func unpackInto(buf, blob []byte) ([]byte, error) {
+	size, err := declaredSize(blob)
+	if err != nil {
+		return nil, err
+	}
+	buf = slices.Grow(buf[:0], size+decoderSlack)
+	plain, err := decoder.DecodeAll(blob[framesAt:], buf[:0:size+decoderSlack])
+	if err != nil {
+		return nil, badCompression("%w", err)
+	}
+	if len(plain) != size {
+		return nil, badCompression("it unpacks to %d bytes, but says %d", len(plain), size)
+	}
+	return plain, nil
+}
+
+func badCompression(format string, values ...any) error {
+	return &FormatError{"compressed blob", fmt.Errorf(format, values...)}
+}
