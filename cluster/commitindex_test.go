@@ -39,8 +39,7 @@ func TestCommitIndexAtOnce(t *testing.T) {
 // those indexes, that follower has entries that no other node has.
 func TestCommitIndexOfAnotherLog(t *testing.T) {
 	lane.Need(t, 3, "R-01")
-	// the former leader needs a connection that is still open, which it does not always have
-	for range 6 {
+	for range 10 { // elections are random, and about three runs in four reach the critical state
 		synctest.Test(t, testCommitIndexOfAnotherLog)
 	}
 }
@@ -56,9 +55,17 @@ func testCommitIndexOfAnotherLog(t *testing.T) {
 	if _, ok := writer.Request(&protocol.TopicCreate{Name: "orders"}).(*protocol.Topic); !ok {
 		t.Fatal("no topic")
 	}
-	if _, ok := writer.Publish("orders", 0, "committed").(*protocol.Published); !ok {
-		t.Fatal("not published")
-	}
+	time.Sleep(time.Second)
+
+	// The former leader will need an idle link to the follower. It opens three if the commit index, a heartbeat and
+	// raft's next request all wait for an answer at once.
+	between(majority, []string{leader}, s.Peers.Hold)
+	writer.Send(brokertest.PublishOf("orders", 0, "committed"))
+	time.Sleep(time.Millisecond)
+	s.Peers.Hold(follower, leader)
+	between(majority, []string{leader}, s.Peers.Release)
+	time.Sleep(300 * time.Millisecond)
+	s.Peers.Release(follower, leader)
 	time.Sleep(time.Second)
 
 	between(majority, []string{leader, follower}, s.Peers.Hold)
@@ -69,7 +76,10 @@ func testCommitIndexOfAnotherLog(t *testing.T) {
 	s.Peers.Hold(follower, leader) // from now on it only listens
 	next := leaderAmong(t, s, majority)
 	between(majority, []string{leader}, s.Peers.Release)
-	last := s.Nodes[next].Replica.Status().Last // may be an entry of raft itself, which WaitApplied never sees
+	other := s.Nodes[next].Dial(t, "orders")
+	defer other.Close()
+	other.Request(&protocol.TopicCreate{Name: "orders.new"}) // only a command makes a node send its commit index
+	last := s.Nodes[next].Replica.Status().Last
 	eventually(t, leader+" follows", func() bool { return s.Nodes[leader].Replica.Status().Applied >= last })
 	time.Sleep(time.Second)
 	between(majority, []string{follower}, s.Peers.Release)
