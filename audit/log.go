@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -9,8 +10,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Limits.
@@ -48,17 +51,12 @@ type Log struct {
 
 // New makes a log without opening the file.
 func New(o Options) *Log {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := &Log{options: o, queue: make(chan []byte, queueLines), reopened: make(chan struct{}, 1)}
-	l.lines = prometheus.NewCounterVec(prometheus.CounterOpts{
+	l.lines = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "waxwing_audit_lines_total", Help: "Lines of the audit log, by what became of them."}, []string{"result"})
 	for _, result := range []string{"written", "repeated", "lost"} {
 		l.lines.WithLabelValues(result)
-	}
-	if o.Registerer != nil {
-		o.Registerer.MustRegister(l.lines)
 	}
 	l.out = file{name: o.File, most: o.BytesMax, writer: o.Writer}
 	l.own = l.handler(&l.buf)
@@ -107,24 +105,19 @@ func (l *Log) lose() {
 }
 
 // Reopen makes the next line open the file again, after logrotate has moved it.
-func (l *Log) Reopen() {
-	select {
-	case l.reopened <- struct{}{}:
-	default:
-	}
-}
+func (l *Log) Reopen() { tick.Wake(l.reopened) }
 
 // Run writes lines until ctx ends, and then the rest of the queue.
 func (l *Log) Run(ctx context.Context) error {
-	tick := time.NewTicker(period)
-	defer tick.Stop()
+	ticker := time.NewTicker(period)
+	defer ticker.Stop()
 	for {
 		select {
 		case line := <-l.queue:
 			l.write(line)
 		case <-l.reopened:
 			l.out.close()
-		case now := <-tick.C:
+		case now := <-ticker.C:
 			l.writeSuppressed(now)
 		case <-ctx.Done():
 			for len(l.queue) > 0 {

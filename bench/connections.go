@@ -12,6 +12,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Connections opens many connections at once and measures the memory of idle ones. If it can kill a node, it also
@@ -207,10 +208,7 @@ func (d *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
 func (d *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *Node, run *RunResult) error {
 	d.o.progress("publishing, nobody is killed")
 	quiet, err := d.withProbe(ctx, run, "publish of others before", func() error {
-		select {
-		case <-time.After(d.o.Duration):
-		case <-interrupted.Done():
-		}
+		tick.Pause(interrupted, d.o.Duration)
 		return nil
 	})
 	if err != nil {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Failover kills the leader while records are published, and measures the longest time without an acknowledgement.
@@ -94,9 +96,7 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 
 // killLeader kills the leader after killAfter, or asks the user to do it.
 func (j *job) killLeader(interrupted context.Context, victim *Node, leader string) {
-	select {
-	case <-time.After(killAfter):
-	case <-interrupted.Done():
+	if !tick.Pause(interrupted, killAfter) {
 		return
 	}
 	for _, p := range j.publishers {

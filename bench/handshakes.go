@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench/handshake"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Handshake publishes one record at a time in three modes: with a full handshake for each, with a resumed handshake for
@@ -174,9 +175,7 @@ func (j *job) awaitTickets(ctx context.Context, all []string) error {
 			continue
 		}
 		resumed = 0
-		select {
-		case <-time.After(ticketPause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, ticketPause) {
 			return context.Cause(ctx)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"syscall"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Default number of connections: idleMax, or fewer if the limit on open files is lower. Both ends need a file each, and
@@ -46,10 +48,7 @@ func (d *idleClients) measureMemory(ctx, interrupted context.Context) (w memoryU
 			w.inUse += float64(inUse)
 		case !settled:
 			settled = true
-			select {
-			case <-time.After(settle):
-			case <-interrupted.Done():
-			}
+			tick.Pause(interrupted, settle)
 		}
 		u, err := n.Usage(ctx)
 		if err != nil {

@@ -47,7 +47,7 @@ func (o *outbox) Push(m protocol.Message, id uint64) {
 		o.countLocked()
 	}
 	o.mu.Unlock()
-	o.signal()
+	tick.Wake(o.wake)
 }
 
 // countIn makes waiting bytes count against the limit of an identity.
@@ -81,7 +81,7 @@ func (o *outbox) Deliver(m *protocol.Deliver) {
 		o.countLocked()
 	}
 	o.mu.Unlock()
-	o.signal()
+	tick.Wake(o.wake)
 }
 
 // endWith replaces all waiting frames by one, and accepts no more.
@@ -92,7 +92,7 @@ func (o *outbox) endWith(m protocol.Message) {
 		o.ended = true
 	}
 	o.mu.Unlock()
-	o.signal()
+	tick.Wake(o.wake)
 }
 
 // finishWith appends one frame, and accepts no more.
@@ -103,7 +103,7 @@ func (o *outbox) finishWith(m protocol.Message) {
 		o.ended = true
 	}
 	o.mu.Unlock()
-	o.signal()
+	tick.Wake(o.wake)
 }
 
 // end drops all waiting frames, and accepts no more.
@@ -118,13 +118,6 @@ func (o *outbox) end() {
 func (o *outbox) sent(counted int) {
 	if counted > 0 {
 		o.shared.Sent(counted)
-	}
-}
-
-func (o *outbox) signal() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
 	}
 }
 

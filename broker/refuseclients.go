@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -44,31 +46,24 @@ func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Sou
 
 func refuseClients(ctx context.Context, l net.Listener, source *identity.Source, i *issuer.Issuer,
 	why func() error) error {
-	places := make(chan struct{}, refusalsAtOnce)
+	slots := make(chan struct{}, refusalsAtOnce)
 	var work sync.WaitGroup
 	defer work.Wait()
-	for {
-		raw, err := l.Accept()
-		switch {
-		case err == nil:
-		case ctx.Err() != nil:
-			return nil
-		case !isTemporary(err):
-			return fmt.Errorf("accept clients: %w", err)
-		default:
-			sleep(ctx, acceptPause)
-			continue
-		}
+	err := accept.Loop(ctx, l, slog.New(slog.DiscardHandler), func(raw net.Conn) {
 		select {
-		case places <- struct{}{}:
+		case slots <- struct{}{}:
 			work.Go(func() {
 				refuseClient(ctx, raw, source, i, why())
-				<-places
+				<-slots
 			})
 		default:
 			raw.Close()
 		}
+	})
+	if ctx.Err() != nil {
+		return nil
 	}
+	return fmt.Errorf("accept clients: %w", err)
 }
 
 // refuseClient refuses one client. If ctx ends, it stops early and the client retries.

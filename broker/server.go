@@ -1,11 +1,13 @@
 package broker
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -63,12 +66,8 @@ func New(o Options) (*Server, error) {
 	if err := o.Limits.Check(); err != nil {
 		return nil, fmt.Errorf("new broker: %w", err)
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Audit == nil {
-		o.Audit = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Log, Identity: o.Identity,
 		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits), Snapshots: make(chan struct{}, manage.SnapshotsMax),
 		Issuer: o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits),
@@ -146,47 +145,11 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	if !s.addListener(l) {
 		return l.Close()
 	}
-	for {
-		raw, err := l.Accept()
-		if s.isClosing() || ctx.Err() != nil {
-			if err == nil {
-				raw.Close()
-			}
-			return nil
-		}
-		if err != nil {
-			if !isTemporary(err) {
-				return fmt.Errorf("accept clients: %w", err)
-			}
-			s.node.Logger.Error("accept failed; trying again", "error", err)
-			if !sleep(ctx, acceptPause) {
-				return nil
-			}
-			continue
-		}
-		s.admit(ctx, raw)
+	err := accept.Loop(ctx, l, s.node.Logger, func(raw net.Conn) { s.admit(ctx, raw) })
+	if s.isClosing() || ctx.Err() != nil {
+		return nil
 	}
-}
-
-// acceptPause gives the machine time when it has run out of descriptors.
-const acceptPause = 50 * time.Millisecond
-
-// isTemporary reports whether accepting may work again: a net.Error other than a closed listener.
-func isTemporary(err error) bool {
-	var failed net.Error
-	return errors.As(err, &failed) && !errors.Is(err, net.ErrClosed)
-}
-
-// sleep waits, or returns false when ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return fmt.Errorf("accept clients: %w", err)
 }
 
 // admit starts a connection if there is room for its handshake.
@@ -197,7 +160,7 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing {
+	if s.closing || ctx.Err() != nil {
 		c.Release()
 		raw.Close()
 		return
@@ -229,7 +192,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	for l := range s.listeners {
 		l.Close()
 	}
-	conns := s.connsLocked()
+	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	leader := s.leader()
 	for _, c := range conns {
@@ -256,19 +219,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	}
 }
 
-// connsLocked lists the connections.
-func (s *Server) connsLocked() []*conn {
-	conns := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		conns = append(conns, c)
-	}
-	return conns
-}
-
 // eachConn calls f for every connection.
 func (s *Server) eachConn(f func(*conn)) {
 	s.mu.Lock()
-	conns := s.connsLocked()
+	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 	for _, c := range conns {
 		f(c)

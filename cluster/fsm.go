@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/retention"
 	"github.com/waxwing-mq/waxwing/cluster/segment"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -175,10 +176,7 @@ func (f *fsm) advance(index uint64, change state.Change) {
 		return
 	}
 	for w := range f.watchers {
-		select {
-		case w <- struct{}{}:
-		default:
-		}
+		tick.Wake(w)
 	}
 }
 

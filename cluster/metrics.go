@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/waxwing-mq/waxwing/cluster/transport"
 )
@@ -27,37 +28,33 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
+	auto := promauto.With(r)
 	buckets := prometheus.ExponentialBuckets(100e-6, 2, 16) // 0.1 ms to 3.3 s
-	m := &metrics{transport: transport.NewMetrics(r),
-		fsync: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_append_seconds",
+	return &metrics{transport: transport.NewMetrics(r),
+		fsync: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_append_seconds",
 			Help: "Time to append to the raft log, fsync included.", Buckets: buckets}),
-		entries: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_entries_total",
+		entries: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_entries_total",
 			Help: "Entries appended to the raft log."}),
-		bytes: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_appended_bytes_total",
+		bytes: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_appended_bytes_total",
 			Help: "Bytes of entries appended to the raft log."}),
-		commands: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_commands_total",
+		commands: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_commands_total",
 			Help: "Commands proposed; many share an entry."}),
-		commit: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_commit_seconds",
+		commit: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_commit_seconds",
 			Help: "Time from proposing an entry to having applied it.", Buckets: buckets}),
-		queue: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_raft_queue_bytes",
+		queue: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_raft_queue_bytes",
 			Help: "Commands that wait to be proposed."}),
-		stalls: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_stalls_total",
+		stalls: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_stalls_total",
 			Help: "Times that a write of the raft log took over 5 s."}),
+		installs: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_installs_total",
+			Help: "Times that this node was too far behind and took the leader's segments."}),
+		hints: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_hints_total",
+			Help: "Times that this node asked early to be elected, because the leader had closed its links."}),
+		tickets: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_ticket_keys",
+			Help: "The cluster's ticket keys that this node has opened; 0 = its sessions resume on itself only."}),
+		divergent: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_cluster_divergent_segments",
+			Help: "Sealed segments that hold other batches here than on another node, at the last comparison: one of the " +
+				"nodes is wrong."}),
 	}
-	m.installs = prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_installs_total",
-		Help: "Times that this node was too far behind and took the leader's segments."})
-	m.hints = prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_hints_total",
-		Help: "Times that this node asked early to be elected, because the leader had closed its links."})
-	m.tickets = prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_ticket_keys",
-		Help: "The cluster's ticket keys that this node has opened; 0 = its sessions resume on itself only."})
-	m.divergent = prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_cluster_divergent_segments",
-		Help: "Sealed segments that hold other batches here than on another node, at the last comparison: one of the " +
-			"nodes is wrong."})
-	if r != nil {
-		r.MustRegister(m.divergent, m.stalls, m.installs, m.hints,
-			m.tickets, m.fsync, m.entries, m.bytes, m.commands, m.commit, m.queue)
-	}
-	return m
 }
 
 func (m *metrics) appended(ls []*raft.Log, took time.Duration) {

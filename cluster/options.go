@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"time"
@@ -79,33 +80,19 @@ func (o *Options) setDefaults() error {
 	if o.QueueBytes == 0 {
 		o.QueueBytes = 64 << 20
 	}
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = storage.SegmentBytesDefault
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, storage.SegmentBytesDefault)
 	if o.LogFileBytes == 0 {
 		o.LogFileBytes = int(storage.LogFileBytes(o.SegmentBytes))
 	}
-	if o.SegmentAge == 0 {
-		o.SegmentAge = segmentAgeDefault
-	}
-	if o.RetainEvery == 0 {
-		o.RetainEvery = retainEveryDefault
-	}
-	if o.CompareEvery == 0 {
-		o.CompareEvery = compareEveryDefault
-	}
-	if o.StallReject == 0 {
-		o.StallReject = stallRejectDefault
-	}
-	if o.StallEnd == 0 {
-		o.StallEnd = stallEndDefault
-	}
+	o.SegmentAge = cmp.Or(o.SegmentAge, segmentAgeDefault)
+	o.RetainEvery = cmp.Or(o.RetainEvery, retainEveryDefault)
+	o.CompareEvery = cmp.Or(o.CompareEvery, compareEveryDefault)
+	o.StallReject = cmp.Or(o.StallReject, stallRejectDefault)
+	o.StallEnd = cmp.Or(o.StallEnd, stallEndDefault)
 	if o.WallClock == nil {
 		o.WallClock = time.Now
 	}
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Logger = o.Logger.With("group", peer.GroupName)
 	if o.OnFatal == nil {
 		o.OnFatal = func(error) {}

@@ -3,7 +3,6 @@ package identity
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 )
 
 // AnyServerConfig returns the config for a TLS 1.3 server that is not a broker. Without CAFile it trusts the CAs of
@@ -18,14 +17,11 @@ func (o *ClientOptions) AnyServerConfig(host string) (*tls.Config, error) {
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
 	if o.CAFile != "" {
-		var m material
-		if err := m.readCAs(&Options{CAFile: o.CAFile}); err != nil {
+		roots, err := ReadCertificates(o.CAFile)
+		if err != nil {
 			return nil, err
 		}
-		c.RootCAs = x509.NewCertPool()
-		for _, root := range m.cas {
-			c.RootCAs.AddCert(root)
-		}
+		c.RootCAs = CertPool(roots...)
 	}
 	return c, nil
 }

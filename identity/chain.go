@@ -201,20 +201,13 @@ func checkLeaf(leaf *x509.Certificate, usages []x509.ExtKeyUsage) error {
 	for _, u := range usages {
 		if !slices.Contains(leaf.ExtKeyUsage, u) {
 			return &RefusedError{Reason: ReasonUsage,
-				Detail: "the certificate lacks the extended key usage " + usageName(u)}
+				Detail: "the certificate lacks the extended key usage " + usageText(u)}
 		}
 	}
 	if err := checkKey(leaf); err != nil {
 		return &RefusedError{Reason: ReasonWeakKey, Detail: err.Error(), Err: err}
 	}
 	return nil
-}
-
-func usageName(u x509.ExtKeyUsage) string {
-	if u == x509.ExtKeyUsageServerAuth {
-		return "serverAuth"
-	}
-	return "clientAuth"
 }
 
 // untrusted translates errors of x509.

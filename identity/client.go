@@ -110,11 +110,8 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: x509.NewCertPool()}, trustDomain: o.TrustDomain,
+	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: CertPool(cas...)}, trustDomain: o.TrustDomain,
 		hash: sha256.Sum256(bytes.Join([][]byte{certPEM, keyPEM, caPEM}, []byte{0}))}
-	for _, c := range cas {
-		f.trust.roots.AddCert(c)
-	}
 	return f, f.whoAmI()
 }
 
@@ -206,7 +203,7 @@ func (s *ClientSource) ConfigFor(serverName string, port Port) *tls.Config {
 // verifyBroker applies the rules to the broker, also on a resumed connection, for which Go does not verify the chain
 // again.
 func (f *clientFiles) verifyBroker(cs tls.ConnectionState, serverName string, port Port) error {
-	if want := port.protocols(); !contains(want, cs.NegotiatedProtocol) {
+	if want := port.protocols(); !slices.Contains(want, cs.NegotiatedProtocol) {
 		return &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("the server does not speak %s on this port; check that it is a Waxwing %s port",
 				want[0], port)}
@@ -252,10 +249,6 @@ func (f *clientFiles) checkBroker(leaf *x509.Certificate) error {
 }
 
 var serverUsages = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
-
-func contains(list []string, s string) bool {
-	return slices.Contains(list, s)
-}
 
 // Run follows the files or the provider until ctx ends. onReload is called after each attempt; its error is nil if
 // that worked or nothing changed. PEM texts never change, so Run then only waits.

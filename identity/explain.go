@@ -1,11 +1,11 @@
 package identity
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 )
@@ -26,7 +26,7 @@ func (e *TLSError) Error() string {
 		text += " (" + e.Which + ")"
 	}
 	if e.Expected != "" || e.Got != "" {
-		text += fmt.Sprintf(": expected %s, got %s", orNone(e.Expected), orNone(e.Got))
+		text += fmt.Sprintf(": expected %s, got %s", cmp.Or(e.Expected, "nothing"), cmp.Or(e.Got, "nothing"))
 	}
 	if e.Next != "" {
 		text += "; " + e.Next
@@ -35,13 +35,6 @@ func (e *TLSError) Error() string {
 }
 
 func (e *TLSError) Unwrap() error { return e.Err }
-
-func orNone(s string) string {
-	if s == "" {
-		return "nothing"
-	}
-	return s
-}
 
 // Explain translates an error of a client's connection or handshake. It returns nil if the error has nothing to do with
 // TLS.
@@ -77,7 +70,7 @@ func Explain(err error) *TLSError {
 			Got: fmt.Sprintf("bytes %x", record.RecordHeader), Expected: "a TLS record", Next: "check host and port",
 			Err: err}
 	case errors.As(err, &alert):
-		return explainAlert(uint8(alert), err)
+		return explainRemote(alert.Error(), err)
 	}
 	return explainText(err)
 }
@@ -90,9 +83,6 @@ func explainText(err error) *TLSError {
 	}
 	if strings.Contains(text, "tls: ") || strings.Contains(text, "x509: ") {
 		return &TLSError{What: text, Next: "run `waxwing cert inspect` on the certificates of both ends", Err: err}
-	}
-	if errors.Is(err, io.EOF) {
-		return nil
 	}
 	return nil
 }
@@ -127,10 +117,6 @@ func explainRemote(text string, err error) *TLSError {
 		}
 	}
 	return &TLSError{What: "the broker ended the handshake: " + text, Next: "the broker's log has the reason", Err: err}
-}
-
-func explainAlert(alert uint8, err error) *TLSError {
-	return explainRemote(tls.AlertError(alert).Error(), err)
 }
 
 func subject(c *x509.Certificate) string {

@@ -86,3 +86,12 @@ func RequestedKey(csr []byte) (crypto.PublicKey, error) {
 	}
 	return r.PublicKey, r.CheckSignature()
 }
+
+// CertPool returns a pool of certificates.
+func CertPool(certs ...*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range certs {
+		pool.AddCert(c)
+	}
+	return pool
+}

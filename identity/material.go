@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -21,7 +22,7 @@ type material struct {
 
 // read reads the files again. If one is invalid or does not match the others, it keeps the content in before; the error
 // names each. Without before it returns nil if any file is invalid.
-func (o *Options) read(before *material, vouches func(ID, *validChain) error) (*material, error) {
+func (o *Options) read(before *material, checkIssuer func(ID, *validChain) error) (*material, error) {
 	m := &material{mayBeExpired: before == nil && o.Renews}
 	certErr := m.readCert(o)
 	caErr := m.readCAs(o)
@@ -34,7 +35,7 @@ func (o *Options) read(before *material, vouches func(ID, *validChain) error) (*
 	if caErr != nil {
 		m.cas = before.cas
 	}
-	fitErr := m.fit(o, before, vouches)
+	fitErr := m.fit(o, before, checkIssuer)
 	if before == nil && fitErr != nil {
 		return nil, fitErr
 	}
@@ -70,18 +71,18 @@ func (m *material) readCAs(o *Options) error {
 
 // fit applies the rules of a peer to the node's own certificate. If it breaks one, the previous certificate or roots
 // stay in use.
-func (m *material) fit(o *Options, before *material, vouches func(ID, *validChain) error) error {
+func (m *material) fit(o *Options, before *material, checkIssuer func(ID, *validChain) error) error {
 	if before != nil && m.hash() == before.hash() {
 		return nil // already in use; an expired certificate must not block reading revocation lists
 	}
-	err := m.checkSelf(o, vouches)
+	err := m.checkSelf(o, checkIssuer)
 	if err == nil || before == nil {
 		return err
 	}
 	newCert, newCAs := material{cert: m.cert, chain: m.chain, cas: before.cas},
 		material{cert: before.cert, chain: before.chain, cas: m.cas}
 	for _, part := range []material{newCert, newCAs} {
-		if part.checkSelf(o, vouches) == nil {
+		if part.checkSelf(o, checkIssuer) == nil {
 			*m = part
 			return err
 		}
@@ -91,7 +92,7 @@ func (m *material) fit(o *Options, before *material, vouches func(ID, *validChai
 }
 
 // checkSelf returns why other nodes would refuse the node's own certificate.
-func (m *material) checkSelf(o *Options, vouches func(ID, *validChain) error) error {
+func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error) error {
 	name := o.provided.name(o.CertFile)
 	id, err := identify(m.cert.Leaf, o.TrustDomain, o.Rules)
 	if err != nil {
@@ -107,11 +108,11 @@ func (m *material) checkSelf(o *Options, vouches func(ID, *validChain) error) er
 	if missing := missingIntermediate(name, m.chain, o.provided.name(o.CAFile), m.cas); missing != nil {
 		return missing
 	}
-	judge := func(p *validChain) error { return vouches(id, p) }
+	refuse := func(p *validChain) error { return checkIssuer(id, p) }
 	if m.mayBeExpired {
-		err = m.trust().verifyRenewable(m.chain, peerUsages, judge)
+		err = m.trust().verifyRenewable(m.chain, peerUsages, refuse)
 	} else {
-		_, err = verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, judge)
+		_, err = verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, refuse)
 	}
 	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))
@@ -121,12 +122,7 @@ func (m *material) checkSelf(o *Options, vouches func(ID, *validChain) error) er
 
 // trust is what the files say about chains.
 func (m *material) trust() *trust {
-	t := &trust{roots: x509.NewCertPool(), issuers: append(m.chain[1:len(m.chain):len(m.chain)], m.cas...),
-		lists: m.lists}
-	for _, c := range m.cas {
-		t.roots.AddCert(c)
-	}
-	return t
+	return &trust{roots: CertPool(m.cas...), issuers: slices.Concat(m.chain[1:], m.cas), lists: m.lists}
 }
 
 // readLists reads the revocation lists. They may be signed by issuers in the files or by issuers of earlier chains.

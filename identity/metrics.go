@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // metrics are a Source's counters.
@@ -16,22 +17,19 @@ type metrics struct {
 
 // newMetrics registers the counters; oldLists counts revocation lists past their next update.
 func newMetrics(r prometheus.Registerer, oldLists func() float64) metrics {
-	m := metrics{
-		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_refused_total",
+	auto := promauto.With(r)
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
+		Help: "Revocation lists in use that are past their next update."}, oldLists)
+	return metrics{
+		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_refused_total",
 			Help: "Handshakes and certificates refused, by listener and reason."}, []string{"listener", "reason"}),
-		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_reloads_total",
+		reloads: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_reloads_total",
 			Help: "Reloads of certificate files, by result."}, []string{"result"}),
-		notAfter: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_expiry_seconds",
+		notAfter: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_expiry_seconds",
 			Help: "When the node's certificate ends, as unix time."}),
-		listsEnd: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
+		listsEnd: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
 			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
 	}
-	if r != nil {
-		r.MustRegister(m.refusals, m.reloads, m.notAfter, m.listsEnd,
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
-				Help: "Revocation lists in use that are past their next update."}, oldLists))
-	}
-	return m
 }
 
 func (m *metrics) refused(port Port, why Reason) {

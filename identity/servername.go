@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"strings"
@@ -17,7 +18,8 @@ func checkServerName(leaf *x509.Certificate, name string) error {
 		return leaf.VerifyHostname(name)
 	}
 	if _, ok := (Rule{From: "cn", Match: match}).matches(onlyCommonName(leaf)); !ok || strings.Trim(match, "*") == "" {
-		return fmt.Errorf("it is for %s, but the server name is %s", orNone(strings.Join(ServerNames(leaf), ", ")), name)
+		names := cmp.Or(strings.Join(ServerNames(leaf), ", "), "nothing")
+		return fmt.Errorf("it is for %s, but the server name is %s", names, name)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Port is one of a node's ports.
@@ -126,9 +129,7 @@ type Status struct {
 
 // Open loads and checks all files. The node's certificate must be that of a broker in the trust domain.
 func Open(o Options) (*Source, error) {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if err := o.check(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
@@ -280,10 +281,7 @@ func (s *Source) installLocked(n *snapshot) {
 // notifyLocked tells the watchers.
 func (s *Source) notifyLocked() {
 	for w := range s.watchers {
-		select {
-		case w <- struct{}{}:
-		default:
-		}
+		tick.Wake(w)
 	}
 }
 

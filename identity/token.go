@@ -57,8 +57,7 @@ func (t Token) Config(serverName string) *tls.Config {
 			if root == nil {
 				return &RefusedError{Reason: ReasonUntrusted, Detail: "its root is not the one that the token names"}
 			}
-			f := &clientFiles{trust: trust{roots: x509.NewCertPool()}}
-			f.trust.roots.AddCert(root)
+			f := &clientFiles{trust: trust{roots: CertPool(root)}}
 			return f.verifyServer(cs, serverName)
 		},
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/web"
 )
@@ -69,9 +70,7 @@ const (
 // Start starts every part and returns once the node serves clients. If a part fails, it stops those before it.
 func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	n := &Node{options: o, log: o.Logger, registry: prometheus.NewRegistry()}
-	if n.log == nil {
-		n.log = slog.New(slog.DiscardHandler)
-	}
+	n.log = cmp.Or(n.log, slog.New(slog.DiscardHandler))
 	if o.NewListener == nil {
 		n.options.NewListener = net.Listen
 	}
@@ -197,9 +196,7 @@ const refuseAfter = 10 * time.Second
 
 // refuseClients tells clients what the node waits for, until ctx ends.
 func (n *Node) refuseClients(ctx context.Context) {
-	select {
-	case <-time.After(refuseAfter):
-	case <-ctx.Done():
+	if !tick.Pause(ctx, refuseAfter) {
 		return
 	}
 	if l, ok := n.listeners.client.(broker.DeadlineListener); ok {

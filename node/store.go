@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -38,9 +39,7 @@ func OpenStore(ctx context.Context, s storage.Options, o cluster.Options) (*Stor
 		return nil, errors.Join(err, log.Close())
 	}
 	logger := o.Logger
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
 	return &Store{Log: log, Replica: replica, logger: logger}, nil
 }
 

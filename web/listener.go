@@ -3,12 +3,12 @@ package web
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
 )
 
 // Limits on callers: the port is for a few monitoring systems.
@@ -16,7 +16,6 @@ const (
 	handshakeTimeout = 5 * time.Second
 	handshakesMax    = 32  // in progress
 	connectionsMax   = 256 // a further one is closed at once
-	acceptPause      = 50 * time.Millisecond
 )
 
 // tlsListener gives http.Server only connections that have completed their TLS handshake. http.Server could do the
@@ -66,23 +65,7 @@ func (g *tlsListener) Close() error {
 // acceptLoop accepts connections until the port is closed or fails.
 func (g *tlsListener) acceptLoop() {
 	defer g.work.Wait()
-	for {
-		raw, err := g.tcp.Accept()
-		var temporary net.Error
-		switch {
-		case err == nil:
-			g.admit(raw)
-		case errors.As(err, &temporary) && !errors.Is(err, net.ErrClosed) && g.ctx.Err() == nil:
-			g.server.options.Logger.Error("accept failed; trying again", "listener", "https", "error", err)
-			select {
-			case <-time.After(acceptPause): // the process may have run out of file descriptors
-			case <-g.ctx.Done():
-			}
-		default:
-			g.failed <- err
-			return
-		}
-	}
+	g.failed <- accept.Loop(g.ctx, g.tcp, g.server.options.Logger.With("listener", "https"), g.admit)
 }
 
 // admit starts a handshake unless a limit is reached.

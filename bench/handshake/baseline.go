@@ -3,11 +3,9 @@ package handshake
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"sync"
 	"time"
 
@@ -25,20 +23,12 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 	if err != nil {
 		return err
 	}
-	text, err := os.ReadFile(caFile)
+	roots, err := identity.ReadCertificates(caFile)
 	if err != nil {
 		return err
-	}
-	cas, err := identity.ParseCertificates(caFile, text)
-	if err != nil {
-		return err
-	}
-	roots := x509.NewCertPool()
-	for _, c := range cas {
-		roots.AddCert(c)
 	}
 	conf := &tls.Config{Certificates: []tls.Certificate{*pair}, ClientAuth: tls.RequireAndVerifyClientCert,
-		ClientCAs: roots, MinVersion: tls.VersionTLS13, NextProtos: []string{alpn}}
+		ClientCAs: identity.CertPool(roots...), MinVersion: tls.VersionTLS13, NextProtos: []string{alpn}}
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 	var all sync.WaitGroup

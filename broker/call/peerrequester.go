@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -41,10 +42,8 @@ type peerRequester struct {
 func (rt *Router) Run(ctx context.Context) {
 	var links sync.WaitGroup
 	defer links.Wait()
-	tick := time.NewTicker(peersInterval)
-	defer tick.Stop()
 	ends := map[peer.Node]context.CancelFunc{}
-	for {
+	for range tick.NowAndEvery(ctx, peersInterval) {
 		others := rt.node.Replica.OtherNodes()
 		for node, end := range ends {
 			if !slices.Contains(others, node) {
@@ -59,11 +58,6 @@ func (rt *Router) Run(ctx context.Context) {
 				a := rt.addPeer(node)
 				links.Go(func() { a.connector.Run(ctx) })
 			}
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
 		}
 	}
 }
@@ -135,7 +129,7 @@ func (a *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 // none.
 func (rt *Router) forwardRequest(q *pendingRequest, here *request.Error) *request.Error {
 	rt.mu.Lock()
-	entry, busy := rt.peerResponders.Pick(q.topic, func(a *peerRequester) Standing {
+	entry, busy := rt.peerResponders.Pick(q.topic, func(a *peerRequester) Availability {
 		if a.link.QueuedBytes() >= nodeLinkBytes {
 			return Busy
 		}

@@ -32,12 +32,12 @@ func (r *responder) Unsubscribe(*protocol.Unsubscribe) {
 
 // availability reports whether a responder may receive a request on a topic and can take it. Guarded by
 // Router.mu, like everything it reads.
-func (r *responder) availability(name topic.Name) Standing {
+func (r *responder) availability(name topic.Name) Availability {
 	switch {
 	case r.c.left || r.c.caller.Context().Err() != nil: // or is about to leave
-		return Barred
+		return Denied
 	case !r.c.router.node.Authority.Valid() || !r.c.caller.Subject().Decide(policy.Consume, name).Allow:
-		return Barred
+		return Denied
 	case len(r.c.assigned) >= assignedMax || !r.c.caller.Output.Below(responderQueueBytes):
 		return Busy
 	}

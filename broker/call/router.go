@@ -95,7 +95,7 @@ func (rt *Router) assign(q *pendingRequest) *request.Error {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	entry, busy := rt.responders.Pick(q.topic,
-		func(r *responder) Standing { return r.availability(q.topic) })
+		func(r *responder) Availability { return r.availability(q.topic) })
 	if entry == nil {
 		return noResponderError(q.topic, busy)
 	}

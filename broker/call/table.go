@@ -100,20 +100,20 @@ func (b *branch[W]) all(list []*Entry[W]) []*Entry[W] {
 	return list
 }
 
-// Standing says whether a responder can take a request.
-type Standing uint8
+// Availability says whether a responder can take a request.
+type Availability uint8
 
-// Standings.
+// Values of Availability.
 const (
-	Free   Standing = iota
-	Busy            // not now
-	Barred          // may not receive this request
+	Free   Availability = iota
+	Busy                // not now
+	Denied              // may not receive this request
 )
 
 // Pick assigns a request on a topic to the free entry with the fewest open requests; ties go to the least recently
 // used. If none is free, busy reports whether a busy one exists.
-func (t *Table[W]) Pick(name topic.Name, standing func(W) Standing) (e *Entry[W], busy bool) {
-	p := pick[W]{standing: standing}
+func (t *Table[W]) Pick(name topic.Name, availability func(W) Availability) (e *Entry[W], busy bool) {
+	p := pick[W]{availability: availability}
 	p.visit(&t.root, string(name))
 	if p.best == nil {
 		return nil, p.busy
@@ -129,9 +129,9 @@ func (t *Table[W]) Done(e *Entry[W]) { e.inFlight-- }
 
 // pick is a search for one entry.
 type pick[W any] struct {
-	standing func(W) Standing
-	best     *Entry[W]
-	busy     bool
+	availability func(W) Availability
+	best         *Entry[W]
+	busy         bool
 }
 
 // visit looks at the patterns below b that match a name, or what is left of it.
@@ -164,9 +164,9 @@ func (p *pick[W]) compareEntries(b *branch[W]) {
 		if full && p.busy {
 			continue // it cannot change the result
 		}
-		switch standing := p.standing(e.Who); {
-		case standing == Barred:
-		case full || standing == Busy:
+		switch availability := p.availability(e.Who); {
+		case availability == Denied:
+		case full || availability == Busy:
 			p.busy = true
 		default:
 			if p.best == nil || e.before(p.best) {

@@ -20,7 +20,7 @@ func entry(t testing.TB, who, pattern string, window int) *call.Entry[string] {
 	return &call.Entry[string]{Who: who, Pattern: p, Window: window}
 }
 
-func free(string) call.Standing { return call.Free }
+func free(string) call.Availability { return call.Free }
 
 // TestFindsWhoMatches compares the table with a scan of every pattern, while entries come and go.
 func TestFindsWhoMatches(t *testing.T) {
@@ -116,7 +116,7 @@ func TestLeastBusy(t *testing.T) {
 	if s, busy := table.Pick("a.b", free); s != nil || !busy {
 		t.Errorf("all are full: %+v, %t", s, busy)
 	}
-	if s, busy := table.Pick("a.b", func(string) call.Standing { return call.Barred }); s != nil || busy {
+	if s, busy := table.Pick("a.b", func(string) call.Availability { return call.Denied }); s != nil || busy {
 		t.Errorf("nobody may: %+v, %t", s, busy)
 	}
 	if s, busy := table.Pick("b", free); s != nil || !busy {

@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/internal/rows"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
@@ -52,12 +53,7 @@ func (l *coordinator) group(view *state.View) (*state.Group, *request.Error) {
 	return g, nil
 }
 
-func (l *coordinator) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *coordinator) signal() { tick.Wake(l.wake) }
 
 // close tells all members that this coordinator has ended, and why.
 func (l *coordinator) close(fail *request.Error) {

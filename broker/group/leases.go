@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -19,21 +20,15 @@ const (
 func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupLeases {
 	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
 	defer cancel()
-	retry := time.NewTicker(RetryDelay)
-	defer retry.Stop()
-	for {
+	for range tick.NowAndEvery(ctx, RetryDelay) {
 		if l, ok := c.localLeases(g); ok {
 			return l
 		}
 		if l := c.leaderLink(); l != nil {
 			return l.leases(ctx, g)
 		}
-		select {
-		case <-retry.C:
-		case <-ctx.Done():
-			return protocol.GroupLeases{}
-		}
 	}
+	return protocol.GroupLeases{}
 }
 
 // localLeases returns the leases that this node knows as the leader.

@@ -1,6 +1,7 @@
 package issuer
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -44,9 +45,7 @@ type Issuer struct {
 
 // New builds an issuer.
 func New(o Options) *Issuer {
-	if o.Audit == nil {
-		o.Audit = slog.New(slog.DiscardHandler)
-	}
+	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	return &Issuer{options: o, addresses: newRateLimiter(), identities: newRateLimiter(),
 		unrecorded: map[string][]*state.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{

@@ -166,9 +166,6 @@ func LimitReached(key string, most int) *Error {
 
 // As returns the Error in err, or nil if there is none, for example because the client disconnected.
 func As(err error) *Error {
-	var fail *Error
-	if errors.As(err, &fail) {
-		return fail
-	}
-	return nil
+	fail, _ := errors.AsType[*Error](err)
+	return fail
 }

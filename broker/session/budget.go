@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // window bounds the bytes of a connection's publishes that are not answered: by a limit of its own, and by the budget
@@ -63,10 +65,7 @@ func (w *window) free(n int) {
 	w.mu.Lock()
 	w.used -= n
 	w.mu.Unlock()
-	select {
-	case w.freed <- struct{}{}:
-	default:
-	}
+	tick.Wake(w.freed)
 }
 
 // budgetWait is how long a publish waits for its identity's budget before it is refused. A short burst passes within

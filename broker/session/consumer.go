@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/internal/rows"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
@@ -100,12 +101,7 @@ var errHeldBeforeReset = &request.Error{Code: protocol.CodeConflict, Outcome: pr
 	Text: "the group was reset after these records were delivered; discard them, and register again"}
 
 // Signal implements Stream.
-func (k *consumer) Signal() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *consumer) Signal() { tick.Wake(k.wake) }
 
 // Unsubscribe implements Stream.
 func (k *consumer) Unsubscribe(m *protocol.Unsubscribe) {

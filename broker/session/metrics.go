@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
 )
@@ -22,8 +23,6 @@ type Metrics struct {
 	DeliveredBytes prometheus.Counter
 	Denied         *prometheus.CounterVec
 	Scheduled      *prometheus.CounterVec
-	waiting        prometheus.GaugeFunc
-	snapshots      prometheus.GaugeFunc
 	SnapshotBytes  prometheus.Counter
 	Responders     prometheus.Gauge
 	Calls          *prometheus.CounterVec
@@ -32,16 +31,17 @@ type Metrics struct {
 
 // NewMetrics makes the metrics of a node and registers them. r may be nil.
 func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
+	auto := promauto.With(r)
 	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+		return auto.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	vector := func(name, help, label string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
+		return auto.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
 	}
 	m := &Metrics{
-		Connections: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_connections",
+		Connections: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_connections",
 			Help: "Client connections that were welcomed."}),
-		Subscriptions: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_subscriptions",
+		Subscriptions: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_subscriptions",
 			Help: "Open subscriptions."}),
 		Handshakes: vector("waxwing_handshakes_total", "Finished client handshakes, by kind.", "kind"),
 		Refusals:   vector("waxwing_refused_total", "Connections refused before WELCOME, by reason.", "reason"),
@@ -57,28 +57,26 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 		Scheduled: vector("waxwing_scheduled_total",
 			"Records that were due, by what was tried with them: delivered, held, dropped. One counts again when it is "+
 				"tried again.", "outcome"),
-		waiting: prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
-			Help: "Records that wait to be delivered."},
-			func() float64 { return float64(n.Replica.View().ScheduleCount()) }),
-		snapshots: prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
-			Help: "Open snapshots: what is in them keeps its disk space."},
-			func() float64 { return float64(len(n.Snapshots)) }),
 		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
-		Responders: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
+		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
 			Help: "Responders that are connected to this node."}),
 		Calls: vector("waxwing_calls_total",
 			"Requests of this node's clients to responders, by what became of them.", "result"),
-		CallSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_call_seconds",
+		CallSeconds: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_call_seconds",
 			Help:    "Time from a client's request to its answer.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 12)}),
 	}
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
+		Help: "Records that wait to be delivered."},
+		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
+		Help: "Open snapshots: what is in them keeps its disk space."},
+		func() float64 { return float64(len(n.Snapshots)) })
 	for _, outcome := range []string{"delivered", "held", "dropped"} {
 		m.Scheduled.WithLabelValues(outcome)
 	}
 	if r != nil {
-		r.MustRegister(m.Connections, m.Subscriptions, m.Handshakes, m.Refusals, m.Requests, m.Errors, m.Limits,
-			m.Published, m.PublishedBytes, m.Delivered, m.DeliveredBytes, m.Denied, m.snapshots, m.SnapshotBytes,
-			m.Scheduled, m.waiting, m.Responders, m.Calls, m.CallSeconds, n.Groups.Collector(), expiryCollector{n})
+		r.MustRegister(n.Groups.Collector(), expiryCollector{n})
 	}
 	return m
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
@@ -235,12 +236,7 @@ func (s *subscription) enqueue(cur *cursor) {
 }
 
 // Signal implements Stream.
-func (s *subscription) Signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *subscription) Signal() { tick.Wake(s.wake) }
 
 // Unsubscribe implements Stream.
 func (s *subscription) Unsubscribe(*protocol.Unsubscribe) {

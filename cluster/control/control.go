@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
@@ -90,7 +92,11 @@ func exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.M
 }
 
 // State asks a node for its figures and the members that it knows. The leader sends log time with the request.
-func (c *Client) State(ctx context.Context, node, address string) (*protocol.NodeState, error) {
+func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.NodeState, error) {
+	node, address, err := raftnode.SplitAddress(to)
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
 	conn, err := c.Links.Dial(ctx, node, address, LinkKey)
@@ -114,8 +120,8 @@ func (c *Client) State(ctx context.Context, node, address string) (*protocol.Nod
 }
 
 // ClockAheadMs asks a node how far its wall clock is ahead of log time.
-func (c *Client) ClockAheadMs(ctx context.Context, node, address string) (int64, error) {
-	s, err := c.State(ctx, node, address)
+func (c *Client) ClockAheadMs(ctx context.Context, to raft.ServerAddress) (int64, error) {
+	s, err := c.State(ctx, to)
 	if err != nil {
 		return 0, err
 	}
@@ -130,9 +136,9 @@ const (
 
 // FollowerState is State for a leader that wants to know whether a node follows it. Right after an election the node
 // may not have heard of the leader, so it is asked again for a moment.
-func (c *Client) FollowerState(ctx context.Context, node, address string) (*protocol.NodeState, error) {
+func (c *Client) FollowerState(ctx context.Context, to raft.ServerAddress) (*protocol.NodeState, error) {
 	for try := 1; ; try++ {
-		s, err := c.State(ctx, node, address)
+		s, err := c.State(ctx, to)
 		if err != nil || s.Figures.Leader == c.Node.ID() || try == followerTries || !tick.Pause(ctx, followerPause) {
 			return s, err
 		}

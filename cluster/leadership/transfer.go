@@ -170,12 +170,7 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	c.Server = s
 	last, round := t.Node.Raft().LastIndex(), t.Progress.StartRound()
-	node, address, err := raftnode.SplitAddress(s.Address)
-	if err != nil {
-		c.err = err
-		return c
-	}
-	state, err := t.Control.FollowerState(ctx, node, address)
+	state, err := t.Control.FollowerState(ctx, s.Address)
 	switch {
 	case err != nil:
 		c.err = fmt.Errorf("it does not answer: %w", err)
@@ -183,7 +178,7 @@ func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	case state.Figures.Leader != t.Node.ID():
 		c.err = errors.New("it does not follow this node")
 	default:
-		c.err = t.awaitEntries(ctx, node, last, round)
+		c.err = t.awaitEntries(ctx, string(s.ID), last, round)
 	}
 	if c.err == nil {
 		c.err = checkDisk(&state.Figures)

@@ -36,7 +36,7 @@ type Options struct {
 	WallClock func() time.Time
 
 	// AheadMs asks another node how far its wall clock is ahead of log time; nil on a single node.
-	AheadMs func(ctx context.Context, node, address string) (int64, error)
+	AheadMs func(ctx context.Context, of raft.ServerAddress) (int64, error)
 
 	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 	Logger  *slog.Logger
@@ -161,11 +161,7 @@ func (s *Synchronizer) aheadMs(ctx context.Context, server raft.Server) (int64, 
 	if string(server.ID) == s.options.Node.ID() {
 		return s.OwnAheadMs(), nil
 	}
-	node, address, err := raftnode.SplitAddress(server.Address)
-	if err != nil {
-		return 0, err
-	}
-	return s.options.AheadMs(ctx, node, address)
+	return s.options.AheadMs(ctx, server.Address)
 }
 
 // OwnAheadMs returns how far the wall clock of this node is ahead of log time.

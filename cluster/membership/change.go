@@ -203,18 +203,17 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 
 // checkMove refuses a new address of a voter that answers only at its old one: the other nodes would lose it.
 func (c *Changer) checkMove(ctx context.Context, m *protocol.MemberChange) error {
-	servers := c.options.Node.Servers()
-	at := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == m.Node })
-	if at < 0 || servers[at].Suffrage != raft.Voter || m.Node == c.options.Node.ID() {
+	server, found := raftnode.Find(c.options.Node.Servers(), m.Node)
+	if !found || server.Suffrage != raft.Voter || m.Node == c.options.Node.ID() {
 		return nil
 	}
-	node, address, err := raftnode.SplitAddress(servers[at].Address)
+	node, address, err := raftnode.SplitAddress(server.Address)
 	if err != nil || address == m.Address {
 		return nil
 	}
-	if _, err := c.options.Control.State(ctx, node, m.Address); err == nil {
+	if _, err := c.options.Control.State(ctx, raftnode.Address(node, m.Address)); err == nil {
 		return nil
-	} else if _, lost := c.options.Control.State(ctx, node, address); lost == nil {
+	} else if _, lost := c.options.Control.State(ctx, server.Address); lost == nil {
 		return refusal(protocol.CodeConflict, "node %s answers at %s, and not at %s (%v); start it there first", node,
 			address, m.Address, err)
 	}
@@ -307,12 +306,10 @@ func (c *Changer) transfer(ctx context.Context, node string) (uint64, error) {
 		return c.options.View().Applied(), nil
 	}
 	if node != "" {
-		servers := c.options.Node.Servers()
-		at := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == node })
-		switch {
-		case at < 0:
+		switch server, found := raftnode.Find(c.options.Node.Servers(), node); {
+		case !found:
 			return 0, refusal(protocol.CodeNotFound, "there is no member %s; list them: waxwing cluster members", node)
-		case servers[at].Suffrage != raft.Voter:
+		case server.Suffrage != raft.Voter:
 			return 0, refusal(protocol.CodeConflict, "node %s does not vote yet, and cannot lead", node)
 		}
 	}
@@ -332,12 +329,8 @@ func (c *Changer) countFollowing(ctx context.Context, servers []raft.Server) int
 			here[i] = true
 			continue
 		}
-		node, address, err := raftnode.SplitAddress(s.Address)
-		if err != nil {
-			continue
-		}
 		requests.Go(func() {
-			state, err := c.options.Control.FollowerState(ctx, node, address)
+			state, err := c.options.Control.FollowerState(ctx, s.Address)
 			here[i] = err == nil && state.Figures.Leader == c.options.Node.ID()
 		})
 	}

@@ -79,10 +79,7 @@ func (d *Directory) note(h *protocol.PeerHello) {
 		return
 	}
 	d.hellos[h.From] = m
-	select {
-	case d.changed <- struct{}{}:
-	default:
-	}
+	tick.Wake(d.changed)
 }
 
 // latest returns the latest description that a node, or this one, gave of itself.

@@ -48,7 +48,7 @@ func (d *Discovery) Run(ctx context.Context) {
 func (d *Discovery) discover(ctx context.Context) error {
 	var errs []error
 	for _, n := range d.directory.candidates() {
-		s, err := d.options.Control.State(ctx, n.ID, n.Address)
+		s, err := d.options.Control.State(ctx, raftnode.Address(n.ID, n.Address))
 		if err == nil && s.Figures.Leader == "" {
 			err = fmt.Errorf("node %s hears of no leader either", n.ID)
 		}

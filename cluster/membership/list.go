@@ -68,7 +68,7 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 		m.Figures.AheadMs = l.sync.OwnAheadMs()
 		return
 	}
-	s, err := l.options.Control.State(ctx, m.Node, m.Peer)
+	s, err := l.options.Control.State(ctx, raftnode.Address(m.Node, m.Peer))
 	if err != nil {
 		m.Fault = fmt.Sprintf("no answer: %v", err)
 		return

@@ -3,13 +3,14 @@ package membership
 import (
 	"context"
 	"fmt"
-	"time"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -30,34 +31,17 @@ func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.Refuse
 // AnnounceStart opens one link to every other member, also to those that a follower has no other reason to contact.
 // They remember the start of this node, and refuse it if it has lost data.
 func (r *Removal) AnnounceStart(ctx context.Context) {
-	tick := time.NewTicker(discoveryInterval)
-	defer tick.Stop()
 	announced := map[raft.ServerID]bool{raft.ServerID(r.options.Node.ID()): true}
-	for {
+	for range tick.NowAndEvery(ctx, discoveryInterval) {
 		servers := r.options.Node.Servers()
 		for _, s := range servers {
-			if node, address, err := raftnode.SplitAddress(s.Address); err == nil && !announced[s.ID] {
-				_, err = r.options.Control.State(ctx, node, address)
+			if !announced[s.ID] {
+				_, err := r.options.Control.State(ctx, s.Address)
 				announced[s.ID] = err == nil
 			}
 		}
-		if all(servers, announced) {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if len(servers) > 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return !announced[s.ID] }) {
 			return
 		}
 	}
-}
-
-// all says whether there are servers, and each was announced.
-func all(servers []raft.Server, announced map[raft.ServerID]bool) bool {
-	for _, s := range servers {
-		if !announced[s.ID] {
-			return false
-		}
-	}
-	return len(servers) > 0
 }

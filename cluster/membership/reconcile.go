@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -54,12 +53,7 @@ func (r *Reconciler) Run(ctx context.Context) {
 }
 
 // Wake makes Run reconcile now.
-func (r *Reconciler) Wake() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *Reconciler) Wake() { tick.Wake(r.wake) }
 
 // anyIndex makes a change without the condition that raft's configuration is still that of an index: raft does not say
 // which it has (GetConfiguration().Index() is always 0). If another leader has changed it since this one read it, the
@@ -115,13 +109,13 @@ type step struct {
 // are left alone.
 func nextStep(servers []raft.Server, members []state.Member) step {
 	for _, m := range members {
-		at := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == m.Node })
+		server, found := raftnode.Find(servers, m.Node)
 		switch {
-		case m.Removed && at >= 0:
+		case m.Removed && found:
 			return step{removeServer, m.Node, ""}
 		case m.Removed || m.Peer == "":
 			continue
-		case at < 0, servers[at].Address != raftnode.Address(m.Node, m.Peer):
+		case !found, server.Address != raftnode.Address(m.Node, m.Peer):
 			return step{addServer, m.Node, m.Peer}
 		}
 	}
@@ -133,13 +127,9 @@ func (r *Reconciler) notifyRemoved(ctx context.Context, servers []raft.Server, g
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
 	applied := r.options.Node.Raft().AppliedIndex()
-	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == gone })
-	node, address, err := raftnode.SplitAddress(servers[i].Address)
-	if err != nil {
-		return
-	}
+	server, _ := raftnode.Find(servers, gone)
 	for {
-		s, err := r.options.Control.State(ctx, node, address)
+		s, err := r.options.Control.State(ctx, server.Address)
 		if err != nil || s.Figures.Applied >= applied {
 			return
 		}
@@ -188,14 +178,10 @@ func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error
 	if m, known := r.options.View().Member(string(s.ID)); !known || m.Removed || m.Disk == "" {
 		return false, nil
 	}
-	node, address, err := raftnode.SplitAddress(s.Address)
-	if err != nil {
-		return false, err
-	}
 	last := r.options.Node.Raft().LastIndex()
-	told, err := r.options.Control.State(ctx, node, address)
+	told, err := r.options.Control.State(ctx, s.Address)
 	if err != nil {
-		return false, fmt.Errorf("node %s does not vote yet: %w", node, err)
+		return false, fmt.Errorf("node %s does not vote yet: %w", s.ID, err)
 	}
 	return told.Figures.Leader == r.options.Node.ID() && told.Figures.Applied+promoteLag >= last, nil
 }

@@ -3,13 +3,13 @@ package membership
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Removal notices that this node was removed from the cluster, or that it has lost data.
@@ -33,18 +33,8 @@ func (r *Removal) Removed() <-chan struct{} { return r.removed }
 // If that was lost, a majority of the other nodes refuses this node's certificate, which none does before its own
 // configuration is without this node.
 func (r *Removal) Run(ctx context.Context) {
-	tick := time.NewTicker(reconcileInterval)
-	defer tick.Stop()
-	for {
-		m, known := r.options.View().Member(r.options.Node.ID())
-		servers := r.options.Node.Servers()
-		if known && m.Removed && len(servers) > 0 &&
-			(!raftnode.Contains(servers, r.options.Node.ID()) || r.isRefusedByMajority(ctx, servers)) {
-			break
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+	for !r.isRemoved(ctx) {
+		if !tick.Pause(ctx, reconcileInterval) {
 			return
 		}
 	}
@@ -55,16 +45,23 @@ func (r *Removal) Run(ctx context.Context) {
 	close(r.removed)
 }
 
+func (r *Removal) isRemoved(ctx context.Context) bool {
+	m, known := r.options.View().Member(r.options.Node.ID())
+	servers := r.options.Node.Servers()
+	return known && m.Removed && len(servers) > 0 &&
+		(!raftnode.Contains(servers, r.options.Node.ID()) || r.isRefusedByMajority(ctx, servers))
+}
+
 // isRefusedByMajority says whether a majority of the other nodes refuses this one in TLS.
 func (r *Removal) isRefusedByMajority(ctx context.Context, servers []raft.Server) bool {
 	others, refused := 0, 0
 	for _, s := range servers {
-		node, address, err := raftnode.SplitAddress(s.Address)
+		node, _, err := raftnode.SplitAddress(s.Address)
 		if err != nil || node == r.options.Node.ID() {
 			continue
 		}
 		others++
-		if _, err := r.options.Control.State(ctx, node, address); errors.Is(err, peer.ErrRefusedInTLS) {
+		if _, err := r.options.Control.State(ctx, s.Address); errors.Is(err, peer.ErrRefusedInTLS) {
 			refused++
 		}
 	}

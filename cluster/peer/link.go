@@ -175,10 +175,7 @@ func (l *Link) sendLocked(id uint64, m protocol.Message) {
 	before := len(*buf)
 	*buf = protocol.AppendFrame(*buf, m, id)
 	l.queued += len(*buf) - before
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(l.wake)
 }
 
 // Run exchanges messages until the link fails, Close is called or ctx ends, and returns why. Then the connection is

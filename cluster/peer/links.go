@@ -1,19 +1,22 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -23,8 +26,7 @@ const (
 	handshakeTimeout = 5 * time.Second
 	helloTimeout     = 5 * time.Second
 	refuseTimeout    = time.Second
-	linksPerNodeMax  = 32                    // accepted from one node
-	acceptPause      = 50 * time.Millisecond // gives the machine time when it has run out of descriptors
+	linksPerNodeMax  = 32 // accepted from one node
 )
 
 // keepAlive detects within 12 s that the other machine has vanished, even on an idle link.
@@ -93,12 +95,8 @@ type Links struct {
 
 // New makes links; nothing is dialed or accepted yet.
 func New(o Options) *Links {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	if o.Audit == nil {
-		o.Audit = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	if o.Dial == nil {
 		o.Dial = (&net.Dialer{KeepAliveConfig: keepAlive}).DialContext
 	}
@@ -170,20 +168,11 @@ func (l *Links) Serve(ctx context.Context, listener net.Listener) error {
 	if closing {
 		return listener.Close()
 	}
-	for {
-		raw, err := listener.Accept()
-		switch {
-		case err == nil:
-			l.admit(ctx, raw)
-		case l.isClosing() || ctx.Err() != nil:
-			return nil
-		case errors.Is(err, net.ErrClosed):
-			return fmt.Errorf("accept peers: %w", err)
-		default:
-			l.log.Error("accept failed; trying again", "error", err)
-			tick.Pause(ctx, acceptPause)
-		}
+	err := accept.Loop(ctx, listener, l.log, func(raw net.Conn) { l.admit(ctx, raw) })
+	if l.isClosing() || ctx.Err() != nil {
+		return nil
 	}
+	return fmt.Errorf("accept peers: %w", err)
 }
 
 // admit starts a link if there is room for its handshake.
@@ -322,11 +311,7 @@ func (l *Links) remove(c *Conn) {
 func (l *Links) list() []*Conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list := make([]*Conn, 0, len(l.conns))
-	for c := range l.conns {
-		list = append(list, c)
-	}
-	return list
+	return slices.Collect(maps.Keys(l.conns))
 }
 
 func (l *Links) isClosing() bool {

@@ -1,6 +1,9 @@
 package peer
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // metrics are the counters of the links, of all nodes together; what raft knows of each is in cluster/figures.go.
 type metrics struct {
@@ -9,16 +12,13 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
-	m := &metrics{
-		links: prometheus.NewGauge(prometheus.GaugeOpts{Name: "waxwing_peer_links",
+	auto := promauto.With(r)
+	return &metrics{
+		links: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_peer_links",
 			Help: "Open links to other nodes, accepted and dialed."}),
-		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_refused_total",
+		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_refused_total",
 			Help: "Links refused by this node, by reason."}, []string{"reason"}),
 	}
-	if r != nil {
-		r.MustRegister(m.links, m.refusals)
-	}
-	return m
 }
 
 func (m *metrics) refused(reason string) { m.refusals.WithLabelValues(reason).Inc() }

@@ -3,6 +3,8 @@ package peer
 import (
 	"context"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Reconnector keeps a link open to one node, or to whichever node has a role such as leader. It opens the link, lets
@@ -49,12 +51,7 @@ func NewReconnector(o ReconnectorOptions) *Reconnector {
 }
 
 // Wake says that Target may have changed, or that the node can be reached again. It does not block.
-func (r *Reconnector) Wake() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *Reconnector) Wake() { tick.Wake(r.wake) }
 
 // Run keeps the link open until ctx ends.
 func (r *Reconnector) Run(ctx context.Context) {

@@ -1,6 +1,9 @@
 package propose
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // Metrics are the counters of forwarding.
 type Metrics struct {
@@ -10,20 +13,17 @@ type Metrics struct {
 
 // NewMetrics makes the counters and registers them, unless r is nil.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	m := &Metrics{
-		sent: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_sent_total",
+	auto := promauto.With(r)
+	return &Metrics{
+		sent: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_sent_total",
 			Help: "Commands that this node sent to the leader."}),
-		unknown: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_unknown_total",
+		unknown: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_unknown_total",
 			Help: "Commands that were sent to the leader and not answered when the link ended."}),
-		rejected: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_rejected_total",
+		rejected: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_rejected_total",
 			Help: "Commands that were never sent: no leader in time, or the node stops."}),
-		received: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_received_total",
+		received: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_received_total",
 			Help: "Commands that other nodes forwarded to this one."}),
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_forward_refused_total",
+		refused: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_forward_refused_total",
 			Help: "Forwarded commands that were refused before they were proposed, by reason."}, []string{"reason"}),
 	}
-	if r != nil {
-		r.MustRegister(m.sent, m.unknown, m.rejected, m.received, m.refused)
-	}
-	return m
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/cluster/propose"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Batcher answers many callers with one search. A caller that comes while a search runs waits for the next one, so
@@ -36,10 +37,7 @@ func (b *Batcher) Get(ctx context.Context) (Point, error) {
 	if err != nil {
 		return Point{}, err
 	}
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(b.wake)
 	select {
 	case <-s.done:
 		return s.point, s.err

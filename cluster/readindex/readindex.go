@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
@@ -57,13 +58,11 @@ type Finder struct {
 
 // New makes a finder. Run keeps it going.
 func New(o Options) *Finder {
-	f := &Finder{options: o, searches: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_read_index_total",
-		Help: "Searches for the index of linearizable reads, by result. Many reads share one."}, []string{"result"})}
+	f := &Finder{options: o}
+	f.searches = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{Name: "waxwing_read_index_total",
+		Help: "Searches for the index of linearizable reads, by result. Many reads share one."}, []string{"result"})
 	for _, result := range []string{"found", "failed"} {
 		f.searches.WithLabelValues(result)
-	}
-	if o.Registerer != nil {
-		o.Registerer.MustRegister(f.searches)
 	}
 	f.find, f.confirm = NewBatcher(f.findPoint), NewBatcher(f.confirmPoint)
 	return f

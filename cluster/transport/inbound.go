@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Handle serves a link that another node has opened for raft, until it ends.
@@ -36,10 +37,7 @@ func (t *Transport) count(in *inbound, by int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if in.open += by; by < 0 {
-		select {
-		case t.ended <- struct{}{}:
-		default:
-		}
+		tick.Wake(t.ended)
 	}
 }
 

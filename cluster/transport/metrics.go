@@ -1,6 +1,9 @@
 package transport
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // Metrics are the counters of requests to other nodes. A single node has them, too; they stay 0.
 type Metrics struct {
@@ -11,17 +14,14 @@ type Metrics struct {
 
 // NewMetrics makes and registers the metrics.
 func NewMetrics(r prometheus.Registerer) *Metrics {
-	m := &Metrics{
-		roundTrip: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_peer_roundtrip_seconds",
+	auto := promauto.With(r)
+	return &Metrics{
+		roundTrip: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_peer_roundtrip_seconds",
 			Help:    "Time from sending entries or a heartbeat to another node to its answer, its fsync included.",
 			Buckets: prometheus.ExponentialBuckets(100e-6, 2, 16)}), // 0.1 ms to 3.3 s
-		sentBytes: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_peer_sent_bytes_total",
+		sentBytes: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_peer_sent_bytes_total",
 			Help: "Bytes of entries that other nodes have answered."}),
-		unanswered: prometheus.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_peer_failures_total",
+		unanswered: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_peer_failures_total",
 			Help: "Requests to other nodes that were not answered."}),
 	}
-	if r != nil {
-		r.MustRegister(m.roundTrip, m.sentBytes, m.unanswered)
-	}
-	return m
 }

@@ -10,7 +10,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"math/big"
+	"encoding/asn1"
 	"net"
 	"net/url"
 	"os"
@@ -184,12 +184,8 @@ func TryMint(o Odd) (tls.Certificate, error) {
 }
 
 func (o *Odd) template() (*x509.Certificate, error) {
-	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
-	if err != nil {
-		return nil, err
-	}
 	now := time.Now()
-	c := &x509.Certificate{SerialNumber: n, Subject: o.Subject, DNSNames: o.DNS, EmailAddresses: o.Emails,
+	c := &x509.Certificate{Subject: o.Subject, DNSNames: o.DNS, EmailAddresses: o.Emails,
 		NotBefore: o.NotBefore, NotAfter: o.NotAfter,
 		IsCA: o.IsCA, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: o.Usages,
 		ExtraExtensions: o.Extra, SignatureAlgorithm: o.Algorithm}
@@ -221,22 +217,10 @@ func (o *Odd) template() (*x509.Certificate, error) {
 // SANExtension is a subject alternative name extension with URI names byte for byte, for
 // spellings that url.URL would change.
 func SANExtension(uris ...string) pkix.Extension {
-	var names []byte
+	var names []asn1.RawValue
 	for _, u := range uris {
-		names = append(names, 0x86)
-		names = appendLength(names, len(u))
-		names = append(names, u...)
+		names = append(names, asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: 6, Bytes: []byte(u)})
 	}
-	value := appendLength([]byte{0x30}, len(names))
-	return pkix.Extension{Id: []int{2, 5, 29, 17}, Value: append(value, names...)}
-}
-
-func appendLength(dst []byte, n int) []byte {
-	switch {
-	case n < 128:
-		return append(dst, byte(n))
-	case n < 256:
-		return append(dst, 0x81, byte(n))
-	}
-	return append(dst, 0x82, byte(n>>8), byte(n))
+	value, _ := asn1.Marshal(names) // raw values cannot fail
+	return pkix.Extension{Id: []int{2, 5, 29, 17}, Value: value}
 }

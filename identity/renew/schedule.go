@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 const (
@@ -47,9 +48,7 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 		} else { // also after a success: by a wrong clock, the new certificate may be due at once
 			left, retry = retry, min(2*retry, retryMax)
 		}
-		select {
-		case <-time.After(min(left, checkInterval)):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, min(left, checkInterval)) {
 			return
 		}
 	}

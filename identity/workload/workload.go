@@ -16,6 +16,7 @@ import (
 	"github.com/spiffe/go-spiffe/v2/workloadapi"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // API returns the provider for an address such as unix:///run/spire/agent.sock, or nil if the address is empty.
@@ -51,10 +52,7 @@ func (a api) Watch(ctx context.Context, update func(*identity.Credentials, error
 	defer c.Close()
 	for ctx.Err() == nil {
 		_ = c.WatchX509Context(ctx, watcher(update)) // the watcher got the error
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		tick.Pause(ctx, retryPause)
 	}
 }
 

@@ -71,6 +71,7 @@ var components = []component{
 	{"internal/mutant", -1},
 	{"internal/rows", -1},
 	{"internal/tick", -1},
+	{"internal/accept", -0.5},
 	{"internal/house", -1},
 }
 

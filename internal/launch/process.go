@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Options say which process to start.
@@ -193,10 +195,7 @@ func (t *tail) Write(b []byte) (int, error) {
 		t.data = append(t.data[:0], t.data[over:]...)
 	}
 	t.mu.Unlock()
-	select {
-	case t.written <- struct{}{}:
-	default:
-	}
+	tick.Wake(t.written)
 	if t.also != nil {
 		return t.also.Write(b)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // clusterNodes is how many nodes a Cluster has.
@@ -169,9 +170,8 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 		return context.Cause(ctx)
 	}
 	for _, i := range c.random.Perm(clusterNodes) {
-		select { // somewhere between two acknowledgements
-		case <-time.After(time.Duration(c.random.Int64N(int64(outage) / clusterNodes))):
-		case <-ctx.Done():
+		// somewhere between two acknowledgements
+		if !tick.Pause(ctx, time.Duration(c.random.Int64N(int64(outage)/clusterNodes))) {
 			return context.Cause(ctx)
 		}
 		if err := c.nodes[i].stop(); err != nil {

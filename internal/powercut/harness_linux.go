@@ -1,6 +1,7 @@
 package powercut
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Options say what is cut and where. Zero values mean the defaults.
@@ -40,15 +42,9 @@ type Harness struct {
 
 // open sets defaults and makes the folder of a harness.
 func (o *Options) open() (*site, error) {
-	if o.ImageBytes == 0 {
-		o.ImageBytes = imageBytesDefault
-	}
-	if o.CutsMax == 0 {
-		o.CutsMax = 10
-	}
-	if o.BodyMax == 0 {
-		o.BodyMax = bodyMaxDefault
-	}
+	o.ImageBytes = cmp.Or(o.ImageBytes, imageBytesDefault)
+	o.CutsMax = cmp.Or(o.CutsMax, 10)
+	o.BodyMax = cmp.Or(o.BodyMax, bodyMaxDefault)
 	dir, err := os.MkdirTemp(o.Dir, "powercut-")
 	if err != nil {
 		return nil, fmt.Errorf("open harness: %w", err)
@@ -198,9 +194,7 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 	if c.Reached = stopped; stopped {
 		return nil
 	}
-	select { // somewhere between two acknowledgements
-	case <-time.After(time.Duration(h.random.Int64N(int64(jitterMax)))):
-	case <-ctx.Done():
+	if !tick.Pause(ctx, time.Duration(h.random.Int64N(int64(jitterMax)))) { // somewhere between two acknowledgements
 		return context.Cause(ctx)
 	}
 	return m.node.stop()

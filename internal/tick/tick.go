@@ -26,6 +26,15 @@ func Every(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	}
 }
 
+// NowAndEvery is like Every, but also yields once at the start, even if ctx has ended.
+func NowAndEvery(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		if yield(time.Now()) {
+			Every(ctx, interval)(yield)
+		}
+	}
+}
+
 // Pause waits for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	select {

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // metrics reads the metrics of one broker with the certificate of the bench.
@@ -115,9 +116,7 @@ func (m *metrics) trimMemory(ctx context.Context, ask func() error) (inUse uint6
 		if s[collections] >= until {
 			return uint64(s["go_gc_heap_live_bytes"] + s["go_memstats_stack_inuse_bytes"]), nil
 		}
-		select {
-		case <-time.After(trimPause):
-		case <-ctx.Done():
+		if !tick.Pause(ctx, trimPause) {
 			return 0, context.Cause(ctx)
 		}
 	}

@@ -1,0 +1,32 @@
+// Package accept has the accept loop of every port.
+package accept
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// retryPause gives the machine time when it has run out of file descriptors.
+const retryPause = 50 * time.Millisecond
+
+// Loop passes each new connection to admit, which must not block. It logs network errors and tries again. It returns
+// the error of Accept once the listener is closed or broken, or ctx has ended; ctx does not interrupt Accept.
+func Loop(ctx context.Context, l net.Listener, log *slog.Logger, admit func(net.Conn)) error {
+	for {
+		raw, err := l.Accept()
+		if err == nil {
+			admit(raw)
+			continue
+		}
+		if _, network := errors.AsType[net.Error](err); !network || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
+			return err
+		}
+		log.Error("accept failed; trying again", "error", err)
+		tick.Pause(ctx, retryPause)
+	}
+}
