@@ -87,14 +87,9 @@ func Compare(a, b []*Result) (list []Comparison) {
 				continue
 			}
 			for _, s := range row.spreads {
-				k := slices.IndexFunc(theirs[j].spreads, func(o *spread) bool {
-					return o.Name == s.Name &&
-						o.Unit == s.Unit
-				})
-				if k < 0 {
-					continue
+				if other := theirs[j].find(s.Name); other != nil && other.Unit == s.Unit {
+					list = append(list, compare(ra, row.name, s, other))
 				}
-				list = append(list, compare(ra, row.name, s, theirs[j].spreads[k]))
 			}
 		}
 	}

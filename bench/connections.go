@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,9 +78,9 @@ func runIdle(ctx context.Context, j *job, interrupted context.Context) (_ *RunRe
 
 // open opens the connections in steps and measures their memory. If a node can be killed, all clients start there.
 func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row, error) {
-	weighs := len(d.target.Nodes) > 0 && !d.target.OneProcess
+	withMemory := len(d.target.Nodes) > 0 && !d.target.OneProcess
 	var opened []float64
-	var weights []memoryUse
+	var samples []memoryUse
 	var took time.Duration
 	for step := range idleSteps + 1 {
 		if step > 0 {
@@ -89,23 +90,23 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 			}
 			took += time.Since(began)
 		}
-		if !weighs {
+		if !withMemory {
 			continue
 		}
-		d.o.progress("weighing %d connections", len(d.clients))
+		d.o.progress("measuring the memory of %d connections", len(d.clients))
 		w, err := d.measureMemory(ctx, interrupted)
 		if err != nil {
 			return Row{}, err
 		}
-		opened, weights = append(opened, float64(len(d.clients))), append(weights, w)
+		opened, samples = append(opened, float64(len(d.clients))), append(samples, w)
 	}
 	h := d.recorder.take()
 	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}}
 	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(d.o.Conns)},
 		Figure{"open rate", "connections/s", float64(d.o.Conns) / took.Seconds()})
 	row.Figures = append(row.Figures, latencyFigures("welcomed after", h)...)
-	if weighs {
-		row.Figures = append(row.Figures, memoryFigures(opened, weights)...)
+	if withMemory {
+		row.Figures = append(row.Figures, memoryFigures(opened, samples)...)
 	}
 	return row, nil
 }
@@ -131,7 +132,7 @@ func (d *idleClients) openTo(interrupted context.Context, count int, victim *Nod
 			d.clients = append(d.clients, c)
 		}
 	}
-	if err := firstOfErrors(errs); err != nil {
+	if err := cmp.Or(errs...); err != nil {
 		return fmt.Errorf("open %d connections: %w", d.o.Conns, err)
 	}
 	return nil
@@ -146,15 +147,6 @@ func (d *idleClients) serversFor(n int, victim *Node) []string {
 	others := slices.DeleteFunc(all, func(s string) bool { return s == victim.Addr })
 	n %= len(others)
 	return slices.Concat([]string{victim.Addr}, others[n:], others[:n])
-}
-
-func firstOfErrors(errs []error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // dialIdle opens one connection to the first server that accepts it.

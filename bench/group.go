@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -18,12 +19,6 @@ type groupRun struct {
 	verified Verification
 }
 
-// groupPass is the result of a phase.
-type groupPass struct {
-	records, bytes uint64
-	took           time.Duration // time for consuming, without creating and joining groups
-}
-
 // runGroup fills the topics and lets groups consume everything.
 func runGroup(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
 	if err := j.retain(ctx, interrupted); err != nil {
@@ -34,38 +29,17 @@ func runGroup(ctx context.Context, j *job, interrupted context.Context) (*RunRes
 		return nil, err
 	}
 	s := &groupRun{job: j, conns: conns}
-	if j.o.Warmup > 0 {
-		j.o.progress("warm-up, %v", j.o.Warmup)
-		if _, err := s.passes(ctx, interrupted, j.o.Warmup); err != nil {
-			return nil, err
-		}
-	}
-	if interrupted.Err() != nil {
-		return nil, context.Cause(interrupted)
-	}
-	used, err := startMeter(ctx, j.target)
+	got, cost, err := j.measurePasses(ctx, interrupted, s.passes)
 	if err != nil {
 		return nil, err
 	}
-	got, err := s.passes(ctx, interrupted, j.o.Duration)
-	if err != nil {
-		return nil, err
-	}
-	cost, err := used.stop(ctx)
-	if err != nil {
-		return nil, err
-	}
-	rate := func(n uint64) float64 { return float64(n) / got.took.Seconds() }
-	row := Row{Name: string(Group), Figures: []Figure{{"consumed", "messages", float64(got.records)},
-		{"consume rate", "messages/s", rate(got.records)},
-		{"consume throughput", "MB/s", rate(got.bytes) / 1e6}, {"redelivered", "messages",
-			float64(s.verified.Redelivered)}}}
-	row.Figures = append(row.Figures, cost.figures(j.target, got.records)...)
+	redelivered := []Figure{{"redelivered", "messages", float64(s.verified.Redelivered)}}
+	row := Row{Name: string(Group), Figures: slices.Concat(got.figures("consumed", "consume"), redelivered, cost)}
 	return &RunResult{Rows: []Row{row}, Verified: s.verified}, nil
 }
 
 // passes repeats pass until the time is over, at least once.
-func (s *groupRun) passes(ctx, interrupted context.Context, d time.Duration) (sum groupPass, err error) {
+func (s *groupRun) passes(ctx, interrupted context.Context, d time.Duration) (sum passTotals, err error) {
 	for sum.took == 0 || sum.took < d && interrupted.Err() == nil {
 		if err := s.pass(ctx, &sum); err != nil {
 			return sum, err
@@ -76,7 +50,7 @@ func (s *groupRun) passes(ctx, interrupted context.Context, d time.Duration) (su
 }
 
 // pass lets one group consume everything once. The group is paused until all members have joined.
-func (s *groupRun) pass(ctx context.Context, sum *groupPass) error {
+func (s *groupRun) pass(ctx context.Context, sum *passTotals) error {
 	c, err := s.newGroupWorkload(ctx, nil)
 	if err != nil {
 		return err
@@ -96,7 +70,7 @@ func (s *groupRun) pass(ctx context.Context, sum *groupPass) error {
 }
 
 // consume resumes the group and waits until everything is acknowledged.
-func (c *groupWorkload) consume(ctx context.Context, sum *groupPass) error {
+func (c *groupWorkload) consume(ctx context.Context, sum *passTotals) error {
 	began := time.Now()
 	if _, err := c.pause(ctx, false); err != nil {
 		return err

@@ -45,12 +45,12 @@ type handshakeRun struct {
 // runHandshake measures all modes in the options.
 func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *RunResult, err error) {
 	r := &handshakeRun{job: j}
-	ways, stop, err := r.modes(ctx, interrupted)
+	modes, stop, err := r.modes(ctx, interrupted)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	for _, w := range ways {
+	for _, w := range modes {
 		if interrupted.Err() != nil {
 			break
 		}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,10 +66,7 @@ const topicPrefix = "bench."
 // dial opens a connection.
 func (j *job) dial(ctx context.Context) (*client.Client, error) {
 	o := j.target.Client
-	if o.BatchBytes = j.o.BatchBytes; o.BatchBytes < 0 {
-		o.BatchBytes = 0
-	}
-	o.Name = "waxwing bench"
+	o.BatchBytes, o.Name = j.o.BatchBytes, "waxwing bench"
 	c, err := client.Dial(ctx, o)
 	if err != nil {
 		return nil, err
@@ -133,12 +131,7 @@ func (j *job) each(do func(*publisher) error) error {
 		all.Go(func() { errs[i] = do(p) })
 	}
 	all.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(errs...)
 }
 
 // acknowledged returns the number of acknowledged records of each stream.
@@ -154,16 +147,8 @@ func (j *job) acknowledged() []uint64 {
 
 // readBack reads everything again and verifies it.
 func (j *job) readBack(ctx context.Context, acknowledged []uint64) (Verification, error) {
-	v := newVerifier(j.run, j.streams)
-	r, err := openReader(ctx, j.admin, j.pattern, true, v, j.epoch)
-	if err != nil {
-		return Verification{}, err
-	}
-	r.readLoop(ctx)
-	if err := r.close(); err != nil {
-		return Verification{}, err
-	}
-	return v.finish(acknowledged), nil
+	_, _, v, err := j.readAll(ctx, j.admin, acknowledged)
+	return v, err
 }
 
 // close deletes groups and topics, and closes the connections.

@@ -24,7 +24,7 @@ type handshakeCounts struct {
 // handshakeWorker is a worker with one connection at a time.
 type handshakeWorker struct {
 	*handshakeRun
-	way      reuseMode
+	mode     reuseMode
 	dialer   *handshake.Dialer
 	link     *handshake.Connection // kept between messages with handshake.Conn
 	producer handshake.Producer
@@ -36,7 +36,7 @@ type handshakeWorker struct {
 // measurement measures one mode, in one or several intervals.
 type measurement struct {
 	*handshakeRun
-	way           reuseMode
+	mode          reuseMode
 	workers       []*handshakeWorker
 	got           *handshakeCounts
 	took          time.Duration
@@ -46,7 +46,7 @@ type measurement struct {
 
 // warmUp connects the workers and runs the warm-up.
 func (r *handshakeRun) warmUp(ctx context.Context, w reuseMode) (*measurement, error) {
-	l := &measurement{handshakeRun: r, way: w, got: &handshakeCounts{recorder: newRecorder()}}
+	l := &measurement{handshakeRun: r, mode: w, got: &handshakeCounts{recorder: newRecorder()}}
 	var err error
 	if l.workers, err = r.workers(w); err != nil {
 		return nil, err
@@ -78,17 +78,17 @@ func (l *measurement) close() {
 
 // run measures one interval.
 func (l *measurement) run(ctx context.Context, of int) error {
-	usage, err := l.meter(ctx, l.way)
+	usage, err := l.meter(ctx, l.mode)
 	if err != nil {
 		return err
 	}
-	full, resumed, err := l.counters(ctx, l.way)
+	full, resumed, err := l.counters(ctx, l.mode)
 	if err != nil {
 		return err
 	}
 	ph := &phase{duration: l.o.Duration / time.Duration(of), messages: (l.o.Messages + uint64(of) - 1) / uint64(of)}
 	done := l.o.every(func() {
-		l.o.progress("%s: %d connections, %d messages", l.way.name, l.got.connections.Load(), l.got.messages.Load())
+		l.o.progress("%s: %d connections, %d messages", l.mode.name, l.got.connections.Load(), l.got.messages.Load())
 	})
 	took, err := l.runWorkers(ctx, l.workers, l.got, ph)
 	done()
@@ -99,7 +99,7 @@ func (l *measurement) run(ctx context.Context, of int) error {
 	if err != nil {
 		return err
 	}
-	fullAfter, resumedAfter, err := l.counters(ctx, l.way)
+	fullAfter, resumedAfter, err := l.counters(ctx, l.mode)
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 	}
 	var list []*handshakeWorker
 	for n := range r.o.Conns {
-		s := &handshakeWorker{handshakeRun: r, way: w, dialer: first.Clone(), stream: uint32(r.streams),
+		s := &handshakeWorker{handshakeRun: r, mode: w, dialer: first.Clone(), stream: uint32(r.streams),
 			filler: newFiller(r.o.Seed, uint64(n), r.o), producer: handshake.Producer{Topic: r.topics[0]}}
 		rand.Read(s.producer.ID[:]) // never fails
 		r.streams, r.acked = r.streams+1, append(r.acked, 0)
@@ -184,13 +184,13 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 		if l, err = s.connect(ctx, got); err != nil {
 			return err
 		}
-		if s.way.reuse == handshake.Conn {
+		if s.mode.reuse == handshake.Conn {
 			s.link = l
 		} else {
 			defer l.Close()
 		}
 	}
-	if s.way.job == jobPublish {
+	if s.mode.job == jobPublish {
 		st := stamp{run: s.run, stream: s.stream, number: s.acked[s.stream], due: int64(due.Sub(s.epoch))}
 		if err := l.Publish(&s.producer, s.filler.next(&st)); err != nil {
 			return err
@@ -204,9 +204,9 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 
 // connect opens the next connection and counts it.
 func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts) (*handshake.Connection, error) {
-	dial, addr := s.dialer.Dial, s.way.servers[s.turn%len(s.way.servers)]
+	dial, addr := s.dialer.Dial, s.mode.servers[s.turn%len(s.mode.servers)]
 	s.turn++
-	if s.way.job == jobBaseline {
+	if s.mode.job == jobBaseline {
 		dial = s.dialer.DialBaseline
 	}
 	l, err := dial(ctx, addr)
@@ -229,9 +229,9 @@ func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts) (*h
 func (l *measurement) row(baseline *measurement) Row {
 	h := l.got.recorder.take()
 	n, messages := l.got.connections.Load(), l.got.messages.Load()
-	row := Row{Name: l.way.name, histograms: map[string]*hdrhistogram.Histogram{l.way.name: h}}
+	row := Row{Name: l.mode.name, histograms: map[string]*hdrhistogram.Histogram{l.mode.name: h}}
 	add := func(name, unit string, value float64) { row.Figures = append(row.Figures, Figure{name, unit, value}) }
-	if l.way.job == jobPublish {
+	if l.mode.job == jobPublish {
 		add("published", "messages", float64(messages))
 		add("message rate", "messages/s", float64(messages)/l.took.Seconds())
 	}
@@ -239,12 +239,12 @@ func (l *measurement) row(baseline *measurement) Row {
 	add("handshake rate", "handshakes/s", l.rate())
 	row.Figures = append(row.Figures, latencyFigures("latency", h)...)
 	per, unit := n, "us/handshake"
-	if l.way.reuse == handshake.Conn {
+	if l.mode.reuse == handshake.Conn {
 		per, unit = messages, "us/message"
 	}
 	switch {
 	case per == 0:
-	case l.target.OneProcess && l.way.job != jobBaseline:
+	case l.target.OneProcess && l.mode.job != jobBaseline:
 		add("CPU of client and server", unit, micros(l.cost.client, per))
 	default:
 		add("client CPU", unit, micros(l.cost.client, per))
@@ -276,7 +276,7 @@ const (
 // shares returns the share of resumed sessions, as reported by this side, by WELCOME and by the brokers' metrics.
 func (l *measurement) shares(n uint64) []Figure {
 	figures := []Figure{{"share resumed, client", "of 1", share(l.got.resumed.Load(), n)}}
-	if l.way.job == jobBaseline {
+	if l.mode.job == jobBaseline {
 		return figures
 	}
 	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", share(l.got.resumedThere.Load(), n)})

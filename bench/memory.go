@@ -60,12 +60,12 @@ func (d *idleClients) measureMemory(ctx, interrupted context.Context) (w memoryU
 }
 
 // memoryFigures returns the memory for each connection: the slope of memory over connections.
-func memoryFigures(conns []float64, weights []memoryUse) (list []Figure) {
+func memoryFigures(conns []float64, samples []memoryUse) (list []Figure) {
 	var inUse, private []float64
-	for _, w := range weights {
+	for _, w := range samples {
 		inUse, private = append(inUse, w.inUse), append(private, w.private)
 	}
-	last := len(weights) - 1
+	last := len(samples) - 1
 	list = []Figure{{"server memory before", "MiB", private[0] / (1 << 20)}, {"server memory after", "MiB",
 		private[last] / (1 << 20)},
 		{"server memory of a connection", "KiB", slope(conns, private) / 1024}}

@@ -91,10 +91,10 @@ const (
 
 // Check returns all mistakes.
 func (o *Options) Check() error {
-	var faults []error
+	var problems []error
 	need := func(ok bool, format string, values ...any) {
 		if !ok {
-			faults = append(faults, fmt.Errorf(format, values...))
+			problems = append(problems, fmt.Errorf(format, values...))
 		}
 	}
 	need(o.Messages > 0 || o.Duration > 0, "duration %v: give --duration above zero, or --msgs", o.Duration)
@@ -115,7 +115,7 @@ func (o *Options) Check() error {
 		o.Partitions, o.Conns, streamsMax)
 	need(o.Scenario != Handshake || len(o.Kex) > 0 && len(o.Reuse) > 0, "kex, reuse: name one of each at least")
 	need(o.Runs >= 1 && o.Runs <= runsMax, "runs %d: use 1 to %d", o.Runs, runsMax)
-	return errors.Join(faults...)
+	return errors.Join(problems...)
 }
 
 func (o *Options) progress(format string, values ...any) {

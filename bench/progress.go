@@ -1,8 +1,11 @@
 package bench
 
 import (
+	"context"
 	"sync"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // progressEvery is how often a phase reports its progress.
@@ -13,22 +16,15 @@ func (o *Options) every(say func()) (done func()) {
 	if o.Progress == nil {
 		return func() {}
 	}
-	end := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.Background())
 	var loop sync.WaitGroup
 	loop.Go(func() {
-		tick := time.NewTicker(progressEvery)
-		defer tick.Stop()
-		for {
-			select {
-			case <-end:
-				return
-			case <-tick.C:
-				say()
-			}
+		for range tick.Every(ctx, progressEvery) {
+			say()
 		}
 	})
 	return func() {
-		close(end)
+		cancel()
 		loop.Wait()
 	}
 }

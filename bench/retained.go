@@ -20,15 +20,17 @@ func runRetained(ctx context.Context, j *job, interrupted context.Context) (*Run
 	if err := j.retain(ctx, interrupted); err != nil {
 		return nil, err
 	}
-	r := &retainedRun{job: j}
-	for range j.o.Conns {
-		c, err := j.dial(interrupted)
-		if err != nil {
-			return nil, err
-		}
-		r.conns = append(r.conns, c)
+	conns, err := j.dialMany(interrupted, j.o.Conns)
+	if err != nil {
+		return nil, err
 	}
-	return r.measure(ctx, interrupted)
+	r := &retainedRun{job: j, conns: conns}
+	got, cost, err := j.measurePasses(ctx, interrupted, r.passes)
+	if err != nil {
+		return nil, err
+	}
+	row := Row{Name: string(Sub), Figures: append(got.figures("read", "read"), cost...)}
+	return &RunResult{Rows: []Row{row}, Verified: r.verified}, nil
 }
 
 // retain publishes the records to read.
@@ -54,40 +56,47 @@ type retainedRun struct {
 	verified Verification
 }
 
-// measure reads during the warm-up and the measured phase. Every pass is completed, so that it can be verified.
-func (r *retainedRun) measure(ctx, interrupted context.Context) (*RunResult, error) {
-	if r.o.Warmup > 0 {
-		r.o.progress("warm-up, %v", r.o.Warmup)
-		if _, _, err := r.passes(ctx, interrupted, r.o.Warmup); err != nil {
-			return nil, err
+// passTotals is what the passes of a phase have read.
+type passTotals struct {
+	records, bytes uint64
+	took           time.Duration // without creating and joining groups
+}
+
+func (p passTotals) figures(total, verb string) []Figure {
+	return []Figure{
+		{total, "messages", float64(p.records)},
+		{verb + " rate", "messages/s", float64(p.records) / p.took.Seconds()},
+		{verb + " throughput", "MB/s", float64(p.bytes) / 1e6 / p.took.Seconds()},
+	}
+}
+
+// measurePasses reads during the warm-up and the measured phase. Every pass is completed, so that it can be verified.
+func (j *job) measurePasses(ctx, interrupted context.Context,
+	passes func(ctx, interrupted context.Context, d time.Duration) (passTotals, error),
+) (got passTotals, costs []Figure, err error) {
+	if j.o.Warmup > 0 {
+		j.o.progress("warm-up, %v", j.o.Warmup)
+		if _, err := passes(ctx, interrupted, j.o.Warmup); err != nil {
+			return got, nil, err
 		}
 	}
 	if interrupted.Err() != nil {
-		return nil, context.Cause(interrupted)
+		return got, nil, context.Cause(interrupted)
 	}
-	used, err := startMeter(ctx, r.target)
+	used, err := startMeter(ctx, j.target)
 	if err != nil {
-		return nil, err
+		return got, nil, err
 	}
-	began := time.Now()
-	records, bytes, err := r.passes(ctx, interrupted, r.o.Duration)
-	took := time.Since(began).Seconds()
-	if err != nil {
-		return nil, err
+	if got, err = passes(ctx, interrupted, j.o.Duration); err != nil {
+		return got, nil, err
 	}
 	cost, err := used.stop(ctx)
-	if err != nil {
-		return nil, err
-	}
-	row := Row{Name: string(Sub), Figures: []Figure{{"read", "messages", float64(records)}, {"read rate", "messages/s",
-		float64(records) / took}, {"read throughput", "MB/s", float64(bytes) / 1e6 / took}}}
-	row.Figures = append(row.Figures, cost.figures(r.target, records)...)
-	return &RunResult{Rows: []Row{row}, Verified: r.verified}, nil
+	return got, cost.figures(j.target, got.records), err
 }
 
 // passes lets every connection read everything until the time is over, at least once.
-func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) (records, bytes uint64, err error) {
-	end := time.Now().Add(d)
+func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) (sum passTotals, err error) {
+	began := time.Now()
 	acknowledged := r.acknowledged()
 	var (
 		reading sync.WaitGroup
@@ -97,27 +106,28 @@ func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) 
 	for _, c := range r.conns {
 		reading.Go(func() {
 			for {
-				n, size, v, err := r.pass(ctx, c, acknowledged)
+				n, size, v, err := r.readAll(ctx, c, acknowledged)
 				mu.Lock()
-				records, bytes = records+n, bytes+size
+				sum.records, sum.bytes = sum.records+n, sum.bytes+size
 				r.verified.add(v)
 				errs = append(errs, err)
-				r.o.progress("reading, %d records", records)
+				r.o.progress("reading, %d records", sum.records)
 				mu.Unlock()
-				if err != nil || interrupted.Err() != nil || !time.Now().Before(end) {
+				if err != nil || interrupted.Err() != nil || time.Since(began) >= d {
 					return
 				}
 			}
 		})
 	}
 	reading.Wait()
-	return records, bytes, errors.Join(errs...)
+	sum.took = time.Since(began)
+	return sum, errors.Join(errs...)
 }
 
-// pass reads everything once.
-func (r *retainedRun) pass(ctx context.Context, c *client.Client, acknowledged []uint64) (records, bytes uint64,
+// readAll reads and verifies everything once.
+func (j *job) readAll(ctx context.Context, c *client.Client, acknowledged []uint64) (records, bytes uint64,
 	v Verification, err error) {
-	reader, err := openReader(ctx, c, r.pattern, true, newVerifier(r.run, r.streams), r.epoch)
+	reader, err := openReader(ctx, c, j.pattern, true, newVerifier(j.run, j.streams), j.epoch)
 	if err != nil {
 		return 0, 0, v, err
 	}

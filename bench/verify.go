@@ -45,18 +45,18 @@ type VerificationError struct{ Verification }
 
 // Error lists each kind of problem with its count.
 func (e *VerificationError) Error() string {
-	var faults []string
+	var problems []string
 	for _, f := range []struct {
 		n    uint64
 		what string
 	}{{e.Lost, "lost"}, {e.Duplicated, "doubled"}, {e.Reordered, "out of order"}, {e.Corrupt, "changed"},
 		{e.Unsettled, "not settled"}} {
 		if f.n > 0 {
-			faults = append(faults, fmt.Sprintf("%d %s", f.n, f.what))
+			problems = append(problems, fmt.Sprintf("%d %s", f.n, f.what))
 		}
 	}
 	return fmt.Sprintf("the records of this run did not come back as they were acknowledged: of %d, %s; its figures "+
-		"are no result", e.Expected, strings.Join(faults, ", "))
+		"are no result", e.Expected, strings.Join(problems, ", "))
 }
 
 // numberRange is a range of record numbers: from <= n < to.

@@ -54,18 +54,9 @@ func (p *parser) autoCreate(n *yaml.Node) {
 // autoTopics reads one pattern or a list of them.
 func (p *parser) autoTopics(n *yaml.Node, into *[]topic.Pattern) {
 	one := func(_ int, item *yaml.Node) {
-		s, ok := p.text(item, "a pattern")
-		if !ok {
-			return
-		}
-		pattern, err := topic.ParsePattern(s)
-		if err != nil {
-			p.problem(item, "%s", err)
-			return
-		}
-		*into = append(*into, pattern)
-		if p.patterns++; p.patterns == patternsMax+1 {
-			p.problem(item, "the document has more than %d patterns", patternsMax)
+		if pattern, ok := parsed(p, item, "a pattern", topic.ParsePattern); ok {
+			*into = append(*into, pattern)
+			p.countPattern(item)
 		}
 	}
 	if n.Kind == yaml.ScalarNode {

@@ -84,35 +84,25 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 
 func (p *parser) verbs(n *yaml.Node, r *rule) {
 	p.list(n, "verbs", int(verbEnd), func(_ int, item *yaml.Node) {
-		s, ok := p.text(item, "a verb")
-		if !ok {
-			return
+		if v, ok := parsed(p, item, "a verb", ParseVerb); ok {
+			r.verbs.add(v)
 		}
-		v, err := ParseVerb(s)
-		if err != nil {
-			p.problem(item, "%s", err)
-			return
-		}
-		r.verbs.add(v)
 	})
 }
 
 func (p *parser) templates(n *yaml.Node, what string, into *[]template) {
 	p.list(n, what, patternsMax, func(_ int, item *yaml.Node) {
-		s, ok := p.text(item, "a pattern")
-		if !ok {
-			return
-		}
-		t, err := parseTemplate(s)
-		if err != nil {
-			p.problem(item, "%s", err)
-			return
-		}
-		*into = append(*into, t)
-		if p.patterns++; p.patterns == patternsMax+1 {
-			p.problem(item, "the document has more than %d patterns", patternsMax)
+		if t, ok := parsed(p, item, "a pattern", parseTemplate); ok {
+			*into = append(*into, t)
+			p.countPattern(item)
 		}
 	})
+}
+
+func (p *parser) countPattern(n *yaml.Node) {
+	if p.patterns++; p.patterns == patternsMax+1 {
+		p.problem(n, "the document has more than %d patterns", patternsMax)
+	}
 }
 
 // checkRule refuses rules without effect, which are mistakes.
@@ -150,16 +140,9 @@ func (p *parser) bindings(n *yaml.Node) {
 }
 
 func (p *parser) identity(n *yaml.Node, into *identityPattern) {
-	s, ok := p.text(n, "identity")
-	if !ok {
-		return
+	if id, ok := parsed(p, n, "identity", parseIdentity); ok {
+		*into = id
 	}
-	id, err := parseIdentity(s)
-	if err != nil {
-		p.problem(n, "%s", err)
-		return
-	}
-	*into = id
 }
 
 func (p *parser) roleRefs(n *yaml.Node, b *binding) {

@@ -172,3 +172,16 @@ func (r *reader) syntax(err error) {
 		r.problemAt(load.Mark.Line, "not valid YAML: %s", load.Message)
 	}
 }
+
+// parsed reads a scalar and parses it. If either fails, it adds a problem and returns false.
+func parsed[T any](p *parser, n *yaml.Node, what string, parse func(string) (T, error)) (v T, ok bool) {
+	s, ok := p.text(n, what)
+	if !ok {
+		return v, false
+	}
+	v, err := parse(s)
+	if err != nil {
+		p.problem(n, "%s", err)
+	}
+	return v, err == nil
+}

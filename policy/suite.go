@@ -78,18 +78,12 @@ func (p *parser) tests(n *yaml.Node) {
 
 // testIdentity reads an identity without wildcards.
 func (p *parser) testIdentity(n *yaml.Node, into *string) {
-	s, ok := p.text(n, "identity")
-	if !ok {
-		return
-	}
-	id, err := parseIdentity(s)
-	switch {
-	case err != nil:
-		p.problem(n, "%s", err)
+	switch id, ok := parsed(p, n, "identity", parseIdentity); {
+	case !ok:
 	case !id.literal:
 		p.problem(n, "a test needs one identity, without wildcard or capture")
 	default:
-		*into = s
+		*into = id.text
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -64,15 +65,7 @@ func (t *table) print(w io.Writer) error {
 	return tw.Flush()
 }
 
-func byRate(a, b result) int {
-	switch {
-	case a.rate < b.rate:
-		return -1
-	case a.rate > b.rate:
-		return 1
-	}
-	return 0
-}
+func byRate(a, b result) int { return cmp.Compare(a.rate, b.rate) }
 
 func (t *table) median(k kind, j job, of func(result) float64) float64 {
 	var list []float64

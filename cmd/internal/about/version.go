@@ -21,14 +21,12 @@ func NewVersionCommand(a *cli.App) *cobra.Command {
 					}
 				}
 			}
-			return a.Print(v, func() *cli.Table {
-				t := &cli.Table{}
-				for _, k := range []string{"version", "commit", "go", "platform"} {
-					if v[k] != "" {
-						t.Add(k, v[k])
-					}
+			t := &cli.Table{}
+			for _, k := range []string{"version", "commit", "go", "platform"} {
+				if v[k] != "" {
+					t.Add(k, v[k])
 				}
-				return t
-			})
+			}
+			return a.Print(v, t)
 		}}
 }

@@ -14,15 +14,13 @@ import (
 func NewWhoAmICommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "whoami", Short: "Show your identity as the broker sees it, and your rights",
 		Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				id, err := c.WhoAmI(ctx)
-				if err != nil {
-					return err
-				}
-				return a.Print(identityJSON(&id), func() *cli.Table { return identityTable(&id) })
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			id, err := c.WhoAmI(ctx)
+			if err != nil {
+				return err
+			}
+			return a.Print(identityJSON(&id), identityTable(&id))
+		})}
 }
 
 // rightJSON is one right of the caller.
@@ -77,7 +75,7 @@ func identityTable(id *client.Identity) *cli.Table {
 	t.Add("group", id.Group)
 	t.Add("post_quantum", cli.YesNo(id.PostQuantum))
 	t.Add("resumed", cli.YesNo(id.Resumed))
-	t.Add("policy_version", strconv.FormatUint(id.PolicyVersion, 10))
+	t.Add("policy_version", id.PolicyVersion)
 	t.Add("node", id.Node)
 	t.Add("remote_addr", id.RemoteAddr)
 	for _, r := range cli.Requirements(id.Require) {

@@ -15,7 +15,6 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
@@ -214,11 +213,6 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	p, err := f.profileClient()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, p.End()) }()
 	o.Progress, o.Prompt = progress(a), func(text string) { a.Infof("%s", text) }
 	o.OnMeasuring = func() { // a benchmark that runs this one as its probe waits for this
 		if err := launch.Announce(launch.Ready{PID: os.Getpid()}, a.Env); err != nil {
@@ -239,11 +233,6 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 		return &cli.ExitError{Code: cli.ExitFailure, Err: fault}
 	}
 	return err
-}
-
-// profileClient starts profiling the bench itself, including a broker in the same process.
-func (f *runFlags) profileClient() (*serve.Profiles, error) {
-	return serve.BeginProfiles(f.profile, "client")
 }
 
 // progress returns a function that shows the current step on one line of the terminal, or nil without a terminal.

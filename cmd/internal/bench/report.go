@@ -87,11 +87,6 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
-	p, err := f.profileClient()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, p.End()) }()
 	base.Progress, base.Prompt = progress(a), func(text string) { a.Infof("%s", text) }
 	plan, err := plan(base, len(t.Nodes), only)
 	if err != nil {

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -34,10 +34,15 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags) (*bench.Target, fu
 		}
 	}
 	t, stop, err := startBrokers(ctx, a, f)
-	if err == nil && f.profile != "" {
-		t.Notes = append(t.Notes, "profiling was on, which reduces performance")
+	if err != nil || f.profile == "" {
+		return t, stop, err
 	}
-	return t, stop, err
+	t.Notes = append(t.Notes, "profiling was on, which reduces performance")
+	p, err := serve.BeginProfiles(f.profile, "client") // includes a broker in this process
+	if err != nil {
+		return nil, nil, errors.Join(err, stop())
+	}
+	return t, func() error { return errors.Join(p.End(), stop()) }, nil
 }
 
 func startBrokers(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target, stop func() error, err error) {
@@ -121,9 +126,11 @@ func newDir(f *runFlags) (string, error) {
 // limits are higher for brokers of a bench: all connections have the same identity, and some scenarios create storms of
 // connections.
 var limits = map[string]string{
-	"WAXWING_LIMITS_CONNECTIONS": "100000", "WAXWING_LIMITS_CONNECTIONS_PER_IDENTITY": "100000",
-	"WAXWING_LIMITS_CONNECTS_PER_SECOND":   "1000000",
-	"WAXWING_LIMITS_HANDSHAKES_PER_SECOND": "1000000", "WAXWING_LIMITS_HANDSHAKES_AT_ONCE": "4096",
+	"limits.connections":              "100000",
+	"limits.connections_per_identity": "100000",
+	"limits.connects_per_second":      "1000000",
+	"limits.handshakes_per_second":    "1000000",
+	"limits.handshakes_at_once":       "4096",
 }
 
 // notesOf list how the brokers of a bench differ from production.
@@ -187,7 +194,10 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		return nil, nil, err
 	}
 	for _, m := range members {
-		env := append(environment(dir, m, members, files), serve.ProfileEnv+"="+f.profile)
+		env := []string{serve.ProfileEnv + "=" + f.profile}
+		for key, value := range settings(dir, m, members, files) {
+			env = append(env, config.Env(key)+"="+value)
+		}
 		n := &brokerNode{options: launch.Options{Args: []string{"serve"}, Env: env, OwnGroup: true}}
 		if a.Flags.Verbose {
 			n.options.Stderr = a.Stderr
@@ -290,32 +300,11 @@ func devClientOptions(f *dev.Files) client.Options {
 		RequestTimeout: time.Minute}
 }
 
-// environment returns the configuration of one broker.
-func environment(dir string, n dev.Member, all []dev.Member, f *dev.Files) []string {
-	own := f.Brokers[n.ID]
-	values := map[string]string{
-		"WAXWING_NODE_ID": n.ID, "WAXWING_NODE_DATA_DIR": filepath.Join(dir, n.ID),
-		"WAXWING_TRUST_DOMAIN":  dev.TrustDomain,
-		"WAXWING_LISTEN_CLIENT": n.Client, "WAXWING_LISTEN_PEER": n.Peer, "WAXWING_LISTEN_HTTPS": "127.0.0.1:0",
-		"WAXWING_TLS_CERT": own.Cert, "WAXWING_TLS_KEY": own.Key, "WAXWING_TLS_CA": f.Roots,
-		"WAXWING_POLICY_FILE": f.Policy, "WAXWING_STORAGE_GUARD_BYTES": strconv.Itoa(dev.GuardBytes),
-		"WAXWING_LOG_LEVEL": "warn",
-	}
-	if len(all) > 1 {
-		var join []string
-		for _, m := range all {
-			join = append(join, m.ID+"@"+m.Peer)
-		}
-		values["WAXWING_CLUSTER_BOOTSTRAP_EXPECT"], values["WAXWING_CLUSTER_JOIN"] = strconv.Itoa(len(all)),
-			strings.Join(join, ",")
-	}
-	var env []string
-	for _, m := range []map[string]string{values, limits} {
-		for k, v := range m {
-			env = append(env, k+"="+v)
-		}
-	}
-	return env
+// settings returns the configuration of one broker.
+func settings(dir string, n dev.Member, all []dev.Member, f *dev.Files) map[string]string {
+	s := f.Settings(filepath.Join(dir, n.ID), n, all, false)
+	maps.Copy(s, limits)
+	return s
 }
 
 // startInProcess starts a broker in this process.
@@ -330,12 +319,7 @@ func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Targ
 		return nil, nil, errors.Join(fmt.Errorf("prepare %s: %w", dir, err), remove())
 	}
 	member := dev.Member{ID: dev.NodeName, Client: "127.0.0.1:0", Peer: "127.0.0.1:0"}
-	values := map[string]string{}
-	for _, line := range environment(dir, member, []dev.Member{member}, files) {
-		k, v, _ := strings.Cut(line, "=")
-		values[k] = v
-	}
-	c, err := config.Load("", func(k string) string { return cmp.Or(values[k], a.Env(k)) }, nil)
+	c, err := config.Load("", a.Env, settings(dir, member, nil, files))
 	if err != nil {
 		return nil, nil, errors.Join(err, remove())
 	}

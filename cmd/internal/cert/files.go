@@ -90,16 +90,14 @@ func printFiles(a *cli.App, f renew.Files, caFile string) error {
 	for _, uri := range chain[0].URIs {
 		j.Identity = uri.String()
 	}
-	return a.Print(j, func() *cli.Table {
-		t := &cli.Table{}
-		t.Add("identity", j.Identity)
-		t.Add("cert", j.Cert)
-		t.Add("key", j.Key)
-		if j.CA != "" {
-			t.Add("ca", j.CA)
-		}
-		t.Add("serial", j.Serial)
-		t.Add("not_after", j.NotAfter)
-		return t
-	})
+	t := &cli.Table{}
+	t.Add("identity", j.Identity)
+	t.Add("cert", j.Cert)
+	t.Add("key", j.Key)
+	if j.CA != "" {
+		t.Add("ca", j.CA)
+	}
+	t.Add("serial", j.Serial)
+	t.Add("not_after", j.NotAfter)
+	return a.Print(j, t)
 }

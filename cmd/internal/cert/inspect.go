@@ -85,27 +85,25 @@ func inspect(file string, o identity.Options) (identity.Report, error) {
 }
 
 func showReport(a *cli.App, r *identity.Report, onlyIdentity bool) error {
-	return a.Print(r, func() *cli.Table {
-		t := &cli.Table{}
-		t.Add("identity", cli.OrDash(r.Identity))
-		t.Add("role", r.Role)
-		for _, f := range r.Faults {
-			t.Add("refused", f)
-		}
-		if onlyIdentity {
-			return t
-		}
-		t.Add("subject", r.Subject)
-		t.Add("issuer", r.Issuer)
-		t.Add("serial", r.Serial)
-		t.Add("spki_sha256", r.SPKI)
-		t.Add("key", r.Key)
-		t.Add("not_before", r.NotBefore.UTC().Format(time.RFC3339))
-		t.Add("not_after", r.NotAfter.UTC().Format(time.RFC3339))
-		t.Add("uris", cli.OrDash(strings.Join(r.URIs, " ")))
-		t.Add("dns", cli.OrDash(strings.Join(r.DNS, " ")))
-		t.Add("ips", cli.OrDash(strings.Join(r.IPs, " ")))
-		t.Add("usages", cli.OrDash(strings.Join(r.Usages, " ")))
-		return t
-	})
+	t := &cli.Table{}
+	t.Add("identity", cli.OrDash(r.Identity))
+	t.Add("role", r.Role)
+	for _, f := range r.Faults {
+		t.Add("refused", f)
+	}
+	if onlyIdentity {
+		return a.Print(r, t)
+	}
+	t.Add("subject", r.Subject)
+	t.Add("issuer", r.Issuer)
+	t.Add("serial", r.Serial)
+	t.Add("spki_sha256", r.SPKI)
+	t.Add("key", r.Key)
+	t.Add("not_before", r.NotBefore.UTC().Format(time.RFC3339))
+	t.Add("not_after", r.NotAfter.UTC().Format(time.RFC3339))
+	t.Add("uris", cli.OrDash(strings.Join(r.URIs, " ")))
+	t.Add("dns", cli.OrDash(strings.Join(r.DNS, " ")))
+	t.Add("ips", cli.OrDash(strings.Join(r.IPs, " ")))
+	t.Add("usages", cli.OrDash(strings.Join(r.Usages, " ")))
+	return a.Print(r, t)
 }

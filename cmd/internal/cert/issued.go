@@ -19,32 +19,29 @@ import (
 
 func newCertList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the certificates that the brokers have issued or renewed",
-		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				list, err := c.Certificates().List(ctx)
-				if err != nil {
-					return err
-				}
-				return printIssued(a, list)
-			})
-		}}
+		Args: cli.Args(cobra.NoArgs),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			list, err := c.Certificates().List(ctx)
+			if err != nil {
+				return err
+			}
+			return printIssued(a, list)
+		})}
 }
 
 func printIssued(a *cli.App, list []client.Certificate) error {
 	slices.SortStableFunc(list, func(a, b client.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
-	return a.Print(append([]client.Certificate{}, list...), func() *cli.Table {
-		t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS"}}
-		for _, c := range list {
-			status := "valid"
-			if c.Revoked {
-				status = "revoked"
-			} else if time.Now().After(c.NotAfter) {
-				status = "expired"
-			}
-			t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status)
+	t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS"}}
+	for _, c := range list {
+		status := "valid"
+		if c.Revoked {
+			status = "revoked"
+		} else if time.Now().After(c.NotAfter) {
+			status = "expired"
 		}
-		return t
-	})
+		t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status)
+	}
+	return a.Print(append([]client.Certificate{}, list...), t)
 }
 
 func newCertRevoke(a *cli.App) *cobra.Command {

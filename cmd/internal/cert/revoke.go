@@ -125,30 +125,26 @@ type revocationJSON struct {
 
 func newRevokeList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the revocations", Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				list, err := c.Revocations().List(ctx)
-				if err != nil {
-					return err
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			list, err := c.Revocations().List(ctx)
+			if err != nil {
+				return err
+			}
+			out := []revocationJSON{}
+			for _, r := range list {
+				out = append(out, revocationJSON{r.Identity, r.SPKI, r.Serial, r.Issuer, r.Reason, r.By,
+					cli.FormatTime(r.At)})
+			}
+			t := &cli.Table{Head: []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"}}
+			for _, r := range out {
+				what, val := "identity", r.Identity
+				if r.SPKI != "" {
+					what, val = "key", r.SPKI
+				} else if r.Serial != "" {
+					what, val = "serial", r.Serial
 				}
-				out := []revocationJSON{}
-				for _, r := range list {
-					out = append(out, revocationJSON{r.Identity, r.SPKI, r.Serial, r.Issuer, r.Reason, r.By,
-						cli.FormatTime(r.At)})
-				}
-				return a.Print(out, func() *cli.Table {
-					t := &cli.Table{Head: []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"}}
-					for _, r := range out {
-						what, val := "identity", r.Identity
-						if r.SPKI != "" {
-							what, val = "key", r.SPKI
-						} else if r.Serial != "" {
-							what, val = "serial", r.Serial
-						}
-						t.Add(what, val, cli.OrDash(r.Issuer), cli.OrDash(r.Reason), r.By, r.At)
-					}
-					return t
-				})
-			})
-		}}
+				t.Add(what, val, cli.OrDash(r.Issuer), cli.OrDash(r.Reason), r.By, r.At)
+			}
+			return a.Print(out, t)
+		})}
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -22,10 +25,7 @@ const timeoutDefault = 10 * time.Second
 
 // Timeout is --timeout or WAXWING_TIMEOUT.
 func (a *App) Timeout() (time.Duration, error) {
-	text := a.Flags.timeout
-	if text == "" {
-		text = a.Env("WAXWING_TIMEOUT")
-	}
+	text := cmp.Or(a.Flags.timeout, a.Env("WAXWING_TIMEOUT"))
 	if text == "" {
 		return timeoutDefault, nil
 	}
@@ -127,6 +127,13 @@ func splitServers(list string) (servers []string) {
 // WithClient connects, calls f and closes the connection.
 func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
 	return a.WithClientOptions(ctx, func(*client.Options) {}, f)
+}
+
+// Connected returns the RunE of a command that has nothing to do before it connects.
+func (a *App) Connected(f func(context.Context, *client.Client, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error { return f(ctx, c, args) })
+	}
 }
 
 // WithClientOptions is WithClient with changed options.

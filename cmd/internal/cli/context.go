@@ -194,17 +194,15 @@ func (a *App) contextList() error {
 	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
 		rows = append(rows, row{name, name == c.Current, c.Named[name]})
 	}
-	return a.Print(rows, func() *Table {
-		t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
-		for _, r := range rows {
-			mark := ""
-			if r.Current {
-				mark = "*"
-			}
-			t.Add(mark, r.Name, strings.Join(r.Servers, ","), cmp.Or(r.Cert, r.WorkloadAPI))
+	t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
+	for _, r := range rows {
+		mark := ""
+		if r.Current {
+			mark = "*"
 		}
-		return t
-	})
+		t.Add(mark, r.Name, strings.Join(r.Servers, ","), cmp.Or(r.Cert, r.WorkloadAPI))
+	}
+	return a.Print(rows, t)
 }
 
 // pick returns the context with this name, or the selected one. A missing context is an error.
@@ -325,15 +323,13 @@ func (a *App) contextShow() error {
 	if err != nil {
 		return err
 	}
-	return a.Print(r, func() *Table {
-		t := &Table{Head: []string{"SETTING", "VALUE", "ORIGIN"}}
-		for _, row := range []struct {
-			name string
-			v    value
-		}{{"servers", r.Servers}, {"cert", r.Cert}, {"key", r.Key}, {"ca", r.CA}, {"server_name", r.ServerName},
-			{"server_trust_domain", r.TrustDomain}, {"key_mode", r.KeyMode}, {"workload_api", r.WorkloadAPI}} {
-			t.Add(row.name, OrDash(row.v.Value), OrDash(row.v.Origin))
-		}
-		return t
-	})
+	t := &Table{Head: []string{"SETTING", "VALUE", "ORIGIN"}}
+	for _, row := range []struct {
+		name string
+		v    value
+	}{{"servers", r.Servers}, {"cert", r.Cert}, {"key", r.Key}, {"ca", r.CA}, {"server_name", r.ServerName},
+		{"server_trust_domain", r.TrustDomain}, {"key_mode", r.KeyMode}, {"workload_api", r.WorkloadAPI}} {
+		t.Add(row.name, OrDash(row.v.Value), OrDash(row.v.Origin))
+	}
+	return a.Print(r, t)
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/user"
@@ -22,14 +23,17 @@ func AuditOffline(dir, node, request, detail string, err error) {
 	if err != nil {
 		outcome, reason = "failed", err.Error()
 	}
-	who := "unknown"
-	if u, err := user.Current(); err == nil {
-		who = u.Username
-	}
-	l.Logger().Info(audit.Change, "port", "offline", "user", who, "sudo_user", os.Getenv("SUDO_USER"), "request",
-		request,
-		"resource", dir, "detail", detail, "outcome", outcome, "reason", reason)
+	l.Logger().Info(audit.Change, "port", "offline", "user", Operator(), "sudo_user", os.Getenv("SUDO_USER"),
+		"request", request, "resource", dir, "detail", detail, "outcome", outcome, "reason", reason)
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	l.Run(ended)
+}
+
+// Operator is the user who runs this program.
+func Operator() string {
+	if u, err := user.Current(); err == nil {
+		return cmp.Or(u.Username, u.Uid)
+	}
+	return "unknown"
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -24,12 +25,11 @@ type Table struct {
 // Add adds a row: strings, numbers, and sizes as Bytes.
 func (t *Table) Add(cells ...any) { t.rows = append(t.rows, cells) }
 
-// Print prints value as JSON with -o json, and else the table that tabulate returns.
-func (a *App) Print(value any, tabulate func() *Table) error {
+// Print prints value as JSON with -o json, and else the table.
+func (a *App) Print(value any, t *Table) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(value)
 	}
-	t := tabulate()
 	if !IsTerminal(a.Stdout) && a.Flags.Output != "table" {
 		return t.writeFields(a.Stdout)
 	}
@@ -213,12 +213,7 @@ func FormatTime(t time.Time) string {
 }
 
 // OrDash shows that a field is empty.
-func OrDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
+func OrDash(s string) string { return cmp.Or(s, "-") }
 
 // OrDashInt shows that there is no number.
 func OrDashInt(n uint64) string {

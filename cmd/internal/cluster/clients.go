@@ -40,15 +40,14 @@ func NewClientsCommand(a *cli.App) *cobra.Command {
 its certificate, or earlier if the policy sets a maximum age. This needs the right 'observe'.
 
 If a node does not answer, the clients of the others are listed and the exit code is 1.`,
-		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				list, silent, err := c.Cluster().Clients(ctx)
-				if err != nil {
-					return err
-				}
-				return showClients(a, list, silent)
-			})
-		}}
+		Args: cli.Args(cobra.NoArgs),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			list, silent, err := c.Cluster().Clients(ctx)
+			if err != nil {
+				return err
+			}
+			return showClients(a, list, silent)
+		})}
 }
 
 func showClients(a *cli.App, list []client.Connection, silent []string) error {
@@ -62,7 +61,7 @@ func showClients(a *cli.App, list []client.Connection, silent []string) error {
 			c.PostQuantum, c.Resumed, cli.FormatTime(c.Connected), cli.FormatTime(c.Expires)})
 		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339))
 	}
-	if err := a.Print(out, func() *cli.Table { return t }); err != nil || len(silent) == 0 {
+	if err := a.Print(out, t); err != nil || len(silent) == 0 {
 		return err
 	}
 	return fmt.Errorf("the list is incomplete: no answer from %s; see: waxwing cluster status", strings.Join(silent, ", "))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -116,8 +115,7 @@ func (c *StatusJSON) status() *cli.Table {
 func (c *StatusJSON) members() *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"}}
 	for _, m := range c.Members {
-		t.Add(m.ID, m.Role, strconv.FormatBool(m.Voter), cli.OrDash(m.Peer), cli.OrDash(m.Client), cli.OrDash(m.Disk),
-			m.Changed)
+		t.Add(m.ID, m.Role, m.Voter, cli.OrDash(m.Peer), cli.OrDash(m.Client), cli.OrDash(m.Disk), m.Changed)
 	}
 	for _, r := range c.Removed {
 		t.Add(r.ID, string(client.MemberRemoved), "false", "-", "-", "-", r.Removed)
@@ -160,7 +158,7 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*StatusJSON) *cl
 				return err
 			}
 			j := clusterOf(&info)
-			if err := a.Print(&j, func() *cli.Table { return tabulate(&j) }); err != nil {
+			if err := a.Print(&j, tabulate(&j)); err != nil {
 				return err
 			}
 			if info.Leader == "" {

@@ -194,7 +194,7 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 	j := survivorJSONOf(at.dir, &s.Report)
 	text := a.Flags.Output != "json"
 	if text || dry {
-		if err := a.Print(j, j.table); err != nil {
+		if err := a.Print(j, j.table()); err != nil {
 			return err
 		}
 	}
@@ -237,12 +237,7 @@ func confirmation(f *recovery.SurvivorReport, j *SurvivorJSON) string {
 		j.Node, j.Records, orNobody(j.Removed))
 }
 
-func orNobody(nodes []string) string {
-	if len(nodes) == 0 {
-		return "nobody"
-	}
-	return strings.Join(nodes, ", ")
-}
+func orNobody(nodes []string) string { return cmp.Or(strings.Join(nodes, ", "), "nobody") }
 
 // advise explains what the operator can do.
 func advise(a *cli.App, f *recovery.SurvivorReport) {

@@ -40,22 +40,25 @@ func (c *Config) check(misread map[string]bool) []error {
 	return k.errs
 }
 
-func (k *configChecker) fault(key, format string, values ...any) {
-	k.errs = append(k.errs, &cli.ValueError{At: k.c.origins[key], Text: key + ": " + fmt.Sprintf(format, values...)})
+func (k *configChecker) problem(key, format string, values ...any) {
+	k.problemAt(k.c.origins[key], key, format, values...)
+}
+
+func (k *configChecker) problemAt(at cli.Origin, key, format string, values ...any) {
+	k.errs = append(k.errs, &cli.ValueError{At: at, Text: key + ": " + fmt.Sprintf(format, values...)})
 }
 
 func (k *configChecker) required(misread map[string]bool) {
-	for i := range settings {
-		s := &settings[i]
+	for _, s := range k.c.settings() {
 		if k.c.WorkloadAPI != "" && slices.Contains([]string{"tls.cert", "tls.key", "tls.ca"}, s.key) {
-			if s.get(k.c) != "" {
-				k.fault(s.key, "tls.workload_api replaces it; remove one of the two")
+			if s.get() != "" {
+				k.problem(s.key, "tls.workload_api replaces it; remove one of the two")
 			}
 			continue
 		}
-		if s.required && s.get(k.c) == "" && !misread[s.key] {
+		if s.required && s.get() == "" && !misread[s.key] {
 			k.errs = append(k.errs, &cli.ValueError{
-				Text: fmt.Sprintf("%s is missing: %s Set it in the file, by %s or by --%s", s.key, s.doc, s.env(),
+				Text: fmt.Sprintf("%s is missing: %s Set it in the file, by %s or by --%s", s.key, s.doc, Env(s.key),
 					s.flag())})
 		}
 	}
@@ -65,11 +68,11 @@ func (k *configChecker) required(misread map[string]bool) {
 func (k *configChecker) names() {
 	domain := cmp.Or(k.c.TrustDomain, "example.org")
 	if err := identity.CheckTrustDomain(domain); err != nil {
-		k.fault("trust_domain", "%v", err)
+		k.problem("trust_domain", "%v", err)
 	}
 	if node := k.c.NodeID; node != "" {
 		if err := identity.CheckNode(node); err != nil {
-			k.fault("node.id", "%q cannot be part of an identity: %v", node, err)
+			k.problem("node.id", "%q cannot be part of an identity: %v", node, err)
 		}
 	}
 }
@@ -82,7 +85,7 @@ func (k *configChecker) addresses() {
 	}{{"listen.client", c.ListenClient, false}, {"listen.peer", c.ListenPeer, true}, {"listen.https", c.ListenHTTPS,
 		true}, {"advertise.client", c.AdvertiseClient, true}, {"advertise.peer", c.AdvertisePeer, true}} {
 		if err := checkAddress(l.value); err != nil && (l.value != "" || !l.may) {
-			k.fault(l.key, "%v", err)
+			k.problem(l.key, "%v", err)
 		}
 	}
 }
@@ -91,7 +94,7 @@ func (k *configChecker) addresses() {
 func (k *configChecker) cluster(misread map[string]bool) {
 	c := k.c
 	if d, err := time.ParseDuration(c.Election); err != nil || d < cluster.ElectionMin || d > cluster.ElectionMax {
-		k.fault("cluster.election_timeout", "%q: it must be a duration from %v to %v", c.Election, cluster.ElectionMin,
+		k.problem("cluster.election_timeout", "%q: it must be a duration from %v to %v", c.Election, cluster.ElectionMin,
 			cluster.ElectionMax)
 	}
 	if misread["cluster.join"] {
@@ -107,27 +110,27 @@ func (k *configChecker) cluster(misread map[string]bool) {
 			err = fmt.Errorf("%q: advertise.peer is %q", item, c.AdvertisePeer)
 		}
 		if err != nil {
-			k.errs = append(k.errs, &cli.ValueError{At: c.joinOrigins[i], Text: fmt.Sprintf("cluster.join: %v", err)})
+			k.problemAt(c.joinOrigins[i], "cluster.join", "%v", err)
 			continue
 		}
 		ids[n.ID] = true
 	}
 	switch {
 	case c.BootstrapExpect < 0 || c.BootstrapExpect == 1 || c.BootstrapExpect > cluster.NodesMax:
-		k.fault("cluster.bootstrap_expect",
+		k.problem("cluster.bootstrap_expect",
 			"%d: it must be from 2 to %d, or 0 for a single node and for one that joins later",
 			c.BootstrapExpect, cluster.NodesMax)
 	case c.BootstrapExpect == 0 && len(c.Join) == 1:
-		k.fault("cluster.join", "it names only one node; list this node and at least one member of the cluster")
+		k.problem("cluster.join", "it names only one node; list this node and at least one member of the cluster")
 	case c.BootstrapExpect != 0 && c.BootstrapExpect != len(c.Join):
-		k.fault("cluster.bootstrap_expect",
+		k.problem("cluster.bootstrap_expect",
 			"%d, but cluster.join names %s; both must have the same number, on every node",
 			c.BootstrapExpect, cli.Plural(len(c.Join), "node"))
 	case len(c.Join) > 0 && c.NodeID != "" && !ids[c.NodeID]:
-		k.fault("cluster.join", "this node, %s, is missing", c.NodeID)
+		k.problem("cluster.join", "this node, %s, is missing", c.NodeID)
 	}
 	if len(c.Join) > 0 && c.ListenPeer == "" {
-		k.fault("listen.peer", "it must not be empty, because the nodes of a cluster connect to each other")
+		k.problem("listen.peer", "it must not be empty, because the nodes of a cluster connect to each other")
 	}
 }
 
@@ -151,73 +154,70 @@ func ParseNode(s string) (cluster.Node, error) {
 func (k *configChecker) identity() {
 	for i, r := range k.c.Rules {
 		if err := r.Check(); err != nil {
-			k.errs = append(k.errs, &cli.ValueError{At: k.c.ruleOrigins[i], Text: fmt.Sprintf("%s: rule %d: %v",
-				rulesKey, i+1, err)})
+			k.problemAt(k.c.ruleOrigins[i], rulesKey, "rule %d: %v", i+1, err)
 		}
 	}
 	if err := workload.CheckAddress(k.c.WorkloadAPI); k.c.WorkloadAPI != "" && err != nil {
-		k.fault("tls.workload_api", "%v", err)
+		k.problem("tls.workload_api", "%v", err)
 	}
 	if v := k.c.KeyMode; v != cli.KeyModePrivate && v != cli.KeyModeAny {
-		k.fault("tls.key_mode", "%q: use %s or %s", v, cli.KeyModePrivate, cli.KeyModeAny)
+		k.problem("tls.key_mode", "%q: use %s or %s", v, cli.KeyModePrivate, cli.KeyModeAny)
 	}
 	if v := k.c.CRLExpired; v != CRLAccept && v != CRLRefuse {
-		k.fault("tls.crl_expired", "%q: use %s or %s", v, CRLAccept, CRLRefuse)
+		k.problem("tls.crl_expired", "%q: use %s or %s", v, CRLAccept, CRLRefuse)
 	}
 	if identity.CheckTrustDomain(k.c.TrustDomain) != nil {
 		return // already reported, and every identity would be wrong
 	}
 	for i, v := range k.c.Issuers {
 		if err := v.Check(k.c.TrustDomain); err != nil {
-			k.errs = append(k.errs, &cli.ValueError{At: k.c.issuerOrigins[i], Text: fmt.Sprintf("%s: issuer %d: %v",
-				issuersKey, i+1,
-				err)})
+			k.problemAt(k.c.issuerOrigins[i], issuersKey, "issuer %d: %v", i+1, err)
 		}
 	}
 }
 
 func (k *configChecker) log() {
 	if _, err := ParseLevel(k.c.LogLevel); err != nil {
-		k.fault("log.level", "%v", err)
+		k.problem("log.level", "%v", err)
 	}
 	if f := k.c.LogFormat; f != "auto" && f != "text" && f != "json" {
-		k.fault("log.format", "%q: use auto, text or json", f)
+		k.problem("log.format", "%q: use auto, text or json", f)
 	}
 	if n := k.c.AuditBytes; n != 0 && n < cli.AuditBytesMin {
-		k.fault("audit.file_bytes", "%d: it must be at least %d, or 0", n, cli.AuditBytesMin)
+		k.problem("audit.file_bytes", "%d: it must be at least %d, or 0", n, cli.AuditBytesMin)
 	}
 }
 
 func (k *configChecker) storage() {
 	c := k.c
 	if c.SegmentBytes < storage.SegmentBytesMin || c.SegmentBytes > segmentBytesMax {
-		k.fault("storage.segment_bytes", "%d: it must be from %d to %d", c.SegmentBytes, storage.SegmentBytesMin,
+		k.problem("storage.segment_bytes", "%d: it must be from %d to %d", c.SegmentBytes, storage.SegmentBytesMin,
 			segmentBytesMax)
 	}
 	if least := storage.GuardMin(int64(c.SegmentBytes)); c.GuardBytes != 0 && uint64(c.GuardBytes) < least {
-		k.fault("storage.guard_bytes",
+		k.problem("storage.guard_bytes",
 			"%d: it must be at least %d, the space that the raft log and the next segment can need at once, or 0",
 			c.GuardBytes, least)
 	}
 	if c.ScrubRate < storage.ScrubBytesPerSecondMin {
-		k.fault("storage.scrub_bytes_per_second", "%d: it must be at least %d", c.ScrubRate,
+		k.problem("storage.scrub_bytes_per_second", "%d: it must be at least %d", c.ScrubRate,
 			storage.ScrubBytesPerSecondMin)
 	}
 	for _, d := range []struct{ key, value string }{{"storage.segment_age", c.SegmentAge},
 		{"storage.retention_interval", c.RetainEvery}, {"storage.stall_reject", c.StallReject},
 		{"storage.stall_end", c.StallEnd}, {"storage.scrub_interval", c.ScrubInterval}} {
 		if v, err := time.ParseDuration(d.value); err != nil || v < time.Second {
-			k.fault(d.key, "%q: it must be a duration of at least one second, such as 30m", d.value)
+			k.problem(d.key, "%q: it must be a duration of at least one second, such as 30m", d.value)
 		}
 	}
 	if Duration(c.StallEnd) < Duration(c.StallReject) {
-		k.fault("storage.stall_end", "%q: it must not be below storage.stall_reject, %s", c.StallEnd, c.StallReject)
+		k.problem("storage.stall_end", "%q: it must not be below storage.stall_reject, %s", c.StallEnd, c.StallReject)
 	}
 }
 
 func (k *configChecker) limits() {
 	for _, f := range k.c.Limits.Problems() {
-		k.fault(f.Key, "%s", f.Text)
+		k.problem(f.Key, "%s", f.Text)
 	}
 }
 

@@ -24,8 +24,7 @@ type Flags struct {
 func (f *Flags) Add(c *cobra.Command) {
 	f.flags = c.Flags()
 	f.flags.StringVarP(&f.file, "config", "c", "", "configuration file, YAML")
-	for i := range settings {
-		s := &settings[i]
+	for _, s := range Default().settings() {
 		f.flags.String(s.flag(), "", s.doc)
 	}
 }
@@ -33,8 +32,7 @@ func (f *Flags) Add(c *cobra.Command) {
 // Load reads the configuration that the flags name, and applies the flags to it.
 func (f *Flags) Load(env func(string) string) (*Config, error) {
 	given := map[string]string{}
-	for i := range settings {
-		s := &settings[i]
+	for _, s := range Default().settings() {
 		if flag := f.flags.Lookup(s.flag()); flag.Changed {
 			given[s.key] = flag.Value.String()
 		}
@@ -110,11 +108,7 @@ func checkPolicyFile(a *cli.App, c *Config) error {
 	if c.PolicyFile == "" {
 		return nil
 	}
-	doc, err := policy.ReadDocument(a, c.PolicyFile)
-	if err != nil {
-		return err
-	}
-	_, err = policy.Compile(c.PolicyFile, doc)
+	_, err := policy.ReadChecked(a, c.PolicyFile)
 	return err
 }
 
@@ -127,9 +121,8 @@ type settingJSON struct {
 
 func showConfig(a *cli.App, c *Config, origins bool) error {
 	rows := []settingJSON{}
-	for i := range settings {
-		s := &settings[i]
-		rows = append(rows, settingJSON{s.key, s.get(c), c.origins[s.key].String()})
+	for _, s := range c.settings() {
+		rows = append(rows, settingJSON{s.key, s.get(), c.origins[s.key].String()})
 	}
 	if len(c.Rules) == 0 {
 		rows = append(rows, settingJSON{rulesKey, "", c.origins[rulesKey].String()})
@@ -148,20 +141,18 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", issuersKey, n), i.SPKI + " " +
 			strings.Join(i.Identities, " "), c.issuerOrigins[n].String()})
 	}
-	return a.Print(rows, func() *cli.Table {
-		t := &cli.Table{Head: []string{"KEY", "VALUE"}}
+	t := &cli.Table{Head: []string{"KEY", "VALUE"}}
+	if origins {
+		t.Head = append(t.Head, "ORIGIN")
+	}
+	for _, r := range rows {
+		cells := []any{r.Key, cli.OrDash(r.Value)}
 		if origins {
-			t.Head = append(t.Head, "ORIGIN")
+			cells = append(cells, r.Origin)
 		}
-		for _, r := range rows {
-			cells := []any{r.Key, cli.OrDash(r.Value)}
-			if origins {
-				cells = append(cells, r.Origin)
-			}
-			t.Add(cells...)
-		}
-		return t
-	})
+		t.Add(cells...)
+	}
+	return a.Print(rows, t)
 }
 
 // example returns a configuration file with comments. It sets the required keys and shows every default.
@@ -169,9 +160,8 @@ func example() string {
 	var b strings.Builder
 	b.WriteString("# Configuration of a Waxwing broker. Precedence: flag, environment, this file, default.\n" +
 		"# Check it with: waxwing config check FILE\n")
-	defaults, section := Default(), ""
-	for i := range settings {
-		s := &settings[i]
+	section := ""
+	for _, s := range Default().settings() {
 		head, name, nested := strings.Cut(s.key, ".")
 		indent := ""
 		if nested {
@@ -184,8 +174,8 @@ func example() string {
 			b.WriteString("\n")
 		}
 		section = head
-		fmt.Fprintf(&b, "%s# %s (%s)\n", indent, s.doc, s.env())
-		switch val := s.get(defaults); {
+		fmt.Fprintf(&b, "%s# %s (%s)\n", indent, s.doc, Env(s.key))
+		switch val := s.get(); {
 		case s.required:
 			fmt.Fprintf(&b, "%s%s: %s\n", indent, name, s.example)
 		case val == "":

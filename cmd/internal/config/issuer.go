@@ -14,17 +14,17 @@ func (k *configChecker) issuer() {
 	c := k.c
 	switch {
 	case c.WorkloadAPI != "" && c.renews():
-		k.fault("tls.workload_api", "its agent issues and renews certificates; remove the settings of issuer")
+		k.problem("tls.workload_api", "its agent issues and renews certificates; remove the settings of issuer")
 	case c.IssuerFile == "" && c.IssuerPassphrase != "":
-		k.fault("issuer.passphrase_file", "issuer.file is missing")
+		k.problem("issuer.passphrase_file", "issuer.file is missing")
 	case c.IssuerFile != "" && c.IssuerPassphrase == "":
-		k.fault("issuer.file", "issuer.passphrase_file is missing")
+		k.problem("issuer.file", "issuer.passphrase_file is missing")
 	case c.IssuerFile != "" && c.DataDir != "" && inside(c.DataDir, c.IssuerPassphrase):
-		k.fault("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
+		k.problem("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
 	}
 	for _, address := range c.IssuingNodes {
 		if err := checkAddress(address); err != nil {
-			k.fault("issuer.nodes", "%v", err)
+			k.problem("issuer.nodes", "%v", err)
 		}
 	}
 }

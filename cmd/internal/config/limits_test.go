@@ -44,13 +44,11 @@ func TestLimitsAreDocumented(t *testing.T) {
 			}
 		}
 	}
-	c := Default()
-	for i := range settings {
-		s := &settings[i]
+	for _, s := range Default().settings() {
 		if !strings.HasPrefix(s.key, "limits.") {
 			continue
 		}
-		if want := readable(*s.number(c), strings.HasSuffix(s.key, "_bytes")); defaults[s.key] != want {
+		if want := readable(*s.number, strings.HasSuffix(s.key, "_bytes")); defaults[s.key] != want {
 			t.Errorf("%s: the default is %s, the page says %q", s.key, want, defaults[s.key])
 		}
 	}

@@ -27,14 +27,13 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 		}
 		r.section("", docs[0].Content[0])
 		if len(docs) > 1 {
-			r.fault(&docs[1], "a second YAML document begins here; a configuration must be a single document")
+			r.problem(&docs[1], "a second YAML document begins here; a configuration must be a single document")
 		}
 	}
 	errs := r.errs
-	for i := range settings {
-		s := &settings[i]
-		if text := env(s.env()); text != "" {
-			errs = append(errs, s.set(c, text, cli.Origin{Text: "environment " + s.env()}))
+	for _, s := range c.settings() {
+		if text := env(Env(s.key)); text != "" {
+			errs = append(errs, s.set(c, text, cli.Origin{Text: "environment " + Env(s.key)}))
 		}
 		if text, ok := given[s.key]; ok {
 			errs = append(errs, s.set(c, text, cli.Origin{Text: "flag --" + s.flag()}))
@@ -79,7 +78,7 @@ type configReader struct {
 	misread map[string]bool // keys whose value could not be read
 }
 
-func (r *configReader) fault(n *yaml.Node, format string, values ...any) {
+func (r *configReader) problem(n *yaml.Node, format string, values ...any) {
 	r.errs = append(r.errs, &cli.ValueError{At: cli.Origin{Text: r.file, Line: n.Line}, Text: fmt.Sprintf(format,
 		values...)})
 }
@@ -87,14 +86,14 @@ func (r *configReader) fault(n *yaml.Node, format string, values ...any) {
 // section reads a mapping. prefix is its key followed by a dot, or "".
 func (r *configReader) section(prefix string, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
-		r.fault(n, "%s: expected keys and values", strings.TrimSuffix("the file."+prefix, "."))
+		r.problem(n, "%s: expected keys and values", strings.TrimSuffix("the file."+prefix, "."))
 		return
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		name, v := n.Content[i], n.Content[i+1]
 		key := prefix + name.Value
 		if line, ok := r.seen[key]; ok {
-			r.fault(name, "%s is set twice, first in line %d", key, line)
+			r.problem(name, "%s is set twice, first in line %d", key, line)
 			continue
 		}
 		r.seen[key] = name.Line
@@ -112,10 +111,9 @@ func (r *configReader) key(key string, name, v *yaml.Node) {
 		r.issuers(v)
 		return
 	}
-	for i := range settings {
-		s := &settings[i]
+	for _, s := range r.c.settings() {
 		if s.key == key {
-			r.setting(s, v)
+			r.setting(&s, v)
 			return
 		}
 	}
@@ -125,14 +123,14 @@ func (r *configReader) key(key string, name, v *yaml.Node) {
 		}
 		return
 	}
-	r.fault(name, "unknown key %s%s", key, similar(key))
+	r.problem(name, "unknown key %s%s", key, similar(key))
 }
 
 func (r *configReader) isSection(key string) bool {
 	if strings.HasPrefix(rulesKey, key+".") {
 		return true
 	}
-	return slices.ContainsFunc(settings, func(s setting) bool { return strings.HasPrefix(s.key, key+".") })
+	return slices.ContainsFunc(r.c.settings(), func(s setting) bool { return strings.HasPrefix(s.key, key+".") })
 }
 
 // setting reads a scalar or a list of scalars.
@@ -143,7 +141,7 @@ func (r *configReader) setting(s *setting, v *yaml.Node) {
 	}
 	if v.Kind != yaml.ScalarNode {
 		r.misread[s.key] = true
-		r.fault(v, "%s: expected one value", s.key)
+		r.problem(v, "%s: expected one value", s.key)
 		return
 	}
 	text := v.Value
@@ -151,7 +149,7 @@ func (r *configReader) setting(s *setting, v *yaml.Node) {
 		text = ""
 	}
 	if text == "" && s.number != nil {
-		r.fault(v, "%s: expected a number", s.key)
+		r.problem(v, "%s: expected a number", s.key)
 		return
 	}
 	if err := s.set(r.c, text, cli.Origin{Text: r.file, Line: v.Line}); err != nil {
@@ -161,15 +159,15 @@ func (r *configReader) setting(s *setting, v *yaml.Node) {
 
 // list reads a sequence of scalars.
 func (r *configReader) list(s *setting, v *yaml.Node) {
-	s.clear(r.c)
+	*s.list, *s.origins = nil, nil
 	r.c.origins[s.key] = cli.Origin{Text: r.file, Line: v.Line}
 	for _, item := range v.Content {
 		if item.Kind != yaml.ScalarNode || item.Value == "" {
 			r.misread[s.key] = true
-			r.fault(item, "%s: expected a list of values", s.key)
+			r.problem(item, "%s: expected a list of values", s.key)
 			continue
 		}
-		s.add(r.c, item.Value, cli.Origin{Text: r.file, Line: item.Line})
+		s.add(item.Value, cli.Origin{Text: r.file, Line: item.Line})
 	}
 }
 
@@ -202,20 +200,20 @@ func (r *configReader) issuers(v *yaml.Node) {
 func (r *configReader) entries(key, form string, v *yaml.Node, add func(item *yaml.Node,
 	fields map[string]*yaml.Node), known ...string) {
 	if v.Kind != yaml.SequenceNode {
-		r.fault(v, "%s: expected a list of %s", key, form)
+		r.problem(v, "%s: expected a list of %s", key, form)
 		return
 	}
 	r.c.origins[key] = cli.Origin{Text: r.file, Line: v.Line}
 	for _, item := range v.Content {
 		if item.Kind != yaml.MappingNode {
-			r.fault(item, "%s: expected %s", key, form)
+			r.problem(item, "%s: expected %s", key, form)
 			continue
 		}
 		fields := map[string]*yaml.Node{}
 		for i := 0; i+1 < len(item.Content); i += 2 {
 			name := item.Content[i]
 			if !slices.Contains(known, name.Value) || fields[name.Value] != nil {
-				r.fault(name, "%s: unexpected key %s; expected %s", key, name.Value, form)
+				r.problem(name, "%s: unexpected key %s; expected %s", key, name.Value, form)
 				continue
 			}
 			fields[name.Value] = item.Content[i+1]
@@ -235,8 +233,8 @@ func (r *configReader) text(v *yaml.Node) string {
 // similar suggests a key with the same last word.
 func similar(key string) string {
 	last := key[strings.LastIndexByte(key, '.')+1:]
-	for i := range settings {
-		if s := &settings[i]; strings.HasSuffix(s.key, "."+last) || strings.HasSuffix(s.key, "_"+last) {
+	for _, s := range Default().settings() {
+		if strings.HasSuffix(s.key, "."+last) || strings.HasSuffix(s.key, "_"+last) {
 			return "; did you mean " + s.key + "?"
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"text/template"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -57,8 +56,9 @@ func runCluster(ctx context.Context, a *cli.App, dir, listen string, count int, 
 	running := make([]*launch.Process, 0, count)
 	defer func() { StopAll(running) }()
 	for _, n := range nodes.Nodes {
-		conf, err := writeNodeConfig(dir, n, nodes, files, a.Flags.Verbose)
-		if err != nil {
+		conf := filepath.Join(dir, n.ID+".yaml")
+		settings := files.Settings(filepath.Join(dir, n.ID), n, nodes.Nodes, a.Flags.Verbose)
+		if err := writeConfig(conf, settings); err != nil {
 			return err
 		}
 		p, err := launch.Spawn(launch.Options{Args: []string{"serve", "-c", conf}, Stderr: a.Stderr})
@@ -128,24 +128,17 @@ func StopAll(running []*launch.Process) {
 
 // introduceCluster selects the context and prints what to try next.
 func introduceCluster(a *cli.App, nodes *nodeList, running []*launch.Process, f *Files) error {
-	entry := cli.ContextEntry{Cert: f.ClientCert, Key: f.ClientKey, CA: f.Roots}
+	var servers []string
 	for i, n := range nodes.Nodes {
-		entry.Servers = append(entry.Servers, n.Client)
+		servers = append(servers, n.Client)
 		a.Infof("node %s on %s, pid %d", n.ID, n.Client, running[i].PID())
 	}
-	if err := a.SaveContext(devContext, entry); err != nil {
+	text := fmt.Sprintf("%d brokers. The context \"dev\" is selected. ^C stops them all. If you kill one, the others "+
+		"continue.", len(running))
+	if err := f.introduce(a, servers, text); err != nil {
 		return err
 	}
-	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
-	program := invocation()
-	a.Infof("%d brokers. The context \"dev\" is selected. ^C stops them all. If you kill one, the others continue. Try "+
-		"in other terminals:", len(running))
-	_, err := fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n", program, program)
-	if err != nil {
-		return err
-	}
-	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(entry.Servers, ",")},
-		a.Env)
+	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(servers, ",")}, a.Env)
 }
 
 // loadNodes reads the nodes of a folder, or chooses the first ones.
@@ -221,51 +214,4 @@ func ReservePorts(listen string, count int, held *launch.Ports) (nodes []Member,
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
-}
-
-// nodeConfig is the configuration file of a node in a cluster.
-var nodeConfig = template.Must(template.New("").Parse(`# Written by waxwing dev at each start.
-node:
-  id: {{.Node.ID}}
-  data_dir: {{printf "%q" .Data}}
-trust_domain: ` + TrustDomain + `
-listen:
-  client: {{.Node.Client}}
-  peer: {{.Node.Peer}}
-  https: 127.0.0.1:0
-tls:
-  cert: {{printf "%q" .Cert}}
-  key: {{printf "%q" .Key}}
-  ca: {{printf "%q" .Files.Roots}}
-issuer:
-  file: {{printf "%q" .Files.Issuer}}
-  passphrase_file: {{printf "%q" .Files.Passphrase}}
-cluster:
-  bootstrap_expect: {{len .Nodes}}
-  join:{{range .Nodes}}
-    - {{.ID}}@{{.Peer}}{{end}}
-policy:
-  file: {{printf "%q" .Files.Policy}}
-storage:
-  guard_bytes: {{.Guard}}
-log:
-  level: {{.Level}}
-`))
-
-// writeNodeConfig writes a node's configuration and returns its path.
-func writeNodeConfig(dir string, n Member, nodes *nodeList, f *Files, verbose bool) (string, error) {
-	level := "warn"
-	if verbose {
-		level = "info"
-	}
-	pair := f.Brokers[n.ID]
-	var b strings.Builder
-	err := nodeConfig.Execute(&b, map[string]any{"Node": n, "Nodes": nodes.Nodes, "Data": filepath.Join(dir, n.ID),
-		"Cert": pair.Cert, "Key": pair.Key,
-		"Files": f, "Guard": GuardBytes, "Level": level})
-	if err != nil {
-		return "", err
-	}
-	name := filepath.Join(dir, n.ID+".yaml")
-	return name, ca.WriteFile(name, []byte(b.String()), 0o600)
 }

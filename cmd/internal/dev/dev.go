@@ -119,19 +119,16 @@ func explainPort(err error) error {
 
 // serveDev runs the broker.
 func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files) error {
-	c := config.Default()
-	c.NodeID, c.DataDir, c.TrustDomain = NodeName, filepath.Join(dir, dataDir), TrustDomain
-	c.ListenClient, c.ListenPeer, c.ListenHTTPS = listen, "127.0.0.1:0", "127.0.0.1:0"
-	own := files.Brokers[NodeName]
-	c.TLSCert, c.TLSKey, c.TLSCA = own.Cert, own.Key, files.Roots
-	c.PolicyFile, c.IssuerFile, c.IssuerPassphrase = files.Policy, files.Issuer, files.Passphrase
-	c.GuardBytes = GuardBytes
-	c.LogLevel = "warn"
-	if a.Flags.Verbose {
-		c.LogLevel = "info"
+	self := Member{ID: NodeName, Client: listen, Peer: "127.0.0.1:0"}
+	noEnv := func(string) string { return "" }
+	c, err := config.Load("", noEnv, files.Settings(filepath.Join(dir, dataDir), self, nil, a.Flags.Verbose))
+	if err != nil {
+		return err
 	}
-	err := serve.Run(ctx, a, c, func() (*config.Config, error) { return c, nil },
-		func(n *node.Node) error { return introduceDev(a, n, files) })
+	err = serve.Run(ctx, a, c, func() (*config.Config, error) { return c, nil }, func(n *node.Node) error {
+		return files.introduce(a, []string{n.ClientAddr()},
+			"Broker on "+n.ClientAddr()+`. The context "dev" is selected. ^C stops the broker.`)
+	})
 	if errors.Is(err, storage.ErrDiskTooSmall) {
 		err = fmt.Errorf("%w; the settings of dev are fixed: choose a folder on a larger disk with --dir", err)
 	}
@@ -141,16 +138,15 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 // GuardBytes replaces the default guard of a tenth of the disk, because a developer's disk is often nearly full.
 const GuardBytes = 1 << 30
 
-// introduceDev selects the context and prints what to try next.
-func introduceDev(a *cli.App, n *node.Node, f *Files) error {
-	addr := n.ClientAddr()
-	if err := a.SaveContext(devContext, cli.ContextEntry{Servers: []string{addr}, Cert: f.ClientCert, Key: f.ClientKey,
-		CA: f.Roots}); err != nil {
+// introduce selects the context, and prints a text about the brokers and what to try next.
+func (f *Files) introduce(a *cli.App, servers []string, text string) error {
+	entry := cli.ContextEntry{Servers: servers, Cert: f.ClientCert, Key: f.ClientKey, CA: f.Roots}
+	if err := a.SaveContext(devContext, entry); err != nil {
 		return err
 	}
 	program := invocation()
 	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
-	a.Infof("Broker on %s. The context \"dev\" is selected. ^C stops the broker. Try in other terminals:", addr)
+	a.Infof("%s Try in other terminals:", text)
 	_, err := fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n", program, program)
 	return err
 }

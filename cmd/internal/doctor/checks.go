@@ -24,7 +24,7 @@ import (
 func (e *examination) settings(context.Context) (string, *problem) {
 	o, err := e.a.ClientOptions()
 	if err != nil {
-		what, next, _ := strings.Cut(text(err), ": ")
+		what, next, _ := strings.Cut(err.Error(), ": ")
 		return "", &problem{what, cmp.Or(next, "check the settings: waxwing context show")}
 	}
 	e.options = o

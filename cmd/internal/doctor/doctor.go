@@ -3,7 +3,6 @@ package doctor
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,27 +100,16 @@ func (e *examination) run(ctx context.Context) (results []result) {
 }
 
 func show(a *cli.App, results []result) error {
-	return a.Print(results, func() *cli.Table {
-		t := &cli.Table{Head: []string{"CHECK", "", "FINDING"}}
-		for _, r := range results {
-			verdict := "ok"
-			if !r.OK {
-				verdict = "FAILED"
-			}
-			t.Add(r.Check, verdict, r.Finding)
-			if r.Next != "" {
-				t.Add("", "next", r.Next)
-			}
+	t := &cli.Table{Head: []string{"CHECK", "", "FINDING"}}
+	for _, r := range results {
+		verdict := "ok"
+		if !r.OK {
+			verdict = "FAILED"
 		}
-		return t
-	})
-}
-
-// text returns an error's text without the part that the settings check prints.
-func text(err error) string {
-	var usage *cli.ExitError
-	if errors.As(err, &usage) && usage.Err != nil {
-		err = usage.Err
+		t.Add(r.Check, verdict, r.Finding)
+		if r.Next != "" {
+			t.Add("", "next", r.Next)
+		}
 	}
-	return err.Error()
+	return a.Print(results, t)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -75,29 +74,23 @@ func (f *deadFilter) collect(ctx context.Context, a *cli.App, c *client.Client,
 func newDeadList(a *cli.App) *cobra.Command {
 	var f deadFilter
 	c := &cobra.Command{Use: "ls GROUP", Short: "List the dead records of a group", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				records, err := f.collect(ctx, a, c, list[0])
-				if err != nil {
-					return err
-				}
-				rows := []*deadJSON{}
-				for _, r := range records {
-					rows = append(rows, deadOf(r))
-				}
-				a.Infof("%d dead records", len(rows))
-				return a.Print(rows, func() *cli.Table {
-					t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
-						"PUBLISHER", "DEAD LETTER"}}
-					for _, r := range rows {
-						t.Add(r.Topic, strconv.FormatUint(uint64(r.Partition), 10), strconv.FormatInt(r.Offset, 10),
-							strconv.FormatUint(r.Attempts, 10), r.Died, cli.Printable(r.Reason),
-							cli.Printable(r.Publisher), cli.OrDash(r.DeadLetter))
-					}
-					return t
-				})
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			records, err := f.collect(ctx, a, c, list[0])
+			if err != nil {
+				return err
+			}
+			rows := []*deadJSON{}
+			for _, r := range records {
+				rows = append(rows, deadOf(r))
+			}
+			a.Infof("%d dead records", len(rows))
+			t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
+				"PUBLISHER", "DEAD LETTER"}}
+			for _, r := range rows {
+				t.Add(r.Topic, r.Partition, r.Offset, r.Attempts, r.Died, r.Reason, r.Publisher, cli.OrDash(r.DeadLetter))
+			}
+			return a.Print(rows, t)
+		})}
 	f.flags(c)
 	return c
 }
@@ -105,21 +98,20 @@ func newDeadList(a *cli.App) *cobra.Command {
 func newDeadPeek(a *cli.App) *cobra.Command {
 	var f deadFilter
 	c := &cobra.Command{Use: "peek GROUP", Short: "Print the dead records of a group with their bodies",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				p := pubsub.NewPrinter(a, true)
-				defer p.Flush()
-				for r, err := range f.of(a, c.Groups().PeekDeadRecords(ctx, list[0])) {
-					if err != nil {
-						return err
-					}
-					if err := dead(p, r); err != nil {
-						return err
-					}
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			p := pubsub.NewPrinter(a, true)
+			defer p.Flush()
+			for r, err := range f.of(a, c.Groups().PeekDeadRecords(ctx, list[0])) {
+				if err != nil {
+					return err
 				}
-				return nil
-			})
-		}}
+				if err := dead(p, r); err != nil {
+					return err
+				}
+			}
+			return nil
+		})}
 	f.flags(c)
 	return c
 }
@@ -132,20 +124,18 @@ func newDeadReplay(a *cli.App) *cobra.Command {
 deliveries are counted from 1.
 
 A record that is no longer in its topic cannot be replayed. If it has a dead letter, that is kept.`,
-		RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				records, err := f.collect(ctx, a, c, list[0])
-				if err != nil {
-					return err
-				}
-				n, err := c.Groups().Replay(ctx, list[0], records...)
-				if gone := uint64(len(records)) - n; err == nil && gone > 0 {
-					a.Infof("%d records were not replayed: they are no longer in their topic, or were replayed already",
-						gone)
-				}
-				return errors.Join(counted(a, "replayed", n), err)
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			records, err := f.collect(ctx, a, c, list[0])
+			if err != nil {
+				return err
+			}
+			n, err := c.Groups().Replay(ctx, list[0], records...)
+			if gone := uint64(len(records)) - n; err == nil && gone > 0 {
+				a.Infof("%d records were not replayed: they are no longer in their topic, or were replayed already",
+					gone)
+			}
+			return errors.Join(counted(a, "replayed", n), err)
+		})}
 	f.flags(c)
 	return c
 }
@@ -154,32 +144,29 @@ func newDeadPurge(a *cli.App) *cobra.Command {
 	var f deadFilter
 	c := &cobra.Command{Use: "purge GROUP",
 		Short: "Remove records from the list of dead records, and delete their dead letters",
-		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				records, err := f.collect(ctx, a, c, list[0])
-				if err != nil {
-					return err
-				}
-				if err := a.Confirm(fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.",
-					len(records),
-					list[0])); err != nil {
-					return err
-				}
-				n, err := c.Groups().Purge(ctx, list[0], records...)
-				return errors.Join(counted(a, "purged", n), err)
-			})
-		}}
+		Args:  cli.Args(cobra.ExactArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			records, err := f.collect(ctx, a, c, list[0])
+			if err != nil {
+				return err
+			}
+			if err := a.Confirm(fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.",
+				len(records),
+				list[0])); err != nil {
+				return err
+			}
+			n, err := c.Groups().Purge(ctx, list[0], records...)
+			return errors.Join(counted(a, "purged", n), err)
+		})}
 	f.flags(c)
 	return c
 }
 
 // counted prints how many records were handled.
 func counted(a *cli.App, what string, n uint64) error {
-	return a.Print(map[string]uint64{what: n}, func() *cli.Table {
-		t := &cli.Table{}
-		t.Add(what, strconv.FormatUint(n, 10))
-		return t
-	})
+	t := &cli.Table{}
+	t.Add(what, n)
+	return a.Print(map[string]uint64{what: n}, t)
 }
 
 // deadJSON is a dead record as -o json prints it.

@@ -61,38 +61,34 @@ there is only one partition), -1h for records of the last hour, or a time such a
 
 func newGroupList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the groups that you may consume", Args: cli.Args(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				groups := []map[string]any{}
-				t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED"}}
-				for info, err := range c.Groups().List(ctx) {
-					if err != nil {
-						return err
-					}
-					groups = append(groups, groupOf(&info))
-					t.Add(info.Name, strings.Join(info.Spec.Topics, " "), info.Spec.AckWait, info.Paused)
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			groups := []map[string]any{}
+			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED"}}
+			for info, err := range c.Groups().List(ctx) {
+				if err != nil {
+					return err
 				}
-				return a.Print(groups, func() *cli.Table { return t })
-			})
-		}}
+				groups = append(groups, groupOf(&info))
+				t.Add(info.Name, strings.Join(info.Spec.Topics, " "), info.Spec.AckWait, info.Paused)
+			}
+			return a.Print(groups, t)
+		})}
 }
 
 func newGroupShow(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "show GROUP", Short: "Show a group and its positions", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				groups := c.Groups()
-				if local {
-					groups = groups.Local()
-				}
-				info, err := groups.Get(ctx, list[0])
-				if err != nil {
-					return err
-				}
-				return showMembers(a, &info)
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			groups := c.Groups()
+			if local {
+				groups = groups.Local()
+			}
+			info, err := groups.Get(ctx, list[0])
+			if err != nil {
+				return err
+			}
+			return showMembers(a, &info)
+		})}
 	cli.LocalFlag(c, &local)
 	return c
 }
@@ -115,12 +111,10 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 		short = "Resume deliveries to a paused group"
 	}
 	return &cobra.Command{Use: word + " GROUP", Short: short, Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				_, err := c.Groups().Pause(ctx, list[0], paused)
-				return err
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			_, err := c.Groups().Pause(ctx, list[0], paused)
+			return err
+		})}
 }
 
 type positionJSON struct {
@@ -176,12 +170,10 @@ func groupOf(i *client.GroupInfo) map[string]any {
 }
 
 func showGroup(a *cli.App, i *client.GroupInfo) error {
-	return a.Print(groupOf(i), func() *cli.Table {
-		t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
-			"LOST"}}
-		for _, p := range i.Positions {
-			t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost)
-		}
-		return t
-	})
+	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
+		"LOST"}}
+	for _, p := range i.Positions {
+		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost)
+	}
+	return a.Print(groupOf(i), t)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -93,12 +92,9 @@ func showMoves(a *cli.App, moves []client.ResetMove) error {
 	for _, m := range moves {
 		rows = append(rows, moveJSON{m.Topic, m.Partition, m.From, m.To, max(m.From-m.To, 0), max(m.To-m.From, 0)})
 	}
-	return a.Print(rows, func() *cli.Table {
-		t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "FROM", "TO", "AGAIN", "SKIPPED"}}
-		for _, r := range rows {
-			t.Add(r.Topic, strconv.FormatUint(uint64(r.Partition), 10), strconv.FormatInt(r.From, 10),
-				strconv.FormatInt(r.To, 10), strconv.FormatInt(r.Again, 10), strconv.FormatInt(r.Skipped, 10))
-		}
-		return t
-	})
+	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "FROM", "TO", "AGAIN", "SKIPPED"}}
+	for _, r := range rows {
+		t.Add(r.Topic, r.Partition, r.From, r.To, r.Again, r.Skipped)
+	}
+	return a.Print(rows, t)
 }

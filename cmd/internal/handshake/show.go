@@ -125,7 +125,7 @@ func compare(a *cli.App, full, resumed *tlstrace.Trace) error {
 	for i, total := range totals(full) {
 		t.Add(total, totals(resumed)[i])
 	}
-	return a.Print(nil, func() *cli.Table { return t })
+	return a.Print(nil, t)
 }
 
 func cell(t *tlstrace.Trace, i int) string {

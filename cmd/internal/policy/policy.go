@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -24,8 +23,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 // documentBytesRead is above the size limit of a policy, so that Compile can report a document that is too large.
 const documentBytesRead = 2 * policy.DocumentBytesMax
 
-// ReadDocument reads a policy document; "-" is standard input.
-func ReadDocument(a *cli.App, name string) ([]byte, error) {
+// readDocument reads a policy document; "-" is standard input.
+func readDocument(a *cli.App, name string) ([]byte, error) {
 	if name == "-" {
 		return io.ReadAll(io.LimitReader(a.Stdin, documentBytesRead))
 	}
@@ -36,18 +35,27 @@ func ReadDocument(a *cli.App, name string) ([]byte, error) {
 	return doc, nil
 }
 
+// ReadChecked reads a policy document, compiles it and runs its tests.
+func ReadChecked(a *cli.App, name string) ([]byte, error) {
+	doc, err := readDocument(a, name)
+	if err == nil {
+		_, err = Compile(name, doc)
+	}
+	return doc, err
+}
+
 // parsePolicy parses a document. The error lists every problem with its line.
 func parsePolicy(name string, doc []byte) (*policy.Policy, error) {
 	p, err := policy.Compile(doc, 0)
-	var faults policy.Errors
-	if !errors.As(err, &faults) {
+	var problems policy.Errors
+	if !errors.As(err, &problems) {
 		return p, err
 	}
 	var text strings.Builder
-	for _, f := range faults {
+	for _, f := range problems {
 		text.WriteString("\n" + (&cli.ValueError{At: cli.Origin{Text: name, Line: f.Line}, Text: f.Text}).Error())
 	}
-	return nil, cli.UsageError("the policy has %s:%s", cli.Plural(len(faults), "error"), text.String())
+	return nil, cli.UsageError("the policy has %s:%s", cli.Plural(len(problems), "error"), text.String())
 }
 
 // Compile reads a document and runs its tests.
@@ -70,11 +78,7 @@ func Compile(name string, doc []byte) (*policy.Policy, error) {
 func newPolicyCheck(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "check FILE", Short: "Check a policy document and run its tests, without a broker",
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			doc, err := ReadDocument(a, list[0])
-			if err != nil {
-				return err
-			}
-			if _, err := Compile(list[0], doc); err != nil {
+			if _, err := ReadChecked(a, list[0]); err != nil {
 				return err
 			}
 			a.Infof("%s: valid, and its tests pass", list[0])
@@ -113,7 +117,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = a.Print(d, func() *cli.Table { return decisionTable(d) })
+			err = a.Print(d, decisionTable(d))
 			if err == nil && !d.Allow {
 				return &cli.ExitError{Code: cli.ExitDenied, Err: nil}
 			}
@@ -168,7 +172,7 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*decis
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
-	doc, err := ReadDocument(a, file)
+	doc, err := readDocument(a, file)
 	if err != nil {
 		return nil, err
 	}
@@ -201,11 +205,8 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 			if file == "" {
 				return cli.UsageError("policy apply: -f FILE is required")
 			}
-			doc, err := ReadDocument(a, file)
+			doc, err := ReadChecked(a, file)
 			if err != nil {
-				return err
-			}
-			if _, err := Compile(file, doc); err != nil {
 				return err
 			}
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
@@ -221,11 +222,9 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.Print(policyOf(&d), func() *cli.Table {
-					t := &cli.Table{}
-					t.Add("version", strconv.FormatUint(d.Version, 10))
-					return t
-				})
+				t := &cli.Table{}
+				t.Add("version", d.Version)
+				return a.Print(policyOf(&d), t)
 			})
 		}}
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")
@@ -242,24 +241,22 @@ func policyOf(d *client.PolicyDocument) *policyJSON {
 func newPolicyShow(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "show", Short: "Show the policy in force", Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				p := c.Policy()
-				if local {
-					p = p.Local()
-				}
-				d, err := p.Get(ctx)
-				if err != nil {
-					return err
-				}
-				if a.Flags.Output == "json" {
-					return a.PrintJSON(policyOf(&d))
-				}
-				a.Infof("# version %d, by %s, %s", d.Version, cli.Printable(d.ChangedBy), cli.FormatTime(d.Changed))
-				_, err = a.Stdout.Write(d.Document)
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			p := c.Policy()
+			if local {
+				p = p.Local()
+			}
+			d, err := p.Get(ctx)
+			if err != nil {
 				return err
-			})
-		}}
+			}
+			if a.Flags.Output == "json" {
+				return a.PrintJSON(policyOf(&d))
+			}
+			a.Infof("# version %d, by %s, %s", d.Version, cli.Printable(d.ChangedBy), cli.FormatTime(d.Changed))
+			_, err = a.Stdout.Write(d.Document)
+			return err
+		})}
 	cli.LocalFlag(c, &local)
 	return c
 }
@@ -272,7 +269,7 @@ func newPolicyDiff(a *cli.App) *cobra.Command {
 			if file == "" {
 				return cli.UsageError("policy diff: -f FILE is required")
 			}
-			doc, err := ReadDocument(a, file)
+			doc, err := readDocument(a, file)
 			if err != nil {
 				return err
 			}

@@ -24,11 +24,8 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			if dir == "" || id == "" || file == "" {
 				return cli.UsageError("policy reset: --data-dir, --node-id and -f are required")
 			}
-			doc, err := ReadDocument(a, file)
+			doc, err := ReadChecked(a, file)
 			if err != nil {
-				return err
-			}
-			if _, err := Compile(file, doc); err != nil {
 				return err
 			}
 			if err := a.Confirm("Replace the policy in " + dir + "?"); err != nil {

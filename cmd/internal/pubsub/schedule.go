@@ -104,13 +104,11 @@ delivered when it was due, HELD shows the reason. The broker retries.`,
 					}
 					list = append(list, scheduledOf(&s))
 				}
-				return a.Print(list, func() *cli.Table {
-					t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
-					for _, s := range list {
-						t.Add(strconv.FormatUint(s.ID, 10), s.Topic, s.Due, s.Publisher, s.Held)
-					}
-					return t
-				})
+				t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
+				for _, s := range list {
+					t.Add(strconv.FormatUint(s.ID, 10), s.Topic, s.Due, s.Publisher, s.Held)
+				}
+				return a.Print(list, t)
 			})
 		}}
 	c.Flags().BoolVar(&all, "all", false, "list the records of all publishers (needs the right 'admin')")

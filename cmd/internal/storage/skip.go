@@ -1,9 +1,7 @@
 package storage
 
 import (
-	"cmp"
 	"fmt"
-	"os/user"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -82,7 +80,7 @@ func skipEntry(a *cli.App, dir string, index uint64) (err error) {
 	}
 	defer e.Close()
 	j := entryOf(e)
-	if err := a.Print(j, j.table); err != nil {
+	if err := a.Print(j, j.table()); err != nil {
 		return err
 	}
 	if e.Skipped {
@@ -92,18 +90,10 @@ func skipEntry(a *cli.App, dir string, index uint64) (err error) {
 	if err := a.Confirm(fmt.Sprintf("Skip entry %d and lose everything in it?", index)); err != nil {
 		return err
 	}
-	if err := e.Skip(operator()); err != nil {
+	if err := e.Skip(cli.Operator()); err != nil {
 		return err
 	}
 	a.Infof("node %s will skip entry %d; run the same command on every other node before any of them starts", e.Node,
 		index)
 	return nil
-}
-
-// operator is the user who runs this program, for the audit log.
-func operator() string {
-	if u, err := user.Current(); err == nil {
-		return cmp.Or(u.Username, u.Uid)
-	}
-	return "unknown"
 }

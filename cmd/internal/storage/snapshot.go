@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -76,36 +75,32 @@ func reportJSON(name string, r *recovery.SnapshotReport) *snapshotJSON {
 
 // showSnapshot prints a snapshot.
 func showSnapshot(a *cli.App, j *snapshotJSON) error {
-	return a.Print(j, func() *cli.Table {
-		t := &cli.Table{}
-		add := func(name, value string) { t.Add(name, value) }
-		number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-		add("cluster", j.Cluster)
-		if j.NewCluster != "" {
-			add("new cluster", j.NewCluster)
+	t := &cli.Table{}
+	t.Add("cluster", j.Cluster)
+	if j.NewCluster != "" {
+		t.Add("new cluster", j.NewCluster)
+	}
+	t.Add("node", j.Node)
+	t.Add("taken", j.Taken)
+	t.Add("index", j.Index)
+	t.Add("records", j.Records)
+	for _, v := range []struct {
+		name  string
+		value *int
+	}{{"topics", j.Topics}, {"partitions", j.Partitions}, {"revocations", j.Revocations}} {
+		if v.value != nil {
+			t.Add(v.name, *v.value)
 		}
-		add("node", j.Node)
-		add("taken", j.Taken)
-		add("index", number(j.Index))
-		add("records", number(j.Records))
-		for _, v := range []struct {
-			name  string
-			value *int
-		}{{"topics", j.Topics}, {"partitions", j.Partitions}, {"revocations", j.Revocations}} {
-			if v.value != nil {
-				add(v.name, strconv.Itoa(*v.value))
-			}
-		}
-		if j.SHA256 != "" {
-			add("sha256", j.SHA256)
-		}
-		add("verified", cli.YesNo(j.Verified))
-		for _, s := range j.Segments {
-			add("segment", fmt.Sprintf("%d to %d: entries %d to %d, %d records, %s", s.First, s.Last, s.From,
-				s.Index, s.Records, cli.Bytes(s.Bytes)))
-		}
-		return t
-	})
+	}
+	if j.SHA256 != "" {
+		t.Add("sha256", j.SHA256)
+	}
+	t.Add("verified", cli.YesNo(j.Verified))
+	for _, s := range j.Segments {
+		t.Add("segment", fmt.Sprintf("%d to %d: entries %d to %d, %d records, %s", s.First, s.Last, s.From,
+			s.Index, s.Records, cli.Bytes(s.Bytes)))
+	}
+	return a.Print(j, t)
 }
 
 func newSnapshotSave(a *cli.App) *cobra.Command {
@@ -121,11 +116,9 @@ The backup is written to FILE.tmp, which is renamed to FILE after it was fsynced
 verified. If FILE is -, the backup goes to standard output and is verified while it is written. The
 backup is not encrypted; its file mode is 0600.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				return saveSnapshot(ctx, a, c, list[0], force)
-			})
-		},
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			return saveSnapshot(ctx, a, c, list[0], force)
+		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "replace FILE if it exists")
 	return c

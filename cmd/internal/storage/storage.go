@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -105,12 +106,10 @@ func scrubOf(s *client.ScrubInfo) scrubJSON {
 func newStorageStatus(a *cli.App) *cobra.Command {
 	var extents bool
 	c := &cobra.Command{Use: "status", Short: "List the segments of a node with state, folder, files and ranges",
-		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				return storageStatus(ctx,
-					a, c, extents)
-			})
-		}}
+		Args: cli.Args(cobra.NoArgs),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			return storageStatus(ctx, a, c, extents)
+		})}
 	c.Flags().BoolVar(&extents, "extents", false,
 		"with -o json, also show which records of each partition a segment contains")
 	return c
@@ -141,7 +140,7 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 		Scrub    scrubJSON     `json:"scrub"`
 		Segments []SegmentJSON `json:"segments"`
 	}{info.Node, info.Free, info.Total, info.Guard, info.LogFirst, info.LogLast, scrubOf(&info.Scrub), list}
-	if err := a.Print(out, func() *cli.Table { return segmentTable(list) }); err != nil {
+	if err := a.Print(out, segmentTable(list)); err != nil {
 		return err
 	}
 	a.Infof("node %s: %s free of %s, publishes are refused below %s; raft log %d..%d; %d of %d sealed segments "+
@@ -199,27 +198,21 @@ const scrubLookAgain = time.Second
 
 func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait bool) error {
 	s, err := c.Storage().Scrub(ctx, start)
-	tick := time.NewTicker(scrubLookAgain)
-	defer tick.Stop()
 	for err == nil && wait && s.Due > 0 {
 		a.Infof("%d of %d segments left, %s", s.Due, s.Sealed, cli.Bytes(s.DueBytes))
-		select {
-		case <-tick.C:
-			s, err = c.Storage().Scrub(ctx, false)
-		case <-ctx.Done():
+		if !tick.Pause(ctx, scrubLookAgain) {
 			return context.Cause(ctx)
 		}
+		s, err = c.Storage().Scrub(ctx, false)
 	}
 	if err != nil {
 		return err
 	}
 	j := scrubOf(&s)
-	err = a.Print(j, func() *cli.Table {
-		t := &cli.Table{Head: []string{"SEALED", "DUE", "DUE_SIZE", "DAMAGED", "READING", "OLDEST", "PER_SECOND"}}
-		t.Add(j.Sealed, j.Due, cli.Bytes(j.DueBytes), j.Damaged, cli.OrDash(j.Segment), j.Oldest,
-			cli.Bytes(j.BytesPerSecond))
-		return t
-	})
+	t := &cli.Table{Head: []string{"SEALED", "DUE", "DUE_SIZE", "DAMAGED", "READING", "OLDEST", "PER_SECOND"}}
+	t.Add(j.Sealed, j.Due, cli.Bytes(j.DueBytes), j.Damaged, cli.OrDash(j.Segment), j.Oldest,
+		cli.Bytes(j.BytesPerSecond))
+	err = a.Print(j, t)
 	if err == nil && s.Damaged > 0 && (wait || !start) {
 		err = &cli.ExitError{Code: cli.ExitFailure,
 			Err: fmt.Errorf("%d segments are damaged; see: waxwing storage status", s.Damaged)}

@@ -42,8 +42,7 @@ at its next start.`,
 				}
 			}
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				return verifyNode(ctx,
-					a, c, perSecond)
+				return verifyNode(ctx, a, c, perSecond)
 			})
 		},
 	}
@@ -87,7 +86,7 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 		Damaged  int           `json:"damaged"`
 		Segments []SegmentJSON `json:"segments"`
 	}{info.Node, damaged, list}
-	if err := a.Print(out, func() *cli.Table { return segmentTable(list) }); err != nil || damaged == 0 {
+	if err := a.Print(out, segmentTable(list)); err != nil || damaged == 0 {
 		return err
 	}
 	return errDamaged(damaged)
@@ -143,7 +142,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 	progress.Stop()
 	out.report(&r)
 	out.Damaged += len(out.Faults)
-	if err := a.Print(out, out.table); err != nil || out.Damaged == 0 {
+	if err := a.Print(out, out.table()); err != nil || out.Damaged == 0 {
 		return err
 	}
 	return errDamaged(out.Damaged)

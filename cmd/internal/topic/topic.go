@@ -132,16 +132,14 @@ func newTopicList(a *cli.App) *cobra.Command {
 					}
 					topics = append(topics, topicOf(&info))
 				}
-				return a.Print(topics, func() *cli.Table {
-					t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES",
-						"MAX RECORDS"}}
-					for _, i := range topics {
-						t.Add(i.Name, strconv.Itoa(len(i.Partitions)), strconv.FormatInt(i.Records, 10),
-							orNone(i.MaxAge),
-							orNoneInt(cli.Bytes(i.MaxBytes)), orNoneInt(i.MaxRecords))
-					}
-					return t
-				})
+				t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES",
+					"MAX RECORDS"}}
+				for _, i := range topics {
+					t.Add(i.Name, len(i.Partitions), i.Records,
+						orNone(i.MaxAge),
+						orNoneInt(cli.Bytes(i.MaxBytes)), orNoneInt(i.MaxRecords))
+				}
+				return a.Print(topics, t)
 			})
 		}}
 	cli.LocalFlag(c, &local)
@@ -151,15 +149,13 @@ func newTopicList(a *cli.App) *cobra.Command {
 func newTopicShow(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "show NAME", Short: "Show one topic", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, err := topicsAs(c, local).Get(ctx, list[0])
-				if err != nil {
-					return err
-				}
-				return showTopic(a, &info)
-			})
-		}}
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			info, err := topicsAs(c, local).Get(ctx, list[0])
+			if err != nil {
+				return err
+			}
+			return showTopic(a, &info)
+		})}
 	cli.LocalFlag(c, &local)
 	return c
 }
@@ -253,20 +249,18 @@ func topicOf(i *client.TopicInfo) *topicJSON {
 
 func showTopic(a *cli.App, i *client.TopicInfo) error {
 	j := topicOf(i)
-	return a.Print(j, func() *cli.Table {
-		t := &cli.Table{}
-		t.Add("name", j.Name)
-		t.Add("incarnation", strconv.FormatUint(j.Incarnation, 10))
-		t.Add("created", j.Created+" by "+j.CreatedBy)
-		t.Add("max_age", orNone(j.MaxAge))
-		t.Add("max_bytes", orNoneInt(cli.Bytes(j.MaxBytes)))
-		t.Add("max_records", orNoneInt(j.MaxRecords))
-		for _, p := range j.Partitions {
-			t.Add("partition "+strconv.Itoa(p.Partition), "offsets "+strconv.FormatInt(p.Low,
-				10)+" to "+strconv.FormatInt(p.Next, 10))
-		}
-		return t
-	})
+	t := &cli.Table{}
+	t.Add("name", j.Name)
+	t.Add("incarnation", j.Incarnation)
+	t.Add("created", j.Created+" by "+j.CreatedBy)
+	t.Add("max_age", orNone(j.MaxAge))
+	t.Add("max_bytes", orNoneInt(cli.Bytes(j.MaxBytes)))
+	t.Add("max_records", orNoneInt(j.MaxRecords))
+	for _, p := range j.Partitions {
+		t.Add("partition "+strconv.Itoa(p.Partition), "offsets "+strconv.FormatInt(p.Low,
+			10)+" to "+strconv.FormatInt(p.Next, 10))
+	}
+	return a.Print(j, t)
 }
 
 func orNone(s string) string {

@@ -1,0 +1,153 @@
+package config
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// settings has all keys except identity.rules and identity.issuers, which are lists of mappings.
+func (c *Config) settings() []setting {
+	return slices.Concat(c.nodeSettings(), c.securitySettings(), c.limitSettings(), c.storageSettings(), c.logSettings())
+}
+
+func (c *Config) nodeSettings() []setting {
+	return []setting{
+		{key: "node.id", text: &c.NodeID, required: true, example: "node-1",
+			doc: "Name of this node: the last segment of the identity in its certificate. It cannot change once the " +
+				"node has data."},
+		{key: "node.data_dir", text: &c.DataDir, required: true, example: "/var/lib/waxwing",
+			doc: "Folder for the raft log and the records. Only this node may use it."},
+		{key: "trust_domain", text: &c.TrustDomain, required: true, example: "example.org",
+			doc: "SPIFFE trust domain. Certificates from other trust domains are refused."},
+		{key: "listen.client", text: &c.ListenClient, def: ":7420",
+			doc: "Address for clients."},
+		{key: "listen.peer", text: &c.ListenPeer, def: ":7421",
+			doc: "Address for other nodes; empty = none. A single node refuses all connections there."},
+		{key: "listen.https", text: &c.ListenHTTPS, def: ":7422",
+			doc: "Address for metrics and health checks, over mutual TLS; empty = none."},
+		{key: "advertise.client", text: &c.AdvertiseClient, example: "node-1.example.org:7420",
+			doc: "HOST:PORT at which clients reach this node (default: listen.client)."},
+		{key: "advertise.peer", text: &c.AdvertisePeer, example: "node-1.example.org:7421",
+			doc: "HOST:PORT at which other nodes reach this node."},
+		{key: "cluster.bootstrap_expect", number: &c.BootstrapExpect,
+			doc: "Number of nodes that form a new cluster: as many as cluster.join lists. 0 = a single node or, with " +
+				"cluster.join, a node that joins an existing cluster. Ignored once the node has data."},
+		{key: "cluster.join", list: &c.Join, origins: &c.joinOrigins,
+			example: "[node-1@node-1.example.org:7421, node-2@node-2.example.org:7421, node-3@node-3.example.org:7421]",
+			doc: "Nodes that form a new cluster, including this one, as ID@HOST:PORT with their peer ports. The list is the " +
+				"same on every node. A node that joins later lists itself and at least one member."},
+		{key: "cluster.election_timeout", text: &c.Election, def: cluster.ElectionDefault.String(),
+			doc: "Nodes elect a new leader when they have not heard from the leader for this long, or for half of it if the " +
+				"leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart."},
+	}
+}
+
+func (c *Config) securitySettings() []setting {
+	return []setting{
+		{key: "tls.cert", text: &c.TLSCert, required: true, example: "/etc/waxwing/node-1.crt",
+			doc: "Certificate of this node, followed by its intermediates, PEM. Its identity is " +
+				"spiffe://TRUST-DOMAIN/broker/NODE."},
+		{key: "tls.key", text: &c.TLSKey, required: true, example: "/etc/waxwing/node-1.key",
+			doc: "Private key of this node, PEM. Other users must not be able to read it."},
+		{key: "tls.key_mode", text: &c.KeyMode, def: cli.KeyModePrivate,
+			doc: "private: only the owner and group may be able to read the key file. any: all users may, as containers " +
+				"often mount it."},
+		{key: "tls.ca", text: &c.TLSCA, required: true, example: "/etc/waxwing/roots.crt",
+			doc: "Root certificates that the certificates of clients and nodes must chain to, PEM."},
+		{key: "tls.workload_api", text: &c.WorkloadAPI, example: "unix:///run/spire/agent.sock",
+			doc: "Address of a SPIFFE Workload API, such as a SPIRE agent. It replaces tls.cert, tls.key and tls.ca."},
+		{key: "tls.crl", text: &c.TLSCRL, example: "/etc/waxwing/crl.pem",
+			doc: "Revocation lists of these CAs and of the issuers below them, PEM or DER. Like the certificates, they are " +
+				"reloaded when the file changes."},
+		{key: "tls.crl_expired", text: &c.CRLExpired, def: CRLAccept,
+			doc: "Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its " +
+				"next update)."},
+		{key: "issuer.file", text: &c.IssuerFile, example: "/etc/waxwing/issuer.pem",
+			doc: "Encrypted issuing key from 'waxwing pki export'. With it, this node enrols clients and nodes, and renews " +
+				"their certificates and its own."},
+		{key: "issuer.passphrase_file", text: &c.IssuerPassphrase, example: "/run/secrets/issuer-passphrase",
+			doc: "File with the passphrase of issuer.file. It must be outside node.data_dir."},
+		{key: "issuer.nodes", list: &c.IssuingNodes, origins: &c.issuingOrigins,
+			example: "[node-1.example.org:7420, node-2.example.org:7420]",
+			doc:     "Client addresses of the issuing nodes. A node without issuer.file renews its certificate there."},
+		{key: "policy.file", text: &c.PolicyFile, example: "/etc/waxwing/policy.yaml",
+			doc: "Policy for the first start. Change it later with waxwing policy apply. Without a policy, " +
+				"everything is denied."},
+	}
+}
+
+func (c *Config) limitSettings() []setting {
+	return []setting{
+		{key: "limits.record_bytes", number: &c.Limits.RecordBytes,
+			doc: "Maximum size of an encoded record."},
+		{key: "limits.batch_bytes", number: &c.Limits.BatchBytes,
+			doc: "Maximum size of the records in one publish request."},
+		{key: "limits.key_bytes", number: &c.Limits.KeyBytes,
+			doc: "Maximum length of a record's key."},
+		{key: "limits.header_bytes", number: &c.Limits.HeaderBytes,
+			doc: "Maximum total length of the names and values of a record's headers."},
+		{key: "limits.header_count", number: &c.Limits.HeaderCount,
+			doc: "Maximum number of headers of a record."},
+		{key: "limits.connections", number: &c.Limits.Connections,
+			doc: "Maximum number of client connections."},
+		{key: "limits.connections_per_identity", number: &c.Limits.ConnectionsPerIdentity,
+			doc: "Maximum number of connections of one identity."},
+		{key: "limits.connects_per_second", number: &c.Limits.ConnectsPerSecond,
+			doc: "Maximum number of new connections of one identity per second."},
+		{key: "limits.in_flight_bytes", number: &c.Limits.InFlightBytes,
+			doc: "Maximum size of the unanswered publishes of one identity."},
+		{key: "limits.window_bytes", number: &c.Limits.WindowBytes,
+			doc: "Maximum size of the unanswered publishes of one connection. Beyond this, the broker stops reading from it."},
+		{key: "limits.handshakes_at_once", number: &c.Limits.HandshakesAtOnce,
+			doc: "Maximum number of unfinished TLS handshakes."},
+		{key: "limits.handshakes_per_second", number: &c.Limits.HandshakesPerSecond,
+			doc: "Maximum number of new TLS handshakes per second."},
+		{key: "limits.subscriptions", number: &c.Limits.Subscriptions,
+			doc: "Maximum number of subscriptions of one connection."},
+		{key: "limits.partitions_per_subscription", number: &c.Limits.PartitionsPerSubscription,
+			doc: "Maximum number of partitions that a new subscription can match."},
+		{key: "limits.topics", number: &c.Limits.Topics,
+			doc: "Maximum number of topics."},
+		{key: "limits.partitions", number: &c.Limits.Partitions,
+			doc: "Maximum number of partitions of all topics together."},
+	}
+}
+
+func (c *Config) storageSettings() []setting {
+	return []setting{
+		{key: "storage.segment_bytes", number: &c.SegmentBytes,
+			doc: "A segment is sealed, and the next one started, at this size. A starting node replays about one segment."},
+		{key: "storage.segment_age", text: &c.SegmentAge, def: "1h",
+			doc: "A segment that contains data is sealed after this time, even if it is small."},
+		{key: "storage.retention_interval", text: &c.RetainEvery, def: "10s",
+			doc: "How often the limits of topics (age, bytes, records) are applied."},
+		{key: "storage.guard_bytes", number: &c.GuardBytes,
+			doc: "Publishes are refused when less than this is free on the disk. 0 = a tenth of the disk, but at least three " +
+				"segments plus the space that the raft log and the segments need."},
+		{key: "storage.stall_reject", text: &c.StallReject, def: "5s",
+			doc: "When a write to the raft log takes longer than this, publishes are refused until it has finished."},
+		{key: "storage.stall_end", text: &c.StallEnd, def: "10s",
+			doc: "When a write to the raft log takes longer than this, the broker exits. Increase it for disks that " +
+				"sometimes pause."},
+		{key: "storage.scrub_bytes_per_second", number: &c.ScrubRate,
+			doc: "Maximum rate at which sealed segments are read in the background to check them."},
+		{key: "storage.scrub_interval", text: &c.ScrubInterval, def: "24h",
+			doc: "How often each sealed segment is checked. A restart does not reset the schedule."},
+	}
+}
+
+func (c *Config) logSettings() []setting {
+	return []setting{
+		{key: "log.level", text: &c.LogLevel, def: "info",
+			doc: "Log level: debug, info, warn or error."},
+		{key: "log.format", text: &c.LogFormat, def: "auto",
+			doc: "Log format: text, json, or auto (text on a terminal, JSON otherwise)."},
+		{key: "audit.file", text: &c.AuditFile, example: "/var/log/waxwing/audit.log",
+			doc: "Audit log in JSON lines: a file (default: audit.log in node.data_dir), stderr, or off."},
+		{key: "audit.file_bytes", number: &c.AuditBytes,
+			doc: "When the audit file reaches this size, it is renamed to FILE.1 and replaces the previous FILE.1. 0 = never; " +
+				"use this with logrotate (SIGHUP reopens the file)."},
+	}
+}
