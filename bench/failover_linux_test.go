@@ -25,7 +25,7 @@ var (
 // killed node restarts and catches up before the next round. At the end all acknowledged records are read back: each
 // once, in order, at its offset. Run it with -benchtime 20x or more.
 func BenchmarkFailover(b *testing.B) {
-	s := newTrio(b, 2048)
+	s := startThreeNodes(b, 2048)
 	var gaps [2][]time.Duration
 	leader := s.leader()
 	for b.Loop() {
@@ -63,7 +63,7 @@ func BenchmarkFailover(b *testing.B) {
 
 // acknowledged is a client that publishes numbered records and notes the acknowledgements.
 type acknowledged struct {
-	s     *trio
+	s     *threeNodes
 	c     *client.Client
 	topic string
 	end   chan struct{}
@@ -79,7 +79,7 @@ type acknowledged struct {
 }
 
 // publish starts a client at a node with its own topic.
-func (s *trio) publish(node int) *acknowledged {
+func (s *threeNodes) publish(node int) *acknowledged {
 	s.b.Helper()
 	s.topics++
 	a := &acknowledged{s: s, c: s.dial(s.b, node), topic: fmt.Sprint("bench.failover.", s.topics),

@@ -13,7 +13,7 @@ import (
 // acknowledges one record at a time, in each mode that delivers nothing ahead, and a read of each record right after
 // its acknowledgement. An operation is one turn at each. Run five or more: the figures are medians.
 func BenchmarkFollower(b *testing.B) {
-	s := &replicated{trio: newTrio(b, 2048)}
+	s := &replicated{threeNodes: startThreeNodes(b, 2048)}
 	s.lead = s.leader()
 	const records = 500
 	groups := []struct {

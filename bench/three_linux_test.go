@@ -18,7 +18,7 @@ import (
 // with full windows. one: one record at a time. steady: 1,000 records per second to a subscriber, timed from when each
 // was due. CPU-seconds are those of all three nodes for a million records.
 func BenchmarkThreeNodes(b *testing.B) {
-	s := &replicated{trio: newTrio(b, 8192)}
+	s := &replicated{threeNodes: startThreeNodes(b, 8192)}
 	s.lead = s.leader()
 	for _, conns := range []int{1, 8} {
 		b.Run(fmt.Sprintf("pipelined/%d", conns), func(b *testing.B) { s.pipelined(b, conns, 2_000_000) })
@@ -29,7 +29,7 @@ func BenchmarkThreeNodes(b *testing.B) {
 
 // replicated is three brokers and their leader.
 type replicated struct {
-	*trio
+	*threeNodes
 	lead int
 }
 

@@ -16,7 +16,7 @@ func TestClusterStatus(t *testing.T) {
 			time.Sleep(3 * time.Second) // all hear of the leader
 			c := n.Dial(t, "admin")
 			got, ok := c.Request(&protocol.ClusterStatus{}).(*protocol.Cluster)
-			if !ok || got.Node != id || got.Leader == "" || len(got.Members) != 3 || got.Members[0].Fault != "" ||
+			if !ok || got.Node != id || got.Leader == "" || len(got.Members) != 3 || got.Members[0].Error != "" ||
 				got.Members[2].Figures.Applied == 0 {
 				t.Errorf("%s: %+v", id, got)
 			}

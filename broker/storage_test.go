@@ -94,7 +94,7 @@ func TestStorageRequests(t *testing.T) {
 		t.Errorf("one byte a second: %#v", m)
 	}
 	if m, ok := c.Request(&protocol.StorageVerify{Segment: list[0].Name}).(*protocol.StorageVerified); !ok ||
-		m.Segment.Fault != "" || m.Segment.Checked.Before(list[0].Checked) {
+		m.Segment.Error != "" || m.Segment.Checked.Before(list[0].Checked) {
 		t.Errorf("verify: %#v", m)
 	}
 	name := filepath.Join(list[1].Dir, "MANIFEST")
@@ -107,7 +107,7 @@ func TestStorageRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m, ok := c.Request(&protocol.StorageVerify{Segment: list[1].Name}).(*protocol.StorageVerified); !ok ||
-		m.Segment.Fault == "" || m.Segment.State != protocol.SegmentDamaged {
+		m.Segment.Error == "" || m.Segment.State != protocol.SegmentDamaged {
 		t.Errorf("verify of a damaged one: %#v", m)
 	}
 	if m, ok := c.Request(&protocol.StorageScrub{Start: true}).(*protocol.StorageScrubbed); !ok ||

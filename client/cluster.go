@@ -29,7 +29,7 @@ type MemberInfo struct {
 	Disk    string    // incarnation of its data folder; "" = not known yet
 	Changed time.Time // log time of the last change of these; zero = never
 
-	Fault string // why the figures below are missing; "" = they are current
+	Error string // why the figures below are missing; "" = they are current
 
 	Leader    string // the leader that it follows, or itself; "" = none
 	Term      uint64
@@ -124,7 +124,7 @@ func memberInfo(m *protocol.MemberInfo) MemberInfo {
 	}
 	f := &m.Figures
 	return MemberInfo{ID: m.Node, Role: role, Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
-		Changed: when(m.ChangedMs), Fault: m.Fault,
+		Changed: when(m.ChangedMs), Error: m.Error,
 		Leader: f.Leader, Term: f.Term, Applied: f.Applied, Last: f.Last, Lag: f.Lag,
 		Contact: time.Duration(min(f.ContactMs, 1<<40)) * time.Millisecond,
 		Version: f.Software, PID: int(f.PID), CertUntil: when(f.CertUntilMs), DiskFree: f.DiskFree,

@@ -94,9 +94,9 @@ func TestGroupOneByOne(t *testing.T) {
 	}
 }
 
-// TestGroupCrowd: 50 members and 50 publishers, each on a connection of its own; headers and bodies come as they were
-// sent.
-func TestGroupCrowd(t *testing.T) {
+// TestGroupManyMembers: 50 members and 50 publishers, each on a connection of its own; headers and bodies come as they
+// were sent.
+func TestGroupManyMembers(t *testing.T) {
 	lane.Slow(t)
 	const clientCount, records = 50, 20
 	node, _ := groupFixture(t, 0, client.GroupSpec{})

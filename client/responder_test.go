@@ -183,9 +183,9 @@ func TestResponderDenied(t *testing.T) {
 	}
 }
 
-// TestRequestCrowd: many clients on three nodes ask three responders, and each gets the answer to its own request,
-// once.
-func TestRequestCrowd(t *testing.T) {
+// TestRequestManyClients: many clients on three nodes ask three responders, and each gets the answer to its own
+// request, once.
+func TestRequestManyClients(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const each = 100
 		var mu sync.Mutex

@@ -92,7 +92,7 @@ func (s *Storage) Extents(ctx context.Context, segment string) ([]SegmentExtent,
 // verifyTimeout bounds the reading of one segment when ctx does not.
 const verifyTimeout = 30 * time.Minute
 
-// Verify reads a whole segment now, at most bytesPerSecond (0 = no limit), and returns the result: Fault says what is
+// Verify reads a whole segment now, at most bytesPerSecond (0 = no limit), and returns the result: Error says what is
 // wrong. A segment that is not sealed is described, but not read. Verify needs the right "admin", because it loads the
 // disk. ErrNotFound means that the segment was deleted or merged.
 func (s *Storage) Verify(ctx context.Context, segment string, bytesPerSecond uint64) (SegmentInfo, error) {

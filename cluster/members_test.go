@@ -526,14 +526,14 @@ func TestMembersStatus(t *testing.T) {
 					role = protocol.MemberLeader
 				}
 				n := &m.Figures
-				if m.Role != role || !m.Voter || m.Fault != "" || n.Leader != c.Leader || n.Term == 0 ||
+				if m.Role != role || !m.Voter || m.Error != "" || n.Leader != c.Leader || n.Term == 0 ||
 					n.Applied == 0 || n.Last < n.Applied || n.Lag > 1 || n.ContactMs < 0 || n.ContactMs > 1000 ||
 					n.Software != "test" || n.PID != 7 || n.CertUntilMs == 0 || n.DiskFree == 0 ||
 					n.DiskTotal < n.DiskFree || m.Peer != f.address(m.Node) || m.Client == "" || m.Disk == "" {
 					t.Errorf("%s on %s: %+v", id, m.Node, m)
 				}
 			}
-			if m := c.Members[3]; m.Node != "n4" || m.Role != protocol.MemberLearner || m.Voter || m.Fault == "" {
+			if m := c.Members[3]; m.Node != "n4" || m.Role != protocol.MemberLearner || m.Voter || m.Error == "" {
 				t.Errorf("%s on a node that is not there: %+v", id, m)
 			}
 			if m := c.Members[4]; m.Node != "n5" || m.Role != protocol.MemberRemoved || m.Voter || m.ChangedMs == 0 {
@@ -556,7 +556,7 @@ func TestMembersStatus(t *testing.T) {
 			t.Errorf("alone: %+v", c)
 		}
 		for _, m := range c.Members[:3] {
-			if (m.Fault == "") != (m.Node == string(left.id)) {
+			if (m.Error == "") != (m.Node == string(left.id)) {
 				t.Errorf("alone, of %s: %+v", m.Node, m)
 			}
 		}

@@ -149,7 +149,7 @@ func FuzzFiles(f *testing.F) {
 		identity.ParseCRLs(b, issuers)
 		for _, roots := range []string{"", caFile} {
 			r, err := identity.Inspect("file", b, identity.Options{TrustDomain: "test.example", CAFile: roots})
-			if err == nil && r.Identity == "" && len(r.Faults) == 0 {
+			if err == nil && r.Identity == "" && len(r.Errors) == 0 {
 				t.Error("a certificate without identity is nobody's fault")
 			}
 		}

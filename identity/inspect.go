@@ -24,7 +24,7 @@ type Report struct {
 	Usages    []string  `json:"usages"`
 	Identity  string    `json:"identity"` // the principal, "" if it has none
 	Role      string    `json:"role"`
-	Faults    []string  `json:"faults"` // why a broker would refuse it; empty = it would not
+	Errors    []string  `json:"errors"` // why a broker would refuse it; empty = it would not
 }
 
 // Inspect reads the first certificate of a PEM text and applies the rules of a node with these options, except for the
@@ -48,10 +48,10 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 		r.Usages = append(r.Usages, usageText(u))
 	}
 	id, err := identify(leaf, o.TrustDomain, o.Rules)
-	r.fault(err)
+	r.addError(err)
 	r.Identity, r.Role = string(id.Principal), id.Role.String()
 	if id.Role == RoleBroker && len(ServerNames(leaf)) == 0 {
-		r.fault(errors.New("clients refuse it, because it has no DNS name and no IP address"))
+		r.addError(errors.New("clients refuse it, because it has no DNS name and no IP address"))
 	}
 	if o.KeyFile != "" {
 		r.checkKeyFile(where, text, &o)
@@ -59,9 +59,9 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 	return r, r.verify(where, certs, id, &o)
 }
 
-func (r *Report) fault(err error) {
+func (r *Report) addError(err error) {
 	if err != nil {
-		r.Faults = append(r.Faults, err.Error())
+		r.Errors = append(r.Errors, err.Error())
 	}
 }
 
@@ -69,14 +69,14 @@ func (r *Report) fault(err error) {
 func (r *Report) checkKeyFile(where string, text []byte, o *Options) {
 	key, err := readFile(o.KeyFile)
 	if err != nil {
-		r.fault(err)
+		r.addError(err)
 		return
 	}
 	if !o.AnyKeyMode {
-		r.fault(checkKeyMode(o.KeyFile))
+		r.addError(checkKeyMode(o.KeyFile))
 	}
 	_, err = pair(where, text, o.KeyFile, key)
-	r.fault(err)
+	r.addError(err)
 }
 
 // verify adds the errors of leaf and chain.
@@ -85,10 +85,10 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
 	}
-	before := len(r.Faults)
-	r.fault(checkLeaf(certs[0], usages))
+	before := len(r.Errors)
+	r.addError(checkLeaf(certs[0], usages))
 	if now := time.Now(); now.After(r.NotAfter) || now.Before(r.NotBefore) {
-		r.fault(fmt.Errorf("it is valid from %s to %s, and not now", r.NotBefore.UTC().Format(time.RFC3339),
+		r.addError(fmt.Errorf("it is valid from %s to %s, and not now", r.NotBefore.UTC().Format(time.RFC3339),
 			r.NotAfter.UTC().Format(time.RFC3339)))
 	}
 	if o.CAFile == "" && o.Provider == nil {
@@ -99,10 +99,10 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 		return err
 	}
 	if missing := missingIntermediate(where, certs, o.provided.name(o.CAFile), n.files.cas); missing != nil {
-		r.fault(missing)
-	} else if len(r.Faults) == before { // or it would repeat the first of them
+		r.addError(missing)
+	} else if len(r.Errors) == before { // or it would repeat the first of them
 		_, err = n.chain(port, id, certs)
-		r.fault(err)
+		r.addError(err)
 	}
 	return nil
 }

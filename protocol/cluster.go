@@ -83,7 +83,7 @@ type MemberInfo struct {
 	Client    string // HOST:PORT for clients
 	Disk      string // incarnation of its data folder; "" = not known yet
 	ChangedMs int64  // log time of the last change, unix ms; 0 = never
-	Fault     string // why the figures are missing; "" = they are current
+	Error     string // why the figures are missing; "" = they are current
 	Figures   NodeFigures
 }
 
@@ -95,7 +95,7 @@ func (i *MemberInfo) fields(f *codec.Fields) {
 	codec.Str(f, &i.Client, addressBytes)
 	codec.Str(f, &i.Disk, nameBytes)
 	f.Int(&i.ChangedMs)
-	f.Text(&i.Fault, textBytes)
+	f.Text(&i.Error, textBytes)
 	f.Struct(i.Figures.fields)
 }
 

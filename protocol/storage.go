@@ -96,7 +96,7 @@ const (
 	SegmentActive    SegmentState = 1 // being filled
 	SegmentSealing   SegmentState = 2 // complete, but not sealed yet
 	SegmentSealed    SegmentState = 3 // immutable
-	SegmentDamaged   SegmentState = 4 // sealed, and known to be damaged: Fault says how
+	SegmentDamaged   SegmentState = 4 // sealed, and known to be damaged: Error says how
 	SegmentRepairing SegmentState = 5 // damaged, and being fetched from another node
 )
 
@@ -124,7 +124,7 @@ type SegmentInfo struct {
 	DiskBytes  uint64
 	Digest     string    // of its batches, whatever their order, hex; the same on every replica
 	Checked    time.Time // when it was last read completely; zero = never
-	Fault      string    // what that found; "" = nothing
+	Error      string    // what that found; "" = nothing
 	Files      []SegmentFile
 }
 
@@ -144,7 +144,7 @@ func (s *SegmentInfo) fields(f *codec.Fields) {
 	codec.Uint(f, &s.DiskBytes)
 	codec.Str(f, &s.Digest, digestBytes)
 	f.Time(&s.Checked)
-	f.Text(&s.Fault, textBytes)
+	f.Text(&s.Error, textBytes)
 	codec.Structs(f, &s.Files, filesMax, (*SegmentFile).fields)
 }
 

@@ -8,20 +8,20 @@ import (
 type Described struct {
 	TimeMs   int64
 	Commands []string
-	Fault    error // of its frame; nil = it is whole
+	Err      error // of its frame; nil = it is whole
 }
 
 // Describe says what an entry contains, as far as it can be read.
 func Describe(b []byte) (d Described) {
 	in, err := openEntry(b)
 	if d.TimeMs = in.timeMs; err != nil {
-		d.Fault = err
+		d.Err = err
 		return d
 	}
 	for {
 		cmd, ok, err := in.next()
 		if !ok {
-			d.Fault = err
+			d.Err = err
 			return d
 		}
 		d.Commands = append(d.Commands, describeCommand(cmd))

@@ -109,7 +109,7 @@ func segmentInfo(st *storage.SegmentStatus) protocol.SegmentInfo {
 	info := protocol.SegmentInfo{Name: st.Name, Dir: st.Dir, State: segmentStates[st.State], First: st.First,
 		Last: st.Last, From: st.From, Index: st.Index,
 		Partitions: uint32(len(st.Extents)), Values: n.Values, Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
-		DiskBytes: uint64(st.DiskBytes()), Checked: st.Checked, Fault: st.Error}
+		DiskBytes: uint64(st.DiskBytes()), Checked: st.Checked, Error: st.Error}
 	if st.State == storage.StateSealed {
 		info.Digest = n.Digest.String()
 		if st.Error != "" {

@@ -54,7 +54,7 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		if l.clock.NowMs() == 0 { // there is nothing to compare with yet
 			m.Figures.AheadMs = 0
 		}
-		if m.Fault == "" && m.Role != protocol.MemberRemoved {
+		if m.Error == "" && m.Role != protocol.MemberRemoved {
 			m.Figures.Lag = end - m.Figures.Applied
 		}
 	}
@@ -70,7 +70,7 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 	}
 	s, err := l.options.Control.State(ctx, raftnode.Address(m.Node, m.Peer))
 	if err != nil {
-		m.Fault = fmt.Sprintf("no answer: %v", err)
+		m.Error = fmt.Sprintf("no answer: %v", err)
 		return
 	}
 	m.Figures = s.Figures

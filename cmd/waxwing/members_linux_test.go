@@ -134,7 +134,7 @@ func TestR04Processes(t *testing.T) {
 			role(c, "n4") == "leader"
 	})
 	for _, m := range c.Members {
-		if m.Fault != "" || *m.PID != s.nodes[m.ID].PID() || *m.Term == 0 || *m.Applied == 0 || *m.Version != version ||
+		if m.Error != "" || *m.PID != s.nodes[m.ID].PID() || *m.Term == 0 || *m.Applied == 0 || *m.Version != version ||
 			*m.DiskFree == 0 || m.Contact == nil {
 			t.Errorf("%+v", m)
 		}
@@ -213,7 +213,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
 		var c cluster.StatusJSON
 		if err := json.Unmarshal([]byte(out), &c); err == nil && code == cli.ExitNoQuorum && c.Leader == "" {
-			if len(c.Members) != 3 || c.Members[0].Fault != "" || c.Members[1].Fault == "" || c.Members[2].Fault == "" {
+			if len(c.Members) != 3 || c.Members[0].Error != "" || c.Members[1].Error == "" || c.Members[2].Error == "" {
 				t.Errorf("%s", out)
 			}
 			break

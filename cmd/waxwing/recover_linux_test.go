@@ -222,7 +222,7 @@ func (s *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 	}
 	s.status("all have everything", func(c *cluster.StatusJSON) bool {
 		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m cluster.MemberJSON) bool {
-			return m.Fault != "" || *m.Lag > 0
+			return m.Error != "" || *m.Lag > 0
 		})
 	})
 	return int64(count)
@@ -361,7 +361,7 @@ func readAnew(t *testing.T, sub *client.Subscription, log [][]byte) {
 
 func voters(c *cluster.StatusJSON) (n int) {
 	for _, m := range c.Members {
-		if m.Voter && m.Fault == "" {
+		if m.Voter && m.Error == "" {
 			n++
 		}
 	}

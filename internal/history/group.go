@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Kinds of faults in what members of a consumer group saw.
+// Kinds of violations in what members of a consumer group saw.
 const (
 	Unsettled = "unsettled"                 // the ack floor has passed a record that no member settled
 	Passed    = "passed over"               // the group has gone on, and the record was never delivered
@@ -75,7 +75,7 @@ func (r *GroupRecorder) Events() []GroupEvent {
 
 // CheckGroup checks the members' events in a partition against the guarantees of a group. The records below end must be
 // settled. ackWait is how long a member may hold a record.
-func CheckGroup(partition string, end int64, ackWait time.Duration, events []GroupEvent) (faults []Fault) {
+func CheckGroup(partition string, end int64, ackWait time.Duration, events []GroupEvent) []Violation {
 	c := groupCheck{partition: partition, ackWait: int64(ackWait), of: make([][]*GroupEvent, end),
 		left: map[string]int64{}}
 	for i := range events {
@@ -89,26 +89,26 @@ func CheckGroup(partition string, end int64, ackWait time.Duration, events []Gro
 		case e.Offset >= 0 && e.Offset < end:
 			c.of[e.Offset] = append(c.of[e.Offset], e)
 		default:
-			c.fault(Wrong, e.Offset, "%s has a record that is not there", e.Member)
+			c.violation(Wrong, e.Offset, "%s has a record that is not there", e.Member)
 		}
 	}
 	for at, events := range c.of {
 		c.record(int64(at), events)
 	}
-	return c.faults
+	return c.violations
 }
 
 type groupCheck struct {
-	partition string
-	ackWait   int64
-	of        [][]*GroupEvent  // by offset
-	left      map[string]int64 // when a member first began to leave
-	floors    []*GroupEvent    // each higher than the one before
-	faults    []Fault
+	partition  string
+	ackWait    int64
+	of         [][]*GroupEvent  // by offset
+	left       map[string]int64 // when a member first began to leave
+	floors     []*GroupEvent    // each higher than the one before
+	violations []Violation
 }
 
-func (c *groupCheck) fault(kind string, offset int64, format string, args ...any) {
-	c.faults = append(c.faults, Fault{kind, c.partition, offset, fmt.Sprintf(format, args...)})
+func (c *groupCheck) violation(kind string, offset int64, format string, args ...any) {
+	c.violations = append(c.violations, Violation{kind, c.partition, offset, fmt.Sprintf(format, args...)})
 }
 
 // floor compares an ack floor with the highest one that was known before the request for it.
@@ -116,7 +116,7 @@ func (c *groupCheck) floor(e *GroupEvent) {
 	known, _ := slices.BinarySearchFunc(c.floors, e.Call,
 		func(old *GroupEvent, call int64) int { return cmp.Compare(old.Return, call) })
 	if known > 0 && c.floors[known-1].Offset > e.Offset {
-		c.fault(Fell, e.Offset, "the floor was %d before", c.floors[known-1].Offset)
+		c.violation(Fell, e.Offset, "the floor was %d before", c.floors[known-1].Offset)
 	}
 	if last := len(c.floors) - 1; last < 0 || c.floors[last].Offset < e.Offset {
 		c.floors = append(c.floors, e)
@@ -130,7 +130,7 @@ func (c *groupCheck) record(at int64, events []*GroupEvent) {
 		switch {
 		case e.Kind == Delivered:
 			if e.Attempt < last[e.Member] {
-				c.fault(Fell, at, "%s got delivery %d behind %d", e.Member, e.Attempt, last[e.Member])
+				c.violation(Fell, at, "%s got delivery %d behind %d", e.Member, e.Attempt, last[e.Member])
 			}
 			delivered, last[e.Member] = true, e.Attempt
 		case e.Outcome != Rejected:
@@ -142,9 +142,9 @@ func (c *groupCheck) record(at int64, events []*GroupEvent) {
 	}
 	switch {
 	case !delivered:
-		c.fault(Passed, at, "no member ever got it")
+		c.violation(Passed, at, "no member ever got it")
 	case !settled:
-		c.fault(Unsettled, at, "nobody acknowledged it")
+		c.violation(Unsettled, at, "nobody acknowledged it")
 	}
 }
 
@@ -161,7 +161,7 @@ func (c *groupCheck) counted(at int64, e *GroupEvent, events []*GroupEvent) {
 			continue
 		}
 		if !settledBefore(d, e.Return, events) {
-			c.fault(Zombie, at, "%s had delivery %d when what %s said of delivery %d counted", d.Member, d.Attempt,
+			c.violation(Zombie, at, "%s had delivery %d when what %s said of delivery %d counted", d.Member, d.Attempt,
 				e.Member, e.Attempt)
 		}
 	}

@@ -14,8 +14,8 @@ func event(member string, kind history.GroupKind, offset int64, attempt uint64, 
 		Return: call + 1, Outcome: history.OK}
 }
 
-// shared is a history without a fault: record 0 is done at once; 1 is held by a until its time is up, then done by b,
-// and the settlement of a is stale.
+// shared is a history without a violation: record 0 is done at once; 1 is held by a until its time is up, then done by
+// b, and the settlement of a is stale.
 func shared() []history.GroupEvent {
 	late := event("a", history.Acked, 1, 1, 120)
 	late.Outcome = history.Rejected
@@ -27,7 +27,7 @@ func shared() []history.GroupEvent {
 	}
 }
 
-// TestCheckGroup: each fault is found, and nothing where there is none.
+// TestCheckGroup: each violation is found, and nothing where there is none.
 func TestCheckGroup(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func([]history.GroupEvent) []history.GroupEvent
@@ -55,10 +55,10 @@ func TestCheckGroup(t *testing.T) {
 		}, history.Wrong},
 	} {
 		t.Run(name, func(t *testing.T) {
-			faults := history.CheckGroup(partition, 2, 100*time.Nanosecond, c.change(shared()))
-			if c.want == "" && len(faults) > 0 || c.want != "" &&
-				!slices.ContainsFunc(faults, func(f history.Fault) bool { return f.Kind == c.want }) {
-				t.Errorf("%v, want %q", faults, c.want)
+			violations := history.CheckGroup(partition, 2, 100*time.Nanosecond, c.change(shared()))
+			if c.want == "" && len(violations) > 0 || c.want != "" &&
+				!slices.ContainsFunc(violations, func(f history.Violation) bool { return f.Kind == c.want }) {
+				t.Errorf("%v, want %q", violations, c.want)
 			}
 		})
 	}

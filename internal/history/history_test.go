@@ -50,8 +50,8 @@ func tailBy(client string, call, ret, end int64) history.Op {
 		Outcome: history.OK, End: end}
 }
 
-// good is a history of two clients without a fault: appends that overlap, one that is unknown and happened late, one
-// that is unknown and never happened, one that was rejected, a read that lags, and tails.
+// good is a history of two clients without a violation: appends that overlap, one that is unknown and happened late,
+// one that is unknown and never happened, one that was rejected, a read that lags, and tails.
 func good() ([]history.Op, []history.Record) {
 	log := logOf("a0", "b0", "a1", "b1", "a3", "b2", "a4")
 	return []history.Op{
@@ -87,8 +87,8 @@ func TestGood(t *testing.T) {
 	}
 }
 
-// TestFaults plants one fault of each sort into a good history. Each is found by the checker that is meant to find it,
-// with the reason.
+// TestFaults plants one violation of each sort into a good history. Each is found by the checker that is meant to find
+// it, with the reason.
 func TestFaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		plant  func(ops []history.Op, log []history.Record) ([]history.Op, []history.Record)
@@ -216,8 +216,8 @@ func TestRandom(t *testing.T) {
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		ops, log := simulate(random)
-		if faults := history.CheckLog(partition, log, ops, as); len(faults) > 0 {
-			t.Fatalf("seed %d: %v", seed, faults)
+		if violations := history.CheckLog(partition, log, ops, as); len(violations) > 0 {
+			t.Fatalf("seed %d: %v", seed, violations)
 		}
 		if ok, _ := history.CheckLinearizable(partition, log, ops, 0); !ok {
 			t.Fatalf("seed %d: not linearizable", seed)

@@ -2,15 +2,15 @@ package history
 
 import "fmt"
 
-// Fault is a violated guarantee.
-type Fault struct {
+// Violation is a violated guarantee.
+type Violation struct {
 	Kind      string // one of the constants below
 	Partition string
 	Offset    int64
 	Text      string
 }
 
-// Kinds of faults in a log.
+// Kinds of violations in a log.
 const (
 	Lost      = "lost"            // acknowledged, and not there
 	Misplaced = "misplaced"       // acknowledged at another offset than it has
@@ -23,13 +23,13 @@ const (
 	Diverged  = "diverged"        // two reads returned different records
 )
 
-func (f Fault) String() string {
+func (f Violation) String() string {
 	return fmt.Sprintf("%s: %s offset %d: %s", f.Kind, f.Partition, f.Offset, f.Text)
 }
 
 // CheckLog compares a whole partition with the answers that clients got, in one pass. publisher returns the identity of
 // a client; nil = records have no publisher.
-func CheckLog(partition string, log []Record, ops []Op, publisher func(client string) string) (faults []Fault) {
+func CheckLog(partition string, log []Record, ops []Op, publisher func(client string) string) []Violation {
 	c := logCheck{partition: partition, publisher: publisher, wrote: map[string]*Op{},
 		at: make(map[string]int64, len(log)), last: map[string]int{}}
 	for i := range ops {
@@ -49,46 +49,46 @@ func CheckLog(partition string, log []Record, ops []Op, publisher func(client st
 			c.read(o, log)
 		}
 	}
-	return c.faults
+	return c.violations
 }
 
 type logCheck struct {
-	partition string
-	publisher func(client string) string
-	wrote     map[string]*Op   // appends by value
-	at        map[string]int64 // where a value is
-	last      map[string]int   // number of the last append of a client, + 1
-	faults    []Fault
+	partition  string
+	publisher  func(client string) string
+	wrote      map[string]*Op   // appends by value
+	at         map[string]int64 // where a value is
+	last       map[string]int   // number of the last append of a client, + 1
+	violations []Violation
 }
 
-func (c *logCheck) fault(kind string, offset int64, format string, args ...any) {
-	c.faults = append(c.faults, Fault{kind, c.partition, offset, fmt.Sprintf(format, args...)})
+func (c *logCheck) violation(kind string, offset int64, format string, args ...any) {
+	c.violations = append(c.violations, Violation{kind, c.partition, offset, fmt.Sprintf(format, args...)})
 }
 
 // record checks one record of the log.
 func (c *logCheck) record(place int64, r *Record) {
 	if r.Offset != place {
-		c.fault(Skipped, place, "the record there says that its offset is %d", r.Offset)
+		c.violation(Skipped, place, "the record there says that its offset is %d", r.Offset)
 	}
 	o := c.wrote[r.Value]
 	if o == nil {
-		c.fault(Wrong, place, "nobody wrote %q", r.Value)
+		c.violation(Wrong, place, "nobody wrote %q", r.Value)
 		return
 	}
 	if first, twice := c.at[r.Value]; twice {
-		c.fault(Doubled, place, "%q is at offset %d, too", r.Value, first)
+		c.violation(Doubled, place, "%q is at offset %d, too", r.Value, first)
 		return
 	}
 	c.at[r.Value] = place
 	if o.Outcome == Rejected {
-		c.fault(Refused, place, "%q was rejected: %s", r.Value, o.Error)
+		c.violation(Refused, place, "%q was rejected: %s", r.Value, o.Error)
 	}
 	if c.publisher != nil && r.Publisher != c.publisher(o.Client) {
-		c.fault(Forged, place, "%q was published by %s, the record says %s", r.Value, c.publisher(o.Client),
+		c.violation(Forged, place, "%q was published by %s, the record says %s", r.Value, c.publisher(o.Client),
 			r.Publisher)
 	}
 	if o.Number < c.last[o.Client] {
-		c.fault(Reordered, place, "append %d of %s comes behind its append %d", o.Number, o.Client, c.last[o.Client]-1)
+		c.violation(Reordered, place, "append %d of %s comes behind its append %d", o.Number, o.Client, c.last[o.Client]-1)
 	}
 	c.last[o.Client] = max(c.last[o.Client], o.Number+1)
 }
@@ -97,9 +97,9 @@ func (c *logCheck) record(place int64, r *Record) {
 func (c *logCheck) acknowledged(o *Op) {
 	switch at, there := c.at[o.Value]; {
 	case !there:
-		c.fault(Lost, o.Offset, "%q was acknowledged", o.Value)
+		c.violation(Lost, o.Offset, "%q was acknowledged", o.Value)
 	case at != o.Offset:
-		c.fault(Misplaced, at, "%q was acknowledged at offset %d", o.Value, o.Offset)
+		c.violation(Misplaced, at, "%q was acknowledged at offset %d", o.Value, o.Offset)
 	}
 }
 
@@ -109,13 +109,13 @@ func (c *logCheck) read(o *Op, log []Record) {
 		at := o.Offset + int64(i)
 		switch {
 		case r.Offset != at:
-			c.fault(Skipped, at, "%s read offset %d there", o.Client, r.Offset)
+			c.violation(Skipped, at, "%s read offset %d there", o.Client, r.Offset)
 			return
 		case at >= int64(len(log)):
-			c.fault(Lost, at, "%s read %q", o.Client, r.Value)
+			c.violation(Lost, at, "%s read %q", o.Client, r.Value)
 			return
 		case r.Value != log[at].Value || r.Publisher != log[at].Publisher:
-			c.fault(Diverged, at, "%s read %q by %s, now it is %q by %s", o.Client, r.Value, r.Publisher, log[at].Value,
+			c.violation(Diverged, at, "%s read %q by %s, now it is %q by %s", o.Client, r.Value, r.Publisher, log[at].Value,
 				log[at].Publisher)
 			return
 		}

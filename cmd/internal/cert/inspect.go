@@ -30,7 +30,7 @@ or -c the command verifies the chain, and with --key it checks the private key a
 			if err != nil {
 				return cli.UsageError("cert inspect: %w", err)
 			}
-			if err := showReport(a, &r, onlyIdentity); err != nil || len(r.Faults) == 0 {
+			if err := showReport(a, &r, onlyIdentity); err != nil || len(r.Errors) == 0 {
 				return err
 			}
 			return &cli.ExitError{Code: cli.ExitFailure}
@@ -88,7 +88,7 @@ func showReport(a *cli.App, r *identity.Report, onlyIdentity bool) error {
 	t := &cli.Table{}
 	t.Add("identity", cli.OrDash(r.Identity))
 	t.Add("role", r.Role)
-	for _, f := range r.Faults {
+	for _, f := range r.Errors {
 		t.Add("refused", f)
 	}
 	if onlyIdentity {

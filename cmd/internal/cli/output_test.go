@@ -7,14 +7,14 @@ import (
 
 // TestTableFits prints a table for terminals of different widths, and for a pipe.
 func TestTableFits(t *testing.T) {
-	table := &Table{Head: []string{"NODE", "DISK_FREE", "FAULT"}}
+	table := &Table{Head: []string{"NODE", "DISK_FREE", "ERROR"}}
 	table.Add("node-1", Bytes(3<<30/2), "-")
 	table.Add("node-2", Bytes(12), "no answer\a")
-	wide := "NODE    DISK_FREE  FAULT\n" +
+	wide := "NODE    DISK_FREE  ERROR\n" +
 		"node-1  1.5 GiB    -\n" +
 		"node-2  12 B       no answer\\a\n"
-	long := "NODE       node-1\nDISK_FREE  1.5 GiB\nFAULT      -\n\n" +
-		"NODE       node-2\nDISK_FREE  12 B\nFAULT      no answer\\a\n"
+	long := "NODE       node-1\nDISK_FREE  1.5 GiB\nERROR      -\n\n" +
+		"NODE       node-2\nDISK_FREE  12 B\nERROR      no answer\\a\n"
 	for width, want := range map[int]string{0: wide, 30: wide, 29: long} {
 		var out strings.Builder
 		if err := table.write(&out, width); err != nil || out.String() != want {

@@ -30,8 +30,8 @@ func awaitVote(ctx context.Context, a *cli.App, c *client.Client, node string) e
 			case m.Voter:
 				progress.Infof("node %s can vote", node)
 				return nil
-			case m.Fault != "":
-				progress.Setf("waiting for node %s: %s", node, m.Fault)
+			case m.Error != "":
+				progress.Setf("waiting for node %s: %s", node, m.Error)
 			case m.ToFetch > 0:
 				progress.Setf("node %s has %v of segments left to copy", node, cli.Bytes(m.ToFetchBytes))
 			default:

@@ -27,7 +27,7 @@ type MemberJSON struct {
 	Client    string  `json:"client"`
 	Disk      string  `json:"disk"`
 	Changed   string  `json:"changed"`
-	Fault     string  `json:"fault"` // why values are missing
+	Error     string  `json:"error"` // why values are missing
 	Leader    *string `json:"leader"`
 	Term      *uint64 `json:"term"`
 	Applied   *uint64 `json:"applied"`
@@ -48,8 +48,8 @@ type MemberJSON struct {
 
 func memberOf(m *client.MemberInfo) MemberJSON {
 	j := MemberJSON{ID: m.ID, Role: string(m.Role), Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
-		Changed: cli.FormatTime(m.Changed), Fault: m.Fault}
-	if m.Fault != "" {
+		Changed: cli.FormatTime(m.Changed), Error: m.Error}
+	if m.Error != "" {
 		return j
 	}
 	j.Leader, j.Term, j.Applied, j.Last, j.Lag = &m.Leader, &m.Term, &m.Applied, &m.Last, &m.Lag
@@ -103,11 +103,11 @@ func bytesOrDash(n *uint64) any { return orDash((*cli.Bytes)(n)) }
 
 func (c *StatusJSON) status() *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "TO_FETCH", "CONTACT_MS", "VERSION", "PID",
-		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "FAULT"}}
+		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "ERROR"}}
 	for _, m := range c.Members {
 		t.Add(m.ID, m.Role, orDash(m.Term), orDash(m.Applied), orDash(m.Lag), bytesOrDash(m.ToFetchBytes),
 			orDash(m.Contact), orDash(m.Version), orDash(m.PID), orDash(m.CertUntil), bytesOrDash(m.DiskFree), orDash(m.Clock),
-			cli.OrDash(m.Fault))
+			cli.OrDash(m.Error))
 	}
 	return t
 }
@@ -128,7 +128,7 @@ func newClusterStatus(a *cli.App) *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of each node: role, term, applied log, contact with the leader, certificate, disk",
 		Long: `Show the state of each node. The connected node asks the others, for at most 2 s. If a node does not
-answer, its values are missing and FAULT has the reason.
+answer, its values are missing and ERROR has the reason.
 
 LAG is the number of raft entries that a node is behind the leader. TO_FETCH is the size of the
 segments that it must fetch first, in bytes. Both fall while the node catches up. CLOCK_MS is how

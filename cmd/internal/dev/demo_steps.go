@@ -134,8 +134,8 @@ func (d *Demo) checkCertificates() error {
 		if err != nil {
 			return err
 		}
-		if want := identity.ClientID(demoTrustDomain, name); r.Identity != want || len(r.Faults) > 0 {
-			return fmt.Errorf("certificate of %s: identity %q, faults %v, want %q and none", name, r.Identity, r.Faults,
+		if want := identity.ClientID(demoTrustDomain, name); r.Identity != want || len(r.Errors) > 0 {
+			return fmt.Errorf("certificate of %s: identity %q, errors %v, want %q and none", name, r.Identity, r.Errors,
 				want)
 		}
 	}

@@ -46,14 +46,14 @@ type entryJSON struct {
 	Bytes    int      `json:"bytes"`
 	SHA256   string   `json:"sha256"`
 	Commands []string `json:"commands"`
-	Fault    string   `json:"fault"` // of the entry as a whole
+	Error    string   `json:"error"` // of the entry as a whole
 }
 
 func entryOf(e *recovery.StoppedEntry) *entryJSON {
 	j := &entryJSON{Node: e.Node, Index: e.Index, Term: e.Term, Time: cli.FormatTime(time.UnixMilli(e.Contents.TimeMs)),
 		Bytes: e.Bytes, SHA256: e.SHA256, Commands: append([]string{}, e.Contents.Commands...)}
-	if e.Contents.Fault != nil {
-		j.Fault = e.Contents.Fault.Error()
+	if e.Contents.Err != nil {
+		j.Error = e.Contents.Err.Error()
 	}
 	return j
 }
@@ -66,8 +66,8 @@ func (j *entryJSON) table() *cli.Table {
 	for _, c := range j.Commands {
 		t.Add("command", c)
 	}
-	if j.Fault != "" {
-		t.Add("fault", j.Fault)
+	if j.Error != "" {
+		t.Add("error", j.Error)
 	}
 	return t
 }

@@ -34,7 +34,7 @@ type SegmentJSON struct {
 	DiskBytes  uint64       `json:"disk_bytes"`
 	Digest     string       `json:"digest"`
 	Checked    string       `json:"checked"`
-	Fault      string       `json:"fault"`
+	Error      string       `json:"error"`
 	Files      []fileJSON   `json:"files"`
 	Extents    []extentJSON `json:"extents,omitempty"` // with --extents
 }
@@ -56,7 +56,7 @@ type extentJSON struct {
 
 // segmentHead are the column titles of a list of segments.
 var segmentHead = []string{"SEGMENT", "STATE", "ENTRIES", "PARTITIONS", "RECORDS", "BATCHES", "BYTES", "DISK", "DIGEST",
-	"CHECKED", "FAULT"}
+	"CHECKED", "ERROR"}
 
 func (s *SegmentJSON) cells() []any {
 	entries := "-"
@@ -64,7 +64,7 @@ func (s *SegmentJSON) cells() []any {
 		entries = fmt.Sprintf("%d..%d", s.From, s.Index)
 	}
 	return []any{s.Name, s.State, entries, s.Partitions, s.Records, s.Batches, cli.Bytes(s.Bytes),
-		cli.Bytes(s.DiskBytes), cli.OrDash(s.Digest), cli.OrDash(s.Checked), cli.OrDash(s.Fault)}
+		cli.Bytes(s.DiskBytes), cli.OrDash(s.Digest), cli.OrDash(s.Checked), cli.OrDash(s.Error)}
 }
 
 func crcText(sum uint32) string {
@@ -77,7 +77,7 @@ func crcText(sum uint32) string {
 func segmentOf(s *client.SegmentInfo) SegmentJSON {
 	j := SegmentJSON{Name: s.Name, Dir: s.Dir, State: s.State.String(), First: s.First, Last: s.Last, From: s.From,
 		Index: s.Index, Partitions: int(s.Partitions), Batches: s.Batches, Records: s.Records,
-		Bytes: s.Bytes, DiskBytes: s.DiskBytes, Digest: s.Digest, Checked: cli.FormatTime(s.Checked), Fault: s.Fault,
+		Bytes: s.Bytes, DiskBytes: s.DiskBytes, Digest: s.Digest, Checked: cli.FormatTime(s.Checked), Error: s.Error,
 		Files: []fileJSON{}}
 	for _, f := range s.Files {
 		j.Files = append(j.Files, fileJSON{f.Name, f.Size, crcText(f.Sum)})

@@ -74,7 +74,7 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 		if err != nil {
 			return err
 		}
-		if s.Fault != "" {
+		if s.Error != "" {
 			damaged++
 		}
 		progress.Infof("%d of %d: %s %s", i+1, len(info.Segments), s.Name, s.State)
@@ -97,7 +97,7 @@ type folderJSON struct {
 	Dir      string        `json:"dir"`
 	Node     string        `json:"node"`
 	Damaged  int           `json:"damaged"`
-	Faults   []string      `json:"faults"` // outside the segments
+	Errors   []string      `json:"errors"` // outside the segments
 	Log      folderLogJSON `json:"log"`
 	Segments []SegmentJSON `json:"segments"`
 }
@@ -108,7 +108,7 @@ type folderLogJSON struct {
 	Mark    uint64 `json:"mark"` // the end that the log must reach
 	Entries uint64 `json:"entries"`
 	Bytes   uint64 `json:"bytes"`
-	Fault   string `json:"fault"`
+	Error   string `json:"error"`
 }
 
 // verifyFolder reads a stopped node's data folder.
@@ -118,7 +118,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 		return err
 	}
 	defer lock.Close()
-	out := folderJSON{Dir: dir, Faults: []string{}, Segments: []SegmentJSON{}}
+	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []SegmentJSON{}}
 	progress := a.StartProgress("verifying the segments")
 	defer progress.Stop()
 	err = storage.Verify(ctx, filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
@@ -131,7 +131,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 	head, sealed, err2 := storage.ReadHead(filepath.Join(dir, "storage"))
 	for _, err := range []error{err, err2} {
 		if err != nil {
-			out.Faults = append(out.Faults, fmt.Sprint(err))
+			out.Errors = append(out.Errors, fmt.Sprint(err))
 		}
 	}
 	progress.Setf("verifying the raft log")
@@ -141,7 +141,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 	}
 	progress.Stop()
 	out.report(&r)
-	out.Damaged += len(out.Faults)
+	out.Damaged += len(out.Errors)
 	if err := a.Print(out, out.table()); err != nil || out.Damaged == 0 {
 		return err
 	}
@@ -153,7 +153,7 @@ func (f *folderJSON) add(s *storage.SegmentStatus) {
 	n := &s.Contents
 	j := SegmentJSON{Name: s.Name, Dir: s.Dir, State: string(s.State), First: s.First, Last: s.Last, From: s.From,
 		Index: s.Index, Partitions: len(s.Extents), Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
-		DiskBytes: uint64(s.DiskBytes()), Fault: s.Error, Files: []fileJSON{}}
+		DiskBytes: uint64(s.DiskBytes()), Error: s.Error, Files: []fileJSON{}}
 	if s.State == storage.StateSealed {
 		j.Digest = n.Digest.String()
 	}
@@ -171,9 +171,9 @@ func (f *folderJSON) add(s *storage.SegmentStatus) {
 func (f *folderJSON) report(r *recovery.DataDirReport) {
 	f.Node = r.Node
 	f.Log = folderLogJSON{r.First, r.Last, r.ExpectedLast, r.Entries, r.Bytes, r.LogError}
-	for _, fault := range []string{r.NodeError, r.LogError} {
-		if fault != "" {
-			f.Faults = append(f.Faults, fault)
+	for _, problem := range []string{r.NodeError, r.LogError} {
+		if problem != "" {
+			f.Errors = append(f.Errors, problem)
 		}
 	}
 }
@@ -181,18 +181,18 @@ func (f *folderJSON) report(r *recovery.DataDirReport) {
 // table lists the segments, the raft log and the node's files.
 func (f *folderJSON) table() *cli.Table {
 	t := segmentTable(f.Segments)
-	state := func(fault string) string {
-		if fault != "" {
+	state := func(problem string) string {
+		if problem != "" {
 			return string(storage.StateCorrupt)
 		}
 		return "good"
 	}
 	l := &f.Log
-	t.Add("raft log", state(l.Fault), fmt.Sprintf("%d..%d", l.First, l.Last),
-		"-", "-", "-", cli.Bytes(l.Bytes), "-", "-", "-", cli.OrDash(l.Fault))
-	for _, fault := range f.Faults {
-		if fault != l.Fault {
-			t.Add("folder", string(storage.StateCorrupt), "-", "-", "-", "-", "-", "-", "-", "-", fault)
+	t.Add("raft log", state(l.Error), fmt.Sprintf("%d..%d", l.First, l.Last),
+		"-", "-", "-", cli.Bytes(l.Bytes), "-", "-", "-", cli.OrDash(l.Error))
+	for _, problem := range f.Errors {
+		if problem != l.Error {
+			t.Add("folder", string(storage.StateCorrupt), "-", "-", "-", "-", "-", "-", "-", "-", problem)
 		}
 	}
 	return t

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	crowdTopic      = "crowd"
+	stormTopic      = "storm"
 	stormIdentities = 4         // an identity may have 1,000 connections
 	stormHandshakes = 32        // in progress at each node; further clients are refused and try again
 	stormMemory     = 256 << 20 // of a broker
@@ -87,10 +87,10 @@ type subscriberSet struct {
 func newSubscriberSet(s *threeNodes, count, first int) *subscriberSet {
 	h := &subscriberSet{s: s, clients: make([]*client.Client, count), subs: make([]*client.Subscription, count)}
 	for i := range stormIdentities {
-		s.issue(ca.Request{Name: fmt.Sprint("crowd-", i)})
+		s.issue(ca.Request{Name: fmt.Sprint("storm-", i)})
 	}
 	for i := range count {
-		name := fmt.Sprint("crowd-", i%stormIdentities)
+		name := fmt.Sprint("storm-", i%stormIdentities)
 		o := client.Options{CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key"),
 			CAFile: s.path("roots.crt"), ServerName: threeShared, RequestTimeout: -1, DialTimeout: time.Minute}
 		for n := range threeNames { // half of the clients continue with each of the others
@@ -122,7 +122,7 @@ func (h *subscriberSet) each(t *testing.T, do func(ctx context.Context, i int) e
 func (h *subscriberSet) connect(t *testing.T, node string) time.Duration {
 	t.Helper()
 	admin := h.s.dial("admin")
-	if _, err := admin.Topics().Create(t.Context(), crowdTopic, client.TopicSpec{}); err != nil {
+	if _, err := admin.Topics().Create(t.Context(), stormTopic, client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()
@@ -136,7 +136,7 @@ func (h *subscriberSet) connect(t *testing.T, node string) time.Duration {
 		if at := h.clients[i].Welcome().Node; at != node {
 			return fmt.Errorf("it is at %s", at)
 		}
-		h.subs[i], err = h.clients[i].Subscribe(ctx, client.SubscribeOptions{Topics: []string{crowdTopic},
+		h.subs[i], err = h.clients[i].Subscribe(ctx, client.SubscribeOptions{Topics: []string{stormTopic},
 			OnEvent: func(client.Event) {}})
 		return err
 	})
@@ -154,7 +154,7 @@ func (h *subscriberSet) connect(t *testing.T, node string) time.Duration {
 // checkDelivery publishes a record that every client must receive next.
 func (h *subscriberSet) checkDelivery(t *testing.T, publisher *client.Client, word string) {
 	t.Helper()
-	if _, err := publisher.Publish(t.Context(), crowdTopic, client.Record{Body: []byte(word)}); err != nil {
+	if _, err := publisher.Publish(t.Context(), stormTopic, client.Record{Body: []byte(word)}); err != nil {
 		t.Fatal(err)
 	}
 	h.each(t, func(ctx context.Context, i int) error {

@@ -137,9 +137,9 @@ func TestSeveralRequestCutOff(t *testing.T) {
 	})
 }
 
-// TestSeveralRequestCrowd: a hundred requests at once to three responders on three nodes: each is answered once, with
+// TestSeveralRequestsAtOnce: a hundred requests at once to three responders on three nodes: each is answered once, with
 // its own answer.
-func TestSeveralRequestCrowd(t *testing.T) {
+func TestSeveralRequestsAtOnce(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		const requests = 100
 		for id, n := range s.Nodes {

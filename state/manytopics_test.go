@@ -79,7 +79,7 @@ func growAll(t *testing.T, m *state.Machine, n int) {
 		at++
 		e.Reset()
 		cmd := state.AppendAlterTopic(nil,
-			&state.AlterTopic{Name: crowdName(i), Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: 2},
+			&state.AlterTopic{Name: manyName(i), Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: 2},
 				By: "spiffe://example.org/client/maker"})
 		if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
 			t.Fatal(err, e.Results)
@@ -87,7 +87,7 @@ func growAll(t *testing.T, m *state.Machine, n int) {
 	}
 }
 
-func crowdName(i int) topic.Name { return topic.Name(fmt.Sprintf("topic.number.%d", i)) }
+func manyName(i int) topic.Name { return topic.Name(fmt.Sprintf("topic.number.%d", i)) }
 
 // publishAll lets each producer send batches to its own topic's partition of an index.
 func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
@@ -96,7 +96,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	records, info := blob(1, "x")
 	var e state.Effects
 	for i := range n {
-		found, ok := m.View().Topic(crowdName(i))
+		found, ok := m.View().Topic(manyName(i))
 		if !ok {
 			t.Fatal("no topic")
 		}
@@ -149,8 +149,8 @@ func TestO06Checkpoint(t *testing.T) {
 	growAll(t, restored, 10)
 	var e state.Effects
 	cmds := [][]byte{
-		state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: crowdName(n / 2), By: "x"}),
-		state.AppendCreateTopic(nil, &state.CreateTopic{Name: crowdName(n / 2), By: "x"}),
+		state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: manyName(n / 2), By: "x"}),
+		state.AppendCreateTopic(nil, &state.CreateTopic{Name: manyName(n / 2), By: "x"}),
 	}
 	if err := restored.Apply(restored.View().Applied()+1, entryOf(cmds...), &e); err != nil ||
 		!e.Results[0].Status.Done() || !e.Results[1].Created {

@@ -23,9 +23,9 @@ import (
 // trioWait limits how long three brokers may take to start, elect or acknowledge.
 const trioWait = 2 * time.Minute
 
-// trio is a cluster of three broker processes, which can be killed and restarted. Each has its own loopback address,
-// because they must know the addresses before they start.
-type trio struct {
+// threeNodes is a cluster of three broker processes, which can be killed and restarted. Each has its own loopback
+// address, because they must know the addresses before they start.
+type threeNodes struct {
 	*site
 	b       *testing.B
 	network string // "127.x.y."
@@ -33,10 +33,11 @@ type trio struct {
 	topics  int
 }
 
-// newTrio starts three brokers and waits until they serve. It skips the benchmark if less than needMiB are free.
-func newTrio(b *testing.B, needMiB int64) *trio {
+// startThreeNodes starts three brokers and waits until they serve. It skips the benchmark if less than needMiB are
+// free.
+func startThreeNodes(b *testing.B, needMiB int64) *threeNodes {
 	b.Helper()
-	s := &trio{site: newSite(b, needMiB), b: b, network: fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256))}
+	s := &threeNodes{site: newSite(b, needMiB), b: b, network: fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256))}
 	if err := os.WriteFile(filepath.Join(s.dir, "policy.yaml"), policy.Dev(identitytest.TrustDomain),
 		0o600); err != nil {
 		b.Fatal(err)
@@ -66,16 +67,16 @@ func newTrio(b *testing.B, needMiB int64) *trio {
 	return s
 }
 
-func (s *trio) address(node, port int) string {
+func (s *threeNodes) address(node, port int) string {
 	return fmt.Sprintf("%s%d:%d", s.network, node+1, port)
 }
 
-func (s *trio) file(node int) string {
+func (s *threeNodes) file(node int) string {
 	return filepath.Join(s.dir, fmt.Sprintf("n%d.yaml", node+1))
 }
 
 // spawn starts a node and does not wait for it.
-func (s *trio) spawn(node int) {
+func (s *threeNodes) spawn(node int) {
 	s.b.Helper()
 	p, err := launch.Spawn(launch.Options{Binary: s.binary, Args: []string{"serve", "-c", s.file(node)}})
 	if err != nil {
@@ -86,7 +87,7 @@ func (s *trio) spawn(node int) {
 }
 
 // await waits until the nodes serve.
-func (s *trio) await(nodes ...int) {
+func (s *threeNodes) await(nodes ...int) {
 	s.b.Helper()
 	ctx, cancel := context.WithTimeout(s.b.Context(), trioWait)
 	defer cancel()
@@ -104,7 +105,7 @@ func (s *trio) await(nodes ...int) {
 }
 
 // dial connects a client to a node. The client also knows the others. The caller closes it.
-func (s *trio) dial(b *testing.B, node int) *client.Client {
+func (s *threeNodes) dial(b *testing.B, node int) *client.Client {
 	b.Helper()
 	f := s.pki.ClientFiles("bench")
 	o := client.Options{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: trioWait}
@@ -119,7 +120,7 @@ func (s *trio) dial(b *testing.B, node int) *client.Client {
 }
 
 // leader returns the leader as soon as a node knows it.
-func (s *trio) leader() int {
+func (s *threeNodes) leader() int {
 	s.b.Helper()
 	for end := time.Now().Add(trioWait); time.Now().Before(end); {
 		c := s.dial(s.b, rand.IntN(3))
