@@ -27,13 +27,13 @@ const (
 	refusedStale                      // the client's data about the topic is out of date
 )
 
-func refusalOf(c protocol.Code) refusal {
-	switch {
+func refusalOf(m *protocol.Error) refusal {
+	switch c := m.Code; {
 	case c == protocol.CodeSequence || c == protocol.CodeFenced:
 		return refusedSequence
 	case c == protocol.CodeNotFound || c == protocol.CodeRecreated:
 		return refusedStale
-	case retryable(c):
+	case retryable(m):
 		return refusedForNow
 	}
 	return refusedPermanently
@@ -41,7 +41,7 @@ func refusalOf(c protocol.Code) refusal {
 
 // classify decides what happens to a batch whose answer is an error.
 func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
-	kind := refusalOf(m.Code)
+	kind := refusalOf(m)
 	switch {
 	case m.Outcome == protocol.OutcomeUnknown:
 		return sendAgain
@@ -80,7 +80,7 @@ func (s *session) takeSentLocked(id uint64) (*pubBatch, bool) {
 
 // onPublished completes a batch.
 func (p *producer) onPublished(s *session, id uint64, m protocol.PublishedAtomic) error {
-	p.client.sawApplied(m.Applied)
+	s.sawApplied(m.Applied)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b, ok := s.takeSentLocked(id)
@@ -116,7 +116,7 @@ func (p *producer) onRejected(s *session, id uint64, m *protocol.Error) bool {
 
 // rejectLocked handles an ERROR for a batch. It returns the topics to ask the broker about.
 func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) (stale []*topicState) {
-	q, kind := b.queue, refusalOf(m.Code)
+	q, kind := b.queue, refusalOf(m)
 	b.last = b.refusal(p.client.identity(), m)
 	switch q.classify(b, m) {
 	case sendAgain:

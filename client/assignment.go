@@ -14,6 +14,10 @@ type Assignment struct {
 func (s *Subscription) Assignments() []Assignment {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.assignmentsLocked()
+}
+
+func (s *Subscription) assignmentsLocked() []Assignment {
 	all := make([]Assignment, 0, len(s.parts))
 	for _, p := range s.parts {
 		all = append(all, Assignment{p.topic, p.num, p.inc, p.received})
@@ -112,6 +116,20 @@ func (s *Subscription) gapLocked(p *subPartition, to int64) {
 	s.pushLocked(delivery{part: p, next: to,
 		event: &GapEvent{Topic: p.topic, Partition: p.num, From: p.received, To: to}})
 	p.received = to
+}
+
+// changeClusterLocked puts the cursors of one cluster away and takes out those of another. Offsets of one cluster mean
+// nothing in another, even under the same incarnation: a restored cluster gives them to other records.
+func (s *Subscription) changeClusterLocked(from, to string) {
+	s.cursors[from] = s.assignmentsLocked()
+	for key := range s.parts {
+		s.recreatedLocked(key.topic)
+	}
+	for _, a := range s.cursors[to] {
+		s.joinLocked(a.Topic, a.Partition, a.Incarnation, a.Next)
+		s.pushLocked(delivery{event: &AssignedEvent{Topic: a.Topic, Partition: a.Partition}})
+	}
+	delete(s.cursors, to)
 }
 
 // dropAll forgets all cursors, because their topics are gone. It reports whether there were any.

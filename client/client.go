@@ -33,7 +33,7 @@ type Client struct {
 	servers  *serverList
 	producer *producer
 	events   *eventQueue
-	applied  atomic.Uint64 // highest raft index in an answer
+	applied  sync.Map      // cluster id -> *atomic.Uint64: see appliedIn
 	sessions atomic.Uint64 // number of the latest session
 	hinted   chan struct{} // cap 1: wakes leaderLoop
 	// one change of the producer's session at a time; taken before all other locks, and held while a session is drained
@@ -171,9 +171,6 @@ func (c *Client) attach(s *session) {
 	s.start()
 	c.mu.Lock()
 	c.sess, c.refused, c.lastErr = s, nil, nil
-	if c.last.welcome.Cluster != s.welcome.Cluster {
-		c.applied.Store(0) // another cluster has other indexes
-	}
 	c.last = lastSession{s.welcome, s.state}
 	c.changedLocked()
 	c.mu.Unlock()

@@ -44,6 +44,7 @@ type Consumer struct {
 	mu sync.Mutex
 	// Guarded by mu.
 	sess       *session // where it is a member, or asks to be one; nil = nowhere
+	cluster    string   // id of the cluster that delivered the held records
 	granted    bool     // the broker accepted CONSUME on sess
 	retry      backoff
 	queue      []*Delivery
@@ -142,7 +143,10 @@ func (k *Consumer) attach() {
 		k.mu.Unlock()
 		return
 	}
-	k.sess, k.granted = s, false
+	if k.cluster != "" && k.cluster != s.welcome.Cluster { // the held offsets name other records there
+		defer k.reportForgotten(k.forgetLocked())
+	}
+	k.sess, k.granted, k.cluster = s, false, s.welcome.Cluster
 	m := &protocol.Consume{Sub: k.id, Group: k.group, Member: k.member, Window: uint32(k.window), Held: k.heldLocked(),
 		Resets: k.resets, After: k.client.after(true)}
 	s.watch(k.id, k)
@@ -185,7 +189,7 @@ func (k *Consumer) onRefused(s *session, e *protocol.Error) {
 	switch {
 	case e.Code == protocol.CodeConflict:
 		k.forget()
-	case !retryable(e.Code) && e.Code != protocol.CodeNotLeader:
+	case !retryable(e) && e.Code != protocol.CodeNotLeader:
 		k.end(err)
 		return
 	}
@@ -195,11 +199,21 @@ func (k *Consumer) onRefused(s *session, e *protocol.Error) {
 // forget drops the records that were delivered before the group was reset. Settling them has no effect.
 func (k *Consumer) forget() {
 	k.mu.Lock()
+	old := k.forgetLocked()
+	k.mu.Unlock()
+	k.reportForgotten(old)
+}
+
+// forgetLocked returns the settlements that were not sent. Report them once mu is released.
+func (k *Consumer) forgetLocked() []settling {
 	old := k.waiting
 	k.resetCount++
 	k.waiting, k.queue, k.held = nil, nil, rows.Rows[uint64]{}
 	k.wakeLocked()
-	k.mu.Unlock()
+	return old
+}
+
+func (k *Consumer) reportForgotten(old []settling) {
 	for i := range old {
 		k.reportStale(&old[i])
 	}
@@ -549,7 +563,7 @@ func (k *Consumer) nextFrame() (*session, []settling) {
 func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, err error) {
 	failed, _ := m.(*protocol.Error)
 	if err != nil || failed != nil &&
-		(retryable(failed.Code) || failed.Outcome == protocol.OutcomeUnknown || failed.Code == protocol.CodeNotLeader) {
+		(retryable(failed) || failed.Outcome == protocol.OutcomeUnknown || failed.Code == protocol.CodeNotLeader) {
 		k.sendAgain(s, sent)
 		if failed != nil {
 			k.onRefused(s, failed)
@@ -626,7 +640,6 @@ func (k *Consumer) staleOf(m protocol.Message) map[uint64]bool {
 	if !ok {
 		return nil
 	}
-	k.client.sawApplied(a.Applied)
 	if len(a.Stale) == 0 {
 		return nil
 	}

@@ -119,7 +119,6 @@ func (g *Groups) settleDead(ctx context.Context, op, name string, what uint8,
 		if err != nil {
 			return count, err
 		}
-		g.c.sawApplied(answer.Applied)
 		count += answer.Count
 	}
 	return count, nil

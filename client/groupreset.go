@@ -53,6 +53,5 @@ func (g *Groups) Reset(ctx context.Context, plan *ResetPlan) ([]ResetMove, error
 	if err != nil {
 		return nil, err
 	}
-	g.c.sawApplied(answer.Applied)
 	return answer.Moves, nil
 }

@@ -87,7 +87,6 @@ func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) 
 	if err != nil {
 		return GroupInfo{}, false, err
 	}
-	g.c.sawApplied(answer.Applied)
 	l := &answer.Leases
 	return GroupInfo{answer.Info, l.Known, l.InFlight, l.Count, l.Members}, answer.Created, nil
 }

@@ -107,7 +107,7 @@ func (t *topicState) pick(key []byte, size int, opt PublishOption) (*batchQueue,
 // ask asks the broker about a topic; the answer comes to onTopic. If the connection
 // is lost first, attach asks again.
 func (p *producer) ask(s *session, t *topicState) {
-	s.send(&protocol.TopicGet{Name: t.name, After: p.client.applied.Load()}, func(m protocol.Message, err error) {
+	s.send(&protocol.TopicGet{Name: t.name, After: s.applied.Load()}, func(m protocol.Message, err error) {
 		e, _ := m.(*protocol.Error)
 		switch {
 		case e != nil && e.Code == protocol.CodeNotFound:
@@ -150,7 +150,7 @@ func (p *producer) refreshTopics(now time.Time) {
 	topics := slices.Collect(maps.Values(p.topics))
 	p.mu.Unlock()
 	for _, t := range topics {
-		s.send(&protocol.TopicGet{Name: t.name, After: p.client.applied.Load()}, func(m protocol.Message, err error) {
+		s.send(&protocol.TopicGet{Name: t.name, After: s.applied.Load()}, func(m protocol.Message, err error) {
 			if _, ok := m.(*protocol.Topic); ok {
 				p.onTopic(t, m, err)
 			}
@@ -169,7 +169,7 @@ func (p *producer) onTopic(t *topicState, m protocol.Message, err error) {
 	case *protocol.Topic:
 		p.describeLocked(t, m)
 	case *protocol.Error:
-		if retryable(m.Code) || m.Outcome == protocol.OutcomeUnknown {
+		if retryable(m) || m.Outcome == protocol.OutcomeUnknown {
 			p.askLaterLocked(t)
 			return
 		}
@@ -191,7 +191,6 @@ func (p *producer) askLaterLocked(t *topicState) {
 // describeLocked stores the broker's description of a topic. If the topic was recreated with fewer partitions, the
 // batches of the others fail.
 func (p *producer) describeLocked(t *topicState, m *protocol.Topic) {
-	p.client.sawApplied(m.Applied)
 	if t.inc != m.Info.Incarnation {
 		t.recreated(m.Info.Incarnation)
 	}

@@ -62,7 +62,6 @@ func (p *Policy) Apply(ctx context.Context, change PolicyChange) (PolicyDocument
 	if err != nil {
 		return PolicyDocument{}, err
 	}
-	p.c.sawApplied(answer.Applied)
 	return policyDocument(answer), nil
 }
 

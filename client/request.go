@@ -38,10 +38,7 @@ func call[T protocol.Message](ctx context.Context, c *Client, op, resource strin
 
 // change is call for a request whose answer is OK.
 func (c *Client) change(ctx context.Context, op, resource string, r repeat, m protocol.Message) error {
-	answer, err := call[*protocol.OK](ctx, c, op, resource, r, m)
-	if err == nil {
-		c.sawApplied(answer.Applied)
-	}
+	_, err := call[*protocol.OK](ctx, c, op, resource, r, m)
 	return err
 }
 
@@ -70,7 +67,7 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
 			return answer, nil
 		}
 		err = translate(op, resource, s.welcome.Identity, e)
-		if e.Outcome == protocol.OutcomeUnknown && r == once || !retryable(e.Code) &&
+		if e.Outcome == protocol.OutcomeUnknown && r == once || !retryable(e) &&
 			e.Outcome != protocol.OutcomeUnknown {
 			return nil, err
 		}
@@ -116,25 +113,6 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, d)
-}
-
-// after returns the index that a read must include: everything acknowledged to any client or, for a local read,
-// everything this client has seen.
-func (c *Client) after(local bool) uint64 {
-	if local {
-		return c.applied.Load()
-	}
-	return protocol.AfterLinearizable
-}
-
-// sawApplied notes how far the broker's log is applied, so that later reads see it.
-func (c *Client) sawApplied(index uint64) {
-	for {
-		old := c.applied.Load()
-		if old >= index || c.applied.CompareAndSwap(old, index) {
-			return
-		}
-	}
 }
 
 // ended returns the error for an ended ctx. It matches both ErrTimeout and ctx's own error.

@@ -130,7 +130,7 @@ func (r *Responder) attach(s *session) {
 // onRefused tries again later, or ends the responder.
 func (r *Responder) onRefused(s *session, e *protocol.Error) {
 	err := translate("respond", r.pattern, s.welcome.Identity, e)
-	if !retryable(e.Code) {
+	if !retryable(e) {
 		r.end(err)
 		return
 	}

@@ -56,7 +56,6 @@ func (r *Revocations) change(ctx context.Context, op string, m *protocol.Revoke)
 	if err != nil {
 		return Revoked{}, err
 	}
-	r.c.sawApplied(answer.Applied)
 	return Revoked{answer.Seen, answer.Silent}, nil
 }
 

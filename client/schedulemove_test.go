@@ -13,8 +13,9 @@ import (
 func TestPatientRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
-		if _, err := c.Schedule(t.Context(), "later", client.Record{Key: []byte("k"), Body: body(0)},
-			client.Delay(time.Minute)); err != nil {
+		patient, err := c.Schedule(t.Context(), "later", client.Record{Key: []byte("k"), Body: body(0)},
+			client.Delay(time.Minute))
+		if err != nil {
 			t.Fatal(err)
 		}
 		for range 1_100 {
@@ -32,7 +33,7 @@ func TestPatientRecord(t *testing.T) {
 			StopAtEnd: true})
 		m, err := sub.Next(t.Context())
 		if err != nil || string(m.Key) != "k" || string(m.Body) != string(body(0)) || m.Origin == nil ||
-			m.Origin.Offset != 0 {
+			m.Origin.Offset != int64(patient.ID) {
 			t.Errorf("%+v, %v", m, err)
 		}
 	})

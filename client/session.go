@@ -30,7 +30,8 @@ type session struct {
 	state   tls.ConnectionState
 	welcome protocol.Welcome
 	born    time.Time
-	number  uint64 // of the client's sessions, rising
+	number  uint64         // of the client's sessions, rising
+	applied *atomic.Uint64 // shared by all sessions with this cluster; set by start
 
 	publishes bool // it is the one to the leader, and carries nothing else; written before start
 
@@ -60,6 +61,7 @@ type session struct {
 
 // start lets the two loops run; waitOr waits for their end.
 func (s *session) start() {
+	s.applied = s.client.appliedIn(s.welcome.Cluster)
 	s.wg.Go(s.readLoop)
 	s.wg.Go(s.writeLoop)
 }
@@ -249,6 +251,7 @@ func (s *session) onAnswer(id uint64, m protocol.Message) error {
 	if !ok {
 		return fmt.Errorf("%w: kind %v, request %d", errUnwelcome, m.Kind(), id)
 	}
+	s.sawApplied(appliedOf(m))
 	done(m, nil)
 	return nil
 }

@@ -39,6 +39,7 @@ type Subscription struct {
 	running  bool // SUBSCRIBED came once
 	retry    backoff
 	parts    map[partitionKey]*subPartition
+	cursors  map[string][]Assignment // by cluster id: where it stood in the clusters that it has left
 	queue    []delivery
 	held     credit      // received and not yet consumed
 	returned credit      // consumed and not yet granted again
@@ -99,7 +100,7 @@ func newSubscription(c *Client, opts SubscribeOptions) *Subscription {
 	s := &Subscription{
 		client: c, opts: opts,
 		opened: make(chan struct{}), wake: make(chan struct{}, 1),
-		parts: make(map[partitionKey]*subPartition),
+		parts: make(map[partitionKey]*subPartition), cursors: make(map[string][]Assignment),
 	}
 	s.start, s.value = opts.From.wire()
 	return s
@@ -154,12 +155,11 @@ func (s *Subscription) resume(sess *session) {
 		s.mu.Unlock()
 		return
 	}
-	moved := s.sess != nil && s.sess.welcome.Cluster != sess.welcome.Cluster
+	if s.sess != nil && s.sess.welcome.Cluster != sess.welcome.Cluster {
+		s.changeClusterLocked(s.sess.welcome.Cluster, sess.welcome.Cluster)
+	}
 	s.sess = sess
 	s.mu.Unlock()
-	if moved {
-		s.dropAll() // offsets of another cluster mean nothing here
-	}
 	s.subscribe(sess)
 }
 
@@ -207,7 +207,6 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 func (s *Subscription) onSubscribed(sess *session, m protocol.Message) {
 	switch m := m.(type) {
 	case *protocol.Subscribed:
-		s.client.sawApplied(m.Applied)
 		s.assign(m.Assignments)
 	case *protocol.Error:
 		s.onRefused(sess, m)
@@ -219,12 +218,12 @@ func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 	s.mu.Lock()
 	wait := s.retry.next()
 	refusal := translate("subscribe", s.resource(), sess.welcome.Identity, m)
-	if retryable(m.Code) {
+	if retryable(m) {
 		s.refused = refusal
 	}
 	s.mu.Unlock()
 	switch {
-	case retryable(m.Code):
+	case retryable(m):
 		time.AfterFunc(wait, func() { s.subscribe(sess) })
 	case m.Code == protocol.CodeRecreated && s.dropAll():
 		s.subscribe(sess)

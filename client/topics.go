@@ -78,7 +78,6 @@ func (t *Topics) create(ctx context.Context, m *protocol.TopicCreate, spec Topic
 	if err != nil {
 		return TopicInfo{}, false, err
 	}
-	t.c.sawApplied(answer.Applied)
 	return topicInfo(&answer.Info), answer.Created, nil
 }
 
@@ -143,7 +142,6 @@ func (t *Topics) Alter(ctx context.Context, name string, change TopicChange) (To
 	if err != nil {
 		return TopicInfo{}, err
 	}
-	t.c.sawApplied(answer.Applied)
 	return topicInfo(&answer.Info), nil
 }
 

@@ -37,15 +37,9 @@ func connectFailed(explain func(error) *identity.TLSError, server string, err er
 	return &ConnectError{Server: server, Err: err}
 }
 
-// retryable reports whether a definite rejection may be temporary.
-func retryable(c protocol.Code) bool {
-	switch c {
-	case protocol.CodeOverloaded, protocol.CodeNotLeader, protocol.CodeNoQuorum, protocol.CodeStale,
-		protocol.CodeNotCaughtUp, protocol.CodeShutdown, protocol.CodeTimeout, protocol.CodeExpired:
-		return true
-	}
-	return false
-}
+// retryable reports whether a definite rejection may be temporary. The flag covers codes that only a newer broker
+// knows; the code covers reasons that came in an EVENT.
+func retryable(m *protocol.Error) bool { return m.Retry || m.Code.Retryable() }
 
 // final reports whether a refusal needs an administrator to fix it. Calls that wait for a connection then fail.
 func final(err error) bool {

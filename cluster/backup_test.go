@@ -235,6 +235,10 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 		}
 		checkTopic(t, n, l.id, int(p.Low), int(p.Next)+1)
 	}
+	if id, before := createTopic(t, n.Group, "newer"), parts[len(parts)-1].id; id <= before || id>>40 != before>>40 ||
+		id>>40 == 0 {
+		t.Errorf("a new partition has id %#x, one from before the backup %#x", id, before)
+	}
 	restart(t, n, dir)
 	if err := errors.Join(os.Remove(file), os.RemoveAll(dir)); err != nil { // the next ones are larger
 		t.Error(err)

@@ -155,7 +155,7 @@ func makeGolden(t *testing.T, to string) {
 	packGolden(t, copied, filepath.Join(to, "data.tar.gz"))
 	dir = unpackGolden(t, to)
 	text := segmentsOf(t, dir)
-	text += describeNode(t, clustertest.StartWith(t, dir, smallSegment))
+	synctest.Test(t, func(t *testing.T) { text += describeNode(t, clustertest.StartWith(t, dir, smallSegment)) })
 	if err := os.WriteFile(filepath.Join(to, "expect.txt"), []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	mathrand "math/rand/v2"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
@@ -110,7 +111,8 @@ func (s *startup) named(ctx context.Context) (bool, error) {
 	if err := s.timeSync.Begin(ctx); err != nil {
 		return false, nil
 	}
-	_, _, err := s.propose(ctx, state.AppendInit(nil, &state.Init{ClusterID: rand.Text()}))
+	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](state.ClusterNumberMax)}
+	_, _, err := s.propose(ctx, state.AppendInit(nil, &cmd))
 	if err != nil && s.single {
 		return false, fmt.Errorf("name the cluster: %w", err)
 	}

@@ -40,8 +40,20 @@ const (
 	CodeWrongNode      Code = 32 // a node that calls itself, or calls the other end, by the wrong name
 	CodeStale          Code = 33 // authorised under an older policy or revocation list than the leader has
 	CodeNoResponders   Code = 34 // the topic has no responder; nobody got the request
+	CodeMoved          Code = 35 // reserved: another cell owns this topic
+	CodeApart          Code = 36 // reserved: these topics belong to different cells
 	CodeOutdated       Code = 40 // a node whose disk has less than it had promised
 )
+
+// Retryable reports whether the same request may succeed after a pause, without any action by a person.
+func (c Code) Retryable() bool {
+	switch c {
+	case CodeOverloaded, CodeNotLeader, CodeNoQuorum, CodeStale, CodeNotCaughtUp, CodeShutdown, CodeTimeout,
+		CodeExpired:
+		return true
+	}
+	return false
+}
 
 // Outcome says what became of a write (docs/design.md section 4).
 type Outcome uint8

@@ -60,6 +60,8 @@ type Welcome struct {
 	PolicyVer uint64
 	Limits    Limits
 	Features  []string
+	Realm     string // reserved: the name of several clusters that act as one; "" = the cluster stands alone
+	Cell      string // reserved: the name of this cluster in its realm
 }
 
 func (*Welcome) Kind() Kind { return KindWelcome }
@@ -75,6 +77,8 @@ func (m *Welcome) fields(f *codec.Fields) {
 	codec.Uint(f, &m.PolicyVer)
 	f.Struct(m.Limits.fields)
 	codec.List(f, &m.Features, featuresMax, feature)
+	codec.Str(f, &m.Realm, nameBytes)
+	codec.Str(f, &m.Cell, nameBytes)
 }
 
 // Limits are the limits that a client must keep. Welcome carries them.
@@ -127,6 +131,7 @@ type Error struct {
 	PolicyVer uint64 // CodeDenied: the version that decided
 	Part      uint32 // CodeConflict of PublishAtomic: the part, from 0, that would not get the offset it expects
 	Next      int64  // CodeConflict of PublishAtomic: the partition's next offset
+	Retry     bool   // Code.Retryable as the sender knows it, for receivers that do not know the code
 }
 
 func (*Error) Kind() Kind { return KindError }
@@ -143,6 +148,7 @@ func (m *Error) fields(f *codec.Fields) {
 	}
 	codec.Uint(f, &m.Part)
 	f.Int(&m.Next)
+	f.Bool(&m.Retry)
 }
 
 // EventType says what an Event is about.

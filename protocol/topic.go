@@ -141,12 +141,14 @@ func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "
 
 // PartitionInfo is one partition's range.
 type PartitionInfo struct {
-	ID   uint64
-	Low  int64 // first readable offset
-	Next int64 // offset the next record will get
+	Partition uint32 // its number in the topic, from 0
+	ID        uint64
+	Low       int64 // first readable offset
+	Next      int64 // offset the next record will get
 }
 
 func (p *PartitionInfo) fields(f *codec.Fields) {
+	codec.Uint(f, &p.Partition)
 	codec.Uint(f, &p.ID)
 	f.Int(&p.Low)
 	f.Int(&p.Next)

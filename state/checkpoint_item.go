@@ -53,11 +53,12 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.Uint(f, &v.applied)
 		codec.UintMax(f, &v.timeMs, timeMsMax)
 		codec.Uint(f, &v.generation)
-		codec.Uint(f, &v.nextPartition)
-		codec.Uint(f, &v.nextIncarnation)
+		codec.UintMax(f, &v.nextPartition, idMax)
+		codec.UintMax(f, &v.nextIncarnation, idMax)
 		f.Uints(&v.segment, &v.revVersion, &n.topics, &n.parts, &n.revocations, &n.producers, &n.windows)
 		codec.UintMax(f, &n.members, membersMax)
 		codec.Str(f, &v.clusterID, clusterIDBytesMax)
+		codec.UintMax(f, &v.clusterNumber, ClusterNumberMax)
 	}
 }
 

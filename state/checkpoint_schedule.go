@@ -10,7 +10,7 @@ import (
 )
 
 func (s *Scheduled) item(f *codec.Fields) {
-	codec.UintMax(f, &s.ID, math.MaxInt64)
+	codec.UintMax(f, &s.ID, idMax)
 	codec.UintMax(f, &s.At, math.MaxInt64)
 	codec.UintMax(f, &s.DueMs, timeMsMax)
 	codec.UintMax(f, &s.NextMs, timeMsMax)
@@ -49,8 +49,8 @@ func (r *restorer) scheduled(c *codec.Cursor) error {
 		return nil
 	}
 	home := r.home
-	if home == nil || s.ID < r.schedule.next || s.At < max(home.low, s.ID) || s.At >= home.next ||
-		!free(r.m.next.scheduledByOffset, s.At) || r.schedule.left == 0 || s.By == "" {
+	if home == nil || s.ID < r.schedule.next || future(s.ID, r.m.next.scheduleID(s.At+1)) || s.At < home.low ||
+		s.At >= home.next || !free(r.m.next.scheduledByOffset, s.At) || r.schedule.left == 0 || s.By == "" {
 		return checkpointError("record %d waits for delivery, and has no place", s.ID)
 	}
 	r.schedule.left--

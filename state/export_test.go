@@ -105,3 +105,10 @@ func (s *Sparse) All() iter.Seq2[topic.Offset, Attempt] { return s.s.from(0) }
 func (s *Sparse) Get(at topic.Offset) (Attempt, bool)   { return s.s.get(at) }
 func (s *Sparse) Len() int                              { return s.s.len() }
 func (s *Sparse) Bytes() int                            { return s.s.size() }
+
+// Renumber makes the machine one of cluster n. Everything in it then has the ids of another cluster.
+func (m *Machine) Renumber(n uint16) {
+	m.next.nextPartition, m.next.nextIncarnation, m.next.nextGroup = 1, 1, 1
+	m.next.setClusterNumber(n)
+	m.publishView()
+}

@@ -8,6 +8,7 @@ import (
 // nothing; another id is a conflict.
 type Init struct {
 	ClusterID string
+	Number    uint16 // random, 1 to ClusterNumberMax: it decides where ids start
 }
 
 // AppendInit encodes c.
@@ -15,6 +16,7 @@ func AppendInit(dst []byte, c *Init) []byte { return encode(dst, kindInit, c) }
 
 func (c *Init) fields(f *codec.Fields) {
 	codec.Str(f, &c.ClusterID, clusterIDBytesMax)
+	codec.UintMax(f, &c.Number, ClusterNumberMax)
 }
 
 func (m *Machine) onInit(c *Init, _ *Effects) Result {
@@ -23,6 +25,7 @@ func (m *Machine) onInit(c *Init, _ *Effects) Result {
 		return Result{Status: StatusInvalid, Text: "the cluster id is empty"}
 	case m.next.clusterID == "":
 		m.next.clusterID = c.ClusterID
+		m.next.setClusterNumber(c.Number)
 	case m.next.clusterID != c.ClusterID:
 		return Result{Status: StatusConflict, Text: "this is cluster " + m.next.clusterID + " already"}
 	}

@@ -173,14 +173,14 @@ func (r *restorer) topic(c *codec.Cursor) error {
 		return checkpointError("topic %q after %q", t.Name, r.lastName)
 	case uint32(n) != t.Spec.Partitions || n == 0 || n > r.m.limits.TopicPartitions:
 		return checkpointError("topic %q has %d partitions and settings for %d", t.Name, n, t.Spec.Partitions)
-	case t.Incarnation == 0 || t.Incarnation >= r.m.next.nextIncarnation:
+	case !validID(t.Incarnation, r.m.next.nextIncarnation):
 		return checkpointError("topic %q has incarnation %d, the next is %d", t.Name, t.Incarnation,
 			r.m.next.nextIncarnation)
 	}
 	r.lastName = string(t.Name)
 	r.topics.Insert([]byte(t.Name), t)
 	for i, id := range t.Partitions {
-		if id == 0 || id >= r.m.next.nextPartition || r.homes[id] != nil {
+		if !validID(id, r.m.next.nextPartition) || r.homes[id] != nil {
 			return checkpointError("topic %q lists partition %d, which is another's or was never made", t.Name, id)
 		}
 		r.homes[id] = &partition{id: id, incarnation: t.Incarnation, name: t.Name, index: uint32(i),

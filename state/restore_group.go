@@ -80,7 +80,7 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 		return checkpointError("group %q: %s", g.Name, fault)
 	}
 	at := r.groups
-	if string(g.Name) <= at.lastName || g.ID == 0 || g.ID >= r.m.next.nextGroup || at.ids[g.ID] != nil ||
+	if string(g.Name) <= at.lastName || !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil ||
 		at.groups == 0 || at.cursor != nil {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}

@@ -19,7 +19,7 @@ const ScheduleAheadMax = 366 * 24 * 60 * 60 * 1000
 
 // Scheduled is a scheduled record. It never changes: a change makes a new value.
 type Scheduled struct {
-	ID        topic.Offset // its first offset in the schedule
+	ID        topic.Offset // the cluster's first id plus its first offset in the schedule
 	At        topic.Offset // its offset now: a copy of it may have taken its place
 	DueMs     int64        // when its publisher wants it to be delivered
 	NextMs    int64        // when delivery is tried: DueMs, or later if it was postponed

@@ -17,6 +17,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	if r, ok := p.window(home).verdict(&c.publish); !ok {
 		if r.Status == StatusDuplicate {
 			m.producers.touch(p, m.next.timeMs)
+			r.Offset = m.next.scheduleID(r.Offset)
 			if s, waits := m.next.ScheduledRecord(r.Offset); waits {
 				r.Version = uint64(s.DueMs)
 			}
@@ -46,11 +47,11 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		home = m.createSchedulePartition()
 	}
 	r = m.append(home, m.producers.use(p, home, &c.publish, m.next.timeMs), &c.publish, e)
-	s := &Scheduled{ID: r.Offset, At: r.Offset, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: r.TimeMs, By: by,
-		Bytes: len(c.records), Target: target.id}
+	s := &Scheduled{ID: m.next.scheduleID(r.Offset), At: r.Offset, DueMs: c.dueMs, NextMs: c.dueMs,
+		CreatedMs: r.TimeMs, By: by, Bytes: len(c.records), Target: target.id}
 	m.next.putScheduled(s)
 	m.usage.schedule(s, 1)
-	r.Version = uint64(c.dueMs)
+	r.Offset, r.Version = s.ID, uint64(c.dueMs)
 	return r, nil
 }
 

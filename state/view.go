@@ -15,6 +15,7 @@ type View struct {
 	timeMs          int64
 	advances        []Advance // the oldest first; never changed in place
 	clusterID       string
+	clusterNumber   uint16 // a restore or recovery changes the id, but not the number
 	generation      uint64
 	segment         uint64
 	nextPartition   topic.PartitionID
@@ -60,9 +61,6 @@ func (v *View) ClusterID() string { return v.clusterID }
 
 // Generation changes whenever a topic or partition is created or deleted.
 func (v *View) Generation() uint64 { return v.generation }
-
-// NextIncarnation is the incarnation of the next new topic. All earlier ones are lower.
-func (v *View) NextIncarnation() topic.Incarnation { return v.nextIncarnation }
 
 // Segment is the number of the active segment of the log, from 1.
 func (v *View) Segment() uint64 { return v.segment }

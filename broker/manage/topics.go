@@ -138,10 +138,10 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 		CreatedBy: t.CreatedBy,
 		Spec:      protocol.TopicSpec(t.Spec)}
 	view := c.Node.Replica.View()
-	for _, id := range t.Partitions {
+	for n, id := range t.Partitions {
 		p, _ := view.Partition(id)
-		info.Partitions = append(info.Partitions, protocol.PartitionInfo{ID: uint64(id), Low: int64(p.Low),
-			Next: int64(p.Next)})
+		info.Partitions = append(info.Partitions, protocol.PartitionInfo{Partition: uint32(n), ID: uint64(id),
+			Low: int64(p.Low), Next: int64(p.Next)})
 	}
 	return info
 }

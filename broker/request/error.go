@@ -42,7 +42,7 @@ func Invalid(format string, args ...any) *Error {
 func (fail *Error) Message() *protocol.Error {
 	return &protocol.Error{Code: fail.Code, Outcome: fail.Outcome, Text: fail.Text, Incident: fail.incident,
 		Rule: fail.Decision.Rule, Line: uint64(fail.Decision.Line), PolicyVer: fail.Decision.Version, Part: fail.Part,
-		Next: fail.Next}
+		Next: fail.Next, Retry: fail.Code.Retryable()}
 }
 
 // From converts any error. For an unexpected error, the client only gets an incident number, and the details go to the

@@ -145,7 +145,7 @@ func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
 		}
 		t, there := view.Topic(topic.Name(p.Topic))
 		switch {
-		case topic.Incarnation(p.Incarnation) >= view.NextIncarnation():
+		case view.FutureIncarnation(topic.Incarnation(p.Incarnation)):
 			return true
 		case !there || uint64(t.Incarnation) != p.Incarnation:
 			return false

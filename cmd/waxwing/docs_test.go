@@ -182,6 +182,8 @@ func (w *pageCommands) step(line string) string {
 	case strings.HasPrefix(line, "waxwing serve "):
 		w.serve()
 		return ""
+	case strings.HasPrefix(line, "waxwing schedule cancel "): // each cluster has other ids
+		line = "waxwing schedule cancel " + regexp.MustCompile(`(?m)^\d+`).FindString(w.step("waxwing schedule ls"))
 	case strings.HasPrefix(line, "waxwing policy reset "), // on a stopped node
 		strings.HasPrefix(line, "waxwing storage verify /"):
 		if err := w.broker.Stop(w.t.Context()); err != nil {

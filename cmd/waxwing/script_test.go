@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"testing"
 
@@ -35,6 +36,7 @@ func TestScripts(t *testing.T) {
 			"kill-broker": func(ts *testscript.TestScript, _ bool, _ []string) { brokerOf(ts).kill() },
 			"broker-on":   scriptBrokerOn,
 			"code":        scriptCode,
+			"capture":     scriptCapture,
 			"mode":        scriptMode,
 		},
 	})
@@ -104,6 +106,18 @@ func scriptCode(ts *testscript.TestScript, neg bool, list []string) {
 	if got != list[0] {
 		ts.Fatalf("exit code %s, want %s", got, list[0])
 	}
+}
+
+// scriptCapture sets a variable to the first group of a pattern: capture NAME FILE PATTERN.
+func scriptCapture(ts *testscript.TestScript, neg bool, list []string) {
+	if neg || len(list) != 3 {
+		ts.Fatalf("usage: capture NAME FILE PATTERN")
+	}
+	found := regexp.MustCompile(list[2]).FindStringSubmatch(ts.ReadFile(list[1]))
+	if len(found) < 2 {
+		ts.Fatalf("no match for %q in %s", list[2], list[1])
+	}
+	ts.Setenv(list[0], found[1])
 }
 
 // scriptMode compares a file's permissions: mode 0600 FILE.

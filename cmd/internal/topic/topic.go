@@ -240,8 +240,8 @@ func topicOf(i *client.TopicInfo) *topicJSON {
 	if i.Spec.MaxAge > 0 {
 		t.MaxAge = i.Spec.MaxAge.Round(time.Millisecond).String()
 	}
-	for n, p := range i.Partitions {
-		t.Partitions = append(t.Partitions, partitionJSON{n, p.ID, p.Low, p.Next})
+	for _, p := range i.Partitions {
+		t.Partitions = append(t.Partitions, partitionJSON{int(p.Partition), p.ID, p.Low, p.Next})
 		t.Records += p.Next - p.Low
 	}
 	return t
