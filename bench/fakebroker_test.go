@@ -145,8 +145,15 @@ func (c *doubleConn) onMessage(id uint64, m protocol.Message) {
 		c.describe(id, m.Name)
 	case *protocol.TopicGet:
 		c.describe(id, m.Name)
+	case *protocol.TopicResolve:
+		one := []protocol.ResolvedTopic{{Incarnation: 1, Spec: protocol.TopicSpec{Partitions: 1}}}
+		c.send(id, &protocol.TopicsResolved{Topics: slices.Repeat(one, len(m.Names))})
 	case *protocol.Publish:
-		c.publish(id, m)
+		answer := &protocol.Published{}
+		for i := range m.Batches {
+			answer.Batches = append(answer.Batches, c.publish(m.Producer, &m.Batches[i]))
+		}
+		c.send(id, answer)
 	case *protocol.Subscribe:
 		c.subscribe(id, m)
 	case *protocol.Unsubscribe:
@@ -167,19 +174,19 @@ func (c *doubleConn) describe(id uint64, name string) {
 		Partitions: 1}, Partitions: []protocol.PartitionInfo{{Next: p.next}}}})
 }
 
-func (c *doubleConn) publish(id uint64, m *protocol.Publish) {
+func (c *doubleConn) publish(producer [16]byte, m *protocol.PublishBatch) protocol.PublishedBatch {
 	p := c.parts[m.Topic]
-	if want := p.producer[m.Producer]; m.Sequence != want {
+	if want := p.producer[producer]; m.Sequence != want {
 		c.t.Errorf("the double: sequence %d, want %d", m.Sequence, want)
 	}
-	p.producer[m.Producer] += uint64(m.Count)
+	p.producer[producer] += uint64(m.Count)
 	var kept [][]byte
 	var r batch.Record
 	for cur := batch.Records(m.Records); cur.Next(&r); {
 		kept = append(kept, c.spoil(slices.Clone(r.Body))...)
 	}
 	p.keep(m, kept)
-	c.send(id, &protocol.Published{Incarnation: 1, Offset: p.acked, TimeMs: time.Now().UnixMilli()})
+	stored := protocol.PublishedBatch{Incarnation: 1, Offset: p.acked, TimeMs: time.Now().UnixMilli()}
 	p.acked += int64(m.Count)
 	for other := range c.conns {
 		for sub := range other.subs {
@@ -187,10 +194,11 @@ func (c *doubleConn) publish(id uint64, m *protocol.Publish) {
 		}
 	}
 	c.share()
+	return stored
 }
 
 // keep stores records as one batch.
-func (p *doublePart) keep(m *protocol.Publish, bodies [][]byte) {
+func (p *doublePart) keep(m *protocol.PublishBatch, bodies [][]byte) {
 	if len(bodies) == 0 {
 		return
 	}
@@ -199,7 +207,7 @@ func (p *doublePart) keep(m *protocol.Publish, bodies [][]byte) {
 		blob = batch.AppendRecord(blob, &batch.Record{Body: body})
 	}
 	meta := batch.Meta{BaseOffset: topic.Offset(p.next), Count: uint32(len(bodies)), TimeMs: time.Now().UnixMilli(),
-		Publisher: "spiffe://test.example/client/bench", Producer: m.Producer, Epoch: m.Epoch, BaseSequence: m.Sequence}
+		Publisher: "spiffe://test.example/client/bench", Epoch: m.Epoch, BaseSequence: m.Sequence}
 	p.next += int64(len(bodies))
 	p.stored, p.offsets = append(p.stored, batch.Append(nil, &meta, blob)), append(p.offsets, p.next)
 }
@@ -238,8 +246,8 @@ func (c *doubleConn) pump(sub uint64) {
 			if n > 0 {
 				first = p.offsets[n-1]
 			}
-			c.send(0, &protocol.Deliver{Sub: sub, Topic: name, Incarnation: 1, Next: p.offsets[n], End: p.next,
-				Records: uint32(p.offsets[n] - first), Batches: p.stored[n]})
+			c.send(0, &protocol.Deliver{Sub: sub, Parts: []protocol.DeliverPart{{Topic: name, Incarnation: 1,
+				Next: p.offsets[n], End: p.next, Records: uint32(p.offsets[n] - first), Batches: p.stored[n]}}})
 		}
 		s.sent[name] = len(p.stored)
 	}

@@ -166,9 +166,10 @@ func (f *filler) publish(mib int) {
 	var mu sync.Mutex
 	for range mib << 20 / len(f.records) {
 		f.slots <- struct{}{}
-		cmd := state.AppendPublish(nil, &state.Publish{Partition: f.partitions[f.sent%fillTopics],
-			Producer: [16]byte{1}, Sequence: uint64(f.sent/fillTopics) * fillRecords,
-			Info: info, Principal: "spiffe://test.example/client/bench", Records: f.records})
+		cmd := state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1},
+			Principal: "spiffe://test.example/client/bench",
+			Batches: []state.PublishBatch{{Partition: f.partitions[f.sent%fillTopics],
+				Sequence: uint64(f.sent/fillTopics) * fillRecords, Info: info, Records: f.records}}})
 		f.sent++
 		f.n.Group.Propose(cmd, func(r state.Result, _ uint64, err error) {
 			if err == nil && r.Status != state.StatusOK {

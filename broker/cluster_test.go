@@ -78,7 +78,8 @@ func TestClusterStatusNoQuorum(t *testing.T) {
 				t.Errorf("%+v", got)
 			}
 			for _, m := range []protocol.Message{&protocol.TopicList{}, &protocol.PolicyGet{},
-				&protocol.Publish{Topic: "orders", Count: 1}, &protocol.MemberRemove{Node: "n1"}} {
+				&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "orders",
+					Count: 1}}}, &protocol.MemberRemove{Node: "n1"}} {
 				if answer := c.Request(m); brokertest.Code(answer) != protocol.CodeNoQuorum {
 					t.Errorf("%v: %+v", m.Kind(), answer)
 				}

@@ -28,9 +28,13 @@ func commandFrames(id uint64) []protocol.Message {
 	return []protocol.Message{
 		&protocol.TopicCreate{Name: "orders", Spec: protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1 << 40,
 			MaxBytes: 1 << 40, MaxRecords: 1 << 40}},
-		&protocol.Publish{Topic: "orders", Producer: [16]byte{1}, Count: 1, Records: one},
-		&protocol.PublishAtomic{Producer: [16]byte{2},
-			Parts: []protocol.AtomicPart{{Topic: "orders", Count: 1, Records: one}}},
+		&protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "orders", Count: 1,
+			Records: one}}},
+		&protocol.TopicResolve{Names: []string{"orders", "new"}, Create: true},
+		&protocol.Publish{Producer: [16]byte{4}, Batches: []protocol.PublishBatch{
+			{Topic: "orders", Count: 1, Records: one}, {Topic: "new", Expects: true, Count: 1, Records: one}}},
+		&protocol.Publish{Atomic: true, Producer: [16]byte{2},
+			Batches: []protocol.PublishBatch{{Topic: "orders", Count: 1, Records: one}}},
 		&protocol.Schedule{Topic: "orders", Producer: [16]byte{3}, DelayMs: 1 << 30, Records: one},
 		&protocol.TopicAlter{Name: "orders", Mask: protocol.AlterMaxAge,
 			Spec: protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1 << 41}},
@@ -113,7 +117,7 @@ func FuzzCommands(f *testing.F) {
 	n := brokertest.Start(f, brokertest.Options{})
 	r := n.Dial(f, longestClient())
 	seeds := commandFrames(1)
-	if len(seeds) != 22 {
+	if len(seeds) != 24 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 	kinds := map[protocol.Kind]bool{}

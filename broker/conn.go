@@ -44,7 +44,6 @@ type conn struct {
 
 	// Owned by readLoop.
 	frames     *protocol.FrameReader
-	publish    protocol.Publish
 	frameBegan time.Time // start of the incomplete frame
 	keepAlive  keepAlive // runs while a frame blocks the reader
 

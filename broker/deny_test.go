@@ -55,10 +55,10 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 			for {
 				switch m := c.Receive().(type) {
 				case *protocol.Deliver:
-					if m.Topic != "a.open" {
-						t.Fatalf("a record of %s was delivered", m.Topic)
+					if len(m.Parts) != 1 || m.Parts[0].Topic != "a.open" {
+						t.Fatalf("delivered %+v", m.Parts)
 					}
-					if uint64(m.Next) >= end {
+					if uint64(m.Parts[0].Next) >= end {
 						return
 					}
 				case *protocol.Event:
@@ -88,8 +88,8 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 		for {
 			switch m := c.Receive().(type) {
 			case *protocol.Deliver:
-				if m.Topic != "later.open" {
-					t.Fatalf("a record of %s was delivered", m.Topic)
+				if len(m.Parts) != 1 || m.Parts[0].Topic != "later.open" {
+					t.Fatalf("delivered %+v", m.Parts)
 				}
 				return
 			case *protocol.Event:

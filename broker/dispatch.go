@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"sync"
+
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -11,9 +13,12 @@ func (c *conn) dispatch(body []byte) error {
 	if err != nil {
 		return malformed(err)
 	}
-	var m protocol.Message = &c.publish // reused, so that a publish allocates nothing
+	var m protocol.Message
 	if kind == protocol.KindPublish {
-		_, err = protocol.DecodePublish(body, &c.publish)
+		publish := publishes.Get().(*protocol.Publish)
+		defer recycle(publish)
+		_, err = protocol.DecodePublish(body, publish)
+		m = publish
 	} else if _, ok := requests[kind]; ok {
 		_, m, err = protocol.Decode(body)
 	} else {
@@ -23,6 +28,17 @@ func (c *conn) dispatch(body []byte) error {
 		return malformed(err)
 	}
 	return c.session.Handle(id, m)
+}
+
+// publishes are decoded into reused memory. Connections share it, so that idle ones hold none.
+var publishes = sync.Pool{New: func() any { return new(protocol.Publish) }}
+
+// recycle returns m to publishes, without its references to the frame.
+func recycle(m *protocol.Publish) {
+	for i := range m.Batches {
+		m.Batches[i].Records = nil
+	}
+	publishes.Put(m)
 }
 
 func malformed(err error) *request.Error {

@@ -44,10 +44,10 @@ func TestSubscriptionGrows(t *testing.T) {
 			t.Fatalf("%s joined, want %s", e.Topic, name)
 		}
 		d, ok := r.Receive().(*protocol.Deliver)
-		if !ok || d.Topic != name || d.Records != 1 {
+		if !ok || d.Parts[0].Topic != name || d.Parts[0].Records != 1 {
 			t.Fatalf("%#v", d)
 		}
-		seen = append(seen, protocol.Cursor{Topic: name, Incarnation: d.Incarnation, Offset: d.Next})
+		seen = append(seen, protocol.Cursor{Topic: name, Incarnation: d.Parts[0].Incarnation, Offset: d.Parts[0].Next})
 	}
 	r.Close()
 
@@ -62,7 +62,7 @@ func TestSubscriptionGrows(t *testing.T) {
 	if e := event(t, r, protocol.EventAssigned); e.Topic != "t0" {
 		t.Errorf("%+v", e)
 	}
-	if d, ok := r.Receive().(*protocol.Deliver); !ok || d.Topic != "t0" {
+	if d, ok := r.Receive().(*protocol.Deliver); !ok || d.Parts[0].Topic != "t0" {
 		t.Errorf("%#v", d)
 	}
 }

@@ -198,7 +198,8 @@ func TestP09RecordLimits(t *testing.T) {
 		for i := range records {
 			blob = batch.AppendRecord(blob, &records[i])
 		}
-		m := r.Request(&protocol.Publish{Topic: "t", Sequence: sequence, Count: uint32(len(records)), Records: blob})
+		m := r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Sequence: sequence,
+			Count: uint32(len(records)), Records: blob}}})
 		if m.Kind() == protocol.KindPublished {
 			sequence += uint64(len(records))
 		}
@@ -236,7 +237,7 @@ func TestP09RecordLimits(t *testing.T) {
 			t.Errorf("%s: %#v is no rejection", name, m)
 		}
 	}
-	for name, m := range map[string]*protocol.Publish{
+	for name, b := range map[string]protocol.PublishBatch{
 		"count lies": {Topic: "t", Sequence: sequence, Count: 2, Records: batch.AppendRecord(nil, &batch.Record{})},
 		"no record":  {Topic: "t", Sequence: sequence},
 		"no records": {Topic: "t", Sequence: sequence, Count: 1, Records: []byte{0xc0}},
@@ -246,6 +247,7 @@ func TestP09RecordLimits(t *testing.T) {
 		"bad UTF-8": {Topic: "t", Sequence: sequence, Count: 1,
 			Records: batch.AppendRecord(nil, &batch.Record{Headers: batch.Headers{{Name: "\xff"}}})},
 	} {
+		m := &protocol.Publish{Batches: []protocol.PublishBatch{b}}
 		if m := r.Request(m); brokertest.Code(m) != protocol.CodeInvalid {
 			t.Errorf("%s: %#v", name, m)
 		}
@@ -262,7 +264,8 @@ func TestO05BatchRecords(t *testing.T) {
 	r := n.Dial(t, "c")
 	empty := batch.AppendRecord(nil, &batch.Record{})
 	publish := func(count int) protocol.Message {
-		return r.Request(&protocol.Publish{Topic: "t", Count: uint32(count), Records: bytes.Repeat(empty, count)})
+		return r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Count: uint32(count),
+			Records: bytes.Repeat(empty, count)}}})
 	}
 	reached(t, n, publish(65_536), protocol.CodeTooLarge, "batch_records", "batch records", "65535")
 	if m := publish(65_535); m.Kind() != protocol.KindPublished {
@@ -308,7 +311,8 @@ func TestO05Window(t *testing.T) {
 	go func() {
 		var err error
 		for i := range publishes {
-			m := protocol.Publish{Topic: "t", Producer: [16]byte{1}, Sequence: uint64(1 + i), Count: 1, Records: blob}
+			m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t",
+				Sequence: uint64(1 + i), Count: 1, Records: blob}}}
 			if _, err = r.Write(protocol.AppendFrame(nil, &m, uint64(1000+i))); err != nil {
 				break
 			}

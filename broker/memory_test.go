@@ -42,8 +42,8 @@ func TestO03ManySubscriptions(t *testing.T) {
 			stopped = append(stopped, r)
 		}
 		grown := grownBy(func() {
-			m := protocol.Publish{Topic: "t", Producer: [16]byte{1}, Sequence: 1, Count: 1,
-				Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}
+			m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Sequence: 1,
+				Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
 			if a := publisher.Request(&m); a.Kind() != protocol.KindPublished {
 				t.Fatalf("%#v", a)
 			}
@@ -54,7 +54,7 @@ func TestO03ManySubscriptions(t *testing.T) {
 		}
 		for delivered := 0; delivered < subscriptions; { // a client that resumes reading gets everything
 			if d, ok := stopped[0].Receive().(*protocol.Deliver); ok {
-				delivered += int(d.Records)
+				delivered += int(d.Parts[0].Records)
 			}
 		}
 	})
@@ -92,10 +92,10 @@ func TestO03MemberThatReadsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		publisher, r := n.Dial(t, "publisher"), n.Dial(t, "member")
-		m := protocol.Publish{Topic: "t", Producer: [16]byte{1}, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}
+		m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
 		const records = 100
-		for ; m.Sequence < records; m.Sequence++ {
+		for ; m.Batches[0].Sequence < records; m.Batches[0].Sequence++ {
 			if a := publisher.Request(&m); a.Kind() != protocol.KindPublished {
 				t.Fatalf("%#v", a)
 			}
@@ -134,8 +134,8 @@ func TestO05UnsentOfIdentity(t *testing.T) {
 			stopped = append(stopped, r)
 		}
 		grown := grownBy(func() {
-			m := protocol.Publish{Topic: "t", Producer: [16]byte{1}, Sequence: 1, Count: 1,
-				Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}
+			m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Sequence: 1,
+				Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
 			publisher.Request(&m)
 		})
 		if most := int64(conns*300<<10 + 16<<20); grown > most { // the network of the test holds 256 KiB of each
@@ -166,8 +166,8 @@ func TestO05FramesOfIdentity(t *testing.T) {
 		for range conns {
 			open = append(open, n.Dial(t, "slow"))
 		}
-		m := protocol.Publish{Topic: "t", Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}
+		m := protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
 		frame := protocol.AppendFrame(nil, &m, 1)
 		last := len(frame) - 1
 		var sending sync.WaitGroup

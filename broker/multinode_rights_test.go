@@ -37,7 +37,7 @@ func readOn(name string, r *brokertest.Raw) *stream {
 				return
 			}
 			if d, ok := m.(*protocol.Deliver); ok {
-				s.next = d.Next
+				s.next = d.Parts[0].Next
 			}
 			s.last = m
 		}
@@ -48,8 +48,9 @@ func readOn(name string, r *brokertest.Raw) *stream {
 // publishOn publishes without reading an answer until the connection ends, slowly enough for the bubble's time to pass.
 func publishOn(r *brokertest.Raw, topicName string) {
 	for sequence := uint64(0); ; sequence++ {
-		m := protocol.Publish{Topic: topicName, Producer: [16]byte{2}, Sequence: sequence, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("more")})}
+		m := protocol.Publish{Producer: [16]byte{2}, Batches: []protocol.PublishBatch{{Topic: topicName,
+			Sequence: sequence, Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("more")})}}}
 		if _, err := r.Write(protocol.AppendFrame(nil, &m, sequence+1)); err != nil {
 			return
 		}
@@ -125,7 +126,7 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 						t.Fatalf("%#v", m)
 					}
 					if i == 0 {
-						first = m.Offset
+						first = m.Batches[0].Offset
 					}
 				}
 				for _, id := range ids {
@@ -272,7 +273,7 @@ func publishAndRead(t *testing.T, r *brokertest.Raw, topicName, body string) (an
 func policyOf(t *testing.T, d *protocol.Deliver) uint64 {
 	t.Helper()
 	var b batch.Batch
-	if _, err := batch.Parse(d.Batches, &b); err != nil {
+	if _, err := batch.Parse(d.Parts[0].Batches, &b); err != nil {
 		t.Fatal(err)
 	}
 	return b.PolicyVersion

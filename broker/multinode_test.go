@@ -35,10 +35,10 @@ func TestSeveralAnyNode(t *testing.T) {
 				got.Info.Incarnation != created.Info.Incarnation {
 				t.Errorf("%s: get after create: %+v", id, got)
 			}
-			if p, ok := c.Publish(name, 0, "first").(*protocol.Published); !ok || p.Offset != 0 || p.Applied == 0 {
+			if p, ok := c.Publish(name, 0, "first").(*protocol.Published); !ok || p.Batches[0].Offset != 0 || p.Applied == 0 {
 				t.Errorf("%s: publish: %+v", id, p)
 			}
-			if p, ok := c.Publish("auto."+id, 0, "first").(*protocol.Published); !ok || p.Offset != 0 {
+			if p, ok := c.Publish("auto."+id, 0, "first").(*protocol.Published); !ok || p.Batches[0].Offset != 0 {
 				t.Errorf("%s: publish to a topic that is created by itself: %+v", id, p)
 			}
 			applied, ok := c.Request(&protocol.PolicyApply{Expect: version,
@@ -99,7 +99,7 @@ func TestSeveralPlannedStop(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		old := s.Leader()
 		c := old.Dial(t, "orders")
-		if p, ok := c.Publish("orders", 0, "first").(*protocol.Published); !ok || p.Offset != 0 {
+		if p, ok := c.Publish("orders", 0, "first").(*protocol.Published); !ok || p.Batches[0].Offset != 0 {
 			t.Fatalf("publish: %+v", p)
 		}
 		old.Replica.TransferLeadership(t.Context())
@@ -107,7 +107,7 @@ func TestSeveralPlannedStop(t *testing.T) {
 		if leader == old {
 			t.Fatal("it leads, and has transferred leadership")
 		}
-		if p, ok := c.Publish("orders", 1, "second").(*protocol.Published); !ok || p.Offset != 1 {
+		if p, ok := c.Publish("orders", 1, "second").(*protocol.Published); !ok || p.Batches[0].Offset != 1 {
 			t.Fatalf("publish through a leader that has transferred leadership: %+v", p)
 		}
 		go old.Broker.Shutdown(t.Context())
@@ -220,8 +220,8 @@ func TestSeveralCursorAhead(t *testing.T) {
 				CreditBytes: 1 << 20, CreditRecords: 100, Cursors: []protocol.Cursor{p}})
 		}
 		for name, p := range map[string]protocol.Cursor{
-			"offset":      {Topic: "orders", Incarnation: first.Incarnation, Offset: second.Offset + 1},
-			"partition":   {Topic: "orders", Incarnation: first.Incarnation, Partition: three - 1},
+			"offset":      {Topic: "orders", Incarnation: first.Batches[0].Incarnation, Offset: second.Batches[0].Offset + 1},
+			"partition":   {Topic: "orders", Incarnation: first.Batches[0].Incarnation, Partition: three - 1},
 			"incarnation": {Topic: "born", Incarnation: born.Info.Incarnation},
 		} {
 			if m := subscribe(s.Nodes[lags], p); brokertest.Code(m) != protocol.CodeNotCaughtUp {
@@ -231,7 +231,7 @@ func TestSeveralCursorAhead(t *testing.T) {
 				t.Errorf("%s: the leader answered %+v", name, m)
 			}
 		}
-		if m := subscribe(leader, protocol.Cursor{Topic: "orders", Incarnation: first.Incarnation,
+		if m := subscribe(leader, protocol.Cursor{Topic: "orders", Incarnation: first.Batches[0].Incarnation,
 			Offset: 3}); brokertest.Code(m) != protocol.CodeOutOfRange {
 			t.Errorf("the leader knows that there is no offset 3: %+v", m)
 		}

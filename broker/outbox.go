@@ -73,16 +73,8 @@ func (o *outbox) room() []byte {
 	return o.buf
 }
 
-// Deliver appends a DELIVER frame of batches.
-func (o *outbox) Deliver(m *protocol.Deliver) {
-	o.mu.Lock()
-	if !o.ended {
-		o.buf = append(m.AppendHeader(o.room(), len(m.Batches)), m.Batches...)
-		o.countLocked()
-	}
-	o.mu.Unlock()
-	tick.Wake(o.wake)
-}
+// Deliver appends a DELIVER frame.
+func (o *outbox) Deliver(m *protocol.Deliver) { o.Push(m, 0) }
 
 // endWith replaces all waiting frames by one, and accepts no more.
 func (o *outbox) endWith(m protocol.Message) {

@@ -124,14 +124,14 @@ func TestO03SlowLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(*session.Limits) {})
 		publisher := dialRaw(t, n, network, "publisher")
-		m := protocol.Publish{Topic: "t", Producer: [16]byte{1}, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 900<<10)})}
+		m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 900<<10)})}}}
 		for range 4 {
 			publisher.Write(protocol.AppendFrame(nil, &m, 1))
 			if a := publisher.frame(); a.Kind() != protocol.KindPublished {
 				t.Fatalf("%#v", a)
 			}
-			m.Sequence++
+			m.Batches[0].Sequence++
 		}
 		subscribe := protocol.AppendFrame(nil, &protocol.Subscribe{Sub: 1, Patterns: []string{"t"},
 			Start: protocol.StartEarliest, CreditBytes: 1 << 40, CreditRecords: 1 << 40}, 1)
@@ -168,7 +168,7 @@ func TestO03SlowLine(t *testing.T) {
 		back := dialRaw(t, n, network, "stopped")
 		back.Write(subscribe)
 		back.frame()
-		if d, ok := back.frame().(*protocol.Deliver); !ok || d.Next < 1 {
+		if d, ok := back.frame().(*protocol.Deliver); !ok || d.Parts[0].Next < 1 {
 			t.Errorf("%#v", d)
 		}
 		for _, c := range []*rawTLS{publisher, stopped, slow, back} {
@@ -203,7 +203,8 @@ func TestU03LaterClient(t *testing.T) {
 		send protocol.Message
 		want protocol.Kind
 	}{
-		{&protocol.Publish{Topic: "t", Count: 1, Records: batch.AppendRecord(nil, &batch.Record{})},
+		{&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{})}}},
 			protocol.KindPublished},
 		{&protocol.TopicGet{Name: "t"}, protocol.KindTopic},
 		{&protocol.Subscribe{Sub: 1, Patterns: []string{"t"}}, protocol.KindSubscribed},

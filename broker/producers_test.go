@@ -14,21 +14,14 @@ import (
 // numbered returns a record with a producer's id, epoch and sequence, alone or as an atomic publish.
 func numbered(atomic bool, topic string, producer byte, epoch, sequence uint64, body string) protocol.Message {
 	records := batch.AppendRecord(nil, &batch.Record{Body: []byte(body)})
-	if atomic {
-		return &protocol.PublishAtomic{Producer: [16]byte{producer}, Epoch: epoch,
-			Parts: []protocol.AtomicPart{{Topic: topic, Sequence: sequence, Count: 1, Records: records}}}
-	}
-	return &protocol.Publish{Topic: topic, Producer: [16]byte{producer}, Epoch: epoch, Sequence: sequence, Count: 1,
-		Records: records}
+	return &protocol.Publish{Producer: [16]byte{producer}, Atomic: atomic,
+		Batches: []protocol.PublishBatch{{Topic: topic, Epoch: epoch, Sequence: sequence, Count: 1, Records: records}}}
 }
 
 // storedOffset returns the record's offset from an answer; -1 = not stored.
 func storedOffset(m protocol.Message) (offset int64, duplicate bool) {
-	switch m := m.(type) {
-	case *protocol.Published:
-		return m.Offset, m.Duplicate
-	case *protocol.PublishedAtomic:
-		return m.Offsets[0], m.Duplicate
+	if m, ok := m.(*protocol.Published); ok {
+		return m.Batches[0].Offset, m.Batches[0].Duplicate
 	}
 	return -1, false
 }
@@ -134,29 +127,29 @@ func TestO05Atomic(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	c := n.Dial(t, "orders")
 	big := batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1<<19)})
-	part := func(topic string, records []byte) protocol.AtomicPart {
-		return protocol.AtomicPart{Topic: topic, Count: 1, Records: records}
+	part := func(topic string, records []byte) protocol.PublishBatch {
+		return protocol.PublishBatch{Topic: topic, Count: 1, Records: records}
 	}
-	if m := c.Request(&protocol.PublishAtomic{
-		Parts: []protocol.AtomicPart{part("a", big), part("b", big)}}); brokertest.Code(m) != protocol.CodeTooLarge {
+	if m := c.Request(&protocol.Publish{Atomic: true,
+		Batches: []protocol.PublishBatch{part("a", big), part("b", big)}}); brokertest.Code(m) != protocol.CodeTooLarge {
 		t.Errorf("more than 1 MiB: %+v", m)
 	}
-	if m := c.Request(&protocol.PublishAtomic{}); brokertest.Code(m) != protocol.CodeInvalid {
+	if m := c.Request(&protocol.Publish{Atomic: true}); brokertest.Code(m) != protocol.CodeInvalid {
 		t.Errorf("no part: %+v", m)
 	}
 	small := batch.AppendRecord(nil, &batch.Record{})
-	parts := make([]protocol.AtomicPart, protocol.AtomicPartsMax)
+	parts := make([]protocol.PublishBatch, protocol.AtomicBatchesMax)
 	c.Request(&protocol.TopicCreate{Name: "many", Spec: protocol.TopicSpec{Partitions: uint32(len(parts))}})
 	for i := range parts {
 		parts[i] = part("many", small)
 		parts[i].Partition = uint32(i)
 	}
-	if m, ok := c.Request(&protocol.PublishAtomic{Parts: parts}).(*protocol.PublishedAtomic); !ok ||
-		len(m.Offsets) != len(parts) {
+	if m, ok := c.Request(&protocol.Publish{Atomic: true, Batches: parts}).(*protocol.Published); !ok ||
+		len(m.Batches) != len(parts) {
 		t.Errorf("%d parts: %+v", len(parts), m)
 	}
-	c.Send(&protocol.PublishAtomic{Parts: append(parts, part("a", small))})
-	if m := c.WaitEnd(); brokertest.Code(m) != protocol.CodeMalformed {
+	m := c.Request(&protocol.Publish{Atomic: true, Batches: append(parts, part("a", small))})
+	if brokertest.Code(m) != protocol.CodeTooLarge {
 		t.Errorf("one part more: %+v", m)
 	}
 }

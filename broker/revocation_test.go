@@ -67,7 +67,7 @@ func TestT05T06Revoked(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 			after, ok := admin.Publish("busy", sequence, "after").(*protocol.Published)
-			if !ok || after.Duplicate {
+			if !ok || after.Batches[0].Duplicate {
 				t.Fatalf("%#v", after)
 			}
 			sequence++
@@ -78,9 +78,9 @@ func TestT05T06Revoked(t *testing.T) {
 					if err != nil {
 						break
 					}
-					if d, ok := m.(*protocol.Deliver); ok && d.Next > after.Offset {
-						t.Errorf("delivered up to %d, the record %d was published after the revocation", d.Next,
-							after.Offset)
+					if d, ok := m.(*protocol.Deliver); ok && d.Parts[0].Next > after.Batches[0].Offset {
+						t.Errorf("delivered up to %d, the record %d was published after the revocation", d.Parts[0].Next,
+							after.Batches[0].Offset)
 					}
 					last = m
 				}
@@ -148,7 +148,7 @@ func TestA05ShrinkWhileSubscribed(t *testing.T) {
 	admin.Publish("b", 0, "b")
 	admin.Publish("a.open", 0, "open")
 	d, ok := c.Receive().(*protocol.Deliver)
-	if !ok || d.Topic != "a.open" {
+	if !ok || len(d.Parts) != 1 || d.Parts[0].Topic != "a.open" {
 		t.Errorf("delivered %#v", d)
 	}
 }
@@ -197,14 +197,14 @@ func TestT06Within(t *testing.T) {
 		for _, name := range []string{"idle", "publishing", "not reading", "not reading answers"} {
 			conns[name] = dialRawCert(t, n, network, cert)
 		}
-		big := protocol.Publish{Topic: "t", Producer: [16]byte{1}, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 512<<10)})}
+		big := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 512<<10)})}}}
 		for range 4 {
 			admin.Write(protocol.AppendFrame(nil, &big, 1))
 			if m := admin.frame(); m.Kind() != protocol.KindPublished {
 				t.Fatalf("%#v", m)
 			}
-			big.Sequence++
+			big.Batches[0].Sequence++
 		}
 		conns["not reading"].Write(protocol.AppendFrame(nil, &protocol.Subscribe{Sub: 1, Patterns: []string{"t"},
 			Start: protocol.StartEarliest, CreditBytes: 1 << 40, CreditRecords: 1 << 40}, 1))
@@ -218,10 +218,10 @@ func TestT06Within(t *testing.T) {
 		}
 		go flood(conns["not reading answers"], &protocol.Ping{Payload: 1 << 60})
 		go func() {
-			m := &protocol.Publish{Topic: "busy", Producer: [16]byte{2}, Count: 1,
-				Records: batch.AppendRecord(nil, &batch.Record{})}
-			for ; ; m.Sequence++ {
-				if _, err := conns["publishing"].Write(protocol.AppendFrame(nil, m, m.Sequence+1)); err != nil {
+			m := &protocol.Publish{Producer: [16]byte{2}, Batches: []protocol.PublishBatch{{Topic: "busy", Count: 1,
+				Records: batch.AppendRecord(nil, &batch.Record{})}}}
+			for ; ; m.Batches[0].Sequence++ {
+				if _, err := conns["publishing"].Write(protocol.AppendFrame(nil, m, m.Batches[0].Sequence+1)); err != nil {
 					return
 				}
 				time.Sleep(10 * time.Millisecond)

@@ -20,8 +20,8 @@ func sessionBytes(topicName string, producer byte) (stream []byte, ends []int) {
 	stream = protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}}, 1)
 	ends = append(ends, len(stream))
 	for i := range 3 {
-		p := protocol.Publish{Topic: topicName, Producer: [16]byte{producer}, Sequence: uint64(i), Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}
+		p := protocol.Publish{Producer: [16]byte{producer}, Batches: []protocol.PublishBatch{{Topic: topicName,
+			Sequence: uint64(i), Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}}}
 		stream = protocol.AppendFrame(stream, &p, uint64(i+2))
 		ends = append(ends, len(stream))
 	}

@@ -96,10 +96,10 @@ func TestO03SlowReaders(t *testing.T) {
 			if !ok {
 				t.Fatal("no delivery")
 			}
-			if d.Next <= next {
-				t.Fatalf("delivered up to %d after %d", d.Next, next)
+			if d.Parts[0].Next <= next {
+				t.Fatalf("delivered up to %d after %d", d.Parts[0].Next, next)
 			}
-			next = d.Next
+			next = d.Parts[0].Next
 		}
 	})
 }

@@ -17,9 +17,9 @@ import (
 // publishOne publishes a record and fails the test if it is not acknowledged.
 func publishOne(t *testing.T, c *brokertest.Raw, topicName string, body int) {
 	t.Helper()
-	m := c.Request(&protocol.Publish{Topic: topicName, Count: 1,
-		Records:  batch.AppendRecord(nil, &batch.Record{Body: make([]byte, body)}),
-		Producer: [16]byte{byte(body), byte(body >> 8)}})
+	m := c.Request(&protocol.Publish{Producer: [16]byte{byte(body), byte(body >> 8)},
+		Batches: []protocol.PublishBatch{{Topic: topicName, Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, body)})}}})
 	if brokertest.Code(m) != 0 {
 		t.Fatalf("%#v", m)
 	}

@@ -22,8 +22,9 @@ func TestStorageRequests(t *testing.T) {
 	}
 	for sequence := range uint64(segments) {
 		for i := range topics {
-			m := c.Request(&protocol.Publish{Topic: fmt.Sprintf("t%d", i), Sequence: sequence, Count: 1,
-				Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 3000)})})
+			m := c.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: fmt.Sprintf("t%d", i),
+				Sequence: sequence, Count: 1,
+				Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 3000)})}}})
 			if m.Kind() != protocol.KindPublished {
 				t.Fatalf("%#v", m)
 			}

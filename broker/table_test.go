@@ -15,11 +15,10 @@ import (
 func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message {
 	switch k {
 	case protocol.KindPublish:
-		return &protocol.Publish{Topic: topicName, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}
-	case protocol.KindPublishAtomic:
-		return &protocol.PublishAtomic{Parts: []protocol.AtomicPart{
-			{Topic: topicName, Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}}}
+		return &protocol.Publish{Batches: []protocol.PublishBatch{{Topic: topicName, Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}}}
+	case protocol.KindTopicResolve:
+		return &protocol.TopicResolve{Names: []string{topicName}, Create: true}
 	case protocol.KindSchedule:
 		return &protocol.Schedule{Topic: topicName, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}
 	case protocol.KindSubscribe:

@@ -204,13 +204,8 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.GroupList{}, 0, protocol.KindGroups)
 	case protocol.KindSettle:
 		w.ask(&protocol.Settle{Sub: w.random.Uint64N(4)}, protocol.CodeNotLeader, 0)
-	case protocol.KindPublishAtomic:
-		m := requestOf(w.t, k, name).(*protocol.PublishAtomic)
-		m.Producer = [16]byte{byte(w.steps), byte(w.steps >> 8), byte(w.steps >> 16), 2}
-		if code == 0 {
-			w.topics[name]++
-		}
-		w.ask(m, code, protocol.KindPublishedAtomic)
+	case protocol.KindTopicResolve:
+		w.ask(requestOf(w.t, k, name), code, protocol.KindTopicsResolved)
 	case protocol.KindSchedule:
 		m := requestOf(w.t, k, name).(*protocol.Schedule)
 		// not while this runs
@@ -273,24 +268,26 @@ func (w *walker) ask(m protocol.Message, code protocol.Code, kind protocol.Kind)
 // publish sends a batch of two, or one that says it has three.
 func (w *walker) publish(name string, code protocol.Code) {
 	w.t.Helper()
-	m := &protocol.Publish{Topic: name, Producer: [16]byte{byte(w.steps), byte(w.steps >> 8), byte(w.steps >> 16), 1},
-		Count: 2, Records: batch.AppendRecord(batch.AppendRecord(nil, &batch.Record{}),
-			&batch.Record{Body: []byte("x")})}
+	m := &protocol.Publish{Producer: [16]byte{byte(w.steps), byte(w.steps >> 8), byte(w.steps >> 16), 1},
+		Batches: []protocol.PublishBatch{{Topic: name, Count: 2,
+			Records: batch.AppendRecord(batch.AppendRecord(nil, &batch.Record{}),
+				&batch.Record{Body: []byte("x")})}}}
+	m.Atomic = w.random.IntN(2) == 0
 	switch w.random.IntN(5) {
 	case 0:
-		if m.Count++; code == 0 {
+		if m.Batches[0].Count++; code == 0 {
 			code = protocol.CodeInvalid
 		}
 	case 1:
-		if m.Partition = 9; code == 0 {
+		if m.Batches[0].Partition = 9; code == 0 {
 			code = protocol.CodeNotFound
 		}
 	case 2:
-		if m.Sequence = 5; code == 0 {
+		if m.Batches[0].Sequence = 5; code == 0 {
 			code = protocol.CodeSequence
 		}
 	case 3:
-		if m.Incarnation = 1 << 60; code == 0 {
+		if m.Batches[0].Incarnation = 1 << 60; code == 0 {
 			code = protocol.CodeRecreated
 		}
 	}

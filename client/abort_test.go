@@ -14,7 +14,8 @@ import (
 // neither. (An interrupted sub got neither, printed it, and panicked.)
 func TestNextWhileClosing(t *testing.T) {
 	const records = 100
-	m := &protocol.Deliver{Sub: 1, Topic: "orders", Next: records, Records: records, Batches: storedBatch(records)}
+	m := &protocol.Deliver{Sub: 1, Parts: []protocol.DeliverPart{{Topic: "orders", Next: records, Records: records,
+		Batches: storedBatch(records)}}}
 	for range 1000 {
 		feed := client.NewFeed(m)
 		feed.Next()

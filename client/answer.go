@@ -70,52 +70,90 @@ func (q *batchQueue) classifyUnknown(b *pubBatch, kind refusal) verdict {
 	return failUnknown
 }
 
-// takeSentLocked finds the batch that an answer is for. It is nil if nobody waits for the batch any more.
-func (s *session) takeSentLocked(id uint64) (*pubBatch, bool) {
-	b, ok := s.pubs[id]
+// takeSentLocked finds the batches that an answer is for. There are none if the producer has left the session.
+func (s *session) takeSentLocked(id uint64) ([]*pubBatch, bool) {
+	batches, ok := s.pubs[id]
 	delete(s.pubs, id)
 	s.client.producer.drainedLocked(s)
-	return b, ok
+	s.client.producer.wakeWriterLocked()
+	return batches, ok
 }
 
-// onPublished completes a batch.
-func (p *producer) onPublished(s *session, id uint64, m protocol.PublishedAtomic) error {
+// partErrors are the errors in an answer, for single batches or names of its request.
+type partErrors []protocol.Error
+
+// fit reports whether they are for parts below n, in rising order.
+func (list partErrors) fit(n int) bool {
+	for i := range list {
+		if int64(list[i].Part) >= int64(n) || i > 0 && list[i].Part <= list[i-1].Part {
+			return false
+		}
+	}
+	return true
+}
+
+// take returns the error of a part, or nil. Call it for every part in order.
+func (list *partErrors) take(part int) (m *protocol.Error) {
+	if len(*list) > 0 && int((*list)[0].Part) == part {
+		m, *list = &(*list)[0], (*list)[1:]
+	}
+	return m
+}
+
+// onPublished gives each batch of a frame its outcome.
+func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) error {
 	s.sawApplied(m.Applied)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	b, ok := s.takeSentLocked(id)
-	switch {
-	case !ok || b != nil && len(m.Offsets) != len(b.parts):
-		return fmt.Errorf("%w: %d offsets, request %d", errUnwelcome, len(m.Offsets), id)
-	case b == nil:
+	batches, ok := s.takeSentLocked(id)
+	if ok && batches == nil {
 		return nil
 	}
+	failures := partErrors(m.Errors)
+	if !ok || len(m.Batches) != len(batches)*len(batches[0].parts) || !failures.fit(len(batches)) {
+		return fmt.Errorf("%w: %d offsets and %d errors, request %d", errUnwelcome, len(m.Batches), len(m.Errors), id)
+	}
+	for i, b := range batches {
+		if failure := failures.take(i); failure != nil {
+			p.rejectLocked(b, failure)
+		} else {
+			p.acceptLocked(b, m.Batches[i:i+len(b.parts)])
+		}
+	}
+	p.resolveLocked()
+	return nil
+}
+
+// onRejected handles an ERROR and reports whether it was the answer to batches.
+func (p *producer) onRejected(s *session, id uint64, m *protocol.Error) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	batches, ok := s.takeSentLocked(id)
+	for _, b := range batches {
+		p.rejectLocked(b, m)
+	}
+	p.resolveLocked()
+	return ok
+}
+
+// acceptLocked completes a batch that is stored, unless it was abandoned.
+func (p *producer) acceptLocked(b *pubBatch, stored []protocol.PublishedBatch) {
+	if b.done.completed() {
+		return
+	}
 	q := b.queue
-	b.answer = m
+	b.stored = append(b.stored, stored...)
 	p.finishLocked(b, nil)
 	q.retry.reset()
 	q.settle()
 	p.offerLocked(q)
-	return nil
 }
 
-// onRejected handles an ERROR and reports whether it was the answer to a batch.
-func (p *producer) onRejected(s *session, id uint64, m *protocol.Error) bool {
-	p.mu.Lock()
-	b, ok := s.takeSentLocked(id)
-	var stale []*topicState
-	if b != nil {
-		stale = p.rejectLocked(b, m)
+// rejectLocked handles the error for a batch, unless it was abandoned.
+func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
+	if b.done.completed() {
+		return
 	}
-	p.mu.Unlock()
-	for _, t := range stale {
-		p.ask(s, t)
-	}
-	return ok
-}
-
-// rejectLocked handles an ERROR for a batch. It returns the topics to ask the broker about.
-func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) (stale []*topicState) {
 	q, kind := b.queue, refusalOf(m)
 	b.last = b.refusal(p.client.identity(), m)
 	switch q.classify(b, m) {
@@ -139,23 +177,20 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) (stale []*topicS
 		p.finishLocked(b, b.unknownOutcome(b.last))
 	}
 	if kind == refusedStale {
-		stale = p.outdateLocked(b)
+		p.outdateLocked(b)
 	}
 	q.settle()
 	p.offerLocked(q)
-	return stale
 }
 
-// outdateLocked marks the topics of a batch as out of date. It returns those to ask the broker about; requests for the
-// others are already in flight.
-func (p *producer) outdateLocked(b *pubBatch) (stale []*topicState) {
+// outdateLocked marks the topics of a batch as out of date. resolveLocked then asks the broker about them.
+func (p *producer) outdateLocked(b *pubBatch) {
 	for i := range b.parts {
 		if t := p.topics[b.parts[i].Topic]; t != nil && !t.refreshing {
-			t.refreshing, t.known = true, make(chan struct{})
-			stale = append(stale, t)
+			t.refreshing = true
+			p.asking = append(p.asking, t)
 		}
 	}
-	return stale
 }
 
 // pauseLocked stops a queue for a while.

@@ -75,11 +75,11 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 	}
 	welcome := p.client.Welcome()
 	most := welcome.Limits.AtomicBytes()
-	b := &pubBatch{done: make(chan struct{}), born: time.Now(), futures: make([]Future, 0, len(records))}
+	b := &pubBatch{producer: p, born: time.Now(), futures: make([]Future, 0, len(records))}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range records {
-		t, err := p.topicLocked(ctx, records[i].Topic)
+		t, err := p.topicLocked(records[i].Topic)
 		if err == nil {
 			err = p.awaitTopicLocked(ctx, t)
 		}
@@ -89,10 +89,10 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 		if err != nil {
 			return nil, err
 		}
-		if len(b.parts) > protocol.AtomicPartsMax || b.bytes() > most {
+		if len(b.parts) > protocol.AtomicBatchesMax || b.bytes() > most {
 			return nil, &RejectedError{Op: "publish", Resource: records[0].Topic, Code: protocol.CodeTooLarge,
 				Text: fmt.Sprintf("an atomic publish goes to at most %d partitions, with %d bytes together; nothing was sent",
-					protocol.AtomicPartsMax, most)}
+					protocol.AtomicBatchesMax, most)}
 		}
 	}
 	return b, nil
@@ -113,10 +113,10 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 		n = t.sticky % count
 	}
 	at := slices.IndexFunc(b.parts,
-		func(p protocol.AtomicPart) bool { return p.Partition == n && p.Topic == r.Topic })
+		func(p protocol.PublishBatch) bool { return p.Partition == n && p.Topic == r.Topic })
 	if at < 0 {
 		at = len(b.parts)
-		b.parts = append(b.parts, protocol.AtomicPart{Topic: r.Topic, Partition: n, Incarnation: t.inc})
+		b.parts = append(b.parts, protocol.PublishBatch{Topic: r.Topic, Partition: n, Incarnation: t.inc})
 	}
 	if err := b.expect(&b.parts[at], opt); err != nil {
 		return err
@@ -126,7 +126,7 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 }
 
 // expect notes the offset that the program expects for the next record of a part.
-func (b *pubBatch) expect(p *protocol.AtomicPart, opt PublishOption) error {
+func (b *pubBatch) expect(p *protocol.PublishBatch, opt PublishOption) error {
 	if opt.incarnation != 0 {
 		p.Incarnation, b.expects = opt.incarnation, true
 	}
@@ -156,7 +156,7 @@ func (p *producer) sendAtomic(ctx context.Context, b *pubBatch) error {
 	p.offerLocked(b.queue)
 	p.mu.Unlock()
 	select {
-	case <-b.done:
+	case <-b.done.channel():
 	case <-ctx.Done():
 	}
 	p.mu.Lock()
@@ -171,7 +171,7 @@ func (p *producer) sendAtomic(ctx context.Context, b *pubBatch) error {
 // has a slot. A queue is replaced if the broker may still get its last batch.
 func (p *producer) idleQueueLocked() *batchQueue {
 	i := slices.IndexFunc(p.atomic, func(q *batchQueue) bool { return len(q.batches) == 0 })
-	if q := p.atomic[i]; q.renumber || q.paused || len(q.next) > sequenceKeysMax {
+	if q := p.atomic[i]; q.renumber || q.paused || len(q.sequences) > sequenceKeysMax {
 		p.atomic[i] = p.newAtomicQueue()
 	}
 	return p.atomic[i]

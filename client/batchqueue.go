@@ -38,10 +38,11 @@ type batchQueue struct {
 
 	sent, lost, rejected int // batches[:numbered] by state
 
-	epoch    uint64
-	next     map[sequenceKey]uint64 // sequence of the next record
-	renumber bool                   // wait for all answers, then assign new sequences
-	gap      uint64                 // lowest sequence of this epoch known to be in no log, or noGap
+	epoch     uint64
+	next      uint64                 // sequence of the next record
+	sequences map[sequenceKey]uint64 // the same for each partition, if atomic is set
+	renumber  bool                   // wait for all answers, then assign new sequences
+	gap       uint64                 // lowest sequence of this epoch known to be in no log, or noGap
 
 	ready  bool // in producer.ready
 	paused bool // until timer resumes it
@@ -50,14 +51,13 @@ type batchQueue struct {
 }
 
 func newBatchQueue(t *topicState, num uint32, producerID [16]byte, epoch uint64) *batchQueue {
-	return &batchQueue{topic: t, num: num, producerID: producerID, epoch: epoch, next: map[sequenceKey]uint64{},
-		gap: noGap}
+	return &batchQueue{topic: t, num: num, producerID: producerID, epoch: epoch, gap: noGap}
 }
 
 // newAtomicQueue returns a queue with a producer ID of its own.
 func (p *producer) newAtomicQueue() *batchQueue {
 	q := newBatchQueue(&topicState{producer: p}, 0, [16]byte{}, 0)
-	q.atomic = true
+	q.atomic, q.sequences = true, map[sequenceKey]uint64{}
 	rand.Read(q.producerID[:]) // never fails
 	return q
 }
@@ -72,18 +72,35 @@ func (q *batchQueue) sendable() bool {
 	case q.renumber || q.numbered == len(q.batches) || q.sent >= inFlightMax:
 		return false
 	}
-	b := q.batches[q.numbered]
-	return q.sent < eagerBatches || b != q.open || b.bytes() >= eagerBytes
+	return q.sent < eagerBatches || q.urgent()
 }
 
-// pop returns the next batch to send, and numbers it if it is new. The queue must be sendable.
-func (q *batchQueue) pop() *pubBatch {
+// urgent reports whether the next batch to send gains nothing by waiting. There must be one.
+func (q *batchQueue) urgent() bool {
+	return q.lost > 0 || q.batches[q.numbered] != q.open || q.open.bytes() >= eagerBytes
+}
+
+// push makes b the open batch.
+func (q *batchQueue) push(b *pubBatch) {
+	b.queue, b.parts[0].Partition = q, q.num
+	q.batches, q.open = append(q.batches, b), b
+}
+
+// peek returns the next batch to send. The queue must be sendable.
+func (q *batchQueue) peek() *pubBatch {
 	if q.lost > 0 {
-		i := slices.IndexFunc(q.batches, func(b *pubBatch) bool { return b.state == lost })
-		q.setState(q.batches[i], sent)
-		return q.batches[i]
+		return q.batches[slices.IndexFunc(q.batches, func(b *pubBatch) bool { return b.state == lost })]
 	}
-	b := q.batches[q.numbered]
+	return q.batches[q.numbered]
+}
+
+// pop marks the next batch as sent, and numbers it if it is new. The queue must be sendable.
+func (q *batchQueue) pop() *pubBatch {
+	b := q.peek()
+	if b.state == lost {
+		q.setState(b, sent)
+		return b
+	}
 	if b == q.open {
 		q.open = nil
 	}
@@ -102,18 +119,21 @@ type sequenceKey struct {
 
 // number gives a batch the next sequences.
 func (q *batchQueue) number(b *pubBatch) {
-	b.epoch = q.epoch
+	if !q.atomic {
+		p := &b.parts[0]
+		p.Incarnation, p.Epoch, p.Sequence = q.topic.inc, q.epoch, q.next
+		p.Acked = q.batches[0].parts[0].Sequence
+		q.next += uint64(p.Count)
+		return
+	}
 	for i := range b.parts {
 		p := &b.parts[i]
-		if !q.atomic {
-			p.Incarnation = q.topic.inc
-		}
 		key := sequenceKey{p.Topic, p.Partition, p.Incarnation}
 		if b.schedule != nil {
 			key = sequenceKey{} // scheduled records are counted together
 		}
-		p.Sequence = q.next[key]
-		q.next[key] += uint64(p.Count)
+		p.Epoch, p.Sequence, p.Acked = q.epoch, q.sequences[key], q.sequences[key]
+		q.sequences[key] += uint64(p.Count)
 	}
 }
 
@@ -145,7 +165,7 @@ func (q *batchQueue) remove(b *pubBatch) {
 	if b == q.open {
 		q.open = nil
 	}
-	if i == 0 { // the usual case: no copying
+	if i == 0 && len(q.batches) > eagerBatches { // a long queue is not copied; a short one keeps its memory
 		q.batches[0] = nil
 		q.batches = q.batches[1:]
 		return
@@ -168,8 +188,8 @@ func (q *batchQueue) settle() {
 		b.state = queued
 	}
 	q.epoch++
-	q.numbered, q.rejected = 0, 0
-	clear(q.next)
+	q.numbered, q.rejected, q.next = 0, 0, 0
+	clear(q.sequences)
 	q.renumber, q.gap = false, noGap
 }
 

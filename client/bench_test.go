@@ -22,8 +22,8 @@ func BenchmarkPublish(b *testing.B) {
 	w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 		p, ok := m.(*protocol.Publish)
 		if ok {
-			c.send(id, &protocol.Published{Offset: offset})
-			offset += int64(p.Count)
+			c.send(id, &protocol.Published{Batches: []protocol.PublishedBatch{{Offset: offset}}})
+			offset += int64(p.Batches[0].Count)
 		}
 		return ok
 	}
@@ -52,8 +52,8 @@ func storedBatch(n int) []byte {
 // BenchmarkConsume is the reading half alone: from a DELIVER frame to a Message.
 func BenchmarkConsume(b *testing.B) {
 	const records = 1000
-	feed := client.NewFeed(&protocol.Deliver{Sub: 1, Topic: "orders", Next: records, Records: records,
-		Batches: storedBatch(records)})
+	feed := client.NewFeed(&protocol.Deliver{Sub: 1, Parts: []protocol.DeliverPart{{Topic: "orders", Next: records,
+		Records: records, Batches: storedBatch(records)}}})
 	b.ReportAllocs()
 	b.SetBytes(benchBytes)
 	for b.Loop() {
@@ -79,8 +79,8 @@ func TestPublishAllocs(t *testing.T) {
 // One message costs at most a share of a slab of messages.
 func TestConsumeAllocs(t *testing.T) {
 	const records = 1000
-	feed := client.NewFeed(&protocol.Deliver{Sub: 1, Topic: "orders", Next: records, Records: records,
-		Batches: storedBatch(records)})
+	feed := client.NewFeed(&protocol.Deliver{Sub: 1, Parts: []protocol.DeliverPart{{Topic: "orders", Next: records,
+		Records: records, Batches: storedBatch(records)}}})
 	feed.Next()
 	if got := testing.AllocsPerRun(20_000, func() { feed.Next() }); got >= 1 {
 		t.Errorf("%v allocations per message, want less than one", got)

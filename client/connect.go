@@ -112,7 +112,7 @@ func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, fram
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		pending: make(map[uint64]func(protocol.Message, error)),
 		streams: make(map[uint64]stream),
-		pubs:    make(map[uint64]*pubBatch),
+		pubs:    make(map[uint64][]*pubBatch),
 	}
 }
 

@@ -19,8 +19,9 @@ type Feed struct {
 // NewFeed makes a feed of m.
 func NewFeed(m *protocol.Deliver) *Feed {
 	c := newClient(Options{Logger: slog.New(slog.DiscardHandler)}, nil)
-	sub := newSubscription(c, SubscribeOptions{Topics: []string{m.Topic}, WindowBytes: 1 << 40, WindowRecords: 1 << 40})
-	sub.assign([]protocol.Assignment{{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation}})
+	p := &m.Parts[0]
+	sub := newSubscription(c, SubscribeOptions{Topics: []string{p.Topic}, WindowBytes: 1 << 40, WindowRecords: 1 << 40})
+	sub.assign([]protocol.Assignment{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation}})
 	return &Feed{sub: sub, frame: protocol.AppendFrame(nil, m, 0)[4:]}
 }
 
@@ -33,7 +34,7 @@ func (f *Feed) Next() *Message {
 		for _, p := range f.sub.parts {
 			p.position = 0
 		}
-		f.m.Next = 0
+		f.m.Parts[0].Next = 0
 		if err := f.sub.onDeliver(&f.m); err != nil {
 			panic(err)
 		}

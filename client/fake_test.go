@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"crypto/tls"
+	"maps"
 	"net"
 	"sync"
 	"testing"
@@ -58,7 +59,7 @@ type fakeBatch struct {
 
 type fakeProducer struct {
 	epoch, next uint64
-	seen        map[uint64]protocol.Published // by sequence
+	seen        map[uint64]protocol.PublishedBatch // by sequence
 }
 
 type fakeConn struct {
@@ -202,6 +203,8 @@ func (b *fakeBroker) onMessage(c *fakeConn, id uint64, m protocol.Message) {
 			s.records += int64(m.Records)
 			c.pump(s)
 		}
+	case *protocol.TopicResolve:
+		b.resolve(c, id, m)
 	case *protocol.TopicGet:
 		b.describe(c, id, m.Name)
 	case *protocol.TopicCreate:
@@ -260,24 +263,41 @@ func (b *fakeBroker) describe(c *fakeConn, id uint64, name string) {
 	c.send(id, &protocol.Topic{Info: info})
 }
 
+func fakeError(part int, code protocol.Code) protocol.Error {
+	return protocol.Error{Code: code, Outcome: protocol.OutcomeRejected, Text: "says the fake broker",
+		Part: uint32(part)}
+}
+
+func (b *fakeBroker) resolve(c *fakeConn, id uint64, m *protocol.TopicResolve) {
+	answer := &protocol.TopicsResolved{Topics: make([]protocol.ResolvedTopic, len(m.Names))}
+	for i, name := range m.Names {
+		if b.topics[name] == nil && m.Create && b.autoCreate {
+			b.createLocked(name, 1)
+		}
+		if t := b.topics[name]; t != nil {
+			answer.Topics[i].Incarnation, answer.Topics[i].Spec.Partitions = t.inc, uint32(len(t.parts))
+		} else {
+			answer.Errors = append(answer.Errors, fakeError(i, protocol.CodeNotFound))
+		}
+	}
+	c.send(id, answer)
+}
+
 func (b *fakeBroker) publish(c *fakeConn, id uint64, m *protocol.Publish) {
 	b.publishes++
-	t := b.topics[m.Topic]
-	switch {
-	case t == nil:
-		c.reject(id, protocol.CodeNotFound, protocol.OutcomeRejected)
-		return
-	case m.Incarnation != 0 && m.Incarnation != t.inc:
-		c.reject(id, protocol.CodeRecreated, protocol.OutcomeRejected)
+	answer := &protocol.Published{}
+	for i := range m.Batches {
+		stored, code := b.appendBatch(m.Producer, &m.Batches[i])
+		answer.Batches = append(answer.Batches, stored)
+		if code != 0 {
+			answer.Errors = append(answer.Errors, fakeError(i, code))
+		}
+	}
+	if len(m.Batches) == 1 && answer.Errors != nil {
+		c.send(id, &answer.Errors[0])
 		return
 	}
-	answer, code := b.appendBatch(t.parts[m.Partition], m)
-	if code != 0 {
-		c.reject(id, code, protocol.OutcomeRejected)
-		return
-	}
-	answer.Incarnation = t.inc
-	c.send(id, &answer)
+	c.send(id, answer)
 	for other := range b.conns {
 		for _, s := range other.subs {
 			other.pump(s)
@@ -286,20 +306,28 @@ func (b *fakeBroker) publish(c *fakeConn, id uint64, m *protocol.Publish) {
 }
 
 // appendBatch follows the producer rules of the state machine.
-func (b *fakeBroker) appendBatch(p *fakePart, m *protocol.Publish) (protocol.Published, protocol.Code) {
-	pr := p.producers[m.Producer]
+func (b *fakeBroker) appendBatch(producer [16]byte, m *protocol.PublishBatch) (protocol.PublishedBatch, protocol.Code) {
+	t := b.topics[m.Topic]
+	switch {
+	case t == nil:
+		return protocol.PublishedBatch{}, protocol.CodeNotFound
+	case m.Incarnation != 0 && m.Incarnation != t.inc:
+		return protocol.PublishedBatch{}, protocol.CodeRecreated
+	}
+	p := t.parts[m.Partition]
+	pr := p.producers[producer]
 	if pr == nil {
-		pr = &fakeProducer{epoch: m.Epoch, seen: make(map[uint64]protocol.Published)}
-		p.producers[m.Producer] = pr
+		pr = &fakeProducer{epoch: m.Epoch, seen: make(map[uint64]protocol.PublishedBatch)}
+		p.producers[producer] = pr
 	}
 	if m.Epoch > pr.epoch && m.Sequence == 0 {
-		*pr = fakeProducer{epoch: m.Epoch, seen: make(map[uint64]protocol.Published)}
+		*pr = fakeProducer{epoch: m.Epoch, seen: make(map[uint64]protocol.PublishedBatch)}
 	}
 	switch {
 	case m.Epoch < pr.epoch:
-		return protocol.Published{}, protocol.CodeFenced
+		return protocol.PublishedBatch{}, protocol.CodeFenced
 	case m.Epoch > pr.epoch:
-		return protocol.Published{}, protocol.CodeSequence
+		return protocol.PublishedBatch{}, protocol.CodeSequence
 	}
 	if old, ok := pr.seen[m.Sequence]; ok {
 		b.duplicates++
@@ -307,21 +335,22 @@ func (b *fakeBroker) appendBatch(p *fakePart, m *protocol.Publish) (protocol.Pub
 		return old, 0
 	}
 	if m.Sequence != pr.next {
-		return protocol.Published{}, protocol.CodeSequence
+		return protocol.PublishedBatch{}, protocol.CodeSequence
 	}
 	info, err := batch.Scan(m.Records, batch.DefaultLimits())
 	if err != nil || info.Count != m.Count {
 		b.t.Errorf("fake broker: blob of %d records: %v", m.Count, err)
-		return protocol.Published{}, protocol.CodeMalformed
+		return protocol.PublishedBatch{}, protocol.CodeMalformed
 	}
 	now := time.Now().UnixMilli()
 	meta := batch.Meta{
 		Flags: info.Flags, BaseOffset: topic.Offset(p.next), Count: info.Count, TimeMs: now, MinTTLMs: info.MinTTLMs,
-		Publisher: "spiffe://test/client/orders", PolicyVersion: 7, Producer: m.Producer, Epoch: m.Epoch,
+		Publisher: "spiffe://test/client/orders", PolicyVersion: 7, Producer: producer, Epoch: m.Epoch,
 		BaseSequence: m.Sequence,
 	}
 	p.batches = append(p.batches, fakeBatch{p.next, info.Count, batch.Append(nil, &meta, m.Records)})
-	done := protocol.Published{Offset: p.next, TimeMs: now}
+	done := protocol.PublishedBatch{Incarnation: t.inc, Offset: p.next, TimeMs: now}
+	maps.DeleteFunc(pr.seen, func(sequence uint64, _ protocol.PublishedBatch) bool { return sequence < m.Acked })
 	pr.seen[m.Sequence] = done
 	pr.next += uint64(info.Count)
 	p.next += int64(info.Count)
@@ -387,11 +416,10 @@ func (c *fakeConn) pump(s *fakeSub) {
 			s.bytes -= int64(len(stored.raw))
 			s.records -= int64(stored.count)
 			cur.next = stored.base + int64(stored.count)
-			c.send(0, &protocol.Deliver{
-				TimeMs: time.Now().UnixMilli(), Sub: s.id, Topic: cur.topic.name, Partition: cur.num,
-				Incarnation: cur.topic.inc,
-				Next:        cur.next, End: p.next, Records: stored.count, Batches: stored.raw,
-			})
+			c.send(0, &protocol.Deliver{TimeMs: time.Now().UnixMilli(), Sub: s.id,
+				Parts: []protocol.DeliverPart{{Topic: cur.topic.name, Partition: cur.num,
+					Incarnation: cur.topic.inc, Next: cur.next, End: p.next, Records: stored.count,
+					Batches: stored.raw}}})
 		}
 	}
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -15,20 +16,18 @@ type Future struct {
 }
 
 // Done is closed when the outcome is known; Wait then returns at once.
-func (f *Future) Done() <-chan struct{} { return f.batch.done }
+func (f *Future) Done() <-chan struct{} { return f.batch.done.channel() }
 
 // Wait returns where the record is, or why it is not there: *DeniedError, *RejectedError, *UnknownOutcomeError, or an
 // error that matches ErrClosed or ErrTimeout. When ctx ends first the error is an *UnknownOutcomeError, because the
 // record is still in flight; Wait may be called again.
 func (f *Future) Wait(ctx context.Context) (Ack, error) {
 	b := f.batch
-	select {
-	case <-b.done:
+	if b.done.completed() {
 		return f.outcome()
-	default:
 	}
 	select {
-	case <-b.done:
+	case <-b.done.channel():
 		return f.outcome()
 	case <-ctx.Done():
 		return Ack{}, b.unknownOutcome(errors.Join(ended(ctx), b.lastError()))
@@ -37,8 +36,8 @@ func (f *Future) Wait(ctx context.Context) (Ack, error) {
 
 // failed returns a future that has already failed.
 func failed(topicName string, err error) *Future {
-	b := &pubBatch{parts: []protocol.AtomicPart{{Topic: topicName}}, done: make(chan struct{}), err: err}
-	close(b.done)
+	b := &pubBatch{parts: []protocol.PublishBatch{{Topic: topicName}}, err: err}
+	b.done.complete()
 	return &Future{batch: b}
 }
 
@@ -48,9 +47,35 @@ func (f *Future) outcome() (Ack, error) {
 	if b.err != nil {
 		return Ack{}, b.err
 	}
-	p := &b.parts[f.part]
+	p, stored := &b.parts[f.part], &b.stored[f.part]
 	return Ack{
-		Topic: p.Topic, Partition: p.Partition, Offset: b.answer.Offsets[f.part] + int64(f.index),
-		Time: when(b.answer.TimeMs), Duplicate: b.answer.Duplicate,
+		Topic: p.Topic, Partition: p.Partition, Offset: stored.Offset + int64(f.index),
+		Time: when(stored.TimeMs), Duplicate: stored.Duplicate,
 	}, nil
+}
+
+// completion is a channel to be closed, which is made only if somebody waits for it.
+type completion struct{ c atomic.Pointer[chan struct{}] }
+
+// closedChannel is the channel of everything that is complete.
+var closedChannel = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
+
+func (c *completion) completed() bool { return c.c.Load() == &closedChannel }
+
+func (c *completion) channel() <-chan struct{} {
+	if c.c.Load() == nil {
+		c.c.CompareAndSwap(nil, new(make(chan struct{})))
+	}
+	return *c.c.Load()
+}
+
+// complete must be called only once.
+func (c *completion) complete() {
+	if waiting := c.c.Swap(&closedChannel); waiting != nil {
+		close(*waiting)
+	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -15,56 +16,47 @@ import (
 // metadataEvery is how often topics in use are checked for new partitions.
 const metadataEvery = 5 * time.Minute
 
+// resolvesMax is how many TOPIC_RESOLVE are in flight. New topics gather for the next one meanwhile.
+const resolvesMax = 4
+
+// partitionsMax is the most partitions that a broker may announce for a topic.
+const partitionsMax = 10_000
+
 // topicState is what the producer knows about a topic. All of it is guarded by
 // producer.mu.
 type topicState struct {
 	producer   *producer
 	name       string
-	known      chan struct{} // closed once refreshing is over or err is set
+	known      chan struct{} // closed once refreshing is over or err is set; nil = nobody waits
 	refreshing bool          // the broker is being asked; nothing is sent meanwhile
 	err        error         // the topic cannot be used; it is then forgotten
 	inc        uint64
-	parts      []*batchQueue
-	sticky     uint32 // partition of records without a key
+	parts      []*batchQueue   // none until it is resolved
+	unrouted   []unroutedBatch // its records until then
+	sticky     uint32          // partition of records without a key
 	retry      backoff
 }
 
-// topicLocked returns a topic. It asks the broker about a new one. mu is released while waiting.
-func (p *producer) topicLocked(ctx context.Context, name string) (*topicState, error) {
+// topicLocked returns a topic. It asks the broker about a new one.
+func (p *producer) topicLocked(name string) (*topicState, error) {
 	if t := p.latest; t != nil && t.name == name {
 		return t, nil
 	}
 	if p.refused != nil {
 		return nil, fmt.Errorf("publish %q: %w", name, p.refused)
 	}
-	t, err := p.findLocked(name)
-	if err != nil {
-		return nil, err
-	}
-	if len(t.parts) == 0 {
-		if err := p.awaitTopicLocked(ctx, t); err != nil {
-			return nil, err
-		}
-	}
-	p.latest = t
-	return t, nil
-}
-
-func (p *producer) findLocked(name string) (*topicState, error) {
 	if t := p.topics[name]; t != nil {
+		p.latest = t
 		return t, nil
 	}
 	if _, err := topic.ParseName(name); err != nil {
 		return nil, &RejectedError{Op: "publish", Resource: name, Code: protocol.CodeInvalid, Text: err.Error()}
 	}
-	t := &topicState{producer: p, name: name, known: make(chan struct{}), refreshing: true, sticky: rand.Uint32()}
+	t := &topicState{producer: p, name: name, refreshing: true, sticky: rand.Uint32()}
 	p.topics[name] = t
 	trySignal(p.client.hinted) // the producer now needs to know the leader
-	if s := p.sess; s != nil { // else attach asks
-		p.mu.Unlock()
-		p.ask(s, t)
-		p.mu.Lock()
-	}
+	p.asking = append(p.asking, t)
+	p.resolveLocked()
 	return t, nil
 }
 
@@ -76,6 +68,9 @@ func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("publish %q: not sent, the broker has not described the topic: %w", t.name, ended(ctx))
 		}
+		if t.known == nil {
+			t.known = make(chan struct{})
+		}
 		known := t.known
 		p.mu.Unlock()
 		select {
@@ -85,6 +80,13 @@ func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 		p.mu.Lock()
 	}
 	return t.err
+}
+
+func (t *topicState) wakeWaiters() {
+	if t.known != nil {
+		close(t.known)
+		t.known = nil
+	}
 }
 
 // pick chooses the record's partition: the one asked for, the one of the key, or the
@@ -98,105 +100,105 @@ func (t *topicState) pick(key []byte, size int, opt PublishOption) (*batchQueue,
 	if chosen || count == 1 {
 		return t.parts[n], nil
 	}
-	if !t.producer.fitsLocked(t.parts[t.sticky%count], size) {
+	if !t.producer.fitsLocked(t.parts[t.sticky%count].open, 1, size) {
 		t.sticky++
 	}
 	return t.parts[t.sticky%count], nil
 }
 
-// ask asks the broker about a topic; the answer comes to onTopic. If the connection
-// is lost first, attach asks again.
-func (p *producer) ask(s *session, t *topicState) {
-	s.send(&protocol.TopicGet{Name: t.name, After: s.applied.Load()}, func(m protocol.Message, err error) {
-		e, _ := m.(*protocol.Error)
-		switch {
-		case e != nil && e.Code == protocol.CodeNotFound:
-			p.askToCreate(s, t)
-		case e != nil && e.Code == protocol.CodeDenied:
-			p.askWhy(s, t, e)
-		default:
-			p.onTopic(t, m, err)
-		}
-	})
-}
-
-// askWhy finds the rule that forbids publishing. The denial already received is only about describing the topic.
-func (p *producer) askWhy(s *session, t *topicState, denied *protocol.Error) {
-	s.send(&protocol.PolicyExplain{Action: "publish", Resource: t.name}, func(m protocol.Message, err error) {
-		if d, ok := m.(*protocol.Decision); ok && !d.Allow {
-			denied.Rule, denied.Line, denied.PolicyVer, denied.Text = d.Rule, d.Line, d.Version, d.Reason
-		}
-		p.onTopic(t, denied, err)
-	})
-}
-
-// askToCreate lets the policy's auto_create rule make the topic.
-func (p *producer) askToCreate(s *session, t *topicState) {
-	s.send(&protocol.TopicCreate{Name: t.name, IfNotExists: true, Auto: true}, func(m protocol.Message, err error) {
-		p.onTopic(t, m, err)
-	})
+// resolveLocked asks the broker about the topics in p.asking, and lets the policy's auto_create rules make the missing
+// ones. If the connection is lost first, attach asks again.
+func (p *producer) resolveLocked() {
+	for s := p.sess; s != nil && len(p.asking) > 0 && s.resolves < resolvesMax; {
+		n := min(len(p.asking), protocol.FramePartitionsMax)
+		p.sendResolveLocked(s, p.asking[:n:n], true)
+		p.asking = p.asking[n:]
+	}
 }
 
 // refreshTopics asks about every topic in use from time to time, because a topic may get
-// more partitions without anything failing. Only a description counts as an answer.
+// more partitions without anything failing.
 func (p *producer) refreshTopics(now time.Time) {
 	p.mu.Lock()
-	s := p.sess
-	if s == nil || now.Sub(p.lookedAt) < metadataEvery {
-		p.mu.Unlock()
+	defer p.mu.Unlock()
+	if p.sess == nil || now.Sub(p.lookedAt) < metadataEvery {
 		return
 	}
 	p.lookedAt = now
-	topics := slices.Collect(maps.Values(p.topics))
-	p.mu.Unlock()
-	for _, t := range topics {
-		s.send(&protocol.TopicGet{Name: t.name, After: s.applied.Load()}, func(m protocol.Message, err error) {
-			if _, ok := m.(*protocol.Topic); ok {
-				p.onTopic(t, m, err)
-			}
-		})
+	for topics := range slices.Chunk(slices.Collect(maps.Values(p.topics)), protocol.FramePartitionsMax) {
+		p.sendResolveLocked(p.sess, topics, false)
 	}
 }
 
-// onTopic takes the answer to ask or askToCreate.
-func (p *producer) onTopic(t *topicState, m protocol.Message, err error) {
+// sendResolveLocked sends one request. Unless the topics are needed now, it creates none and ignores errors.
+func (p *producer) sendResolveLocked(s *session, topics []*topicState, needed bool) {
+	m := &protocol.TopicResolve{Names: make([]string, len(topics)), Create: needed, After: s.applied.Load()}
+	for i, t := range topics {
+		m.Names[i] = t.name
+	}
+	s.resolves++
+	s.send(m, func(answer protocol.Message, err error) {
+		if err == nil && !p.onResolved(s, topics, needed, answer) { // with an error, mu may be held
+			s.fail(fmt.Errorf("%w: %v for %d topics", errUnwelcome, answer.Kind(), len(topics)))
+		}
+	})
+}
+
+// onResolved takes the answer to TOPIC_RESOLVE, and reports whether it fits the request.
+func (p *producer) onResolved(s *session, topics []*topicState, needed bool, answer protocol.Message) bool {
+	var failures partErrors
+	all, _ := answer.(*protocol.Error)
+	m, _ := answer.(*protocol.TopicsResolved)
+	if all == nil {
+		if m == nil || len(m.Topics) != len(topics) || !partErrors(m.Errors).fit(len(topics)) {
+			return false
+		}
+		failures = m.Errors
+		s.sawApplied(m.Applied)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil || t.err != nil {
-		return
-	}
-	switch m := m.(type) {
-	case *protocol.Topic:
-		p.describeLocked(t, m)
-	case *protocol.Error:
-		if retryable(m) || m.Outcome == protocol.OutcomeUnknown {
-			p.askLaterLocked(t)
-			return
+	for i, t := range topics {
+		switch failure := cmp.Or(all, failures.take(i)); {
+		case t.err != nil, failure != nil && !needed:
+		case failure != nil:
+			p.resolveFailedLocked(t, failure)
+		case m.Topics[i].Spec.Partitions == 0 || m.Topics[i].Spec.Partitions > partitionsMax:
+			return false
+		default:
+			p.describeLocked(t, &m.Topics[i])
 		}
-		p.failTopicLocked(t, translate("publish", t.name, p.client.identity(), m))
 	}
+	s.resolves--
+	p.resolveLocked()
+	return true
 }
 
-func (p *producer) askLaterLocked(t *topicState) {
+// resolveFailedLocked asks again later, or gives the topic up.
+func (p *producer) resolveFailedLocked(t *topicState, m *protocol.Error) {
+	if !retryable(m) && m.Outcome != protocol.OutcomeUnknown {
+		p.failTopicLocked(t, translate("publish", t.name, p.client.identity(), m))
+		return
+	}
 	time.AfterFunc(t.retry.next(), func() {
 		p.mu.Lock()
-		s := p.sess
-		p.mu.Unlock()
-		if s != nil {
-			p.ask(s, t)
+		defer p.mu.Unlock()
+		if t.refreshing && t.err == nil {
+			p.asking = append(p.asking, t)
+			p.resolveLocked()
 		}
 	})
 }
 
 // describeLocked stores the broker's description of a topic. If the topic was recreated with fewer partitions, the
 // batches of the others fail.
-func (p *producer) describeLocked(t *topicState, m *protocol.Topic) {
-	if t.inc != m.Info.Incarnation {
-		t.recreated(m.Info.Incarnation)
+func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
+	if t.inc != m.Incarnation {
+		t.recreated(m.Incarnation)
 	}
 	t.refreshing = false
 	t.retry.reset()
-	n := len(m.Info.Partitions)
+	n := int(m.Spec.Partitions)
 	for len(t.parts) > n {
 		last := t.parts[len(t.parts)-1]
 		t.parts = t.parts[:len(t.parts)-1]
@@ -205,10 +207,11 @@ func (p *producer) describeLocked(t *topicState, m *protocol.Topic) {
 	for len(t.parts) < n {
 		t.parts = append(t.parts, newBatchQueue(t, uint32(len(t.parts)), p.id, p.floor))
 	}
+	p.routeLocked(t)
 	for _, q := range t.parts {
 		p.offerLocked(q)
 	}
-	closeOnce(t.known)
+	t.wakeWaiters()
 }
 
 // recreated makes the partitions count from 0 again: their logs are new.
@@ -224,13 +227,14 @@ func (t *topicState) recreated(inc uint64) {
 func (p *producer) failTopicLocked(t *topicState, err error) {
 	t.err = err
 	delete(p.topics, t.name)
+	p.failUnroutedLocked(t, len(t.unrouted), err)
 	if p.latest == t {
 		p.latest = nil
 	}
 	for _, q := range t.parts {
 		p.failPartitionLocked(q, err)
 	}
-	closeOnce(t.known)
+	t.wakeWaiters()
 }
 
 // failPartitionLocked fails all batches of the partition. If the partition comes back, it uses a new epoch: with an old

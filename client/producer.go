@@ -35,10 +35,14 @@ type producer struct {
 	used         int // unresolved bytes
 	waiters      []chan struct{}
 	topics       map[string]*topicState
-	atomic       []*batchQueue // as many as slots
-	latest       *topicState   // of the latest record: saves the map look-up
-	ready        []*batchQueue // sendable ones, first come first served
-	floor        uint64        // first epoch of a partition that is new to us
+	atomic       []*batchQueue    // as many as slots
+	latest       *topicState      // of the latest record: saves the map look-up
+	ready        []*batchQueue    // sendable ones, first come first served
+	gathered     int              // about the bytes that were added since ready was empty
+	frame        protocol.Publish // memory for fill
+	asking       []*topicState    // to be named in the next TOPIC_RESOLVE
+	unrouted     int              // batches that wait for their topic to be resolved
+	floor        uint64           // first epoch of a partition that is new to us
 	free         [][]byte
 	lookedAt     time.Time // when topics were last checked for new partitions
 }
@@ -69,13 +73,12 @@ func (p *producer) queues(yield func(*batchQueue) bool) {
 	}
 }
 
-// add copies the record into the open batch of its partition. It waits for the description of a new topic, and for room
-// in the window.
+// add copies the record into the open batch of its partition. It waits only for room in the window.
 func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt PublishOption) (*Future, error) {
 	n := batch.MaxRecordLen(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t, err := p.topicLocked(ctx, name)
+	t, err := p.topicLocked(name)
 	if err != nil {
 		return nil, err
 	}
@@ -88,21 +91,23 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	if t.err != nil { // forgotten while we waited
 		return nil, t.err
 	}
-	q, err := t.pick(r.Key, n, opt)
+	b, err := p.openBatchLocked(t, r.Key, n, opt)
 	if err != nil {
 		return nil, err
 	}
-	b := p.openBatchLocked(q, n)
 	before := b.bytes()
 	f := b.add(0, r)
 	p.used += b.bytes() - before
-	p.offerLocked(q)
+	if b.queue != nil {
+		p.gathered += n
+		p.offerLocked(b.queue)
+	}
 	return f, nil
 }
 
 // awaitRoomLocked waits until n more bytes fit in the window, or the window is empty. mu is released while waiting.
 func (p *producer) awaitRoomLocked(ctx context.Context, name string, n int) error {
-	for p.refused == nil && p.used > 0 && p.used+n > p.window {
+	for p.refused == nil && p.used > 0 && p.used+p.unrouted*unroutedOverheadBytes+n > p.window {
 		room := make(chan struct{})
 		p.waiters = append(p.waiters, room)
 		p.mu.Unlock()
@@ -123,69 +128,40 @@ func (p *producer) awaitRoomLocked(ctx context.Context, name string, n int) erro
 }
 
 // openBatchLocked returns the batch that takes a record of n bytes.
-func (p *producer) openBatchLocked(q *batchQueue, n int) *pubBatch {
-	if p.fitsLocked(q, n) {
-		return q.open
+func (p *producer) openBatchLocked(t *topicState, key []byte, n int, opt PublishOption) (*pubBatch, error) {
+	if len(t.parts) == 0 {
+		return p.unroutedBatchLocked(t, key, n, opt), nil
 	}
-	b := &pubBatch{queue: q, done: make(chan struct{}), born: time.Now(),
-		parts: []protocol.AtomicPart{{Topic: q.topic.name, Partition: q.num, Records: p.blobLocked()}}}
-	q.batches = append(q.batches, b)
-	q.open = b
-	return b
+	q, err := t.pick(key, n, opt)
+	if err != nil {
+		return nil, err
+	}
+	if !p.fitsLocked(q.open, 1, n) {
+		q.push(p.newBatchLocked(t.name, n))
+	}
+	return q.open, nil
 }
 
-// fitsLocked reports whether the open batch takes a record of n bytes.
-func (p *producer) fitsLocked(q *batchQueue, n int) bool {
-	b := q.open
-	return b != nil && int(b.parts[0].Count) < p.recordLimits.Records &&
+// fitsLocked reports whether a batch takes more records, of n bytes together. b may be nil.
+func (p *producer) fitsLocked(b *pubBatch, records uint32, n int) bool {
+	return b != nil && int(b.parts[0].Count+records) <= p.recordLimits.Records &&
 		b.bytes()+n <= min(p.client.opts.BatchBytes, p.recordLimits.Bytes)
 }
 
-func (p *producer) blobLocked() []byte {
+func (p *producer) blobLocked(n int) []byte {
 	if last := len(p.free) - 1; last >= 0 {
 		b := p.free[last]
 		p.free = p.free[:last]
 		return b
 	}
-	return make([]byte, 0, 1024)
-}
-
-// offerLocked puts the queue on the ready list if it has something to send.
-func (p *producer) offerLocked(q *batchQueue) {
-	if p.sess == nil || q.ready || !q.sendable() {
-		return
-	}
-	q.ready = true
-	p.ready = append(p.ready, q)
-	trySignal(p.sess.wake)
-}
-
-// fill appends the frames of ready queues, one batch of each in turn, until buf is about limit long.
-func (p *producer) fill(s *session, buf []byte, limit int) []byte {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.sess != s {
-		return buf
-	}
-	for len(buf) < limit && len(p.ready) > 0 {
-		q := p.ready[0]
-		p.ready[0] = nil
-		p.ready = p.ready[1:]
-		q.ready = false
-		if q.sendable() {
-			b := q.pop()
-			b.id, b.via = s.ids.Add(1), s
-			s.pubs[b.id] = b
-			buf = b.appendFrame(buf)
-			p.offerLocked(q)
-		}
-	}
-	return buf
+	return make([]byte, 0, n)
 }
 
 // finishLocked removes a batch from its queue and completes its futures.
 func (p *producer) finishLocked(b *pubBatch, err error) {
-	b.queue.remove(b)
+	if b.queue != nil {
+		b.queue.remove(b)
+	}
 	b.err = err
 	p.used -= b.bytes()
 	for i := range b.parts {
@@ -196,31 +172,29 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 		*blob = nil
 	}
 	b.futures = nil
-	close(b.done)
+	b.completeWithMerged()
 	p.wakeAllLocked()
 }
 
 // attach sends all unresolved batches over a new session.
 func (p *producer) attach(s *session) {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.sess, p.recordLimits = s, recordLimits(&s.welcome.Limits)
 	p.window = int(min(uint64(p.client.opts.WindowBytes), s.welcome.Limits.WindowBytes))
 	if !p.closed {
 		p.refused = nil
 	}
-	var stale []*topicState
+	p.asking = nil
 	for _, t := range p.topics {
 		if t.refreshing {
-			stale = append(stale, t)
+			p.asking = append(p.asking, t)
 		}
 	}
 	for q := range p.queues {
 		p.offerLocked(q)
 	}
-	p.mu.Unlock()
-	for _, t := range stale {
-		p.ask(s, t)
-	}
+	p.resolveLocked()
 }
 
 // switchSession sends batches over s from now on; nil = there is no session. Calls must not overlap.
@@ -332,7 +306,7 @@ func (p *producer) flush(ctx context.Context) error {
 	var first error
 	for _, b := range p.unresolved() {
 		select {
-		case <-b.done:
+		case <-b.done.channel():
 		case <-ctx.Done():
 			return ended(ctx)
 		}
@@ -349,6 +323,9 @@ func (p *producer) unresolved() []*pubBatch {
 	defer p.mu.Unlock()
 	var all []*pubBatch
 	for _, t := range p.topics {
+		for _, u := range t.unrouted {
+			all = append(all, u.batch)
+		}
 		for _, q := range t.parts {
 			all = append(all, q.batches...)
 			q.open = nil // later records are not waited for
@@ -365,6 +342,7 @@ func (p *producer) expire(now time.Time, lastErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, t := range p.topics {
+		p.expireUnroutedLocked(t, now, lastErr)
 		for _, q := range t.parts {
 			p.expireLocked(q, now, lastErr)
 		}
@@ -394,9 +372,6 @@ func timeoutError(limit time.Duration, last error) error {
 // abandonLocked ends a batch without waiting for its answer.
 func (p *producer) abandonLocked(b *pubBatch, err error) {
 	q := b.queue
-	if b.state == sent {
-		b.via.pubs[b.id] = nil // a late answer is ignored
-	}
 	switch {
 	case b.maybeStored():
 		q.renumber = true // the higher epoch fences it

@@ -21,29 +21,41 @@ const (
 // futuresPerSlab is how many futures are allocated at once, at most.
 const futuresPerSlab = 64
 
-// pubBatch holds records that are stored or rejected together. One channel completes all their futures. A batch of
-// PublishAsync has one part. An atomic batch can have more, and is alone in its queue.
+// pubBatch holds records that are stored or rejected together. A batch of PublishAsync has one part. An atomic batch
+// can have more, and is alone in its queue.
 type pubBatch struct {
-	done chan struct{}
+	done completion
 
-	// Written before done is closed, read after.
-	answer protocol.PublishedAtomic
+	// Written before done completes, read after.
+	stored []protocol.PublishedBatch // one for each part
 	err    error
 
 	// Guarded by producer.mu.
-	parts    []protocol.AtomicPart
+	parts    []protocol.PublishBatch
 	schedule *protocol.Schedule // when the one record is due; nil = at once
-	expects  bool               // the program expects an offset or incarnation
-	outdated bool               // rejected because the client's data about a topic is out of date
-	queue    *batchQueue        // nil in a failed future
+	producer *producer          // nil in a failed future; never changes
+	queue    *batchQueue        // nil while its topic is not resolved
+	merged   []*pubBatch        // batches whose records were moved into this one
 	futures  []Future
 	born     time.Time
-	state    batchState
-	unknown  bool  // an earlier attempt may be in the log
 	last     error // why the latest attempt failed
-	id       uint64
-	via      *session // over which it was last sent
-	epoch    uint64
+	state    batchState
+	unknown  bool // an earlier attempt may be in the log
+	expects  bool // the program expects an offset or incarnation
+	outdated bool // rejected because the client's data about a topic is out of date
+
+	// Memory for the slices above, so that a batch of one record is one allocation.
+	onePart   [1]protocol.PublishBatch
+	oneStored [1]protocol.PublishedBatch
+	oneFuture [1]Future
+}
+
+// newBatchLocked returns an empty batch of one part, with room for n bytes.
+func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
+	b := &pubBatch{producer: p, born: time.Now()}
+	b.parts, b.stored, b.futures = b.onePart[:], b.oneStored[:0], b.oneFuture[:0]
+	b.parts[0].Topic, b.parts[0].Records = topicName, p.blobLocked(n)
+	return b
 }
 
 // add appends a record to a part and returns its future.
@@ -67,23 +79,15 @@ func (b *pubBatch) bytes() (n int) {
 	return n
 }
 
-// appendFrame appends the request that carries the batch.
-func (b *pubBatch) appendFrame(buf []byte) []byte {
-	p, producer := &b.parts[0], b.queue.producerID
-	switch {
-	case b.schedule != nil:
-		m := *b.schedule
-		m.Topic, m.Partition, m.Incarnation, m.Records = p.Topic, p.Partition, p.Incarnation, p.Records
-		m.Producer, m.Epoch, m.Sequence = producer, b.epoch, p.Sequence
-		return protocol.AppendFrame(buf, &m, b.id)
-	case b.queue.atomic:
-		return protocol.AppendFrame(buf, &protocol.PublishAtomic{Producer: producer, Epoch: b.epoch, Parts: b.parts}, b.id)
+// atomicRequest returns the request that carries a batch of an atomic queue.
+func (b *pubBatch) atomicRequest() protocol.Message {
+	if b.schedule == nil {
+		return &protocol.Publish{Producer: b.queue.producerID, Atomic: true, Batches: b.parts}
 	}
-	m := protocol.Publish{
-		Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
-		Producer: producer, Epoch: b.epoch, Sequence: p.Sequence, Count: p.Count, Records: p.Records,
-	}
-	return append(m.AppendHeader(buf, b.id, len(p.Records)), p.Records...)
+	m, p := *b.schedule, &b.parts[0]
+	m.Topic, m.Partition, m.Incarnation, m.Records = p.Topic, p.Partition, p.Incarnation, p.Records
+	m.Producer, m.Epoch, m.Sequence = b.queue.producerID, p.Epoch, p.Sequence
+	return &m
 }
 
 // refusal translates an answer that is an error.
@@ -106,10 +110,10 @@ func (b *pubBatch) unknownOutcome(err error) error {
 
 // lastError is why the latest attempt failed, nil if none did.
 func (b *pubBatch) lastError() error {
-	if b.queue == nil {
+	if b.producer == nil {
 		return nil
 	}
-	mu := &b.queue.topic.producer.mu
+	mu := &b.producer.mu
 	mu.Lock()
 	defer mu.Unlock()
 	return b.last

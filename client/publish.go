@@ -28,8 +28,8 @@ func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts .
 }
 
 // PublishAsync queues a record and returns without waiting for the broker, so that many are sent together. It waits
-// only for the description of a topic on its first use, and while Options.WindowBytes of records are unacknowledged;
-// ctx bounds that wait and nothing else. The record's slices may be reused at once.
+// only while Options.WindowBytes of records are unacknowledged; ctx bounds that wait and nothing else. A new topic is
+// looked up in the background. The record's slices may be reused at once.
 //
 // Wait for every future or call Flush, because errors are reported there. Records of one partition are stored in the
 // order of the calls.

@@ -110,7 +110,7 @@ func TestPublishThroughUnknown(t *testing.T) {
 			}
 			switch rnd.IntN(30) {
 			case 0: // stored, outcome unknown
-				w.broker.appendBatch(w.broker.topics["orders"].parts[0], p)
+				w.broker.appendBatch(p.Producer, &p.Batches[0])
 				c.reject(id, protocol.CodeUnknownOutcome, protocol.OutcomeUnknown)
 			case 1: // not stored, outcome unknown
 				c.reject(id, protocol.CodeUnknownOutcome, protocol.OutcomeUnknown)

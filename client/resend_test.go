@@ -17,7 +17,7 @@ func swallow(*fixture, *fakeConn, uint64, *protocol.Publish)               {}
 func swallowAndCut(_ *fixture, c *fakeConn, _ uint64, _ *protocol.Publish) { c.conn.Close() }
 
 func storeAndCut(w *fixture, c *fakeConn, _ uint64, m *protocol.Publish) {
-	w.broker.appendBatch(w.broker.topics["orders"].parts[0], m)
+	w.broker.appendBatch(m.Producer, &m.Batches[0])
 	c.conn.Close()
 }
 
@@ -71,7 +71,7 @@ func TestResend(t *testing.T) {
 		},
 		"stored, answered unknown, resend refused before the log": {
 			script: []step{func(w *fixture, c *fakeConn, id uint64, m *protocol.Publish) {
-				w.broker.appendBatch(w.broker.topics["orders"].parts[0], m)
+				w.broker.appendBatch(m.Producer, &m.Batches[0])
 				c.reject(id, protocol.CodeUnknownOutcome, protocol.OutcomeUnknown)
 			}, overloaded},
 			want: []int{0}, fates: []int{duplicate},

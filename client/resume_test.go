@@ -206,7 +206,7 @@ func TestPublishBeforeQuorum(t *testing.T) {
 		c := w.dial()
 		refused := 0
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
-			if _, ok := m.(*protocol.TopicGet); !ok || refused == 3 {
+			if _, ok := m.(*protocol.TopicResolve); !ok || refused == 3 {
 				return false
 			}
 			refused++

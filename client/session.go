@@ -43,8 +43,9 @@ type session struct {
 	wg     sync.WaitGroup
 
 	// Owned by readLoop.
-	frames  *protocol.FrameReader
-	deliver protocol.Deliver
+	frames    *protocol.FrameReader
+	deliver   protocol.Deliver
+	published protocol.Published
 
 	// Owned by the client's maintainLoop.
 	liveness liveness
@@ -56,7 +57,9 @@ type session struct {
 	pending map[uint64]func(protocol.Message, error)
 	streams map[uint64]stream
 
-	pubs map[uint64]*pubBatch // sent and unanswered; guarded by producer.mu
+	// Guarded by producer.mu.
+	pubs     map[uint64][]*pubBatch // the batches of each frame without an answer
+	resolves int                    // TOPIC_RESOLVE without an answer
 }
 
 // start lets the two loops run; waitOr waits for their end.
@@ -193,22 +196,18 @@ func (s *session) onFrame(body []byte) error {
 		s.useful.Store(true)
 		return s.onDeliver(body)
 	}
+	if kind == protocol.KindPublished {
+		return s.onPublished(body)
+	}
 	id, m, err := protocol.Decode(body)
 	if err != nil {
 		return err
 	}
 	switch m := m.(type) {
-	case *protocol.Published:
-		s.useful.Store(true)
-		return s.client.producer.onPublished(s, id, protocol.PublishedAtomic{Offsets: []int64{m.Offset}, TimeMs: m.TimeMs,
-			Duplicate: m.Duplicate, Applied: m.Applied})
-	case *protocol.PublishedAtomic:
-		s.useful.Store(true)
-		return s.client.producer.onPublished(s, id, *m)
 	case *protocol.Scheduled: // its ID is an offset, too
 		s.useful.Store(true)
-		return s.client.producer.onPublished(s, id, protocol.PublishedAtomic{Offsets: []int64{int64(m.ID)},
-			TimeMs: m.DueMs, Duplicate: m.Duplicate, Applied: m.Applied})
+		return s.client.producer.onPublished(s, id, &protocol.Published{Applied: m.Applied,
+			Batches: []protocol.PublishedBatch{{Offset: int64(m.ID), TimeMs: m.DueMs, Duplicate: m.Duplicate}}})
 	case *protocol.Error:
 		return s.onError(id, m)
 	case *protocol.Event:
@@ -256,17 +255,33 @@ func (s *session) onAnswer(id uint64, m protocol.Message) error {
 	return nil
 }
 
+func (s *session) onPublished(body []byte) error {
+	m := &s.published
+	id, err := protocol.DecodePublished(body, m)
+	if err != nil {
+		return err
+	}
+	if len(m.Errors) < len(m.Batches) {
+		s.useful.Store(true)
+	}
+	return s.client.producer.onPublished(s, id, m)
+}
+
 // onDeliver hands records to their subscription. One that has just ended may still
 // get some; they are dropped.
 func (s *session) onDeliver(body []byte) error {
 	m := &s.deliver
-	if _, err := protocol.DecodeDeliver(body, m); err != nil {
+	_, err := protocol.DecodeDeliver(body, m)
+	if err != nil {
 		return err
 	}
 	if sub, ok := s.stream(m.Sub).(*Subscription); ok {
-		return sub.onDeliver(m)
+		err = sub.onDeliver(m)
 	}
-	return nil
+	for i := range m.Parts {
+		m.Parts[i].Batches = nil // would keep the frame alive
+	}
+	return err
 }
 
 func (s *session) onEvent(m *protocol.Event) {

@@ -244,12 +244,21 @@ func (s *Subscription) onDeliver(m *protocol.Deliver) error {
 	if s.err != nil {
 		return nil
 	}
+	now := time.Now()
+	for i := range m.Parts {
+		if err := s.onPartLocked(&m.Parts[i], m.TimeMs, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Subscription) onPartLocked(m *protocol.DeliverPart, sentMs int64, now time.Time) error {
 	p := s.parts[partitionKey{m.Topic, m.Partition}]
 	if p == nil || p.inc != m.Incarnation {
 		return fmt.Errorf("deliver: %q partition %d is not part of subscription %d", m.Topic, m.Partition, s.id)
 	}
-	d := delivery{part: p, next: m.Next, sentMs: m.TimeMs, at: time.Now(),
-		credit: credit{len(m.Batches), int(m.Records)}}
+	d := delivery{part: p, next: m.Next, sentMs: sentMs, at: now, credit: credit{len(m.Batches), int(m.Records)}}
 	d.batches = append(d.batches, m.Batches...)
 	p.received = max(p.received, m.Next)
 	s.held.bytes += d.credit.bytes

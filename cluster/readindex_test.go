@@ -71,7 +71,7 @@ func TestLinearizableRead(t *testing.T) {
 		for n := range int64(30) {
 			from, at := s.IDs[n%3], s.IDs[(n/3)%3]
 			if p, ok := clients[from].Publish("orders", uint64(n), "a record").(*protocol.Published); !ok ||
-				p.Offset != n {
+				p.Batches[0].Offset != n {
 				t.Fatalf("%+v", p)
 			}
 			if next := nextOf(clients[at].Request(linearizable("orders"))); next != n+1 {
@@ -198,7 +198,7 @@ func TestLinearizableMinority(t *testing.T) {
 			for brokertest.Code(m) == protocol.CodeUnknownOutcome { // it was sent to the previous leader
 				m = writer.Publish("orders", uint64(written), "missed")
 			}
-			if p, ok := m.(*protocol.Published); !ok || p.Offset != int64(written) {
+			if p, ok := m.(*protocol.Published); !ok || p.Batches[0].Offset != int64(written) {
 				t.Fatalf("with %s alone: %+v", alone, m)
 			}
 			start := time.Now()

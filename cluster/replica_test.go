@@ -36,8 +36,8 @@ func publish(p topic.PartitionID, producer byte, sequence uint64, bodies ...[]by
 	if err != nil {
 		panic(err)
 	}
-	return state.AppendPublish(nil, &state.Publish{Partition: p, Producer: [16]byte{producer}, Sequence: sequence,
-		Info: info, Principal: "spiffe://td/client/a", Records: blob})
+	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/a",
+		Batches: []state.PublishBatch{{Partition: p, Sequence: sequence, Info: info, Records: blob}}})
 }
 
 // TestAcknowledgedSurvivesRestart publishes, stops, starts again, and reads everything back.

@@ -26,6 +26,7 @@ type publishing struct {
 	frame   []byte
 	in      bytes.Reader
 	frames  *protocol.FrameReader
+	sent    protocol.Publish
 	out     protocol.Publish
 	record  batch.Record
 }
@@ -41,8 +42,9 @@ func (p *publishing) encode() {
 	for i := range p.records {
 		p.blob = batch.AppendRecord(p.blob, &p.records[i])
 	}
-	m := protocol.Publish{Topic: "orders.eu", Count: uint32(len(p.records))}
-	p.frame = append(m.AppendHeader(p.frame[:0], 7, len(p.blob)), p.blob...)
+	p.sent.Batches = append(p.sent.Batches[:0],
+		protocol.PublishBatch{Topic: "orders.eu", Count: uint32(len(p.records)), Records: p.blob})
+	p.frame = protocol.AppendFrame(p.frame[:0], &p.sent, 7)
 }
 
 func (p *publishing) decode(tb testing.TB) {
@@ -54,10 +56,10 @@ func (p *publishing) decode(tb testing.TB) {
 	if _, err := protocol.DecodePublish(body, &p.out); err != nil {
 		tb.Fatal(err)
 	}
-	if _, err := batch.Scan(p.out.Records, batch.DefaultLimits()); err != nil {
+	if _, err := batch.Scan(p.out.Batches[0].Records, batch.DefaultLimits()); err != nil {
 		tb.Fatal(err)
 	}
-	c, n := batch.Records(p.out.Records), 0
+	c, n := batch.Records(p.out.Batches[0].Records), 0
 	for c.Next(&p.record) {
 		n++
 	}
@@ -77,8 +79,10 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 	}
 	var published protocol.Published
 	var deliver protocol.Deliver
-	ack := protocol.AppendFrame(nil, &protocol.Published{Offset: 1 << 40, TimeMs: 1 << 41}, 7)
-	delivery := protocol.AppendFrame(nil, &protocol.Deliver{Topic: "orders.eu", Batches: p.blob}, 0)
+	ack := protocol.AppendFrame(nil, &protocol.Published{Batches: []protocol.PublishedBatch{{Offset: 1 << 40,
+		TimeMs: 1 << 41}}}, 7)
+	delivery := protocol.AppendFrame(nil, &protocol.Deliver{Parts: []protocol.DeliverPart{{Topic: "orders.eu",
+		Batches: p.blob}}}, 0)
 	buf := make([]byte, 0, 64<<10)
 	if got := testing.AllocsPerRun(100, func() {
 		_, err1 := protocol.DecodePublished(ack[4:], &published)
@@ -87,7 +91,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 			t.Fatal(err1, err2)
 		}
 		protocol.AppendFrame(buf, &published, 7)
-		deliver.AppendHeader(buf, len(deliver.Batches))
+		protocol.AppendFrame(buf, &deliver, 0)
 	}); got != 0 {
 		t.Errorf("%v allocations for an acknowledgement and a delivery", got)
 	}
@@ -114,7 +118,8 @@ func BenchmarkDecodeBatch(b *testing.B) {
 
 func BenchmarkPublished(b *testing.B) {
 	var m protocol.Published
-	frame := protocol.AppendFrame(nil, &protocol.Published{Offset: 1 << 40, TimeMs: 1 << 41}, 7)
+	frame := protocol.AppendFrame(nil, &protocol.Published{Batches: []protocol.PublishedBatch{{Offset: 1 << 40,
+		TimeMs: 1 << 41}}}, 7)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := protocol.DecodePublished(frame[4:], &m); err != nil {

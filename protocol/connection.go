@@ -129,8 +129,8 @@ type Error struct {
 	Rule      string // CodeDenied: the deciding rule, "" = default deny
 	Line      uint64 // CodeDenied: its line in the policy document, 0 = none
 	PolicyVer uint64 // CodeDenied: the version that decided
-	Part      uint32 // CodeConflict of PublishAtomic: the part, from 0, that would not get the offset it expects
-	Next      int64  // CodeConflict of PublishAtomic: the partition's next offset
+	Part      uint32 // the batch of a Publish or the name of a TopicResolve that failed, from 0
+	Next      int64  // CodeConflict of Publish: the partition's next offset
 	Retry     bool   // Code.Retryable as the sender knows it, for receivers that do not know the code
 }
 

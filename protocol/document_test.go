@@ -41,6 +41,7 @@ func document(t *testing.T) map[string][]row {
 			tables[at] = append(tables[at], row{r[1], strings.TrimSpace(r[2])})
 		}
 	}
+	tables["Error"] = tables["4 ERROR"] // also a part of other answers
 	return tables
 }
 

@@ -20,7 +20,7 @@ const (
 
 	// the largest possible batch with the other fields of its command
 	ForwardCommandBytesMax = RecordBytesMax + frameSlack
-	forwardResultBytes     = 64 << 10 // a topic of 4,096 partitions takes 40 KiB
+	forwardResultBytes     = 512 << 10 // a publish whose batches were all refused
 
 	// Caps of the frames on a link of purpose forward, in each direction.
 	ForwardFrameBytesMax   = ForwardCommandBytesMax + frameSlack

@@ -39,32 +39,15 @@ func malformed(kind Kind, err error) error {
 // AppendFrame appends the frame of m, including its length. The client chooses the request id; the answer repeats it.
 // It is 0 for messages that are not answers.
 func AppendFrame(dst []byte, m Message, id uint64) []byte {
-	return appendFrame(dst, m.Kind(), id, -1, m.fields)
-}
-
-// AppendHeader appends the frame of m without the n bytes of its records, which the caller sends after it. m.Records is
-// not used.
-func (m *Publish) AppendHeader(dst []byte, id uint64, n int) []byte {
-	return appendFrame(dst, KindPublish, id, n, m.fields)
-}
-
-// AppendHeader appends the frame of m without the n bytes of its batches, which the caller sends after it.
-func (m *Deliver) AppendHeader(dst []byte, n int) []byte {
-	return appendFrame(dst, KindDeliver, 0, n, m.fields)
-}
-
-// appendFrame appends a frame. If blob is not -1, the caller sends the last blob bytes.
-func appendFrame(dst []byte, kind Kind, id uint64, blob int, fields func(*codec.Fields)) []byte {
-	start := len(dst)
+	start, kind := len(dst), m.Kind()
 	dst = codec.AppendFields(append(dst, 0, 0, 0, 0), func(f *codec.Fields) {
-		f.OmitBlob(blob)
 		f.Struct(func(f *codec.Fields) {
 			codec.Uint(f, &kind)
 			codec.Uint(f, &id)
-			fields(f)
+			m.fields(f)
 		})
 	})
-	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-frameHead+max(blob, 0)))
+	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-frameHead))
 	return dst
 }
 
@@ -106,18 +89,18 @@ func Decode(body []byte) (uint64, Message, error) {
 	return id, m, nil
 }
 
-// DecodePublish decodes into m. It allocates only if the topic differs from the one in m, so reuse m. Records is a
+// DecodePublish decodes into m. It allocates only for topics that differ from those in m, so reuse m. Records is a
 // slice of body.
 func DecodePublish(body []byte, m *Publish) (uint64, error) {
 	return decodeFrame(body, KindPublish, m.fields)
 }
 
-// DecodePublished decodes into m. It does not allocate.
+// DecodePublished decodes into m. It reuses the memory of m.Batches.
 func DecodePublished(body []byte, m *Published) (uint64, error) {
 	return decodeFrame(body, KindPublished, m.fields)
 }
 
-// DecodeDeliver decodes into m. It allocates only if the topic differs from the one in m, so reuse m. Batches is a
+// DecodeDeliver decodes into m. It allocates only for topics that differ from those in m, so reuse m. Batches is a
 // slice of body.
 func DecodeDeliver(body []byte, m *Deliver) (uint64, error) {
 	return decodeFrame(body, KindDeliver, m.fields)

@@ -29,7 +29,6 @@ func kindOf[T any, M interface {
 var kinds = tableOf(
 	connectionKinds,
 	publishKinds,
-	atomicKinds,
 	scheduleKinds,
 	subscribeKinds,
 	topicKinds,

@@ -61,20 +61,22 @@ var invalids = []invalid{
 	{"HELLO with 17 versions", "950101dc0011" + strings.Repeat("01", 17) + "a090", "malformed"},
 	{"HELLO claims 2^32-1 versions", "950101ddffffffffa090", "malformed"},
 	{"CREDIT with a field missing", "941b000101", "malformed"},
-	{"PUBLISH with a producer of 15 bytes", "9a1001a1740000c40f" + strings.Repeat("00", 15) + "000001c400",
+	{"PUBLISH with a producer of 15 bytes", "951001c40f" + strings.Repeat("00", 15) + "c290", "malformed"},
+	{"PUBLISH with a partition over 32 bits", publishHead + "919aa174cf000000010000000000000000c20001c400",
 		"malformed"},
-	{"PUBLISH with a partition over 32 bits",
-		"9a1001a174cf000000010000000000c410" + strings.Repeat("00", 16) + "000001c400", "malformed"},
-	{"PUBLISH with records as str", "9a1001a1740000c410" + strings.Repeat("00", 16) + "000001a161", "malformed"},
+	{"PUBLISH with records as str", publishHead + "919aa1740000000000c20001a161", "malformed"},
+	{"PUBLISH claims 2^32-1 batches", publishHead + "ddffffffff", "malformed"},
 	{"FORWARD claims 2^32-1 commands", "957201" + "0000" + "ddffffffff", "malformed"},
 	{"FORWARD with 4097 commands", "957201" + "0000" + "dc1001" + strings.Repeat("c400", 4097), "malformed"},
 	{"FORWARD with a command as str", "957201" + "0000" + "91a161", "malformed"},
 	{"FORWARD claims a command of 2^32-1 bytes", "957201" + "0000" + "91c6ffffffff", "malformed"},
 	{"FORWARDED with an answer without a result", "937301" + "91" + "94" + "0000a000", "malformed"},
 	{"FORWARDED with an outcome over 255", "937301" + "91" + "95" + "cd0100" + "00a000c400", "malformed"},
-	{"PUBLISH claims 2^32-1 bytes of records", "9a1001a1740000c410" + strings.Repeat("00", 16) + "000001c6ffffffff",
-		"malformed"},
+	{"PUBLISH claims 2^32-1 bytes of records", publishHead + "919aa1740000000000c20001c6ffffffff", "malformed"},
 }
+
+// publishHead is a PUBLISH up to its batches.
+const publishHead = "951001c410" + "00000000000000000000000000000000" + "c2"
 
 // TestInvalid is P-06 for whole frames: testdata/invalid.json.
 func TestInvalid(t *testing.T) {
@@ -244,11 +246,15 @@ func TestClientSetsNoFacts(t *testing.T) {
 	for f := range reflect.TypeFor[protocol.Publish]().Fields() {
 		names = append(names, f.Name)
 	}
-	want := []string{"Topic", "Partition", "Incarnation", "Producer", "Epoch", "Sequence", "Count", "Records"}
+	for f := range reflect.TypeFor[protocol.PublishBatch]().Fields() {
+		names = append(names, f.Name)
+	}
+	want := []string{"Producer", "Atomic", "Batches",
+		"Topic", "Partition", "Incarnation", "Epoch", "Sequence", "Acked", "Expects", "Expect", "Count", "Records"}
 	if d := cmp.Diff(want, names); d != "" {
 		t.Errorf("PUBLISH has other fields; may a client set them?\n%s", d)
 	}
-	m := protocol.Publish{Topic: "t", Count: 1, Records: []byte("r")}
+	m := protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Count: 1, Records: []byte("r")}}}
 	b := withField(t, body(&m, 7), codec.AppendStr(nil, "spiffe://td/client/victim"))
 	if _, got, err := protocol.Decode(b); err != nil || !cmp.Equal(protocol.Message(&m), got) {
 		t.Errorf("%v, %v", got, err)
@@ -259,7 +265,8 @@ func TestClientSetsNoFacts(t *testing.T) {
 // texts for people are cut at a character.
 func TestIdentifiersAreNotCut(t *testing.T) {
 	long := strings.Repeat("x", 300)
-	for _, m := range []protocol.Message{&protocol.TopicGet{Name: long}, &protocol.Publish{Topic: long},
+	for _, m := range []protocol.Message{&protocol.TopicGet{Name: long}, &protocol.Publish{
+		Batches: []protocol.PublishBatch{{Topic: long}}},
 		&protocol.Subscribe{Patterns: []string{long}},
 		&protocol.Revoke{Entry: protocol.Revocation{Value: strings.Repeat("x", 3000)}}} {
 		if _, _, err := protocol.Decode(body(m, 1)); !errors.Is(err, codec.ErrCount) {

@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"math"
+
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -9,51 +11,130 @@ import (
 const (
 	KindPublish   Kind = 16 // (KindPublished)
 	KindPublished Kind = 17
+
+	KindTopicResolve   Kind = 184 // (KindTopicsResolved)
+	KindTopicsResolved Kind = 185
 )
 
 var publishKinds = []kindInfo{
 	kindOf[Publish]("PUBLISH"),
 	kindOf[Published]("PUBLISHED"),
+	kindOf[TopicResolve]("TOPIC_RESOLVE"),
+	kindOf[TopicsResolved]("TOPICS_RESOLVED"),
 }
 
-// Publish carries one batch for one partition. Records is the last field, so that a reader can use it in place.
+// Limits of publishing.
+const (
+	FramePartitionsMax = 1024 // batches of a Publish, parts of a Deliver, and names of a TopicResolve
+	AtomicBatchesMax   = 128
+	atomicBytes        = 1 << 20 // records of all batches together: Limits.AtomicBytes
+)
+
+// Publish carries batches of one producer for any partitions. They are appended in this order, and each has its own
+// outcome.
 type Publish struct {
-	Topic       string
-	Partition   uint32
-	Incarnation uint64   // 0 = any
-	Producer    [16]byte // chosen by the client at random
-	Epoch       uint64
-	Sequence    uint64 // sequence of the first record, counted per producer and partition from 0
-	Count       uint32
-	Records     []byte // see package batch
+	Producer [16]byte // chosen by the client at random
+	Atomic   bool     // append all batches or none; a repeat must have the same batches
+	Batches  []PublishBatch
 }
 
 func (*Publish) Kind() Kind { return KindPublish }
 func (m *Publish) fields(f *codec.Fields) {
-	codec.Str(f, &m.Topic, topic.MaxBytes)
-	codec.Uint(f, &m.Partition)
-	codec.Uint(f, &m.Incarnation)
 	f.Fixed(m.Producer[:])
-	codec.Uint(f, &m.Epoch)
-	codec.Uint(f, &m.Sequence)
-	codec.Uint(f, &m.Count)
-	f.Blob(&m.Records)
+	f.Bool(&m.Atomic)
+	codec.ReusedStructs(f, &m.Batches, FramePartitionsMax, (*PublishBatch).fields)
 }
 
-// Published answers Publish.
+// PublishBatch is one batch for one partition.
+type PublishBatch struct {
+	Topic       string
+	Partition   uint32
+	Incarnation uint64 // 0 = any
+	Epoch       uint64
+	Sequence    uint64 // of the first record, counted per producer, partition and epoch from 0
+	Acked       uint64 // the producer will not repeat records below this sequence
+	Expects     bool   // append only if the first record gets the offset Expect
+	Expect      int64
+	Count       uint32
+	Records     []byte // see package batch
+}
+
+func (b *PublishBatch) fields(f *codec.Fields) {
+	codec.Str(f, &b.Topic, topic.MaxBytes)
+	codec.Uint(f, &b.Partition)
+	f.Uints(&b.Incarnation, &b.Epoch, &b.Sequence, &b.Acked)
+	f.Bool(&b.Expects)
+	f.Int(&b.Expect)
+	codec.Uint(f, &b.Count)
+	f.BinInPlace(&b.Records, math.MaxInt32)
+}
+
+// Published answers Publish. A Publish that is atomic or has one batch never gets Errors: Error answers it instead.
 type Published struct {
-	Incarnation uint64
-	Offset      int64 // of the first record
-	TimeMs      int64 // append time, unix ms
-	Duplicate   bool  // the broker had this sequence already; Offset is the original one
-	Applied     uint64
+	Applied uint64
+	Batches []PublishedBatch // one for each batch of the request; zero for those in Errors
+	Errors  []Error          // of the batches that failed, by rising Part
 }
 
 func (*Published) Kind() Kind { return KindPublished }
 func (m *Published) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Incarnation)
-	f.Int(&m.Offset)
-	f.Int(&m.TimeMs)
-	f.Bool(&m.Duplicate)
 	codec.Uint(f, &m.Applied)
+	codec.ReusedStructs(f, &m.Batches, FramePartitionsMax, (*PublishedBatch).fields)
+	codec.Structs(f, &m.Errors, FramePartitionsMax, (*Error).fields)
+}
+
+// PublishedBatch says where a batch is stored.
+type PublishedBatch struct {
+	Incarnation uint64
+	Offset      int64 // of the first record
+	TimeMs      int64 // append time, unix ms
+	Duplicate   bool  // the broker had this sequence already; Offset is the original one
+}
+
+func (b *PublishedBatch) fields(f *codec.Fields) {
+	codec.Uint(f, &b.Incarnation)
+	f.Int(&b.Offset)
+	f.Int(&b.TimeMs)
+	f.Bool(&b.Duplicate)
+}
+
+// TopicResolve asks what a publisher must know about topics.
+type TopicResolve struct {
+	Names  []string
+	Create bool // create missing topics if an auto_create rule covers them
+	After  uint64
+}
+
+func (*TopicResolve) Kind() Kind { return KindTopicResolve }
+func (m *TopicResolve) fields(f *codec.Fields) {
+	codec.List(f, &m.Names, FramePartitionsMax, func(f *codec.Fields, v *string) { codec.Str(f, v, topic.MaxBytes) })
+	f.Bool(&m.Create)
+	codec.Uint(f, &m.After)
+}
+
+func (m *TopicResolve) AfterIndex() uint64 { return m.After }
+
+// TopicsResolved answers TopicResolve. A request for one name never gets Errors: Error answers it instead.
+type TopicsResolved struct {
+	Applied uint64
+	Topics  []ResolvedTopic // one for each name; zero for those in Errors
+	Errors  []Error         // of the names that failed, by rising Part
+}
+
+func (*TopicsResolved) Kind() Kind { return KindTopicsResolved }
+func (m *TopicsResolved) fields(f *codec.Fields) {
+	codec.Uint(f, &m.Applied)
+	codec.Structs(f, &m.Topics, FramePartitionsMax, (*ResolvedTopic).fields)
+	codec.Structs(f, &m.Errors, FramePartitionsMax, (*Error).fields)
+}
+
+// ResolvedTopic describes a topic to a publisher.
+type ResolvedTopic struct {
+	Incarnation uint64
+	Spec        TopicSpec
+}
+
+func (t *ResolvedTopic) fields(f *codec.Fields) {
+	codec.Uint(f, &t.Incarnation)
+	f.Struct(t.Spec.fields)
 }

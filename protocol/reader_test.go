@@ -21,7 +21,8 @@ func session() (stream []byte, frames [][]byte) {
 		ms = append(ms, sample(k))
 	}
 	for _, n := range []int{0, 100, 4000, 4096 - 64, 5000, 70_000} {
-		ms = append(ms, &protocol.Publish{Topic: "t", Records: bytes.Repeat([]byte{1}, n)})
+		ms = append(ms, &protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t",
+			Records: bytes.Repeat([]byte{1}, n)}}})
 	}
 	for i, m := range ms {
 		f := protocol.AppendFrame(nil, m, uint64(i))
@@ -80,7 +81,8 @@ func TestCutStream(t *testing.T) {
 	var stream []byte
 	var ends []int
 	for _, n := range []int{1, 10, 5000} {
-		stream = protocol.AppendFrame(stream, &protocol.Publish{Topic: "t", Records: make([]byte, n)}, 1)
+		stream = protocol.AppendFrame(stream, &protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t",
+			Records: make([]byte, n)}}}, 1)
 		ends = append(ends, len(stream))
 	}
 	for n := range len(stream) + 1 {

@@ -115,31 +115,40 @@ func (m *Subscribed) fields(f *codec.Fields) {
 	codec.Structs(f, &m.Assignments, cursorsMax, (*Assignment).fields)
 }
 
-// Deliver carries complete stored batches of one partition, in order. The client skips records below the offset that it
-// asked for.
+// Deliver carries stored batches for some partitions of a subscription.
 type Deliver struct {
-	Sub         uint64
+	Sub    uint64
+	TimeMs int64 // log time when it was sent, unix ms: what the time to live of records is compared with
+	Parts  []DeliverPart
+}
+
+func (*Deliver) Kind() Kind { return KindDeliver }
+func (m *Deliver) fields(f *codec.Fields) {
+	codec.Uint(f, &m.Sub)
+	f.Int(&m.TimeMs)
+	codec.ReusedStructs(f, &m.Parts, FramePartitionsMax, (*DeliverPart).fields)
+}
+
+// DeliverPart has complete stored batches of one partition, in order. The client skips records below the offset that it
+// asked for.
+type DeliverPart struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
 	Next        int64  // offset after the last record in Batches
 	End         int64  // end of the partition as the broker knew it
 	Records     uint32 // records in Batches, as counted against credit
-	TimeMs      int64  // log time when it was sent, unix ms: what the time to live of records is compared with
-	Batches     []byte // one or more stored batches (package batch), last field, bin
+	Batches     []byte // stored batches (package batch)
 }
 
-func (*Deliver) Kind() Kind { return KindDeliver }
-func (m *Deliver) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Sub)
-	codec.Str(f, &m.Topic, topic.MaxBytes)
-	codec.Uint(f, &m.Partition)
-	codec.Uint(f, &m.Incarnation)
-	f.Int(&m.Next)
-	f.Int(&m.End)
-	codec.Uint(f, &m.Records)
-	f.Int(&m.TimeMs)
-	f.Blob(&m.Batches)
+func (p *DeliverPart) fields(f *codec.Fields) {
+	codec.Str(f, &p.Topic, topic.MaxBytes)
+	codec.Uint(f, &p.Partition)
+	codec.Uint(f, &p.Incarnation)
+	f.Int(&p.Next)
+	f.Int(&p.End)
+	codec.Uint(f, &p.Records)
+	f.BinInPlace(&p.Batches, math.MaxInt32)
 }
 
 // Credit allows the broker to send more. It is added to the remaining credit.

@@ -33,10 +33,10 @@ func (p *publisher) next(k int) []byte {
 	p.entry = state.AppendEntryHeader(p.entry[:0], 1_000)
 	for i := range k {
 		part := p.parts[i%len(p.parts)]
-		p.cmd = state.AppendPublish(p.cmd[:0], &state.Publish{
-			Partition: part, Producer: [16]byte{1}, Sequence: p.seq[part], Info: p.info,
-			Principal: "spiffe://example.org/client/orders", PolicyVersion: 1, Records: p.records,
-		})
+		p.cmd = state.AppendPublish(p.cmd[:0], &state.Publish{Producer: [16]byte{1},
+			Principal: "spiffe://example.org/client/orders", PolicyVersion: 1,
+			Batches: []state.PublishBatch{{Partition: part, Sequence: p.seq[part], Info: p.info,
+				Records: p.records}}})
 		p.seq[part] += uint64(p.info.Count)
 		p.entry = state.AppendCommand(p.entry, p.cmd)
 	}

@@ -228,9 +228,9 @@ func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 	dst = codec.AppendUint(dst, uint64(id))
 	dst = codec.AppendUint(dst, w.epoch)
 	dst = codec.AppendUint(dst, w.next)
-	dst = codec.AppendArray(dst, 3*len(w.ring))
-	for i := range w.ring {
-		s := w.at(i)
+	dst = codec.AppendArray(dst, 3*len(w.batches))
+	for i := range w.batches {
+		s := w.batches[i]
 		dst = codec.AppendUint(dst, uint64(s.offset))
 		dst = codec.AppendUint(dst, uint64(s.timeMs))
 		dst = codec.AppendUint(dst, uint64(s.count))

@@ -362,9 +362,9 @@ func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 
 func publishOne(part topic.PartitionID, producer int, records []byte, info batch.Info) []byte {
 	return state.AppendPublish(nil,
-		&state.Publish{Partition: part, Producer: [16]byte{byte(producer), byte(producer >> 8), byte(producer >> 16)},
-			Info:      info,
-			Principal: fmt.Sprintf("spiffe://example.org/client/%d", producer%1000), Records: records})
+		&state.Publish{Producer: [16]byte{byte(producer), byte(producer >> 8), byte(producer >> 16)},
+			Principal: fmt.Sprintf("spiffe://example.org/client/%d", producer%1000),
+			Batches:   []state.PublishBatch{{Partition: part, Info: info, Records: records}}})
 }
 
 // BenchmarkCheckpoint captures and encodes a large state: 100,000 topics and as many producers.

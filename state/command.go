@@ -42,7 +42,6 @@ const (
 	kindSettle            kind = 19
 	kindReplayDead        kind = 20
 	kindPurgeDead         kind = 21
-	kindAtomic            kind = 22
 	kindSchedule          kind = 23
 	kindPublishScheduled  kind = 24
 	kindCancelScheduled   kind = 25
@@ -93,7 +92,6 @@ var handlers = [...]handler{
 	kindSettle:            handle("settle deliveries", (*Machine).onSettle),
 	kindReplayDead:        handle("replay dead records", (*Machine).onReplayDead),
 	kindPurgeDead:         handle("purge dead records", (*Machine).onPurgeDead),
-	kindAtomic:            {name: "atomic publish", checkInPlace: checkAtomic, applyInPlace: (*Machine).atomic},
 	kindSchedule:          {name: "schedule a record", checkInPlace: checkSchedule, applyInPlace: (*Machine).schedule},
 	kindPublishScheduled:  handle("publish a scheduled record", (*Machine).onPublishScheduled),
 	kindCancelScheduled:   handle("cancel a scheduled record", (*Machine).onCancelScheduled),
@@ -201,7 +199,7 @@ func CommandKind(cmd []byte) uint64 {
 // IsPublish reports whether a command is a publish of any kind.
 func IsPublish(cmd []byte) bool {
 	k := kind(CommandKind(cmd))
-	return k == kindPublish || k == kindAtomic || k == kindSchedule
+	return k == kindPublish || k == kindSchedule
 }
 
 // command applies one command. A command that cannot be read changes nothing and gets StatusInvalid on every node: the

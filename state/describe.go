@@ -38,8 +38,12 @@ func describeCommand(cmd []byte) string {
 		return fmt.Sprintf("%s, %d bytes: %v", name, len(cmd), err)
 	}
 	if k == kindPublish {
-		if c := new(publish); c.decode(cmd[2:]) == nil {
-			return fmt.Sprintf("%s of %d records to partition %d by %s", name, c.info.Count, c.partition, c.principal)
+		if c := new(Publish); c.decode(cmd[2:]) == nil {
+			b, more := &c.Batches[0], ""
+			if len(c.Batches) > 1 {
+				more = fmt.Sprintf(", and %d more batches", len(c.Batches)-1)
+			}
+			return fmt.Sprintf("%s of %d records to partition %d by %s%s", name, b.Info.Count, b.Partition, c.Principal, more)
 		}
 	}
 	return fmt.Sprintf("%s, %d bytes", name, len(cmd))

@@ -232,10 +232,9 @@ func (r *randomLog) publish(by string) []byte {
 	default:
 		r.seq[key] += uint64(info.Count)
 	}
-	return state.AppendPublish(nil, &state.Publish{
-		Partition: topic.PartitionID(part), Producer: [16]byte{byte(id)}, Epoch: epoch, Sequence: seq, Info: info,
-		Principal: by, Records: records,
-	})
+	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{byte(id)}, Principal: by,
+		Batches: []state.PublishBatch{{Partition: topic.PartitionID(part), Epoch: epoch, Sequence: seq,
+			Info: info, Records: records}}})
 }
 
 // atomic is mostly the next batch of its producer in one or two partitions.
@@ -245,20 +244,17 @@ func (r *randomLog) atomic(by string) []byte {
 		at := r.IntN(len(r.parts) - 1)
 		parts = r.parts[at : at+1+r.IntN(2)]
 	}
-	c := state.Atomic{Producer: [16]byte{99}, Principal: by}
+	c := state.Publish{Atomic: parts[0]%2 == 0, Producer: [16]byte{99}, Principal: by}
 	records, info := blob(1, "x")
 	for _, id := range parts {
 		key := [3]uint64{uint64(id), uint64(by[len(by)-1]), 99}
 		part, _ := r.view.Partition(id)
-		c.Parts = append(c.Parts,
-			state.AtomicPart{Expect: topic.Offset(r.IntN(3)-1) * part.Next,
-				Publish: state.Publish{Partition: id, Sequence: r.seq[key], Info: info, Records: records}})
-		if c.Parts[len(c.Parts)-1].Expect < 0 {
-			c.Parts[len(c.Parts)-1].Expect = state.AnyOffset
-		}
+		expect := topic.Offset(r.IntN(3)-1) * part.Next
+		c.Batches = append(c.Batches, state.PublishBatch{Partition: id, Sequence: r.seq[key], Acked: r.seq[key] / 2,
+			Expects: expect >= 0, Expect: expect, Info: info, Records: records})
 		r.seq[key] += uint64(r.IntN(9) / 2 % 2)
 	}
-	return state.AppendAtomic(nil, &c)
+	return state.AppendPublish(nil, &c)
 }
 
 // schedule schedules a record, or acts on a scheduled one.
@@ -469,11 +465,17 @@ func TestDigestSeesEverything(t *testing.T) {
 	add("time that was moved twice", state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_000_001}),
 		state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_000_002}))
 	records, _ := blob(2, "body")
-	for i, c := range []state.Publish{
+	for i, c := range []struct {
+		Partition topic.PartitionID
+		Principal string
+		Producer  [16]byte
+		Epoch     uint64
+	}{
 		{Partition: 1, Principal: "a"}, {Partition: 2, Principal: "a"}, {Partition: 1, Principal: "b"},
 		{Partition: 1, Principal: "a", Producer: [16]byte{1}}, {Partition: 1, Principal: "a", Epoch: 1},
 	} {
-		c.Info, c.Records = batch.Info{Count: 2}, records
+		c := state.Publish{Principal: c.Principal, Producer: c.Producer, Batches: []state.PublishBatch{
+			{Partition: c.Partition, Epoch: c.Epoch, Info: batch.Info{Count: 2}, Records: records}}}
 		add(fmt.Sprintf("publish %d", i), base[1], state.AppendPublish(nil, &c))
 	}
 }

@@ -6,18 +6,26 @@ import "github.com/waxwing-mq/waxwing/topic"
 type Result struct {
 	Status  Status
 	Created bool // create: this command made the topic
-	// publish: of the first record; StatusConflict of an atomic one: the partition's next offset
+	// publish: of the first record; with StatusConflict: the partition's next offset
 	Offset      topic.Offset
 	TimeMs      int64             // publish: append time, unix ms
 	Incarnation topic.Incarnation // of the topic that the command applied to
-	// policy or revocation version after the command; resets of a group; records replayed or purged; StatusConflict of
-	// an atomic publish: the number of the part
+	// policy or revocation version after the command; resets of a group; records replayed or purged; the number of the
+	// batch that made a publish fail
 	Version uint64
-	Text    string // why not, when Status is not done
-	Limit   string // StatusLimit: which one, as docs/limits.md names it
-	Topic   *Topic // create and alter: the topic as it is now; read-only
-	// atomic publish: of the first record of each part; settle: numbers of the items that a limit left out
-	Offsets []topic.Offset
+	Text    string         // why not, when Status is not done
+	Limit   string         // StatusLimit: which one, as docs/limits.md names it
+	Topic   *Topic         // create and alter: the topic as it is now; read-only
+	Offsets []topic.Offset // settle: numbers of the items that a limit left out
+	Batches []BatchResult  // publish: one for each batch
+}
+
+// BatchResult is the outcome of one batch of a Publish. Its fields are as in Result.
+type BatchResult struct {
+	Status Status
+	Offset topic.Offset
+	TimeMs int64
+	Text   string
 }
 
 // Append is one stored batch for storage, which takes ownership of Raw.

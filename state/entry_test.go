@@ -7,6 +7,7 @@ import (
 	"flag"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,11 +28,10 @@ func every() [][]byte {
 		state.AppendCreateTopic(nil,
 			&state.CreateTopic{Name: "orders.eu", Spec: spec, IfNotExists: true, By: "spiffe://x/client/a",
 				TopicsMax: 10, PartitionsMax: 1000}),
-		state.AppendPublish(nil, &state.Publish{
-			Partition: 1, Incarnation: 1, Producer: [16]byte{1, 2}, Epoch: 3, Sequence: 0,
-			Info:      batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000},
-			Principal: "spiffe://x/client/a", SPKI: [32]byte{4}, PolicyVersion: 300, Records: records,
-		}),
+		state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1, 2}, Principal: "spiffe://x/client/a",
+			SPKI: [32]byte{4}, PolicyVersion: 300, Batches: []state.PublishBatch{{Partition: 1, Incarnation: 1,
+				Epoch: 3, Sequence: 0, Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000},
+				Records: records}}}),
 		state.AppendAlterTopic(nil,
 			&state.AlterTopic{Name: "orders.eu", Incarnation: 1, Mask: 15, Spec: state.Spec{Partitions: 3, MaxAgeMs: 5},
 				By: "spiffe://x/client/a", PartitionsMax: 9}),
@@ -84,19 +84,19 @@ func every() [][]byte {
 			&state.PurgeDead{Group: "billing", ID: 1,
 				Items:      []state.Span{{Position: state.Position{Partition: 1, Offset: 2}, Count: 300}},
 				DeadLetter: "dead.billing", By: "spiffe://x/client/a"}),
-		state.AppendAtomic(nil,
-			&state.Atomic{Producer: [16]byte{1, 3}, Epoch: 3, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
-				PolicyVersion: 300, Parts: []state.AtomicPart{
-					{Expect: 70_000, Publish: state.Publish{Partition: 1, Incarnation: 1, Sequence: 300,
-						Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000}, Records: records}},
-					{Expect: state.AnyOffset,
-						Publish: state.Publish{Partition: 300, Info: batch.Info{Count: 2}, Records: records}},
+		state.AppendPublish(nil,
+			&state.Publish{Producer: [16]byte{1, 3}, Atomic: true, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
+				PolicyVersion: 300, Batches: []state.PublishBatch{
+					{Expects: true, Expect: 70_000, Partition: 1, Incarnation: 1, Epoch: 3, Sequence: 300, Acked: 200,
+						Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000}, Records: records},
+					{Partition: 300, Info: batch.Info{Count: 2}, Records: records},
 				}}),
 		state.AppendSchedule(nil,
 			&state.Schedule{DueMs: 1_700_000_060_000, DelayMs: 300,
-				Publish: state.Publish{Partition: 1, Incarnation: 1, Producer: [16]byte{1, 4}, Epoch: 3, Sequence: 300,
-					Info: batch.Info{Count: 1, Flags: batch.HasTTL, MinTTLMs: 60_000}, Principal: "spiffe://x/client/a",
-					SPKI: [32]byte{4}, PolicyVersion: 300, Records: one}}),
+				Publish: state.Publish{Producer: [16]byte{1, 4}, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
+					PolicyVersion: 300, Batches: []state.PublishBatch{{Partition: 1, Incarnation: 1, Epoch: 3,
+						Sequence: 300, Info: batch.Info{Count: 1, Flags: batch.HasTTL, MinTTLMs: 60_000},
+						Records: one}}}}),
 		state.AppendPublishScheduled(nil,
 			&state.PublishScheduled{ID: 70_000, PolicyVersion: 300,
 				Info: batch.Info{Flags: batch.HasTTL, MinTTLMs: 60_000}, SPKI: [32]byte{4}, Records: one}),
@@ -253,17 +253,24 @@ func TestMalformed(t *testing.T) {
 // TestPublishFields: a publish that no broker can have made is malformed.
 func TestPublishFields(t *testing.T) {
 	records, info := blob(2, "x")
-	good := state.Publish{Partition: 1, Info: info, Principal: "p", Records: records}
+	good := state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: 1, Info: info,
+		Records: records}}}
 	for name, change := range map[string]func(*state.Publish){
-		"no record":           func(p *state.Publish) { p.Info.Count = 0 },
-		"more than the bytes": func(p *state.Publish) { p.Info.Count = uint32(len(records) + 1) },
-		"too many records":    func(p *state.Publish) { p.Info.Count, p.Records = 65_536, make([]byte, 70_000) },
-		"unknown flags":       func(p *state.Publish) { p.Info.Flags = 0x10 },
+		"no record":           func(p *state.Publish) { p.Batches[0].Info.Count = 0 },
+		"more than the bytes": func(p *state.Publish) { p.Batches[0].Info.Count = uint32(len(records) + 1) },
+		"too many records": func(p *state.Publish) {
+			p.Batches[0].Info.Count, p.Batches[0].Records = 65_536, make([]byte, 70_000)
+		},
+		"no batch":            func(p *state.Publish) { p.Batches = nil },
+		"too many batches":    func(p *state.Publish) { p.Batches = slices.Repeat(p.Batches, 1025) },
+		"too many at once":    func(p *state.Publish) { p.Atomic, p.Batches = true, slices.Repeat(p.Batches, 129) },
+		"unknown flags":       func(p *state.Publish) { p.Batches[0].Info.Flags = 0x10 },
 		"no principal":        func(p *state.Publish) { p.Principal = "" },
 		"long principal":      func(p *state.Publish) { p.Principal = strings.Repeat("x", 2_049) },
 		"principal not UTF-8": func(p *state.Publish) { p.Principal = "\xff" },
 	} {
 		c := good
+		c.Batches = slices.Clone(c.Batches)
 		change(&c)
 		if err := state.Check(state.AppendPublish(nil, &c)); !errors.Is(err, state.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
@@ -271,18 +278,6 @@ func TestPublishFields(t *testing.T) {
 	}
 	if err := state.Check(state.AppendPublish(nil, &good)); err != nil {
 		t.Error(err)
-	}
-}
-
-// TestOverhead: the promised upper bound holds for the largest values.
-func TestOverhead(t *testing.T) {
-	c := state.Publish{
-		Partition: 1<<64 - 1, Incarnation: 1<<64 - 1, Epoch: 1<<64 - 1, Sequence: 1<<64 - 1, PolicyVersion: 1<<64 - 1,
-		Info:      batch.Info{Count: 1<<32 - 1, Flags: 255, MinTTLMs: 1<<64 - 1},
-		Principal: strings.Repeat("x", 2_048), Records: make([]byte, 70_000),
-	}
-	if n := len(state.AppendPublish(nil, &c)) - len(c.Principal) - len(c.Records); n > state.PublishOverheadBytes {
-		t.Errorf("a publish has %d bytes of overhead, promised are %d", n, state.PublishOverheadBytes)
 	}
 }
 

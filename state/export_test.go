@@ -15,8 +15,6 @@ func Recode(cmd []byte) ([]byte, error) {
 	switch k {
 	case kindPublish:
 		return recode(body, decodePublish, AppendPublish)
-	case kindAtomic:
-		return recode(body, publicAtomic, AppendAtomic)
 	case kindSchedule:
 		return recode(body, publicSchedule, AppendSchedule)
 	}
@@ -41,38 +39,13 @@ func recode[C any](body []byte, decode func([]byte) (C, error), encode func([]by
 
 func publicSchedule(body []byte) (Schedule, error) {
 	s, err := decodeSchedule(body)
-	return Schedule{DueMs: s.dueMs, DelayMs: uint64(s.delayMs), Publish: s.public()}, err
+	return Schedule{DueMs: s.dueMs, DelayMs: uint64(s.delayMs), Publish: s.Publish}, err
 }
 
 func decodePublish(body []byte) (Publish, error) {
-	var p publish
+	var p Publish
 	err := p.decode(body)
-	return p.public(), err
-}
-
-func (p *publish) public() Publish {
-	return Publish{
-		Partition: p.partition, Incarnation: p.incarnation, Producer: p.producer, Epoch: p.epoch, Sequence: p.sequence,
-		Info: p.info, Principal: string(p.principal), SPKI: p.spki, PolicyVersion: p.policyVersion, Records: p.records,
-	}
-}
-
-func publicAtomic(body []byte) (Atomic, error) {
-	parts, err := decodeAtomic(body)
-	if err != nil {
-		return Atomic{}, err
-	}
-	p := &parts[0]
-	c := Atomic{Producer: p.producer, Epoch: p.epoch, Principal: string(p.principal), SPKI: p.spki,
-		PolicyVersion: p.policyVersion}
-	for i := range parts {
-		p := &parts[i]
-		c.Parts = append(c.Parts,
-			AtomicPart{Expect: p.expect,
-				Publish: Publish{Partition: p.partition, Incarnation: p.incarnation, Sequence: p.sequence, Info: p.info,
-					Records: p.records}})
-	}
-	return c, nil
+	return p, err
 }
 
 // RecordBytes returns the bytes that a cursor has counted for single records, and the result of a recount.

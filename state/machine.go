@@ -22,8 +22,10 @@ type Machine struct {
 	producers      *producers
 	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
 	usage          usage
-	rotatedAt      uint64 // the last entry that ended a segment
-	scratch        []byte
+	rotatedAt      uint64        // the last entry that ended a segment
+	slab           []byte        // memory for the next stored batches
+	decoded        Publish       // memory for the publish that is applied
+	results        []BatchResult // memory for the next results, which are handed out
 }
 
 // partition is the mutable form of a partition; View has copies.
@@ -37,9 +39,6 @@ type partition struct {
 	producers   map[*producer]struct{} // those with a window here
 }
 
-// scratchBytes is enough for the header of a stored batch, and for small batches as a whole.
-const scratchBytes = 1 << 10
-
 // New makes an empty machine. Limits must be equal on every node; the zero value is
 // the default.
 func New(l Limits) *Machine {
@@ -48,7 +47,6 @@ func New(l Limits) *Machine {
 		parts:          map[topic.PartitionID]*partition{},
 		changedCursors: map[cursorKey]*Cursor{},
 		usage:          newUsage(),
-		scratch:        make([]byte, scratchBytes),
 		next: View{
 			topics:            iradix.New[*Topic](),
 			parts:             iradix.New[*Partition](),

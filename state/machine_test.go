@@ -68,10 +68,9 @@ func blob(n int, body string) ([]byte, batch.Info) {
 // publish encodes a publish of n records.
 func publish(part topic.PartitionID, principal string, producer byte, epoch, sequence uint64, n int) []byte {
 	records, info := blob(n, "body")
-	return state.AppendPublish(nil, &state.Publish{
-		Partition: part, Producer: [16]byte{producer}, Epoch: epoch, Sequence: sequence,
-		Info: info, Principal: principal, SPKI: [32]byte{7}, PolicyVersion: 3, Records: records,
-	})
+	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{producer}, Principal: principal,
+		SPKI: [32]byte{7}, PolicyVersion: 3, Batches: []state.PublishBatch{{Partition: part, Epoch: epoch,
+			Sequence: sequence, Info: info, Records: records}}})
 }
 
 func TestPublishStoresTheBatch(t *testing.T) {

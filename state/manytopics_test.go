@@ -105,9 +105,10 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 			at++
 			e.Reset()
 			cmd := state.AppendPublish(nil,
-				&state.Publish{Partition: p.ID, Producer: [16]byte{byte(i), byte(i >> 8), byte(i >> 16)},
-					Sequence: uint64(p.Next), Info: info,
-					Principal: fmt.Sprintf("spiffe://example.org/client/service-%03d", i%1000), Records: records})
+				&state.Publish{Producer: [16]byte{byte(i), byte(i >> 8), byte(i >> 16)},
+					Principal: fmt.Sprintf("spiffe://example.org/client/service-%03d", i%1000),
+					Batches: []state.PublishBatch{{Partition: p.ID, Sequence: uint64(p.Next), Info: info,
+						Records: records}}})
 			p.Next++
 			if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
 				t.Fatal(err, e.Results)

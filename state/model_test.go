@@ -343,10 +343,9 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 	repeat := rapid.SampledFrom([]int{1, 2, 70}).Draw(rt, "times")
 	for i := range repeat {
 		records, info := blob(int(count), "b")
-		cmds = append(cmds, state.AppendPublish(nil, &state.Publish{
-			Partition: p.id, Producer: [16]byte{who.id}, Epoch: epoch, Sequence: seq + uint64(i)*uint64(count),
-			Info: info, Principal: who.principal, Records: records,
-		}))
+		cmds = append(cmds, state.AppendPublish(nil, &state.Publish{Producer: [16]byte{who.id},
+			Principal: who.principal, Batches: []state.PublishBatch{{Partition: p.id, Epoch: epoch,
+				Sequence: seq + uint64(i)*uint64(count), Info: info, Records: records}}}))
 	}
 	stored := 0
 	for i, res := range r.apply(cmds...) {

@@ -52,16 +52,8 @@ func newProducers(l Limits) *producers {
 	return ps
 }
 
-// find looks a producer up without allocating.
-func (ps *producers) find(principal []byte, id [16]byte) *producer {
-	return ps.byKey[producerKey{string(principal), id}]
-}
-
-// use records an accepted publish of p and returns the producer; nil makes a new one.
-func (ps *producers) use(p *producer, part *partition, c *publish, nowMs int64) *producer {
-	if p == nil {
-		p = ps.add(producerKey{string(c.principal), c.producer})
-	}
+// use records an accepted batch of p.
+func (ps *producers) use(p *producer, part *partition, b *PublishBatch, nowMs int64) {
 	ps.touch(p, nowMs)
 	w := p.windows[part]
 	switch {
@@ -71,10 +63,11 @@ func (ps *producers) use(p *producer, part *partition, c *publish, nowMs int64) 
 		w = w.clone(ps.generation)
 		p.windows[part] = w
 	}
-	before := len(w.ring)
-	w.push(c.epoch, sent{offset: part.next, timeMs: nowMs, count: c.info.Count}, ps.roomForBatch(p.owner.name))
-	ps.batches.add(p.owner.name, len(w.ring)-before)
-	return p
+	before := len(w.batches)
+	w.forgetAcked(b)
+	grow := len(w.batches) < before || ps.roomForBatch(p.owner.name)
+	w.push(sent{offset: part.next, timeMs: nowMs, count: b.Info.Count}, grow)
+	ps.batches.add(p.owner.name, len(w.batches)-before)
 }
 
 // roomForBatch reports whether a window of an identity may grow. If not, the window forgets its oldest batch early.
@@ -152,7 +145,7 @@ func (ps *producers) dropWindows(p *producer) {
 
 func (ps *producers) dropWindow(p *producer, part *partition, w *window) {
 	ps.windows.add(p.owner.name, -1)
-	ps.batches.add(p.owner.name, -len(w.ring))
+	ps.batches.add(p.owner.name, -len(w.batches))
 	delete(part.producers, p)
 	delete(p.windows, part)
 }

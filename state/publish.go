@@ -2,61 +2,85 @@ package state
 
 import (
 	"fmt"
+	"math"
+	"slices"
+	"sync"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Publish appends one batch to one partition. Before it is proposed, the leader has validated Records with batch.Scan
-// (Info is the result) and has checked the policy.
+// Publish appends batches of one producer, in order. Before it is proposed, a broker has validated the records with
+// batch.Scan and has checked the policy for every topic.
+//
+// Result.Batches has the outcome of each batch. A command that is atomic or has one batch succeeds or fails as a whole:
+// the Result then also describes the first batch, or only the one that failed, whose number is in Version.
 type Publish struct {
-	Partition     topic.PartitionID
-	Incarnation   topic.Incarnation // 0 = any
 	Producer      [16]byte
-	Epoch         uint64
-	Sequence      uint64 // of the first record; the first batch of a producer and epoch in a partition has 0
-	Info          batch.Info
 	Principal     string
 	SPKI          [32]byte
 	PolicyVersion uint64
-	Records       []byte
+	Atomic        bool // all batches or none; they are for different partitions
+	Batches       []PublishBatch
 }
 
-const publishFields = 12
+// PublishBatch is one batch for one partition.
+type PublishBatch struct {
+	Partition   topic.PartitionID
+	Incarnation topic.Incarnation // 0 = any
+	Epoch       uint64
+	Sequence    uint64 // of the first record; the first batch of a producer and epoch in a partition has 0
+	Acked       uint64 // the producer will not repeat records below this sequence
+	Expects     bool   // append only if the first record gets the offset Expect
+	Expect      topic.Offset
+	Info        batch.Info
+	Records     []byte
+}
 
-// PublishOverheadBytes is the most that AppendPublish adds to principal and records.
-const PublishOverheadBytes = 2 + 1 + 7*9 + 5 + 18 + 34 + 3 + 5
+const (
+	publishFields      = 6
+	publishBatchFields = 10
+)
+
+// The most that AppendPublish adds to principal and records: once, and for each batch.
+const (
+	PublishOverheadBytes = 2 + 1 + 18 + 3 + 34 + 9 + 1 + 3
+	BatchOverheadBytes   = 1 + 7*9 + 5 + 2 + 5
+)
 
 // AppendPublish encodes c.
 func AppendPublish(dst []byte, c *Publish) []byte {
 	dst = appendHead(dst, kindPublish, publishFields)
-	dst = codec.AppendUint(dst, uint64(c.Partition))
-	dst = codec.AppendUint(dst, uint64(c.Incarnation))
 	dst = codec.AppendBin(dst, c.Producer[:])
-	dst = codec.AppendUint(dst, c.Epoch)
-	dst = codec.AppendUint(dst, c.Sequence)
-	dst = codec.AppendUint(dst, uint64(c.Info.Count))
-	dst = codec.AppendUint(dst, uint64(c.Info.Flags))
-	dst = codec.AppendUint(dst, c.Info.MinTTLMs)
 	dst = codec.AppendStr(dst, c.Principal)
 	dst = codec.AppendBin(dst, c.SPKI[:])
 	dst = codec.AppendUint(dst, c.PolicyVersion)
-	return codec.AppendBin(dst, c.Records)
+	dst = codec.AppendBool(dst, c.Atomic)
+	dst = codec.AppendArray(dst, len(c.Batches))
+	for i := range c.Batches {
+		dst = c.Batches[i].append(dst)
+	}
+	return dst
 }
 
-// publish is a decoded Publish whose slices point into the entry.
-type publish struct {
-	partition     topic.PartitionID
-	incarnation   topic.Incarnation
-	producer      [16]byte
-	epoch         uint64
-	sequence      uint64
-	info          batch.Info
-	principal     []byte
-	spki          [32]byte
-	policyVersion uint64
-	records       []byte
+func (b *PublishBatch) append(dst []byte) []byte {
+	dst = codec.AppendArray(dst, publishBatchFields)
+	dst = codec.AppendUint(dst, uint64(b.Partition))
+	dst = codec.AppendUint(dst, uint64(b.Incarnation))
+	dst = codec.AppendUint(dst, b.Epoch)
+	dst = codec.AppendUint(dst, b.Sequence)
+	dst = codec.AppendUint(dst, b.Acked)
+	if b.Expects {
+		dst = codec.AppendInt(dst, int64(b.Expect))
+	} else {
+		dst = codec.AppendNil(dst)
+	}
+	dst = codec.AppendUint(dst, uint64(b.Info.Count))
+	dst = codec.AppendUint(dst, uint64(b.Info.Flags))
+	dst = codec.AppendUint(dst, b.Info.MinTTLMs)
+	return codec.AppendBin(dst, b.Records)
 }
 
 // Limits of what a batch says about itself (docs/design.md section 4).
@@ -65,122 +89,65 @@ const (
 	knownFlags = batch.HasKeys | batch.HasTTL
 )
 
-func checkPublish(body []byte) error { return new(publish).decode(body) }
+// publishes is memory for checkPublish.
+var publishes = sync.Pool{New: func() any { return new(Publish) }}
+
+func checkPublish(body []byte) error {
+	p := publishes.Get().(*Publish)
+	err := p.decode(body)
+	clear(p.Batches) // they point into the command
+	publishes.Put(p)
+	return err
+}
 
 // decode reads the fields in place. Unlike other commands it needs no scan first: the cursor checks every field, and
 // the records are not looked at.
-func (p *publish) decode(body []byte) error {
+func (p *Publish) decode(body []byte) error {
 	c := codec.NewCursor(body)
-	if n := c.Array(publishFields); c.Err() == nil && n != publishFields {
-		return fmt.Errorf("%w: publish has %d fields, wants %d", ErrMalformed, n, publishFields)
+	if c.Array(publishFields) != publishFields {
+		c.Fail(codec.ErrCount)
 	}
-	p.partition = topic.PartitionID(c.Uint())
-	p.incarnation = topic.Incarnation(c.Uint())
-	producer := c.Bin(16)
-	p.epoch = c.Uint()
-	p.sequence = c.Uint()
-	p.info.Count = uint32(c.UintMax(countMax))
-	p.readShape(&c)
-	p.principal = c.Str(principalBytesMax)
-	spki := c.Bin(32)
-	p.policyVersion = c.Uint()
-	p.records = c.Bin(len(body))
-	if err := c.Err(); err != nil {
-		return fmt.Errorf("%w: publish: %w", ErrMalformed, err)
+	c.Fixed(p.Producer[:])
+	c.StrInto(&p.Principal, principalBytesMax)
+	c.Fixed(p.SPKI[:])
+	p.PolicyVersion = c.Uint()
+	most := protocol.FramePartitionsMax
+	if p.Atomic = c.Bool(); p.Atomic {
+		most = protocol.AtomicBatchesMax
+	}
+	n := c.Array(most)
+	p.Batches = slices.Grow(p.Batches[:0], n)[:n]
+	for i := range p.Batches {
+		p.Batches[i].read(&c)
 	}
 	switch {
-	case len(c.Rest()) != 0:
+	case c.Err() != nil:
+		return fmt.Errorf("%w: publish: %w", ErrMalformed, c.Err())
+	case c.More():
 		return fmt.Errorf("%w: publish: %d bytes after its fields", ErrMalformed, len(c.Rest()))
-	case len(producer) != 16 || len(spki) != 32:
-		return fmt.Errorf("%w: publish: producer of %d and SPKI hash of %d bytes", ErrMalformed, len(producer),
-			len(spki))
-	case p.info.Count == 0 || int(p.info.Count) > len(p.records):
-		return fmt.Errorf("%w: publish: %d records in %d bytes", ErrMalformed, p.info.Count, len(p.records))
-	case len(p.principal) == 0:
-		return fmt.Errorf("%w: publish without a principal", ErrMalformed)
+	case n == 0 || p.Principal == "":
+		return fmt.Errorf("%w: publish of %d batches, by a principal of %d bytes", ErrMalformed, n, len(p.Principal))
 	}
-	copy(p.producer[:], producer)
-	copy(p.spki[:], spki)
 	return nil
 }
 
-// readShape reads the flags and the shortest time to live.
-func (p *publish) readShape(c *codec.Cursor) {
-	p.info.Flags = batch.Flags(c.UintMax(uint64(knownFlags)))
-	p.info.MinTTLMs = c.Uint()
-}
-
-// targetOf finds the partition of a publish. If ok is false, the result is the answer.
-func (m *Machine) targetOf(c *publish) (part *partition, r Result, ok bool) {
-	part = m.parts[c.partition]
-	switch {
-	case part == nil:
-		return nil, Result{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}, false
-	case c.incarnation != 0 && c.incarnation != part.incarnation:
-		return nil, Result{Status: StatusRecreated, Incarnation: part.incarnation,
-			Text: "the topic was deleted and recreated"}, false
+func (b *PublishBatch) read(c *codec.Cursor) {
+	if c.Array(publishBatchFields) != publishBatchFields {
+		c.Fail(codec.ErrCount)
 	}
-	return part, Result{}, true
-}
-
-// publish applies a PUBLISH command: producer check, offset, stored batch.
-func (m *Machine) publish(body []byte, e *Effects) (Result, error) {
-	var c publish
-	if err := c.decode(body); err != nil {
-		return Result{}, err
+	b.Partition = topic.PartitionID(c.Uint())
+	b.Incarnation = topic.Incarnation(c.Uint())
+	b.Epoch = c.Uint()
+	b.Sequence = c.Uint()
+	b.Acked = c.Uint()
+	if b.Expects = !c.Nil(); b.Expects {
+		b.Expect = topic.Offset(c.UintMax(math.MaxInt64))
 	}
-	part, r, ok := m.targetOf(&c)
-	if !ok {
-		return r, nil
+	b.Info.Count = uint32(c.UintMax(countMax))
+	b.Info.Flags = batch.Flags(c.UintMax(uint64(knownFlags)))
+	b.Info.MinTTLMs = c.Uint()
+	b.Records = c.Bin(math.MaxInt32)
+	if b.Info.Count == 0 || int(b.Info.Count) > len(b.Records) {
+		c.Fail(codec.ErrRange)
 	}
-	p := m.producers.find(c.principal, c.producer)
-	if r, ok := p.window(part).verdict(&c); !ok {
-		if r.Status == StatusDuplicate {
-			m.producers.touch(p, m.next.timeMs)
-		}
-		r.Incarnation = part.incarnation
-		return r, nil
-	}
-	return m.append(part, m.producers.use(p, part, &c, m.next.timeMs), &c, e), nil
-}
-
-// append gives the batch its offsets and builds the stored form.
-func (m *Machine) append(part *partition, p *producer, c *publish, e *Effects) Result {
-	meta := batch.Meta{
-		Flags:         c.info.Flags,
-		Count:         c.info.Count,
-		MinTTLMs:      c.info.MinTTLMs,
-		Publisher:     p.key.principal,
-		SPKI:          c.spki,
-		PolicyVersion: c.policyVersion,
-		Producer:      c.producer,
-		Epoch:         c.epoch,
-		BaseSequence:  c.sequence,
-	}
-	m.store(part, &meta, c.records, e)
-	return Result{Status: StatusOK, Offset: meta.BaseOffset, TimeMs: meta.TimeMs, Incarnation: part.incarnation}
-}
-
-// store assigns offset and time to a batch and adds it to the effects.
-func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Effects) {
-	meta.Partition, meta.BaseOffset, meta.TimeMs = part.id, part.next, m.next.timeMs
-	e.Appends = append(e.Appends, Append{
-		Partition: part.id,
-		Base:      meta.BaseOffset,
-		Count:     meta.Count,
-		TimeMs:    meta.TimeMs,
-		Raw:       m.encode(meta, records),
-	})
-	part.next += topic.Offset(meta.Count)
-	m.markDirty(part)
-}
-
-// encode builds the stored batch in memory of its own. It starts in scratch, so that a large batch grows into an
-// allocation of the right size that was not zeroed first.
-func (m *Machine) encode(meta *batch.Meta, records []byte) []byte {
-	raw := batch.Append(m.scratch[:0], meta, records)
-	if &raw[0] == &m.scratch[0] {
-		return append([]byte(nil), raw...)
-	}
-	return raw
 }

@@ -249,7 +249,7 @@ func (r *restorer) window(c *codec.Cursor) error {
 	w := &window{epoch: c.Uint(), next: c.Uint()}
 	n := c.Array(3 * WindowBatches)
 	for range n / 3 {
-		w.ring = append(w.ring,
+		w.batches = append(w.batches,
 			sent{offset: topic.Offset(c.UintMax(math.MaxInt64)), timeMs: int64(c.UintMax(timeMsMax)),
 				count: uint32(c.UintMax(countMax))})
 	}
@@ -263,7 +263,7 @@ func (r *restorer) window(c *codec.Cursor) error {
 	r.producer.windows[part] = w
 	part.producers[r.producer] = struct{}{}
 	r.m.producers.windows.add(r.producer.owner.name, 1)
-	r.m.producers.batches.add(r.producer.owner.name, len(w.ring))
+	r.m.producers.batches.add(r.producer.owner.name, len(w.batches))
 	return nil
 }
 

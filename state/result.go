@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -11,18 +12,19 @@ import (
 // A result, on its way from the leader to the node that forwarded the command:
 //
 //	+---------+------------------------------------------------------------------+
-//	| version | msgpack array of 10: status, created, offset, time, incarnation, |
+//	| version | msgpack array of 11: status, created, offset, time, incarnation, |
 //	| 0x01    | version, text, limit, topic: an array of 0 (none) or of a topic's |
-//	|         | fields, offsets: an array                                         |
+//	|         | fields, offsets: an array, batches: an array of arrays            |
 //	+---------+------------------------------------------------------------------+
 const (
 	resultVersion   = 1
 	limitNameBytes  = 64
 	resultTextBytes = 4 << 10 // human-readable; a longer text is truncated
+	batchTextBytes  = 400
 )
 
 // ResultBytesMax is the most that AppendResult adds.
-const ResultBytesMax = 64 << 10
+const ResultBytesMax = 512 << 10
 
 // AppendResult encodes r.
 func AppendResult(dst []byte, r *Result) []byte {
@@ -47,6 +49,14 @@ func (r *Result) fields(f *codec.Fields) {
 		}
 	})
 	codec.List(f, &r.Offsets, SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
+	codec.Structs(f, &r.Batches, protocol.FramePartitionsMax, (*BatchResult).fields)
+}
+
+func (r *BatchResult) fields(f *codec.Fields) {
+	codec.UintMax(f, &r.Status, math.MaxUint8)
+	f.Int((*int64)(&r.Offset))
+	f.Int(&r.TimeMs)
+	f.Text(&r.Text, batchTextBytes)
 }
 
 // DecodeResult decodes what AppendResult wrote; the result shares no memory with b. Errors wrap ErrMalformed or

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -11,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -33,7 +35,7 @@ func anyTopic(t *rapid.T) *state.Topic {
 
 // TestResult: a result comes back as it was, every field of it.
 func TestResult(t *testing.T) {
-	if n := reflect.TypeFor[state.Result]().NumField(); n != 10 {
+	if n := reflect.TypeFor[state.Result]().NumField(); n != 11 {
 		t.Fatalf("a result has %d fields; does the encoding have them all?", n)
 	}
 	if n := reflect.TypeFor[state.Topic]().NumField(); n != 6 {
@@ -53,7 +55,8 @@ func TestResult(t *testing.T) {
 		}
 		if rapid.Bool().Draw(t, "with offsets") {
 			want.Offsets = rapid.SliceOfN(rapid.Map(rapid.Int64(),
-				func(v int64) topic.Offset { return topic.Offset(v) }), 1, state.AtomicPartsMax).Draw(t, "offsets")
+				func(v int64) topic.Offset { return topic.Offset(v) }), 1, 128).Draw(t, "offsets")
+			want.Batches = []state.BatchResult{{}, {Status: want.Status, Offset: 7, TimeMs: want.TimeMs, Text: "why"}}
 		}
 		b := state.AppendResult([]byte("x"), &want)
 		got, err := state.DecodeResult(b[1:])
@@ -81,7 +84,9 @@ func TestResultBounds(t *testing.T) {
 	}
 	b := state.AppendResult(nil,
 		&state.Result{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62, Incarnation: 1<<64 - 1, Version: 1<<64 - 1,
-			Text: "x" + strings.Repeat("ü", 3000) + "\xff", Topic: &large})
+			Text: "x" + strings.Repeat("ü", 3000) + "\xff", Topic: &large,
+			Batches: slices.Repeat([]state.BatchResult{{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62,
+				Text: large.CreatedBy}}, protocol.FramePartitionsMax)})
 	if len(b) > state.ResultBytesMax {
 		t.Errorf("%d bytes, the limit is %d", len(b), state.ResultBytesMax)
 	}

@@ -254,18 +254,16 @@ func (s *scenarioRun) publish(a args) string {
 		s.t.Fatalf("no partition %s was ever seen", a.pos[0])
 	}
 	records, info := blob(int(a.num("n", 1)), "x")
-	c := state.Publish{
-		Partition: part, Incarnation: topic.Incarnation(a.num("inc", 0)), Producer: [16]byte{byte(a.num("id", 1))},
-		Epoch: a.num("epoch", 0), Sequence: a.num("seq", 0), Info: info, Principal: a.text("who", "w"),
-		Records: records,
-	}
+	c := state.Publish{Producer: [16]byte{byte(a.num("id", 1))}, Principal: a.text("who", "w"),
+		Batches: []state.PublishBatch{{Partition: part, Incarnation: topic.Incarnation(a.num("inc", 0)),
+			Epoch: a.num("epoch", 0), Sequence: a.num("seq", 0), Info: info, Records: records}}}
 	var r state.Result
 	for range a.num("times", 1) {
 		r = s.apply(state.AppendPublish(nil, &c))[0]
 		if len(s.e.Appends) != 0 != (r.Status == state.StatusOK) {
 			s.t.Fatalf("%d batches stored with %v", len(s.e.Appends), r.Status)
 		}
-		c.Sequence += uint64(info.Count)
+		c.Batches[0].Sequence += uint64(info.Count)
 	}
 	if !r.Status.Done() {
 		return s.describe(r)

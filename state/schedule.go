@@ -116,7 +116,7 @@ const (
 )
 
 // ScheduleOverheadBytes is the most that AppendSchedule adds to principal and records.
-const ScheduleOverheadBytes = PublishOverheadBytes + 9 + 9 + 5
+const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 5
 
 // AppendSchedule encodes c.
 func AppendSchedule(dst []byte, c *Schedule) []byte {
@@ -126,7 +126,7 @@ func AppendSchedule(dst []byte, c *Schedule) []byte {
 
 // schedule is a decoded Schedule that points into the entry.
 type schedule struct {
-	publish
+	Publish
 	dueMs   int64
 	delayMs int64
 }
@@ -152,8 +152,8 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 	if err := s.decode(inner); err != nil {
 		return s, err
 	}
-	if s.info.Count != 1 {
-		return s, fmt.Errorf("%w: %d records wait as one", ErrMalformed, s.info.Count)
+	if len(s.Batches) != 1 || s.Batches[0].Info.Count != 1 {
+		return s, fmt.Errorf("%w: several records wait as one", ErrMalformed)
 	}
 	return s, nil
 }

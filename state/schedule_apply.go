@@ -13,10 +13,11 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	home, p := m.parts[m.next.SchedulePartition()], m.producers.find(c.principal, c.producer)
-	if r, ok := p.window(home).verdict(&c.publish); !ok {
+	home, p, b := m.parts[m.next.SchedulePartition()], m.beginPublish(&c.Publish), &c.Batches[0]
+	if verdict := p.producer.window(home).verdict(b); verdict.Status != StatusOK {
+		r := verdict.result(nil, 0)
 		if r.Status == StatusDuplicate {
-			m.producers.touch(p, m.next.timeMs)
+			m.producers.touch(p.producer, m.next.timeMs)
 			r.Offset = m.next.scheduleID(r.Offset)
 			if s, waits := m.next.ScheduledRecord(r.Offset); waits {
 				r.Version = uint64(s.DueMs)
@@ -24,11 +25,11 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		}
 		return r, nil
 	}
-	target, r, ok := m.targetOf(&c.publish)
-	if !ok {
-		return r, nil
+	target, found := m.targetOf(b)
+	if found.Status != StatusOK {
+		return found.result(target, 0), nil
 	}
-	by := string(c.principal)
+	by := c.Principal
 	if c.dueMs == 0 {
 		c.dueMs = m.next.timeMs + c.delayMs
 	}
@@ -39,16 +40,17 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		"records that wait to be delivered"); !ok {
 		return r, nil
 	}
-	if r, ok := m.usage.scheduledBytes.check(by, len(c.records), m.limits.ScheduledBytes,
+	if r, ok := m.usage.scheduledBytes.check(by, len(b.Records), m.limits.ScheduledBytes,
 		m.limits.PrincipalScheduledBytes, LimitScheduledBytes, "bytes of records that wait to be delivered"); !ok {
 		return r, nil
 	}
 	if home == nil {
 		home = m.createSchedulePartition()
 	}
-	r = m.append(home, m.producers.use(p, home, &c.publish, m.next.timeMs), &c.publish, e)
+	stored := m.append(home, &p, b, e)
+	r := stored.result(home, 0)
 	s := &Scheduled{ID: m.next.scheduleID(r.Offset), At: r.Offset, DueMs: c.dueMs, NextMs: c.dueMs,
-		CreatedMs: r.TimeMs, By: by, Bytes: len(c.records), Target: target.id}
+		CreatedMs: r.TimeMs, By: by, Bytes: len(b.Records), Target: target.id}
 	m.next.putScheduled(s)
 	m.usage.schedule(s, 1)
 	r.Offset, r.Version = s.ID, uint64(c.dueMs)

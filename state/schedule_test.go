@@ -14,8 +14,9 @@ func later(part topic.PartitionID, principal string, sequence uint64, dueMs int6
 	records, info := blob(1, "body")
 	return state.AppendSchedule(nil,
 		&state.Schedule{DueMs: dueMs,
-			Publish: state.Publish{Partition: part, Producer: [16]byte{1}, Sequence: sequence, Info: info,
-				Principal: principal, SPKI: [32]byte{7}, PolicyVersion: 3, Records: records}})
+			Publish: state.Publish{Producer: [16]byte{1}, Principal: principal, SPKI: [32]byte{7}, PolicyVersion: 3,
+				Batches: []state.PublishBatch{{Partition: part, Sequence: sequence, Info: info,
+					Records: records}}}})
 }
 
 func release(id topic.Offset) []byte {

@@ -7,14 +7,13 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// window remembers the last WindowBatches batches of one producer in one partition, under its latest epoch there.
+// window remembers up to WindowBatches batches of one producer in one partition, under its latest epoch there.
 // Epochs are per partition: a new epoch in one partition fences the old one there, and does not affect batches to other
 // partitions.
 type window struct {
-	epoch uint64
-	next  uint64 // the sequence that the next batch must carry
-	ring  []sent // grows to WindowBatches, then the oldest is overwritten
-	head  int    // index of the oldest once the ring is full
+	epoch   uint64
+	next    uint64 // the sequence that the next batch must carry
+	batches []sent // the oldest first
 
 	// generation of checkpoints in which it was made; a window of an older one is shared with a checkpoint
 	generation uint64
@@ -23,7 +22,7 @@ type window struct {
 // clone returns a copy that may change.
 func (w *window) clone(generation uint64) *window {
 	c := *w
-	c.ring, c.generation = slices.Clone(w.ring), generation
+	c.batches, c.generation = slices.Clone(w.batches), generation
 	return &c
 }
 
@@ -35,58 +34,64 @@ type sent struct {
 	count  uint32
 }
 
-// verdict decides about a publish: ok means that it can be appended. w is nil if the producer has not written to the
-// partition yet.
-func (w *window) verdict(c *publish) (r Result, ok bool) {
+// verdict decides about a batch: StatusOK means that it can be appended. w is nil if the producer has not written
+// to the partition yet.
+func (w *window) verdict(b *PublishBatch) (r BatchResult) {
 	switch {
-	case w == nil || c.epoch > w.epoch:
-		if c.sequence == 0 {
-			return r, true
+	case w == nil || b.Epoch > w.epoch:
+		if b.Sequence == 0 {
+			return r
 		}
 		r.Status = StatusSequence
 		r.Text = fmt.Sprintf("sequence %d, but a new or forgotten producer starts at 0, and so does a new epoch",
-			c.sequence)
-		return r, false
-	case c.epoch < w.epoch:
+			b.Sequence)
+		return r
+	case b.Epoch < w.epoch:
 		r.Status = StatusFenced
-		r.Text = fmt.Sprintf("epoch %d has ended: this producer has started epoch %d in the partition", c.epoch,
+		r.Text = fmt.Sprintf("epoch %d has ended: this producer has started epoch %d in the partition", b.Epoch,
 			w.epoch)
-		return r, false
-	case c.sequence == w.next:
-		return r, true
+		return r
+	case b.Sequence == w.next:
+		return r
 	}
-	if s, ok := w.find(c.sequence, c.info.Count); ok {
-		return Result{Status: StatusDuplicate, Offset: s.offset, TimeMs: s.timeMs}, false
+	if s, ok := w.find(b.Sequence, b.Info.Count); ok {
+		return BatchResult{Status: StatusDuplicate, Offset: s.offset, TimeMs: s.timeMs}
 	}
 	r.Status = StatusSequence
 	r.Text = fmt.Sprintf("sequence %d with %d records is neither the next (%d) nor a repeat of one of the last %d batches",
-		c.sequence, c.info.Count, w.next, WindowBatches)
-	return r, false
+		b.Sequence, b.Info.Count, w.next, WindowBatches)
+	return r
 }
 
-// push remembers an appended batch. A higher epoch clears the window first. Unless grow is set, the window forgets its
-// oldest batch to make room.
-func (w *window) push(epoch uint64, s sent, grow bool) {
-	if epoch > w.epoch {
-		*w = window{epoch: epoch, ring: w.ring[:0], generation: w.generation}
+// forgetAcked forgets the batches that cannot be repeated after b: those of an older epoch, and those below b.Acked.
+func (w *window) forgetAcked(b *PublishBatch) {
+	if b.Epoch > w.epoch {
+		w.epoch, w.next = b.Epoch, 0
 	}
+	n := len(w.batches)
+	for end := w.next; n > 0 && end > b.Acked; n-- {
+		end -= uint64(w.batches[n-1].count)
+	}
+	w.batches = slices.Delete(w.batches, 0, n)
+	if cap(w.batches) > 2*len(w.batches)+4 { // Limits.Batches counts only the length
+		w.batches = append([]sent(nil), w.batches...)
+	}
+}
+
+// push remembers an appended batch. Unless grow is set, the window forgets its oldest batch to make room.
+func (w *window) push(s sent, grow bool) {
+	if n := len(w.batches); n >= WindowBatches || n > 0 && !grow {
+		w.batches = slices.Delete(w.batches, 0, 1)
+	}
+	w.batches = append(w.batches, s)
 	w.next += uint64(s.count)
-	if len(w.ring) == 0 || grow && len(w.ring) < WindowBatches {
-		if w.head > 0 { // it was kept short for a while
-			w.ring, w.head = slices.Concat(w.ring[w.head:], w.ring[:w.head]), 0
-		}
-		w.ring = append(w.ring, s)
-		return
-	}
-	w.ring[w.head] = s
-	w.head = (w.head + 1) % len(w.ring)
 }
 
 // find returns the batch with this base sequence and count.
 func (w *window) find(sequence uint64, count uint32) (sent, bool) {
 	base := w.next
-	for i := len(w.ring) - 1; i >= 0 && base > sequence; i-- {
-		s := w.at(i)
+	for i := len(w.batches) - 1; i >= 0 && base > sequence; i-- {
+		s := w.batches[i]
 		base -= uint64(s.count)
 		if base == sequence {
 			return s, s.count == count
@@ -94,6 +99,3 @@ func (w *window) find(sequence uint64, count uint32) (sent, bool) {
 	}
 	return sent{}, false
 }
-
-// at returns the i-th batch, the oldest first.
-func (w *window) at(i int) sent { return w.ring[(w.head+i)%len(w.ring)] }

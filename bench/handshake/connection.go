@@ -167,8 +167,8 @@ type Producer struct {
 func (l *Connection) Publish(p *Producer, body []byte) error {
 	_ = l.conn.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
 	p.blob = batch.AppendRecord(p.blob[:0], &batch.Record{Body: body})
-	m, err := l.ask(&protocol.Publish{Topic: p.Topic, Partition: p.Partition, Producer: p.ID, Sequence: p.next,
-		Count: 1, Records: p.blob})
+	m, err := l.ask(&protocol.Publish{Producer: p.ID, Batches: []protocol.PublishBatch{{Topic: p.Topic,
+		Partition: p.Partition, Sequence: p.next, Count: 1, Records: p.blob}}})
 	if err != nil {
 		return fmt.Errorf("publish: %w", err)
 	}

@@ -168,15 +168,16 @@ func (r *Raw) Publish(topicName string, sequence uint64, body string) protocol.M
 
 // PublishOf is a frame with one record.
 func PublishOf(topicName string, sequence uint64, body string) *protocol.Publish {
-	return &protocol.Publish{Topic: topicName, Producer: [16]byte{1}, Sequence: sequence, Count: 1,
-		Records: batch.AppendRecord(nil, &batch.Record{Body: []byte(body)})}
+	return &protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: topicName,
+		Sequence: sequence, Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte(body)})}}}
 }
 
 // Flood publishes without reading an answer until the connection ends. It may run beside a reader.
 func (r *Raw) Flood(topicName string) {
 	for sequence := uint64(0); ; sequence++ {
-		m := protocol.Publish{Topic: topicName, Producer: [16]byte{2}, Sequence: sequence, Count: 1,
-			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("flood")})}
+		m := protocol.Publish{Producer: [16]byte{2}, Batches: []protocol.PublishBatch{{Topic: topicName,
+			Sequence: sequence, Count: 1,
+			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("flood")})}}}
 		if _, err := r.Write(protocol.AppendFrame(nil, &m, sequence+1)); err != nil {
 			return
 		}

@@ -25,8 +25,8 @@ type Error struct {
 	Limit    string // key of the limit, for the metric
 	Decision policy.Decision
 	incident string
-	Part     uint32 // the part of an atomic publish whose expected offset is not Next
-	Next     int64
+	Part     uint32 // the batch of a publish that failed
+	Next     int64  // the offset that it would get, if it expects another one
 }
 
 func (fail *Error) Error() string { return fail.Code.String() + ": " + fail.Text }

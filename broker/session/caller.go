@@ -35,7 +35,7 @@ type Output interface {
 	// Push sends an answer to the request with this id, or an event if id is 0.
 	Push(m protocol.Message, id uint64)
 
-	// Deliver sends records to a subscription. m.Batches may be reused afterwards.
+	// Deliver sends records to a subscription. m and its batches may be reused afterwards.
 	Deliver(m *protocol.Deliver)
 
 	// HasRoom reports whether more records may be delivered. If not, the caller is woken when they may.

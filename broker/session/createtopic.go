@@ -18,20 +18,27 @@ func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (state.Resul
 	}
 	r, index, fail := c.CreateTopic(j, name, state.Spec(spec), true)
 	if fail == nil && r.Created {
-		c.Audit("change", "request", "auto_create", "resource", string(name), "decision", "allow", "rule",
-			"auto_create", "policy", c.Node.Authority.Policy().Version(), "outcome", "ok")
+		auditAutoCreate(c, name)
 	}
 	return r, index, fail
+}
+
+func auditAutoCreate(c *Caller, name topic.Name) {
+	c.Audit("change", "request", "auto_create", "resource", string(name), "decision", "allow", "rule",
+		"auto_create", "policy", c.Node.Authority.Policy().Version(), "outcome", "ok")
 }
 
 // CreateTopic creates a topic. Check the right first.
 func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
 	uint64, *request.Error) {
+	return c.Do(j, createTopicCommand(c, name, spec, ifNotExists))
+}
+
+func createTopicCommand(c *Caller, name topic.Name, spec state.Spec, ifNotExists bool) []byte {
 	lim := &c.Node.Limits
-	cmd := state.AppendCreateTopic(nil, &state.CreateTopic{Name: name, Spec: spec, IfNotExists: ifNotExists,
-		By:        string(c.Peer.Principal),
+	return state.AppendCreateTopic(make([]byte, 0, 128), &state.CreateTopic{Name: name, Spec: spec,
+		IfNotExists: ifNotExists, By: string(c.Peer.Principal),
 		TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
-	return c.Do(j, cmd)
 }
 
 func topicNotFound(name topic.Name) *request.Error {

@@ -69,12 +69,9 @@ func (s *subscription) runOnce() *request.Error {
 		if buf == nil {
 			return nil
 		}
-		cur, most := s.next()
-		if cur != nil {
-			fail = s.serve(cur, most, buf)
-		}
+		served, fail := s.serve(buf)
 		s.c.releaseBuffer(buf)
-		if cur == nil || fail != nil {
+		if !served || fail != nil {
 			return fail
 		}
 	}
@@ -101,38 +98,84 @@ func (s *subscription) close(fail *request.Error) {
 	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code, Text: fail.Text}, 0)
 }
 
-// serve delivers from one partition once, and puts it at the end of the queue.
-func (s *subscription) serve(cur *cursor, most int, buffer *[]byte) *request.Error {
-	if cur.removed {
-		return nil
+// partOverheadBytes is the most that a part of a DELIVER takes besides its topic's name and its batches.
+const partOverheadBytes = 48
+
+// delivery is a DELIVER frame while it is filled.
+type delivery struct {
+	parts   []protocol.DeliverPart
+	cursors []*cursor // one for each part
+	bytes   int       // of the frame
+	cost    credit
+}
+
+// serve fills one frame from the partitions that have records, and reports whether there were any. It reads each
+// partition once, so that the partition's events and records keep their order.
+func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) {
+	var d delivery
+	*buffer = (*buffer)[:0]
+	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < deliverBytes/2 {
+		cur, most := s.next(d.cost)
+		if cur == nil {
+			break
+		}
+		if served = true; cur.removed {
+			continue
+		}
+		part, err := s.read(cur, min(most, deliverBytes-len(*buffer)), buffer)
+		if err != nil {
+			s.send(&d)
+			return true, s.readError(cur, err)
+		}
+		if part.Next <= int64(cur.next) {
+			s.await(cur)
+			continue
+		}
+		if len(part.Batches) > deliverBytes { // it may need a whole frame
+			s.send(&d)
+			d = delivery{}
+		}
+		d.parts, d.cursors = append(d.parts, part), append(d.cursors, cur)
+		d.bytes += partOverheadBytes + len(part.Topic) + len(part.Batches)
+		d.cost.bytes += int64(len(part.Batches))
+		d.cost.records += int64(part.Records)
 	}
-	log := s.c.Node.Store
-	buf, next, records, err := log.Read(cur.id, cur.next, most, (*buffer)[:0])
-	*buffer = buf
+	s.send(&d)
+	return served, nil
+}
+
+// read appends the next batches of a partition to buffer.
+func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, error) {
+	log, start := s.c.Node.Store, len(*buffer)
+	buf, next, records, err := log.Read(cur.id, cur.next, most, *buffer)
+	*buffer, buf = buf, buf[start:]
 	if err == nil && records > 0 {
 		buf, records, err = s.dropExpired(buf)
 	}
-	if err != nil {
-		return s.readError(cur, err)
+	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
+		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(log.NextOffset(cur.id)),
+		Records: records, Batches: buf}, err
+}
+
+// send sends a frame, and puts its partitions at the end of the queue. If the right to the records may have ended since
+// it was checked, they are read again after the next check.
+func (s *subscription) send(d *delivery) {
+	if len(d.parts) == 0 {
+		return
 	}
-	if s.c.Node.Authority.CatchUp() { // the right to these records may have ended: check, then read again
-		s.enqueue(cur)
-		return nil
+	n := s.c.Node
+	if !n.Authority.CatchUp() && n.Authority.Policy() == s.policy {
+		s.c.Output.Deliver(&protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts})
+		s.spend(d.cost)
+		n.Metrics.Delivered.Add(float64(d.cost.records))
+		n.Metrics.DeliveredBytes.Add(float64(d.cost.bytes))
+		for i, cur := range d.cursors {
+			cur.next = topic.Offset(d.parts[i].Next)
+		}
 	}
-	if next > cur.next {
-		m := protocol.Deliver{Sub: s.id, Topic: string(cur.key.name), Partition: cur.key.partition,
-			Incarnation: uint64(cur.key.incarnation),
-			Next:        int64(next), End: int64(log.NextOffset(cur.id)), Records: records,
-			TimeMs:  s.c.Node.Replica.LogTimeMs(),
-			Batches: buf}
-		s.c.Output.Deliver(&m)
-		s.spend(len(buf), records)
-		s.c.Node.Metrics.Delivered.Add(float64(records))
-		s.c.Node.Metrics.DeliveredBytes.Add(float64(len(buf)))
-		cur.next = next
+	for _, cur := range d.cursors {
+		s.await(cur)
 	}
-	s.await(cur)
-	return nil
 }
 
 // readError decides what a failed read means for the subscription.

@@ -7,95 +7,164 @@ import (
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// Publish appends a batch to a partition, and answers when it is committed. It waits while the caller has too many
-// bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
+// Publish appends batches to their partitions, and answers when they are committed. It waits while the caller has too
+// many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
 func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
-	n := recordCount{m.Count, len(m.Records)}
-	return c.propose(id, state.PublishOverheadBytes+n.bytes, n, func(j cluster.AuthVersion) ([]byte, *request.Error) {
-		return c.publishCommand(j, m)
-	}, published)
+	size := state.PublishOverheadBytes
+	for i := range m.Batches {
+		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
+	}
+	p := &publication{c: c}
+	return c.propose(id, size, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+		cmd, fail := p.check(j, m)
+		if fail != nil || len(cmd.Batches) == 0 {
+			return nil, fail
+		}
+		return state.AppendPublish(make([]byte, 0, size+len(cmd.Principal)), &cmd), nil
+	}, p.answer)
 }
 
-// publishCommand checks a publish and encodes it for the log. The blob is copied once, here.
-func (c *Caller) publishCommand(j cluster.AuthVersion, m *protocol.Publish) ([]byte, *request.Error) {
-	p, version, fail := c.checkPublish(j, m)
-	if fail != nil {
-		return nil, fail
-	}
-	p.Producer, p.Epoch, p.Sequence, p.Records = m.Producer, m.Epoch, m.Sequence, m.Records
-	p.Principal, p.SPKI, p.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, version
-	room := state.EntryHeaderBytes + state.PublishOverheadBytes + len(c.Peer.Principal) + len(m.Records)
-	return state.AppendPublish(make([]byte, 0, room), &p), nil
+// publication is a publish between its checks and its answer.
+type publication struct {
+	c       *Caller
+	targets targets       // one for each batch; those without an error are in the command
+	counts  []recordCount // one for each batch of the command
 }
 
-// checkPublish authorises a batch for one partition, finds its place and scans its records. It returns place and shape,
-// and the version of the policy that allowed it.
-func (c *Caller) checkPublish(j cluster.AuthVersion, m *protocol.Publish) (p state.Publish, version uint64,
-	fail *request.Error) {
-	name, err := topic.ParseName(m.Topic)
-	if err != nil {
-		return p, 0, request.From(c.Node.Logger, err)
+// recordCount is the size of a batch, for the metrics.
+type recordCount struct{ records, bytes int }
+
+func (n recordCount) countPublished(m *Metrics) {
+	m.Published.Add(float64(n.records))
+	m.PublishedBytes.Add(float64(n.bytes))
+}
+
+// check returns the command for the batches that pass all checks. An error refuses all batches.
+func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *request.Error) {
+	c := p.c
+	if fail := checkPublishSize(c.Node, m); fail != nil {
+		return cmd, fail
 	}
-	decision := c.Subject().Decide(policy.Publish, name)
-	if !decision.Allow {
-		return p, 0, c.Denied(policy.Publish, m.Topic, decision)
+	p.targets, p.counts = make(targets, len(m.Batches)), make([]recordCount, 0, len(m.Batches))
+	for i := range m.Batches {
+		p.targets[i].name = topic.Name(m.Batches[i].Topic)
 	}
+	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
+	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c)
 	if err := c.Node.Replica.CheckSpace(); err != nil {
-		return p, 0, &request.Error{Code: protocol.CodeFull, Text: err.Error()}
+		p.targets.failRest(&request.Error{Code: protocol.CodeFull, Text: err.Error()})
 	}
-	t, fail := c.findOrCreate(j, name)
-	if fail != nil {
-		return p, 0, fail
+	if fail := p.targets.createMissing(c, j); fail != nil {
+		return cmd, fail
 	}
+	for i := range p.targets {
+		t := &p.targets[i]
+		if t.fail != nil {
+			continue
+		}
+		var b state.PublishBatch
+		if b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i]); t.fail == nil {
+			cmd.Batches = append(cmd.Batches, b)
+			p.counts = append(p.counts, recordCount{int(b.Info.Count), len(b.Records)})
+		}
+	}
+	if m.Atomic || len(m.Batches) == 1 {
+		return cmd, p.targets.firstError()
+	}
+	return cmd, nil
+}
+
+// checkPublishSize checks the limits that apply to all batches together.
+func checkPublishSize(n *Node, m *protocol.Publish) *request.Error {
+	switch {
+	case len(m.Batches) == 0:
+		return request.Invalid("a publish needs at least one batch")
+	case !m.Atomic:
+		return nil
+	case len(m.Batches) > protocol.AtomicBatchesMax:
+		return request.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
+			Max: protocol.AtomicBatchesMax})
+	}
+	bytes := 0
+	for i := range m.Batches {
+		bytes += len(m.Batches[i].Records)
+	}
+	if bytes > n.Limits.atomicBytes() {
+		return request.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: n.Limits.atomicBytes()})
+	}
+	return nil
+}
+
+// checkBatch finds the partition of a batch and scans its records.
+func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *request.Error) {
 	switch {
 	case m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation:
-		return p, 0, &request.Error{Code: protocol.CodeRecreated,
+		return b, &request.Error{Code: protocol.CodeRecreated,
 			Text: "topic " + m.Topic + " was deleted and created again; request its description again"}
 	case uint64(m.Partition) >= uint64(len(t.Partitions)):
-		return p, 0, &request.Error{Code: protocol.CodeNotFound,
+		return b, &request.Error{Code: protocol.CodeNotFound,
 			Text: "topic " + m.Topic + " has no such partition; request its description again"}
+	case m.Expects && m.Expect < 0:
+		return b, request.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
 	}
-	info, err := batch.Scan(m.Records, c.Node.Limits.Batch())
+	info, err := batch.Scan(m.Records, n.Limits.Batch())
 	if err != nil {
-		return p, 0, request.From(c.Node.Logger, err)
+		return b, request.From(n.Logger, err)
 	}
 	if info.Count != m.Count {
-		return p, 0, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
+		return b, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
-	p.Partition, p.Incarnation, p.Info = t.Partitions[m.Partition], t.Incarnation, info
-	return p, decision.Version, nil
+	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
+		Sequence: m.Sequence, Acked: m.Acked, Expects: m.Expects, Expect: topic.Offset(m.Expect), Info: info,
+		Records: m.Records}, nil
 }
 
-// findOrCreate returns the topic, and creates it if an auto_create rule covers it.
-func (c *Caller) findOrCreate(j cluster.AuthVersion, name topic.Name) (*state.Topic, *request.Error) {
-	if t, ok := c.Node.Replica.View().Topic(name); ok {
-		return t, nil
+// answer joins the outcomes of the command with those of the batches that were refused before.
+func (p *publication) answer(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
+	if fail == nil && len(r.Batches) != len(p.counts) {
+		fail = request.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
+		fail.Outcome = protocol.OutcomeUnknown
 	}
-	r, _, fail := c.AutoCreate(j, name)
-	if fail != nil && fail.Outcome == protocol.OutcomeUnknown { // only topic creation is unknown; no record was sent
-		fail = &request.Error{Code: protocol.CodeStale,
-			Text: "it is unknown whether topic " + string(name) + " was created; the records were not published; try again"}
+	if fail != nil {
+		fail.Part, fail.Next = uint32(r.Version), int64(r.Offset)
+		if len(p.counts) == len(p.targets) {
+			return nil, fail
+		}
+		p.targets.failRest(fail)
 	}
-	return r.Topic, fail
-}
-
-// recordCount is how much a command publishes, for the metrics.
-type recordCount struct {
-	records uint32
-	bytes   int
+	m := &protocol.Published{Applied: index, Batches: make([]protocol.PublishedBatch, len(p.targets))}
+	var sum recordCount
+	for i, next := 0, 0; i < len(p.targets); i++ {
+		t := &p.targets[i]
+		if t.fail != nil {
+			continue
+		}
+		if b := &r.Batches[next]; b.Status.Done() {
+			m.Batches[i] = protocol.PublishedBatch{Incarnation: uint64(t.topic.Incarnation), Offset: int64(b.Offset),
+				TimeMs: b.TimeMs, Duplicate: b.Status == state.StatusDuplicate}
+			sum.records += p.counts[next].records
+			sum.bytes += p.counts[next].bytes
+		} else {
+			t.fail = request.FromResult(&state.Result{Status: b.Status, Text: b.Text})
+			t.fail.Next = int64(b.Offset)
+		}
+		next++
+	}
+	sum.countPublished(p.c.Node.Metrics)
+	m.Errors = p.targets.errors(p.c)
+	return m, nil
 }
 
 // propose proposes what a caller publishes, and answers when it is committed. command checks the request and encodes
-// it; result makes the answer. size is the most that the command takes, without the principal. propose waits only for
-// the window, so that the publishes of a connection keep their order.
-func (c *Caller) propose(id uint64, size int, n recordCount, command func(cluster.AuthVersion) ([]byte, *request.Error),
-	result func(*state.Result, uint64) (protocol.Message, *request.Error)) error {
+// it; nil means that nothing is left to propose. answer gets the outcome. size is the most that the command takes,
+// without the principal. propose waits only for the window, so that the publishes of a connection keep their order.
+func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) ([]byte, *request.Error),
+	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
 	size += len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, size); errors.Is(err, ErrBudget) {
 		text := fmt.Sprintf("publishes of %s without an answer take up limits.in_flight_bytes (%d) on node %s; "+
@@ -117,27 +186,19 @@ func (c *Caller) propose(id uint64, size int, n recordCount, command func(cluste
 		c.Answer(id, nil, fail)
 		return nil
 	}
-	c.Node.Replica.Submit(authVersion, cmd, func(r state.Result, index uint64, err error) {
+	done := func(r state.Result, index uint64, err error) {
 		c.window.release(size)
+		fail := request.FromResult(&r)
 		if err != nil {
-			c.Answer(id, nil, request.From(c.Node.Logger, err))
-			return
+			fail = request.From(c.Node.Logger, err)
 		}
-		m, fail := result(&r, index)
-		if fail == nil {
-			c.Node.Metrics.Published.Add(float64(n.records))
-			c.Node.Metrics.PublishedBytes.Add(float64(n.bytes))
-		}
+		m, fail := answer(&r, index, fail)
 		c.Answer(id, m, fail)
-	})
-	return nil
-}
-
-// published answers a publish that was applied.
-func published(r *state.Result, index uint64) (protocol.Message, *request.Error) {
-	if fail := request.FromResult(r); fail != nil {
-		return nil, fail
 	}
-	return &protocol.Published{Incarnation: uint64(r.Incarnation), Offset: int64(r.Offset), TimeMs: r.TimeMs,
-		Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
+	if cmd == nil {
+		done(state.Result{}, 0, nil)
+	} else {
+		c.Node.Replica.Submit(authVersion, cmd, done)
+	}
+	return nil
 }

@@ -12,9 +12,16 @@ import (
 // Schedule stores a record that is to be delivered later. It is checked like a publish, now and when it is due.
 func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	n := recordCount{1, len(p.Records)}
-	return c.propose(id, state.ScheduleOverheadBytes+n.bytes, n, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return c.propose(id, state.ScheduleOverheadBytes+n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		return c.scheduleCommand(j, p, c.Node.Replica.LogTimeMs())
-	}, scheduled)
+	}, func(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
+		if fail != nil {
+			return nil, fail
+		}
+		n.countPublished(c.Node.Metrics)
+		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: int64(r.Version),
+			Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
+	})
 }
 
 func (c *Caller) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, nowMs int64) ([]byte, *request.Error) {
@@ -26,21 +33,11 @@ func (c *Caller) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, no
 		return nil, request.Invalid("the delay is %d days, but records can be delayed by at most a year",
 			m.DelayMs/86_400_000)
 	}
-	p, version, fail := c.checkPublish(j, &protocol.Publish{Topic: m.Topic, Partition: m.Partition,
-		Incarnation: m.Incarnation, Count: 1, Records: m.Records})
+	p, fail := (&publication{c: c}).check(j, &protocol.Publish{Producer: m.Producer,
+		Batches: []protocol.PublishBatch{{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation,
+			Epoch: m.Epoch, Sequence: m.Sequence, Count: 1, Records: m.Records}}})
 	if fail != nil {
 		return nil, fail
 	}
-	p.Producer, p.Epoch, p.Sequence, p.Records = m.Producer, m.Epoch, m.Sequence, m.Records
-	p.Principal, p.SPKI, p.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, version
 	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: p}), nil
-}
-
-// scheduled answers a command that was applied.
-func scheduled(r *state.Result, index uint64) (protocol.Message, *request.Error) {
-	if fail := request.FromResult(r); fail != nil {
-		return nil, fail
-	}
-	return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: int64(r.Version),
-		Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
 }

@@ -253,19 +253,22 @@ func (s *subscription) grant(bytes, records uint64) {
 	s.Signal()
 }
 
+// credit is what a delivery costs.
+type credit struct{ bytes, records int64 }
+
 // spend takes credit.
-func (s *subscription) spend(bytes int, records uint32) {
+func (s *subscription) spend(c credit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.bytes -= int64(bytes)
-	s.records -= int64(records)
+	s.bytes -= c.bytes
+	s.records -= c.records
 }
 
-// next returns the cursor to serve and how many bytes it may have, or nil.
-func (s *subscription) next() (*cursor, int) {
+// next returns the cursor to serve and how many bytes it may have, or nil. reserved is not spent yet, but will be.
+func (s *subscription) next(reserved credit) (*cursor, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.ready) == 0 || s.bytes <= 0 || s.records <= 0 {
+	if len(s.ready) == 0 || s.bytes <= reserved.bytes || s.records <= reserved.records {
 		return nil, 0
 	}
 	cur := s.ready[0]
@@ -274,5 +277,5 @@ func (s *subscription) next() (*cursor, int) {
 		s.ready = nil
 	}
 	cur.queued = false
-	return cur, int(min(s.bytes, deliverBytes))
+	return cur, int(min(s.bytes-reserved.bytes, deliverBytes))
 }

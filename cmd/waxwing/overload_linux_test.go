@@ -259,8 +259,8 @@ func (l *overloadProducer) begin(o *overload) {
 	copy(body[2:], value)
 	records := batch.AppendRecord(nil, &batch.Record{Body: body})
 	l.end = o.recorder.Append(l.name, o.topic, value)
-	l.message = &protocol.Publish{Topic: o.topic, Producer: l.producer, Sequence: l.sequence, Count: 1,
-		Records: records}
+	l.message = &protocol.Publish{Producer: l.producer, Batches: []protocol.PublishBatch{{Topic: o.topic,
+		Sequence: l.sequence, Count: 1, Records: records}}}
 }
 
 // overloadValue returns the number that begin put into a body.
@@ -276,7 +276,7 @@ func overloadValue(body []byte) string {
 func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.Published:
-		l.end(history.OK, m.Offset, nil)
+		l.end(history.OK, m.Batches[0].Offset, nil)
 		l.sequence++
 		o.acked.Add(1)
 	case *protocol.Error:

@@ -100,8 +100,9 @@ func (m *model) drawPublish(r *rand.Rand) command {
 			&batch.Record{Body: fmt.Appendf(nil, "%d of %d by %d: %0*d", sequence+uint64(i), id, producer, r.IntN(200),
 				0)})
 	}
-	p := state.Publish{Partition: id, Producer: [16]byte{producer}, Sequence: sequence,
-		Info: batch.Info{Count: uint32(count)}, Principal: "spiffe://td/client/sim", Records: records}
+	p := state.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/sim",
+		Batches: []state.PublishBatch{{Partition: id, Sequence: sequence, Info: batch.Info{Count: uint32(count)},
+			Records: records}}}
 	return command{what: fmt.Sprintf("publish %d+%d to %d by %d", sequence, count, id, producer),
 		bytes: state.AppendPublish(nil, &p), publish: &p}
 }

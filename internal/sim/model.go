@@ -92,8 +92,9 @@ func (m *model) command(c *command, r *state.Result) error {
 
 // publish is the dedupe window: the next sequence is appended, one of the last 64 batches is a repeat, anything else
 // is refused.
-func (m *model) publish(c *state.Publish, r *state.Result) error {
-	p, key := m.parts[c.Partition], sender{c.Producer[0], c.Partition}
+func (m *model) publish(cmd *state.Publish, r *state.Result) error {
+	c := &cmd.Batches[0]
+	p, key := m.parts[c.Partition], sender{cmd.Producer[0], c.Partition}
 	want := state.Result{Status: state.StatusSequence}
 	past := m.sent[key]
 	next := uint64(0)

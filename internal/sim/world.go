@@ -136,7 +136,7 @@ func distinct(cmds []command) []command {
 		if c.publish == nil {
 			return false
 		}
-		key := sender{c.publish.Producer[0], c.publish.Partition}
+		key := sender{c.publish.Producer[0], c.publish.Batches[0].Partition}
 		defer func() { seen[key] = true }()
 		return seen[key]
 	})

@@ -2,6 +2,7 @@ package codec
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -18,7 +19,6 @@ type Fields struct {
 	in      Cursor // what is read
 	n       int    // fields visited in the current array
 	have    int    // fields that the array has, when reading
-	blob    int    // bytes that the caller sends after the head of a blob; -1 = the writer writes them
 }
 
 // visitors are reused. A *Fields is passed to functions that the compiler does not know, so each new one would be an
@@ -28,7 +28,7 @@ var visitors = sync.Pool{New: func() any { return new(Fields) }}
 // AppendFields appends the fields that visit lists.
 func AppendFields(dst []byte, visit func(*Fields)) []byte {
 	f := visitors.Get().(*Fields)
-	*f = Fields{out: dst, blob: -1}
+	*f = Fields{out: dst}
 	visit(f)
 	dst = f.out
 	*f = Fields{}
@@ -219,19 +219,6 @@ func (f *Fields) BinInPlace(v *[]byte, most int) {
 	*v = f.in.Bin(most)
 }
 
-// Blob visits the last field of a message: bytes that can be many. The reader gets a slice of its input.
-func (f *Fields) Blob(v *[]byte) {
-	if f.reading || f.blob < 0 {
-		f.BinInPlace(v, math.MaxInt32)
-		return
-	}
-	f.next()
-	f.out = AppendBinHeader(f.out, f.blob)
-}
-
-// OmitBlob makes Blob write only the header for n bytes. The caller sends the bytes after the message.
-func (f *Fields) OmitBlob(n int) { f.blob = n }
-
 // Fixed visits exactly len(v) bytes.
 func (f *Fields) Fixed(v []byte) {
 	f.next()
@@ -245,6 +232,23 @@ func (f *Fields) Fixed(v []byte) {
 // Structs visits an array of at most most structs.
 func Structs[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 	List(f, vs, most, func(f *Fields, v *T) { f.Struct(func(f *Fields) { visit(v, f) }) })
+}
+
+// ReusedStructs is Structs for frequent messages. The reader overwrites the structs that *vs has room for, so visit
+// must set every field.
+func ReusedStructs[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
+	if !f.reading {
+		Structs(f, vs, most, visit)
+		return
+	}
+	f.next()
+	n, have := f.n, f.have
+	f.have, *vs = math.MaxInt, (*vs)[:0]
+	for i, count := 0, f.in.Array(most); i < count && f.in.Err() == nil; i++ {
+		*vs = slices.Grow(*vs, 1)[:i+1]
+		f.Struct(func(f *Fields) { visit(&(*vs)[i], f) })
+	}
+	f.n, f.have = n, have
 }
 
 // List visits an array of at most most values. The reader allocates as values arrive, so a false count costs no memory.

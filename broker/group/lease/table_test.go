@@ -135,8 +135,8 @@ func (w *fixture) publish(rt *rapid.T) {
 		w.keys = append(w.keys, rapid.IntRange(-1, 3).Draw(rt, "key"))
 	}
 	_, end, _ := w.source(w.part)
-	w.apply(state.AppendPublish(nil, &state.Publish{Partition: w.part, Principal: "p", Sequence: uint64(end),
-		Info: batch.Info{Count: uint32(n)}, Records: b}))
+	w.apply(state.AppendPublish(nil, &state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: w.part,
+		Sequence: uint64(end), Info: batch.Info{Count: uint32(n)}, Records: b}}}))
 }
 
 func (w *fixture) take(rt *rapid.T) {

@@ -1,0 +1,94 @@
+package client
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// The rules of filling frames. There is no timer: every answer lets the next frame leave.
+const (
+	eagerFrames        = 8         // fewer in flight than this: send whatever is there; else gather eagerBytes first
+	frameBytes         = 256 << 10 // a larger batch is sent alone
+	batchOverheadBytes = 80        // what a broker counts for a batch, besides its topic's name and its records
+)
+
+// offerLocked puts the queue on the ready list if it has something to send.
+func (p *producer) offerLocked(q *batchQueue) {
+	if p.sess == nil || !q.sendable() {
+		return
+	}
+	if q.urgent() {
+		p.gathered = eagerBytes
+	}
+	if !q.ready {
+		q.ready = true
+		p.ready = append(p.ready, q)
+	}
+	p.wakeWriterLocked()
+}
+
+// frameDueLocked reports whether a frame should be sent now.
+func (p *producer) frameDueLocked() bool {
+	return len(p.ready) > 0 && (len(p.sess.pubs) < eagerFrames || p.gathered >= eagerBytes)
+}
+
+func (p *producer) wakeWriterLocked() {
+	if p.frameDueLocked() {
+		trySignal(p.sess.wake)
+	}
+}
+
+// fill appends frames until buf is about limit long.
+func (p *producer) fill(s *session, buf []byte, limit int) []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.sess == s && len(buf) < limit && p.frameDueLocked() {
+		batches := p.takeReadyLocked()
+		if len(batches) == 0 {
+			continue
+		}
+		id := s.ids.Add(1)
+		s.pubs[id] = batches
+		buf = p.appendFrameLocked(buf, batches, id)
+		for _, b := range batches {
+			p.offerLocked(b.queue)
+		}
+	}
+	return buf
+}
+
+// takeReadyLocked takes the batches of one frame: one from each of the first ready queues, or one atomic batch.
+func (p *producer) takeReadyLocked() []*pubBatch {
+	batches := make([]*pubBatch, 0, min(len(p.ready), protocol.FramePartitionsMax))
+	room, n := min(frameBytes, p.recordLimits.Bytes/2), 0
+	for _, q := range p.ready[:cap(batches)] {
+		if q.sendable() {
+			room -= batchOverheadBytes + len(q.topic.name) + q.peek().bytes()
+			if len(batches) > 0 && (room < 0 || q.atomic || batches[0].queue.atomic) {
+				break
+			}
+			batches = append(batches, q.pop())
+		}
+		q.ready = false
+		n++
+	}
+	if p.ready = slices.Delete(p.ready, 0, n); len(p.ready) == 0 {
+		p.gathered = 0
+	}
+	return batches
+}
+
+func (p *producer) appendFrameLocked(buf []byte, batches []*pubBatch, id uint64) []byte {
+	if batches[0].queue.atomic {
+		return protocol.AppendFrame(buf, batches[0].atomicRequest(), id)
+	}
+	m := &p.frame
+	m.Producer, m.Batches = p.id, m.Batches[:0]
+	for _, b := range batches {
+		m.Batches = append(m.Batches, b.parts[0])
+	}
+	buf = protocol.AppendFrame(buf, m, id)
+	clear(m.Batches)
+	return buf
+}
