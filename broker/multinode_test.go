@@ -248,9 +248,9 @@ func TestSeveralCursorAhead(t *testing.T) {
 	})
 }
 
-// TestLifeSign: while a publish keeps the reader waiting for a leader, the client gets a keep-alive, because the answer
-// to a PING of its own would have to wait as well. A client that asks for nothing gets none.
-func TestLifeSign(t *testing.T) {
+// TestKeepAlive: while a publish keeps the reader waiting for a leader, the client gets a keep-alive, because the
+// answer to a PING of its own would have to wait as well. A client that asks for nothing gets none.
+func TestKeepAlive(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		alone := s.IDs[0]
 		waits, idle := s.Nodes[alone].Dial(t, "orders"), s.Nodes[s.IDs[1]].Dial(t, "orders")

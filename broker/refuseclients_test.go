@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TestTurnAway asks a node that cannot serve yet, and then uses its listener as if nothing had happened.
-func TestTurnAway(t *testing.T) {
+// TestRefuseClients asks a node that cannot serve yet, and then uses its listener as if nothing had happened.
+func TestRefuseClients(t *testing.T) {
 	pki := identitytest.New(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

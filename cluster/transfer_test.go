@@ -61,8 +61,8 @@ func TestTransferRefused(t *testing.T) {
 	}
 }
 
-// TestHandOverBesideDead: a leader that stops transfers leadership to the node that answers, at once.
-func TestHandOverBesideDead(t *testing.T) {
+// TestStepDownDeadVoter: a leader that stops transfers leadership to the node that answers, at once.
+func TestStepDownDeadVoter(t *testing.T) {
 	lane.Slow(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()

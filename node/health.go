@@ -22,8 +22,8 @@ func (n *Node) checks() []web.Check {
 			return nil // "replica" reports it
 		}},
 		{Name: "policy", Func: func(context.Context) error {
-			if b := n.serving.Load(); b != nil {
-				return b.Authority().PolicyError()
+			if a := n.authority(); a != nil {
+				return a.PolicyError()
 			}
 			return nil // "clients" reports it
 		}},
@@ -50,8 +50,8 @@ func (n *Node) replicaError() error {
 
 // clientsError says why clients are not served. An election is no reason: writes wait up to 10 s for a leader.
 func (n *Node) clientsError() error {
-	if b := n.serving.Load(); b != nil {
-		return b.Authority().Quorum()
+	if a := n.authority(); a != nil {
+		return a.Quorum()
 	}
 	return errors.New("clients are not served yet")
 }
@@ -65,8 +65,8 @@ func (n *Node) certificateError() error {
 
 // policy is the policy in force; nil before clients are served.
 func (n *Node) policy() *policy.Policy {
-	if b := n.serving.Load(); b != nil {
-		return b.Authority().Policy()
+	if a := n.authority(); a != nil {
+		return a.Policy()
 	}
 	return nil
 }

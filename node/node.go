@@ -69,8 +69,8 @@ const (
 
 // Start starts every part and returns once the node serves clients. If a part fails, it stops those before it.
 func Start(ctx context.Context, o Options) (_ *Node, err error) {
-	n := &Node{options: o, log: o.Logger, registry: prometheus.NewRegistry()}
-	n.log = cmp.Or(n.log, slog.New(slog.DiscardHandler))
+	n := &Node{options: o, registry: prometheus.NewRegistry()}
+	n.log = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.NewListener == nil {
 		n.options.NewListener = net.Listen
 	}

@@ -38,8 +38,7 @@ func OpenStore(ctx context.Context, s storage.Options, o cluster.Options) (*Stor
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	logger := o.Logger
-	logger = cmp.Or(logger, slog.New(slog.DiscardHandler))
+	logger := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &Store{Log: log, Replica: replica, logger: logger}, nil
 }
 
