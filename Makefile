@@ -20,11 +20,10 @@ build: ## the binary, for this machine
 
 check: fmt ## everything a merge needs
 	$(MAKE) -j2 race background
-	$(MAKE) -j2 compose fuzz test-peers
+	$(MAKE) -j2 compose fuzz
 
 background: # uses the processors while tests wait
 	GOGC=300 nice $(MAKE) -j1 lint static
-	GOGC=300 nice $(GO) test -C bench/peers -vet=off -c -o /dev/null .
 
 lint: fmt vet fix staticcheck vuln house ## the checks that only read the code
 
@@ -36,7 +35,7 @@ race: ## lanes 1 and 2, with the race detector; the longest packages start first
 
 nightly: ## lanes 1 to 3
 	WAXWING_LANE=3 $(RACE) -timeout 6h ./...
-	$(MAKE) cross fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
+	$(MAKE) cross test-peers fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./internal/mutant
@@ -46,7 +45,6 @@ fmt:
 
 vet:
 	$(GO) vet ./...
-	$(GO) vet -C bench/peers ./...
 
 fix:
 	@out=$$($(GO) fix -diff ./... 2>&1); test -z "$$out" || { echo "go fix would change:"; echo "$$out"; exit 1; }
@@ -83,6 +81,7 @@ peers: ## the same jobs with other brokers in turn
 	cd bench/peers && $(GO) run .
 
 test-peers: ## every job with every broker that is here, for a moment
+	$(GO) vet -C bench/peers ./...
 	$(GO) test -C bench/peers ./...
 
 bench: ## the benchmarks of the hot paths

@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
-// TestOtherPlatforms type-checks our code for the platforms of `make cross`. That takes seconds, where compiling all
-// dependencies again takes minutes.
+// TestOtherPlatforms type-checks our code for the platforms of `make cross`, and the module bench/peers. That takes
+// seconds, where compiling all dependencies takes minutes.
 func TestOtherPlatforms(t *testing.T) {
 	lane.Slow(t)
 	if lane.RaceDetector() {
@@ -28,6 +28,7 @@ func TestOtherPlatforms(t *testing.T) {
 		supported        bool
 	}{
 		{"linux", "arm64", "./cmd/waxwing", true},
+		{"linux", "amd64", "./bench/peers", true},
 		{"darwin", "arm64", "./cmd/waxwing", true},
 		{"windows", "amd64", "./client", true},
 		{"windows", "amd64", "./internal/launch", false}, // shows that the check can fail
@@ -49,8 +50,8 @@ type listedPackage struct {
 // listFor returns a package and its dependencies on a platform, dependencies first.
 func listFor(t *testing.T, os, arch, target string) (list []listedPackage) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-C", "../..", "-deps",
-		"-json=ImportPath,Dir,GoFiles,ImportMap,Module", target)
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-C", filepath.Join("../..", target), "-deps",
+		"-json=ImportPath,Dir,GoFiles,ImportMap,Module")
 	var stderr strings.Builder
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), "CGO_ENABLED=0", "GOOS="+os, "GOARCH="+arch), &stderr
 	out, err := cmd.Output()
