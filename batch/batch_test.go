@@ -97,7 +97,7 @@ func TestUnknownHeader(t *testing.T) {
 		meta batch.Meta
 		want error
 	}{
-		"flag of a later version": {batch.Meta{Flags: 1 << 2, Count: 1}, batch.ErrVersion},
+		"flag of a later version": {batch.Meta{Flags: 1 << 3, Count: 1}, batch.ErrVersion},
 		"another encoding":        {batch.Meta{Flags: 0x10, Count: 1}, batch.ErrVersion},
 		"no records":              {batch.Meta{}, batch.ErrCorrupt},
 		"negative base":           {batch.Meta{BaseOffset: -1, Count: 1}, batch.ErrCorrupt},

@@ -4,6 +4,8 @@
 // broker validates the blob once (Scan) and then puts a header in front of it (Append). This stored batch is written to
 // disk and sent to consumers (Parse, Records). Records are never encoded again.
 //
+// A client may compress the blob (Compressor). It is stored and delivered as it came, and readers call Unpack.
+//
 // One record is a msgpack array. Only a record with an event time has the fifth element:
 //
 //	[key: bin|nil, headers: [name: str, value: bin|nil, ...]|nil, body: bin|nil, ttl_ms: uint|nil, event_ms: int]

@@ -77,8 +77,12 @@ func skipToOrigin(c *codec.Cursor) []byte {
 	return c.Str(topic.MaxBytes)
 }
 
-// allExpired reports whether every record has expired.
+// allExpired reports whether every record has expired, after the minimum time to live has ended. A compressed batch
+// is judged by its header alone; if it stays, the client skips its expired records.
 func (b *Batch) allExpired(nowMs int64) (bool, error) {
+	if IsCompressed(b.Records) {
+		return b.Flags&SameTTL != 0, nil
+	}
 	var r Record
 	c := Records(b.Records)
 	for c.Next(&r) {

@@ -15,6 +15,7 @@ import (
 func FuzzScan(f *testing.F) {
 	for _, c := range records {
 		f.Add(blobOf(c.r))
+		f.Add(compress(f, bytes.Repeat(blobOf(c.r), 20)))
 	}
 	for _, c := range refused {
 		f.Add(raw(f, c.blob))
@@ -24,6 +25,8 @@ func FuzzScan(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, blob []byte) {
 		info, err := batch.Scan(blob, batch.DefaultLimits())
+		blob, _ = batch.Unpack(blob)
+		info.Flags &^= batch.SameTTL // see TestCompressedExpiry
 		c := batch.Records(blob)
 		var r batch.Record
 		var again []byte

@@ -13,10 +13,11 @@ type Flags uint8
 const (
 	HasKeys Flags = 1 << iota
 	HasTTL
-	encodingMask Flags = 0xf0 // 0 = plain records
+	SameTTL // the blob came compressed, and all its records have the minimum time to live
 )
 
-const knownFlags = HasKeys | HasTTL
+// KnownFlags are the flags of this version.
+const KnownFlags = HasKeys | HasTTL | SameTTL
 
 // Info is the result of Scan.
 type Info struct {
@@ -25,22 +26,28 @@ type Info struct {
 	MinTTLMs uint64 // the shortest time to live in it; 0 = no record has one
 }
 
-// Scan validates a blob from a client: complete records within lim, and headers with valid names. The error
-// is a *LimitError or *FormatError. It allocates only if it fails.
+// Scan validates a blob from a client, plain or compressed: complete records within lim, and headers with valid names.
+// The limits apply to the unpacked records. The error is a *LimitError or *FormatError. For a valid plain blob it
+// allocates nothing.
 func Scan(blob []byte, lim Limits) (Info, error) {
-	var info Info
-	if len(blob) == 0 {
-		return info, &FormatError{"the blob has no record", codec.ErrShort}
+	switch size := UnpackedLen(blob); {
+	case size == 0:
+		return Info{}, &FormatError{"the blob has no record", codec.ErrShort}
+	case size > lim.Bytes:
+		return Info{}, &LimitError{"batch bytes", size, lim.Bytes}
+	case IsCompressed(blob):
+		return scanCompressed(blob, &lim)
 	}
-	if len(blob) > lim.Bytes {
-		return info, &LimitError{"batch bytes", len(blob), lim.Bytes}
-	}
+	return scanPlain(blob, &lim)
+}
+
+func scanPlain(blob []byte, lim *Limits) (info Info, _ error) {
 	c := codec.NewCursor(blob)
 	for c.More() {
 		if int(info.Count) == lim.Records {
 			return info, &LimitError{"batch records", int(info.Count) + 1, lim.Records}
 		}
-		if err := info.scanRecord(&c, &lim); err != nil {
+		if err := info.scanRecord(&c, lim); err != nil {
 			return info, err
 		}
 		info.Count++

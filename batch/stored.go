@@ -92,7 +92,7 @@ func appendOrigin(dst []byte, o *Origin) []byte {
 // Batch is a parsed batch. Records and Raw are slices of what was parsed.
 type Batch struct {
 	Meta
-	Records []byte // the blob; walk it with Records
+	Records []byte // the blob; call Unpack, then walk it with Records
 	Raw     []byte // the whole stored batch
 }
 
@@ -112,7 +112,7 @@ func Parse(b []byte, out *Batch) (rest []byte, err error) {
 	if err := c.Err(); err != nil {
 		return nil, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
 	}
-	if out.Flags&^knownFlags != 0 {
+	if out.Flags&^KnownFlags != 0 {
 		return nil, fmt.Errorf("%w: flags %#02x", ErrVersion, out.Flags)
 	}
 	out.Raw, out.Records = raw, c.Rest()

@@ -3,7 +3,9 @@ package batch
 import (
 	"encoding/binary"
 	"fmt"
+	"runtime"
 	"slices"
+	"sync"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -79,6 +81,41 @@ func (b *Batch) Unpack() (err error) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return nil
+}
+
+// Scans share their buffers, and at most one for each core runs at a time, however many clients publish.
+var (
+	scanSlots   = make(chan struct{}, runtime.GOMAXPROCS(0))
+	scanBuffers = sync.Pool{New: func() any { return new([]byte) }}
+)
+
+// scanCompressed is Scan for a compressed blob.
+func scanCompressed(blob []byte, lim *Limits) (Info, error) {
+	scanSlots <- struct{}{}
+	defer func() { <-scanSlots }()
+	buf := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(buf)
+	*buf = slices.Grow(*buf, UnpackedLen(blob)+decoderSlack)
+	plain, err := unpackInto(*buf, blob)
+	if err != nil {
+		return Info{}, err
+	}
+	info, err := scanPlain(plain, lim)
+	if err == nil && info.MinTTLMs > 0 && allHaveTTL(plain, info.MinTTLMs) {
+		info.Flags |= SameTTL
+	}
+	return info, err
+}
+
+// allHaveTTL reports whether every record has this time to live.
+func allHaveTTL(plain []byte, ms uint64) bool {
+	var r Record
+	for c := Records(plain); c.Next(&r); {
+		if ttlMs(r.TTL) != ms {
+			return false
+		}
+	}
+	return true
 }
 
 // unpackInto unpacks a compressed blob. It overwrites buf if that is large enough.

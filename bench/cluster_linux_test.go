@@ -108,7 +108,8 @@ func (s *threeNodes) await(nodes ...int) {
 func (s *threeNodes) dial(b *testing.B, node int) *client.Client {
 	b.Helper()
 	f := s.pki.ClientFiles("bench")
-	o := client.Options{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: trioWait}
+	o := client.Options{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: trioWait,
+		DisableCompression: true} // its bodies repeat, and must keep their size
 	for i := range s.nodes {
 		o.Servers = append(o.Servers, s.address((node+i)%3, 17420))
 	}

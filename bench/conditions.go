@@ -76,9 +76,15 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 	if o.Messages > 0 {
 		k.Measured = fmt.Sprintf("%d messages", o.Messages)
 	}
-	k.Payload = fmt.Sprintf("%d B random", o.Size)
+	content := string(o.Payload)
+	if o.Scenario == Compression {
+		content = "as each row says"
+	} else if o.DisableCompression {
+		content += ", never compressed"
+	}
+	k.Payload = fmt.Sprintf("%d B %s", o.Size, content)
 	if d := o.SizeDist.String(); d != "fixed" {
-		k.Payload = fmt.Sprintf("%s around %d B, random", d, o.Size)
+		k.Payload = fmt.Sprintf("%s around %d B, %s", d, o.Size, content)
 	}
 	k.Loop = "closed: the next record is sent when the window has room"
 	if o.openLoop() {

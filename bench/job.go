@@ -66,7 +66,7 @@ const topicPrefix = "bench."
 // dial opens a connection.
 func (j *job) dial(ctx context.Context) (*client.Client, error) {
 	o := j.target.Client
-	o.BatchBytes, o.Name = j.o.BatchBytes, "waxwing bench"
+	o.BatchBytes, o.DisableCompression, o.Name = j.o.BatchBytes, j.o.DisableCompression, "waxwing bench"
 	c, err := client.Dial(ctx, o)
 	if err != nil {
 		return nil, err

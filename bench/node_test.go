@@ -13,7 +13,7 @@ func dial(t testing.TB, n *brokertest.Node, name string) *client.Client {
 	t.Helper()
 	f := n.PKI.ClientFiles(name)
 	c, err := client.Dial(t.Context(), client.Options{Servers: []string{n.Addr}, CertFile: f.Cert, KeyFile: f.Key,
-		CAFile: f.CA, Name: "bench"})
+		CAFile: f.CA, Name: "bench", DisableCompression: true}) // its bodies repeat, and must keep their size
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package bench
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench/handshake"
@@ -30,6 +31,9 @@ type Options struct {
 
 	Size     int // bytes of a payload
 	SizeDist SizeDist
+	Payload  Content
+
+	DisableCompression bool // as in client.Options
 
 	Conns      int     // publishing (sub: reading) connections
 	Window     int     // unacknowledged records of a connection
@@ -62,10 +66,12 @@ type Options struct {
 // Defaults returns the default options of a scenario.
 func Defaults(s Scenario) Options {
 	o := Options{Scenario: s, Duration: 5 * time.Second, Warmup: time.Second, Size: 256, Conns: 1, Window: 4096,
-		Topics: 1, Partitions: 1, Members: 1, Hold: 4096, Seed: 1, Runs: 1, ReadTimeout: time.Minute}
+		Topics: 1, Partitions: 1, Members: 1, Hold: 4096, Seed: 1, Runs: 1, ReadTimeout: time.Minute, Payload: Random}
 	switch s {
 	case Latency:
 		o.Rate = 1000
+	case Compression:
+		o.Size, o.Window, o.Duration = 1024, 16_384, 3*time.Second
 	case Fanout:
 		o.Members = 10
 	case Connections:
@@ -101,6 +107,7 @@ func (o *Options) Check() error {
 	need(o.Warmup >= 0, "warm-up %v: it cannot be below zero", o.Warmup)
 	need(o.Size >= stampBytes && o.Size <= payloadBytesMax, "size %d: use %d (number and checksum of a payload) to %d",
 		o.Size, stampBytes, payloadBytesMax)
+	need(slices.Contains(contents, o.Payload), "payload %q: use random, json or logs", o.Payload)
 	need(o.Conns >= 1 && o.Conns <= connsMax, "conns %d: use 1 to %d", o.Conns, connsMax)
 	need(o.Members >= 1 && o.Members <= connsMax, "members %d: use 1 to %d", o.Members, connsMax)
 	need(o.Window >= 1 && o.Window <= windowMax, "window %d: use 1 to %d records", o.Window, windowMax)

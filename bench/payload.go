@@ -9,7 +9,7 @@ import (
 // stampBytes is the size of the header of every payload:
 //
 //	0       8        12     13    16         24      32     36      40
-//	| run   | stream | kind | 0 0 0 | number | due   | size | crc   | random bytes ...
+//	| run   | stream | kind | 0 0 0 | number | due   | size | crc   | content ...
 //
 // All numbers are big-endian. size is that of the whole payload; crc is the CRC-32C of everything else in it.
 const stampBytes = 40
@@ -58,33 +58,31 @@ func readStamp(body []byte) (stamp, bool) {
 	}, true
 }
 
-// fillerBytes is how many random bytes there are beyond the largest payload. Payloads are slices of them at random
-// places: nothing can compress them, and they cost the client little.
+// fillerBytes is the size of the content that payloads are cut from, which costs the client little. They are cut one
+// after the other, so no two records of a batch share any part of it.
 const fillerBytes = 1 << 20
 
 // payloadSource creates payloads. One goroutine uses it.
 type payloadSource struct {
-	rng    *rand.Rand
-	sizes  SizeDist
-	size   int
-	random []byte
-	body   []byte
+	rng     *rand.Rand
+	sizes   SizeDist
+	size    int
+	content []byte
+	from    int // where the next payload begins in content
+	body    []byte
 }
 
 func newFiller(seed, stream uint64, o *Options) *payloadSource {
 	f := &payloadSource{rng: rand.New(rand.NewPCG(seed, stream)), sizes: o.SizeDist, size: o.Size}
-	largest := f.sizes.max(o.Size)
-	f.random, f.body = make([]byte, fillerBytes+largest), make([]byte, largest)
-	source := rand.NewChaCha8([32]byte(binary.BigEndian.AppendUint64(make([]byte, 24), f.rng.Uint64())))
-	source.Read(f.random) // never fails
+	f.body = make([]byte, f.sizes.max(o.Size))
+	f.content = o.Payload.generate(f.rng, fillerBytes+len(f.body))
 	return f
 }
 
 // next returns the next payload. It is valid until the next call.
 func (f *payloadSource) next(s *stamp) []byte {
 	body := f.body[:f.sizes.draw(f.rng, f.size)]
-	from := f.rng.IntN(fillerBytes)
-	copy(body[stampBytes:], f.random[from:from+len(body)])
+	f.from = (f.from + copy(body[stampBytes:], f.content[f.from:])) % fillerBytes
 	s.put(body)
 	return body
 }

@@ -98,7 +98,7 @@ func (s *site) dial(b *testing.B, p *launch.Process) *client.Client {
 	b.Helper()
 	f := s.pki.ClientFiles("bench")
 	c, err := client.Dial(b.Context(), client.Options{Servers: []string{p.Ready.Client}, CertFile: f.Cert,
-		KeyFile: f.Key, CAFile: f.CA, ServerName: "localhost"})
+		KeyFile: f.Key, CAFile: f.CA, ServerName: "localhost", DisableCompression: true}) // its bodies are zeros
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -108,6 +108,7 @@ func (c *conn) hello() *request.Error {
 			Text: fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
 				"supports it", protocol.Version, hello.Versions)}
 	}
+	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
 	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
 	defer cancel()
@@ -127,6 +128,9 @@ func (c *conn) welcomeMessage(statusOnly bool) *protocol.Welcome {
 	var features []string
 	if statusOnly {
 		features = []string{noQuorumFeature}
+	}
+	if c.caller.ReadsZstd {
+		features = append(features, protocol.FeatureZstd)
 	}
 	return &protocol.Welcome{
 		Features: features,

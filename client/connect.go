@@ -88,9 +88,10 @@ func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*s
 	if err != nil {
 		return nil, err
 	}
-	hello := protocol.Hello{Versions: []uint64{protocol.Version}, Client: c.opts.Name}
+	hello := protocol.Hello{Versions: []uint64{protocol.Version}, Client: c.opts.Name,
+		Features: []string{protocol.FeatureZstd}}
 	if c.opts.WithoutQuorum {
-		hello.Features = []string{"no_quorum"}
+		hello.Features = append(hello.Features, "no_quorum")
 	}
 	_, writeErr := conn.Write(protocol.AppendFrame(nil, &hello, 0))
 	// Read even if that failed: the broker may have hung up, and its alert says why.

@@ -35,6 +35,8 @@ type topicState struct {
 	unrouted   []unroutedBatch // its records until then
 	sticky     uint32          // partition of records without a key
 	retry      backoff
+
+	compression compressBackoff
 }
 
 // topicLocked returns a topic. It asks the broker about a new one.

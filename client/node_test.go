@@ -23,7 +23,8 @@ import (
 // nodeOptions are the options of a client of that name.
 func nodeOptions(n *brokertest.Node, name string) client.Options {
 	f := n.PKI.ClientFiles(name)
-	return client.Options{Servers: []string{n.Addr}, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA}
+	return client.Options{Servers: []string{n.Addr}, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA,
+		DisableCompression: true} // its bodies repeat, and must keep their size
 }
 
 func dialNode(t testing.TB, opts client.Options) *client.Client {

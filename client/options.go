@@ -86,6 +86,10 @@ type Options struct {
 	// BatchBytes bounds one batch while there is a backlog. Default 256 KiB. One
 	// larger record is still sent, in its own batch.
 	BatchBytes int
+	// DisableCompression sends all records uncompressed. Default: batches of 4 KiB or more are compressed with zstd if
+	// that saves a fifth. Set it if secrets share a partition with data that an attacker chooses (see SECURITY.md).
+	// The client reads compressed batches either way.
+	DisableCompression bool
 
 	// StayOnServer keeps publishing on the connection to the server that accepted the client, which forwards records
 	// to the leader. Default: while another one of Servers leads, records travel over a second connection, to the

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // freeBlobs bounds the buffers kept for reuse, freeBlobBytes the size of each.
@@ -35,14 +34,13 @@ type producer struct {
 	used         int // unresolved bytes
 	waiters      []chan struct{}
 	topics       map[string]*topicState
-	atomic       []*batchQueue    // as many as slots
-	latest       *topicState      // of the latest record: saves the map look-up
-	ready        []*batchQueue    // sendable ones, first come first served
-	gathered     int              // about the bytes that were added since ready was empty
-	frame        protocol.Publish // memory for fill
-	asking       []*topicState    // to be named in the next TOPIC_RESOLVE
-	unrouted     int              // batches that wait for their topic to be resolved
-	floor        uint64           // first epoch of a partition that is new to us
+	atomic       []*batchQueue // as many as slots
+	latest       *topicState   // of the latest record: saves the map look-up
+	ready        []*batchQueue // sendable ones, first come first served
+	gathered     int           // about the bytes that were added since ready was empty
+	asking       []*topicState // to be named in the next TOPIC_RESOLVE
+	unrouted     int           // batches that wait for their topic to be resolved
+	floor        uint64        // first epoch of a partition that is new to us
 	free         [][]byte
 	lookedAt     time.Time // when topics were last checked for new partitions
 }
@@ -166,7 +164,7 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 	p.used -= b.bytes()
 	for i := range b.parts {
 		blob := &b.parts[i].Records
-		if len(p.free) < freeBlobs && cap(*blob) <= 2*freeBlobBytes {
+		if b.pins == 0 && len(p.free) < freeBlobs && cap(*blob) <= 2*freeBlobBytes {
 			p.free = append(p.free, (*blob)[:0])
 		}
 		*blob = nil

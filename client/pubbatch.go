@@ -40,9 +40,10 @@ type pubBatch struct {
 	born     time.Time
 	last     error // why the latest attempt failed
 	state    batchState
-	unknown  bool // an earlier attempt may be in the log
-	expects  bool // the program expects an offset or incarnation
-	outdated bool // rejected because the client's data about a topic is out of date
+	pins     uint8 // writers that read its records without the lock
+	unknown  bool  // an earlier attempt may be in the log
+	expects  bool  // the program expects an offset or incarnation
+	outdated bool  // rejected because the client's data about a topic is out of date
 
 	// Memory for the slices above, so that a batch of one record is one allocation.
 	onePart   [1]protocol.PublishBatch
@@ -79,11 +80,8 @@ func (b *pubBatch) bytes() (n int) {
 	return n
 }
 
-// atomicRequest returns the request that carries a batch of an atomic queue.
-func (b *pubBatch) atomicRequest() protocol.Message {
-	if b.schedule == nil {
-		return &protocol.Publish{Producer: b.queue.producerID, Atomic: true, Batches: b.parts}
-	}
+// scheduleRequest returns the request that carries a scheduled record.
+func (b *pubBatch) scheduleRequest() protocol.Message {
 	m, p := *b.schedule, &b.parts[0]
 	m.Topic, m.Partition, m.Incarnation, m.Records = p.Topic, p.Partition, p.Incarnation, p.Records
 	m.Producer, m.Epoch, m.Sequence = b.queue.producerID, p.Epoch, p.Sequence

@@ -50,10 +50,10 @@ func (p *producer) fill(s *session, buf []byte, limit int) []byte {
 		}
 		id := s.ids.Add(1)
 		s.pubs[id] = batches
-		buf = p.appendFrameLocked(buf, batches, id)
 		for _, b := range batches {
 			p.offerLocked(b.queue)
 		}
+		buf = p.appendFrameLocked(s, buf, batches, id)
 	}
 	return buf
 }
@@ -79,14 +79,18 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 	return batches
 }
 
-func (p *producer) appendFrameLocked(buf []byte, batches []*pubBatch, id uint64) []byte {
-	if batches[0].queue.atomic {
-		return protocol.AppendFrame(buf, batches[0].atomicRequest(), id)
+// appendFrameLocked appends the frame that carries the batches. It may release mu for a while.
+func (p *producer) appendFrameLocked(s *session, buf []byte, batches []*pubBatch, id uint64) []byte {
+	if batches[0].schedule != nil {
+		return protocol.AppendFrame(buf, batches[0].scheduleRequest(), id)
 	}
-	m := &p.frame
-	m.Producer, m.Batches = p.id, m.Batches[:0]
+	m, q := &s.publish, batches[0].queue
+	m.Producer, m.Atomic, m.Batches = q.producerID, q.atomic, m.Batches[:0]
 	for _, b := range batches {
-		m.Batches = append(m.Batches, b.parts[0])
+		m.Batches = append(m.Batches, b.parts...)
+	}
+	if !p.client.opts.DisableCompression && slices.Contains(s.welcome.Features, protocol.FeatureZstd) {
+		p.compressLocked(&s.compressor, m, batches)
 	}
 	buf = protocol.AppendFrame(buf, m, id)
 	clear(m.Batches)

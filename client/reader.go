@@ -149,6 +149,9 @@ func (s *Subscription) checkBatch() error {
 // nextBatch begins the next batch of the current delivery, checking its CRC.
 func (s *Subscription) nextBatch() error {
 	rest, err := batch.Parse(s.rest, &s.batch)
+	if err == nil {
+		err = s.batch.Unpack() // only now, so that buffered deliveries stay as small as their credit
+	}
 	if err != nil {
 		return err
 	}

@@ -60,6 +60,10 @@ type session struct {
 	// Guarded by producer.mu.
 	pubs     map[uint64][]*pubBatch // the batches of each frame without an answer
 	resolves int                    // TOPIC_RESOLVE without an answer
+
+	// Owned by writeLoop.
+	publish    protocol.Publish
+	compressor compressor
 }
 
 // start lets the two loops run; waitOr waits for their end.

@@ -31,6 +31,9 @@ var connectionKinds = []kindInfo{
 // Version is the one protocol version this code speaks.
 const Version = 1
 
+// FeatureZstd in HELLO says that the client reads compressed batches, and in WELCOME that it may send them.
+const FeatureZstd = "zstd"
+
 // Hello is the client's first frame.
 type Hello struct {
 	Versions []uint64 // protocol versions the client speaks, best first, at most 16

@@ -83,11 +83,8 @@ func (b *PublishBatch) append(dst []byte) []byte {
 	return codec.AppendBin(dst, b.Records)
 }
 
-// Limits of what a batch says about itself (docs/design.md section 4).
-const (
-	countMax   = 65_535
-	knownFlags = batch.HasKeys | batch.HasTTL
-)
+// countMax limits the records of a batch (docs/design.md section 4).
+const countMax = 65_535
 
 // publishes is memory for checkPublish.
 var publishes = sync.Pool{New: func() any { return new(Publish) }}
@@ -144,10 +141,10 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 		b.Expect = topic.Offset(c.UintMax(math.MaxInt64))
 	}
 	b.Info.Count = uint32(c.UintMax(countMax))
-	b.Info.Flags = batch.Flags(c.UintMax(uint64(knownFlags)))
+	b.Info.Flags = batch.Flags(c.UintMax(uint64(batch.KnownFlags)))
 	b.Info.MinTTLMs = c.Uint()
 	b.Records = c.Bin(math.MaxInt32)
-	if b.Info.Count == 0 || int(b.Info.Count) > len(b.Records) {
+	if b.Info.Count == 0 || int(b.Info.Count) > batch.UnpackedLen(b.Records) {
 		c.Fail(codec.ErrRange)
 	}
 }

@@ -59,7 +59,7 @@ func (c *PublishScheduled) fields(f *codec.Fields) {
 	if f.Reading() {
 		c.Info.Count = 1
 	}
-	codec.UintMax(f, &c.Info.Flags, uint64(knownFlags))
+	codec.UintMax(f, &c.Info.Flags, uint64(batch.KnownFlags))
 	codec.Uint(f, &c.Info.MinTTLMs)
 	f.Fixed(c.SPKI[:])
 	f.BinInPlace(&c.Records, math.MaxInt32)

@@ -71,7 +71,7 @@ func (l *DeadLetter) fields(f *codec.Fields) {
 	if f.Reading() {
 		l.Info.Count = 1
 	}
-	codec.UintMax(f, &l.Info.Flags, uint64(knownFlags))
+	codec.UintMax(f, &l.Info.Flags, uint64(batch.KnownFlags))
 	codec.Uint(f, &l.Info.MinTTLMs)
 	codec.Uint(f, &l.Origin.Partition)
 	codec.UintMax(f, &l.Origin.Offset, math.MaxInt64)

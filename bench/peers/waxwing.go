@@ -104,7 +104,8 @@ func (w *waxwing) stop() {
 
 // options connect to a node first.
 func (w *waxwing) options(first int) client.Options {
-	o := client.Options{CertFile: w.files.cert, KeyFile: w.files.key, CAFile: w.files.ca, RequestTimeout: startWait}
+	o := client.Options{CertFile: w.files.cert, KeyFile: w.files.key, CAFile: w.files.ca, RequestTimeout: startWait,
+		DisableCompression: true} // the other systems do not compress
 	for i := range w.servers {
 		o.Servers = append(o.Servers, w.servers[(first+i)%len(w.servers)])
 	}

@@ -74,9 +74,9 @@ func (n *Node) Dial(t testing.TB, name string) *Raw {
 }
 
 // Hello says HELLO and reads WELCOME.
-func (r *Raw) Hello() {
+func (r *Raw) Hello(features ...string) {
 	r.t.Helper()
-	r.Send(&protocol.Hello{Versions: []uint64{protocol.Version}, Client: "raw"})
+	r.Send(&protocol.Hello{Versions: []uint64{protocol.Version}, Client: "raw", Features: features})
 	m := r.Receive()
 	w, ok := m.(*protocol.Welcome)
 	if !ok {

@@ -190,6 +190,9 @@ func (c *Client) checkAnswer(m *protocol.Answer) *request.Error {
 
 // checkRecord checks the record of a request or a reply against the limits of all records.
 func (c *Client) checkRecord(record []byte) *request.Error {
+	if batch.IsCompressed(record) {
+		return request.Invalid("the record of a request or answer cannot be compressed")
+	}
 	info, err := batch.Scan(record, c.router.node.Limits.Batch())
 	switch {
 	case err != nil:

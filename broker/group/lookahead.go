@@ -100,6 +100,9 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 		if buf, err = batch.Parse(buf, &b); err != nil {
 			return nil, err
 		}
+		if err := b.Unpack(); err != nil {
+			return nil, err
+		}
 		records := batch.Records(b.Records)
 		for at := b.BaseOffset; at < b.End() && records.Next(&r); at++ {
 			switch {

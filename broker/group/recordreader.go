@@ -43,6 +43,8 @@ func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 	if len(buf) == 0 {
 		return fmt.Errorf("%w: record %d of partition %d is not there yet", storage.ErrRange, at, id)
 	}
-	_, err = batch.Parse(buf, &r.batch)
-	return err
+	if _, err = batch.Parse(buf, &r.batch); err != nil {
+		return err
+	}
+	return r.batch.Unpack()
 }

@@ -19,6 +19,7 @@ type Caller struct {
 	Input      Input
 	Output     Output
 	Lifetime   *Lifetime
+	ReadsZstd  bool // else its subscriptions get batches unpacked; set before its first request
 
 	ctx      context.Context
 	window   window         // of publishes without an answer

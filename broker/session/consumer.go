@@ -231,7 +231,7 @@ func (k *consumer) deliver(g *lease.Grant, registration group.Registration, buff
 		giveBack(0)
 		return nil
 	}
-	for len(buf) > 0 && g.Count > 0 {
+	for unpacked := 0; len(buf) > 0 && g.Count > 0 && unpacked < deliverBytes; {
 		var b batch.Batch
 		if buf, err = batch.Parse(buf, &b); err != nil {
 			return request.From(k.c.Node.Logger, err)
@@ -240,6 +240,10 @@ func (k *consumer) deliver(g *lease.Grant, registration group.Registration, buff
 			leaveOut(registration, &b, g)
 			continue
 		}
+		if err := k.c.Node.unpacked.Unpack(&b); err != nil {
+			return request.From(k.c.Node.Logger, err)
+		}
+		unpacked += len(b.Records)
 		k.send(&part, &b, g)
 	}
 	if next <= from && g.Count > 0 { // nothing to read, although the state has it

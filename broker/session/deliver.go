@@ -148,6 +148,9 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, error) {
 	log, start := s.c.Node.Store, len(*buffer)
 	buf, next, records, err := log.Read(cur.id, cur.next, most, *buffer)
+	if err == nil && !s.c.ReadsZstd {
+		buf, next, err = s.unpack(buf, start, most, next)
+	}
 	*buffer, buf = buf, buf[start:]
 	if err == nil && records > 0 {
 		buf, records, err = s.dropExpired(buf)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/group"
 	"github.com/waxwing-mq/waxwing/broker/issuer"
@@ -40,6 +41,7 @@ type Node struct {
 	Seen func(ctx context.Context, r *protocol.Revocation) (seen bool, silent []string)
 
 	admission atomic.Pointer[policy.Policy] // whose requirements callers must fulfil
+	unpacked  batch.UnpackCache
 
 	mu         sync.Mutex
 	lastCaller uint64               // Guarded by mu.

@@ -15,12 +15,13 @@ import (
 // Publish appends batches to their partitions, and answers when they are committed. It waits while the caller has too
 // many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
 func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
-	size := state.PublishOverheadBytes
+	size, saved := state.PublishOverheadBytes, 0 // what compression saves counts against window and budget, too
 	for i := range m.Batches {
 		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
+		saved += batch.UnpackedLen(m.Batches[i].Records) - len(m.Batches[i].Records)
 	}
 	p := &publication{c: c}
-	return c.propose(id, size, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return c.propose(id, size+saved, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		cmd, fail := p.check(j, m)
 		if fail != nil || len(cmd.Batches) == 0 {
 			return nil, fail
@@ -79,23 +80,24 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	return cmd, nil
 }
 
-// checkPublishSize checks the limits that apply to all batches together.
+// checkPublishSize checks the limits that apply to all batches together, unpacked.
 func checkPublishSize(n *Node, m *protocol.Publish) *request.Error {
 	switch {
 	case len(m.Batches) == 0:
 		return request.Invalid("a publish needs at least one batch")
-	case !m.Atomic:
-		return nil
-	case len(m.Batches) > protocol.AtomicBatchesMax:
+	case m.Atomic && len(m.Batches) > protocol.AtomicBatchesMax:
 		return request.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
 			Max: protocol.AtomicBatchesMax})
 	}
-	bytes := 0
-	for i := range m.Batches {
-		bytes += len(m.Batches[i].Records)
+	bytes, most := 0, n.Limits.FrameBytes()
+	if m.Atomic {
+		most = n.Limits.atomicBytes()
 	}
-	if bytes > n.Limits.atomicBytes() {
-		return request.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: n.Limits.atomicBytes()})
+	for i := range m.Batches {
+		bytes += batch.UnpackedLen(m.Batches[i].Records)
+	}
+	if bytes > most {
+		return request.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: most})
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -25,6 +26,9 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 }
 
 func (c *Caller) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, nowMs int64) ([]byte, *request.Error) {
+	if batch.IsCompressed(m.Records) {
+		return nil, request.Invalid("a scheduled record cannot be compressed")
+	}
 	if m.DueMs < 0 || m.DueMs-nowMs > state.ScheduleAheadMax {
 		return nil, request.Invalid("the record is due %s, but records can be delayed by at most a year",
 			time.UnixMilli(m.DueMs).UTC().Format(time.RFC3339))

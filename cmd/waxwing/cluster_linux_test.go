@@ -159,7 +159,7 @@ func (s *threeNodes) dialTo(name string, nodes ...int) *client.Client {
 		s.issue(ca.Request{Name: name})
 	}
 	o := client.Options{CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key"), CAFile: s.path("roots.crt"),
-		RequestTimeout: -1}
+		RequestTimeout: -1, DisableCompression: true} // its bodies repeat, and must keep their size
 	for _, i := range nodes {
 		o.Servers = append(o.Servers, s.client(i))
 	}

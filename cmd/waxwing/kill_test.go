@@ -127,6 +127,7 @@ func (s *brokerProcess) tryDial(name string, change ...func(*client.Options)) (*
 	s.issue(ca.Request{Name: name})
 	o := client.Options{Servers: []string{"localhost:1"}, CertFile: s.path(name + ".crt"),
 		KeyFile: s.path(name + ".key"), CAFile: s.path("roots.crt"), RequestTimeout: -1,
+		DisableCompression: true, // its bodies repeat, and must keep their size
 		Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, s.process().Ready.Client)
 		}}

@@ -39,6 +39,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		scenario(a, bench.E2E, "Publish and receive at the same time"),
 		scenario(a, bench.Latency, "Measure the time from publisher to subscriber at a fixed rate"),
 		scenario(a, bench.Handshake, "Compare a full TLS handshake per record, a resumed one, and a single connection"),
+		scenario(a, bench.Compression, "Compare publishing with and without compression: JSON, logs and random bytes"),
 		scenario(a, bench.Fanout, "Publish to many subscribers"),
 		scenario(a, bench.Connections,
 			"Measure the memory of idle connections, and how fast they return after their node was killed"),
@@ -69,7 +70,7 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 			return runBench(c.Context(), a, &f, o)
 		}}
 	f.add(c.Flags())
-	if s != bench.Sub && s != bench.Group {
+	if s != bench.Sub && s != bench.Group && s != bench.Compression {
 		c.Flags().StringVar(&f.hgrm, "hgrm", "",
 			"write the latencies to `FILE.hgrm`; several histograms go to separate files")
 		c.Flags().StringVar(&f.plot, "plot", "", "plot the latencies by percentile to `FILE` (.svg or .png)")
@@ -136,6 +137,10 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	if !retained {
 		p.IntVar(&o.Window, "window", o.Window,
 			"maximum number of unacknowledged records per connection; 1 = wait for each acknowledgement")
+	}
+	if o.Scenario != bench.Compression {
+		p.StringVar((*string)(&o.Payload), "payload", string(o.Payload), "content of payloads: random, json or logs")
+		p.BoolVar(&o.DisableCompression, "no-compression", false, "never compress batches")
 	}
 	p.IntVar(&o.BatchBytes, "batch", o.BatchBytes,
 		"maximum size of a batch in bytes (default: 256 KiB, as in the client)")

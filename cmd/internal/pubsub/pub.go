@@ -32,6 +32,7 @@ type pubOptions struct {
 	expect    int64
 	delay     string
 	at        string
+	plain     bool
 }
 
 func NewPubCommand(a *cli.App) *cobra.Command {
@@ -88,6 +89,7 @@ appear once, or never.`,
 		"publish all JSON lines or none; each line can have its own topic and expect_offset")
 	f.StringVar(&o.delay, "delay", "", "deliver the records after this delay, such as 10m (see: waxwing schedule ls)")
 	f.StringVar(&o.at, "at", "", "deliver the records at this time, such as 2026-12-24T18:00:00Z")
+	f.BoolVar(&o.plain, "no-compression", false, "never compress batches")
 	f.Int64Var(&o.expect, "expect-offset", -1, "publish only if the record gets this offset")
 	return c
 }
@@ -155,7 +157,8 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		return err
 	}
 	defer in.close()
-	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+	options := func(c *client.Options) { c.DisableCompression = o.plain }
+	return a.WithClientOptions(ctx, options, func(ctx context.Context, c *client.Client) error {
 		switch {
 		case o.isAtomic():
 			return publishAtomic(ctx, a, c, o, in)

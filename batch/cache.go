@@ -1,0 +1,56 @@
+package batch
+
+import "sync"
+
+// Limits of an UnpackCache. The newest batch stays, whatever its size.
+const (
+	cacheBytes   = 16 << 20
+	cacheBatches = 1024
+)
+
+// UnpackCache keeps the batches that were unpacked last. Members of a consumer group often take one batch in many small
+// leases. The zero value is ready, and safe for concurrent use.
+type UnpackCache struct {
+	mu sync.Mutex
+	// Guarded by mu.
+	records map[string][]byte // by stored header, which has partition, offset and checksum
+	order   []string          // oldest first
+	bytes   int
+}
+
+// Unpack is b.Unpack, but the records may be shared, so nobody may write to them.
+func (c *UnpackCache) Unpack(b *Batch) error {
+	if !IsCompressed(b.Records) {
+		return nil
+	}
+	header := b.Raw[:len(b.Raw)-len(b.Records)]
+	c.mu.Lock()
+	records, ok := c.records[string(header)]
+	c.mu.Unlock()
+	if ok {
+		b.Records = records
+		return nil
+	}
+	if err := b.Unpack(); err != nil {
+		return err
+	}
+	c.add(string(header), b.Records)
+	return nil
+}
+
+func (c *UnpackCache) add(header string, records []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, ok := c.records[header]; ok {
+		return
+	}
+	if c.records == nil {
+		c.records = map[string][]byte{}
+	}
+	c.records[header], c.order, c.bytes = records, append(c.order, header), c.bytes+len(header)+cap(records)
+	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > cacheBytes {
+		oldest := c.order[0]
+		c.order, c.bytes = c.order[1:], c.bytes-len(oldest)-cap(c.records[oldest])
+		delete(c.records, oldest)
+	}
+}

@@ -1,0 +1,41 @@
+package batch
+
+import (
+	"encoding/binary"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+const (
+	encoderWindow  = 256 << 10  // the client's default batch
+	skippableMagic = 0x184d2a50 // begins a zstd frame that decoders ignore
+)
+
+// Compressor compresses blobs. The zero value is ready, and takes about 1 MiB from its first use on. One goroutine uses
+// it at a time. Its output may differ between versions of the program.
+type Compressor struct{ encoder *zstd.Encoder }
+
+// Append appends the compressed form of a plain blob if that is at least a fifth smaller, and reports whether it did.
+func (c *Compressor) Append(dst, blob []byte) ([]byte, bool) {
+	if c.encoder == nil { // NewWriter fails only for invalid options; TLS and the stored batch have checksums
+		c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+			zstd.WithWindowSize(encoderWindow), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+	}
+	start := len(dst)
+	dst = binary.BigEndian.AppendUint32(append(dst, compressedTag, codecZstd), uint32(len(blob)))
+	dst = c.encoder.EncodeAll(blob, dst)
+	if short := len(blob)/ratioMax + 1 - (len(dst) - start); short > 0 {
+		dst = appendPadding(dst, short)
+	}
+	if len(dst)-start > len(blob)-len(blob)/5 {
+		return dst[:start], false
+	}
+	return dst, true
+}
+
+// appendPadding appends a skippable frame with n bytes of content.
+func appendPadding(dst []byte, n int) []byte {
+	dst = binary.LittleEndian.AppendUint32(dst, skippableMagic)
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(n))
+	return append(dst, make([]byte, n)...)
+}

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// When compression is tried.
+const (
+	compressBytesMin = 4 << 10 // for a smaller batch it costs more than it saves
+	skipBatchesMax   = 127     // of a topic whose records do not compress
+)
+
+// compressor compresses the batches of one frame at a time. The writeLoop of a session owns it.
+type compressor struct {
+	batch.Compressor
+	blobs []byte // of the current frame
+}
+
+// compressBackoff skips more of a topic's batches after each one that did not compress. It is guarded by producer.mu.
+type compressBackoff struct{ pause, left uint8 }
+
+// due reports whether to try the next batch.
+func (c *compressBackoff) due() bool {
+	if c.left == 0 {
+		return true
+	}
+	c.left--
+	return false
+}
+
+func (c *compressBackoff) tried(paidOff bool) {
+	if c.pause = min(2*c.pause+1, skipBatchesMax); paidOff {
+		c.pause = 0
+	}
+	c.left = c.pause
+}
+
+// compressLocked compresses the records of a frame where that pays off. The batches keep their plain records. mu is
+// released meanwhile, so that the program can go on publishing.
+func (p *producer) compressLocked(c *compressor, m *protocol.Publish, batches []*pubBatch) {
+	for _, b := range batches {
+		b.pins++
+	}
+	c.blobs = c.blobs[:0]
+	for i := range m.Batches {
+		part := &m.Batches[i]
+		if len(part.Records) < compressBytesMin {
+			continue
+		}
+		t := p.topics[part.Topic]
+		if t == nil || !t.compression.due() {
+			continue
+		}
+		p.mu.Unlock()
+		blobs, ok := c.Append(c.blobs, part.Records)
+		p.mu.Lock()
+		if t.compression.tried(ok); ok {
+			part.Records = blobs[len(c.blobs):]
+		}
+		c.blobs = blobs
+	}
+	for _, b := range batches {
+		b.pins--
+	}
+}
