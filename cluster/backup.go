@@ -11,20 +11,19 @@ import (
 )
 
 // Snapshot ends the active segment and returns all segments up to it as a stream. So it has every record that was
-// acknowledged before the call, and none that is published later. It waits until the segment is sealed. No segment of
-// the stream is deleted or merged until the export is closed.
+// acknowledged before the call, and none that is published later. It waits until the segment is sealed. The files of
+// the stream stay until the export is closed.
 func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export, error) {
-	pin := g.options.Log.Pin() // before the rotation, so that nothing in the stream is deleted
+	defer g.options.Log.PauseCompaction()() // trims after the rotation must not reach the stream
 	number, err := g.rotateNow(ctx)
 	if err == nil {
 		err = g.options.Log.WaitSealed(ctx, number)
 	}
 	if err != nil {
-		pin.Release()
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	return pin.Export(number, snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID, Program: program,
-		TimeMs: time.Now().UnixMilli()})
+	return g.options.Log.Pin().Export(number, snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID,
+		Program: program, TimeMs: time.Now().UnixMilli()})
 }
 
 // rotateNow ends the active segment and returns its number. It works on any node.

@@ -402,7 +402,7 @@ func TestB02RefusesFolders(t *testing.T) {
 
 // restoreSteps are the persistent steps of a restore, in their order; @n is the hit.
 var restoreSteps = []string{"restore.mkdir@1", "restore.mark@1", "restore.segments@1", "segment.open@1",
-	"storage.write@1", "seal.checkpoint@1", "seal.close@1", "seal.sync@1", "seal.verify@1", "seal.manifest@1",
+	"storage.write@1", "seal.checkpoint@1", "seal.close@1", "seal.sync@1", "seal.verify@1", "seal.summary@1",
 	"seal.rename@1", "seal.syncdir@1",
 	"segment.open@2", "storage.write@2", "seal.checkpoint@2", "seal.verify@2", "seal.rename@2", "restore.log@1",
 	"raft.set@1", "raft.append@1", "restore.node@1", "node.write@1", "node.rename@1", "node.syncdir@1",

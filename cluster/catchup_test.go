@@ -94,7 +94,7 @@ func TestInstallMovingTarget(t *testing.T) {
 				}
 				c.segments.setWrap(nil)
 				c.seal(c.followers()...)
-				c.sameState(c.allNodes()...)
+				c.same(c.allNodes()...)
 			})
 		})
 	}

@@ -144,7 +144,7 @@ func (c *child) sealed() error {
 	if err := c.node.Log.WaitSealed(ctx, c.node.Group.View().Segment()-1); err != nil {
 		return err
 	}
-	return c.node.Log.Compact(ctx)
+	return c.node.Group.Compact(ctx)
 }
 
 // cutTail does to the log of a stopped node what raft does to an entry that a new leader does not have.
@@ -181,7 +181,7 @@ func crashBody(i int) []byte { return bytes.Repeat([]byte{byte(i), byte(i >> 8)}
 // laterHits are failpoints that are also tested at a later hit, because the first hit is not typical.
 var laterHits = map[string]int{"node.write": 2, "node.rename": 2, "node.syncdir": 2, "part.write": 4, "raft.append": 60,
 	"raft.set": 3, "meta.write": 4, "meta.rename": 2, "meta.syncdir": 3, "fsm.apply": 50, "storage.write": 3,
-	"segment.open": 3, "segment.turn": 2, "file.sync": 2,
+	"segment.open": 3, "segment.turn": 2, "file.sync": 2, "manifest.rename": 3,
 	"seal.close": 2, "seal.verify": 2, "seal.syncdir": 2, "segment.delete": 2}
 
 // sampled are the failpoints that lane 1 tests.
@@ -193,9 +193,8 @@ var elsewhere = map[string]string{
 
 	"export.read":   "TestExportFaults of storage",
 	"install.begin": anInstall, "install.write": anInstall, "install.sync": anInstall, "install.seal": anInstall,
-	"install.commit": anInstall, "install.clear": anInstall, "install.move": anInstall, "install.done": anInstall,
-	"raft.wipe":   anInstall,
-	"repair.move": "TestC03RepairFaults", "repair.leave": "TestC03RepairFaults", "sealkey.write": "TestSealKeyFaults",
+	"segment.move": anInstall, "raft.wipe": anInstall,
+	"sealkey.write":   "TestSealKeyFaults",
 	"snapshot.create": aSnapshot, "snapshot.write": aSnapshot, "snapshot.sync": aSnapshot, "snapshot.prove": aSnapshot,
 	"snapshot.rename": aSnapshot, "snapshot.syncdir": aSnapshot,
 	"restore.mkdir": aRestore, "restore.mark": aRestore, "restore.segments": aRestore, "restore.log": aRestore,

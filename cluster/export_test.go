@@ -161,3 +161,16 @@ func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
 
 // ApplyRetention applies the limits of topics now.
 func (g *Replica) ApplyRetention(ctx context.Context) error { return g.retention.Apply(ctx) }
+
+// Compact proposes and carries out all merges that are due.
+func (g *Replica) Compact(ctx context.Context) error {
+	for {
+		generation := g.View().Layout().Generation
+		if err := g.options.Log.Compact(ctx); err != nil {
+			return err
+		}
+		if more, err := g.merger.Step(ctx); err != nil || !more && generation == g.View().Layout().Generation {
+			return err
+		}
+	}
+}

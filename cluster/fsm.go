@@ -144,6 +144,9 @@ func (f *fsm) store(l *raft.Log) error {
 		f.log.DropPartition(p)
 	}
 	f.active.Add(len(l.Data))
+	if f.effects.SegmentRotated || f.effects.SegmentsMerged {
+		f.log.SetLayout(f.machine.View().Layout())
+	}
 	if f.effects.SegmentRotated {
 		return f.rotate(l)
 	}
@@ -275,6 +278,7 @@ func (f *fsm) restoreFrom(h storage.Head) error {
 	if f.members, _, err = raftnode.ParseMembers(h.Point.Meta); err != nil {
 		return err
 	}
+	f.log.SetLayout(m.View().Layout())
 	f.machine, f.index = m, h.Point.Index
 	f.clock.Set(m.View().TimeMs())
 	return nil
@@ -320,6 +324,7 @@ func (f *fsm) install(li *storage.Listing) error {
 	}
 	f.raftLog.AllowWipe(li.Point.Index)
 	f.machine.Adopt(m)
+	f.log.SetLayout(m.View().Layout())
 	f.clock.Set(f.machine.View().TimeMs())
 	f.members = members
 	f.active.Reset()

@@ -136,7 +136,7 @@ func makeGolden(t *testing.T, to string) {
 		}
 	}
 	do(state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "golden.deleted", By: "golden"}))
-	if err := errors.Join(n.Log.WaitSealed(t.Context(), 12), n.Log.Compact(t.Context())); err != nil {
+	if err := errors.Join(n.Log.WaitSealed(t.Context(), 12), n.Group.Compact(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	fill(3, full, trimmed) // these are in the raft log, and in a segment that is not sealed

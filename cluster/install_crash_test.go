@@ -28,7 +28,8 @@ const installEnv = "WAXWING_TEST_INSTALL_DIR"
 
 // installPoints are the persistent steps of an install, and how often each is reached before the one that fails.
 var installPoints = map[string]int{"install.begin": 2, "install.write": 4, "install.sync": 2, "install.seal": 2,
-	"install.commit": 1, "install.clear": 1, "install.move": 1, "install.done": 1, "raft.wipe": 1}
+	"manifest.write": 1, "manifest.rename": 1, "manifest.syncdir": 1, "segment.move": 2, "segment.delete": 1,
+	"raft.wipe": 1}
 
 // pair is a leader and a node without a vote, so that the one can continue without the other.
 func pair(t *testing.T, dir string, fail func(raft.ServerID, error)) *replicaSet {
@@ -79,14 +80,12 @@ func TestC03InstallFaults(t *testing.T) {
 					at += "@later"
 				}
 				t.Run(at, func(t *testing.T) {
-					if at != "install.commit=crash-after" && at != "install.move=crash-before" &&
+					if at != "manifest.rename=crash-after" && at != "segment.move=crash-before" &&
 						at != "raft.wipe=crash-before" {
 						lane.Third(t, i+j+k, "C-03")
 					}
 					dir := t.TempDir()
-					fetch := strings.HasPrefix(point, "install.") &&
-						!slices.Contains([]string{"install.commit", "install.clear", "install.move", "install.done"},
-							point)
+					fetch := strings.HasPrefix(point, "install.")
 					runChildToFault(t, "TestInstallChild", installEnv+"="+dir, fmt.Sprintf("%s=%s@%d", point, action, hit),
 						action, fetch)
 					installedExactly(t, dir)
@@ -145,7 +144,7 @@ func installedExactly(t *testing.T, dir string) {
 				}
 			}
 		}
-		if left, err := os.ReadDir(c.dir("n2") + "/storage/install"); err == nil {
+		if left, err := os.ReadDir(c.dir("n2") + "/storage/install"); err == nil && len(left) > 0 {
 			t.Errorf("left behind: %v", left)
 		}
 	})

@@ -60,7 +60,7 @@ func TestRule4OpenSnapshot(t *testing.T) {
 		c.heal()
 		c.settle(to)
 		c.seal(c.followers()...)
-		c.sameState(c.allNodes()...)
+		c.same(c.allNodes()...)
 	})
 }
 

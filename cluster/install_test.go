@@ -287,64 +287,36 @@ func TestInstallUnderLoad(t *testing.T) {
 			}
 		}
 		c.seal(c.followers()...)
-		c.sameState(c.allNodes()...)
+		c.same(c.allNodes()...)
 		if end := c.leader().Log.NextOffset(p); end != topic.Offset(next) || installed != 3 {
 			t.Errorf("%d records, want %d; %d rounds", end, next, installed)
 		}
 	})
 }
 
-// sameState compares the states of members and all that is in their segments, which may be merged in other ways.
-func (c *replicaSet) sameState(nodes ...*member) {
-	c.t.Helper()
-	c.settle(nodes...)
-	for _, m := range nodes[1:] {
-		if m.Group.Digest() != nodes[0].Group.Digest() || contentsOf(m.Log) != contentsOf(nodes[0].Log) {
-			c.t.Errorf("%s has %+v, %s %+v, or another state", m.id, contentsOf(m.Log), nodes[0].id,
-				contentsOf(nodes[0].Log))
-		}
-	}
-}
 
-// contentsOf adds up what is in all sealed segments.
-func contentsOf(log *storage.Log) (sum storage.Contents) {
-	for _, s := range log.Status() {
-		if s.State == storage.StateSealed {
-			sum.Batches, sum.Records, sum.Bytes = sum.Batches+s.Contents.Batches, sum.Records+s.Contents.Records,
-				sum.Bytes+s.Contents.Bytes
-			sum.Digest[0], sum.Digest[1] = sum.Digest[0]+s.Contents.Digest[0], sum.Digest[1]+s.Contents.Digest[1]
-		}
-	}
-	return sum
-}
-
-// TestInstallMerged: the node has merged what the leader has not; it keeps its own.
+// TestInstallMerged: the node keeps the segment that it has merged itself. The leader deletes another one after its
+// last checkpoint, which does not prevent the install.
 func TestInstallMerged(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p, brief := createTopic(t, c.leader().Group, "orders"), createTopic(t, c.leader().Group, "brief")
 		to := c.followers()[0]
-		hold := c.leader().Log.Pin()
-		held := c.leader()
 		for i := range 10 {
 			c.leader().big(t, p, i*4, i*4+4)
 			c.seal(c.followers()...)
 		}
-		c.settle(to)
-		for len(to.Log.Status()) > 4 {
-			time.Sleep(100 * time.Millisecond)
+		if c.same(c.allNodes()...); len(to.Log.Status()) != 4 {
+			t.Fatalf("it has %d segments", len(to.Log.Status()))
 		}
-		if c.leader() != held || len(held.Log.Status()) != 11 {
-			t.Fatalf("the leader has %d segments", len(held.Log.Status()))
-		}
-		c.away(t, p, to.id, 40, 2)
+		c.away(t, brief, to.id, 0, 3)
+		c.trim(brief, 32)
+		c.merged(c.leader())
 		c.heal()
 		c.settle(to)
 		if got, most := c.segments.fetched(to.id), int64(4<<20+200<<10); got > most || got < 4<<20 {
 			t.Errorf("%d bytes were fetched, the two new segments have 4 MiB", got)
 		}
-		hold.Release()
-		c.seal(c.followers()...)
-		c.sameState(c.allNodes()...)
+		c.same(c.allNodes()...)
 	})
 }

@@ -19,8 +19,8 @@ import (
 const repairEnv = "WAXWING_TEST_REPAIR_DIR"
 
 // repairPoints are the persistent steps of a repair.
-var repairPoints = []string{"install.begin", "install.write", "install.sync", "install.seal", "repair.move",
-	"repair.leave", "segment.unseal", "segment.delete"}
+var repairPoints = []string{"install.begin", "install.write", "install.sync", "install.seal", "manifest.write",
+	"manifest.rename", "manifest.syncdir", "segment.move", "segment.unseal", "segment.delete"}
 
 // TestRepairChild is the child: it damages two segments of n2, and has them repaired, with a failpoint armed.
 func TestRepairChild(t *testing.T) {
@@ -56,7 +56,7 @@ func TestC03RepairFaults(t *testing.T) {
 				at := point + "=" + string(action) + "@" + hit
 				t.Run(at, func(t *testing.T) {
 					switch {
-					case at == "repair.move=crash-after@1":
+					case at == "segment.move=crash-after@1":
 					case hit == "1" && (action == failpoint.CrashBefore || action == failpoint.Error):
 						lane.Need(t, 2, "C-03")
 					default:

@@ -211,43 +211,33 @@ func TestRepairLate(t *testing.T) {
 	})
 }
 
-// TestRepairMergedElsewhere: a follower has merged what the leader has not, and the other way round.
+// TestRepairMergedElsewhere: the others have merged away a segment that is damaged on a follower. Then the merged
+// segment is damaged on the leader, and the only node in reach has not merged yet.
 func TestRepairMergedElsewhere(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Group, "orders")
-		n := c.leader()
-		hold := n.Log.Pin()
+		n, to, late := c.leader(), c.followers()[0], c.followers()[1]
+		resumeTo, resumeLate := to.Log.PauseCompaction(), late.Log.PauseCompaction()
 		next := c.sealSome(t, p, 0, 10)
-		c.settle(c.followers()...)
-		for _, m := range c.followers() {
-			for len(m.Log.Status()) > 4 {
-				time.Sleep(100 * time.Millisecond)
-			}
-		}
-		away := c.followers()[0] // else the one that is repaired takes the other's, which is the same
-		c.cutOff(away.id)
-		to := c.followers()[0]
-		flipFile(t, one(t, segmentOf(t, to, 1), "*.vlog"), 100, 3)
-		c.scrubbed(to)
-		c.repaired(to)
+		c.merged(n)
+		flipFile(t, one(t, segmentOf(t, to, 2), "*.vlog"), 100, 3)
+		resumeTo()
+		c.same(n, to)
 		to.holds(t, p, next)
 		c.whole(to)
-		c.heal()
-		c.cutOff(to.id)
-		n = c.leader()
-		flipFile(t, one(t, segmentOf(t, n, 2), "*.sst"), 100, 3)
+		c.stop(to.id)
+		flipFile(t, one(t, segmentOf(t, n, 1), "*.sst"), 20, 3)
 		c.scrubbed(n)
-		time.Sleep(time.Minute)
-		if !n.Log.NeedsRepair() {
-			t.Error("segments that somebody copies were taken away")
-		}
-		hold.Release()
 		c.repaired(n)
+		c.merged(n)
 		n.holds(t, p, next)
 		c.whole(n)
-		c.heal()
-		c.sameState(c.allNodes()...)
+		resumeLate()
+		c.start(to.id)
+		if c.same(c.allNodes()...); c.segments.fetched(n.id) == 0 || c.segments.fetched(late.id) > 0 {
+			t.Error("the leader has fetched nothing, or the late node has not merged by itself")
+		}
 	})
 }
 
@@ -315,7 +305,7 @@ func TestRepairUnderLoad(t *testing.T) {
 		r := seeded(t)
 		for round := range lane.Pick(2, 3, 100) {
 			m := c.allNodes()[r.IntN(3)]
-			c.settle(c.allNodes()...)
+			c.same(c.allNodes()...)
 			var sealed []storage.SegmentStatus
 			for _, s := range m.Log.Status() {
 				if s.State == storage.StateSealed {
@@ -340,7 +330,7 @@ func TestRepairUnderLoad(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			c.settle(c.allNodes()...)
+			c.same(c.allNodes()...)
 			c.scrubbed(m)
 			c.repaired(m)
 			c.whole(m)

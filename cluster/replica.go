@@ -52,6 +52,7 @@ type Replica struct {
 	installer *segment.Installer
 	rotator   *retention.Rotator
 	retention *retention.Retention
+	merger    *retention.Merger
 
 	changes    leadership.Lock // held while this node, as leader, changes members or transfers leadership
 	transferer *leadership.Transferer
@@ -192,6 +193,8 @@ func (g *Replica) startRaft() (err error) {
 		Propose: g.ProposeAndWait, Logger: log}
 	g.retention = &retention.Retention{Log: g.options.Log, Node: g.node, View: g.View, Clock: &g.clock,
 		Propose: g.ProposeAndWait, Trimmer: trimmer, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
+	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, Propose: g.ProposeAndWait,
+		AppliedBytes: g.fsm.replayed.Load, Logger: log}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,
 		Pin: g.segments.Pin}, p.transport, p.servers)
@@ -257,7 +260,7 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	if g.options.Recovering {
 		return
 	}
-	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run}
+	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run}
 	if g.installer.CanFetch() {
 		repairer := segment.NewRepairer(g.installer, segment.RepairOptions{CompareEvery: g.options.CompareEvery,
 			Divergent: g.metrics.divergent})

@@ -73,6 +73,7 @@ func (m *member) holdsAll(t *testing.T, p topic.PartitionID, next int, body func
 func (c *replicaSet) same(nodes ...*member) {
 	c.t.Helper()
 	c.settle(nodes...)
+	c.merged(nodes...)
 	want := segmentSums(c.t, nodes[0].Log)
 	for _, m := range nodes[1:] {
 		if m.Group.Digest() != nodes[0].Group.Digest() {
@@ -89,7 +90,7 @@ func segmentSums(t *testing.T, log *storage.Log) (s string) {
 	t.Helper()
 	for _, st := range log.Status() {
 		if st.State == storage.StateSealed {
-			s += fmt.Sprintln(st.First, st.Last, st.From, st.Index, st.Contents.Batches, st.Contents.Records,
+			s += fmt.Sprintln(st.Name, st.From, st.Index, st.Contents.Batches, st.Contents.Records,
 				st.Contents.Bytes, st.Contents.Digest)
 		}
 	}
@@ -403,7 +404,7 @@ func TestRule4BehindWindow(t *testing.T) {
 		c.settle(away)
 		c.seal(c.followers()...)
 		away.holds(t, p, 20)
-		c.sameState(c.allNodes()...)
+		c.same(c.allNodes()...)
 	})
 }
 

@@ -52,7 +52,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	if err := n.Log.WaitSealed(t.Context(), n.Group.View().Segment()-1); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Log.Compact(t.Context()); err != nil {
+	if err := n.Group.Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Stop(); err != nil {
@@ -63,7 +63,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	away := filepath.Join(dir, "storage", "quarantine")
+	away := filepath.Join(t.TempDir(), "damaged")
 	if err := os.MkdirAll(away, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -83,21 +83,30 @@ func (s *startup) covered(context.Context) (bool, error) {
 	s.fsm.applying.Lock() // nothing may come between the state and the store
 	defer s.fsm.applying.Unlock()
 	view := s.fsm.machine.View()
-	for p := range view.Partitions() {
-		if err := s.options.Log.CheckCoverage(p.ID, p.Low, p.Next); err != nil {
-			if s.canRepair {
-				s.options.Logger.Error("records are missing: readers of them get an error until another node gives them",
-					"topic", p.Topic, "error", err)
-				s.options.Log.FindMissingRanges()
-				break
-			}
-			return false, fmt.Errorf("topic %s, %w; restore the data folder from a backup", p.Topic, err)
+	if s.options.Log.FindMissingRanges() {
+		if err := s.reportMissing(view); err != nil {
+			return false, err
 		}
 	}
 	h, _ := s.options.Log.Head()
 	s.options.Logger.Info("log replayed", "entries", s.fsm.applied()-h.Point.Index, "bytes", s.fsm.replayed.Load(),
 		"behind", h.Point.Index, "took", time.Since(s.opened).Round(time.Millisecond), "topics", view.TopicCount())
 	return true, nil
+}
+
+// reportMissing names the first topic that lacks records. That is an error unless other nodes can provide them.
+func (s *startup) reportMissing(view *state.View) error {
+	for p := range view.Partitions() {
+		if err := s.options.Log.CheckCoverage(p.ID, p.Low, p.Next); err != nil {
+			if !s.canRepair {
+				return fmt.Errorf("topic %s, %w; restore the data folder from a backup", p.Topic, err)
+			}
+			s.options.Logger.Error("records are missing: readers of them get an error until another node gives them",
+				"topic", p.Topic, "error", err)
+			break
+		}
+	}
+	return nil
 }
 
 // named says whether the cluster has an ID. The leader gives it one.

@@ -39,6 +39,8 @@ import (
 //	               if there were none
 //	16 tokens      enrolment tokens, by hash; not there if there are none
 //	17 lineages    issued certificates with their renewals, by ID; not there if there are none
+//	19 layout      0 and the number of merges; 2 and a recent merge; 1 and a sealed segment, the oldest first; not there
+//	               before the first rotation
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -65,6 +67,7 @@ const (
 	chunkTime        chunkKind = 15 // comes before the end; always one chunk
 	chunkTokens      chunkKind = 16
 	chunkLineages    chunkKind = 17
+	chunkLayout      chunkKind = 19
 )
 
 // Tags of items in a chunk of producers.
@@ -150,6 +153,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.skipped(&w)
 		c.writeAdvances(&w)
 		c.certificates(&w)
+		c.layout(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

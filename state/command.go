@@ -50,6 +50,7 @@ const (
 	kindAdvanceTime       kind = 33
 	kindCreateToken       kind = 34
 	kindIssueCertificate  kind = 35
+	kindMerge             kind = 38
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -100,6 +101,7 @@ var handlers = [...]handler{
 	kindAdvanceTime:       handle("advance log time", (*Machine).onAdvanceTime),
 	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
 	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
+	kindMerge:             handle("merge segments", (*Machine).onMerge),
 }
 
 // handle makes the row of a command type.

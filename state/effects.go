@@ -58,6 +58,7 @@ type Effects struct {
 	Dropped        []topic.PartitionID // partitions that are gone: their records may be deleted
 	Trimmed        []LowOffset         // partitions whose first readable offset rose
 	SegmentRotated bool                // the active segment ends after this entry
+	SegmentsMerged bool                // a merge has changed the layout
 	Change         Change
 }
 
@@ -66,5 +67,5 @@ func (e *Effects) Reset() {
 	clear(e.Results)
 	clear(e.Appends)
 	e.Results, e.Appends, e.Dropped, e.Change = e.Results[:0], e.Appends[:0], e.Dropped[:0], 0
-	e.Trimmed, e.SegmentRotated = e.Trimmed[:0], false
+	e.Trimmed, e.SegmentRotated, e.SegmentsMerged = e.Trimmed[:0], false, false
 }

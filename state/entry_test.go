@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // every is one command of each kind, with every field set.
@@ -309,6 +310,7 @@ func FuzzApply(f *testing.F) {
 	for _, s := range seeds {
 		f.Add(s)
 	}
+	f.Add(entryOf(sampleMerge(plan.Low{Partition: 1, Offset: 300})))
 	f.Add([]byte("\x01\x00\x00000000\x00\x00\x00\r\x01!00000000000")) // Check refuses its only command
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m := state.New(state.Limits{Partitions: 1_000, TopicPartitions: 1_000})

@@ -121,6 +121,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkTime, read: (*restorer).advances, optional: true, once: true},
 	{kind: chunkTokens, read: (*restorer).token, optional: true},
 	{kind: chunkLineages, read: (*restorer).lineage, optional: true},
+	{kind: chunkLayout, read: (*restorer).layout, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 
@@ -296,7 +297,7 @@ func (r *restorer) end() error {
 	if err := r.tickets.end(); err != nil {
 		return err
 	}
-	if err := errors.Join(r.groups.end(), r.schedule.end()); err != nil {
+	if err := errors.Join(r.groups.end(), r.schedule.end(), r.m.next.checkLayout()); err != nil {
 		return err
 	}
 	v := &r.m.next

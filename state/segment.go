@@ -35,6 +35,7 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 	case c.Segment == m.next.segment:
 		m.dropExpiredTokens() // before the checkpoint
 		m.dropExpiredLineages()
+		m.next.layout = m.next.layout.Rotated(m.next.segment)
 		m.next.segment++
 		m.rotatedAt = m.next.applied
 		r.Version = m.next.segment

@@ -5,6 +5,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -18,6 +19,7 @@ type View struct {
 	clusterNumber   uint16 // a restore or recovery changes the id, but not the number
 	generation      uint64
 	segment         uint64
+	layout          plan.Layout
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          *iradix.Tree[*Topic]

@@ -7,7 +7,7 @@ import "path/filepath"
 const wantedPart = 32
 
 // opened prepares a sealed segment's files for reads in random order.
-func (s *segment) opened(m *Manifest) error {
+func (s *segment) opened(m *Summary) error {
 	for _, f := range m.Files {
 		if !isValueLog(f.Name) {
 			continue
@@ -22,7 +22,7 @@ func (s *segment) opened(m *Manifest) error {
 // readSome counts the bytes that were read from a sealed segment. After 1/wantedPart of its size, it reads the whole
 // segment ahead. It does so again after as many bytes as the segment has, because the page cache may have lost it.
 func (s *segment) readSome(n int) {
-	m := s.manifest.Load()
+	m := s.summary.Load()
 	if m == nil {
 		return
 	}
@@ -35,7 +35,7 @@ func (s *segment) readSome(n int) {
 }
 
 // readWhole reads the values of a sealed segment ahead.
-func (s *segment) readWhole(m *Manifest) {
+func (s *segment) readWhole(m *Summary) {
 	for _, f := range m.Files {
 		if isValueLog(f.Name) {
 			readFileAhead(filepath.Join(s.dir, f.Name))

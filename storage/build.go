@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -52,11 +53,12 @@ func (t *trouble) err() error {
 
 // newBuilder creates the folder of a segment and opens an empty database in it, with the given amount of ballast. It
 // fails if the disk does not have space for this and spare more bytes.
-func (l *Log) newBuilder(id segmentID, ballast int64, spare uint64) (*builder, error) {
-	dir := filepath.Join(l.options.Dir, segmentsDir, id.String())
-	b := &builder{seg: newSegment(dir, id), room: room{ballast: ballast}, trouble: &trouble{}}
+func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, error) {
 	l.space.Lock() // must not take the space that closing another database has just freed for itself
 	defer l.space.Unlock()
+	d := freeFolder(l.options.Dir, id)
+	dir := d.path(l.options.Dir)
+	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, trouble: &trouble{}}
 	err := roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
 	if err == nil {
 		err = os.Mkdir(dir, 0o700)
@@ -385,6 +387,9 @@ func (r *room) close() {
 
 // isShort reports whether an error means a shortage that may end: of disk space, file descriptors or memory.
 func isShort(err error) bool {
+	if errors.Is(err, ErrFailed) {
+		return false
+	}
 	return durable.IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
 		errors.Is(err, syscall.ENOMEM)
 }

@@ -4,91 +4,72 @@ import (
 	"errors"
 	"flag"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-var coldMiB = flag.Int("cold", 512, "MiB of records for BenchmarkCold; 256 make a segment")
-
-// BenchmarkCold reads sealed segments whose files are not in the page cache: one of 1,000 partitions (topic), and all
-// of them in turn (scan), as they were written, in batches of 16 KiB, and after a merge, which sorts them. An operation
-// is one partition, or all. The read-ahead of the disk matters: /sys/block/*/queue/read_ahead_kb.
-func BenchmarkCold(b *testing.B) {
-	dir := b.TempDir()
-	l, ends := coldLog(b, dir)
-	b.Run("written", func(b *testing.B) { benchmarkCold(b, l, dir, ends) })
-	if err := l.MergeAll(b.Context()); err != nil {
-		b.Fatal(err)
-	}
-	b.Run("merged", func(b *testing.B) { benchmarkCold(b, l, dir, ends) })
-}
+var coldBatch = flag.Int("cold.batch", 1024, "bytes in each batch of BenchmarkCold")
 
 const coldPartitions = 1000
 
-// coldLog fills and seals segments.
-func coldLog(b *testing.B, dir string) (l *storage.Log, end topic.Offset) {
-	b.Helper()
-	l = open(b, storage.Options{Dir: dir, TailBytes: 1})
-	payload := make([]byte, 16<<10)
-	for i := range payload {
-		payload[i] = byte(rand.Uint32())
+// BenchmarkCold reads a segment of 1,000 partitions whose files are not in the page cache: one partition (topic), and
+// all in turn (scan). It compares three logs with the same batches: written in sorted order, written mixed, and written
+// mixed and then merged as a leader plans it. The reads alternate, so all logs see the same disk.
+func BenchmarkCold(b *testing.B) {
+	end := topic.Offset((storage.SegmentBytesDefault - 16<<20) / coldPartitions / (*coldBatch + 100))
+	kinds, dirs := []string{"sorted", "mixed", "merged"}, []string{b.TempDir(), b.TempDir(), b.TempDir()}
+	var logs []*storage.Log
+	for i, dir := range dirs {
+		logs = append(logs, coldLog(b, dir, end, i == 0))
 	}
-	inSegment, number := 0, uint64(1)
-	for written := 0; written < *coldMiB<<20; end++ {
-		for p := range topic.PartitionID(coldPartitions) {
-			m := batch.Meta{Partition: p + 1, BaseOffset: end, Count: 1, Publisher: "spiffe://td/client/a"}
-			s := storage.Batch{Partition: p + 1, Base: end, Count: 1,
-				Raw: batch.Append(nil, &m, batch.AppendRecord(nil, &batch.Record{Body: payload}))}
-			if err := l.Append([]storage.Batch{s}); err != nil {
-				b.Fatal(err)
+	start := time.Now()
+	check(b, logs[2].Lead(b.Context(), logs[2].PlanSort))
+	merging := time.Since(start)
+	measure := func(b *testing.B, partitions int) {
+		var took [3]time.Duration
+		for n := 0; b.Loop(); n++ {
+			for i, l := range logs {
+				dropPageCache(b, l, dirs[i])
+				start := time.Now()
+				for p := range partitions {
+					readCold(b, l, topic.PartitionID(1+(n*37+p)%coldPartitions), end)
+				}
+				took[i] += time.Since(start)
 			}
-			written, inSegment = written+len(s.Raw), inSegment+len(s.Raw)
 		}
-		flush(b, l)
-		if inSegment >= storage.SegmentBytesDefault-16<<20 {
-			rotate(b, l, number, number)
-			flush(b, l)
-			number, inSegment = number+1, 0
+		for i, kind := range kinds {
+			b.ReportMetric(float64(b.N*partitions*int(end)**coldBatch)/1e6/took[i].Seconds(), kind+"-MB/s")
 		}
+		b.ReportMetric(took[0].Seconds()/took[2].Seconds(), "merged/sorted")
+		b.ReportMetric(merging.Seconds(), "s/merge")
 	}
-	for range 3 { // the rest, and the newest two, which are never merged
-		rotate(b, l, number, number)
-		flush(b, l)
-		number++
-	}
-	return l, end
+	b.Run("topic", func(b *testing.B) { measure(b, 1) })
+	b.Run("scan", func(b *testing.B) { measure(b, coldPartitions) })
 }
 
-func benchmarkCold(b *testing.B, l *storage.Log, dir string, end topic.Offset) {
-	size := int64(end) * (16 << 10)
-	b.Run("topic", func(b *testing.B) {
-		b.SetBytes(size)
-		for i := 0; b.Loop(); i++ {
-			b.StopTimer()
-			dropPageCache(b, l, dir)
-			b.StartTimer()
-			readCold(b, l, topic.PartitionID(1+i*37%coldPartitions), end)
+// coldLog seals one segment with the records up to end of each partition. It writes every 4 MiB, as Run does.
+func coldLog(b *testing.B, dir string, end topic.Offset, sorted bool) *storage.Log {
+	l := open(b, storage.Options{Dir: dir, TailBytes: 1, GuardBytes: 1})
+	for n := range end * coldPartitions {
+		p, at := n%coldPartitions, n/coldPartitions
+		if sorted {
+			p, at = n/end, n%end
 		}
-	})
-	b.Run("scan", func(b *testing.B) {
-		b.SetBytes(size * coldPartitions)
-		for b.Loop() {
-			b.StopTimer()
-			dropPageCache(b, l, dir)
-			b.StartTimer()
-			for p := range topic.PartitionID(coldPartitions) {
-				readCold(b, l, p+1, end)
-			}
+		check(b, l.Append([]storage.Batch{stored(topic.PartitionID(p+1), at, 1, 0, *coldBatch)}))
+		if int(n+1)%(4<<20 / *coldBatch) == 0 {
+			flush(b, l)
 		}
-	})
+	}
+	rotate(b, l, 1, 1)
+	flush(b, l)
+	return l
 }
 
 // dropPageCache leaves the segments open, with none of their values in the page cache. Mapped pages would stay in the

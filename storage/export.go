@@ -12,7 +12,7 @@ import (
 )
 
 // Export streams the log up to the end of a sealed segment in the format of package snapshot: all segments up to there,
-// and the checkpoint of the last one. While it reads a segment, it compares it with its manifest, and ends the stream
+// and the checkpoint of the last one. While it reads a segment, it compares it with its summary, and ends the stream
 // with an error if they differ. It needs memory for one read and for the largest list of partitions. Only one goroutine
 // may use it at a time.
 type Export struct {
@@ -41,9 +41,9 @@ type exporting struct {
 // the time in head. The export takes over the pin, even if it returns an error. Call Close when it is no longer needed.
 func (h *Pin) Export(number uint64, head snapshot.Head) (*Export, error) {
 	e := &Export{pin: h, head: head}
-	for _, s := range h.log.set.segments() {
-		m := s.manifest.Load()
-		if m == nil || s.last > number {
+	for _, s := range h.segments {
+		m := s.summary.Load()
+		if s.Last > number {
 			break
 		}
 		e.segments = append(e.segments, s)
@@ -51,11 +51,10 @@ func (h *Pin) Export(number uint64, head snapshot.Head) (*Export, error) {
 			Index: m.End.Index, Records: m.Contents.Records, Bytes: m.Contents.Bytes})
 		e.head.Index, e.head.Term = m.End.Index, m.End.Term
 	}
-	if n := len(e.segments); n == 0 || e.segments[n-1].last != number {
+	if n := len(e.segments); n == 0 || e.segments[n-1].Last != number {
 		h.Release()
 		return nil, fmt.Errorf("export up to segment %d: it is not sealed", number)
 	}
-	h.narrow(number)
 	return e, nil
 }
 
@@ -101,8 +100,8 @@ func (e *Export) fill(want int) error {
 
 // begin opens the next segment and encodes its description. Only the checkpoint of the last segment is exported.
 func (e *Export) begin() error {
-	s := e.pin.log.present(e.segments[e.next])
-	m := s.manifest.Load()
+	s := e.pin.log.forCopy(e.segments[e.next].name()) // it may have been repaired
+	m := s.summary.Load()
 	db, err := s.enter()
 	if err != nil {
 		return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.noteDamage(s, err))
@@ -126,8 +125,8 @@ func (e *Export) begin() error {
 	return nil
 }
 
-// describe encodes the manifest of a segment for the stream, without the files and without the members of the cluster.
-func (x *exporting) describe(m *Manifest) []byte {
+// describe encodes the summary of a segment for the stream, without the files and without the members of the cluster.
+func (x *exporting) describe(m *Summary) []byte {
 	d := *m
 	d.Files, d.End.Meta = nil, nil
 	if !x.last {
@@ -136,7 +135,7 @@ func (x *exporting) describe(m *Manifest) []byte {
 	return d.append(nil)
 }
 
-// values encodes values. After the last one, it compares the segment with its manifest.
+// values encodes values. After the last one, it compares the segment with its summary.
 func (e *Export) values(want int) error {
 	x, whole := e.open, false
 	err := guarded(x.seg.markCorrupt, func() error {

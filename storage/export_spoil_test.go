@@ -8,7 +8,7 @@ func SpoilDigest(name string) error {
 	if err != nil {
 		return err
 	}
-	m, err := parseManifest(b)
+	m, err := parseSummary(b)
 	if err != nil {
 		return err
 	}

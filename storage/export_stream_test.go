@@ -8,6 +8,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
@@ -99,16 +100,17 @@ func TestExport(t *testing.T) {
 	}
 }
 
-// TestHoldKeepsSegments: what is in an export is neither deleted nor merged before it is closed; what comes later is.
+// TestHoldKeepsSegments: what is in an export stays on the disk until it is closed; what comes later does not.
 func TestHoldKeepsSegments(t *testing.T) {
-	l := open(t, storage.Options{TailBytes: 1})
+	dir := t.TempDir()
+	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	segmentsOf(t, l, 4, 10, 800, 1, 2)
-	before := fmt.Sprint(names(l))
+	before := folders(t, dir)
 	e := exported(t, l, 4)
 	l.Trim(1, 80)
 	l.DropPartition(2)
 	compact(t, l)
-	if got := fmt.Sprint(names(l)); got != before {
+	if got := folders(t, dir); got != before {
 		t.Errorf("segments %s, were %s", got, before)
 	}
 	for i := range 4 {
@@ -118,14 +120,14 @@ func TestHoldKeepsSegments(t *testing.T) {
 	}
 	l.Trim(3, 80)
 	compact(t, l)
-	if got := len(names(l)); got != 7 { // 4 that are pinned, the newest two, the active one
+	if got := len(strings.Fields(folders(t, dir))); got != 7 { // 4 that are pinned, the newest two, the active one
 		t.Errorf("%d segments: %v", got, names(l))
 	}
 	if _, _, err := verified(t, e); err != nil {
 		t.Error(err)
 	}
 	compact(t, l)
-	if got := len(names(l)); got != 3 {
+	if got := len(strings.Fields(folders(t, dir))); got != 3 {
 		t.Errorf("%d segments once the export was read: %v", got, names(l))
 	}
 	h := l.Pin()

@@ -3,11 +3,14 @@ package storage
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"os"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -67,38 +70,28 @@ func (l *Log) TailBytes() int64 { return l.cache.size() }
 // SegmentOptions are the options of a segment's database.
 func SegmentOptions(dir string) badger.Options { return segmentOptions(dir, SegmentBytesDefault, nil) }
 
-// WriteNewerManifest replaces a SEALED file by one of the next version.
-func WriteNewerManifest(name string) error {
+// WriteNewer replaces a file SEALED or MANIFEST by one of the next version.
+func WriteNewer(name string) error {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return err
 	}
 	b = b[:len(b)-4]
-	b[0] = manifestVersion + 1
+	b[0]++
 	return os.WriteFile(name, binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0o600)
 }
 
 // FindingsParse reads a SCRUB file.
 func FindingsParse(b []byte) error { _, err := parseFindings(b); return err }
 
-// ManifestBytes is a SEALED file without its checksum.
-func ManifestBytes(m *Manifest) []byte {
+// SummaryBytes is a SEALED file without its checksum.
+func SummaryBytes(m *Summary) []byte {
 	b := m.append(nil)
 	return b[:len(b)-4]
 }
 
-// ParseManifest reads a SEALED file.
-func ParseManifest(b []byte) (*Manifest, error) { return parseManifest(b) }
-
-// MergeAll merges every old segment by itself, which sorts it.
-func (l *Log) MergeAll(ctx context.Context) error {
-	for _, s := range l.old() {
-		if err := l.merge(ctx, []*segment{s}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// ParseSummary reads a SEALED file.
+func ParseSummary(b []byte) (*Summary, error) { return parseSummary(b) }
 
 // CloseSealed closes the sealed segments, which unmaps their files: what is mapped stays in the page cache.
 func (l *Log) CloseSealed() {
@@ -128,22 +121,64 @@ func (l *Log) KeepOpen(most int) { l.set.most = most }
 // Open counts the sealed segments that are open.
 func (l *Log) Open() (n int) {
 	for _, s := range l.set.segments() {
-		if s.manifest.Load() != nil && s.isOpen() {
+		if s.summary.Load() != nil && s.isOpen() {
 			n++
 		}
 	}
 	return n
 }
 
-// MergeRun merges the sealed segments of the numbers first to last into one.
-func (l *Log) MergeRun(ctx context.Context, first, last uint64) error {
-	var run []*segment
-	for _, s := range l.sealedSegments() {
-		if first <= s.first && s.last <= last {
-			run = append(run, s)
+// Layout returns the layout, after adding the segments that were sealed since, as the state machine would.
+func (l *Log) Layout() plan.Layout {
+	layout := l.replica().Layout
+	for _, s := range l.committed() {
+		if n := len(layout.Segments); n == 0 || layout.Segments[n-1].Last < s.First {
+			layout.Segments = append(slices.Clip(layout.Segments), s.ID)
+			layout.Generation = max(layout.Generation, s.Generation)
 		}
 	}
-	l.compactor.mu.Lock()
-	defer l.compactor.mu.Unlock()
-	return l.merge(ctx, run)
+	l.SetLayout(layout)
+	return layout
+}
+
+// ApplyMerge does what the state machine does with a merge. It does not carry it out.
+func (l *Log) ApplyMerge(m *plan.Merge) error {
+	layout, err := l.Layout().Merged(m)
+	l.SetLayout(layout)
+	return err
+}
+
+// Lead applies and carries out the merges that next plans, as a leader would.
+func (l *Log) Lead(ctx context.Context, next func() *plan.Merge) error {
+	l.Layout()
+	l.FindMissingRanges()
+	for range 100 {
+		if err := l.Compact(ctx); err != nil {
+			return err
+		}
+		m := next()
+		if m == nil {
+			return nil
+		}
+		if err := l.ApplyMerge(m); err != nil {
+			return err
+		}
+	}
+	return errors.New("the merges never end")
+}
+
+// PlanRun plans the merge of the segments with the numbers first to last.
+func (l *Log) PlanRun(first, last uint64) *plan.Merge {
+	run := slices.DeleteFunc(slices.Clone(l.Layout().Segments), func(id plan.ID) bool {
+		return id.First < first || id.Last > last
+	})
+	r := l.replica()
+	return l.withLows(r, r.MergeOf(run))
+}
+
+// ReencodeManifest reads a file MANIFEST and writes it again.
+func ReencodeManifest(b []byte) ([]byte, error) {
+	var m manifest
+	err := manifestFormat.parse(b, m.fields)
+	return manifestFormat.append(nil, m.fields), err
 }

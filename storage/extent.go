@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -13,17 +14,27 @@ import (
 type Extent struct {
 	Partition       topic.PartitionID
 	Base, Next      topic.Offset
-	Bytes           uint64 // of stored batches
-	FirstMs, LastMs int64  // append times of the first and the last batch, unix ms
+	FirstEnd        topic.Offset // offset after the first batch
+	Bytes           uint64       // of stored batches
+	FirstMs, LastMs int64        // append times of the first and the last batch, unix ms
 }
 
 // grow adds the next batch.
 func (e *Extent) grow(b *Batch) {
 	if e.Next == 0 && e.Bytes == 0 {
-		e.Partition, e.Base, e.FirstMs = b.Partition, b.Base, b.TimeMs
+		e.Partition, e.Base, e.FirstEnd, e.FirstMs = b.Partition, b.Base, b.End(), b.TimeMs
 	}
 	e.Next, e.LastMs = b.End(), b.TimeMs
 	e.Bytes += uint64(len(b.Raw))
+}
+
+// bytesFrom estimates the size of the batches that have records from low on. It is less than the whole only if a merge
+// would drop a batch.
+func (e *Extent) bytesFrom(low topic.Offset) uint64 {
+	if low < e.FirstEnd {
+		return e.Bytes
+	}
+	return plan.Live(int64(e.Base), int64(e.Next), int64(low), e.Bytes)
 }
 
 // Digest is a checksum of a set of batches. It does not depend on their order or on how they are grouped into values,

@@ -59,7 +59,7 @@ func (l *Log) saveScrub() {
 func (l *Log) appendFindings(dst []byte) []byte {
 	var sealed []*segment
 	for _, s := range l.set.segments() {
-		if s.manifest.Load() != nil {
+		if s.summary.Load() != nil {
 			sealed = append(sealed, s)
 		}
 	}
@@ -69,9 +69,9 @@ func (l *Log) appendFindings(dst []byte) []byte {
 	known := make(map[string]finding, len(sealed))
 	var rows scrubRows
 	for _, s := range sealed {
-		f := c.known[s.name()]
-		known[s.name()] = f
-		rows = append(rows, scrubRow{s.name(), f})
+		f := c.known[s.base()]
+		known[s.base()] = f
+		rows = append(rows, scrubRow{s.base(), f})
 	}
 	c.known = known
 	return scrubFormat.append(dst, rows.fields)
@@ -90,7 +90,7 @@ func (l *Log) loadScrub(sealed []*segment) {
 	}
 	now := time.Now()
 	for _, s := range sealed {
-		f, ok := known[s.name()]
+		f, ok := known[s.base()]
 		if !ok {
 			f.checked = s.sealedAt()
 		}
@@ -108,7 +108,7 @@ func (l *Log) loadScrub(sealed []*segment) {
 
 // sealedAt returns when the segment was sealed. It was checked then.
 func (s *segment) sealedAt() time.Time {
-	info, err := os.Stat(filepath.Join(s.dir, manifestFile))
+	info, err := os.Stat(filepath.Join(s.dir, summaryFile))
 	if err != nil {
 		return time.Time{}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // summed appends a CRC-32C, as in the files. Otherwise a fuzzer would never get past that check.
@@ -14,35 +15,35 @@ func summed(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(bytes.Clone(b), crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
 
-// FuzzManifest (P-04): any SEALED file, with a valid checksum, is refused or survives a round trip.
-func FuzzManifest(f *testing.F) {
-	full := storage.Manifest{First: 2, Last: 3, From: 5,
+// FuzzSummary (P-04): any SEALED file, with a valid checksum, is refused or survives a round trip.
+func FuzzSummary(f *testing.F) {
+	full := storage.Summary{ID: plan.ID{First: 2, Last: 3}, From: 5,
 		End: storage.LogPosition{Index: 9, Term: 4, Meta: []byte("meta")}, Chunks: 1, ChunkSum: 7,
 		Extents: []storage.Extent{{Partition: 1, Base: 0, Next: 10, Bytes: 100, FirstMs: -1, LastMs: 1 << 40},
 			{Partition: 1 << 60, Base: 5, Next: 6}},
 		Files: []storage.File{{Name: "000001.sst", Size: 1 << 40, Sum: 1<<32 - 1}, {Name: "MANIFEST", Size: 0}}}
-	empty := storage.Manifest{First: 1, Last: 1}
-	newer := storage.ManifestBytes(&full)
+	empty := storage.Summary{ID: plan.ID{First: 1, Last: 1}}
+	newer := storage.SummaryBytes(&full)
 	newer[0]++
-	seeds := [][]byte{storage.ManifestBytes(&full), storage.ManifestBytes(&empty), newer,
-		append(storage.ManifestBytes(&full), 0), nil, {1}, {1, 0xdd, 0xff, 0xff, 0xff, 0xff}, {2, 0x90},
+	seeds := [][]byte{storage.SummaryBytes(&full), storage.SummaryBytes(&empty), newer,
+		append(storage.SummaryBytes(&full), 0), nil, {1}, {1, 0xdd, 0xff, 0xff, 0xff, 0xff}, {2, 0x90},
 		{1, 0x91, 0x91, 0x91}}
 	if len(seeds) != 9 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 	for i, s := range seeds {
 		f.Add(s)
-		if _, err := storage.ParseManifest(summed(s)); (err == nil) != (i < 2) {
+		if _, err := storage.ParseSummary(summed(s)); (err == nil) != (i < 2) {
 			f.Fatalf("seed %d: %v", i, err)
 		}
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		storage.ParseManifest(b)
-		m, err := storage.ParseManifest(summed(b))
+		storage.ParseSummary(b)
+		m, err := storage.ParseSummary(summed(b))
 		if err != nil {
 			return
 		}
-		if again := storage.ManifestBytes(m); !bytes.Equal(again, b) {
+		if again := storage.SummaryBytes(m); !bytes.Equal(again, b) {
 			t.Errorf("%x is read, and written as %x", b, again)
 		}
 	})
@@ -71,9 +72,10 @@ func FuzzFindings(f *testing.F) {
 func FuzzListing(f *testing.F) {
 	full := storage.Listing{Point: storage.LogPosition{Index: 20, Term: 4, Meta: []byte("meta")},
 		Segments: []storage.ListedSegment{
-			{First: 2, Last: 3, Generation: 1, From: 5, Index: 9, Term: 3, Batches: 1, Records: 1 << 40, Bytes: 7,
+			{ID: plan.ID{First: 2, Last: 3, Generation: 1},
+				From: 5, Index: 9, Term: 3, Batches: 1, Records: 1 << 40, Bytes: 7,
 				Sum: storage.Digest{1, 1<<64 - 1}, State: 9, Disk: 1 << 62},
-			{First: 5, Last: 5, From: 10, Index: 20, Term: 4, Fetched: true}}}
+			{ID: plan.ID{First: 5, Last: 5}, From: 10, Index: 20, Term: 4}}}
 	bytesOf := func(edit func(*storage.Listing)) []byte {
 		li := full
 		li.Segments = append([]storage.ListedSegment(nil), full.Segments...)
@@ -105,6 +107,21 @@ func FuzzListing(f *testing.F) {
 			return
 		}
 		if again := li.Append(nil); !bytes.Equal(again, summed(b)) {
+			t.Errorf("%x is read, and written as %x", b, again)
+		}
+	})
+}
+
+// FuzzManifest (P-04): any file MANIFEST, with a valid checksum, is refused or survives a round trip.
+func FuzzManifest(f *testing.F) {
+	for i, s := range [][]byte{{1, 0x92, 0, 0xc4, 0}, {1, 0x92, 3, 0xc4, 4, 1, 3, 2, 1}, {1, 0x92, 0, 0xc4, 1, 1}, {9}} {
+		f.Add(s)
+		if _, err := storage.ReencodeManifest(summed(s)); (err == nil) != (i < 2) {
+			f.Fatalf("seed %d: %v", i, err)
+		}
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if again, err := storage.ReencodeManifest(summed(b)); err == nil && !bytes.Equal(again, summed(b)) {
 			t.Errorf("%x is read, and written as %x", b, again)
 		}
 	})

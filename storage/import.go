@@ -139,11 +139,11 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 }
 
 // describe reads the description of a segment and compares it with the snapshot's header.
-func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Manifest, error) {
+func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error) {
 	if !s.is(snapshot.KindSegment) {
 		return nil, fmt.Errorf("%w: it is missing", snapshot.ErrCorrupt)
 	}
-	m, err := parseManifest(s.chunk.Payload)
+	m, err := parseSummary(s.chunk.Payload)
 	switch {
 	case errors.Is(err, ErrNewer):
 		return nil, err
@@ -193,7 +193,7 @@ func (s *scanner) checkpoint(check *verifier) error {
 }
 
 // add adds a segment that was read completely. Records before a gap are not readable, so the gap starts a new range.
-func (c *SnapshotContents) add(m *Manifest) {
+func (c *SnapshotContents) add(m *Summary) {
 	c.Values += m.Contents.Values
 	c.Batches += m.Contents.Batches
 	c.Records += m.Contents.Records
@@ -223,15 +223,15 @@ type rebuilder struct {
 	log        *Log
 	checkpoint func() (iter.Seq[[]byte], []byte) // checkpoint of the last segment, and the members for its position
 	copier     copier
-	head       Head
+	sealed     []*segment
 }
 
 // begin opens a segment.
-func (b *rebuilder) begin(m *Manifest) error {
+func (b *rebuilder) begin(m *Summary) error {
 	if b == nil {
 		return nil
 	}
-	to, err := b.log.newBuilder(segmentID{first: m.First, last: m.Last}, ballastBytes, m.Contents.Bytes+openSpareBytes)
+	to, err := b.log.newBuilder(m.ID, ballastBytes, m.Contents.Bytes+openSpareBytes)
 	if err != nil {
 		return err
 	}
@@ -248,7 +248,7 @@ func (b *rebuilder) value(value []byte) error {
 }
 
 // end compares the written segment with its description, and seals it like any other segment.
-func (b *rebuilder) end(m *Manifest) error {
+func (b *rebuilder) end(m *Summary) error {
 	if b == nil {
 		return nil
 	}
@@ -256,7 +256,7 @@ func (b *rebuilder) end(m *Manifest) error {
 		return err
 	}
 	to := b.copier.to
-	got := new(Manifest)
+	got := new(Summary)
 	to.describe(got)
 	got.Contents.Values = m.Contents.Values // the batches may be grouped differently
 	if got.Contents != m.Contents || !slices.Equal(got.Extents, m.Extents) {
@@ -269,7 +269,7 @@ func (b *rebuilder) end(m *Manifest) error {
 	if err := b.log.seal(sealing{builder: to, rotation: c, from: m.From}, atOnce); err != nil {
 		return err
 	}
-	b.head = *headOf(to.seg)
+	b.sealed = append(b.sealed, to.seg)
 	return to.seg.close()
 }
 
@@ -307,7 +307,7 @@ func Restore(ctx context.Context, r *snapshot.Reader, o RestoreOptions) (Head, e
 		}
 		return Head{}, err
 	}
-	return b.head, nil
+	return *headOf(b.sealed, 0), l.commit(edit{add: b.sealed})
 }
 
 // segmentBytesMax keeps a value log below the 2 GiB that Badger can address.

@@ -7,25 +7,15 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// An install replaces the segments of the log by those of another node, atomically. It is committed by writing the file
-// INSTALL, which is a listing. From then on the log consists of exactly the listed segments, and after a crash the next
-// start completes the install. Once all folders are in place, the file is renamed to INSTALLED. It then records that
-// the newest sealed segment was installed, until there is a newer one.
-const (
-	installFile   = "INSTALL"
-	installedFile = "INSTALLED"
-
-	// installTimeout is how long an install waits for the loops of the log to pause.
-	installTimeout = time.Minute
-)
+// installTimeout is how long an install waits for the loops of the log to pause.
+const installTimeout = time.Minute
 
 // ErrSegmentMissing means that a segment was not received, or was deleted again.
 var ErrSegmentMissing = errors.New("a segment is not here yet")
@@ -46,11 +36,19 @@ type PartitionRange struct {
 func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) error {
 	l.repairs.swapping.Lock() // a repair must not replace segments that the listing names
 	defer l.repairs.swapping.Unlock()
-	in := &installing{log: l, listing: *li, pin: l.Pin()} // nor must a merge
-	defer in.pin.Release()
-	err := in.prepare(state)
+	defer l.PauseCompaction()() // nor must a merge
+	l.compactor.mu.Lock()       // waits for a running one
+	list, err := l.segmentsFor(li)
+	l.compactor.mu.Unlock()
+	var ranges []PartitionRange
 	if err == nil {
-		err = l.whilePaused(in.run)
+		ranges, err = state(l.checkpointOf(list[len(list)-1]))
+	}
+	if err == nil {
+		err = fitRanges(ranges, list, li.Complete)
+	}
+	if err == nil {
+		err = l.whilePaused(func() error { return l.install(list, ranges) })
 	}
 	if err != nil {
 		return fmt.Errorf("install segments up to entry %d: %w", li.Point.Index, err)
@@ -58,176 +56,75 @@ func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) (
 	return nil
 }
 
-// installing is one install.
-type installing struct {
-	log     *Log
-	listing Listing
-	list    []*segment // all segments of the listing, in order
-	fetched []*segment // those that were received from another node
-	places  []PartitionRange
-	pin     *Pin
+// MissingSegments returns the segments of a listing that are yet to be received.
+func (l *Log) MissingSegments(li *Listing) (list []ListedSegment) {
+	return slices.DeleteFunc(slices.Clone(li.Segments), func(e ListedSegment) bool { return l.segmentFor(&e) != nil })
 }
 
-// prepare finds all segments, reads the checkpoint, and checks that no records are missing. It changes nothing.
-func (in *installing) prepare(state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) error {
-	l := in.log
-	wanted := in.listing
-	in.listing.Segments = nil
-	for _, g := range l.match(&wanted) {
-		if g.own != nil {
-			in.keep(g.own)
-			continue
+// segmentFor returns a listed segment: the log's own if it is intact, else a received one, else nil.
+func (l *Log) segmentFor(e *ListedSegment) *segment {
+	for _, s := range l.sealedSegments() {
+		if s.ID == e.ID && e.is(s.summary.Load()) && l.scrub.finding(s).fault == "" {
+			return s
 		}
-		m, err := received(filepath.Join(l.options.Dir, installDir), &g.listed[0])
-		if err != nil {
-			return err
+	}
+	return l.received(installDir, e)
+}
+
+func (l *Log) segmentsFor(li *Listing) (list []*segment, err error) {
+	for _, e := range li.Segments {
+		s := l.segmentFor(&e)
+		if s == nil {
+			return nil, fmt.Errorf("segment %s: %w", e.ID, ErrSegmentMissing)
 		}
-		if m == nil {
-			return fmt.Errorf("segment %s: %w", g.listed[0].Name(), ErrSegmentMissing)
-		}
-		in.moveIn(g.listed[0], m)
+		list = append(list, s)
 	}
-	if err := in.checkpoint(state); err != nil {
-		return err
-	}
-	return in.covered()
+	return list, nil
 }
 
-// keep adds segments that the log already has.
-func (in *installing) keep(own []*segment) {
-	for _, s := range own {
-		in.listing.Segments = append(in.listing.Segments, listed(s, s.manifest.Load()))
-	}
-	in.list = append(in.list, own...)
-}
-
-// moveIn adds a received segment.
-func (in *installing) moveIn(e ListedSegment, m *Manifest) {
-	l := in.log
-	s := newSealed(filepath.Join(l.options.Dir, segmentsDir, e.Name()), e.id(), m)
-	s.blocked = true // readers wait until its folder is in place
-	s.open = l.opener(s, m, func(error) { s.markCorrupt() })
-	e.Fetched = true
-	in.listing.Segments = append(in.listing.Segments, e)
-	in.list, in.fetched = append(in.list, s), append(in.fetched, s)
-}
-
-// checkpoint reads the checkpoint of the last segment.
-func (in *installing) checkpoint(state func(chunks iter.Seq2[[]byte, error]) ([]PartitionRange, error)) (err error) {
-	last := in.list[len(in.list)-1]
-	m, dir := last.manifest.Load(), last.dir
-	if last.blocked {
-		dir = filepath.Join(in.log.options.Dir, installDir, last.name())
-	}
-	s := newSealed(dir, last.segmentID, m)
-	corrupt := false
-	db, err := in.log.opener(s, m, func(error) { corrupt = true })()
-	if err != nil {
-		return err
-	}
-	in.places, err = state(func(yield func([]byte, error) bool) { readChunks(db, s, yield) })
-	if !corrupt && !s.isCorrupt() { // otherwise Badger would hang in Close
-		_ = db.Close()
-	}
-	return err
-}
-
-// covered checks that the segments have all records of the partitions in the checkpoint.
-func (in *installing) covered() error {
-	for _, p := range in.places {
-		var spans []plan.Span
-		for _, s := range in.list {
-			if e, ok := s.extent(p.Partition); ok {
-				spans = append(spans, plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
+// fitRanges checks that the segments have all records of the checkpoint. If the other node was complete, absent records
+// were trimmed after the checkpoint, and the ranges begin after them.
+func fitRanges(ranges []PartitionRange, list []*segment, complete bool) error {
+	for i := range ranges {
+		for {
+			gap, missing := missingRange(list, ranges[i], plan.Span{})
+			if !missing {
+				break
 			}
-		}
-		if gap, _, missing := plan.MissingRange(int64(p.Low), int64(p.Next), spans, plan.Span{}); missing {
-			return fmt.Errorf("partition %d: %w: records %d to %d are in no segment", p.Partition, ErrCorrupt,
-				gap.Base, gap.Next-1)
+			if !complete {
+				return missingError(ranges[i].Partition, gap)
+			}
+			ranges[i].Low = topic.Offset(gap.Next)
 		}
 	}
 	return nil
 }
 
-// run commits the install and completes it. The loops of Run are paused.
-func (in *installing) run() error {
-	l := in.log
-	in.pin.Release()
-	l.compactor.mu.Lock()
-	defer l.compactor.mu.Unlock()
-	if err := failpoint.Step("install.commit", func() error { return in.commit() }); err != nil {
-		return err
-	}
+// install commits the segments, and starts a new active one after them. The loops of Run are paused.
+func (l *Log) install(list []*segment, ranges []PartitionRange) error {
+	l.compactor.layout.Store(nil)
 	l.queue.empty()
-	errs, left := []error{l.next.close()}, map[string]bool{}
-	for len(l.sealing) > 0 {
-		(<-l.sealing).builder.releaseSpace()
-	}
-	l.active.releaseSpace()
-	old := l.set.segments()
-	l.set.change(func([]*segment) []*segment { return append([]*segment(nil), in.list...) })
-	for _, s := range l.left {
-		if left[s.name()] = !in.takes(s.name()); !left[s.name()] {
-			errs = append(errs, s.close())
-		}
-	}
-	for _, s := range old {
-		switch {
-		case contains(in.list, s):
-		case s.manifest.Load() != nil && s.first <= l.pins.last() && !in.takes(s.name()):
-			left[s.name()] = true // it is pinned
-			l.left = append(l.left, s)
-		default:
-			errs = append(errs, s.close())
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
+	if err := l.releaseBuilders(); err != nil {
 		return err
 	}
-	if err := finishInstall(l.options.Dir, &in.listing, left); err != nil {
+	e := edit{install: true, add: slices.DeleteFunc(slices.Clone(list), l.set.has),
+		remove: slices.DeleteFunc(slices.Clone(l.set.segments()), func(s *segment) bool { return slices.Contains(list, s) })}
+	if err := l.withFolders(e.add, func() error { return l.commit(e) }); err != nil {
 		return err
 	}
-	for _, s := range in.fetched {
-		l.checkedNow(s)
-		s.admitReaders(nil)
-	}
-	return in.resume()
+	l.placePartitions(ranges)
+	l.FindMissingRanges()
+	l.sealed.tell()
+	h, _ := l.Head()
+	l.options.Logger.Info("segments installed", "index", h.Point.Index, "segments", len(list), "received", len(e.add))
+	return errors.Join(l.sweep(), os.RemoveAll(filepath.Join(l.options.Dir, installDir)), l.beginActive(), l.look())
 }
 
-// takes reports whether a received segment has this name.
-func (in *installing) takes(name string) bool {
-	for _, s := range in.fetched {
-		if s.name() == name {
-			return true
-		}
-	}
-	return false
-}
-
-// commit writes INSTALL atomically.
-func (in *installing) commit() error {
-	dir := in.log.options.Dir
-	for _, s := range in.fetched { // the segments in INSTALL must survive a power failure
-		if err := errors.Join(durable.SyncDir(filepath.Join(dir, installDir, s.name())),
-			durable.SyncDir(filepath.Join(dir, installDir))); err != nil {
-			return err
-		}
-	}
-	return durable.ReplaceFile(filepath.Join(dir, installFile), in.listing.Append(nil))
-}
-
-// resume starts a new active segment after the installed ones, and moves the partitions to their new ranges.
-func (in *installing) resume() error {
-	l := in.log
-	h := headOf(in.list[len(in.list)-1])
-	h.Installed = true
-	l.head.Store(h)
-	if err := l.beginActive(); err != nil {
-		return err
-	}
+// placePartitions moves the partitions to their new ranges, and drops all others.
+func (l *Log) placePartitions(ranges []PartitionRange) {
 	l.cache.empty()
 	placed := map[topic.PartitionID]bool{}
-	for _, p := range in.places {
+	for _, p := range ranges {
 		placed[p.Partition] = true
 		for _, w := range l.partOrNew(p.Partition).place(p) {
 			w.Wake()
@@ -239,13 +136,6 @@ func (in *installing) resume() error {
 		}
 		return true
 	})
-	l.saveScrub()
-	l.repairs.setMissing(nil) // covered has found no missing records
-	l.sealed.tell()
-	l.compactor.wake()
-	l.options.Logger.Info("segments installed", "index", h.Point.Index, "segments", len(in.list), "received",
-		len(in.fetched))
-	return l.look()
 }
 
 // place sets the range of a partition, removes its batches from memory, and returns the waiters to wake.
@@ -254,106 +144,6 @@ func (p *part) place(at PartitionRange) []*Waiter {
 	defer p.mu.Unlock()
 	p.low, p.end, p.stored, p.tail = at.Low, at.Next, at.Next, nil
 	return p.takeWaitersLocked()
-}
-
-// finishInstall moves and deletes folders according to INSTALL. It can be repeated. The segments to delete must be
-// closed, except those in left: they are pinned and only lose SEALED.
-func finishInstall(root string, li *Listing, left map[string]bool) error {
-	if err := failpoint.Step("install.clear", func() error { return clearOld(root, li, left) }); err != nil {
-		return err
-	}
-	if err := failpoint.Step("install.move", func() error { return moveIn(root, li) }); err != nil {
-		return err
-	}
-	return failpoint.Step("install.done", func() error {
-		return errors.Join(os.Rename(filepath.Join(root, installFile), filepath.Join(root, installedFile)),
-			durable.SyncDir(root), os.RemoveAll(filepath.Join(root, installDir)))
-	})
-}
-
-// clearOld deletes all segments that are not listed, and folders with the name of a received segment that is yet to be
-// moved.
-func clearOld(root string, li *Listing, left map[string]bool) error {
-	keep := map[string]bool{}
-	for i := range li.Segments {
-		e := &li.Segments[i]
-		_, err := os.Lstat(filepath.Join(root, installDir, e.Name()))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		keep[e.Name()] = !e.Fetched || err != nil
-	}
-	dir := filepath.Join(root, segmentsDir)
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if keep[e.Name()] {
-			continue
-		}
-		drop := remove
-		if left[e.Name()] {
-			drop = unseal
-		}
-		if err := drop(filepath.Join(dir, e.Name())); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// moveIn moves the received segments to the folder of segments.
-func moveIn(root string, li *Listing) error {
-	for i := range li.Segments {
-		e := &li.Segments[i]
-		if !e.Fetched {
-			continue
-		}
-		err := os.Rename(filepath.Join(root, installDir, e.Name()), filepath.Join(root, segmentsDir, e.Name()))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	dir := filepath.Join(root, segmentsDir)
-	for i := range li.Segments {
-		if _, err := os.Lstat(filepath.Join(dir, li.Segments[i].Name(), manifestFile)); err != nil {
-			return fmt.Errorf("%w: segment %s should be installed: %w", ErrCorrupt, li.Segments[i].Name(), err)
-		}
-	}
-	if err := durable.SyncDir(filepath.Join(root, installDir)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	return durable.SyncDir(dir)
-}
-
-// loadInstall completes an interrupted install, and returns the listing of the last install, or nil if there was none.
-func (l *Log) loadInstall() (*Listing, error) {
-	li, err := readListing(filepath.Join(l.options.Dir, installFile))
-	if err == nil {
-		l.options.Logger.Info("an install of segments that was interrupted is completed", "index", li.Point.Index,
-			"segments", len(li.Segments))
-		err = finishInstall(l.options.Dir, li, nil)
-	}
-	if errors.Is(err, os.ErrNotExist) {
-		li, err = readListing(filepath.Join(l.options.Dir, installedFile))
-	}
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
-	}
-	return li, err
-}
-
-func readListing(name string) (*Listing, error) {
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	li, err := ParseListing(text)
-	if err != nil {
-		return nil, fmt.Errorf("file %s: %w", name, err)
-	}
-	return li, nil
 }
 
 // swap is a function to run while the loops of Run are paused.

@@ -3,12 +3,11 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -25,12 +24,17 @@ type Head struct {
 	Installed bool
 }
 
-func headOf(s *segment) *Head {
-	m := s.manifest.Load()
-	return &Head{Number: m.Last, From: m.From, Point: m.End, Dir: s.dir}
+// headOf returns the head of sealed segments, or nil if there are none.
+func headOf(sealed []*segment, installed uint64) *Head {
+	if len(sealed) == 0 {
+		return nil
+	}
+	s := sealed[len(sealed)-1]
+	m := s.summary.Load()
+	return &Head{Number: m.Last, From: m.From, Point: m.End, Dir: s.dir, Installed: m.Last == installed}
 }
 
-// load opens the sealed segments, deletes the others, and starts the active segment.
+// load opens the sealed segments, deletes the unsealed ones, and starts the active segment.
 func (l *Log) load() error {
 	dir := filepath.Join(l.options.Dir, segmentsDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -42,49 +46,82 @@ func (l *Log) load() error {
 	if err := l.disk.now.Load().checkSize(l.options.Dir, l.options.SegmentBytes); err != nil {
 		return err
 	}
-	installed, err := l.loadInstall()
-	if err != nil {
-		return fmt.Errorf("finish an install: %w", err)
-	}
-	f, err := scan(dir)
+	f, err := scan(l.options.Dir)
 	if err != nil {
 		return err
 	}
-	for _, folder := range f.damaged {
-		to, err := quarantine(l.options.Dir, folder)
-		if err != nil {
-			return fmt.Errorf("quarantine a damaged segment: %w", err)
-		}
-		l.options.Logger.Error("segment quarantined: its file SEALED is damaged", "segment", filepath.Base(folder), "to",
-			to, "do", l.quarantineAdvice())
-		l.repairs.addQuarantined(filepath.Base(folder), to, errManifest)
-	}
-	if err := l.checkHead(&f, installed); err != nil {
+	if err := l.checkHead(f); err != nil {
 		return err
 	}
-	for _, folder := range f.unsealed {
-		if err := failpoint.Step("storage.empty", func() error { return remove(folder) }); err != nil {
+	for _, st := range f.unsealed {
+		if err := failpoint.Step("storage.empty", func() error { return remove(st.Dir) }); err != nil {
 			return fmt.Errorf("delete an unsealed segment: %w", err)
 		}
 	}
-	for _, s := range f.sealed {
-		s.open = l.opener(s, s.manifest.Load(), func(error) { s.markCorrupt() })
+	if err := l.take(f); err != nil {
+		return err
 	}
-	l.set.change(func([]*segment) []*segment { return f.sealed })
-	if n := len(f.sealed); n > 0 {
-		h := headOf(f.sealed[n-1])
-		h.Installed = installed.endsAt(h)
-		l.head.Store(h)
-	}
-	l.loadScrub(f.sealed)
 	l.next.open = func(number uint64) (*builder, error) {
-		return l.newBuilder(segmentID{first: number, last: number}, ballastBytes, openSpareBytes)
+		return l.newBuilder(plan.ID{First: number, Last: number}, ballastBytes, openSpareBytes)
 	}
 	l.next.wanted, l.next.log, l.next.fail = make(chan struct{}, 1), l.options.Logger, l.fail
 	if err := l.forgetBelow(); err != nil {
 		return fmt.Errorf("delete what was received from another node: %w", err)
 	}
 	return l.beginActive()
+}
+
+// take makes the segments of a scan those of the log.
+func (l *Log) take(f *found) error {
+	if len(f.sealed)+len(f.strays) == 0 && f.manifestErr != nil {
+		return l.commit(edit{}) // the first start
+	}
+	if f.manifestErr != nil {
+		l.options.Logger.Warn("the MANIFEST is rebuilt from the segments", "error", f.manifestErr)
+	}
+	for _, st := range f.strays {
+		if st.Error != "" {
+			l.options.Logger.Error("a segment cannot be read and is left out", "dir", st.Dir, "error", st.Error, "do",
+				"nothing yet: its records come from the raft log or another node, or are reported as missing")
+		}
+	}
+	for _, s := range f.sealed {
+		if err := l.moveIn(s); err != nil {
+			return err
+		}
+		l.makeReadable(s)
+	}
+	listed := slices.EqualFunc(f.sealed, f.folders, func(s *segment, d folder) bool { return s.folder == d })
+	l.edits.unsaved.Store(!listed || f.manifestErr != nil)
+	l.edits.installed, l.repairs.strays = f.installed, f.strays
+	l.set.change(func([]*segment) []*segment { return f.sealed })
+	l.head.Store(headOf(f.sealed, f.installed))
+	l.loadScrub(f.sealed)
+	return durable.SyncDir(l.options.Dir) // the last process may have ended before its MANIFEST was durable
+}
+
+// makeReadable lets readers open a sealed segment.
+func (l *Log) makeReadable(s *segment) {
+	s.open = l.opener(s, s.summary.Load(), func(error) { s.markCorrupt() })
+}
+
+// checkHead leaves out the newest segment of a replicated log if its checkpoint is damaged: the previous segment also
+// has a checkpoint, and the raft log has the entries after it. This does not work for a segment that was installed
+// from another node, because then the raft log starts after it.
+func (l *Log) checkHead(f *found) error {
+	n := len(f.sealed)
+	if !l.options.Replicated || n == 0 || f.sealed[n-1].Last == f.installed || f.sealed[n-1].Last < f.last() ||
+		n > 1 && f.sealed[n-2].summary.Load().Chunks == 0 {
+		return nil
+	}
+	for _, err := range l.checkpointOf(f.sealed[n-1]) {
+		if errors.Is(err, ErrCorrupt) {
+			f.sealed, f.strays = f.sealed[:n-1], append(f.strays, f.sealed[n-1].strayStatus(err))
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // beginActive creates an empty active segment after the head.
@@ -97,7 +134,7 @@ func (l *Log) beginActive() error {
 	if err != nil {
 		return err
 	}
-	b, err := l.newBuilder(segmentID{first: l.number, last: l.number}, firstBallast(free, l.options.SegmentBytes),
+	b, err := l.newBuilder(plan.ID{First: l.number, Last: l.number}, firstBallast(free, l.options.SegmentBytes),
 		firstSpareBytes)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFailed, err)
@@ -116,110 +153,11 @@ func (l *Log) Head() (h Head, ok bool) {
 
 // ReadHead returns the head of a stopped log. It only reads the folder. ok is false if it has no sealed segment.
 func ReadHead(dir string) (h Head, ok bool, err error) {
-	li, err := readListing(filepath.Join(dir, installFile))
-	if err == nil { // the next start finishes it
-		last := li.Segments[len(li.Segments)-1]
-		return Head{Number: last.Last, From: last.From, Point: li.Point,
-			Dir: filepath.Join(dir, segmentsDir, last.Name()), Installed: true}, true, nil
-	}
-	if !errors.Is(err, os.ErrNotExist) {
-		return Head{}, false, err
-	}
-	f, err := scan(filepath.Join(dir, segmentsDir))
+	f, err := scan(dir)
 	if err != nil || len(f.sealed) == 0 {
 		return Head{}, false, err
 	}
-	h = *headOf(f.sealed[len(f.sealed)-1])
-	li, err = readListing(filepath.Join(dir, installedFile))
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return Head{}, false, err
-	}
-	h.Installed = li.endsAt(&h)
-	return h, true, nil
-}
-
-// errInstalling means that a stopped log cannot be read yet.
-var errInstalling = errors.New("an install of segments from another node was interrupted; start the node once, which " +
-	"completes it without the other nodes, and stop it again")
-
-// ReadCheckpoint yields the chunks of the checkpoint at the head of a stopped log, or nothing if no segment is sealed.
-// It only reads the folder. An interrupted install is an error.
-func ReadCheckpoint(dir string) iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
-		if _, err := os.Lstat(filepath.Join(dir, installFile)); !errors.Is(err, os.ErrNotExist) {
-			yield(nil, errors.Join(errInstalling, err))
-			return
-		}
-		f, err := scan(filepath.Join(dir, segmentsDir))
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		if len(f.sealed) == 0 {
-			return
-		}
-		l := &Log{options: Options{Dir: dir}}
-		l.options.setDefaults()
-		l.checkpointOf(f.sealed[len(f.sealed)-1])(yield)
-	}
-}
-
-// Checkpoint yields the chunks of the checkpoint at the head, as they were passed to Rotate. An error ends the
-// iteration; it wraps ErrCorrupt if the segment is damaged. A chunk is valid until the next one.
-func (l *Log) Checkpoint() iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
-		s := l.headSegment()
-		if s == nil {
-			return
-		}
-		db, err := s.enter()
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		defer s.leave()
-		readChunks(db, s, yield)
-	}
-}
-
-func (l *Log) headSegment() *segment {
-	h := l.head.Load()
-	if h == nil {
-		return nil
-	}
-	for _, s := range l.set.segments() {
-		if s.last == h.Number {
-			return s
-		}
-	}
-	return nil
-}
-
-// readChunks yields the checkpoint of a sealed segment.
-func readChunks(db *badger.DB, s *segment, yield func([]byte, error) bool) {
-	name := filepath.Base(s.dir)
-	txn := db.NewTransactionAt(timestamp, false)
-	defer txn.Discard()
-	var buf []byte
-	for n := range s.manifest.Load().Chunks {
-		err := guarded(s.markCorrupt, func() error {
-			item, err := txn.Get(key(checkpointID, topic.Offset(n)))
-			if err == nil {
-				buf, err = item.ValueCopy(buf)
-			}
-			if errors.Is(err, badger.ErrKeyNotFound) {
-				err = ErrCorrupt
-			}
-			return err
-		})
-		if err != nil {
-			yield(nil, fmt.Errorf("checkpoint of segment %s, chunk %d: %w", name, n, err))
-			return
-		}
-		if !yield(buf, nil) {
-			return
-		}
-	}
+	return *headOf(f.sealed, f.installed), true, nil
 }
 
 // RestorePartition sets the first and the next offset of a partition from a checkpoint. Call it for all partitions of
@@ -239,40 +177,4 @@ func (l *Log) RestorePartition(id topic.PartitionID, low, next topic.Offset) err
 	}
 	l.parts.Store(id, &part{id: id, low: low, end: next, stored: next})
 	return nil
-}
-
-// CheckCoverage checks that the records low to next-1 of a partition are in a segment or in memory. If some are
-// missing, the error names them and wraps ErrCorrupt.
-func (l *Log) CheckCoverage(id topic.PartitionID, low, next topic.Offset) error {
-	var tail plan.Span
-	if p := l.part(id); p != nil {
-		tail = p.inMemory() // read before the segments: batches that leave memory in the meantime are in a segment
-	}
-	var spans []plan.Span
-	var names []string
-	for _, s := range l.set.segments() {
-		if e, ok := s.extent(id); ok {
-			spans, names = append(spans, plan.Span{Base: int64(e.Base), Next: int64(e.Next)}),
-				append(names, filepath.Base(s.dir))
-		}
-	}
-	gap, before, missing := plan.MissingRange(int64(low), int64(next), spans, tail)
-	switch {
-	case !missing:
-		return nil
-	case before >= 0:
-		return fmt.Errorf("partition %d: %w: records %d to %d are in no segment; the next are in %s", id, ErrCorrupt,
-			gap.Base, gap.Next-1, names[before])
-	}
-	return fmt.Errorf("partition %d: %w: records %d to %d are in no segment", id, ErrCorrupt, gap.Base, gap.Next-1)
-}
-
-// inMemory returns the range of the records in the tail.
-func (p *part) inMemory() plan.Span {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.tail) == 0 {
-		return plan.Span{}
-	}
-	return plan.Span{Base: int64(p.tail[0].Base), Next: int64(p.end)}
 }

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -120,7 +122,7 @@ type Log struct {
 	sealed    sealSignal
 	compactor compactor
 	pins      pins
-	left      []*segment // Guarded by compactor.mu. Removed from the log; deleted once they are no longer pinned.
+	edits     edits
 	disk      space
 
 	scrub     scrub
@@ -146,12 +148,13 @@ func Open(o Options) (*Log, error) {
 	l := &Log{options: o, sealing: make(chan sealing, sealQueue), swaps: make(chan *swap), onSeal: func(Head) {},
 		verifying: make(chan struct{}, 1)}
 	l.scrub.init()
-	l.repairs.init()
+	l.repairs.signal = make(chan struct{}, 1)
+	l.pins.count = map[plan.ID]int{}
 	l.set.most = openMax
 	l.metrics = newMetrics(o.Registerer, l)
 	l.gone.dropped = true
 	l.queue.init(o.QueueBytes)
-	l.compactor.init()
+	l.compactor.signal, l.compactor.idle = make(chan struct{}, 1), make(chan struct{}, 1)
 	l.disk.guard = o.GuardBytes
 	l.cache.max = o.TailBytes
 	if o.ScrubBytesPerSecond < ScrubBytesPerSecondMin {
@@ -246,6 +249,14 @@ func (l *Log) NextOffset(id topic.PartitionID) topic.Offset {
 	return p.end
 }
 
+// LowOffset returns the first readable offset of a partition. After an install it can be ahead of the checkpoint.
+func (l *Log) LowOffset(id topic.PartitionID) (low topic.Offset) {
+	if p := l.part(id); p != nil {
+		low, _ = p.bounds()
+	}
+	return low
+}
+
 // DropPartition deletes the records of a partition permanently. Readers get ErrClosed, and waiters are woken. The
 // partition ID is never used again, and the log remembers it, so that late readers do not wait forever. The disk space
 // is freed when the segments are deleted or merged.
@@ -263,18 +274,23 @@ func (l *Log) DropPartition(id topic.PartitionID) {
 // Close closes the log. Run must have returned, and there must be no more readers.
 func (l *Log) Close() error {
 	l.queue.close(ErrClosed)
-	errs := []error{l.next.close()}
-	for len(l.sealing) > 0 {
-		(<-l.sealing).builder.releaseSpace()
-	}
-	if l.active != nil {
-		l.active.releaseSpace()
-	}
-	for _, s := range append(l.set.segments(), l.left...) {
+	errs := []error{l.releaseBuilders()}
+	for _, s := range slices.Concat(l.set.segments(), l.pins.retired) {
 		errs = append(errs, s.close())
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("close storage: %w", err)
 	}
 	return nil
+}
+
+// releaseBuilders frees the reserved space of the segments that will not be sealed.
+func (l *Log) releaseBuilders() error {
+	for len(l.sealing) > 0 {
+		(<-l.sealing).builder.releaseSpace()
+	}
+	if l.active != nil {
+		l.active.releaseSpace()
+	}
+	return l.next.close()
 }

@@ -252,6 +252,9 @@ func TestOpenEmpties(t *testing.T) {
 	if bases, _ := l.Values(1); len(bases) != 0 || l.NextOffset(1) != 0 {
 		t.Errorf("found values at %v, end %d", bases, l.NextOffset(1))
 	}
+	if got := folders(t, dir); got != "1-1" {
+		t.Errorf("folders %s", got)
+	}
 	for _, d := range []string{dir, filepath.Join(dir, "segments", "0000000001-0000000001")} {
 		if info, err := os.Stat(d); err != nil || info.Mode().Perm() != 0o700 {
 			t.Errorf("%s: %v, %v; want mode 0700", d, info.Mode(), err)

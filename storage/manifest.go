@@ -1,128 +1,70 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
 	"math"
-	"slices"
+	"os"
+	"path/filepath"
 
+	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// A folder is a sealed segment if it has the file SEALED, which is written last, by rename:
+// The file MANIFEST lists the folders of the sealed segments. It is replaced by rename:
 //
-//	+---------+-----------------------------------------+----------+
-//	| version | msgpack array: the fields of Manifest,  | CRC-32C  |
-//	| 0x01    | in their order                          | 4 B, BE  |
-//	+---------+-----------------------------------------+----------+
-//
-// The CRC is over everything before it.
+//	+---------+------------------------------------------------------------+----------+
+//	| version | msgpack array: the last segment of the last install; first,| CRC-32C  |
+//	| 0x01    | last, generation and copy of each folder, packed (bin)     | 4 B, BE  |
+//	+---------+------------------------------------------------------------+----------+
 const (
-	manifestFile    = "SEALED"
+	// ManifestFile is its name in the log's folder.
+	ManifestFile    = "MANIFEST"
 	manifestVersion = 1
-	metaBytesMax    = 64 << 10
-	nameBytesMax    = 64
 )
 
-// Errors about a manifest.
 var (
-	errManifest = errors.New("the file SEALED is damaged")
-	// ErrNewer means that a newer version of the program has written the data. It is not changed.
-	ErrNewer = errors.New("a newer waxwing wrote it; use that one")
+	errManifest    = errors.New("the file MANIFEST is damaged")
+	manifestFormat = checksummed{ManifestFile, manifestVersion, errManifest}
 )
 
-// Manifest describes a sealed segment.
-type Manifest struct {
-	First, Last uint64      // numbers of the segments that it was merged from; equal if it was not merged
-	End         LogPosition // where it ends
-	From        uint64      // raft index of its first entry
-	Chunks      uint64      // of the checkpoint; 0 in a merged segment
-	ChunkSum    uint64      // XXH64 over the chunks
-	Contents    Contents
-	Extents     []Extent // by partition id
-	Files       []File
+type manifest struct {
+	installed uint64 // 0 = there was no install
+	folders   []folder
 }
 
-// LogPosition is the position in the raft log where a segment ends, with metadata of the log's owner.
-type LogPosition struct {
-	Index uint64 // of the last entry
-	Term  uint64
-	Meta  []byte // opaque
-}
-
-// File describes a file of a sealed segment. Sum is its CRC-32C. It is 0 for value logs, whose batches have checksums.
-type File struct {
-	Name string
-	Size int64
-	Sum  uint32
-}
-
-// extent looks a partition up.
-func (m *Manifest) extent(id topic.PartitionID) (Extent, bool) {
-	i, ok := slices.BinarySearchFunc(m.Extents, id,
-		func(e Extent, id topic.PartitionID) int { return cmp.Compare(e.Partition, id) })
-	if !ok {
-		return Extent{}, false
-	}
-	return m.Extents[i], true
-}
-
-// fields packs the extents into one bin, because there can be more than the 65,535 elements of an array.
-func (m *Manifest) fields(f *codec.Fields) {
+func (m *manifest) fields(f *codec.Fields) {
 	f.Exact(func(f *codec.Fields) {
-		f.Uints(&m.First, &m.Last)
-		m.End.fields(f)
-		c := &m.Contents
-		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
-		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
-		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
+		f.Uints(&m.installed)
+		codec.Packed(f, &m.folders, math.MaxInt, func(d *folder, f *codec.Fields) {
+			f.Uints(&d.First, &d.Last, &d.Generation, &d.copy)
+		})
 	})
 }
 
-func (p *LogPosition) fields(f *codec.Fields) {
-	f.Uints(&p.Index, &p.Term)
-	f.Bin(&p.Meta, metaBytesMax)
-}
-
-func (e *Extent) fields(f *codec.Fields) {
-	codec.Uint(f, &e.Partition)
-	codec.UintMax(f, &e.Base, math.MaxInt64)
-	codec.UintMax(f, &e.Next, math.MaxInt64)
-	codec.Uint(f, &e.Bytes)
-	f.Int(&e.FirstMs)
-	f.Int(&e.LastMs)
-}
-
-func (file *File) fields(f *codec.Fields) {
-	codec.Str(f, &file.Name, nameBytesMax)
-	codec.UintMax(f, &file.Size, math.MaxInt64)
-	codec.Uint(f, &file.Sum)
-}
-
-var manifestFormat = checksummed{"segment", manifestVersion, errManifest}
-
-func (m *Manifest) append(dst []byte) []byte { return manifestFormat.append(dst, m.fields) }
-
-// parseManifest reads and checks a SEALED file.
-func parseManifest(b []byte) (*Manifest, error) {
-	m := new(Manifest)
-	if err := manifestFormat.parse(b, m.fields); err != nil {
-		return nil, err
+// readManifest reads the MANIFEST of a log. After an error the result is empty.
+func readManifest(root string) (m manifest, err error) {
+	text, err := os.ReadFile(filepath.Join(root, ManifestFile))
+	if err == nil {
+		err = manifestFormat.parse(text, m.fields)
 	}
-	return m, m.check()
+	if err != nil {
+		return manifest{}, err
+	}
+	return m, nil
 }
 
-// check checks the rules that every manifest follows.
-func (m *Manifest) check() error {
-	if m.First == 0 || m.First > m.Last || m.From > m.End.Index {
-		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errManifest, m.First, m.Last, m.From, m.End.Index)
+// write replaces the MANIFEST of a log atomically.
+func (m *manifest) write(root string) error {
+	name := filepath.Join(root, ManifestFile)
+	err := failpoint.Step("manifest.write", func() error {
+		return durable.WriteFile(name+temporarySuffix, manifestFormat.append(nil, m.fields))
+	})
+	if err == nil {
+		err = failpoint.Step("manifest.rename", func() error { return os.Rename(name+temporarySuffix, name) })
 	}
-	for i, e := range m.Extents {
-		if e.Base >= e.Next || i > 0 && m.Extents[i-1].Partition >= e.Partition {
-			return fmt.Errorf("%w: extent %d (partition %d, %d to %d)", errManifest, i, e.Partition, e.Base, e.Next)
-		}
+	if err == nil {
+		err = failpoint.Step("manifest.syncdir", func() error { return durable.SyncDir(root) })
 	}
-	return nil
+	return err
 }

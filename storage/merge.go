@@ -6,109 +6,103 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// mergeSome merges one run of adjacent segments, if that is worthwhile. It reports whether there may be more to merge.
-func (l *Log) mergeSome(ctx context.Context) (bool, error) {
-	run := l.mergeable()
-	if len(run) == 0 {
-		return false, nil
+// merge carries out a merge of the layout. If it meets damage, it leaves the inputs as they are: the node then fetches
+// the output, or repairs the inputs and tries again.
+func (l *Log) merge(ctx context.Context, m *plan.Merge, inputs []*segment) error {
+	b, err := l.newBuilder(m.Output, ballastBytes, l.mergeRoom(m, inputs))
+	if err != nil {
+		return err
 	}
-	err := l.merge(ctx, run)
-	switch {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, ErrCorrupt):
-		for _, s := range run { // do not try these again, so that others can be merged
-			s.mergeFailed.Store(true)
+	if err = l.writeMerged(ctx, b, m, inputs); err == nil {
+		if err = l.replace(inputs, b.seg); err == nil {
+			return nil
 		}
-	case !isShort(err) && !errors.Is(err, context.Canceled):
-		return false, err
 	}
-	l.options.Logger.Error("segments were not merged", "first", filepath.Base(run[0].dir), "count", len(run), "error",
-		err)
-	return errors.Is(err, ErrCorrupt), nil
-}
-
-// mergeable returns the first run of adjacent segments that is worth merging and fits into one segment.
-func (l *Log) mergeable() []*segment {
-	old := l.old()
-	usage := make([]plan.Usage, len(old))
-	for i, s := range old {
-		usage[i].Bytes, usage[i].Live = l.usage(s)
-		usage[i].Fixed = s.mergeFailed.Load() || l.scrub.finding(s).fault != "" // damaged segments are not merged
-	}
-	from, to := plan.Merge(usage, l.options.SegmentBytes)
-	return old[from:to]
-}
-
-// merge copies the readable batches of adjacent segments to a new segment, in key order, seals it, and then deletes the
-// old ones. After a crash before the new segment is sealed, the old ones are still in use. After a later crash, both
-// may exist, and the next start deletes the old ones.
-func (l *Log) merge(ctx context.Context, segments []*segment) error {
-	first, last := segments[0], segments[len(segments)-1]
-	id := segmentID{first: first.first, last: last.last}
-	if len(segments) == 1 {
-		id.generation = first.generation + 1 // same numbers, another name
-	}
-	var live uint64
-	for _, s := range segments {
-		_, n := l.usage(s)
-		live += n
-	}
-	// a merge frees space only at its end, so it must not use the last free space
-	b, err := l.newBuilder(id, ballastBytes, live+openSpareBytes)
-	if err != nil {
-		return err
-	}
-	if err := l.copyLive(ctx, b, segments); err != nil {
-		return errors.Join(fmt.Errorf("merge into segment %s: %w", id, err), b.abandon())
-	}
-	if b.contents.Bytes == 0 { // everything was trimmed in the meantime
-		return errors.Join(b.abandon(), l.retire(segments, nil))
-	}
-	err = l.seal(sealing{builder: b, rotation: Rotation{Point: last.manifest.Load().End},
-		from: first.manifest.Load().From}, atOnce)
-	if durable.IsDiskFull(err) {
+	err = fmt.Errorf("merge into segment %s: %w", m.Output, err)
+	switch {
+	case isShort(err), errors.Is(err, context.Canceled):
 		return errors.Join(err, b.abandon())
+	case !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, errGone):
+		return errors.Join(err, b.seg.close()) // the MANIFEST may list it
 	}
-	if err != nil {
-		return err
+	l.options.Logger.Warn("segments were not merged", "error", err)
+	if !slices.ContainsFunc(inputs, func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).fault != "" }) {
+		inputs[0].mergeFailed.Store(true) // the inputs are intact, so another attempt would end in the same way
 	}
-	return failpoint.Step("merge.swap", func() error { return l.retire(segments, b.seg) })
+	return b.abandon()
 }
 
-// abandon deletes an unfinished segment.
+// mergeRoom returns the free space that a merge needs. If pins keep its inputs, it must not use the guard.
+func (l *Log) mergeRoom(m *plan.Merge, inputs []*segment) uint64 {
+	room := uint64(openSpareBytes)
+	if slices.ContainsFunc(m.Inputs, l.pins.has) {
+		room += l.Space().Guard
+	}
+	for _, s := range inputs {
+		room += keptBytes(m, s)
+	}
+	return room
+}
+
+// keptBytes estimates how much of a segment a merge copies.
+func keptBytes(m *plan.Merge, s *segment) (n uint64) {
+	s.each(func(e Extent) { n += e.bytesFrom(m.Low(e.Partition)) })
+	return n
+}
+
+// writeMerged writes and seals the output of a merge. It depends on nothing but m and the inputs.
+func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs []*segment) error {
+	if err := l.copyBatches(ctx, b, m, inputs); err != nil {
+		return err
+	}
+	last := inputs[len(inputs)-1]
+	end := Rotation{Point: last.summary.Load().End}
+	if m.Checkpoint && last.summary.Load().Chunks > 0 {
+		var chunks [][]byte // all are checked before the output is sealed
+		for chunk, err := range l.checkpointOf(last) {
+			if err != nil {
+				return l.noteDamage(last, err)
+			}
+			chunks = append(chunks, slices.Clone(chunk))
+		}
+		end.Checkpoint = slices.Values(chunks)
+	}
+	return l.seal(sealing{builder: b, rotation: end, from: inputs[0].summary.Load().From}, atOnce)
+}
+
+// abandon deletes a segment that is not part of the log.
 func (b *builder) abandon() error {
+	if b.seg.summary.Load() != nil {
+		return errors.Join(b.seg.close(), remove(b.seg.dir))
+	}
 	return errors.Join(b.discard(), b.seg.close(), os.RemoveAll(b.seg.dir))
 }
 
-// copyLive copies the readable batches of segments, one partition after the other.
-func (l *Log) copyLive(ctx context.Context, b *builder, segments []*segment) error {
+// copyBatches copies the batches that a merge keeps, one partition after the other.
+func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segments []*segment) error {
 	c := copier{log: l, to: b}
 	for _, s := range segments {
-		if bytes, live := l.usage(s); live > bytes/wantedPart {
-			s.readWhole(s.manifest.Load())
+		if keptBytes(m, s) > s.summary.Load().Contents.Bytes/wantedPart {
+			s.readWhole(s.summary.Load())
 		}
 	}
 	for _, id := range partitionsOf(segments) {
 		for _, s := range segments {
 			e, ok := s.extent(id)
-			if !ok || l.live(e) == 0 {
+			if !ok || m.Low(id) >= e.Next {
 				continue
 			}
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if err := c.extent(s, e); err != nil {
+			if err := c.extent(s, e, m.Low(id)); err != nil {
 				return err
 			}
 		}
@@ -133,12 +127,8 @@ type copier struct {
 	bytes int
 }
 
-// extent copies the readable batches of one partition in a segment.
-func (c *copier) extent(s *segment, e Extent) error {
-	low := topic.Offset(0)
-	if p := c.log.part(e.Partition); p != nil {
-		low, _ = p.bounds()
-	}
+// extent copies the batches of one partition in a segment that have records from low on.
+func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 	db, err := s.enter()
 	if err != nil {
 		return c.log.noteDamage(s, err)

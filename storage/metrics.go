@@ -89,7 +89,7 @@ func (m *metrics) written(size int) {
 
 func (m *metrics) cold() { m.coldReads.Inc() }
 
-func (m *metrics) sealed(_ *Manifest, took time.Duration) {
+func (m *metrics) sealed(_ *Summary, took time.Duration) {
 	m.seals.Inc()
 	m.sealSeconds.Observe(took.Seconds())
 }

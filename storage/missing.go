@@ -1,214 +1,123 @@
 package storage
 
 import (
-	"errors"
 	"fmt"
-	"iter"
-	"path/filepath"
+	"slices"
 	"sync"
 
-	"github.com/cespare/xxhash/v2"
-
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// repairs describes records that a replicated log must fetch from other nodes, besides those in damaged segments: the
-// records of segments that were quarantined at the start, and missing ranges.
+// repairs describes what a log lacks, besides the records in damaged segments.
 type repairs struct {
 	signal   chan struct{} // cap 1. There may be something to repair.
 	swapping sync.Mutex    // held while segments are replaced by those of other nodes
 
-	mu            sync.Mutex
-	away          []SegmentStatus                   // Guarded by mu. Quarantined at the start.
-	missingRanges map[topic.PartitionID][]plan.Span // Guarded by mu. Acknowledged records that are in no segment.
+	mu          sync.Mutex
+	checked     bool            // Guarded by mu. missing is known.
+	missing     error           // Guarded by mu. Names readable records that are in no segment; nil = there are none.
+	strays      []SegmentStatus // Guarded by mu. Folders that the start did not take, but that may have such records.
+	unavailable []plan.ID       // Guarded by mu. Segments of the layout that no node has.
 }
 
-func (r *repairs) init() { r.signal = make(chan struct{}, 1) }
+func (r *repairs) wake() { tick.Wake(r.signal) }
 
-func (r *repairs) wake() {
-	select {
-	case r.signal <- struct{}{}:
-	default:
-	}
-}
-
-// addQuarantined records a segment that was quarantined at the start.
-func (r *repairs) addQuarantined(name, to string, err error) {
-	id, _ := parseSegmentID(name)
+func (r *repairs) isComplete() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.away = append(r.away, SegmentStatus{Name: name, Dir: to, State: StateCorrupt, First: id.first, Last: id.last,
-		Error: err.Error()})
+	return r.checked && r.missing == nil
 }
 
-// setMissing stores the missing ranges.
-func (r *repairs) setMissing(missingRanges map[topic.PartitionID][]plan.Span) {
+func (r *repairs) missingRecords() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.missingRanges = missingRanges
+	return r.missing
 }
 
-func (r *repairs) known() map[topic.PartitionID][]plan.Span {
+func (r *repairs) isUnavailable(id plan.ID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.missingRanges
-}
-
-// missing returns an error that names some of the missing records, or nil if there are none.
-func (r *repairs) missing() error {
-	for id, list := range r.known() {
-		return fmt.Errorf("partition %d: %w: records %d to %d are in no segment; they will be fetched from another node",
-			id, ErrCorrupt, list[0].Base, list[0].Next-1)
-	}
-	return nil
+	return slices.Contains(r.unavailable, id)
 }
 
 // FindMissingRanges looks in all partitions for records that should be readable, but are in no segment. It reports
-// whether there are any. Readers of these records get ErrCorrupt, and Repairs finds segments that contain them.
+// whether there are any. Readers of these records get ErrCorrupt. Call it after the replay of the raft log.
 func (l *Log) FindMissingRanges() bool {
-	missingRanges := map[topic.PartitionID][]plan.Span{}
-	l.parts.Range(func(id, p any) bool {
-		if list := l.missingRangesOf(p.(*part)); len(list) > 0 {
-			missingRanges[id.(topic.PartitionID)] = list
-		}
-		return true
+	var missing error
+	l.parts.Range(func(_, value any) bool {
+		p := value.(*part)
+		low, end := p.bounds()
+		missing = l.CheckCoverage(p.id, low, end)
+		return missing == nil
 	})
-	l.repairs.setMissing(missingRanges)
-	return len(missingRanges) > 0
+	l.repairs.mu.Lock()
+	defer l.repairs.mu.Unlock()
+	l.repairs.checked, l.repairs.missing = true, missing
+	l.compactor.wake()
+	return missing != nil
 }
 
-// missingRangesOf returns the missing ranges of a partition.
-func (l *Log) missingRangesOf(p *part) (list []plan.Span) {
-	low, end := p.bounds()
-	tail := p.inMemory() // read before the segments: batches that leave memory in the meantime are in a segment
-	var spans []plan.Span
-	for _, s := range l.set.segments() {
-		if e, ok := s.extent(p.id); ok {
-			spans = append(spans, plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
-		}
+// CheckCoverage checks that the records low to next-1 of a partition are in a segment or in memory. If some are
+// missing, the error names them and wraps ErrCorrupt.
+func (l *Log) CheckCoverage(id topic.PartitionID, low, next topic.Offset) error {
+	var tail plan.Span
+	if p := l.part(id); p != nil {
+		tail = p.inMemory() // read before the segments: batches that leave memory in the meantime are in a segment
 	}
-	for at := int64(low); ; {
-		gap, _, missing := plan.MissingRange(at, int64(end), spans, tail)
-		if !missing {
-			return list
-		}
-		list, at = append(list, gap), gap.Next
+	if gap, missing := missingRange(l.set.segments(), PartitionRange{id, low, next}, tail); missing {
+		return missingError(id, gap)
 	}
-}
-
-// quarantined returns the quarantined segments whose records may still be missing.
-func (l *Log) quarantined() (list []SegmentStatus) {
-	r := &l.repairs
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.missingRanges) == 0 {
-		return nil
-	}
-	for _, a := range r.away {
-		covered := false
-		for _, s := range l.set.segments() {
-			covered = covered || s.first <= a.Last && a.First <= s.last
-		}
-		if !covered {
-			list = append(list, a)
-		}
-	}
-	return list
-}
-
-// checkHead checks that a replicated log can restore the state from the newest sealed segment. If the checkpoint is
-// damaged, the segment is quarantined: the previous segment also has a checkpoint, and the raft log has the entries
-// after it. This does not work for a segment that was installed from another node, because then the raft log starts
-// after it.
-func (l *Log) checkHead(f *found, installed *Listing) error {
-	n := len(f.sealed)
-	if !l.options.Replicated || n == 0 || len(l.repairs.away) > 0 || installed.endsAt(headOf(f.sealed[n-1])) || n > 1 &&
-		f.sealed[n-2].manifest.Load().Chunks == 0 {
-		return nil
-	}
-	head := f.sealed[n-1]
-	cause := l.checkCheckpoint(head)
-	if !errors.Is(cause, ErrCorrupt) {
-		return cause
-	}
-	to, err := quarantine(l.options.Dir, head.dir)
-	if err != nil {
-		return fmt.Errorf("quarantine a damaged segment: %w", err)
-	}
-	l.options.Logger.Error("segment quarantined: its checkpoint cannot be read", "segment", head.name(), "to", to,
-		"error", cause, "do", "nothing: the raft log has its entries and fills it again")
-	f.sealed = f.sealed[:n-1]
 	return nil
 }
 
-// checkCheckpoint reads the checkpoint of a sealed segment.
-func (l *Log) checkCheckpoint(s *segment) error {
-	for _, err := range l.checkpointOf(s) {
-		if err != nil {
+func missingError(id topic.PartitionID, gap plan.Span) error {
+	return fmt.Errorf("partition %d: %w: records %d to %d are in no segment", id, ErrCorrupt, gap.Base, gap.Next-1)
+}
+
+// missingRange returns the first records of a range that are neither in the segments nor in the tail.
+func missingRange(list []*segment, r PartitionRange, tail plan.Span) (gap plan.Span, missing bool) {
+	var spans []plan.Span
+	for _, s := range list {
+		if e, ok := s.extent(r.Partition); ok && e.Base < r.Next {
+			spans = append(spans, plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
+		}
+	}
+	gap, _, missing = plan.MissingRange(int64(r.Low), int64(r.Next), spans, tail)
+	return gap, missing
+}
+
+// unreadable returns the segments that the start could not read, while records are missing.
+func (l *Log) unreadable() []SegmentStatus {
+	l.repairs.mu.Lock()
+	defer l.repairs.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(l.repairs.strays), func(st SegmentStatus) bool {
+		return l.repairs.missing == nil || st.State != StateCorrupt || l.set.named(st.Name) != nil
+	})
+}
+
+// deleteStrays deletes the folders that the start did not take, once sealed segments without known damage have all
+// their readable records. The caller holds compactor.mu.
+func (l *Log) deleteStrays() error {
+	r := l.replica()
+	if !r.Complete {
+		return nil
+	}
+	h, _ := l.Head()
+	l.repairs.mu.Lock()
+	strays := slices.Clone(l.repairs.strays)
+	l.repairs.mu.Unlock()
+	for i, st := range slices.Backward(strays) {
+		if st.Last > h.Number || slices.ContainsFunc(r.Damaged, plan.ID{First: st.First, Last: st.Last}.Overlaps) {
+			continue
+		}
+		l.repairs.mu.Lock()
+		l.repairs.strays = slices.Delete(l.repairs.strays, i, i+1) // first: a new segment may take the folder's name
+		l.repairs.mu.Unlock()
+		if err := remove(st.Dir); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// checkpointOf yields the chunks of a sealed segment's checkpoint. It opens the segment separately from other readers.
-// If the checksum of all chunks is wrong, it yields an error after the last chunk. A chunk is valid until the next one.
-func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
-		m, corrupt := s.manifest.Load(), false
-		own := newSealed(s.dir, s.segmentID, m)
-		db, err := l.opener(own, m, func(error) { corrupt = true })()
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		sum, more := xxhash.New(), true
-		readChunks(db, own, func(chunk []byte, err error) bool {
-			_, _ = sum.Write(chunk)
-			more = yield(chunk, err) && err == nil
-			return more
-		})
-		if more && sum.Sum64() != m.ChunkSum {
-			yield(nil, fmt.Errorf("checkpoint of segment %s: %w: it is not the one that was sealed", s.name(),
-				ErrCorrupt))
-		}
-		if !corrupt && !own.isCorrupt() { // otherwise Badger would hang in Close
-			_ = db.Close()
-		}
-	}
-}
-
-// deleteQuarantined deletes the quarantined segments from first to last, because their records are in the log again.
-func (l *Log) deleteQuarantined(first, last uint64) error {
-	var errs []error
-	for _, a := range l.repairs.removeQuarantined(first, last) {
-		errs = append(errs, remove(a.Dir))
-	}
-	return errors.Join(errs...)
-}
-
-// removeQuarantined removes the quarantined segments from first to last from the list, and returns them.
-func (r *repairs) removeQuarantined(first, last uint64) (taken []SegmentStatus) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var rest []SegmentStatus
-	for _, a := range r.away {
-		if a.First < first || a.Last > last {
-			rest = append(rest, a)
-			continue
-		}
-		taken = append(taken, a)
-	}
-	r.away = rest
-	return taken
-}
-
-// quarantineAdvice returns what the operator should do about a quarantined segment.
-func (l *Log) quarantineAdvice() string {
-	if l.options.Replicated {
-		return "nothing: records that are not in the raft log are fetched from another node"
-	}
-	return "nothing yet: missing records are reported after the replay of the raft log; keep the folder " + filepath.Join(
-		l.options.Dir, quarantineDir)
 }

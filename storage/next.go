@@ -83,5 +83,5 @@ func (n *nextBuilder) close() error {
 	if b == nil {
 		return nil
 	}
-	return b.discard()
+	return b.abandon()
 }

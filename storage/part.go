@@ -5,6 +5,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -97,4 +98,14 @@ func (p *part) evict() bool {
 	p.tail[0] = Batch{}
 	p.tail = p.tail[1:]
 	return true
+}
+
+// inMemory returns the range of the records in the tail.
+func (p *part) inMemory() plan.Span {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.tail) == 0 {
+		return plan.Span{}
+	}
+	return plan.Span{Base: int64(p.tail[0].Base), Next: int64(p.end)}
 }

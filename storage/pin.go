@@ -1,98 +1,116 @@
 package storage
 
 import (
-	"math"
+	"slices"
 	"sync"
+
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// pins are the open pins of a log.
+// pins are the open pins of a log, and the segments that wait for them.
 type pins struct {
-	mu   sync.Mutex
-	open map[*Pin]struct{} // Guarded by mu.
+	sweeping sync.Mutex // held while retired segments are deleted
+
+	mu      sync.Mutex
+	count   map[plan.ID]int // Guarded by mu. Pins of each segment.
+	retired []*segment      // Guarded by mu. No longer part of the log, and not deleted yet.
 }
 
-// Pin keeps sealed segments from being deleted and merged while they are copied. Call Release when it is no longer
-// needed.
+// Pin keeps the folders of sealed segments while they are copied, even if the segments leave the log.
 type Pin struct {
-	log     *Log
-	through uint64 // Guarded by pins.mu. The last segment that is pinned.
+	log      *Log
+	segments []*segment
+	complete bool // no records were missing
+	release  sync.Once
 }
 
-// Pin pins all segments. Export later narrows this to the segments that it copies. Pin waits for a running deletion or
-// merge, which only removes records that are trimmed already.
+// Pin pins the segments that are sealed now. Call Release when they are no longer needed.
 func (l *Log) Pin() *Pin {
-	h := &Pin{log: l, through: math.MaxUint64}
+	complete := l.repairs.isComplete()
 	l.pins.mu.Lock()
-	if l.pins.open == nil {
-		l.pins.open = map[*Pin]struct{}{}
+	defer l.pins.mu.Unlock()
+	h := &Pin{log: l, segments: l.committed(), complete: complete}
+	for _, s := range h.segments {
+		l.pins.count[s.ID]++
 	}
-	l.pins.open[h] = struct{}{}
-	l.pins.mu.Unlock()
-	l.compactor.mu.Lock() // waits for a running pass; later passes see the pin
-	defer l.compactor.mu.Unlock()
 	return h
-}
-
-// narrow limits the pin to segments up to a number.
-func (h *Pin) narrow(through uint64) {
-	h.log.pins.mu.Lock()
-	defer h.log.pins.mu.Unlock()
-	h.through = through
 }
 
 // Release unpins the segments. It can be called more than once.
 func (h *Pin) Release() {
-	h.log.pins.mu.Lock()
-	delete(h.log.pins.open, h)
-	h.log.pins.mu.Unlock()
-	h.log.compactor.wake()
+	h.release.Do(func() {
+		t := &h.log.pins
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		for _, s := range h.segments {
+			if t.count[s.ID]--; t.count[s.ID] == 0 {
+				delete(t.count, s.ID)
+			}
+		}
+		h.log.compactor.wake()
+	})
 }
 
-// last returns the last pinned segment, or 0 if there is none.
-func (t *pins) last() (through uint64) {
+// Repaired reports whether the log has replaced damaged or missing segments since it was pinned. A new pin is then
+// better to copy from.
+func (h *Pin) Repaired() bool {
+	return !h.complete && h.log.repairs.isComplete() ||
+		slices.ContainsFunc(h.segments, func(s *segment) bool { return s.wasDamaged.Load() })
+}
+
+// retire notes the segments that remove takes out of the log.
+func (t *pins) retire(list []*segment, remove func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for h := range t.open {
-		through = max(through, h.through)
-	}
-	return through
+	remove()
+	t.retired = append(t.retired, list...)
 }
 
-// sweep deletes the segments that were removed from the log while they were pinned, if they are not pinned any more.
-// The caller holds compactor.mu.
-func (l *Log) sweep() error {
-	through, left := l.pins.last(), l.left
-	l.left = nil
-	for _, s := range left {
-		if s.first <= through {
-			l.left = append(l.left, s)
-			continue
+func (t *pins) has(id plan.ID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.count[id] > 0
+}
+
+// takeUnpinned returns a retired segment that may be deleted, or nil.
+func (t *pins) takeUnpinned() *segment {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i, s := range t.retired {
+		if t.count[s.ID] == 0 {
+			t.retired = slices.Delete(t.retired, i, i+1)
+			return s
 		}
-		if err := l.delete(s); err != nil {
+	}
+	return nil
+}
+
+// forCopy returns the newest copy of a sealed segment, which may be retired, or nil.
+func (l *Log) forCopy(name string) *segment {
+	d, ok := parseFolder(name)
+	l.pins.mu.Lock()
+	defer l.pins.mu.Unlock()
+	for _, s := range slices.Backward(slices.Concat(l.pins.retired, l.set.segments())) {
+		if ok && s.ID == d.ID && s.summary.Load() != nil {
+			return s
+		}
+	}
+	return nil
+}
+
+// sweep deletes the retired segments that are not pinned. It waits for their readers.
+func (l *Log) sweep() error {
+	l.pins.sweeping.Lock()
+	defer l.pins.sweeping.Unlock()
+	for s := l.pins.takeUnpinned(); s != nil; s = l.pins.takeUnpinned() {
+		if err := s.close(); err != nil {
 			return err
 		}
+		if err := remove(s.dir); err != nil {
+			l.pins.retire([]*segment{s}, func() {}) // try again after a shortage
+			return err
+		}
+		l.metrics.deleted.Inc()
 	}
 	return nil
-}
-
-// leave deletes a segment that was removed from the log. If it is pinned, leave only deletes SEALED, and sweep or the
-// next start deletes the rest. The caller holds compactor.mu.
-func (l *Log) leave(s *segment) error {
-	if s.first > l.pins.last() {
-		return l.delete(s)
-	}
-	if err := unseal(s.dir); err != nil {
-		return err
-	}
-	l.left = append(l.left, s)
-	return nil
-}
-
-// delete closes a segment for readers and deletes its folder.
-func (l *Log) delete(s *segment) error {
-	if err := s.close(); err != nil {
-		return err
-	}
-	l.metrics.deleted.Inc()
-	return remove(s.dir)
 }

@@ -21,10 +21,11 @@ import (
 // back, SOURCE is renamed to SEALED.
 const (
 	installDir = "install"
+	repairDir  = "repair"
 	sourceFile = "SOURCE"
 
 	// SealedFile is the name of the file that describes a segment. It is fetched first.
-	SealedFile = manifestFile
+	SealedFile = summaryFile
 	// ListingFile is the file name in a request for the listing of a log. The segment name is then empty.
 	ListingFile = "LISTING"
 	// SealedBytesMax is the maximum size of SealedFile, enough for about a million partitions.
@@ -38,38 +39,26 @@ const (
 // ErrWrongSegment means that another node has sent a different or damaged segment. Try again, or try another node.
 var ErrWrongSegment = errors.New("the other node's segment is not the requested one")
 
-// MissingSegments returns the segments of a listing that are yet to be received: the log does not have their batches,
-// and they were not received and verified before.
-func (l *Log) MissingSegments(li *Listing) (list []ListedSegment, err error) {
-	for _, g := range l.match(li) {
-		if g.own != nil {
-			continue
-		}
-		m, err := received(filepath.Join(l.options.Dir, installDir), &g.listed[0])
-		if err != nil {
-			return nil, err
-		}
-		if m == nil {
-			list = append(list, g.listed[0])
-		}
+// received returns a segment that was received completely, or nil.
+func (l *Log) received(from string, e *ListedSegment) *segment {
+	dir := filepath.Join(l.options.Dir, from, e.Name())
+	m, err := readSummary(dir, e.ID)
+	if err != nil || !e.is(m) {
+		return nil
 	}
-	return list, nil
+	s := newSealed(dir, m)
+	l.makeReadable(s)
+	return s
 }
 
-// received returns the manifest of a segment that was received completely, or nil.
-func received(dir string, e *ListedSegment) (*Manifest, error) {
-	text, err := os.ReadFile(filepath.Join(dir, e.Name(), manifestFile))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil, nil
+// withFolders chooses the folders of received segments, and keeps the names free during commit.
+func (l *Log) withFolders(received []*segment, commit func() error) error {
+	l.space.Lock()
+	defer l.space.Unlock()
+	for _, s := range received {
+		s.folder = freeFolder(l.options.Dir, s.ID)
 	}
-	if err != nil {
-		return nil, err
-	}
-	m, err := parseManifest(text)
-	if err != nil || !e.is(m) {
-		return nil, nil // it must be fetched again
-	}
-	return m, nil
+	return commit()
 }
 
 // DeleteReceived deletes received segments that are not in the listing, or all if li is nil.
@@ -87,8 +76,8 @@ func (l *Log) DeleteReceived(li *Listing) error {
 func (l *Log) forgetBelow() error {
 	h, _ := l.Head()
 	return l.forget(func(name string) bool {
-		id, ok := parseSegmentID(name)
-		return !ok || id.last <= h.Number
+		id, ok := parseFolder(name)
+		return !ok || id.Last <= h.Number
 	})
 }
 
@@ -113,7 +102,7 @@ type Receiver struct {
 	log   *Log
 	want  ListedSegment
 	dir   string
-	m     *Manifest // from the other node; nil before Begin
+	m     *Summary // from the other node; nil before Begin
 	limit *rate.Limiter
 
 	file  *os.File // being written
@@ -136,12 +125,9 @@ var ErrOtherSource = errors.New("a part of the segment was received from another
 // with different files, Begin returns ErrOtherSource, or deletes that part if restart is true. Other errors wrap
 // ErrWrongSegment or come from the disk.
 func (r *Receiver) Begin(sealed []byte, restart bool) error {
-	m, err := parseManifest(sealed)
-	switch {
-	case err != nil:
-		return fmt.Errorf("receive segment %s: %w: %w", r.want.Name(), ErrWrongSegment, err)
-	case !r.want.is(m):
-		return fmt.Errorf("receive segment %s: %w: it holds %+v", r.want.Name(), ErrWrongSegment, m.Contents)
+	m, err := r.want.parseSummary(sealed)
+	if err != nil {
+		return err
 	}
 	if err := checkOffered(m); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
@@ -169,8 +155,20 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 	})
 }
 
+// parseSummary reads another node's file SEALED, which must describe this segment.
+func (e *ListedSegment) parseSummary(text []byte) (*Summary, error) {
+	m, err := parseSummary(text)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("receive segment %s: %w: %w", e.ID, ErrWrongSegment, err)
+	case !e.is(m):
+		return nil, fmt.Errorf("receive segment %s: %w: it holds %+v", e.ID, ErrWrongSegment, m.Contents)
+	}
+	return m, nil
+}
+
 // checkOffered checks the names and sizes of the files, which the other node has chosen.
-func checkOffered(m *Manifest) error {
+func checkOffered(m *Summary) error {
 	seen := map[string]bool{}
 	for _, f := range m.Files {
 		if !isSealedFile(f.Name) || filepath.Base(f.Name) != f.Name || seen[f.Name] || f.Size < 0 ||
@@ -293,9 +291,9 @@ func (r *Receiver) sync() error {
 	return durable.SyncDir(r.dir)
 }
 
-// readBack compares the whole segment with its manifest.
+// readBack compares the whole segment with its summary.
 func (r *Receiver) readBack(ctx context.Context) error {
-	s := newSealed(r.dir, r.want.id(), r.m)
+	s := newSealed(r.dir, r.m)
 	corrupt := false
 	db, err := r.log.opener(s, r.m, func(error) { corrupt = true })()
 	if err != nil {
@@ -311,7 +309,7 @@ func (r *Receiver) readBack(ctx context.Context) error {
 
 // seal renames SOURCE to SEALED. It has the same content and is durable.
 func (r *Receiver) seal() error {
-	if err := os.Rename(filepath.Join(r.dir, sourceFile), filepath.Join(r.dir, manifestFile)); err != nil {
+	if err := os.Rename(filepath.Join(r.dir, sourceFile), filepath.Join(r.dir, summaryFile)); err != nil {
 		return err
 	}
 	return errors.Join(durable.SyncDir(r.dir), durable.SyncDir(filepath.Dir(r.dir)))
@@ -324,18 +322,18 @@ var ErrKnownCorrupt = fmt.Errorf("%w: the damage was found before", ErrCorrupt)
 var ErrNoFile = errors.New("the segment has no such file")
 
 // ReadFile reads a part of a file of a sealed segment, for another node: up to len(b) bytes from offset on. It also
-// returns the size of the file. If the segment was rewritten or repaired, its previous name still works. Errors wrap
+// returns the size of the file. A pinned segment can be read even after it has left the log. Errors wrap
 // ErrNoSegment, ErrNoFile or ErrCorrupt.
 func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, size int64, err error) {
-	s := l.set.like(segment)
-	if s == nil || s.manifest.Load() == nil {
+	s := l.forCopy(segment)
+	if s == nil {
 		return 0, 0, fmt.Errorf("segment %s: %w", segment, ErrNoSegment)
 	}
 	if f := l.scrub.finding(s); f.fault != "" {
 		return 0, 0, fmt.Errorf("segment %s: %w: %s", segment, ErrKnownCorrupt, f.fault)
 	}
-	known := name == manifestFile
-	for _, f := range s.manifest.Load().Files {
+	known := name == summaryFile
+	for _, f := range s.summary.Load().Files {
 		known = known || f.Name == name
 	}
 	if !known || offset < 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -35,6 +36,8 @@ func newReplicas(t *testing.T) *replicas {
 	r.other = open(t, storage.Options{TailBytes: 1, Replicated: true})
 	r.want = bytes.Join(segmentsOf(t, r.own, 6, 10, 500, 1)[1], nil)
 	segmentsOf(t, r.other, 6, 10, 500, 1)
+	r.own.Layout()
+	r.own.FindMissingRanges()
 	t.Cleanup(func() {
 		if r.own != nil {
 			_ = r.own.Close()
@@ -59,12 +62,27 @@ func (r *replicas) start() {
 // restart closes and opens the own log.
 func (r *replicas) restart() {
 	r.t.Helper()
+	layout := r.own.Layout()
 	_ = r.own.Close()
 	r.start()
+	r.own.SetLayout(layout)
 	if err := r.own.RestorePartition(1, 0, 120); err != nil {
 		r.t.Fatal(err)
 	}
 	r.own.FindMissingRanges()
+}
+
+// merge applies a merge of the segments first to last to both logs. Only the given ones carry it out.
+func (r *replicas) merge(first, last uint64, by ...*storage.Log) {
+	r.t.Helper()
+	m := by[0].PlanRun(first, last)
+	err := errors.Join(r.own.ApplyMerge(m), r.other.ApplyMerge(m))
+	for _, l := range by {
+		err = errors.Join(err, l.Compact(r.t.Context()))
+	}
+	if err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 // damage flips a bit in the table of an own segment, and has it found.
@@ -89,13 +107,13 @@ func (r *replicas) repair() (done int, err error) {
 	if !ok {
 		r.t.Fatal("nothing is sealed")
 	}
-	for _, repair := range r.own.Repairs(li) {
+	for _, repair := range append(r.own.Repairs(li, false), r.own.Repairs(li, true)...) {
 		if err := r.give(repair); err != nil {
 			return done, err
 		}
 		done++
 	}
-	return done, nil
+	return done, r.own.Compact(r.t.Context())
 }
 
 // give copies the segments that a repair needs, and swaps them in.
@@ -199,9 +217,6 @@ func (r *replicas) right(segments string) {
 	if err != nil || len(left) != len(r.own.Status()) {
 		r.t.Errorf("%d folders for %d segments, %v", len(left), len(r.own.Status()), err)
 	}
-	if away, err := os.ReadDir(filepath.Join(r.dir, "quarantine")); err == nil && len(away) > 0 {
-		r.t.Errorf("in quarantine: %v", away)
-	}
 }
 
 // TestRepairSame: a damaged segment is exchanged for the same one of the other log, also the newest.
@@ -213,15 +228,15 @@ func TestRepairSame(t *testing.T) {
 		t.Fatalf("%d repairs, %v", n, err)
 	}
 	reader()
-	r.right("1-1 2-2.1 3-3 4-4 5-5 6-6.1")
+	r.right("1-1 2-2 3-3 4-4 5-5 6-6")
 	if words := checkpointOf(t, r.own); !slices.Equal(words, []string{"state at", "600"}) {
 		t.Errorf("checkpoint %q", words)
 	}
-	r.damage("0000000002-0000000002.1")
+	r.damage("0000000002-0000000002_1")
 	if n, err := r.repair(); n != 1 || err != nil {
 		t.Fatalf("again: %d repairs, %v", n, err)
 	}
-	r.right("1-1 2-2.2 3-3 4-4 5-5 6-6.1")
+	r.right("1-1 2-2 3-3 4-4 5-5 6-6")
 }
 
 // readersOf keeps reading segment 3 until the end, and expects only correct data.
@@ -254,48 +269,50 @@ func readersOf(t *testing.T, l *storage.Log) (end func()) {
 	}
 }
 
-// TestRepairMerged: the logs have merged in different ways. The repair fetches the segments that cover the damaged
-// numbers, and may replace intact ones with them.
+// mergedCases are states of two logs after merges, in which the own one needs the other.
+var mergedCases = map[string]struct {
+	prepare func(r *replicas)
+	want    string
+}{
+	"no merge":         {func(r *replicas) { r.damage(second) }, "1-1 2-2 3-3"},
+	"the other merged": {func(r *replicas) { r.merge(1, 3, r.other); r.damage(second) }, "1-3.1"},
+	"own is merged":    {func(r *replicas) { r.merge(1, 3, r.own); r.damage("0000000001-0000000003.1") }, "1-3.1"},
+	"both": {func(r *replicas) {
+		r.merge(1, 3, r.own, r.other)
+		r.damage("0000000001-0000000003.1")
+	}, "1-3.1"},
+	"the merge meets damage": {func(r *replicas) {
+		flipIn(r.t, r.dir, second, "000001.vlog", 3000, 1)
+		r.merge(1, 3, r.own)
+	}, "1-3.1"},
+	"the other merged twice": {func(r *replicas) {
+		r.merge(1, 2, r.own, r.other)
+		r.merge(1, 3, r.other)
+		r.damage("0000000001-0000000002.1")
+	}, "1-3.2"},
+	"too far behind": {func(r *replicas) {
+		for range plan.MergesKept + 1 {
+			r.merge(2, 2, r.other)
+		}
+	}, "1-1 2-2.9 3-3"},
+}
+
+// TestRepairMerged: a repair fetches the output of a merge or, if the other log has not merged yet, its inputs.
 func TestRepairMerged(t *testing.T) {
 	lane.Slow(t)
-	for name, c := range map[string]struct {
-		own, other [][2]uint64
-		damaged    string
-		want       string
-	}{
-		"the other merged": {other: [][2]uint64{{1, 3}}, damaged: "0000000002-0000000002",
-			want: "1-3 4-4 5-5 6-6"},
-		"own is merged": {own: [][2]uint64{{1, 3}}, damaged: "0000000001-0000000003",
-			want: "1-1 2-2 3-3 4-4 5-5 6-6"},
-		"both, the same": {own: [][2]uint64{{1, 3}}, other: [][2]uint64{{1, 3}},
-			damaged: "0000000001-0000000003", want: "1-3.1 4-4 5-5 6-6"},
-		"crossing": {own: [][2]uint64{{1, 2}, {3, 4}}, other: [][2]uint64{{2, 3}},
-			damaged: "0000000003-0000000004", want: "1-1 2-3 4-4 5-5 6-6"},
-		"the other wrote it again": {other: [][2]uint64{{2, 2}}, damaged: "0000000002-0000000002",
-			want: "1-1 2-2.1 3-3 4-4 5-5 6-6"},
-	} {
+	for name, c := range mergedCases {
 		t.Run(name, func(t *testing.T) {
-			if name != "crossing" && name != "the other merged" {
-				lane.Need(t, 2, "D-03")
-			}
 			r := newReplicas(t)
-			for l, runs := range map[*storage.Log][][2]uint64{r.own: c.own, r.other: c.other} {
-				for _, run := range runs {
-					if err := l.MergeRun(t.Context(), run[0], run[1]); err != nil {
-						t.Fatal(err)
-					}
-				}
-			}
-			r.damage(c.damaged)
+			c.prepare(r)
 			if n, err := r.repair(); n != 1 || err != nil {
 				t.Fatalf("%d repairs, %v", n, err)
 			}
-			r.right(c.want)
+			r.right(c.want + " 4-4 5-5 6-6")
 		})
 	}
 }
 
-// TestRepairMissing: folders are gone, or quarantined at the start. The gaps are found, and filled.
+// TestRepairMissing: folders are gone, or unreadable at the start. The gaps are found, and filled.
 func TestRepairMissing(t *testing.T) {
 	for name, harm := range map[string]func(dir string) error{
 		"no folder": os.RemoveAll,
@@ -362,10 +379,10 @@ func TestRepairRefused(t *testing.T) {
 		"trimmed there": {func(t *testing.T, l *storage.Log) {
 			segmentsOf(t, l, 6, 10, 500, 1)
 			l.Trim(1, 35)
-			if err := l.MergeRun(t.Context(), 2, 2); err != nil {
+			if err := errors.Join(l.ApplyMerge(l.PlanRun(2, 2)), l.Compact(t.Context())); err != nil {
 				t.Fatal(err)
 			}
-		}, storage.ErrRepairIncomplete},
+		}, storage.ErrIncomplete},
 		"damaged there": {func(t *testing.T, l *storage.Log) {
 			segmentsOf(t, l, 6, 10, 500, 1)
 			s, err := l.Segment("0000000002-0000000002")
@@ -379,6 +396,7 @@ func TestRepairRefused(t *testing.T) {
 			r := newReplicas(t)
 			r.other = open(t, storage.Options{TailBytes: 1})
 			c.other(t, r.other)
+			r.own.SetLayout(r.other.Layout())
 			r.damage("0000000002-0000000002")
 			if n, err := r.repair(); n != 0 || !errors.Is(err, c.want) {
 				t.Errorf("%d repairs, %v; want %v", n, err, c.want)
@@ -399,66 +417,46 @@ func TestRepairRefused(t *testing.T) {
 // TestRepairHeld: an open export does not lose whole segments to a repair. It takes the repaired ones.
 func TestRepairHeld(t *testing.T) {
 	r := newReplicas(t)
-	if err := r.other.MergeRun(t.Context(), 1, 2); err != nil {
-		t.Fatal(err)
+	r.merge(1, 2, r.other)
+	r.damage(second, "0000000005-0000000005")
+	resume := r.own.PauseCompaction()
+	if _, err := r.repair(); !errors.Is(err, storage.ErrTryLater) {
+		t.Errorf("a repair while a backup starts: %v", err)
 	}
 	e := exported(t, r.own, 6)
-	r.damage("0000000002-0000000002", "0000000004-0000000004")
-	li, _ := r.other.Listing()
-	repairs := r.own.Repairs(li)
-	if err := r.give(repairs[0]); !errors.Is(err, storage.ErrTryLater) {
-		t.Errorf("a segment that is being copied was taken away: %v", err)
-	}
-	if err := r.give(repairs[1]); err != nil {
-		t.Error(err)
-	}
-	e.Close()
-	if err := r.give(repairs[0]); err != nil {
-		t.Error(err)
-	}
-	r.damage("0000000005-0000000005")
-	e = exported(t, r.own, 6)
-	if n, err := r.repair(); n != 1 || err != nil {
+	resume()
+	pin := r.own.Pin()
+	before := pin.Repaired()
+	flipIn(t, r.dir, second, "000001.sst", 100, 1) // undo the damage: the export needs this input
+	if n, err := r.repair(); n != 2 || err != nil {
 		t.Errorf("%d repairs, %v", n, err)
 	}
 	if _, _, err := verified(t, e); err != nil {
 		t.Errorf("an export that was open before the repair: %v", err)
 	}
-	if _, err := io.Copy(io.Discard, e); err != nil {
-		t.Error(err)
+	if before || !pin.Repaired() {
+		t.Errorf("the pin says repaired: %t, then %t", before, pin.Repaired())
 	}
+	pin.Release()
+	e.Close()
 	compact(t, r.own)
-	r.right("1-2 3-3 4-4.1 5-5.1 6-6")
+	r.right("1-2.1 3-3 4-4 5-5 6-6")
 }
 
 // TestC03RepairSteps: an error or a crash at each persistent step of a repair. The next start has everything that was
 // not damaged or missing, and the next repair works normally.
 func TestC03RepairSteps(t *testing.T) {
-	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "repair.move", "repair.leave",
-		"segment.unseal", "segment.delete"}
-	for _, merged := range []string{"", "own", "crossing"} {
+	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "manifest.write",
+		"manifest.rename", "manifest.syncdir", "segment.move", "segment.unseal", "segment.delete"}
+	for _, merged := range []string{"no merge", "own is merged", "the other merged"} {
 		for _, step := range steps {
 			for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 				t.Run(fmt.Sprintf("%s/%s=%s", merged, step, action), func(t *testing.T) {
-					if merged != "crossing" || step != "repair.move" || action != failpoint.ErrorDone {
+					if merged != "own is merged" || step != "manifest.rename" || action != failpoint.ErrorDone {
 						lane.Need(t, 2, "C-03")
 					}
 					r := newReplicas(t)
-					damaged := "0000000002-0000000002"
-					switch merged {
-					case "own":
-						damaged = "0000000001-0000000003"
-						if err := r.own.MergeRun(t.Context(), 1, 3); err != nil {
-							t.Fatal(err)
-						}
-					case "crossing":
-						damaged = "0000000001-0000000002"
-						if err := errors.Join(r.own.MergeRun(t.Context(), 1, 2), r.own.MergeRun(t.Context(), 3, 4),
-							r.other.MergeRun(t.Context(), 2, 3)); err != nil {
-							t.Fatal(err)
-						}
-					}
-					r.damage(damaged)
+					mergedCases[merged].prepare(r)
 					r.fail = true
 					failpoint.Arm(step, action, 1)
 					_, err := r.repair()
@@ -466,7 +464,8 @@ func TestC03RepairSteps(t *testing.T) {
 					if !errors.Is(err, failpoint.ErrInjected) {
 						t.Fatalf("the fault was not met: %v", err)
 					}
-					if strings.HasPrefix(step, "install.") == errors.Is(err, storage.ErrFailed) {
+					if fatal := strings.HasPrefix(step, "manifest.") || step == "segment.move"; fatal !=
+						errors.Is(err, storage.ErrFailed) {
 						t.Errorf("%v", err)
 					}
 					r.fail = false
@@ -500,7 +499,7 @@ func TestInstallKeepsExport(t *testing.T) {
 	rotate(t, r.other, 7, 700)
 	flush(t, r.other)
 	r.other.Trim(1, 35)
-	if err := r.other.MergeRun(t.Context(), 1, 3); err != nil {
+	if err := errors.Join(r.other.ApplyMerge(r.other.PlanRun(1, 3)), r.other.Compact(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -518,9 +517,9 @@ func TestInstallKeepsExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	li, _ := r.other.Listing()
-	lacking, err := r.own.MissingSegments(li)
-	if err != nil || len(lacking) != 2 {
-		t.Fatalf("%d are lacking, %v", len(lacking), err)
+	lacking := r.own.MissingSegments(li)
+	if len(lacking) != 2 {
+		t.Fatalf("%d are lacking", len(lacking))
 	}
 	for _, w := range lacking {
 		sealed, err := fileOf(r.other, w.Name(), storage.SealedFile)
@@ -531,18 +530,23 @@ func TestInstallKeepsExport(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	err = r.own.Install(li, func(chunks iter.Seq2[[]byte, error]) ([]storage.PartitionRange, error) {
+	state := func(chunks iter.Seq2[[]byte, error]) ([]storage.PartitionRange, error) {
 		for _, err := range chunks {
 			if err != nil {
 				return nil, err
 			}
 		}
-		return []storage.PartitionRange{{Partition: 1, Low: 35, Next: 140}}, nil
-	})
-	if err != nil {
-		t.Fatal(err)
+		return []storage.PartitionRange{{Partition: 1, Next: 140}}, nil // the trim came after the checkpoint
 	}
-	if got := strings.Join(sealedNames(r.own), " "); got != "1-3 4-4 5-5 6-6 7-7" {
+	if err := r.own.Install(li, state); !errors.Is(err, storage.ErrCorrupt) {
+		t.Fatalf("install from a log that may have lost records: %v", err)
+	}
+	r.other.FindMissingRanges()
+	li, _ = r.other.Listing()
+	if err := r.own.Install(li, state); err != nil || r.own.LowOffset(1) != 34 {
+		t.Fatal(r.own.LowOffset(1), err)
+	}
+	if got := strings.Join(sealedNames(r.own), " "); got != "1-3.1 4-4 5-5 6-6 7-7" {
 		t.Errorf("segments %s", got)
 	}
 	if c, _, err := verified(t, io.MultiReader(bytes.NewReader(begun), e)); err != nil || c == nil {

@@ -1,16 +1,10 @@
 package storage
 
 import (
-	"context"
 	"errors"
-	"path/filepath"
-	"slices"
-	"sort"
-	"sync"
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -135,135 +129,4 @@ func (l *Log) boundary(s *segment, e Extent, keep uint64, end topic.Offset) (at 
 		return nil
 	})
 	return at, l.noteDamage(s, err)
-}
-
-// compactor frees disk space by deleting and merging segments.
-type compactor struct {
-	signal chan struct{} // cap 1. There may be something to do.
-	mu     sync.Mutex    // held while segments are deleted and merged
-}
-
-// init sends the first signal, because an earlier run may have been interrupted.
-func (t *compactor) init() {
-	t.signal = make(chan struct{}, 1)
-	t.wake()
-}
-
-func (t *compactor) wake() {
-	select {
-	case t.signal <- struct{}{}:
-	default:
-	}
-}
-
-// compactLoop deletes and merges segments until ctx ends.
-func (l *Log) compactLoop(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-l.compactor.signal:
-		}
-		if err := l.Compact(ctx); err != nil {
-			l.fail(err)
-			return err
-		}
-	}
-}
-
-// Compact deletes and merges segments until there is nothing left to do, or ctx ends. Run calls it after records were
-// trimmed, partitions dropped, or segments sealed.
-func (l *Log) Compact(ctx context.Context) error {
-	l.compactor.mu.Lock()
-	defer l.compactor.mu.Unlock()
-	err := l.sweep()
-	if err == nil {
-		err = l.deleteDead()
-	}
-	for merged := true; err == nil && merged && ctx.Err() == nil; {
-		merged, err = l.mergeSome(ctx)
-	}
-	return err
-}
-
-// live returns how many bytes of an extent are still readable. For a part of an extent, it estimates this from the
-// number of records.
-func (l *Log) live(e Extent) uint64 {
-	p := l.part(e.Partition)
-	if p == nil {
-		return 0 // its topic was deleted before the last checkpoint
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.dropped {
-		return 0
-	}
-	return plan.Live(int64(e.Base), int64(e.Next), int64(p.low), e.Bytes)
-}
-
-// usage returns the size of a segment's batches, and how much of that is still readable.
-func (l *Log) usage(s *segment) (bytes, live uint64) {
-	s.each(func(e Extent) {
-		bytes += e.Bytes
-		live += l.live(e)
-	})
-	return bytes, live
-}
-
-// old returns the sealed segments that may be deleted or merged. It excludes the newest two, which a start needs, and
-// pinned ones. If the raft log still has the entries of a damaged segment, it also excludes that segment, the one
-// before it, which is needed to rebuild it, and all later ones.
-func (l *Log) old() []*segment {
-	list := l.set.segments()
-	n := plan.Old(sort.Search(len(list), func(i int) bool { return list[i].manifest.Load() == nil }))
-	for i := range n {
-		if l.scrub.finding(list[i]).held {
-			n = max(i-1, 0)
-			break
-		}
-	}
-	through := l.pins.last()
-	return list[:n][sort.Search(n, func(i int) bool { return list[i].first > through }):]
-}
-
-// deleteDead deletes old segments without readable records.
-func (l *Log) deleteDead() error {
-	for _, s := range l.old() {
-		bytes, live := l.usage(s)
-		if !(plan.Usage{Bytes: bytes, Live: live}).Dead() {
-			continue
-		}
-		if err := l.retire([]*segment{s}, nil); err != nil {
-			return err
-		}
-		l.options.Logger.Info("segment deleted: nothing in it is readable any more", "segment", filepath.Base(s.dir),
-			"bytes", bytes)
-	}
-	return nil
-}
-
-// retire removes segments from the log and deletes them once they have no readers. by, if not nil, replaces them.
-func (l *Log) retire(old []*segment, by *segment) error {
-	l.set.change(func(list []*segment) []*segment {
-		out := list[:0]
-		for _, s := range list {
-			switch {
-			case s == old[0] && by != nil:
-				out = append(out, by)
-			case !contains(old, s):
-				out = append(out, s)
-			}
-		}
-		return out
-	})
-	for _, s := range old {
-		if err := l.delete(s); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func contains(list []*segment, s *segment) bool {
-	return slices.Contains(list, s)
 }

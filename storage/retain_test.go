@@ -70,7 +70,7 @@ func TestDeadSegmentsGo(t *testing.T) {
 
 func compact(t testing.TB, l *storage.Log) {
 	t.Helper()
-	if err := l.Compact(t.Context()); err != nil {
+	if err := l.Lead(t.Context(), l.PlanMerge); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -88,7 +88,7 @@ func TestMerge(t *testing.T) {
 	l.Trim(2, 7) // in the middle of a batch: the batch stays whole
 	l.Trim(3, 240)
 	compact(t, l)
-	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000004 0000000005-0000000005 0000000006-0000000006 "+
+	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000004.1 0000000005-0000000005 0000000006-0000000006 "+
 		"0000000007-0000000007]" {
 		t.Errorf("segments %s", got)
 	}
@@ -104,7 +104,7 @@ func TestMerge(t *testing.T) {
 	check(l)
 	l.Trim(2, 130)
 	compact(t, l)
-	if got := names(l)[0]; got != "0000000001-0000000004.1" {
+	if got := names(l)[0]; got != "0000000001-0000000004.2" {
 		t.Errorf("segments %s", got)
 	}
 	if err := l.Close(); err != nil {
@@ -128,7 +128,7 @@ func TestMergeSmall(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})
 	want := segmentsOf(t, l, 12, 2, 100, 1, 2)
 	compact(t, l)
-	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000010 0000000011-0000000011 0000000012-0000000012 "+
+	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000010.1 0000000011-0000000011 0000000012-0000000012 "+
 		"0000000013-0000000013]" {
 		t.Errorf("segments %s", got)
 	}
@@ -142,8 +142,15 @@ func TestMergeSmall(t *testing.T) {
 // TestMergeFaults fails or ends each step of a merge and a deletion: the next start has everything that is readable,
 // from the old segments or the new one.
 func TestMergeFaults(t *testing.T) {
-	for _, step := range append([]string{"segment.open", "storage.write", "merge.swap", "segment.unseal",
-		"segment.delete"}, sealSteps...) {
+	testMergeFaults(t, false, append([]string{"segment.open", "storage.write", "segment.unseal", "segment.delete"},
+		sealSteps...)...)
+	t.Run("deletion", func(t *testing.T) {
+		testMergeFaults(t, true, "manifest.rename", "segment.unseal", "segment.delete")
+	})
+}
+
+func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
+	for _, step := range steps {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 			t.Run(fmt.Sprintf("%s/%s", step, action), func(t *testing.T) {
 				if step != "seal.rename" && step != "segment.delete" {
@@ -156,8 +163,13 @@ func TestMergeFaults(t *testing.T) {
 				}
 				want := segmentsOf(t, l, 5, 10, 500, 1)
 				l.Trim(1, 53)
+				if !deletion {
+					if err := l.ApplyMerge(l.PlanRun(1, 3)); err != nil {
+						t.Fatal(err)
+					}
+				}
 				failpoint.Arm(step, action, 1)
-				err = l.Compact(t.Context())
+				err = l.Lead(t.Context(), l.PlanMerge)
 				failpoint.Disarm()
 				if !errors.Is(err, failpoint.ErrInjected) {
 					t.Errorf("%v", err)
@@ -281,6 +293,7 @@ func TestReadersDuringRetention(t *testing.T) {
 		if err := l.WaitSealed(t.Context(), i+1); err != nil {
 			t.Fatal(err)
 		}
+		compact(t, l)
 	}
 	stop()
 	work.Wait()
@@ -324,7 +337,7 @@ func TestMergePassesDamage(t *testing.T) {
 	l.Trim(1, l.NextOffset(1))
 	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000001 0000000002-0000000002 0000000003-0000000003 "+
-		"0000000004-0000000005 0000000006-0000000006 0000000007-0000000007 0000000008-0000000008]" {
+		"0000000004-0000000005.2 0000000006-0000000006 0000000007-0000000007 0000000008-0000000008]" {
 		t.Errorf("segments %s", got)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 
@@ -142,7 +140,7 @@ func TestWriteFault(t *testing.T) {
 	}
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 		dir := t.TempDir()
-		if err := os.MkdirAll(filepath.Join(dir, "segments", "0000000001-0000000001"), 0o700); err != nil {
+		if err := open(t, storage.Options{Dir: dir}).Close(); err != nil {
 			t.Fatal(err)
 		}
 		failpoint.Arm("storage.empty", action, 1)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Defaults and limits of the scrub.
@@ -26,7 +28,7 @@ type scrub struct {
 	signal chan struct{} // cap 1. A pass was requested, or a segment was sealed.
 
 	mu    sync.Mutex
-	known map[string]finding // Guarded by mu. By segment name.
+	known map[string]finding // Guarded by mu. By folder name.
 	asked time.Time          // Guarded by mu. When a pass was last requested.
 	now   string             // Guarded by mu. The segment being checked; "" = none.
 }
@@ -44,27 +46,22 @@ func (c *scrub) init() {
 	c.signal, c.known = make(chan struct{}, 1), map[string]finding{}
 }
 
-func (c *scrub) wake() {
-	select {
-	case c.signal <- struct{}{}:
-	default:
-	}
-}
+func (c *scrub) wake() { tick.Wake(c.signal) }
 
 func (c *scrub) finding(s *segment) finding {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.known[s.name()]
+	return c.known[s.base()]
 }
 
 // note changes a finding and returns the previous one.
 func (c *scrub) note(s *segment, change func(*finding)) (before finding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before = c.known[s.name()]
+	before = c.known[s.base()]
 	after := before
 	change(&after)
-	c.known[s.name()] = after
+	c.known[s.base()] = after
 	return before
 }
 
@@ -120,10 +117,10 @@ func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
 	defer c.mu.Unlock()
 	var last finding
 	for _, s := range l.set.segments() {
-		if s.manifest.Load() == nil {
+		if s.summary.Load() == nil {
 			continue
 		}
-		f := c.known[s.name()]
+		f := c.known[s.base()]
 		if oldest == nil || f.due && !last.due || f.due == last.due && f.checked.Before(last.checked) {
 			oldest, last = s, f
 		}
@@ -185,7 +182,7 @@ func (l *Log) markIntact(s *segment, began time.Time) {
 // markDamaged records that a sealed segment is damaged, and logs it once, with advice. The segment is not merged any
 // more. If the raft log still has its entries, it must keep them from now on.
 func (l *Log) markDamaged(s *segment, err error) {
-	if s.manifest.Load() == nil {
+	if s.summary.Load() == nil || !l.set.has(s) {
 		return
 	}
 	held := l.isHead(s)
@@ -217,23 +214,23 @@ func (l *Log) advice(held bool) string {
 		return "nothing: it will be fetched from another node"
 	}
 	if held {
-		return fmt.Sprintf("stop the node, move this folder and every newer one from %s to %s, and start the node: the "+
+		return fmt.Sprintf("stop the node, move this folder and every newer one out of %s, and start the node: the "+
 			"raft log still has their entries, and rebuilds them",
-			filepath.Join(l.options.Dir, segmentsDir), filepath.Join(l.options.Dir, quarantineDir))
+			filepath.Join(l.options.Dir, segmentsDir))
 	}
 	return "restore the data folder from a backup; until then, undamaged records of the segment can be read"
 }
 
 func (l *Log) isHead(s *segment) bool {
 	h, ok := l.Head()
-	return ok && h.Number == s.last
+	return ok && h.Number == s.Last
 }
 
 // RepairLogStart returns the first entry of the raft log that is needed to rebuild a damaged segment. ok is false if
 // there is no such segment.
 func (l *Log) RepairLogStart() (from uint64, ok bool) {
 	for _, s := range l.set.segments() {
-		if m := s.manifest.Load(); m != nil && l.scrub.finding(s).held {
+		if m := s.summary.Load(); m != nil && l.scrub.finding(s).held {
 			return m.From, true // the oldest
 		}
 	}
@@ -248,7 +245,7 @@ func (l *Log) CheckSegments() error {
 			errs = append(errs, fmt.Errorf("segment %s is damaged; %s: %s", s.name(), l.advice(f.held), f.fault))
 		}
 	}
-	return errors.Join(append(errs, l.repairs.missing())...)
+	return errors.Join(append(errs, l.repairs.missingRecords())...)
 }
 
 // Scrub requests a check of all sealed segments. It runs in the background, at the configured rate.
@@ -278,19 +275,19 @@ type ScrubStatus struct {
 // ScrubStatus returns the progress of the scrub.
 func (l *Log) ScrubStatus() ScrubStatus {
 	st := ScrubStatus{BytesPerSecond: l.options.ScrubBytesPerSecond, Interval: l.options.ScrubInterval}
-	st.Damaged = len(l.quarantined())
+	st.Damaged = len(l.unreadable())
 	c := &l.scrub
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	st.Segment, st.Asked = c.now, c.asked
 	since := time.Now().Add(-l.options.ScrubInterval)
 	for _, s := range l.set.segments() {
-		m := s.manifest.Load()
+		m := s.summary.Load()
 		if m == nil {
 			continue
 		}
 		st.Sealed++
-		f := c.known[s.name()]
+		f := c.known[s.base()]
 		if f.fault != "" {
 			st.Damaged++
 		}
@@ -323,7 +320,7 @@ func (l *Log) VerifySegment(ctx context.Context, name string, bytesPerSecond int
 	if s == nil {
 		return SegmentStatus{}, fmt.Errorf("segment %s: %w", name, ErrNoSegment)
 	}
-	if s.manifest.Load() == nil {
+	if s.summary.Load() == nil {
 		return l.statusOf(s), nil
 	}
 	select {

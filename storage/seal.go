@@ -40,7 +40,7 @@ const closeTimeout = 30 * time.Second
 // need disk space.
 func (l *Log) seal(s sealing, until untilRoom) error {
 	b := s.builder
-	m := &Manifest{First: b.seg.first, Last: b.seg.last, End: s.rotation.Point, From: s.from}
+	m := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from}
 	start := time.Now()
 	var err error
 	step := func(name string, do func() error) {
@@ -56,13 +56,13 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	step("seal.close", func() error { return l.closeBuilder(b, until) })
 	step("seal.sync", func() error { return b.sync() })
 	step("seal.verify", func() error { return l.readBack(b.seg, m) })
-	temporary := filepath.Join(b.seg.dir, manifestFile+".tmp")
-	step("seal.manifest", func() error {
+	temporary := filepath.Join(b.seg.dir, summaryFile+".tmp")
+	step("seal.summary", func() error {
 		return until(func() error {
 			return failpoint.Step("file.sync", func() error { return durable.WriteFile(temporary, m.append(nil)) })
 		})
 	})
-	step("seal.rename", func() error { return os.Rename(temporary, filepath.Join(b.seg.dir, manifestFile)) })
+	step("seal.rename", func() error { return os.Rename(temporary, filepath.Join(b.seg.dir, summaryFile)) })
 	step("seal.syncdir", func() error { return durable.SyncDir(b.seg.dir) })
 	if err != nil {
 		return fmt.Errorf("seal segment %s: %w", filepath.Base(b.seg.dir), err)
@@ -78,16 +78,16 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	return nil
 }
 
-// becomeSealed sets the manifest, which replaces the map of extents.
-func (s *segment) becomeSealed(m *Manifest) {
-	s.manifest.Store(m)
+// becomeSealed sets the summary, which replaces the map of extents.
+func (s *segment) becomeSealed(m *Summary) {
+	s.summary.Store(m)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.extents = nil
 }
 
-// describe fills in the contents and extents of a manifest.
-func (b *builder) describe(m *Manifest) {
+// describe fills in the contents and extents of a summary.
+func (b *builder) describe(m *Summary) {
 	m.Contents = b.contents
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
@@ -197,8 +197,8 @@ func isSealedFile(name string) bool {
 	return isValueLog(name) || strings.HasSuffix(name, ".sst") || name == "MANIFEST" || name == "KEYREGISTRY"
 }
 
-// readBack opens the closed segment read-only, admits readers again, and compares the whole segment with its manifest.
-func (l *Log) readBack(s *segment, m *Manifest) (err error) {
+// readBack opens the closed segment read-only, admits readers again, and compares the whole segment with its summary.
+func (l *Log) readBack(s *segment, m *Summary) (err error) {
 	if m.Files, err = files(s.dir); err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (l *Log) readBack(s *segment, m *Manifest) (err error) {
 
 // opener returns a function that checks the small files of a sealed segment and opens it for reading. trouble is called
 // with everything that Badger logs as an error.
-func (l *Log) opener(s *segment, m *Manifest, trouble func(error)) func() (*badger.DB, error) {
+func (l *Log) opener(s *segment, m *Summary, trouble func(error)) func() (*badger.DB, error) {
 	return func() (*badger.DB, error) {
 		if err := checkFiles(s.dir, m); err != nil {
 			return nil, err

@@ -138,8 +138,8 @@ func TestSealedSurvivesRestart(t *testing.T) {
 }
 
 // sealSteps are the persistent steps between a rotation and a sealed segment.
-var sealSteps = []string{"seal.checkpoint", "seal.close", "seal.table", "seal.sync", "seal.verify", "seal.manifest",
-	"file.sync", "seal.rename", "seal.syncdir"}
+var sealSteps = []string{"seal.checkpoint", "seal.close", "seal.table", "seal.sync", "seal.verify", "seal.summary",
+	"file.sync", "seal.rename", "seal.syncdir", "manifest.write", "manifest.rename", "manifest.syncdir"}
 
 // TestSealFaults fails each step. The log reports it once and seals nothing more; the next start has either the
 // whole segment or none of it, and takes the records again.
@@ -172,7 +172,7 @@ func TestSealFaults(t *testing.T) {
 
 				l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 				if h, ok := l.Head(); ok {
-					if step != "seal.rename" && step != "seal.syncdir" || h.Point.Index != 50 {
+					if slices.Index(sealSteps, step) < slices.Index(sealSteps, "seal.rename") || h.Point.Index != 50 {
 						t.Fatalf("head %+v although %s failed", h, step)
 					}
 					if err := l.RestorePartition(1, 0, 20); err != nil {
@@ -283,9 +283,9 @@ func rightOrError(t *testing.T, dir string, want map[topic.PartitionID][]byte, w
 	return all
 }
 
-// TestDamagedHeadIsQuarantined: a SEALED that cannot be read is moved away, not deleted, and the segment before is the
+// TestDamagedHeadIsKept: a SEALED that cannot be read is left out, not deleted, and the segment before is the
 // head again.
-func TestDamagedHeadIsQuarantined(t *testing.T) {
+func TestDamagedHeadIsKept(t *testing.T) {
 	dir := t.TempDir()
 	sealedDir(t, dir)
 	name := filepath.Join(dir, "segments", "0000000002-0000000002")
@@ -296,17 +296,28 @@ func TestDamagedHeadIsQuarantined(t *testing.T) {
 	if h, ok := l.Head(); !ok || h.Number != 1 {
 		t.Errorf("head %+v", h)
 	}
-	if _, err := os.Stat(filepath.Join(dir, "quarantine", filepath.Base(name), "SEALED")); err != nil {
+	compact(t, l)
+	if _, err := os.Stat(filepath.Join(name, "SEALED")); err != nil {
 		t.Error(err)
+	}
+	rotate(t, l, 2, 200)
+	flush(t, l)
+	compact(t, l)
+	if _, err := os.Stat(name); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("after the segment was sealed again: %v", err)
 	}
 }
 
-// TestNewerFormat: a segment of a newer program is refused and left as it is.
+// TestNewerFormat: a segment or a MANIFEST of a newer program is refused and left as it is.
 func TestNewerFormat(t *testing.T) {
+	refusesNewer(t, "segments/0000000002-0000000002/SEALED")
+	refusesNewer(t, "MANIFEST")
+}
+
+func refusesNewer(t *testing.T, file string) {
 	dir := t.TempDir()
 	sealedDir(t, dir)
-	if err := storage.WriteNewerManifest(filepath.Join(dir, "segments", "0000000002-0000000002",
-		"SEALED")); err != nil {
+	if err := storage.WriteNewer(filepath.Join(dir, file)); err != nil {
 		t.Fatal(err)
 	}
 	before := listing(t, dir)

@@ -21,13 +21,14 @@ var errGone = errors.New("the segment was deleted")
 // opened read-only at the first read, and closed when too many are open. It is never closed while it has readers,
 // because that would unmap the memory that they read.
 type segment struct {
-	segmentID
+	folder
 	dir         string
 	open        func() (*badger.DB, error) // opens the sealed segment
-	manifest    atomic.Pointer[Manifest]   // nil until the segment is sealed
+	summary     atomic.Pointer[Summary]    // nil until the segment is sealed
 	used        atomic.Int64               // when it was last entered, by set.clock
 	pieces      atomic.Int64               // bytes read since the whole segment was last read ahead
-	mergeFailed atomic.Bool                // a merge found damage in it or its neighbours; not merged until the next start
+	mergeFailed atomic.Bool                // a merge of it has failed; not merged until the next start
+	wasDamaged  atomic.Bool                // when it left the log
 	fresh       atomic.Bool                // opened since the last check whether too many segments are open
 
 	mu      sync.Mutex
@@ -40,25 +41,25 @@ type segment struct {
 	damaged bool                          // Guarded by mu. A read found a bad block, so Badger would hang in Close.
 }
 
-func newSegment(dir string, id segmentID) *segment {
-	s := &segment{segmentID: id, dir: dir}
+func newSegment(dir string, d folder) *segment {
+	s := &segment{folder: d, dir: dir}
 	s.free = sync.NewCond(&s.mu)
 	return s
 }
 
-// name returns the name of the segment and its folder.
+// name returns the name of the segment, which is the same on all replicas.
 func (s *segment) name() string { return s.String() }
 
 // newSealed returns a sealed segment.
-func newSealed(dir string, id segmentID, m *Manifest) *segment {
-	s := newSegment(dir, id)
-	s.manifest.Store(m)
+func newSealed(dir string, m *Summary) *segment {
+	s := newSegment(dir, folder{ID: m.ID})
+	s.summary.Store(m)
 	return s
 }
 
 // extent returns the records of a partition in the segment.
 func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
-	if m := s.manifest.Load(); m != nil {
+	if m := s.summary.Load(); m != nil {
 		return m.extent(id)
 	}
 	s.mu.Lock()
@@ -68,7 +69,7 @@ func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
 		return *e, true
 	}
 	s.mu.Unlock()
-	if m := s.manifest.Load(); m != nil { // it was sealed in the meantime
+	if m := s.summary.Load(); m != nil { // it was sealed in the meantime
 		return m.extent(id)
 	}
 	return Extent{}, false
@@ -76,7 +77,7 @@ func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
 
 // each calls yield for every extent. In a sealed segment they are ordered by partition.
 func (s *segment) each(yield func(Extent)) {
-	if m := s.manifest.Load(); m != nil {
+	if m := s.summary.Load(); m != nil {
 		for _, e := range m.Extents {
 			yield(e)
 		}
@@ -134,7 +135,7 @@ func (s *segment) isOpen() bool {
 func (s *segment) closeIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.db == nil || s.users > 0 || s.blocked || s.damaged || s.manifest.Load() == nil {
+	if s.db == nil || s.users > 0 || s.blocked || s.damaged || s.summary.Load() == nil {
 		return false
 	}
 	_ = s.db.Close() // read-only, so an error does not matter
@@ -189,9 +190,9 @@ func (s *segment) close() error {
 	return closeInTime(db)
 }
 
-// checkFiles compares the segment's files with its manifest. This must happen before Badger opens them, because a
+// checkFiles compares the segment's files with its summary. This must happen before Badger opens them, because a
 // damaged table makes it panic in a goroutine of its own, where the panic cannot be recovered.
-func checkFiles(dir string, m *Manifest) error {
+func checkFiles(dir string, m *Summary) error {
 	for _, f := range m.Files {
 		name := filepath.Join(dir, f.Name)
 		info, err := os.Stat(name)

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -56,22 +57,9 @@ func (t *set) has(s *segment) bool { return slices.Contains(t.segments(), s) }
 
 // named returns the segment with this name, or nil.
 func (t *set) named(name string) *segment {
+	d, ok := parseFolder(name)
 	for _, s := range t.segments() {
-		if s.name() == name {
-			return s
-		}
-	}
-	return nil
-}
-
-// like returns the segment with this name or, if there is none, one with the same numbers.
-func (t *set) like(name string) *segment {
-	if s := t.named(name); s != nil {
-		return s
-	}
-	id, ok := parseSegmentID(name)
-	for _, s := range t.segments() {
-		if ok && s.first == id.first && s.last == id.last {
+		if ok && s.ID == d.ID {
 			return s
 		}
 	}
@@ -90,7 +78,7 @@ func (t *set) entered(s *segment) {
 func (t *set) closeOldest() {
 	var open []*segment
 	for _, s := range t.segments() {
-		if s.manifest.Load() != nil && s.isOpen() {
+		if s.summary.Load() != nil && s.isOpen() {
 			open = append(open, s)
 		}
 	}
@@ -104,4 +92,17 @@ func (t *set) closeOldest() {
 		oldest.closeIdle()
 		oldest.used.Store(t.clock.Add(1)) // so that it is not chosen again in this loop
 	}
+}
+
+// sealedSegments returns the sealed segments of the log, oldest first.
+func (l *Log) sealedSegments() []*segment {
+	list := l.set.segments()
+	return list[:sort.Search(len(list), func(i int) bool { return list[i].summary.Load() == nil })]
+}
+
+// committed returns the sealed segments up to the head.
+func (l *Log) committed() []*segment {
+	h, _ := l.Head()
+	list := l.sealedSegments()
+	return list[:sort.Search(len(list), func(i int) bool { return list[i].Last > h.Number })]
 }

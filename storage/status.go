@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 )
@@ -17,7 +16,7 @@ const (
 	StateActive   State = "active"   // new batches are written to it
 	StateSealing  State = "sealing"  // complete, but not sealed yet
 	StateSealed   State = "sealed"   // immutable
-	StateUnsealed State = "unsealed" // the next start deletes it and rebuilds it from the raft log
+	StateUnsealed State = "unsealed" // not part of the log: the raft log or other segments have its records
 	StateCorrupt  State = "damaged"  // its file SEALED is damaged, so it is not part of the log
 )
 
@@ -39,7 +38,7 @@ type SegmentStatus struct {
 // DiskBytes returns the total size of the segment's files.
 func (s *SegmentStatus) DiskBytes() int64 { return sizeOf(s.Files) }
 
-func (m *Manifest) diskBytes() int64 { return sizeOf(m.Files) }
+func (m *Summary) diskBytes() int64 { return sizeOf(m.Files) }
 
 func sizeOf(files []File) (n int64) {
 	for _, f := range files {
@@ -62,8 +61,8 @@ func (l *Log) statusOf(s *segment) SegmentStatus {
 }
 
 func (s *segment) status() SegmentStatus {
-	st := SegmentStatus{Name: filepath.Base(s.dir), Dir: s.dir, State: StateSealing, First: s.first, Last: s.last}
-	m := s.manifest.Load()
+	st := SegmentStatus{Name: s.name(), Dir: s.dir, State: StateSealing, First: s.First, Last: s.Last}
+	m := s.summary.Load()
 	if m == nil {
 		s.each(func(e Extent) {
 			st.Extents = append(st.Extents, e)
@@ -102,9 +101,9 @@ func (l *Log) Segment(name string) (SegmentStatus, error) {
 	return l.statusOf(s), nil
 }
 
-// Status returns all segments, oldest first, including quarantined ones whose records are missing.
+// Status returns all segments, oldest first, including unreadable ones whose records are missing.
 func (l *Log) Status() []SegmentStatus {
-	out := l.quarantined()
+	out := l.unreadable()
 	for _, s := range l.set.segments() {
 		out = append(out, l.statusOf(s))
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
@@ -19,9 +20,9 @@ import (
 // pacer limits the speed of reading a segment. It is called with the number of bytes that were read. nil = no limit.
 type pacer func(bytes int) error
 
-// verify reads a whole segment and compares it with its manifest: the CRC of each batch, dense offsets, extents,
+// verify reads a whole segment and compares it with its summary: the CRC of each batch, dense offsets, extents,
 // counts, digest and checkpoint. onCorrupt is called as in guarded. A difference is reported as ErrCorrupt.
-func verify(ctx context.Context, s *segment, m *Manifest, db *badger.DB, onCorrupt func(), pace pacer) (err error) {
+func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrupt func(), pace pacer) (err error) {
 	err = warm(s.dir, m, pace)
 	if err == nil {
 		err = guarded(onCorrupt, func() error { return compare(ctx, m, db) })
@@ -33,7 +34,7 @@ func verify(ctx context.Context, s *segment, m *Manifest, db *badger.DB, onCorru
 }
 
 // compare reads every value in key order.
-func compare(ctx context.Context, m *Manifest, db *badger.DB) error {
+func compare(ctx context.Context, m *Summary, db *badger.DB) error {
 	v := verifier{want: m, sum: xxhash.New()}
 	txn := db.NewTransactionAt(timestamp, false)
 	defer txn.Discard()
@@ -52,7 +53,7 @@ func compare(ctx context.Context, m *Manifest, db *badger.DB) error {
 
 // warm reads the value logs sequentially into the page cache. The comparison then reads them in key order, which would
 // be slow from disk.
-func warm(dir string, m *Manifest, pace pacer) error {
+func warm(dir string, m *Summary, pace pacer) error {
 	buf := make([]byte, 1<<20)
 	for _, file := range m.Files {
 		if !isValueLog(file.Name) {
@@ -87,9 +88,9 @@ func warmFile(name string, buf []byte, pace pacer) error {
 	}
 }
 
-// verifier compares values in key order with a manifest.
+// verifier compares values in key order with a summary.
 type verifier struct {
-	want   *Manifest
+	want   *Summary
 	got    Contents
 	extent Extent // being read
 	next   int    // index of the next extent in want.Extents
@@ -147,7 +148,7 @@ func (v *verifier) batches(value []byte, id topic.PartitionID, base topic.Offset
 	return nil
 }
 
-// closeExtent compares the extent that was read with the manifest.
+// closeExtent compares the extent that was read with the summary.
 func (v *verifier) closeExtent() error {
 	got := v.extent
 	v.extent = Extent{}
@@ -155,7 +156,7 @@ func (v *verifier) closeExtent() error {
 		return nil
 	}
 	if v.next == len(v.want.Extents) || v.want.Extents[v.next] != got {
-		return fmt.Errorf("%w: partition %d has records %d to %d, which differs from the manifest", ErrCorrupt,
+		return fmt.Errorf("%w: partition %d has records %d to %d, which differs from the summary", ErrCorrupt,
 			got.Partition, got.Base, got.Next-1)
 	}
 	v.next++
@@ -183,17 +184,18 @@ func (v *verifier) end() error {
 // Verify checks the log's folder of a stopped node, and calls report for each segment. It changes nothing. An error
 // means that the folder itself could not be read.
 func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
-	f, err := scan(filepath.Join(dir, segmentsDir))
+	f, err := scan(dir)
 	if err != nil {
 		return err
 	}
 	l := &Log{options: Options{Dir: dir}}
 	l.options.setDefaults()
-	for _, name := range f.damaged {
-		report(SegmentStatus{Name: filepath.Base(name), Dir: name, State: StateCorrupt, Error: errManifest.Error()})
+	if f.manifestErr != nil && len(f.sealed) > 0 {
+		report(SegmentStatus{Name: ManifestFile, Dir: dir, State: StateCorrupt,
+			Error: fmt.Sprintf("%v; the next start rebuilds it", f.manifestErr)})
 	}
-	for _, name := range f.unsealed {
-		report(SegmentStatus{Name: filepath.Base(name), Dir: name, State: StateUnsealed})
+	for _, st := range slices.Concat(f.strays, f.unsealed) {
+		report(st)
 	}
 	for _, s := range f.sealed {
 		if ctx.Err() != nil {
@@ -212,8 +214,8 @@ func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 // the page cache before, so that it reads the disk, and after that, so that the cache keeps what readers need. Pages
 // that readers have mapped stay in the cache.
 func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer) error {
-	m := s.manifest.Load()
-	if err := checkManifest(s.dir, m); err != nil {
+	m := s.summary.Load()
+	if err := checkSummary(s.dir, m); err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
 	}
 	forget(s.dir, m)
@@ -230,20 +232,20 @@ func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer) error {
 	return err
 }
 
-// checkManifest compares the file SEALED with the manifest in memory, because the next start needs the file.
-func checkManifest(dir string, m *Manifest) error {
-	text, err := os.ReadFile(filepath.Join(dir, manifestFile))
+// checkSummary compares the file SEALED with the summary in memory, because the next start needs the file.
+func checkSummary(dir string, m *Summary) error {
+	text, err := os.ReadFile(filepath.Join(dir, summaryFile))
 	if err != nil {
 		return asDamage(err)
 	}
 	if !bytes.Equal(text, m.append(nil)) {
-		return fmt.Errorf("%w: %w since it was read", ErrCorrupt, errManifest)
+		return fmt.Errorf("%w: %w since it was read", ErrCorrupt, errSummary)
 	}
 	return nil
 }
 
 // forget drops the segment's files from the page cache, except pages in use.
-func forget(dir string, m *Manifest) {
+func forget(dir string, m *Summary) {
 	for _, file := range m.Files {
 		if f, err := os.Open(filepath.Join(dir, file.Name)); err == nil {
 			_ = forgetCache(f)

@@ -185,7 +185,7 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 func (l *Log) activate(b *builder) {
 	l.active = b
 	l.set.change(func(list []*segment) []*segment { return append(list, b.seg) })
-	l.next.prepare(b.seg.last + 1)
+	l.next.prepare(b.seg.Last + 1)
 }
 
 // untilRoom runs a step that may fail because of a shortage, usually of disk space. The step has then changed nothing.
@@ -243,20 +243,22 @@ func (l *Log) sealLoop(ctx context.Context) error {
 	}
 }
 
-// sealOne seals a segment and makes it the head. An error ends the process. The folder then has no SEALED, and the next
+// sealOne seals a segment and makes it the head. An error ends the process. If the folder has no SEALED then, the next
 // start rebuilds the segment from the raft log.
 func (l *Log) sealOne(ctx context.Context, s sealing) error {
-	if err := l.seal(s, l.until(ctx)); errors.Is(err, errStopped) {
+	err := l.seal(s, l.until(ctx))
+	if err == nil {
+		err = l.until(ctx)(func() error { return l.commit(edit{}) })
+	}
+	if errors.Is(err, errStopped) {
 		return err
 	} else if err != nil {
 		l.fail(err)
 		return err
 	}
-	h := headOf(s.builder.seg)
-	l.head.Store(h)
-	l.onSeal(*h)
+	h, _ := l.Head()
+	l.onSeal(h)
 	l.sealed.tell()
-	l.compactor.wake()
 	return nil
 }
 

@@ -189,7 +189,7 @@ func (s *subscription) readError(cur *cursor, err error) *request.Error {
 		return nil
 	case errors.Is(err, storage.ErrTrimmed):
 		p, _ := s.c.Node.Replica.View().Partition(cur.id)
-		if p.Low <= cur.next {
+		if p.Low = max(p.Low, s.c.Node.Store.LowOffset(cur.id)); p.Low <= cur.next {
 			break
 		}
 		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),

@@ -21,7 +21,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 	var first string
 	err := storage.Verify(ctx, s.dir.Store(), func(st storage.SegmentStatus) {
 		report(st)
-		if st.Error != "" {
+		if st.Error != "" && st.Name != storage.ManifestFile {
 			if damaged++; damaged == 1 {
 				first = st.Name + ": " + st.Error
 			}

@@ -2,6 +2,9 @@ package retention
 
 import (
 	"log/slog"
+	"maps"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
@@ -30,6 +33,9 @@ type LogTrimmer struct {
 	Progress     *transport.Progress // of other nodes; nil = single node
 	SegmentBytes int64
 	Logger       *slog.Logger
+
+	mu     sync.Mutex
+	starts map[uint64]uint64 // Guarded by mu. First entries of recent segments, by number.
 }
 
 // Trim deletes the raft log covered by the newest sealed segment, except for that segment's own entries and a window.
@@ -64,26 +70,27 @@ func (t *LogTrimmer) keepForFollowers(h storage.Head, keep uint64) uint64 {
 			}
 		}
 	}
-	if need < keep {
-		need = max(need, min(keep, t.oldest(h)))
-	}
+	need = max(need, min(keep, t.oldest(h)))
 	t.Pin.Trim(need) // before the entries go: raft would offer the same segments again and again
 	return need
 }
 
-// oldest returns the first entry that the log may keep for followers.
+// oldest returns the first entry that the log may keep for followers. It remembers where segments began, because they
+// may be merged or deleted before a follower has caught up.
 func (t *LogTrimmer) oldest(h storage.Head) uint64 {
-	segments := max(followerLogSegments, uint64(followerLogBytes/t.SegmentBytes))
-	li, ok := t.Log.Listing()
-	if !ok {
-		return h.From
-	}
-	for i := range li.Segments {
-		if e := &li.Segments[i]; e.First+segments > h.Number {
-			return e.From
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.starts == nil {
+		t.starts = map[uint64]uint64{}
+		li, _ := t.Log.Listing()
+		for _, e := range li.Segments {
+			t.starts[e.First] = e.From
 		}
 	}
-	return h.From
+	t.starts[h.Number] = h.From
+	segments := max(followerLogSegments, uint64(followerLogBytes/t.SegmentBytes))
+	maps.DeleteFunc(t.starts, func(number, _ uint64) bool { return number+segments <= h.Number })
+	return slices.Min(slices.Collect(maps.Values(t.starts)))
 }
 
 // isSpaceShort says whether the disk has no room to keep anything for followers. Publishes are refused a little later.

@@ -110,10 +110,7 @@ func (in *Installer) offer(li *storage.Listing) error {
 	}
 	var missing []storage.ListedSegment
 	if h, _ := in.options.Log.Head(); h.Point.Index != li.Point.Index {
-		var err error
-		if missing, err = in.options.Log.MissingSegments(li); err != nil {
-			return err
-		}
+		missing = in.options.Log.MissingSegments(li)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -190,10 +187,7 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 	if err := in.options.Log.DeleteReceived(li); err != nil {
 		return false, err
 	}
-	missing, err := in.options.Log.MissingSegments(li)
-	if err != nil {
-		return false, err
-	}
+	missing := in.options.Log.MissingSegments(li)
 	in.mu.Lock()
 	in.missing = missing
 	in.mu.Unlock()

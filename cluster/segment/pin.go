@@ -15,7 +15,7 @@ import (
 // pinIdle is how long a pin lasts without a request. raft repeats an install after at most 10 s.
 const pinIdle = time.Minute
 
-// Pin keeps what other nodes copy from this one: no segment is deleted or merged, and the raft log stays from the end
+// Pin keeps what other nodes copy from this one: the files of the segments stay, and the raft log stays from the end
 // of the offered segments on.
 //
 // It also keeps the offered list of segments. After the first request for a segment, every node that needs a list gets
@@ -50,15 +50,19 @@ func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 	switch {
 	case p.closed:
 		return nil, propose.ErrShutdown
-	case p.offer != nil && p.offer.meta.ID == newest.ID:
+	case p.offer != nil && p.offer.meta.ID == newest.ID && !p.storage.Repaired():
 		return p.offer, nil
 	case p.storage == nil:
 		p.beginLocked()
 	}
-	li, ok := p.log.Listing()
+	pin := p.log.Pin()
+	li, ok := pin.Listing()
 	if !ok || li.Point.Index != newest.Index {
+		pin.Release()
 		return nil, fmt.Errorf("%w: %q", errOldSnapshot, newest.ID)
 	}
+	p.storage.Release()
+	p.storage = pin
 	p.offer = &offer{meta: *newest, stream: li.Append(nil)}
 	p.offer.meta.Size = int64(len(p.offer.stream))
 	if p.first == 0 {
@@ -114,7 +118,7 @@ func (p *Pin) close() {
 func (p *Pin) current() *offer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.inUse {
+	if !p.inUse || p.storage.Repaired() {
 		return nil
 	}
 	return p.offer

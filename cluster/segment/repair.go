@@ -94,6 +94,7 @@ func (r *Repairer) needed() bool {
 // round compares this node's segments with those of each member, and repairs what one of them can repair.
 func (r *Repairer) round(ctx context.Context) {
 	var sources []source
+	var listings []*storage.Listing
 	var errs []error
 	for _, s := range r.members() {
 		li, err := r.listing(ctx, s)
@@ -101,20 +102,25 @@ func (r *Repairer) round(ctx context.Context) {
 			errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
 			continue
 		}
-		sources = append(sources, source{s, li})
+		sources, listings = append(sources, source{s, li}), append(listings, li)
 	}
 	if ctx.Err() != nil {
 		return
 	}
 	disputed := r.compare(ctx, sources)
-	for _, s := range sources {
-		for _, repair := range r.log.Repairs(s.listing) {
-			if err := r.repairFrom(ctx, s, repair, disputed); err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
+	if len(errs) == 0 {
+		r.log.NoteUnavailable(listings)
+	}
+	for _, inputs := range []bool{false, true} { // the output of a merge is better than its inputs
+		for _, s := range sources {
+			for _, repair := range r.log.Repairs(s.listing, inputs) {
+				if err := r.repairFrom(ctx, s, repair, disputed); err != nil {
+					errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
+				}
 			}
 		}
 	}
-	if r.needed() && !r.reported && ctx.Err() == nil {
+	if r.needed() && r.log.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
 		r.reported = true
 		r.in.Logger.Error("nobody can repair what is damaged now; it is tried again", "every", repairPauseMax,
 			"damage", r.log.CheckSegments(), "error", errors.Join(errs...))
@@ -162,7 +168,7 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 	names := make([]string, len(want))
 	for i := range want {
 		names[i] = want[i].Name()
-		if len(repair.DamagedSegments()) == 0 && disputed[names[i]] {
+		if _, err := r.log.Segment(names[i]); err != nil && disputed[names[i]] {
 			return fmt.Errorf("segment %s: %w: two other nodes have other batches in it, and this one has none",
 				names[i], storage.ErrSegmentsDiffer)
 		}
@@ -174,15 +180,14 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 	}
 	if err != nil {
 		if !r.reported {
-			r.in.Logger.Warn("a damaged segment was not repaired from a node", "segments",
-				repair.DamagedSegments(), "from", s.ID, "with", names, "error", err)
+			r.in.Logger.Warn("segments were not repaired from a node", "segments", names, "from", s.ID, "error", err)
 		}
 		return err
 	}
 	r.reported = false
 	r.in.Logger.Info("damaged or missing segments repaired: their records were fetched from another node, compared, and "+
-		"can be read again", "segments", strings.Join(repair.DamagedSegments(), " "), "from", s.ID,
-		"with", strings.Join(names, " "), "took", time.Since(begin).Round(time.Millisecond))
+		"can be read again", "segments", strings.Join(names, " "), "from", s.ID,
+		"took", time.Since(begin).Round(time.Millisecond))
 	return nil
 }
 
@@ -215,15 +220,16 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 // compare reports segments that hold the same entries and other batches than on another node. It reads such a segment
 // of this node again; if it is damaged, it gets repaired. It returns the segments in which two other nodes differ.
 func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[string]bool) {
+	own, _ := r.log.Listing()
 	differ, segments := map[string]bool{}, map[string]bool{}
 	for _, s := range sources {
-		for _, d := range r.log.Differences(s.listing) {
+		for _, d := range own.Differences(s.listing) {
 			key := d.Segment + " " + string(s.ID)
 			differ[key], segments[d.Segment] = true, true
 			if r.differ[key] {
 				continue
 			}
-			agree := r.agreeing(sources, &d)
+			agree := agreeing(own, sources, &d)
 			st, err := r.log.VerifySegment(ctx, d.Segment, storage.ScrubBytesPerSecondDefault)
 			r.in.Logger.Error("a segment differs from that of another node: one of them is wrong", "segment",
 				d.Segment, "state_differs", d.States, "digest", d.Own.String(), "node", s.ID, "its_digest",
@@ -237,8 +243,8 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 	disputed = map[string]bool{}
 	for i, a := range sources {
 		for _, b := range sources[i+1:] {
-			for _, name := range a.listing.Disputes(b.listing) {
-				disputed[name] = true
+			for _, d := range a.listing.Differences(b.listing) {
+				disputed[d.Segment] = true
 			}
 		}
 	}
@@ -246,9 +252,9 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 }
 
 // agreeing returns the members whose segment has the same digest, which differs from this node's.
-func (r *Repairer) agreeing(sources []source, d *storage.Difference) (list []raft.ServerID) {
+func agreeing(own *storage.Listing, sources []source, d *storage.Difference) (list []raft.ServerID) {
 	for _, s := range sources {
-		if slices.ContainsFunc(r.log.Differences(s.listing), func(o storage.Difference) bool { return o == *d }) {
+		if slices.ContainsFunc(own.Differences(s.listing), func(o storage.Difference) bool { return o == *d }) {
 			list = append(list, s.ID)
 		}
 	}

@@ -60,7 +60,6 @@ func (s *Server) Handle(c net.Conn) {
 
 // read reads the part of a file that was asked for.
 func (s *Server) read(ask *protocol.SegmentRead, buf []byte) protocol.Message {
-	s.Pin.use()
 	if ask.Offset > 1<<62 {
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: "no file is that long"}
 	}
@@ -68,6 +67,7 @@ func (s *Server) read(ask *protocol.SegmentRead, buf []byte) protocol.Message {
 	if ask.Segment == "" && ask.File == storage.ListingFile {
 		return listingPart(s.log, ask.Offset, buf)
 	}
+	s.Pin.use()
 	n, size, err := s.log.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
 	switch {
 	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):

@@ -66,7 +66,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 	}
 	s.readsFrom(node, records)
 	if log := s.nodes[node].Log(); strings.Count(log, "segments repaired") != 2 || !strings.Contains(log,
-		"segment quarantined") || !strings.Contains(log, "a segment is damaged") {
+		"cannot be read and is left out") || !strings.Contains(log, "a segment is damaged") {
 		t.Errorf("the log does not say what happened:\n%s", log)
 	}
 }

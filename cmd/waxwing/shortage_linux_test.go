@@ -61,8 +61,8 @@ func TestD08Descriptors(t *testing.T) {
 	s.kill()
 	s.start()
 	j.check(t)
-	if away, err := filepath.Glob(s.path("data/storage/quarantine/*")); err != nil || len(away) > 0 {
-		t.Errorf("set aside: %v, %v", away, err)
+	if text := s.process().Log(); strings.Contains(text, "is left out") {
+		t.Errorf("log:\n%s", text)
 	}
 }
 

@@ -10,12 +10,11 @@ var points = []string{
 	"meta.write", "meta.rename", "meta.syncdir", "raft.set", "raft.append", "raft.delete", "raft.compact",
 	"fsm.apply",
 	"storage.empty", "segment.open", "storage.write", "segment.cut", "segment.turn", // the active segment
-	"seal.checkpoint", "seal.close", "seal.table", "seal.sync", "seal.verify", "seal.manifest", "seal.rename",
+	"seal.checkpoint", "seal.close", "seal.table", "seal.sync", "seal.verify", "seal.summary", "seal.rename",
 	"seal.syncdir",
-	"merge.swap", "segment.unseal", "segment.delete", "file.sync",
+	"manifest.write", "manifest.rename", "manifest.syncdir", "segment.unseal", "segment.delete", "file.sync",
 	"install.begin", "install.write", "install.sync", "install.seal", // a segment from another node
-	"install.commit", "install.clear", "install.move", "install.done", "raft.wipe", // installing it
-	"repair.move", "repair.leave", // replacing a damaged segment
+	"segment.move", "raft.wipe", // putting it in place
 	// a backup
 	"snapshot.create", "export.read", "snapshot.write", "snapshot.sync", "snapshot.prove", "snapshot.rename",
 	"snapshot.syncdir",

@@ -20,6 +20,7 @@ var components = []component{
 	{"batch", 1},
 	{"identity", 1},
 	{"snapshot", 1},
+	{"storage/plan", 1},
 	{"state", 2},
 	{"storage", 2},
 	{"policy", 2},

@@ -1,154 +1,169 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// old are the segments that may be deleted or merged.
-func (w *world) old() []*segment {
-	n := 0
-	for n < len(w.list) && w.isSealed(w.list[n]) {
-		n++
+// replica describes the node for package plan.
+func (n *node) replica() *plan.Replica {
+	r := &plan.Replica{Layout: n.machine.View().Layout(), Old: plan.Old(n.head().id.Last), Complete: true,
+		Usage: n.usage}
+	for _, s := range n.list {
+		if r.Sealed = append(r.Sealed, s.id); s.damaged {
+			r.Damaged = append(r.Damaged, s.id)
+		}
 	}
-	return w.list[:plan.Old(n)]
+	all := n.segments()
+	for id, p := range n.parts {
+		r.Complete = r.Complete && (p.gone || covered(all, id, p.low, p.next) == nil)
+	}
+	return r
 }
 
-// isSealed says whether the running node counts a segment as sealed: its seal is done, not only on the disk.
-func (w *world) isSealed(s *segment) bool {
-	return s.mark == sealed && (w.head != nil && s.numbers.Last <= w.head.numbers.Last)
+// sealed returns sealed segments by their IDs.
+func (n *node) sealed(ids ...plan.ID) []*segment {
+	return slices.DeleteFunc(slices.Clone(n.list), func(s *segment) bool { return !slices.Contains(ids, s.id) })
 }
 
-// usage is what a segment holds, and how much of it can still be read.
-func (w *world) usage(s *segment) (u plan.Usage) {
-	for id, e := range s.extents {
+// low returns the first readable offset of a partition.
+func (n *node) low(id topic.PartitionID) topic.Offset {
+	if p := n.parts[id]; p != nil && !p.gone {
+		return p.low
+	}
+	return math.MaxInt64
+}
+
+// usage is what a segment holds, and how much of it a merge would keep.
+func (n *node) usage(segment plan.ID) (u plan.Usage) {
+	for id, e := range n.sealed(segment)[0].extents {
+		low := n.low(id)
+		if low < e.base+topic.Offset(e.batches[0].Count) {
+			low = e.base
+		}
 		u.Bytes += e.bytes
-		u.Live += w.live(id, e)
+		u.Live += plan.Live(int64(e.base), int64(e.next), int64(low), e.bytes)
 	}
 	return u
 }
 
-func (w *world) live(id topic.PartitionID, e *extent) uint64 {
-	p := w.parts[id]
-	if p == nil || p.gone {
-		return 0
+// proposeMerge commits the merge that the leader chooses, if any.
+func (w *world) proposeMerge() error {
+	r := w.leader.replica()
+	again := r.ChooseAgain(func(id plan.ID) bool {
+		return !slices.ContainsFunc(w.nodes, func(n *node) bool { return len(n.sealed(id)) > 0 })
+	})
+	m := cmp.Or(r.Choose(segmentBytes), again, r.ChooseSort(func(id plan.ID) bool { return id.First%2 == 0 }))
+	if m == nil {
+		return nil
 	}
-	return plan.Live(int64(e.base), int64(e.next), int64(p.low), e.bytes)
+	if m == again {
+		w.stats["merges planned again"]++
+	}
+	if _, err := r.Layout.Merged(m); err != nil {
+		return err
+	}
+	for _, id := range slices.Sorted(maps.Keys(w.model.parts)) {
+		if !m.Checkpoint && w.model.parts[id].next > 0 {
+			m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: w.leader.low(id)})
+		}
+	}
+	return w.commit(command{what: fmt.Sprintf("merge %v into %v", m.Inputs, m.Output), bytes: state.AppendMerge(nil, m)})
 }
 
-// compactionStep continues the running compaction, or starts one.
-func (w *world) compactionStep() error {
-	if w.compaction == nil {
-		if !w.ending && w.r.IntN(3) > 0 {
-			return nil // later: by then several adjacent segments may be dead
-		}
-		if w.compaction = w.findCompaction(); w.compaction == nil {
+// compactionStep continues the running deletion, merge or repair, or starts one.
+func (n *node) compactionStep() error {
+	if n.compaction == nil {
+		if n.compaction = n.findCompaction(); n.compaction == nil {
 			return nil
 		}
 	}
-	for range 1 + w.r.IntN(6) {
-		if done, err := w.runStep(w.compaction); done || err != nil {
-			w.compaction = nil
+	for range 1 + n.r.IntN(8) {
+		if done, err := n.runStep(n.compaction); done || err != nil {
+			n.compaction = nil
 			return err
 		}
-		if !w.ending && w.r.IntN(25) == 0 { // these moments are rare, and the ones that matter
-			return w.crash()
+		if n.fault(30) { // these moments are rare, and the ones that matter
+			return n.crash()
 		}
 	}
 	return nil
 }
 
-func (w *world) findCompaction() *job {
-	old := w.old()
-	usage := make([]plan.Usage, len(old))
-	for i, s := range old {
-		usage[i] = w.usage(s)
-		if usage[i].Dead() {
-			w.stats.Deletes++
-			return &job{fmt.Sprintf("delete %v", s.numbers), w.retire([]*segment{s}, nil)}
-		}
+func (n *node) findCompaction() *job {
+	r := n.replica()
+	if ids := r.Obsolete(n.full); len(ids) > 0 {
+		n.stats["deletes"]++
+		return &job{fmt.Sprint("delete ", ids), n.replace(n.sealed(ids...))}
 	}
-	from, to := plan.Merge(usage, segmentBytes)
-	if from == to {
+	if n.full || n.slow {
 		return nil
 	}
-	return w.merge(slices.Clone(old[from:to]))
+	if m := r.NextMerge(); m != nil {
+		return n.merge(m)
+	}
+	return n.findRepair(r)
 }
 
-// retire takes segments out of the list, puts by in their place, and deletes their folders: SEALED first.
-func (w *world) retire(old []*segment, by *segment) (steps []func() error) {
-	steps = append(steps, func() error {
-		var list []*segment
-		for _, s := range w.list {
-			switch {
-			case s == old[0] && by != nil:
-				list = append(list, by)
-			case !slices.Contains(old, s):
-				list = append(list, s)
-			}
+// edit replaces the MANIFEST. A start finishes moving the received folders, so that is part of the same step.
+func (n *node) edit(old []*segment, add ...*segment) {
+	n.list = slices.DeleteFunc(slices.Concat(n.list, add), func(s *segment) bool { return slices.Contains(old, s) })
+	slices.SortFunc(n.list, func(a, b *segment) int { return cmp.Compare(a.id.First, b.id.First) })
+	n.disk.earlier, n.disk.manifest.folders = n.disk.manifest, n.list
+	for _, s := range add {
+		if !slices.Contains(n.disk.folders, s) {
+			n.disk.folders = append(n.disk.folders, s)
 		}
-		w.list = list
-		return nil
-	})
+	}
+}
+
+// replace edits the MANIFEST, and then deletes the old folders: SEALED first.
+func (n *node) replace(old []*segment, add ...*segment) []func() error {
+	steps := []func() error{func() error { n.edit(old, add...); return nil }}
 	for _, s := range old {
 		steps = append(steps,
 			func() error { s.mark = written; return nil },
-			func() error { s.mark = unsealed; return nil },
-			func() error { w.disk.remove(s); return nil })
+			func() error { n.disk.remove(s); return nil })
 	}
 	return steps
 }
 
-// merge copies what can be read of a run into a new segment, seals it, and then deletes the run.
-func (w *world) merge(run []*segment) *job {
-	first, last := run[0], run[len(run)-1]
-	to := newSegment(plan.Numbers{First: first.numbers.First, Last: last.numbers.Last})
-	if len(run) == 1 {
-		to.numbers.Generation = first.numbers.Generation + 1
-	}
-	to.from, to.point, to.term = first.from, last.point, last.term
-	j := &job{name: fmt.Sprintf("merge %d segments into %v", len(run), to.numbers)}
-	j.steps = append(j.steps, func() error { w.disk.folders = append(w.disk.folders, to); return nil })
-	ids := map[topic.PartitionID]bool{}
-	for _, s := range run {
-		for id := range s.extents {
-			ids[id] = true
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(ids)) {
-		for _, s := range run {
-			j.steps = append(j.steps, func() error { w.copyLive(id, s, to); return nil })
-		}
-	}
-	j.steps = append(j.steps, func() error {
-		if to.bytes() == 0 { // nothing in it is readable any more
-			w.disk.remove(to)
-			j.steps = append(j.steps, w.retire(run, nil)...)
-			return nil
-		}
-		w.stats.Merges++
-		if len(run) > 1 && !w.ending {
-			w.stats.Joined++
-		}
-		j.steps = append(append(j.steps, w.seals(to)...), w.retire(run, to)...)
-		return nil
+// overlapped returns the sealed segments that overlap one of ids.
+func (n *node) overlapped(ids ...plan.ID) []*segment {
+	return slices.DeleteFunc(slices.Clone(n.list), func(s *segment) bool {
+		return !slices.ContainsFunc(ids, s.id.Overlaps)
 	})
-	return j
 }
 
-// copyLive copies the batches of an extent that have something to read.
-func (w *world) copyLive(id topic.PartitionID, from, to *segment) {
-	e := from.extents[id]
-	if e == nil || w.live(id, e) == 0 {
-		return
+// merge writes and seals the output of a merge, which then replaces the inputs.
+func (n *node) merge(m *plan.Merge) *job {
+	inputs, to := n.sealed(m.Inputs...), newSegment(m.Output)
+	last := inputs[len(inputs)-1]
+	to.from, to.point, to.term = inputs[0].from, last.point, last.term
+	if m.Checkpoint {
+		to.chunks = last.chunks
+		n.stats["sorted heads"]++
 	}
-	for i := range e.batches {
-		if b := &e.batches[i]; b.Base+topic.Offset(b.Count) > w.parts[id].low {
-			to.add(b)
+	for _, s := range inputs {
+		for id, e := range s.extents {
+			for _, b := range e.batches {
+				if b.Base+topic.Offset(b.Count) > m.Low(id) {
+					to.add(&b)
+				}
+			}
 		}
 	}
+	if n.stats["merges"]++; len(inputs) > 1 {
+		n.stats["merges of several"]++
+	}
+	create := func() error { n.disk.folders = append(n.disk.folders, to); return n.model.record(to) }
+	return &job{fmt.Sprint("merge into ", to.id),
+		slices.Concat([]func() error{create}, n.seals(to), n.replace(n.overlapped(m.Output), to))}
 }

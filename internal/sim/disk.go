@@ -20,16 +20,17 @@ const (
 
 // segment is a folder, and the database in it.
 type segment struct {
-	numbers     plan.Numbers
+	id          plan.ID
 	from        uint64 // raft index of its first entry
 	point, term uint64 // of its last entry
 	mark        mark
-	chunks      [][]byte // the checkpoint; nil in a merged one
+	damaged     bool
+	chunks      [][]byte // the checkpoint; most merges drop it
 	extents     map[topic.PartitionID]*extent
 }
 
-func newSegment(c plan.Numbers) *segment {
-	return &segment{numbers: c, extents: map[topic.PartitionID]*extent{}}
+func newSegment(c plan.ID) *segment {
+	return &segment{id: c, extents: map[topic.PartitionID]*extent{}}
 }
 
 // extent is what a segment holds of one partition.
@@ -65,10 +66,18 @@ type entry struct {
 	data        []byte // nil = raft's own
 }
 
+// manifest is the file MANIFEST.
+type manifest struct {
+	folders   []*segment
+	installed uint64 // number of the last segment of the last install
+}
+
 // disk is what a crash leaves.
 type disk struct {
-	log     []entry // durable; its first index is log[0].index
-	folders []*segment
+	log      []entry // durable; its first index is log[0].index
+	folders  []*segment
+	manifest manifest
+	earlier  manifest // an older one, for faults
 }
 
 // first and last are the bounds of the raft log; 0, 0 = empty.

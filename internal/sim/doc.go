@@ -1,6 +1,7 @@
-// Package sim simulates a node in one goroutine and without a disk. It applies entries, rotates, seals, merges and
-// deletes segments, trims the raft log, and crashes between any two steps. After each restart it compares the node with
-// a model that never fails.
+// Package sim simulates three nodes in one goroutine and without a disk. They apply entries, trim the raft log, and
+// rotate, seal, merge, delete, repair and install segments, each at its own speed. They crash between any two steps,
+// run out of space, and lose segments and the MANIFEST. They are compared with a model that never fails, and must end
+// with the same segments.
 //
 // Real code makes the decisions: state.Machine with its checkpoints, and storage/plan. Slices replace databases, files
 // and raft. As on a disk, data that was not fsynced may or may not survive a crash.

@@ -5,17 +5,18 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // model is the expected state, in the simplest form: it never crashes and forgets nothing.
 type model struct {
-	truth   *state.Machine      // has applied every entry once, and was never restored
-	digests map[uint64][32]byte // of the state after each rotation
-	effects state.Effects
-	parts   map[topic.PartitionID]*modelPart
-	sent    map[sender][]sentBatch // what each producer was told, in order
-	numbers map[uint64]string      // what is in each segment, by number
+	truth    *state.Machine      // has applied every entry once, and was never restored
+	digests  map[uint64][32]byte // of the state after each rotation
+	effects  state.Effects
+	parts    map[topic.PartitionID]*modelPart
+	sent     map[sender][]sentBatch // what each producer was told, in order
+	contents map[plan.ID]string     // of each segment, on any node
 }
 
 type modelPart struct {
@@ -37,7 +38,7 @@ type sentBatch struct {
 
 func newModel() *model {
 	return &model{truth: state.New(state.Limits{}), digests: map[uint64][32]byte{},
-		parts: map[topic.PartitionID]*modelPart{}, sent: map[sender][]sentBatch{}, numbers: map[uint64]string{}}
+		parts: map[topic.PartitionID]*modelPart{}, sent: map[sender][]sentBatch{}, contents: map[plan.ID]string{}}
 }
 
 // apply takes an entry that is durable: sooner or later the node must have applied it as well.
@@ -121,17 +122,17 @@ func (m *model) publish(cmd *state.Publish, r *state.Result) error {
 	return nil
 }
 
-// rotate notes what a segment holds; whenever it is filled again it must hold the same.
-func (m *model) rotate(s *segment) error {
+// record notes what a segment holds; whenever a node writes it, it must hold the same.
+func (m *model) record(s *segment) error {
 	var text strings.Builder
 	fmt.Fprint(&text, s.from, s.point)
 	for _, id := range s.partitions() {
 		e := s.extents[id]
 		fmt.Fprintf(&text, " %d:%d-%d/%d/%d", id, e.base, e.next, e.bytes, len(e.batches))
 	}
-	if was, ok := m.numbers[s.numbers.First]; ok && was != text.String() {
-		return fmt.Errorf("segment %v was written as %s, and now as %s", s.numbers, was, text.String())
+	if was, ok := m.contents[s.id]; ok && was != text.String() {
+		return fmt.Errorf("segment %v was written as %s, and now as %s", s.id, was, text.String())
 	}
-	m.numbers[s.numbers.First] = text.String()
+	m.contents[s.id] = text.String()
 	return nil
 }

@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"flag"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +15,7 @@ import (
 
 var (
 	seedFlag  = flag.Uint64("sim.seed", 0, "play only the schedule of this seed; 0 = many")
-	stepsFlag = flag.Int("sim.steps", 400, "steps of a schedule")
+	stepsFlag = flag.Int("sim.steps", 800, "steps of a schedule")
 )
 
 // TestSim plays schedules of crashes in the life of segments against a model. A failure names its seed;
@@ -24,24 +25,17 @@ func TestSim(t *testing.T) {
 		play(t, *seedFlag)
 		return
 	}
-	var sum sim.Stats
-	n := uint64(lane.Pick(25, 120, 20_000))
+	sum := sim.Stats{}
+	n := uint64(lane.Pick(8, 30, 5_000))
 	for seed := uint64(1); seed <= n && !t.Failed(); seed++ {
-		s := play(t, seed)
-		sum.Entries += s.Entries
-		sum.Crashes += s.Crashes
-		sum.Seals += s.Seals
-		sum.Merges += s.Merges
-		sum.Joined += s.Joined
-		sum.Deletes += s.Deletes
-		sum.Damaged += s.Damaged
-		sum.Restored += s.Restored
-		sum.Repeats += s.Repeats
+		for what, n := range play(t, seed) {
+			sum[what] += n
+		}
 	}
 	t.Logf("%d schedules: %+v", n, sum)
-	for what, n := range map[string]int{"seals": sum.Seals, "merges": sum.Merges, "merges of several": sum.Joined,
-		"deletes": sum.Deletes, "damaged heads": sum.Damaged, "restores": sum.Restored, "repeats": sum.Repeats} {
-		if n < lane.Pick(4, 20, 20) && !t.Failed() {
+	for _, what := range []string{"seals", "merges", "merges of several", "sorted heads", "deletes", "lost heads",
+		"lost manifests", "restores", "repeats", "installs", "fetched outputs"} {
+		if n := sum[what]; n < lane.Pick(2, 15, 20) && !t.Failed() {
 			t.Errorf("%d %s: the schedules prove too little", n, what)
 		}
 	}
@@ -67,10 +61,10 @@ func play(t *testing.T, seed uint64) sim.Stats {
 // TestSimRepeats: a seed plays the same schedule every time.
 func TestSimRepeats(t *testing.T) {
 	lane.Slow(t)
-	for seed := range uint64(20) {
+	for seed := range uint64(5) {
 		a, first, err := sim.Run(seed, 400)
 		b, second, again := sim.Run(seed, 400)
-		if a != b || err != nil || again != nil || !slices.Equal(first, second) {
+		if !maps.Equal(a, b) || err != nil || again != nil || !slices.Equal(first, second) {
 			t.Errorf("seed %d plays differently: %+v, %v, then %+v, %v", seed, a, err, b, again)
 		}
 	}

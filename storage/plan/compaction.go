@@ -8,11 +8,11 @@ const (
 	mergeSmallRun    = 8  // this many neighbours are merged if they fit into one segment
 )
 
-// Old returns how many of the oldest sealed segments may be deleted or merged. A start needs the newest two.
-func Old(sealed int) int { return max(sealed-newestKept, 0) }
+// Old returns the number of the last segment that may be deleted or lose its checkpoint, if head is the newest.
+func Old(head uint64) uint64 { return head - min(head, newestKept) }
 
 // Live returns how many bytes of the records base..next-1 are readable from the offset low on. For a part of the range,
-// it estimates this from the number of records.
+// it estimates this from the number of records. It is 0 only if nothing is readable.
 func Live(base, next, low int64, bytes uint64) uint64 {
 	switch {
 	case low >= next:
@@ -20,7 +20,7 @@ func Live(base, next, low int64, bytes uint64) uint64 {
 	case low <= base:
 		return bytes
 	}
-	return bytes * uint64(next-low) / uint64(next-base)
+	return max(uint64(float64(bytes)*float64(next-low)/float64(next-base)), 1)
 }
 
 // Usage is what a segment holds, and how much of it is still readable. A fixed one must stay as it is.
@@ -29,12 +29,9 @@ type Usage struct {
 	Fixed       bool
 }
 
-// Dead says whether a segment holds nothing readable and may be deleted.
-func (u Usage) Dead() bool { return u.Live == 0 && !u.Fixed }
-
-// Merge finds adjacent old segments, from..to-1, that are worth rewriting and fit into one segment of most bytes. It
+// Run finds adjacent old segments, from..to-1, that are worth rewriting and fit into one segment of most bytes. It
 // prefers the first run that is mostly dead, then a run of small segments. The range is empty if there is none.
-func Merge(old []Usage, most int64) (from, to int) {
+func Run(old []Usage, most int64) (from, to int) {
 	var dead run
 	for i, u := range old {
 		if !dead.add(i, u, most, u.Live*100 < u.Bytes*mergeLivePercent) && dead.count > 0 {

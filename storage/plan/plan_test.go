@@ -9,36 +9,25 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// TestResolve: what a start keeps of the segments that it finds, and what it deletes.
+// TestResolve: what a start keeps of the segments that it finds.
 func TestResolve(t *testing.T) {
-	numbers := func(list ...[3]uint64) (out []plan.Numbers) {
-		for _, c := range list {
-			out = append(out, plan.Numbers{First: c[0], Last: c[1], Generation: c[2]})
-		}
-		return out
-	}
+	one, two, three, merged := plan.ID{1, 1, 0}, plan.ID{2, 2, 0}, plan.ID{3, 3, 0}, plan.ID{1, 2, 1}
 	for name, c := range map[string]struct {
-		found         []plan.Numbers
-		keep, covered []int
-		overlap       bool
+		found  []plan.Folder
+		listed int
+		keep   []int
 	}{
-		"nothing": {},
-		"in any order": {found: numbers([3]uint64{3, 3}, [3]uint64{1, 1}, [3]uint64{2, 2}),
-			keep: []int{1, 2, 0}},
-		"one was deleted": {found: numbers([3]uint64{1, 1}, [3]uint64{4, 4}), keep: []int{0, 1}},
-		"merged, the old ones too": {found: numbers([3]uint64{1, 1}, [3]uint64{2, 2}, [3]uint64{1, 2}, [3]uint64{3, 3}),
-			keep: []int{2, 3}, covered: []int{0, 1}},
-		"merged, one is left": {found: numbers([3]uint64{1, 3}, [3]uint64{3, 3}), keep: []int{0}, covered: []int{1}},
-		"written again": {found: numbers([3]uint64{2, 2, 0}, [3]uint64{2, 2, 1}), keep: []int{1},
-			covered: []int{0}},
-		"merged twice": {found: numbers([3]uint64{1, 2}, [3]uint64{1, 4}, [3]uint64{3, 3}), keep: []int{1},
-			covered: []int{0, 2}},
-		"overlap": {found: numbers([3]uint64{1, 3}, [3]uint64{2, 4}), overlap: true},
+		"nothing":                  {},
+		"in any order":             {[]plan.Folder{{three, true}, {one, true}, {two, true}}, 3, []int{1, 2, 0}},
+		"sealed, not listed yet":   {[]plan.Folder{{one, true}, {two, false}}, 1, []int{0, 1}},
+		"merged, not listed yet":   {[]plan.Folder{{one, true}, {two, true}, {merged, false}}, 2, []int{0, 1}},
+		"merged, an input is left": {[]plan.Folder{{two, false}, {merged, true}}, 1, []int{1}},
+		"repaired":                 {[]plan.Folder{{one, false}, {one, true}}, 1, []int{1}},
+		"no MANIFEST":              {[]plan.Folder{{two, false}, {merged, false}, {three, false}}, 0, []int{1, 2}},
+		"outdated MANIFEST":        {[]plan.Folder{{two, true}, {merged, false}}, 2, []int{1}},
 	} {
-		keep, covered, err := plan.Resolve(c.found)
-		var overlap *plan.Overlap
-		if errors.As(err, &overlap) != c.overlap || !slices.Equal(keep, c.keep) || !slices.Equal(covered, c.covered) {
-			t.Errorf("%s: keep %v, covered %v, %v", name, keep, covered, err)
+		if keep := plan.Resolve(c.found, c.listed); !slices.Equal(keep, c.keep) {
+			t.Errorf("%s: keep %v, want %v", name, keep, c.keep)
 		}
 	}
 }
@@ -136,59 +125,38 @@ func TestMerge(t *testing.T) {
 		"a fixed one ends small ones":        {join(times(7, small), []plan.Usage{fixed}, times(7, small)), 0, 0},
 		"so many as fit":                     {times(40, u(90, 90)), 0, 8},
 	} {
-		if from, to := plan.Merge(c.old, most); from != c.from || to != c.to {
+		if from, to := plan.Run(c.old, most); from != c.from || to != c.to {
 			t.Errorf("%s: %d to %d, want %d to %d", name, from, to, c.from, c.to)
 		}
 	}
 	if plan.Old(1) != 0 || plan.Old(2) != 0 || plan.Old(5) != 3 {
 		t.Error("the newest two are not kept")
 	}
-	if u(9, 0).Dead() != true || u(9, 1).Dead() || fixed.Dead() || (plan.Usage{Bytes: 9, Fixed: true}).Dead() {
+	if plan.Live(0, 1e9, 1e9, 100) != 0 || plan.Live(0, 1e9, 1e9-1, 100) == 0 {
 		t.Error("dead is what has nothing to read and may go")
 	}
 }
 
-// TestPairs: which segments of two nodes correspond to each other.
-func TestPairs(t *testing.T) {
-	numbers := func(list ...[2]uint64) (out []plan.Numbers) {
-		for _, c := range list {
-			out = append(out, plan.Numbers{First: c[0], Last: c[1]})
-		}
-		return out
-	}
+// TestMerged: which merges fit a layout.
+func TestMerged(t *testing.T) {
+	l := plan.Layout{Segments: []plan.ID{{1, 2, 1}, {4, 4, 0}, {5, 5, 0}, {6, 6, 0}}, Generation: 1}
 	for name, c := range map[string]struct {
-		own, other []plan.Numbers
-		want       []plan.Pair
-		crossing   bool
+		merge plan.Merge
+		want  int // segments afterwards; 0 = refused
 	}{
-		"nothing": {},
-		"the same": {own: numbers([2]uint64{1, 1}, [2]uint64{2, 2}), other: numbers([2]uint64{1, 1}, [2]uint64{2, 2}),
-			want: []plan.Pair{{0, 1, 0, 1}, {1, 2, 1, 2}}},
-		"one is lost": {own: numbers([2]uint64{2, 2}), other: numbers([2]uint64{1, 1}, [2]uint64{2, 2}),
-			want: []plan.Pair{{0, 0, 0, 1}, {0, 1, 1, 2}}},
-		"the other's is": {own: numbers([2]uint64{1, 1}, [2]uint64{2, 2}), other: numbers([2]uint64{1, 1}),
-			want: []plan.Pair{{0, 1, 0, 1}, {1, 2, 1, 1}}},
-		"the other merged": {own: numbers([2]uint64{1, 1}, [2]uint64{2, 2}, [2]uint64{3, 3}),
-			other: numbers([2]uint64{1, 2}, [2]uint64{3, 3}), want: []plan.Pair{{0, 2, 0, 1}, {2, 3, 1, 2}}},
-		"own is merged": {own: numbers([2]uint64{1, 3}), other: numbers([2]uint64{1, 1}, [2]uint64{3, 3}),
-			want: []plan.Pair{{0, 1, 0, 2}}},
-		"crossing": {own: numbers([2]uint64{1, 2}, [2]uint64{3, 4}),
-			other: numbers([2]uint64{1, 1}, [2]uint64{2, 3}, [2]uint64{4, 4}), want: []plan.Pair{{0, 2, 0, 3}},
-			crossing: true},
-		"longer there": {own: numbers([2]uint64{2, 3}), other: numbers([2]uint64{1, 2}, [2]uint64{3, 5}),
-			want: []plan.Pair{{0, 1, 0, 2}}, crossing: true},
+		"over a gap":         {plan.Merge{Output: plan.ID{1, 4, 2}, Inputs: l.Segments[:2]}, 3},
+		"deletion":           {plan.Merge{Output: plan.ID{1, 4, 2}}, 2},
+		"sort of the newest": {plan.Merge{Output: plan.ID{6, 6, 2}, Inputs: l.Segments[3:], Checkpoint: true}, 4},
+		"repeat":             {plan.Merge{Output: plan.ID{4, 4, 1}}, 0},
+		"half a segment":     {plan.Merge{Output: plan.ID{2, 4, 2}}, 0},
+		"no segment":         {plan.Merge{Output: plan.ID{3, 3, 2}}, 0},
+		"backwards":          {plan.Merge{Output: plan.ID{6, 1, 2}}, 0},
+		"input outside":      {plan.Merge{Output: plan.ID{4, 4, 2}, Inputs: l.Segments[:2]}, 0},
+		"needed checkpoint":  {plan.Merge{Output: plan.ID{5, 5, 2}}, 0},
 	} {
-		got := plan.Pairs(c.own, c.other)
-		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: %v, want %v", name, got, c.want)
-		}
-		crossing := false
-		for _, p := range got {
-			crossing = crossing || p.From < p.To && p.OtherFrom < p.OtherTo &&
-				!plan.Nested(c.own[p.From:p.To], c.other[p.OtherFrom:p.OtherTo])
-		}
-		if crossing != c.crossing {
-			t.Errorf("%s: crossing %v", name, crossing)
+		got, err := l.Merged(&c.merge)
+		if (err != nil) != (c.want == 0) || err == nil && len(got.Segments) != c.want {
+			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
 }

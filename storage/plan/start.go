@@ -2,50 +2,40 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
+	"math"
 	"slices"
 )
 
-// Numbers names a sealed segment. First and Last are equal unless it was merged. Generation counts how often it was
-// rewritten under the same numbers.
-type Numbers struct {
-	First, Last uint64
-	Generation  uint64
+// Folder is a sealed segment that a start finds on the disk.
+type Folder struct {
+	ID
+	Listed bool // in the file MANIFEST
 }
 
-func (c Numbers) String() string { return fmt.Sprintf("%d-%d", c.First, c.Last) }
-
-// Overlap says that two sealed segments overlap, but neither contains the other. A crash cannot cause that.
-type Overlap struct{ A, B Numbers }
-
-func (o *Overlap) Error() string {
-	return fmt.Sprintf("segments %v and %v overlap: one of them does not belong here", o.A, o.B)
-}
-
-// Resolve sorts the sealed segments that a start finds, and excludes those that a merged one covers: a crash came
-// between its SEALED and their deletion. It returns indexes: of those to keep, in order, and of those to delete. An
-// error is an *Overlap.
-func Resolve(found []Numbers) (keep, covered []int, err error) {
+// Resolve returns the indexes of the folders that make up the log, oldest first. The MANIFEST lists a number of
+// folders. If all of them are there, they win over folders that overlap them. Otherwise the latest merge wins. A folder
+// that overlaps no other is always taken, so a MANIFEST that is lost or outdated hides no record.
+func Resolve(found []Folder, listed int) (keep []int) {
 	order := make([]int, len(found))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortFunc(order, func(i, j int) int {
-		a, b := found[i], found[j]
-		return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(b.Last, a.Last),
-			cmp.Compare(b.Generation, a.Generation))
-	})
-	for _, i := range order {
-		if n := len(keep); n > 0 && found[i].First <= found[keep[n-1]].Last {
-			if found[i].Last > found[keep[n-1]].Last {
-				return nil, nil, &Overlap{found[keep[n-1]], found[i]}
-			}
-			covered = append(covered, i)
-			continue
+	for i, f := range found {
+		if order[i] = i; f.Listed {
+			listed--
 		}
-		keep = append(keep, i)
 	}
-	return keep, covered, nil
+	rank := func(f Folder) uint64 {
+		if f.Listed && listed == 0 {
+			return math.MaxUint64
+		}
+		return f.Generation
+	}
+	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(rank(found[j]), rank(found[i])) })
+	var taken []ID
+	for _, i := range order {
+		if from, to := bounds(taken, found[i].ID); from == to {
+			taken, keep = slices.Insert(taken, from, found[i].ID), slices.Insert(keep, from, i)
+		}
+	}
+	return keep
 }
 
 // Span is a range of a partition's records: Base to Next-1.

@@ -1,0 +1,102 @@
+package cluster_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/clustertest"
+	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/topic"
+)
+
+// merged waits until the nodes have exactly the segments of their layouts.
+func (c *replicaSet) merged(nodes ...*member) {
+	c.t.Helper()
+	synctest.Wait()
+	for _, m := range nodes {
+		for wait := 0; !hasLayout(m.Group.View(), m.Log) || m.Group.View().Layout().Generation < newestMerge(nodes); wait++ {
+			if wait > 1200 {
+				c.t.Fatalf("%s has\n%swant %v", m.id, segmentSums(c.t, m.Log), m.Group.View().Layout().Segments)
+			}
+			time.Sleep(500 * time.Millisecond)
+		}
+	}
+}
+
+func newestMerge(nodes []*member) (generation uint64) {
+	for _, m := range nodes {
+		generation = max(generation, m.Group.View().Layout().Generation)
+	}
+	return generation
+}
+
+func hasLayout(view *state.View, log *storage.Log) bool {
+	li, _ := log.Listing()
+	return slices.EqualFunc(li.Segments, view.Layout().Segments,
+		func(e storage.ListedSegment, id plan.ID) bool { return e.ID == id })
+}
+
+func (c *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
+	c.t.Helper()
+	cmd := state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: low}}})
+	if _, _, err := c.leader().Group.ProposeAndWait(c.t.Context(), cmd); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// TestMergePendingAtRestart: a follower stops before it has merged, and the command lies before its checkpoint. It
+// writes the same segment by itself, although more was trimmed since.
+func TestMergePendingAtRestart(t *testing.T) {
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
+		p, late := createTopic(t, c.leader().Group, "orders"), c.followers()[0]
+		late.Log.PauseCompaction()
+		c.sealSome(t, p, 0, 3)
+		c.trim(p, 5)
+		c.merged(c.leader())
+		c.trim(p, 6)
+		c.seal(c.followers()...)
+		c.stop(late.id)
+		late = c.start(late.id)
+		c.same(c.allNodes()...)
+		if s := late.Log.Status()[0]; s.Contents.Records != 5 || c.segments.fetched(late.id) > 0 {
+			t.Errorf("%+v after fetching %d bytes", s, c.segments.fetched(late.id))
+		}
+	})
+}
+
+// TestSortYields: a mixed segment is not sorted while publishers are busy, but soon after.
+func TestSortYields(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := clustertest.Start(t, t.TempDir())
+		var topics []*tenant
+		for i := range 16 {
+			topics = append(topics, &tenant{records: 1, body: 64 << 10,
+				p: createTopic(t, n.Group, topic.Name(fmt.Sprint("t", i)))})
+		}
+		load := func(rounds int, pause time.Duration) {
+			for range rounds {
+				for _, w := range topics {
+					w.round(t, n)
+				}
+				time.Sleep(pause)
+			}
+		}
+		load(8, 2*time.Second)
+		if err := n.Group.Rotate(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		load(15, 150*time.Millisecond)
+		busy := n.Log.Status()[0].Name
+		time.Sleep(2 * time.Second)
+		if quiet := n.Log.Status()[0].Name; quiet != busy+".1" {
+			t.Errorf("segment %s under load, %s after it", busy, quiet)
+		}
+	})
+}

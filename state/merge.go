@@ -1,0 +1,46 @@
+package state
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// Merge merges or deletes sealed segments. Applying it only changes the layout; each replica then rewrites its segments
+// in the background.
+type Merge plan.Merge
+
+// AppendMerge encodes c.
+func AppendMerge(dst []byte, c *plan.Merge) []byte { return encode(dst, kindMerge, (*Merge)(c)) }
+
+func (c *Merge) fields(f *codec.Fields) {
+	segmentFields(&c.Output, f)
+	codec.Packed(f, &c.Inputs, plan.InputsMax, segmentFields)
+	codec.Packed(f, &c.Lows, plan.LowsMax, func(l *plan.Low, f *codec.Fields) {
+		codec.Uint(f, &l.Partition)
+		codec.UintMax(f, &l.Offset, math.MaxInt64)
+	})
+	f.Bool(&c.Checkpoint)
+}
+
+func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, &id.Generation) }
+
+func (m *Machine) onMerge(c *Merge, e *Effects) Result {
+	for _, low := range c.Lows {
+		if part := m.parts[low.Partition]; part != nil && low.Offset > part.low {
+			return Result{Status: StatusConflict, Text: fmt.Sprintf("partition %d is readable from offset %d, not %d",
+				part.id, part.low, low.Offset)}
+		}
+	}
+	layout, err := m.next.layout.Merged((*plan.Merge)(c))
+	if err != nil {
+		return Result{Status: StatusConflict, Text: err.Error()}
+	}
+	m.next.layout, e.SegmentsMerged = layout, true
+	return Result{Version: layout.Generation}
+}
+
+// Layout says which sealed segments every replica should have.
+func (v *View) Layout() plan.Layout { return v.layout }

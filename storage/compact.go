@@ -1,0 +1,124 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// compactAgain is how often a merge that lacks disk space is tried again.
+const compactAgain = 10 * time.Second
+
+// compactor deletes and merges segments until they match the layout.
+type compactor struct {
+	signal chan struct{}               // cap 1. There may be something to do.
+	idle   chan struct{}               // cap 1. A pass has ended.
+	layout atomic.Pointer[plan.Layout] // nil = not known yet
+	paused atomic.Int32
+
+	mu      sync.Mutex // held during a pass
+	lacking []plan.ID  // Guarded by mu. After the last pass.
+}
+
+func (t *compactor) wake() { tick.Wake(t.signal) }
+
+// SetLayout says which sealed segments the log should have. Call it when the layout changes: after the trims that
+// precede the change, and before Rotate. Call it also after RestorePartition and Install.
+func (l *Log) SetLayout(layout plan.Layout) {
+	l.compactor.layout.Store(&layout)
+	l.compactor.wake()
+}
+
+// PauseCompaction keeps all records that are readable now in the segments, until resume is called.
+func (l *Log) PauseCompaction() (resume func()) {
+	l.compactor.paused.Add(1)
+	return func() {
+		l.compactor.paused.Add(-1)
+		l.compactor.wake()
+	}
+}
+
+// CompactionSignal returns a channel that gets a signal when it may be worth planning a merge.
+func (l *Log) CompactionSignal() <-chan struct{} { return l.compactor.idle }
+
+// compactLoop deletes and merges segments until ctx ends.
+func (l *Log) compactLoop(ctx context.Context) error {
+	var again <-chan time.Time
+	for {
+		switch err := l.Compact(ctx); {
+		case err == nil, errors.Is(err, context.Canceled):
+			again = nil
+		case isShort(err):
+			if again == nil {
+				l.options.Logger.Warn("segments are not merged for now; it is tried again", "error", err)
+			}
+			again = time.After(compactAgain)
+		default:
+			l.fail(err)
+			return err
+		}
+		tick.Wake(l.compactor.idle)
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-l.compactor.signal:
+		case <-again:
+		}
+	}
+}
+
+// Compact carries out the deletions and merges of the layout, as far as this node can. Run calls it when needed.
+func (l *Log) Compact(ctx context.Context) (err error) {
+	l.compactor.mu.Lock()
+	defer l.compactor.mu.Unlock()
+	for more := true; more && err == nil && ctx.Err() == nil; {
+		more, err = l.compactStep(ctx)
+	}
+	if _, lacking := l.replica().Pending(); !slices.Equal(lacking, l.compactor.lacking) {
+		l.compactor.lacking = lacking
+		l.repairs.wake()
+	}
+	if err == nil && l.edits.unsaved.Load() && l.repairs.isComplete() {
+		err = l.commit(edit{})
+	}
+	return err
+}
+
+// compactStep deletes what it can, and then carries out one merge. It reports whether there was one.
+func (l *Log) compactStep(ctx context.Context) (bool, error) {
+	if err := errors.Join(l.deleteStrays(), l.deleteObsolete(false)); err != nil {
+		return false, err
+	}
+	r := l.replica()
+	m := r.NextMerge()
+	if m == nil || l.compactor.paused.Load() > 0 {
+		return false, nil
+	}
+	err := l.merge(ctx, m, r.segmentsOf(m.Inputs))
+	if durable.IsDiskFull(err) {
+		err = cmp.Or(l.deleteObsolete(true), err)
+	}
+	return true, err
+}
+
+// deleteObsolete deletes the segments that have left the layout and have no readable records.
+func (l *Log) deleteObsolete(full bool) error {
+	r := l.replica()
+	if ids := r.Obsolete(full); len(ids) > 0 && l.compactor.paused.Load() == 0 {
+		if err := l.commit(edit{remove: r.segmentsOf(ids)}); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			l.options.Logger.Info("segment deleted: nothing in it is readable any more", "segment", id.String())
+		}
+	}
+	return l.sweep()
+}

@@ -1,0 +1,85 @@
+package plan
+
+import "slices"
+
+// The methods in this file run on the leader. They return the next merge to propose, without its Lows, or nil.
+
+// Choose returns a deletion, or a merge that frees space or joins small segments into one of at most most bytes. The
+// leader proposes a merge only when it has finished the previous one, but deletions never wait.
+func (r *Replica) Choose(most int64) *Merge {
+	var old []Usage
+	for _, id := range r.Layout.Segments {
+		if id.Last <= r.Old {
+			old = append(old, r.usageWithin(id))
+		}
+	}
+	dead := func(i int) bool { return old[i].Live == 0 && (r.Complete || has(r.Sealed, r.Layout.Segments[i])) }
+	for from := range old {
+		to := from
+		for to < len(old) && dead(to) {
+			to++
+		}
+		if to > from {
+			return &Merge{Output: r.output(r.Layout.Segments[from:to])}
+		}
+	}
+	from, to := Run(old, most)
+	return r.MergeOf(r.Layout.Segments[from:min(to, from+InputsMax)])
+}
+
+// usageWithin adds up what the node has in the place of a segment of the layout.
+func (r *Replica) usageWithin(id ID) Usage {
+	sum := Usage{Fixed: !r.Mergeable(id)}
+	for _, own := range overlapping(r.Sealed, id) {
+		u := r.Usage(own)
+		sum.Bytes, sum.Live = sum.Bytes+u.Bytes, sum.Live+u.Live
+	}
+	return sum
+}
+
+// Mergeable reports whether a segment is in the layout, and intact on this node.
+func (r *Replica) Mergeable(id ID) bool {
+	return has(r.Layout.Segments, id) && has(r.Sealed, id) && !r.unusable(id)
+}
+
+// ChooseSort returns a merge that rewrites the newest unsorted segment.
+func (r *Replica) ChooseSort(unsorted func(ID) bool) *Merge {
+	for _, id := range slices.Backward(r.Sealed) {
+		if id.Generation == 0 && r.Mergeable(id) && unsorted(id) {
+			return r.MergeOf([]ID{id})
+		}
+	}
+	return nil
+}
+
+// ChooseAgain replaces a merge whose output no node has, and which this node cannot carry out any more. The new merge
+// takes the segments that this node has instead.
+func (r *Replica) ChooseAgain(unavailable func(ID) bool) *Merge {
+	_, lacking := r.Pending()
+	for _, id := range lacking {
+		own := overlapping(r.Sealed, id)
+		if r.Complete && unavailable(id) && !slices.ContainsFunc(own, r.unusable) {
+			if m := r.MergeOf([]ID{id}); m != nil && len(m.Inputs) > 0 && len(m.Inputs) <= InputsMax && m.Valid() {
+				return m
+			}
+		}
+	}
+	return nil
+}
+
+// MergeOf returns the merge of adjacent segments of the layout, or nil while another merge is pending.
+func (r *Replica) MergeOf(run []ID) *Merge {
+	if pending, _ := r.Pending(); len(pending) > 0 || len(run) == 0 {
+		return nil
+	}
+	m := &Merge{Output: r.output(run)}
+	m.Checkpoint = m.Output.Last > r.Old
+	for _, id := range run {
+		m.Inputs = append(m.Inputs, overlapping(r.Sealed, id)...)
+	}
+	return m
+}
+
+func (r *Replica) output(run []ID) ID {
+	return ID{First: run[0].First, Last: run[len(run)-1].Last, Generation: r.Layout.Generation + 1}
+}

@@ -1,0 +1,90 @@
+package plan
+
+import "slices"
+
+// Replica compares the sealed segments of one node with the layout. The node can be behind the layout, because it
+// merges in the background. It can also be ahead, while it replays the log after a start or an install.
+type Replica struct {
+	Layout   Layout
+	Sealed   []ID           // oldest first
+	Damaged  []ID           // of Sealed
+	Failed   []ID           // of Sealed: intact, but a merge of them has failed
+	Old      uint64         // segments up to this number may be deleted or lose their checkpoint
+	Complete bool           // every readable record is in a segment or in memory
+	Usage    func(ID) Usage // of a sealed segment
+}
+
+func (r *Replica) head() uint64 {
+	if len(r.Sealed) == 0 {
+		return 0
+	}
+	return r.Sealed[len(r.Sealed)-1].Last
+}
+
+func (r *Replica) unusable(id ID) bool { return has(r.Damaged, id) || has(r.Failed, id) }
+
+// Pending returns the merges that the node has yet to carry out, in order, and the segments of the layout that it
+// lacks even then. It must fetch those from another node.
+func (r *Replica) Pending() (merges []*Merge, lacking []ID) {
+	have := slices.Clone(r.Sealed)
+	for i := range r.Layout.Merges {
+		m := &r.Layout.Merges[i]
+		if !slices.ContainsFunc(m.Inputs, func(id ID) bool { return !has(have, id) || r.unusable(id) }) {
+			from, to := bounds(have, m.Output)
+			have, merges = slices.Replace(have, from, to, m.Output), append(merges, m)
+		}
+	}
+	for _, id := range r.Layout.Segments {
+		if id.Last <= r.head() && !has(have, id) && id.includesAll(overlapping(have, id)) {
+			lacking = append(lacking, id)
+		}
+	}
+	return merges, lacking
+}
+
+// NextMerge returns the merge to carry out now, or nil.
+func (r *Replica) NextMerge() *Merge {
+	merges, _ := r.Pending()
+	if len(merges) == 0 || !merges[0].Checkpoint && merges[0].Output.Last > r.Old {
+		return nil
+	}
+	return merges[0]
+}
+
+// Obsolete returns the segments to delete: they have left the layout, and nothing in them is readable. The inputs of
+// pending merges stay, unless the disk is too full to merge.
+func (r *Replica) Obsolete(full bool) (list []ID) {
+	merges, _ := r.Pending()
+	for _, id := range r.Sealed {
+		if id.Last > r.Old || id.Generation > r.Layout.Generation || has(r.Layout.Segments, id) {
+			continue
+		}
+		input := slices.ContainsFunc(merges, func(m *Merge) bool { return has(m.Inputs, id) })
+		if (full || !input) && r.Usage(id).Live == 0 {
+			list = append(list, id)
+		}
+	}
+	return list
+}
+
+// Repairs returns what to fetch of another node's segments. Each element replaces the own segments that it overlaps.
+// With inputs, it takes segments that the other node has not merged yet, if records are damaged or missing here.
+func (r *Replica) Repairs(other []ID, inputs bool) (list [][]ID) {
+	_, lacking := r.Pending()
+	for _, id := range r.Layout.Segments {
+		damaged, offered := len(overlapping(r.Damaged, id)) > 0, overlapping(other, id)
+		switch {
+		case !damaged && !has(lacking, id), id.Last > r.head():
+		case !id.includesAll(offered) || !id.includesAll(overlapping(r.Sealed, id)): // one of the nodes is ahead
+		case has(offered, id) != inputs && (!inputs || damaged || !r.Complete):
+			want := slices.DeleteFunc(slices.Clone(offered), func(o ID) bool {
+				own := overlapping(r.Sealed, o)
+				return len(own) == 1 && own[0].Includes(o) && !has(r.Damaged, own[0])
+			})
+			if len(want) > 0 {
+				list = append(list, want)
+			}
+		}
+	}
+	return list
+}

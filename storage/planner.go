@@ -1,0 +1,123 @@
+package storage
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/topic"
+)
+
+// replica describes the sealed segments at one moment, for the decisions of package plan.
+type replica struct {
+	plan.Replica
+	segments map[plan.ID]*segment
+}
+
+// replica is empty until the layout is known. If the raft log still has the entries of a damaged segment, the segment
+// before it is needed to rebuild it, so neither that one nor a later one counts as old.
+func (l *Log) replica() *replica {
+	r, layout := &replica{segments: map[plan.ID]*segment{}}, l.compactor.layout.Load()
+	if layout == nil {
+		return r
+	}
+	h, _ := l.Head()
+	r.Layout, r.Old, r.Complete = *layout, plan.Old(h.Number), l.repairs.isComplete()
+	r.Usage = func(id plan.ID) plan.Usage { return l.usage(r.segments[id]) }
+	for _, s := range l.committed() {
+		r.Sealed, r.segments[s.ID] = append(r.Sealed, s.ID), s
+		f := l.scrub.finding(s)
+		if f.held {
+			r.Old = min(r.Old, plan.Old(s.Last))
+		}
+		if f.fault != "" {
+			r.Damaged = append(r.Damaged, s.ID)
+		} else if s.mergeFailed.Load() {
+			r.Failed = append(r.Failed, s.ID)
+		}
+	}
+	return r
+}
+
+func (r *replica) segmentsOf(ids []plan.ID) (list []*segment) {
+	for _, id := range ids {
+		list = append(list, r.segments[id])
+	}
+	return list
+}
+
+// lowIn returns the first readable offset of an extent, or its end.
+func (l *Log) lowIn(e Extent) topic.Offset {
+	p := l.part(e.Partition)
+	if p == nil {
+		return e.Next // its topic was deleted before the last checkpoint
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.dropped {
+		return e.Next
+	}
+	return min(max(p.low, e.Base), e.Next)
+}
+
+// usage returns the size of a segment's batches, and about how much of that a merge would keep now.
+func (l *Log) usage(s *segment) (u plan.Usage) {
+	s.each(func(e Extent) { u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+e.bytesFrom(l.lowIn(e)) })
+	return u
+}
+
+// PlanMerge returns the next deletion, or merge that frees space, for the leader to propose; nil = there is none.
+func (l *Log) PlanMerge() *plan.Merge {
+	r := l.replica()
+	m := r.Choose(l.options.SegmentBytes)
+	if m == nil {
+		m = r.ChooseAgain(func(id plan.ID) bool { return !l.options.Replicated || l.repairs.isUnavailable(id) })
+	}
+	return l.withLows(r, m)
+}
+
+// PlanSort returns a merge that sorts a segment by partition; nil = none needs it, or space is short.
+func (l *Log) PlanSort() *plan.Merge {
+	if s := l.Space(); s.Free < s.Guard+2*uint64(l.options.SegmentBytes) {
+		return nil
+	}
+	r := l.replica()
+	return l.withLows(r, r.ChooseSort(func(id plan.ID) bool { return r.segments[id].summary.Load().isScattered() }))
+}
+
+// sortBytesMin is the size below which a segment is cheap to read in any order.
+const sortBytesMin = 4 << 20
+
+// isScattered reports whether a segment has several partitions, and sorting would at least halve its values.
+func (m *Summary) isScattered() bool {
+	sorted := uint64(len(m.Extents)) + m.Contents.Bytes/valueBytesMax
+	return len(m.Extents) > 1 && m.Contents.Bytes >= sortBytesMin && m.Contents.Values >= 2*sorted
+}
+
+// withLows adds the current low offsets to a merge. It returns nil if m is nil, or if the disk has no room for it.
+func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
+	if m == nil || len(m.Inputs) == 0 {
+		return m
+	}
+	inputs, lows := r.segmentsOf(m.Inputs), map[topic.PartitionID]topic.Offset{}
+	for _, s := range inputs {
+		s.each(func(e Extent) {
+			if low := l.lowIn(e); low >= e.FirstEnd && !m.Checkpoint {
+				lows[e.Partition] = low
+			}
+		})
+	}
+	for _, id := range slices.Sorted(maps.Keys(lows))[:min(len(lows), plan.LowsMax)] {
+		m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: lows[id]})
+	}
+	if len(lows) > plan.LowsMax && len(inputs) > 1 { // the output could be too large: trim one segment at a time
+		i := slices.IndexFunc(inputs, func(s *segment) bool { u := l.usage(s); return u.Live < u.Bytes })
+		if i >= 0 && r.Mergeable(m.Inputs[i]) {
+			return l.withLows(r, r.MergeOf(m.Inputs[i:i+1]))
+		}
+	}
+	if roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballastBytes)+l.mergeRoom(m, inputs)) != nil {
+		return nil
+	}
+	return m
+}

@@ -1,0 +1,130 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/topic"
+)
+
+// A folder is a sealed segment if it has the file SEALED, which is written last, by rename:
+//
+//	+---------+-----------------------------------------+----------+
+//	| version | msgpack array: the fields of Summary,  | CRC-32C  |
+//	| 0x01    | in their order                          | 4 B, BE  |
+//	+---------+-----------------------------------------+----------+
+//
+// The CRC is over everything before it.
+const (
+	summaryFile    = "SEALED"
+	summaryVersion = 1
+	metaBytesMax   = 64 << 10
+	nameBytesMax   = 64
+)
+
+// Errors about a summary.
+var (
+	errSummary = errors.New("the file SEALED is damaged")
+	// ErrNewer means that a newer version of the program has written the data. It is not changed.
+	ErrNewer = errors.New("a newer waxwing wrote it; use that one")
+)
+
+// Summary describes a sealed segment.
+type Summary struct {
+	plan.ID
+	End      LogPosition // where it ends
+	From     uint64      // raft index of its first entry
+	Chunks   uint64      // of the checkpoint; 0 = a merge has dropped it
+	ChunkSum uint64      // XXH64 over the chunks
+	Contents Contents
+	Extents  []Extent // by partition id
+	Files    []File
+}
+
+// LogPosition is the position in the raft log where a segment ends, with metadata of the log's owner.
+type LogPosition struct {
+	Index uint64 // of the last entry
+	Term  uint64
+	Meta  []byte // opaque
+}
+
+// File describes a file of a sealed segment. Sum is its CRC-32C. It is 0 for value logs, whose batches have checksums.
+type File struct {
+	Name string
+	Size int64
+	Sum  uint32
+}
+
+// extent looks a partition up.
+func (m *Summary) extent(id topic.PartitionID) (Extent, bool) {
+	i, ok := slices.BinarySearchFunc(m.Extents, id,
+		func(e Extent, id topic.PartitionID) int { return cmp.Compare(e.Partition, id) })
+	if !ok {
+		return Extent{}, false
+	}
+	return m.Extents[i], true
+}
+
+// fields packs the extents into one bin, because there can be more than the 65,535 elements of an array.
+func (m *Summary) fields(f *codec.Fields) {
+	f.Exact(func(f *codec.Fields) {
+		f.Uints(&m.First, &m.Last, &m.Generation)
+		m.End.fields(f)
+		c := &m.Contents
+		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
+		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
+		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
+	})
+}
+
+func (p *LogPosition) fields(f *codec.Fields) {
+	f.Uints(&p.Index, &p.Term)
+	f.Bin(&p.Meta, metaBytesMax)
+}
+
+func (e *Extent) fields(f *codec.Fields) {
+	codec.Uint(f, &e.Partition)
+	codec.UintMax(f, &e.Base, math.MaxInt64)
+	codec.UintMax(f, &e.Next, math.MaxInt64)
+	codec.UintMax(f, &e.FirstEnd, math.MaxInt64)
+	codec.Uint(f, &e.Bytes)
+	f.Int(&e.FirstMs)
+	f.Int(&e.LastMs)
+}
+
+func (file *File) fields(f *codec.Fields) {
+	codec.Str(f, &file.Name, nameBytesMax)
+	codec.UintMax(f, &file.Size, math.MaxInt64)
+	codec.Uint(f, &file.Sum)
+}
+
+var summaryFormat = checksummed{"segment", summaryVersion, errSummary}
+
+func (m *Summary) append(dst []byte) []byte { return summaryFormat.append(dst, m.fields) }
+
+// parseSummary reads and checks a SEALED file.
+func parseSummary(b []byte) (*Summary, error) {
+	m := new(Summary)
+	if err := summaryFormat.parse(b, m.fields); err != nil {
+		return nil, err
+	}
+	return m, m.check()
+}
+
+// check checks the rules that every summary follows.
+func (m *Summary) check() error {
+	if m.First == 0 || m.First > m.Last || m.From > m.End.Index {
+		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errSummary, m.First, m.Last, m.From, m.End.Index)
+	}
+	for i, e := range m.Extents {
+		if e.Base >= e.Next || i > 0 && m.Extents[i-1].Partition >= e.Partition {
+			return fmt.Errorf("%w: extent %d (partition %d, %d to %d)", errSummary, i, e.Partition, e.Base, e.Next)
+		}
+	}
+	return nil
+}
