@@ -15,29 +15,40 @@ const Compression Scenario = "compression"
 func runCompression(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
 	result := &RunResult{}
 	for _, content := range contents {
-		row := Row{Name: string(content)}
-		var rate, sent [2]float64
-		for i, mode := range []string{"uncompressed", "compressed"} {
+		var plain, compressed spreadRow
+		// Each run inherits background work from the one before, so each mode goes first once.
+		for _, mode := range []*spreadRow{&plain, &compressed, &compressed, &plain} {
 			o := *j.o
-			o.Scenario, o.Payload, o.DisableCompression = Pub, content, i == 0
+			o.Scenario, o.Payload, o.DisableCompression = Pub, content, mode == &plain
 			run, bytes, err := runCounted(ctx, interrupted, *j.target, &o)
 			if err = errors.Join(err, context.Cause(interrupted)); err != nil { // half a run is not compared
-				return nil, fmt.Errorf("%s, %s: %w", content, mode, err)
+				return nil, fmt.Errorf("%s: %w", content, err)
 			}
 			result.Verified.add(run.Verified)
-			for _, name := range []string{"publish rate", "client CPU", "server CPU"} {
+			mode.add(Figure{"bytes sent", "B/message", float64(bytes) / float64(run.Verified.Expected)})
+			for _, name := range []string{"client CPU", "server CPU", "publish rate"} {
 				if f, ok := run.Rows[0].Get(name); ok {
-					row.Figures = append(row.Figures, Figure{name + ", " + mode, f.Unit, f.Value})
+					mode.add(f)
 				}
 			}
-			published, _ := run.Rows[0].Get("publish rate")
-			rate[i], sent[i] = published.Value, float64(bytes)/float64(run.Verified.Expected)
 		}
-		row.Figures = append(row.Figures, Figure{"bytes sent, uncompressed/compressed", "ratio", sent[0] / sent[1]},
-			Figure{"rate, compressed/uncompressed", "ratio", rate[1] / rate[0]})
-		result.Rows = append(result.Rows, row)
+		result.Rows = append(result.Rows, Row{Name: string(content), Figures: compareModes(&plain, &compressed)})
 	}
 	return result, nil
+}
+
+// compareModes returns, for each figure, its mean in both modes and their ratio.
+func compareModes(plain, compressed *spreadRow) (figures []Figure) {
+	for _, p := range plain.spreads {
+		for _, c := range compressed.spreads {
+			if before, after := median(p.values), median(c.values); c.Name == p.Name && before > 0 { // of two values
+				figures = append(figures, Figure{p.Name + ", uncompressed", p.Unit, before},
+					Figure{p.Name + ", compressed", p.Unit, after},
+					Figure{p.Name + ", compressed/uncompressed", "ratio", after / before})
+			}
+		}
+	}
+	return figures
 }
 
 // runCounted runs a flow on topics of its own, and counts the bytes that its clients send.

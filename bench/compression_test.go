@@ -15,15 +15,15 @@ func TestCompression(t *testing.T) {
 	target := &bench.Target{Name: "a node", Client: client.Options{Servers: []string{n.Addr}, CertFile: f.Cert,
 		KeyFile: f.Key, CAFile: f.CA}}
 	o := bench.Defaults(bench.Compression)
-	o.Messages, o.Size, o.Warmup = 64, 8<<10, 0 // each record alone is large enough to be compressed
+	o.Messages, o.Size, o.Warmup = 32, 8<<10, 0 // each record alone is large enough to be compressed
 	r, err := bench.Run(t.Context(), target, o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range [][2]float64{{2, 5}, {2, 5}, {0.95, 1.05}} {
 		row := r.Runs[0].Rows[i]
-		if f, _ := row.Get("bytes sent, uncompressed/compressed"); f.Value < want[0] || f.Value > want[1] {
-			t.Errorf("%s shrinks %.2f:1", row.Name, f.Value)
+		if f, _ := row.Get("bytes sent, compressed/uncompressed"); 1/f.Value < want[0] || 1/f.Value > want[1] {
+			t.Errorf("%s shrinks %.2f:1", row.Name, 1/f.Value)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func Defaults(s Scenario) Options {
 	case Latency:
 		o.Rate = 1000
 	case Compression:
-		o.Size, o.Window, o.Duration = 1024, 16_384, 3*time.Second
+		o.Size, o.Window, o.Duration, o.Warmup = 1024, 16_384, 2*time.Second, 300*time.Millisecond
 	case Fanout:
 		o.Members = 10
 	case Connections:

@@ -5,10 +5,13 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -94,4 +97,25 @@ func TestCompressionEvadesNoLimit(t *testing.T) {
 			t.Errorf("%v: %#v", m.Kind(), answer)
 		}
 	}
+}
+
+// TestCompressedStoppedMember: one read finds 7 MiB of records, but a member that does not read gets only as many of
+// them as fit its outbox.
+func TestCompressedStoppedMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := inBubble(t, func(*session.Limits) {})
+		r, blob := n.Dial(t, "c"), compressedBlob(1, 256<<10)
+		for i := range uint64(28) {
+			r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Sequence: i, Count: 1, Records: blob}}})
+		}
+		spec := client.GroupSpec{Topics: []string{"t"}}
+		if _, _, err := dial(t, n, "c").Groups().Create(t.Context(), "g", spec, client.Earliest()); err != nil {
+			t.Fatal(err)
+		}
+		r.Send(&protocol.Consume{Sub: 1, Group: "g", Member: [16]byte{1}, Window: 100})
+		time.Sleep(time.Second)
+		if sent := counted(t, n, "waxwing_delivered_bytes_total", ""); sent == 0 || sent > 3<<20 {
+			t.Errorf("%.0f bytes wait for the member", sent)
+		}
+	})
 }
