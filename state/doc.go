@@ -15,7 +15,7 @@
 //   - A (principal, producer, epoch, sequence) is appended at most once while it is among the last WindowBatches
 //     batches of its producer and partition.
 //   - One entry publishes a scheduled record and removes it from the schedule.
-//   - One entry appends all parts of an atomic publish, or none.
+//   - One entry appends all batches of an atomic publish, or none.
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.
 //   - Every command except publishes is idempotent or carries a version to compare.
 //   - Everything that clients can make grow is counted per identity (usage.go) and has a limit.

@@ -49,7 +49,7 @@ func (v *View) Groups(from string, yield func(*Group) bool) {
 // Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
 // that the group consumes the topic.
 func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
-	part, ok := v.parts.Get(partitionKey(id))
+	part, ok := v.Partition(id)
 	if !ok {
 		return nil, false
 	}

@@ -48,8 +48,6 @@ func New(l Limits) *Machine {
 		changedCursors: map[cursorKey]*Cursor{},
 		usage:          newUsage(),
 		next: View{
-			topics:            iradix.New[*Topic](),
-			parts:             iradix.New[*Partition](),
 			revocations:       iradix.New[Revocation](),
 			tokens:            iradix.New[*Token](),
 			lineages:          iradix.New[Lineage](),
@@ -115,7 +113,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	return nil
 }
 
-// markDirty notes that the current entry changed the offsets of part.
+// markDirty notes that the current entry changed part, apart from its next offset.
 func (m *Machine) markDirty(part *partition) {
 	if !part.dirty {
 		part.dirty = true
@@ -127,29 +125,27 @@ func (m *Machine) markDirty(part *partition) {
 func (m *Machine) flush() {
 	m.flushCursors()
 	m.usage.endEntry()
-	if len(m.dirty) == 0 {
-		return
-	}
-	txn := m.next.parts.Txn()
 	for _, part := range m.dirty {
 		part.dirty = false
 		if m.parts[part.id] == part {
-			txn.Insert(partitionKey(part.id), part.snapshot())
+			m.next.parts.set(part.id, part.snapshot())
 		}
 	}
-	m.next.parts = txn.CommitOnly()
 	clear(m.dirty)
 	m.dirty = m.dirty[:0]
 }
 
 // publishView makes the built view the current one.
 func (m *Machine) publishView() {
+	m.next.topics.freeze()
+	m.next.parts.freeze()
+	m.next.nextOffsets.pages.freeze()
 	v := m.next
 	m.view.Store(&v)
 }
 
 func (p *partition) snapshot() *Partition {
-	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low, Next: p.next}
+	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low}
 }
 
 // partitionKey sorts partitions by id.

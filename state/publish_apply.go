@@ -161,7 +161,7 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 		Raw:       m.encode(meta, records),
 	})
 	part.next += topic.Offset(meta.Count)
-	m.markDirty(part)
+	m.next.nextOffsets.set(part.id, part.next)
 }
 
 // Small stored batches share their allocations. Storage frees batches in the order of the log, so none keeps a slab

@@ -23,7 +23,6 @@ type restorer struct {
 	kind  chunkKind // of the last chunk
 	count uint64    // chunks so far
 
-	topics      *iradix.Txn[*Topic]
 	revocations *iradix.Txn[Revocation]
 	members     *iradix.Txn[Member]
 	homes       map[topic.PartitionID]*partition // of partitions that a topic lists and that were not described yet
@@ -43,7 +42,7 @@ type restorer struct {
 // inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them.
 func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	r := &restorer{m: New(l), homes: map[topic.PartitionID]*partition{}}
-	r.topics, r.revocations, r.members = r.m.next.topics.Txn(), r.m.next.revocations.Txn(), r.m.next.members.Txn()
+	r.revocations, r.members = r.m.next.revocations.Txn(), r.m.next.members.Txn()
 	r.cursors = r.m.next.cursors.Txn()
 	for b, err := range chunks {
 		if err != nil {
@@ -179,7 +178,7 @@ func (r *restorer) topic(c *codec.Cursor) error {
 			r.m.next.nextIncarnation)
 	}
 	r.lastName = string(t.Name)
-	r.topics.Insert([]byte(t.Name), t)
+	r.m.next.topics.set(t.Name, t)
 	for i, id := range t.Partitions {
 		if !validID(id, r.m.next.nextPartition) || r.homes[id] != nil {
 			return checkpointError("topic %q lists partition %d, which is another's or was never made", t.Name, id)
@@ -302,19 +301,18 @@ func (r *restorer) end() error {
 	}
 	v := &r.m.next
 	v.cursors = r.cursors.CommitOnly()
-	v.topics, v.revocations, v.members = r.topics.CommitOnly(), r.revocations.CommitOnly(), r.members.CommitOnly()
-	parts := v.parts.Txn()
+	v.revocations, v.members = r.revocations.CommitOnly(), r.members.CommitOnly()
 	for id, part := range r.m.parts {
-		parts.Insert(partitionKey(id), part.snapshot())
+		v.parts.set(id, part.snapshot())
+		v.nextOffsets.set(id, part.next)
 	}
-	v.parts = parts.CommitOnly()
 	r.m.usage.count(v)
 	ps := r.m.producers
 	for _, count := range []struct {
 		what      string
 		got, want uint64
 	}{
-		{"topics", uint64(v.topics.Len()), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
+		{"topics", uint64(v.topics.len), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
 		{"partitions of topics", uint64(len(r.homes)), r.want.parts},
 		{"revocations", uint64(v.revocations.Len()), r.want.revocations},
 		{"producers", uint64(len(ps.byKey)), r.want.producers}, {"windows", uint64(ps.windows.all), r.want.windows},

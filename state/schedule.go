@@ -183,7 +183,7 @@ func (v *View) Due(nowMs int64, yield func(*Scheduled) bool) {
 
 // SchedulePartition is the partition that holds the scheduled records, or 0 if there never was one.
 func (v *View) SchedulePartition() topic.PartitionID {
-	if t, ok := v.topics.Get([]byte(scheduleTopic)); ok {
+	if t, ok := v.topics.get(scheduleTopic); ok {
 		return t.Partitions[0]
 	}
 	return 0

@@ -64,7 +64,7 @@ func (m *Machine) createSchedulePartition() *partition {
 		Spec: Spec{Partitions: 1}}
 	m.next.nextIncarnation++
 	m.grow(t)
-	m.next.topics, _, _ = m.next.topics.Insert([]byte(t.Name), t)
+	m.next.topics.set(t.Name, t)
 	return m.parts[t.Partitions[0]]
 }
 

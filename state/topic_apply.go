@@ -97,15 +97,16 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	if !ok {
 		return r
 	}
-	m.next.topics, _, _ = m.next.topics.Delete([]byte(t.Name))
+	m.next.topics.delete(t.Name)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
 	m.flushCursors()
-	txn, cursors := m.next.parts.Txn(), m.next.cursors.Txn()
+	cursors := m.next.cursors.Txn()
 	for _, id := range t.Partitions {
 		m.producers.dropPartition(m.parts[id])
 		delete(m.parts, id)
-		txn.Delete(partitionKey(id))
+		m.next.parts.delete(id)
+		m.next.nextOffsets.set(id, 0)
 		// also the groups' cursors in it
 		m.next.cursors.Root().WalkPrefix(partitionKey(id), func(key []byte, c *Cursor) bool {
 			m.usage.forget(readCursorKey(key), c)
@@ -113,7 +114,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 			return false
 		})
 	}
-	m.next.parts, m.next.cursors = txn.CommitOnly(), cursors.CommitOnly()
+	m.next.cursors = cursors.CommitOnly()
 	m.next.generation++
 	e.Dropped = append(e.Dropped, t.Partitions...)
 	e.Change |= ChangedTopics
@@ -167,7 +168,6 @@ func (m *Machine) grow(t *Topic) {
 	m.usage.partitions.add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
 	ids := make([]topic.PartitionID, len(t.Partitions), t.Spec.Partitions)
 	copy(ids, t.Partitions)
-	txn := m.next.parts.Txn()
 	for uint32(len(ids)) < t.Spec.Partitions {
 		part := &partition{
 			id:          m.next.nextPartition,
@@ -178,15 +178,14 @@ func (m *Machine) grow(t *Topic) {
 		}
 		m.next.nextPartition++
 		m.parts[part.id] = part
-		txn.Insert(partitionKey(part.id), part.snapshot())
+		m.next.parts.set(part.id, part.snapshot())
 		ids = append(ids, part.id)
 	}
-	m.next.parts = txn.CommitOnly()
 	t.Partitions = ids
 }
 
 // setTopic stores t in the catalog.
 func (m *Machine) setTopic(t *Topic, e *Effects) {
-	m.next.topics, _, _ = m.next.topics.Insert([]byte(t.Name), t)
+	m.next.topics.set(t.Name, t)
 	e.Change |= ChangedTopics
 }

@@ -22,8 +22,9 @@ type View struct {
 	layout          plan.Layout
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
-	topics          *iradix.Tree[*Topic]
-	parts           *iradix.Tree[*Partition]
+	topics          btree[topic.Name, *Topic]
+	parts           btree[topic.PartitionID, *Partition] // without Next
+	nextOffsets     nextOffsets
 	policy          PolicyDoc
 	revocations     *iradix.Tree[Revocation]
 	revVersion      uint64
@@ -68,44 +69,45 @@ func (v *View) Generation() uint64 { return v.generation }
 func (v *View) Segment() uint64 { return v.segment }
 
 // Topic finds a topic by name.
-func (v *View) Topic(name topic.Name) (*Topic, bool) { return v.topics.Get([]byte(name)) }
+func (v *View) Topic(name topic.Name) (*Topic, bool) { return v.topics.get(name) }
 
 // TopicCount is the number of topics.
-func (v *View) TopicCount() int { return v.topics.Len() }
+func (v *View) TopicCount() int { return v.topics.len }
 
 // PartitionCount is the number of partitions of all topics.
-func (v *View) PartitionCount() int { return v.parts.Len() }
+func (v *View) PartitionCount() int { return v.parts.len }
 
 // Topics yields the topics after the name from (exclusive; "" = all), in byte order of their names, until yield returns
 // false.
 func (v *View) Topics(from string, yield func(*Topic) bool) {
-	it := v.topics.Root().Iterator()
-	it.SeekLowerBound([]byte(from))
-	for key, t, ok := it.Next(); ok; key, t, ok = it.Next() {
-		if string(key) != from && t.Name != scheduleTopic && !yield(t) {
-			return
-		}
-	}
+	v.topics.ascend(topic.Name(from), func(t *Topic) bool {
+		return string(t.Name) == from || t.Name == scheduleTopic || yield(t)
+	})
 }
 
 // allTopics yields every topic, including the one that no client can see.
 func (v *View) allTopics(yield func(*Topic) bool) {
-	v.topics.Root().Walk(func(_ []byte, t *Topic) bool { return !yield(t) })
+	v.topics.ascend("", yield)
 }
 
 // Partition finds a partition by id.
 func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
-	p, ok := v.parts.Get(partitionKey(id))
+	p, ok := v.parts.get(id)
 	if !ok {
 		return Partition{}, false
 	}
-	return *p, true
+	return v.withNext(*p), true
+}
+
+func (v *View) withNext(p Partition) Partition {
+	p.Next = v.nextOffsets.get(p.ID)
+	return p
 }
 
 // Partitions yields every partition, by id.
 func (v *View) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
-		v.parts.Root().Walk(func(_ []byte, p *Partition) bool { return !yield(p) })
+		v.parts.ascend(0, func(p *Partition) bool { return yield(new(v.withNext(*p))) })
 	}
 }
 

@@ -1,0 +1,144 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+)
+
+// btreeWidth is the most keys of a node.
+const btreeWidth = 32
+
+// btree is an ordered map whose copies share their nodes. It holds topics and partitions, of which one entry may change
+// thousands: a radix tree would allocate several nodes for each. The zero value is empty.
+//
+// Call freeze before you copy it. A change then copies the nodes on its path once, and the copy of the tree keeps the
+// old ones. Nodes are split when they are full, and removed when they are empty.
+type btree[K cmp.Ordered, V any] struct {
+	root       *btreeNode[K, V]
+	len        int
+	generation uint64 // nodes of this generation are not shared
+}
+
+// btreeNode has a value for each key if it is a leaf. Otherwise child i has the keys from keys[i] on, and keys[0] has
+// no meaning.
+type btreeNode[K cmp.Ordered, V any] struct {
+	generation uint64
+	keys       []K // shared with older generations, unless it has spare capacity
+	values     []V
+	children   []*btreeNode[K, V]
+}
+
+func (t *btree[K, V]) freeze() { t.generation++ }
+
+// childFor returns the number of the child whose range has key.
+func (n *btreeNode[K, V]) childFor(key K) int {
+	i, found := slices.BinarySearch(n.keys[1:], key)
+	if found {
+		i++
+	}
+	return i
+}
+
+func (t *btree[K, V]) get(key K) (value V, ok bool) {
+	n := t.root
+	if n == nil {
+		return value, false
+	}
+	for n.children != nil {
+		n = n.children[n.childFor(key)]
+	}
+	if i, found := slices.BinarySearch(n.keys, key); found {
+		return n.values[i], true
+	}
+	return value, false
+}
+
+// ascend yields the values from a key on, in order, until yield returns false.
+func (t *btree[K, V]) ascend(from K, yield func(V) bool) {
+	if t.root != nil {
+		t.root.ascend(from, yield)
+	}
+}
+
+func (n *btreeNode[K, V]) ascend(from K, yield func(V) bool) (more bool) {
+	if n.children == nil {
+		i, _ := slices.BinarySearch(n.keys, from)
+		return !slices.ContainsFunc(n.values[i:], func(v V) bool { return !yield(v) })
+	}
+	for _, child := range n.children[n.childFor(from):] {
+		if !child.ascend(from, yield) {
+			return false
+		}
+	}
+	return true
+}
+
+// own replaces a shared node by a copy that may change.
+func (t *btree[K, V]) own(at **btreeNode[K, V]) *btreeNode[K, V] {
+	if n := *at; n.generation != t.generation {
+		*at = &btreeNode[K, V]{t.generation, slices.Clip(n.keys), slices.Clone(n.values), slices.Clone(n.children)}
+	}
+	return *at
+}
+
+func (t *btree[K, V]) set(key K, value V) {
+	if t.root == nil {
+		t.root = &btreeNode[K, V]{generation: t.generation}
+	}
+	if right := t.setIn(t.own(&t.root), key, value); right != nil {
+		t.root = &btreeNode[K, V]{generation: t.generation, keys: []K{key, right.keys[0]},
+			children: []*btreeNode[K, V]{t.root, right}}
+	}
+}
+
+// setIn sets a key below n. If n becomes too wide, it returns a node with the upper half.
+func (t *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V] {
+	if n.children != nil {
+		i := n.childFor(key)
+		if right := t.setIn(t.own(&n.children[i]), key, value); right != nil {
+			n.keys, n.children = slices.Insert(n.keys, i+1, right.keys[0]), slices.Insert(n.children, i+1, right)
+		}
+	} else if i, found := slices.BinarySearch(n.keys, key); found {
+		n.values[i] = value
+	} else {
+		n.keys, n.values = slices.Insert(n.keys, i, key), slices.Insert(n.values, i, value)
+		t.len++
+	}
+	if len(n.keys) <= btreeWidth {
+		return nil
+	}
+	return &btreeNode[K, V]{t.generation, cutHalf(&n.keys), cutHalf(&n.values), cutHalf(&n.children)}
+}
+
+// cutHalf removes the upper half of a list and returns it.
+func cutHalf[T any](list *[]T) []T {
+	half := len(*list) / 2
+	upper := slices.Clone((*list)[half:])
+	*list = slices.Clone((*list)[:half])
+	return upper
+}
+
+func (t *btree[K, V]) delete(key K) {
+	if _, ok := t.get(key); !ok {
+		return
+	}
+	t.len--
+	if t.deleteIn(t.own(&t.root), key) {
+		t.root = nil
+	}
+}
+
+// deleteIn deletes a key that is below n, and reports whether n is empty then.
+func (t *btree[K, V]) deleteIn(n *btreeNode[K, V], key K) (empty bool) {
+	var i int
+	if n.children == nil {
+		i, _ = slices.BinarySearch(n.keys, key)
+		n.values = slices.Delete(n.values, i, i+1)
+	} else if i = n.childFor(key); t.deleteIn(t.own(&n.children[i]), key) {
+		n.children = slices.Delete(n.children, i, i+1)
+	} else {
+		return false
+	}
+	n.keys = slices.Concat(n.keys[:i], n.keys[i+1:])
+	return len(n.keys) == 0
+}
