@@ -127,28 +127,28 @@ func (b *builder) write(sorted []Batch, m *metrics) error {
 		if err := b.writePart(part, m); err != nil {
 			return err
 		}
-		b.written += len(part)
+		b.written += len(part.batches)
 	}
 	b.written = 0
 	return nil
 }
 
 // writePart writes batches that fit into one memtable. If the disk is full, it changes nothing.
-func (b *builder) writePart(sorted []Batch, m *metrics) error {
-	size, table := 0, int64(0)
-	for i := range sorted {
-		size += len(sorted[i].Raw)
-		table += tableBytes(len(sorted[i].Raw))
-	}
-	if b.room.isMemtableFull(table) {
+func (b *builder) writePart(part memtablePart, m *metrics) error {
+	sorted, size := part.batches, part.bytes
+	if b.room.isMemtableFull(part.tableBytes) {
 		if err := b.rotateMemtable(); err != nil {
 			return err
 		}
 	}
-	if err := b.room.need(size, len(sorted), table); err != nil {
+	if err := b.room.need(size, part.values, part.tableBytes); err != nil {
 		return err
 	}
-	if err := failpoint.Step("storage.write", func() error { return b.writeValues(sorted, size, m) }); err != nil {
+	values := b.memory(size)
+	for i := range sorted {
+		values = append(values, sorted[i].Raw...)
+	}
+	if err := failpoint.Step("storage.write", func() error { return b.writeValues(sorted, values, m) }); err != nil {
 		return err
 	}
 	if err := b.trouble.err(); err != nil {
@@ -157,35 +157,35 @@ func (b *builder) writePart(sorted []Batch, m *metrics) error {
 	startWriting(b.room.vlog)
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
+	var e *Extent
 	for i := range sorted {
-		e := b.seg.extents[sorted[i].Partition]
+		if e == nil || e.Partition != sorted[i].Partition {
+			e = b.seg.extents[sorted[i].Partition]
+		}
 		if e == nil {
 			e = &Extent{}
 			b.seg.extents[sorted[i].Partition] = e
 		}
 		e.grow(&sorted[i])
-		b.contents.add(sorted[i].Raw, sorted[i].Count)
+		n := len(sorted[i].Raw)
+		b.contents.add(values[:n], sorted[i].Count) // the copy is contiguous, and faster to read
+		values = values[n:]
 	}
 	return nil
 }
 
-// writeValues groups batches into values and writes them. bytes is the total size of the batches.
-func (b *builder) writeValues(sorted []Batch, bytes int, m *metrics) error {
+// writeValues groups batches into values and writes them. values has the bytes of all batches.
+func (b *builder) writeValues(sorted []Batch, values []byte, m *metrics) error {
 	wb := b.db.NewWriteBatchAt(timestamp)
 	defer wb.Cancel()
-	values := b.memory(bytes)
 	for len(sorted) > 0 {
 		n, size := valueOf(sorted)
-		from := len(values)
-		for i := range n {
-			values = append(values, sorted[i].Raw...)
-		}
-		if err := wb.Set(key(sorted[0].Partition, sorted[0].Base), values[from:len(values):len(values)]); err != nil {
+		if err := wb.Set(key(sorted[0].Partition, sorted[0].Base), values[:size:size]); err != nil {
 			return err
 		}
 		b.contents.Values++
 		m.written(size)
-		sorted = sorted[n:]
+		sorted, values = sorted[n:], values[size:]
 	}
 	return wb.Flush()
 }
@@ -194,11 +194,11 @@ func (b *builder) writeValues(sorted []Batch, bytes int, m *metrics) error {
 // copied, and frees it when only little is written.
 func (b *builder) memory(bytes int) []byte {
 	switch {
-	case bytes < chunkBytesMin:
+	case bytes < valueBytesMax:
 		b.values = nil
 		return make([]byte, 0, bytes)
 	case bytes > cap(b.values):
-		b.values = make([]byte, 0, bytes)
+		b.values = make([]byte, 0, bytes+valueBytesMax)
 	}
 	return b.values[:0]
 }
@@ -320,15 +320,23 @@ func (r *room) grant() error {
 // would do that a little later.
 func (r *room) isMemtableFull(bytes int64) bool { return r.tables > 0 && r.tables+bytes > r.table/4*3 }
 
-// part returns the first batches, as many as fit into an empty memtable.
-func (r *room) part(sorted []Batch) []Batch {
-	bytes := int64(0)
-	for i := range sorted {
-		if bytes += tableBytes(len(sorted[i].Raw)); bytes > r.table/2 && i > 0 {
-			return sorted[:i]
+// memtablePart is what the builder writes in one step.
+type memtablePart struct {
+	batches       []Batch
+	bytes, values int
+	tableBytes    int64 // the most that the values take in a memtable
+}
+
+// part returns the first batches, as many as fit into an empty memtable, and about chunkBytesMin at most.
+func (r *room) part(sorted []Batch) (p memtablePart) {
+	for len(p.batches) < len(sorted) && p.bytes < chunkBytesMin {
+		n, size := valueOf(sorted[len(p.batches):])
+		if p.values > 0 && p.tableBytes+tableBytes(size) > r.table/2 {
+			break
 		}
+		p = memtablePart{sorted[:len(p.batches)+n], p.bytes + size, p.values + 1, p.tableBytes + tableBytes(size)}
 	}
-	return sorted
+	return p
 }
 
 // need reserves space for size bytes in a number of entries, which take table bytes in the memtable. No space can be

@@ -1,40 +1,43 @@
 package storage
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
-// cache limits the total memory of the newest batches of all partitions (part.tail). It evicts the oldest batch first,
+// cache limits the total memory of the newest batches of all partitions (part.tail). It evicts the oldest chunk first,
 // once Badger has it.
 type cache struct {
 	max int64
 
 	mu    sync.Mutex
-	order []cached // Guarded by mu. In append order.
-	bytes int64    // Guarded by mu.
+	order []chunkShare // Guarded by mu. The batches that Badger has, in the order of writing.
+	bytes int64        // Guarded by mu.
 }
 
-// cached is one batch in a tail. The order is that of Append, so the first entry of a partition here is always the
-// first batch of its tail.
-type cached struct {
-	part *part
-	size int
-}
-
-func (c *cache) added(p *part, b *Batch) {
+func (c *cache) added(bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.order = append(c.order, cached{p, len(b.Raw)})
-	c.bytes += int64(len(b.Raw))
+	c.bytes += bytes
 }
 
-// shrink evicts batches until the rest is within the limit.
-func (c *cache) shrink() {
+// wrote notes that Badger has more batches, and evicts batches until the rest is within the limit.
+func (c *cache) wrote(shares []chunkShare) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for len(c.order) > 0 && c.bytes > c.max && c.order[0].part.evict() {
-		c.bytes -= int64(c.order[0].size)
-		c.order[0] = cached{}
-		c.order = c.order[1:]
+	c.order = append(c.order, shares...)
+	n := 0
+	for n < len(c.order) && c.bytes > c.max {
+		s := &c.order[n]
+		freed, all := s.part.evict(s.end, c.bytes-c.max)
+		if all {
+			freed = s.bytes // also if the partition was dropped
+			n++
+		}
+		s.bytes -= freed
+		c.bytes -= freed
 	}
+	c.order = slices.Delete(c.order, 0, n)
 }
 
 // empty removes all entries. The caller also empties the tails.

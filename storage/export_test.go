@@ -17,7 +17,7 @@ import (
 // Flush makes the log write everything queued and seal what was rotated, as Run would.
 func (l *Log) Flush() error {
 	for {
-		if err := l.writeQueued(context.Background()); err != nil {
+		if err := l.writeQueued(context.Background(), true); err != nil {
 			l.fail(err)
 			return err
 		}
@@ -113,7 +113,7 @@ func (l *Log) OpenSealed() error {
 }
 
 // WriteRotation makes the log write everything queued, and leaves rotated segments unsealed until Flush.
-func (l *Log) WriteRotation() error { return l.writeQueued(context.Background()) }
+func (l *Log) WriteRotation() error { return l.writeQueued(context.Background(), true) }
 
 // KeepOpen bounds the sealed segments that stay open.
 func (l *Log) KeepOpen(most int) { l.set.most = most }

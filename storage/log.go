@@ -109,8 +109,9 @@ type Log struct {
 	space   sync.Mutex // held while a database is opened or closed, since each needs free disk space
 
 	// Owned by the goroutine that appends.
-	number uint64 // of the segment for new batches
-	from   uint64 // raft index of the first entry in it
+	number    uint64  // of the segment for new batches
+	from      uint64  // raft index of the first entry in it
+	appending []*part // memory for appendToTails
 
 	// Owned by the writer.
 	active *builder
@@ -184,24 +185,37 @@ func (l *Log) fail(err error) {
 // Badger. An error means that the offsets are not consecutive or that the log is closed. The state machine and the log
 // then disagree, and the node must stop.
 func (l *Log) Append(bs []Batch) error {
-	for i := range bs {
-		b := &bs[i]
-		if err := l.queue.wait(); err != nil {
-			return err
-		}
-		p := l.partOrNew(b.Partition)
-		waiters, err := p.append(b)
+	if len(bs) == 0 {
+		return nil
+	}
+	if err := l.queue.wait(); err != nil {
+		return err
+	}
+	parts, bytes, err := l.appendToTails(bs)
+	l.cache.added(bytes)
+	l.disk.taken.Add(bytes)
+	l.queue.put(parts, bs)
+	return err
+}
+
+// appendToTails returns the partition of each batch that it has appended, and their size.
+func (l *Log) appendToTails(bs []Batch) (parts []*part, bytes int64, err error) {
+	parts = l.appending[:0]
+	for i := range bs { // in a loop of their own, the cache misses of the lookups overlap
+		parts = append(parts, l.partOrNew(bs[i].Partition))
+	}
+	l.appending = parts
+	for i, p := range parts {
+		waiters, err := p.append(&bs[i])
 		if err != nil {
-			return err
+			return parts[:i], bytes, err
 		}
-		l.cache.added(p, b)
-		l.disk.taken.Add(int64(len(b.Raw)))
-		l.queue.put(b)
+		bytes += int64(len(bs[i].Raw))
 		for _, w := range waiters {
 			w.Wake()
 		}
 	}
-	return nil
+	return parts, bytes, nil
 }
 
 // Rotate ends the active segment after the batches appended so far, and starts the next one. The old segment is sealed

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 	"sync"
 
@@ -11,7 +12,8 @@ import (
 
 // part is the state of one partition.
 type part struct {
-	id topic.PartitionID
+	id    topic.PartitionID
+	share int // Guarded by queue.mu. Its index in chunk.shares of the last chunk that it was in.
 
 	mu      sync.Mutex
 	low     topic.Offset // Guarded by mu. First readable offset.
@@ -85,19 +87,18 @@ func (p *part) wrote(end topic.Offset) {
 	p.stored = max(p.stored, end)
 }
 
-// evict removes the oldest batch of the tail if Badger has it. It returns false if Badger does not have it yet.
-func (p *part) evict() bool {
+// evict removes batches below end from the tail, until it has freed the wanted bytes or all of them.
+func (p *part) evict(end topic.Offset, wanted int64) (freed int64, all bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.tail) == 0 {
-		return true
+	n := 0
+	for ; n < len(p.tail) && p.tail[n].Base < end && freed < wanted; n++ {
+		freed += int64(len(p.tail[n].Raw))
 	}
-	if p.tail[0].End() > p.stored {
-		return false
+	if p.tail = slices.Delete(p.tail, 0, n); cap(p.tail) > 16*len(p.tail) {
+		p.tail = append([]Batch(nil), p.tail...)
 	}
-	p.tail[0] = Batch{}
-	p.tail = p.tail[1:]
-	return true
+	return freed, len(p.tail) == 0 || p.tail[0].Base >= end
 }
 
 // inMemory returns the range of the records in the tail.

@@ -2,13 +2,6 @@ package storage
 
 import "sync"
 
-// chunk is what the writer takes at a time: either batches in append order, or one rotation.
-type chunk struct {
-	batches  []Batch
-	bytes    int64
-	rotation *queuedRotation
-}
-
 // queuedRotation is a rotation between two batches.
 type queuedRotation struct {
 	Rotation
@@ -22,7 +15,7 @@ type queue struct {
 	mu      sync.Mutex
 	room    *sync.Cond
 	chunks  []chunk       // Guarded by mu. The last one grows.
-	usual   int           // Guarded by mu. Number of batches in the last chunk taken, an estimate for the next one.
+	spare   chunk         // Guarded by mu. Memory for the next chunk.
 	bytes   int64         // Guarded by mu. Size of the batches in chunks.
 	writing int64         // Guarded by mu. Size of the batches that the writer has taken, but not written yet.
 	closed  error         // Guarded by mu. Why the queue is closed; nil = open.
@@ -45,21 +38,25 @@ func (q *queue) wait() error {
 	return q.closed
 }
 
-// put adds a batch. The caller has called wait.
-func (q *queue) put(b *Batch) {
+// put adds batches; parts has the partition of each. The caller has called wait.
+func (q *queue) put(parts []*part, bs []Batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	last := len(q.chunks) - 1
-	if last < 0 || q.chunks[last].rotation != nil || q.chunks[last].bytes >= chunkBytesMax {
-		q.chunks = append(q.chunks, chunk{batches: make([]Batch, 0, q.usual)})
-		last++
+	for i, p := range parts {
+		if len(q.chunks) == 0 || q.chunks[len(q.chunks)-1].isFull(q.max/2) {
+			q.chunks, q.spare = append(q.chunks, q.spare), chunk{}
+		}
+		q.chunks[len(q.chunks)-1].add(p, &bs[i])
+		q.bytes += int64(len(bs[i].Raw))
 	}
-	c := &q.chunks[last]
-	c.batches = append(c.batches, *b)
-	c.bytes += int64(len(b.Raw))
-	if q.bytes += int64(len(b.Raw)); q.bytes >= min(chunkBytesMin, q.max/2) {
+	if q.isDueLocked() {
 		q.tell()
 	}
+}
+
+// isDueLocked reports whether the oldest chunk is complete.
+func (q *queue) isDueLocked() bool {
+	return len(q.chunks) > 1 || len(q.chunks) == 1 && q.chunks[0].isFull(q.max/2)
 }
 
 // putRotation adds a rotation. The caller has called wait.
@@ -77,30 +74,31 @@ func (q *queue) tell() {
 	}
 }
 
-// take removes and returns the oldest chunk, of at most about chunkBytesMax. It is empty if nothing is queued.
-func (q *queue) take() (c chunk) {
+// take removes and returns the oldest chunk. It is empty if nothing is queued, or if the chunk is incomplete and early
+// is not set.
+func (q *queue) take(early bool) (c chunk) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.chunks) == 0 {
+	if len(q.chunks) == 0 && early {
+		q.spare = chunk{} // the log is idle
+	}
+	if len(q.chunks) == 0 || !early && !q.isDueLocked() {
 		return chunk{}
 	}
 	c, q.chunks[0] = q.chunks[0], chunk{}
 	if q.chunks = q.chunks[1:]; len(q.chunks) == 0 {
 		q.chunks = nil
 	}
-	if c.rotation == nil {
-		q.usual = len(c.batches)
-	}
 	q.bytes -= c.bytes
 	q.writing += c.bytes
 	return c
 }
 
-// wrote frees the space of the chunk that was taken.
-func (q *queue) wrote() {
+// wrote frees the space of the chunk that was taken, and keeps its memory.
+func (q *queue) wrote(spare chunk) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.writing = 0
+	q.writing, q.spare = 0, spare
 	q.room.Broadcast()
 }
 

@@ -1,26 +1,23 @@
 package storage
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/design.md section 7),
 // so it collects batches and groups those of one partition into larger values.
 const (
-	chunkBytesMin = 4 << 20         // size at which batches are written immediately
-	chunkBytesMax = 16 << 20        // maximum size of one write
-	valueBytesMax = 256 << 10       // maximum size of a value, unless it is a single larger batch
-	writeAtLatest = 1 * time.Second // maximum delay of a write, so that an idle node frees its memory
+	chunkBytesMin    = 4 << 20         // size at which the batches of few partitions are written
+	valueBytesWanted = 4 << 10         // what the writer tries to collect for each partition
+	chunkBytesMax    = 16 << 20        // maximum size of one write of a checkpoint
+	valueBytesMax    = 256 << 10       // maximum size of a value, unless it is a single larger batch
+	writeAtLatest    = 1 * time.Second // maximum delay of a write, so that an idle node frees its memory
 )
 
 // Run writes queued batches to Badger, and seals segments, until ctx ends. It does not write the batches that are still
@@ -81,13 +78,16 @@ func (l *Log) writeLoop(ctx context.Context) error {
 	tick := time.NewTicker(writeAtLatest)
 	defer tick.Stop()
 	for {
+		late := false
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-l.queue.full:
+			tick.Reset(writeAtLatest)
 		case <-tick.C:
+			late = true
 		}
-		if err := l.writeQueued(ctx); errors.Is(err, errStopped) {
+		if err := l.writeQueued(ctx, late); errors.Is(err, errStopped) {
 			return nil
 		} else if err != nil {
 			l.fail(err)
@@ -96,10 +96,13 @@ func (l *Log) writeLoop(ctx context.Context) error {
 	}
 }
 
-// writeQueued empties the queue.
-func (l *Log) writeQueued(ctx context.Context) error {
+// writeQueued writes the complete chunks. With all, it also writes the first incomplete one.
+func (l *Log) writeQueued(ctx context.Context, all bool) error {
 	for ctx.Err() == nil {
-		c := l.queue.take()
+		c := l.queue.take(false)
+		if all && c.rotation == nil && len(c.batches) == 0 {
+			c, all = l.queue.take(true), false
+		}
 		switch {
 		case c.rotation != nil:
 			if err := l.rotate(ctx, c.rotation); err != nil {
@@ -108,7 +111,7 @@ func (l *Log) writeQueued(ctx context.Context) error {
 		case len(c.batches) == 0:
 			return nil
 		default:
-			if err := l.write(ctx, c.batches); err != nil {
+			if err := l.write(ctx, &c); err != nil {
 				return err
 			}
 		}
@@ -116,45 +119,19 @@ func (l *Log) writeQueued(ctx context.Context) error {
 	return nil
 }
 
-// write writes batches to the active segment and frees their memory.
-func (l *Log) write(ctx context.Context, batches []Batch) error {
-	batches = byPartition(batches)
+// write writes the batches of a chunk to the active segment and frees their memory.
+func (l *Log) write(ctx context.Context, c *chunk) error {
+	batches := c.byPartition()
 	err := l.until(ctx)(func() error { return l.active.write(batches, &l.metrics) })
 	if err != nil {
 		return err
 	}
-	for i := range batches {
-		if last := i == len(batches)-1 || batches[i+1].Partition != batches[i].Partition; last {
-			l.partOrNew(batches[i].Partition).wrote(batches[i].End())
-		}
+	for _, s := range c.shares {
+		s.part.wrote(s.end)
 	}
-	l.queue.wrote()
-	l.cache.shrink()
+	l.cache.wrote(c.shares)
+	l.queue.wrote(c.emptied())
 	return nil
-}
-
-// byPartition groups the batches by partition. It keeps the order within a partition, and may return the same slice. It
-// counts instead of sorting, because comparing tens of thousands of small batches would be more expensive than writing
-// them.
-func byPartition(batches []Batch) []Batch {
-	if slices.IsSortedFunc(batches, func(a, b Batch) int { return cmp.Compare(a.Partition, b.Partition) }) {
-		return batches
-	}
-	places := map[topic.PartitionID]int{} // first the number of batches, then the index for the next one
-	for i := range batches {
-		places[batches[i].Partition]++
-	}
-	at := 0
-	for _, id := range slices.Sorted(maps.Keys(places)) {
-		places[id], at = at, at+places[id]
-	}
-	out := make([]Batch, len(batches))
-	for i := range batches {
-		id := batches[i].Partition
-		out[places[id]] = batches[i]
-		places[id]++
-	}
-	return out
 }
 
 // rotate passes the active segment to sealLoop and activates the next one.
