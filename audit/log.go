@@ -19,7 +19,7 @@ import (
 // Limits.
 const (
 	queueLines    = 4096    // waiting for the disk
-	valueBytesMax = 1 << 10 // of one value in a line
+	ValueBytesMax = 1 << 10 // of one value in a line
 )
 
 // Options of a Log.
@@ -80,7 +80,7 @@ func plain(_ []string, a slog.Attr) slog.Attr {
 		a.Key = "event"
 	}
 	if k := a.Value.Kind(); k == slog.KindString || k == slog.KindAny {
-		text := identity.Printable(a.Value.String(), valueBytesMax)
+		text := identity.Printable(a.Value.String(), ValueBytesMax)
 		if text == "" {
 			return slog.Attr{}
 		}

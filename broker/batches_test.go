@@ -111,3 +111,22 @@ func TestDeliverSharesFrames(t *testing.T) {
 	receive(20)
 	receive(1)
 }
+
+// TestAutoCreateIsAudited: the audit log names each topic of a burst once.
+func TestAutoCreateIsAudited(t *testing.T) {
+	n, end := startAudited(t, "")
+	var want, got []string
+	for i := range 500 {
+		want = append(want, fmt.Sprint("t.", i))
+	}
+	n.Dial(t, "orders").Request(&protocol.TopicResolve{Names: slices.Repeat(want, 2), Create: true})
+	lines := end()
+	for _, l := range lines {
+		if l.Request == "auto_create" {
+			got = append(got, strings.Fields(l.Resource)...)
+		}
+	}
+	if !slices.Equal(got, want) || len(lines) > 20 {
+		t.Errorf("%d lines name %v", len(lines), got)
+	}
+}

@@ -2,7 +2,9 @@ package session
 
 import (
 	"fmt"
+	"strings"
 
+	"github.com/waxwing-mq/waxwing/audit"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -18,14 +20,22 @@ func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (state.Resul
 	}
 	r, index, fail := c.CreateTopic(j, name, state.Spec(spec), true)
 	if fail == nil && r.Created {
-		auditAutoCreate(c, name)
+		auditAutoCreate(c, string(name))
 	}
 	return r, index, fail
 }
 
-func auditAutoCreate(c *Caller, name topic.Name) {
-	c.Audit("change", "request", "auto_create", "resource", string(name), "decision", "allow", "rule",
-		"auto_create", "policy", c.Node.Authority.Policy().Version(), "outcome", "ok")
+// auditAutoCreate names many topics in each line, so that a burst does not overflow the audit log's queue.
+func auditAutoCreate(c *Caller, names ...string) {
+	for len(names) > 0 {
+		n := 1
+		for bytes := len(names[0]); n < len(names) && bytes+1+len(names[n]) <= audit.ValueBytesMax; n++ {
+			bytes += 1 + len(names[n])
+		}
+		c.Audit("change", "request", "auto_create", "resource", strings.Join(names[:n], " "), "decision", "allow",
+			"rule", "auto_create", "policy", c.Node.Authority.Policy().Version(), "outcome", "ok")
+		names = names[n:]
+	}
 }
 
 // CreateTopic creates a topic. Check the right first.

@@ -130,14 +130,16 @@ func createAll(c *Caller, j cluster.AuthVersion, list []*creation) (fail *reques
 		return &request.Error{Code: protocol.CodeShutdown, Text: "the session has ended"}
 	}
 	var last uint64
+	var created []string
 	for _, cr := range list {
 		last = max(last, cr.index)
 		if cr.result.Created {
-			auditAutoCreate(c, cr.name)
+			created = append(created, string(cr.name))
 		} else if cr.err != nil && fail == nil {
 			fail = request.From(c.Node.Logger, cr.err)
 		}
 	}
+	auditAutoCreate(c, created...)
 	if behind := c.After(last); behind != nil {
 		return behind
 	}
