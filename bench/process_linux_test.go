@@ -27,6 +27,7 @@ var (
 	sealedMiB = flag.Int64("sealed", 512, "MiB in sealed segments for BenchmarkSealed; 256 make a segment")
 	loadFor   = flag.Duration("load", 5*time.Second, "how long BenchmarkSealed/memory publishes")
 	pairMiB   = flag.Int64("pair", 300, "MiB that each run of BenchmarkPublishBesides publishes, at most 900")
+	program   = flag.String("program", "", "the waxwing program that benchmarks start; default: build it")
 	scratch   = flag.String("scratch", os.TempDir(), "folder for the data of brokers")
 )
 
@@ -58,7 +59,9 @@ func newSite(b *testing.B, needMiB int64) *site {
 		}
 	})
 	s := &site{pki: identitytest.New(b), dir: dir, binary: filepath.Join(dir, "waxwing")}
-	if out, err := exec.Command("go", "build", "-o", s.binary,
+	if *program != "" {
+		s.binary = *program
+	} else if out, err := exec.Command("go", "build", "-o", s.binary,
 		"github.com/waxwing-mq/waxwing/cmd/waxwing").CombinedOutput(); err != nil {
 		b.Fatalf("build the broker: %v: %s", err, out)
 	}

@@ -74,6 +74,7 @@ func (q *batchQueue) classifyUnknown(b *pubBatch, kind refusal) verdict {
 func (s *session) takeSentLocked(id uint64) ([]*pubBatch, bool) {
 	batches, ok := s.pubs[id]
 	delete(s.pubs, id)
+	s.client.producer.sent -= len(batches)
 	s.client.producer.drainedLocked(s)
 	s.client.producer.wakeWriterLocked()
 	return batches, ok

@@ -37,6 +37,7 @@ type producer struct {
 	atomic       []*batchQueue // as many as slots
 	latest       *topicState   // of the latest record: saves the map look-up
 	ready        []*batchQueue // sendable ones, first come first served
+	sent         int           // batches in session.pubs
 	gathered     int           // about the bytes that were added since ready was empty
 	asking       []*topicState // to be named in the next TOPIC_RESOLVE
 	unrouted     int           // batches that wait for their topic to be resolved
@@ -240,6 +241,7 @@ func (p *producer) leave(s *session) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.sent = 0
 	for id := range s.pubs {
 		s.pubs[id] = nil
 	}

@@ -45,16 +45,16 @@ type pubBatch struct {
 	expects  bool  // the program expects an offset or incarnation
 	outdated bool  // rejected because the client's data about a topic is out of date
 
-	// Memory for the slices above, so that a batch of one record is one allocation.
-	onePart   [1]protocol.PublishBatch
-	oneStored [1]protocol.PublishedBatch
-	oneFuture [1]Future
+	// Memory for the slices above, so that a small batch is one allocation.
+	onePart    [1]protocol.PublishBatch
+	oneStored  [1]protocol.PublishedBatch
+	twoFutures [2]Future
 }
 
 // newBatchLocked returns an empty batch of one part, with room for n bytes.
 func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
 	b := &pubBatch{producer: p, born: time.Now()}
-	b.parts, b.stored, b.futures = b.onePart[:], b.oneStored[:0], b.oneFuture[:0]
+	b.parts, b.stored, b.futures = b.onePart[:], b.oneStored[:0], b.twoFutures[:0]
 	b.parts[0].Topic, b.parts[0].Records = topicName, p.blobLocked(n)
 	return b
 }

@@ -13,6 +13,10 @@ const (
 	batchOverheadBytes = 80        // what a broker counts for a batch, besides its topic's name and its records
 )
 
+// sentBatchesMax is about the most batches in flight. More would only wait at the broker; here they grow meanwhile, and
+// a broker's work depends on the number of batches.
+const sentBatchesMax = 2048
+
 // offerLocked puts the queue on the ready list if it has something to send.
 func (p *producer) offerLocked(q *batchQueue) {
 	if p.sess == nil || !q.sendable() {
@@ -30,7 +34,7 @@ func (p *producer) offerLocked(q *batchQueue) {
 
 // frameDueLocked reports whether a frame should be sent now.
 func (p *producer) frameDueLocked() bool {
-	return len(p.ready) > 0 && (len(p.sess.pubs) < eagerFrames || p.gathered >= eagerBytes)
+	return len(p.ready) > 0 && p.sent < sentBatchesMax && (len(p.sess.pubs) < eagerFrames || p.gathered >= eagerBytes)
 }
 
 func (p *producer) wakeWriterLocked() {
@@ -73,6 +77,7 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 		q.ready = false
 		n++
 	}
+	p.sent += len(batches)
 	if p.ready = slices.Delete(p.ready, 0, n); len(p.ready) == 0 {
 		p.gathered = 0
 	}
