@@ -119,9 +119,10 @@ func TestUnknownHeader(t *testing.T) {
 		}
 	}
 	stored[0] = 2
-	for name, b := range map[string][]byte{"whole": stored, "head": stored[:9]} {
-		if _, _, _, err := batch.Peek(b); !errors.Is(err, batch.ErrVersion) {
-			t.Errorf("version 2, %s: %v", name, err)
+	for want, b := range map[error][]byte{batch.ErrVersion: batch.SealVersion(bytes.Clone(stored), 2),
+		batch.ErrCorrupt: stored, batch.ErrShort: stored[:9]} {
+		if _, _, _, err := batch.Peek(b); !errors.Is(err, want) {
+			t.Errorf("version 2: %v, want %v", err, want)
 		}
 	}
 }

@@ -7,12 +7,10 @@ import (
 	"hash/crc32"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
-
-// Version is the first byte of a stored batch.
-const Version = 1
 
 const (
 	lenAt        = 1
@@ -25,7 +23,7 @@ const (
 // Errors of stored batches. Errors of Parse and Peek wrap one of them.
 var (
 	ErrShort   = errors.New("bytes end inside a stored batch")
-	ErrVersion = errors.New("stored batch was written by a newer version of Waxwing")
+	ErrVersion = format.ErrNewer
 	ErrCorrupt = errors.New("stored batch is damaged")
 )
 
@@ -41,10 +39,13 @@ func Overhead(m *Meta) int {
 }
 
 // Append appends the stored batch of m and records, which must have passed Scan.
-func Append(dst []byte, m *Meta, records []byte) []byte {
+func Append(dst []byte, m *Meta, records []byte) []byte { return AppendVersion(dst, 1, m, records) }
+
+// AppendVersion is Append for any version of the format that this code reads.
+func AppendVersion(dst []byte, version uint8, m *Meta, records []byte) []byte {
 	start := len(dst)
-	dst = append(dst, Version, 0, 0, 0, 0, 0, 0, 0, 0)
-	dst = appendHeader(dst, m)
+	dst = append(dst, version, 0, 0, 0, 0, 0, 0, 0, 0)
+	dst = format.Batch.AppendTrialField(appendHeader(dst, m), version)
 	dst = append(dst, records...)
 	b := dst[start:]
 	binary.BigEndian.PutUint32(b[lenAt:], uint32(len(b)))
@@ -113,9 +114,12 @@ func Parse(b []byte, out *Batch) (rest []byte, err error) {
 		return nil, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
 	}
 	if out.Flags&^KnownFlags != 0 {
-		return nil, fmt.Errorf("%w: flags %#02x", ErrVersion, out.Flags)
+		return nil, fmt.Errorf("stored batch with flags %#02x: %w", out.Flags, ErrVersion)
 	}
-	out.Raw, out.Records = raw, c.Rest()
+	if out.Records, err = format.Batch.CutTrialField(c.Rest(), raw[0], ErrCorrupt); err != nil {
+		return nil, err
+	}
+	out.Raw = raw
 	return b[size:], nil
 }
 
@@ -124,15 +128,15 @@ func sizeOf(b []byte) (int, error) {
 	if len(b) < headerAt {
 		return 0, fmt.Errorf("%w: %d bytes", ErrShort, len(b))
 	}
-	if b[0] != Version {
-		return 0, fmt.Errorf("%w: version %d, known is %d", ErrVersion, b[0], Version)
-	}
 	size := binary.BigEndian.Uint32(b[lenAt:])
 	if size <= headerAt {
 		return 0, fmt.Errorf("%w: length %d", ErrCorrupt, size)
 	}
 	if uint64(size) > uint64(len(b)) {
 		return 0, fmt.Errorf("%w: %d bytes of %d", ErrShort, len(b), size)
+	}
+	if b[0] == 0 || b[0] > format.Batch.Newest() {
+		return 0, versionError(b[:size])
 	}
 	return int(size), nil
 }

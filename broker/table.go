@@ -83,12 +83,13 @@ var requests = map[protocol.Kind]operation{
 	// answers a request assigned to the caller; the right is checked again
 	protocol.KindAnswer: {right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
 
-	protocol.KindClusterStatus:  {right: observing, handle: on(manage.ClusterStatus)},
-	protocol.KindClientList:     {right: observing, handle: onWithID(callsOf, (*call.Client).ListClients)},
-	protocol.KindMemberJoin:     {right: admin, handle: on(manage.AddMember)},
-	protocol.KindMemberRemove:   {right: admin, handle: on(manage.RemoveMember)},
-	protocol.KindLeaderTransfer: {right: admin, handle: on(manage.TransferLeadership)},
-	protocol.KindClockAccept:    {right: admin, handle: on(manage.AcceptClock)},
+	protocol.KindClusterStatus:   {right: observing, handle: on(manage.ClusterStatus)},
+	protocol.KindClientList:      {right: observing, handle: onWithID(callsOf, (*call.Client).ListClients)},
+	protocol.KindMemberJoin:      {right: admin, handle: on(manage.AddMember)},
+	protocol.KindMemberRemove:    {right: admin, handle: on(manage.RemoveMember)},
+	protocol.KindLeaderTransfer:  {right: admin, handle: on(manage.TransferLeadership)},
+	protocol.KindClockAccept:     {right: admin, handle: on(manage.AcceptClock)},
+	protocol.KindUpgradeFinalize: {right: admin, handle: on(manage.FinalizeUpgrade)},
 
 	protocol.KindStorageStatus:  {right: observing, handle: on(manage.StorageStatus)},
 	protocol.KindStorageExtents: {right: observing, handle: on(manage.SegmentExtents)},

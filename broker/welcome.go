@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -103,12 +104,14 @@ func (c *conn) hello() *request.Error {
 		return malformed(err)
 	}
 	hello := m.(*protocol.Hello)
-	if !slices.Contains(hello.Versions, protocol.Version) {
+	version := format.Wire.Choose(hello.Versions...)
+	if version == 0 {
 		return &request.Error{Code: protocol.CodeUnsupported,
 			Text: fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
-				"supports it", protocol.Version, hello.Versions)}
+				"supports it", format.Wire.Newest(), hello.Versions)}
 	}
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
+	c.caller.BatchVersion = format.BatchFor(version)
 	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
 	defer cancel()
@@ -117,13 +120,13 @@ func (c *conn) hello() *request.Error {
 	}
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	c.frames.SetMax(c.s.node.Limits.FrameBytes())
-	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(statusOnly), id)); err != nil {
+	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(version, statusOnly), id)); err != nil {
 		return malformed(err)
 	}
 	return nil
 }
 
-func (c *conn) welcomeMessage(statusOnly bool) *protocol.Welcome {
+func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome {
 	s := c.s
 	var features []string
 	if statusOnly {
@@ -134,7 +137,7 @@ func (c *conn) welcomeMessage(statusOnly bool) *protocol.Welcome {
 	}
 	return &protocol.Welcome{
 		Features: features,
-		Version:  protocol.Version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),
+		Version:  version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),
 		Broker:   s.node.Version,
 		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.caller.Lifetime.ExpiresMs(),
 		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(),

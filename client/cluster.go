@@ -48,6 +48,9 @@ type MemberInfo struct {
 	ToFetchBytes uint64 // their size
 
 	ClockAhead time.Duration // its clock minus log time
+
+	ClusterVersion    uint8 // decides which formats it writes
+	ClusterVersionMax uint8 // the highest that its program can work in
 }
 
 // ClusterInfo is the cluster as one node sees it.
@@ -105,6 +108,13 @@ func (m *Cluster) AcceptClock(ctx context.Context) error {
 	return m.change(ctx, "cluster accept-clock", "", once, &protocol.ClockAccept{})
 }
 
+// FinalizeUpgrade raises the cluster version. From then on the nodes write its formats, and none can go back to an
+// older program. It fails with ErrConflict unless every member answers and runs a program that knows the version.
+// Repeating it is harmless. It needs the right "admin".
+func (m *Cluster) FinalizeUpgrade(ctx context.Context, version uint8) error {
+	return m.change(ctx, "cluster finalize-upgrade", "", again, &protocol.UpgradeFinalize{Version: version})
+}
+
 func (m *Cluster) change(ctx context.Context, op, node string, r repeat, request protocol.Message) error {
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -128,6 +138,6 @@ func memberInfo(m *protocol.MemberInfo) MemberInfo {
 		Leader: f.Leader, Term: f.Term, Applied: f.Applied, Last: f.Last, Lag: f.Lag,
 		Contact: time.Duration(min(f.ContactMs, 1<<40)) * time.Millisecond,
 		Version: f.Software, PID: int(f.PID), CertUntil: when(f.CertUntilMs), DiskFree: f.DiskFree,
-		DiskTotal: f.DiskTotal, DiskGuard: f.DiskGuard,
+		DiskTotal: f.DiskTotal, DiskGuard: f.DiskGuard, ClusterVersion: f.Version, ClusterVersionMax: f.VersionMax,
 		ToFetch: int(f.ToFetch), ToFetchBytes: f.ToFetchSize, ClockAhead: time.Duration(f.AheadMs) * time.Millisecond}
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -88,7 +89,7 @@ func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*s
 	if err != nil {
 		return nil, err
 	}
-	hello := protocol.Hello{Versions: []uint64{protocol.Version}, Client: c.opts.Name,
+	hello := protocol.Hello{Versions: format.Wire.Offer(), Client: c.opts.Name,
 		Features: []string{protocol.FeatureZstd}}
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
@@ -129,7 +130,7 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 	}
 	switch m := m.(type) {
 	case *protocol.Welcome:
-		if m.Version != protocol.Version {
+		if format.Wire.Choose(m.Version) == 0 {
 			return nil, &RefusedError{Server: addr, Code: protocol.CodeUnsupported, Identity: m.Identity,
 				Text: fmt.Sprintf("the broker chose protocol version %d, this client speaks %d; upgrade the older of the two",
 					m.Version, protocol.Version)}

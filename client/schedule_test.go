@@ -39,18 +39,22 @@ func TestSchedule(t *testing.T) {
 		c := s.dial(s.follower())
 		everything := subscribe(t, c, client.SubscribeOptions{Topics: []string{">"}, From: client.Earliest()})
 		const records = 40
+		var first uint64 // of the ids
 		start := time.Now().Add(-time.Second) // the nodes' time is near this one, and not the same
 		for i := range records {
 			got, err := c.Schedule(t.Context(), "later", client.Record{Body: body(i), TTL: time.Hour},
 				client.Delay(time.Duration(i%20+1)*time.Minute))
-			if err != nil || got.ID != uint64(i) || got.Due.Sub(start) < time.Duration(i%20+1)*time.Minute {
+			if i == 0 {
+				first = got.ID
+			}
+			if err != nil || got.ID != first+uint64(i) || got.Due.Sub(start) < time.Duration(i%20+1)*time.Minute {
 				t.Fatalf("record %d: %+v, %v", i, got, err)
 			}
 		}
-		if err := c.CancelScheduled(t.Context(), 19); err != nil {
+		if err := c.CancelScheduled(t.Context(), first+19); err != nil {
 			t.Error(err)
 		}
-		if err := c.CancelScheduled(t.Context(), 19); !errors.Is(err, client.ErrNotFound) {
+		if err := c.CancelScheduled(t.Context(), first+19); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("cancelled twice: %v", err)
 		}
 		if list := waiting(t, c, false); len(list) != records-1 || list[0].Topic != "later" ||

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/snapshot"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -23,7 +24,7 @@ func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
 	return g.options.Log.Pin().Export(number, snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID,
-		Program: program, TimeMs: time.Now().UnixMilli()})
+		Program: program, TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(g.View().ClusterVersion())})
 }
 
 // rotateNow ends the active segment and returns its number. It works on any node.

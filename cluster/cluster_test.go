@@ -25,7 +25,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/memnet"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -338,7 +337,7 @@ func checkMembers(t *testing.T, f *testCluster) {
 		for i, member := range list {
 			n := f.ids[i]
 			if member.Node != n || member.Disk == "" || member.Peer != f.address(n) || member.Client != n+":7420" ||
-				member.Software != "test" || member.Commands != state.LatestCommand || member.Removed {
+				member.Software != "test" || member.Removed {
 				t.Errorf("%s knows of %s: %+v", id, n, member)
 			}
 		}

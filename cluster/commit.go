@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
-	"github.com/waxwing-mq/waxwing/cluster/membership"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/state"
@@ -20,13 +19,13 @@ const enqueueTimeout = 5 * time.Second
 
 // appender is the raft log as a destination of the queue.
 type appender struct {
-	node      *raftnode.Node
-	directory *membership.Directory
-	clock     *logtime.Clock
-	stall     *stallMonitor
-	queue     *propose.Queue
-	metrics   *metrics
-	logger    *slog.Logger
+	node    *raftnode.Node
+	view    func() *state.View
+	clock   *logtime.Clock
+	stall   *stallMonitor
+	queue   *propose.Queue
+	metrics *metrics
+	logger  *slog.Logger
 }
 
 // check accepts only commands that every node can apply. In a running cluster, every command must pass it.
@@ -35,11 +34,14 @@ func (a *appender) check(cmd []byte) error {
 	if kind == state.CommandRecover {
 		return errRecoverRunning
 	}
+	if a.view().NeedsUpgrade(cmd) {
+		return ErrMixedVersions
+	}
 	if err := state.Check(cmd); err != nil {
 		a.logger.Error("a command was not proposed: no node could apply it", "kind", kind, "error", err)
 		return err
 	}
-	return a.directory.CheckCommand(kind)
+	return nil
 }
 
 // append hands commands to raft as one entry. wait returns their replies.
@@ -48,7 +50,7 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 	for _, cmd := range cmds {
 		size += state.CommandOverheadBytes + len(cmd)
 	}
-	data := state.AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
+	data := a.view().AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
 	for _, cmd := range cmds {
 		data = state.AppendCommand(data, cmd)
 	}

@@ -11,6 +11,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
@@ -18,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/retention"
 	"github.com/waxwing-mq/waxwing/cluster/segment"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -105,7 +107,8 @@ const LogWindow = plan.LogWindow
 
 // NewFSM is a state machine on a log, for what raft does with one offline.
 func NewFSM(log *storage.Log) raft.FSM {
-	return &fsm{machine: state.New(state.Limits{}), log: log, active: retention.NewActiveSegment(1 << 40),
+	return &fsm{dir: new(datadir.Dir),
+		machine: state.New(state.Limits{}), log: log, active: retention.NewActiveSegment(1 << 40),
 		fail:  func(error) {},
 		clock: new(logtime.Clock), leads: func() bool { return false }}
 }
@@ -134,8 +137,8 @@ func OverALink(r *state.Result, index uint64, err error) (uint64, error, error) 
 	return a.Index, err, bad
 }
 
-// SetCommands makes a node announce and enforce the highest kind of command of an older version.
-func (p *PeerOptions) SetCommands(highest uint64) { p.commands = highest }
+// SetVersionMax makes a node say that it can work in another cluster version.
+func (p *PeerOptions) SetVersionMax(v format.ClusterVersion) { p.versionMax = v }
 
 // TicketSecrets are the ticket keys that this node can decrypt, the newest first.
 func (g *Replica) TicketSecrets() []identity.TicketSecret { return g.network.tickets.Decrypt(g.View()) }
@@ -151,7 +154,7 @@ func (p *PeerOptions) SetLog(f func(raft.LogStore) raft.LogStore) { p.logs = f }
 
 // ProposeUnchecked is Propose without the check of the command.
 func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
-	a := appender{node: g.node, clock: &g.clock, stall: g.stall, queue: g.queue, metrics: g.metrics}
+	a := appender{node: g.node, view: g.View, clock: &g.clock, stall: g.stall, queue: g.queue, metrics: g.metrics}
 	wait := a.append([][]byte{cmd})
 	go func() {
 		r := wait()[0]

@@ -35,6 +35,7 @@ type applied struct {
 type fsm struct {
 	limits    state.Limits
 	machine   *state.Machine
+	dir       *datadir.Dir
 	skipped   datadir.SkippedEntries
 	logger    *slog.Logger
 	log       *storage.Log
@@ -127,6 +128,9 @@ func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 
 // store passes the batches of an entry to storage, and rotates the segment after them if the entry says so.
 func (f *fsm) store(l *raft.Log) error {
+	if err := f.dir.Upgrade(f.machine.View().ClusterVersion()); err != nil {
+		return err
+	}
 	f.replayed.Add(uint64(len(l.Data)))
 	f.batches = f.batches[:0]
 	for _, a := range f.effects.Appends {
@@ -162,6 +166,7 @@ func (f *fsm) rotate(l *raft.Log) error {
 			Number:     c.Segment() - 1,
 			Point:      storage.LogPosition{Index: l.Index, Term: l.Term, Meta: f.members.Append(nil)},
 			Checkpoint: c.Chunks(),
+			Version:    f.machine.View().ClusterVersion(),
 		})
 	})
 }
@@ -257,7 +262,9 @@ func (f *fsm) restore() error {
 	if !ok {
 		return errors.New("restore: there is no sealed segment")
 	}
-	if err := f.restoreFrom(h); err != nil {
+	if err := f.restoreFrom(h); errors.Is(err, state.ErrVersion) {
+		return fmt.Errorf("take the state from segment %d: %w", h.Number, err)
+	} else if err != nil {
 		return fmt.Errorf("take the state from segment %d: %w; move its folder %s out of the data folder, keep it, and "+
 			"start again: the raft log should still have its entries from %d on, or else the start says what is missing",
 			h.Number, err, h.Dir, h.From)
@@ -313,7 +320,7 @@ func (f *fsm) install(li *storage.Listing) error {
 		if m, err = RestoreState(f.limits, chunks, li.Point.Index, li.Head()); err != nil {
 			return nil, err
 		}
-		return rangesOf(m.View()), nil
+		return rangesOf(m.View()), f.dir.Upgrade(m.View().ClusterVersion())
 	})
 	if err != nil {
 		if errors.Is(err, storage.ErrFailed) {

@@ -315,10 +315,10 @@ func TestU02NewerFormats(t *testing.T) {
 			edit(t, filepath.Join(dir, "node.json"), func(b []byte) []byte {
 				return bytes.Replace(b, []byte(`"version":1`), []byte(`"version":2`), 1)
 			})
-		}, "format version 2, this program knows 1; a newer program wrote it", false},
+		}, "node.json: data folder format version 2, this program knows 1", false},
 		"raft/START": {func(t *testing.T, dir string) {
 			edit(t, filepath.Join(dir, "raft", "START"), func(b []byte) []byte { return append([]byte("2"), b[1:]...) })
-		}, "START: format version 2, this program knows 1", false},
+		}, "START: data folder format version 2, this program knows 1", false},
 		"SEALED of the newest segment": {func(t *testing.T, dir string) {
 			edit(t, sealedFiles(t, dir)[2], newer)
 		}, "segment format version 2, this program knows 1: a newer waxwing wrote it", false},
@@ -334,8 +334,8 @@ func TestU02NewerFormats(t *testing.T) {
 		"an entry of the raft log": {func(t *testing.T, dir string) { newerEntry(t, dir, false) },
 			"format version 2, this program knows 1", false},
 		"commands of an entry": {func(t *testing.T, dir string) { newerEntry(t, dir, true) },
-			"version 2 is unknown (this program knows 1)", true},
-		"the checkpoint": {newerCheckpoint, "checkpoint version 2 is unknown (this program knows 1)", false},
+			"command format version 2, this program knows 1", true},
+		"the checkpoint": {newerCheckpoint, "checkpoint format version 2, this program knows 1", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := unpackGolden(t, filepath.Join(goldenDir, goldenNow))
@@ -372,13 +372,6 @@ func TestU02NewerFormats(t *testing.T) {
 				}
 			}
 		})
-	}
-	var b batch.Batch
-	raw := batch.Append(nil, &batch.Meta{Count: 1, Publisher: "a"}, []byte{0x94, 0xc0, 0xc0, 0xc4, 0, 0xc0})
-	raw[0]++
-	if _, err := batch.Parse(raw, &b); !errors.Is(err, batch.ErrVersion) ||
-		!strings.Contains(err.Error(), "version 2, known is 1") {
-		t.Errorf("a newer batch: %v", err)
 	}
 }
 

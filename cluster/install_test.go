@@ -294,7 +294,6 @@ func TestInstallUnderLoad(t *testing.T) {
 	})
 }
 
-
 // TestInstallMerged: the node keeps the segment that it has merged itself. The leader deletes another one after its
 // last checkpoint, which does not prevent the install.
 func TestInstallMerged(t *testing.T) {

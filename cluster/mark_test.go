@@ -111,7 +111,7 @@ func TestMarkDamaged(t *testing.T) {
 	refused := func(what string, bad []byte) {
 		t.Helper()
 		if _, err := cluster.OpenStore(dir, nil); !errors.Is(err, raftlog.ErrCorrupt) &&
-			(err == nil || !strings.Contains(err.Error(), "newer program")) {
+			(err == nil || !strings.Contains(err.Error(), "newer waxwing")) {
 			t.Errorf("%s: %v", what, err)
 		}
 		if now, _ := os.ReadFile(name); !bytes.Equal(now, bad) {
@@ -156,7 +156,7 @@ func TestD03Meta(t *testing.T) {
 	refused := func(what string) {
 		t.Helper()
 		if _, err := cluster.OpenStore(dir, nil); err == nil || !errors.Is(err, raftlog.ErrCorrupt) &&
-			!strings.Contains(err.Error(), "newer program") {
+			!strings.Contains(err.Error(), "newer waxwing") {
 			t.Errorf("%s: %v", what, err)
 		}
 		if files, err := filepath.Glob(filepath.Join(dir, "*.wal")); err != nil || len(files) != 1 {

@@ -10,13 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/membership"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
 
-// highestKind is the highest kind of command in a node's raft log.
-func (m *member) highestKind(t *testing.T) (highest uint64) {
+// highestVersion is the highest version of a command in a node's raft log.
+func (m *member) highestVersion(t *testing.T) (highest uint8) {
 	t.Helper()
 	s := m.Group.Store()
 	first, err := s.FirstIndex()
@@ -38,98 +39,61 @@ func (m *member) highestKind(t *testing.T) (highest uint64) {
 		for rest := l.Data[state.EntryHeaderBytes:]; len(rest) > 0; {
 			n := binary.BigEndian.Uint32(rest)
 			cmd := rest[state.CommandOverheadBytes:][:n]
-			highest = max(highest, state.CommandKind(cmd))
+			highest = max(highest, cmd[0])
 			rest = rest[state.CommandOverheadBytes+n:]
 		}
 	}
 	return highest
 }
 
-// TestU04MixedCluster: while one node of three runs an older version, no command that it does not know reaches its log,
-// whoever asks for it and through whatever node; everything else continues. Once it is upgraded it gets them. After a
-// downgrade they stop again.
+// TestU04MixedCluster: before an upgrade is finalised, no command of the new version reaches a log, through whatever
+// node it comes; everything else continues. It is not finalised while a member is old or silent. TestU01RollingUpgrade
+// goes on from there, with a program that has a new version.
 func TestU04MixedCluster(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
-		before := func(p *cluster.PeerOptions) { p.SetCommands(state.FirstCommands) }
-		f.start("n1")
-		f.start("n2")
-		f.start("n3", before)
+		upgraded := func(p *cluster.PeerOptions) { p.SetVersionMax(format.Latest + 1) }
+		f.start("n1", upgraded)
+		f.start("n2", upgraded)
+		f.start("n3")
 		n := f.ready(f.ids...)
-		for n.id == "n3" {
-			if err := n.Group.Raft().LeadershipTransfer().Error(); err != nil {
-				t.Fatal(err)
-			}
-			n = f.ready(f.ids...)
-		}
 		p := createTopic(t, n.Group, "orders")
 		cmd := state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}})
-		refused := func() {
+		cmd[0] = format.Command.Newest() + 1
+		refused := func(why string, ids ...string) {
 			t.Helper()
-			_, _, err := n.Group.ProposeAndWait(t.Context(), cmd)
-			var o *propose.OutcomeError
-			if !errors.As(err, &o) || o.Outcome != propose.Rejected || !errors.Is(err, cluster.ErrMixedVersions) ||
-				!strings.Contains(err.Error(), "node n3") {
-				t.Errorf("the leader was asked: %v", err)
-			}
-			follower := f.nodes["n1"]
-			if follower == n {
-				follower = f.nodes["n2"]
-			}
-			if _, _, err = follower.Group.SubmitAndWait(t.Context(), propose.AuthVersion{}, cmd); !errors.As(err, &o) ||
-				o.Outcome != propose.Rejected || !strings.Contains(err.Error(), cluster.ErrMixedVersions.Error()) {
-				t.Errorf("a follower was asked: %v", err)
+			time.Sleep(10 * time.Second)
+			f.ready(ids...)
+			for _, id := range ids {
+				g := f.nodes[id].Group
+				_, err := g.ChangeMembers(t.Context(), propose.AuthVersion{},
+					&protocol.MemberChange{Action: protocol.ActionFinalize, Version: uint8(format.Latest + 1)})
+				if e, ok := errors.AsType[*cluster.ChangeError](err); !ok || !strings.HasSuffix(e.Text, why) {
+					t.Errorf("finalise through %s: %v, want %q", id, err, why)
+				}
+				_, _, err = g.SubmitAndWait(t.Context(), propose.AuthVersion{}, cmd)
+				if o, ok := errors.AsType[*propose.OutcomeError](err); !ok || o.Outcome != propose.Rejected ||
+					!strings.Contains(err.Error(), cluster.ErrMixedVersions.Error()) {
+					t.Errorf("a new command through %s: %v", id, err)
+				}
 			}
 		}
 		n.fill(t, p, 0, 20)
-		time.Sleep(time.Minute)
-		refused()
-		n.fill(t, p, 20, 40)
+		refused(": node n3 runs a program that knows only version 1, so upgrade it", f.ids...)
+		f.stop("n3")
+		f.start("n3", upgraded)
+		f.ready(f.ids...).fill(t, p, 20, 40)
+		f.same()
+		f.stop("n3") // perhaps to go back
+		refused(": node n3 does not answer, so start or remove it", "n1", "n2")
+
+		f.start("n3")
+		f.ready(f.ids...)
 		f.same()
 		for id, m := range f.nodes {
-			if highest := m.highestKind(t); highest > state.FirstCommands {
-				t.Errorf("%s has a command of kind %d in its log", id, highest)
+			m.holds(t, p, 40)
+			if got := m.highestVersion(t); got > format.Command.Newest() {
+				t.Errorf("%s has a command of version %d in its log", id, got)
 			}
-			if got := m.Group.TicketSecrets(); len(got) != 0 {
-				t.Errorf("%s has %d ticket keys", id, len(got))
-			}
-		}
-
-		f.stop("n3")
-		f.start("n3")
-		n = f.ready(f.ids...)
-		f.secrets()
-		f.same()
-		// a recovery is never proposed
-		if highest := f.nodes["n3"].highestKind(t); highest != state.CommandSetTicketKey {
-			t.Errorf("after the upgrade the log has kinds up to %d", highest)
-		}
-		f.nodes["n3"].holds(t, p, 40)
-
-		f.stop("n3")
-		f.start("n3", before)
-		n = f.ready(f.ids...)
-		refused()
-	})
-}
-
-// TestUnheard: in the first moments of a cluster the leader does not know what the others can apply. It says so, and
-// not that they are too old.
-func TestUnheard(t *testing.T) {
-	inTestCluster(t, func(t *testing.T, f *testCluster) {
-		for _, id := range f.ids {
-			f.start(id)
-		}
-		n := f.ready(f.ids...)
-		for {
-			_, _, err := n.Group.ProposeAndWait(t.Context(),
-				state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}}))
-			if err == nil {
-				return
-			}
-			if !errors.Is(err, membership.ErrVersionUnknown) {
-				t.Fatal(err)
-			}
-			time.Sleep(time.Millisecond)
 		}
 	})
 }

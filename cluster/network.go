@@ -27,6 +27,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/ticketkey"
 	"github.com/waxwing-mq/waxwing/cluster/transport"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -62,9 +63,8 @@ type PeerOptions struct {
 
 	Audit *slog.Logger // logs connections (package audit)
 
-	// the highest kind of command that this node says it can apply (state.LatestCommand); tests change it
-	commands uint64
-	logs     func(raft.LogStore) raft.LogStore // for tests: wraps the raft log
+	versionMax format.ClusterVersion             // for tests: what this node says in place of format.Latest
+	logs       func(raft.LogStore) raft.LogStore // for tests: wraps the raft log
 }
 
 // Bounds of Peers.Election. A leader sends a heartbeat every tenth to fifth of it, and one that has heard nobody for
@@ -74,6 +74,14 @@ const (
 	ElectionMin     = 200 * time.Millisecond
 	ElectionMax     = 5 * time.Second
 )
+
+// latest returns the highest cluster version that this node can work in. p may be nil.
+func (p *PeerOptions) latest() uint8 {
+	if p == nil || p.versionMax == 0 {
+		return uint8(format.Latest)
+	}
+	return uint8(p.versionMax)
+}
 
 func (p *PeerOptions) check(self string) error {
 	ids := map[string]bool{}
@@ -101,9 +109,6 @@ func (p *PeerOptions) check(self string) error {
 	}
 	if p.Election < ElectionMin || p.Election > ElectionMax {
 		return fmt.Errorf("an election timeout of %v; from %v to %v", p.Election, ElectionMin, ElectionMax)
-	}
-	if p.commands == 0 {
-		p.commands = state.LatestCommand
 	}
 	return nil
 }
@@ -171,10 +176,10 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	join := &membership.JoinList{Nodes: p.Join, Expect: p.BootstrapExpect}
 	members := membership.Options{Node: g.node, View: g.View, Propose: g.ProposeAndWait, Logger: log}
 	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: g.options.NodeID,
-		Disk: g.dir.Disk(), Client: p.Client, Software: p.Software, Commands: p.commands, EncryptionKey: public})
+		Disk: g.dir.Disk(), Client: p.Client, Software: p.Software, EncryptionKey: public})
 
 	n.links = peer.New(peer.Options{Node: g.options.NodeID, Software: p.Software, Identity: p.Identity,
-		Disk: g.dir.Disk(), Client: p.Client, Commands: p.commands, EncryptionKey: public[:], Start: start,
+		Disk: g.dir.Disk(), Client: p.Client, VersionMax: p.latest(), EncryptionKey: public[:], Start: start,
 		OnRefused: func(node string, err *peer.RefusedError) { n.removal.OnRefused(n.links, node, err) },
 		Cluster:   func() string { return g.View().ClusterID() },
 		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: n.directory.CheckHello,
@@ -199,7 +204,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.early = &leadership.EarlyElection{Node: g.node, Transport: n.transport, Timeouts: times, Count: g.metrics.hints,
 		Logger: log}
 	n.tickets = ticketkey.New(ticketkey.Options{Node: g.node, View: g.View, Clock: &g.clock,
-		Propose: g.ProposeAndWait, CheckCommand: n.directory.CheckCommand, Key: n.key, Identity: p.Identity,
+		Propose: g.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: g.metrics.tickets, Logger: log})
 	return &peers{transport: n.transport, segments: segment.Dialer(n.links)}, nil
 }

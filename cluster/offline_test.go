@@ -132,7 +132,7 @@ func TestLookFinds(t *testing.T) {
 		"a checkpoint": {"storage/segments/0000000002-0000000002/*.vlog",
 			func(b []byte) []byte { b[len(b)-30] ^= 1; return b }, "0000000002-0000000002: "},
 		"a newer node.json": {"node.json", func([]byte) []byte { return []byte(`{"version":9,"node":"n1"}`) },
-			"newer program"},
+			"newer waxwing"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			files, err := filepath.Glob(filepath.Join(dir, c.file))

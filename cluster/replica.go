@@ -124,7 +124,7 @@ func (g *Replica) open() error {
 	g.fsm = &fsm{limits: g.options.Limits, machine: state.New(g.options.Limits), skipped: skipped,
 		logger: g.options.Logger, log: g.options.Log, raftLog: g.log, metrics: g.metrics,
 		active: retention.NewActiveSegment(g.options.SegmentBytes), fail: g.fail, clock: &g.clock,
-		leads: g.node.IsLeader}
+		leads: g.node.IsLeader, dir: g.dir}
 	g.segments = segment.NewServer(g.options.Log, g.options.Logger)
 	if err := g.startRaft(); err != nil {
 		return err
@@ -160,7 +160,7 @@ func (g *Replica) startRaft() (err error) {
 	case p == nil:
 		p = singlePeers(conf, cmp.Or(g.options.Election, singleElection))
 	}
-	appender := &appender{node: g.node, directory: n.directory, clock: &g.clock, metrics: g.metrics, logger: log}
+	appender := &appender{node: g.node, view: g.View, clock: &g.clock, metrics: g.metrics, logger: log}
 	forwarding := propose.NewMetrics(g.options.Registerer)
 	g.queue = propose.NewQueue(propose.Options{Leader: g.node.Leader(), Links: n.links, Check: appender.check,
 		Append: appender.append, CurrentAuth: g.fsm.authVersion, BytesMax: g.options.QueueBytes, Logger: log,
@@ -181,7 +181,7 @@ func (g *Replica) startRaft() (err error) {
 	g.reconciler = membership.NewReconciler(members, g.transferer, g.changes)
 	g.changer = membership.NewChanger(membership.ChangerOptions{Options: members, CurrentAuth: g.fsm.authVersion,
 		Reconciler: g.reconciler, Transferer: g.transferer, Lock: g.changes, AcceptClocks: g.timeSync.AcceptClocks,
-		Stopped: g.stopped})
+		Lister: g.lister, Stopped: g.stopped})
 
 	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
 		Applied: g.fsm.applied, Dial: p.segments, Logger: log})
@@ -233,6 +233,7 @@ func (g *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { g.reads.Run(ctx) })
 	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
 		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1),
+		directory:   g.network.directory,
 		resetPolicy: func(ctx context.Context) (bool, error) { return resetPolicy(ctx, g) }}
 	wg.Go(func() { g.node.Run(ctx, start.onBarrierError) })
 	err := start.run(ctx)

@@ -41,7 +41,7 @@ func TestSkipEntry(t *testing.T) {
 	}
 	index := n.Group.Status().Last + 1
 	cluster.ProposeUnchecked(n.Group, []byte{1, 200, 0x90}, func(state.Result, uint64, error) {})
-	if err := <-failed; !strings.Contains(err.Error(), "newer version") {
+	if err := <-failed; !strings.Contains(err.Error(), "newer waxwing") {
 		t.Errorf("the node ended: %v", err)
 	}
 	_ = n.Stop()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/membership"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -24,7 +25,8 @@ type startup struct {
 	propose     func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 	resetPolicy func(context.Context) (done bool, err error)
 	timeSync    *logtime.Synchronizer
-	canRepair   bool // other nodes have the records that are missing here
+	directory   *membership.Directory // nil on a single node
+	canRepair   bool                  // other nodes have the records that are missing here
 	opened      time.Time
 	failed      chan error // cap 1: why a single node cannot replay its log
 
@@ -120,7 +122,8 @@ func (s *startup) named(ctx context.Context) (bool, error) {
 	if err := s.timeSync.Begin(ctx); err != nil {
 		return false, nil
 	}
-	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](state.ClusterNumberMax)}
+	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](state.ClusterNumberMax),
+		Version: s.directory.FirstVersion()}
 	_, _, err := s.propose(ctx, state.AppendInit(nil, &cmd))
 	if err != nil && s.single {
 		return false, fmt.Errorf("name the cluster: %w", err)

@@ -47,6 +47,7 @@ func (g *Replica) figures() protocol.NodeFigures {
 	f := protocol.NodeFigures{Leader: status.Leader, Term: status.Term, Applied: status.Applied, Last: status.Last,
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
 		ClockMs: g.options.WallClock().UnixMilli()}
+	f.Version, f.VersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
 	f.ToFetch, f.ToFetchSize = g.installer.Missing()
 	switch last := g.node.Raft().LastContact(); {
 	case status.Leader == status.Node:

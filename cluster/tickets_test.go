@@ -144,7 +144,7 @@ func TestTicketKeysLostKey(t *testing.T) {
 		if err := os.WriteFile(file, newer, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.open("n2"); err == nil || !strings.Contains(err.Error(), "newer program") {
+		if _, err := f.open("n2"); err == nil || !strings.Contains(err.Error(), "newer waxwing") {
 			t.Errorf("a file of a newer program: %v", err)
 		}
 		if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, newer) {

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/issuer"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -83,6 +84,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}()
 	if err := os.MkdirAll(o.DataDir, 0o700); err != nil { // the audit log is in it, too
 		return nil, optionsError{fmt.Errorf("node.data_dir: %w", err)}
+	}
+	if err := datadir.CheckVersion(o.DataDir); err != nil {
+		return nil, err
 	}
 	n.audit = startAudit(o.Audit, o.ID, n.log, n.registry)
 	if err := n.openIdentity(); err != nil {

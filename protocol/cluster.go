@@ -21,6 +21,8 @@ const (
 	KindReadIndex      Kind = 119 // node, on a link of purpose read (KindReadPoint)
 	KindReadPoint      Kind = 122
 	KindNodeFull       Kind = 146 // node, on a link of purpose control (KindOK)
+
+	KindUpgradeFinalize Kind = 196 // (KindOK)
 )
 
 var clusterKinds = []kindInfo{
@@ -36,6 +38,7 @@ var clusterKinds = []kindInfo{
 	kindOf[ReadIndex]("READ_INDEX"),
 	kindOf[ReadPoint]("READ_POINT"),
 	kindOf[NodeFull]("NODE_FULL"),
+	kindOf[UpgradeFinalize]("UPGRADE_FINALIZE"),
 }
 
 // membersMax is the most members of one message, removed ones included.
@@ -117,6 +120,8 @@ type NodeFigures struct {
 	ToFetchSize uint64 // their bytes
 	ClockMs     int64  // its wall clock, unix ms
 	AheadMs     int64  // its clock minus log time; the node that asked sets it
+	Version     uint8  // the cluster version as far as it has applied the log
+	VersionMax  uint8  // the highest cluster version that its program can work in
 }
 
 func (r *NodeFigures) fields(f *codec.Fields) {
@@ -136,6 +141,8 @@ func (r *NodeFigures) fields(f *codec.Fields) {
 	codec.Uint(f, &r.ToFetchSize)
 	f.Int(&r.ClockMs)
 	f.Int(&r.AheadMs)
+	codec.Uint(f, &r.Version)
+	codec.Uint(f, &r.VersionMax)
 }
 
 // MemberJoin adds a node to the cluster, or changes the address of a member. A new node votes once it has caught up.
@@ -189,6 +196,16 @@ func (*ClockAccept) fields(*codec.Fields) {}
 
 func (*ClockAccept) AuditDetail() (resource, detail string) { return "clock", "" }
 
+// UpgradeFinalize raises the cluster version: the nodes write its formats, and older programs are refused. Repeating it
+// changes nothing.
+type UpgradeFinalize struct{ Version uint8 }
+
+func (*UpgradeFinalize) Kind() Kind               { return KindUpgradeFinalize }
+func (m *UpgradeFinalize) fields(f *codec.Fields) { codec.Uint(f, &m.Version) }
+func (m *UpgradeFinalize) AuditDetail() (resource, detail string) {
+	return "cluster", fmt.Sprintf("version %d", m.Version)
+}
+
 // NodeStatus asks a node for its figures.
 type NodeStatus struct {
 	TimeMs int64 // log time, if the leader asks, unix ms; 0 = none
@@ -237,6 +254,7 @@ const (
 	ActionRemove   MemberAction = 2
 	ActionTransfer MemberAction = 3
 	ActionClock    MemberAction = 4 // see ClockAccept
+	ActionFinalize MemberAction = 5 // see UpgradeFinalize
 )
 
 // MemberChange asks the leader for a change that an administrator wants. (KindOK)
@@ -247,6 +265,7 @@ type MemberChange struct {
 	Node          string
 	Address       string
 	Force         bool
+	Version       uint8 // of ActionFinalize
 }
 
 func (*MemberChange) Kind() Kind { return KindMemberChange }
@@ -257,6 +276,7 @@ func (m *MemberChange) fields(f *codec.Fields) {
 	codec.Str(f, &m.Node, nameBytes)
 	codec.Str(f, &m.Address, addressBytes)
 	f.Bool(&m.Force)
+	codec.Uint(f, &m.Version)
 }
 
 // ReadIndex asks the leader for its commit index. A node that has applied that index shows everything that was

@@ -43,6 +43,7 @@ const (
 	CodeMoved          Code = 35 // reserved: another cell owns this topic
 	CodeApart          Code = 36 // reserved: these topics belong to different cells
 	CodeOutdated       Code = 40 // a node whose disk has less than it had promised
+	CodeOldProgram     Code = 41 // a node whose program is too old for the cluster version
 )
 
 // Retryable reports whether the same request may succeed after a pause, without any action by a person.

@@ -45,6 +45,7 @@ var codeNames = map[Code]string{
 	CodeMoved:          "moved",
 	CodeApart:          "apart",
 	CodeOutdated:       "outdated",
+	CodeOldProgram:     "old_program",
 }
 
 // String is the code's stable name.

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -28,7 +29,7 @@ var connectionKinds = []kindInfo{
 	kindOf[OK]("OK"),
 }
 
-// Version is the one protocol version this code speaks.
+// Version is the newest protocol version, which PROTOCOL.md describes.
 const Version = 1
 
 // FeatureZstd in HELLO says that the client reads compressed batches, and in WELCOME that it may send them.
@@ -46,6 +47,7 @@ func (m *Hello) fields(f *codec.Fields) {
 	codec.List(f, &m.Versions, versionsMax, codec.Uint[uint64])
 	f.Text(&m.Client, nameBytes)
 	codec.List(f, &m.Features, featuresMax, feature)
+	trialField(f)
 }
 
 func feature(f *codec.Fields, v *string) { codec.Str(f, v, featureBytes) }
@@ -82,6 +84,14 @@ func (m *Welcome) fields(f *codec.Fields) {
 	codec.List(f, &m.Features, featuresMax, feature)
 	codec.Str(f, &m.Realm, nameBytes)
 	codec.Str(f, &m.Cell, nameBytes)
+	trialField(f)
+}
+
+// trialField sends the field that the build tag nextformats adds. Receivers ignore it, like any additional field.
+func trialField(f *codec.Fields) {
+	if format.Trial && !f.Reading() {
+		codec.Str(f, new(format.TrialField), nameBytes)
+	}
 }
 
 // Limits are the limits that a client must keep. Welcome carries them.

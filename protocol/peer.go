@@ -17,9 +17,6 @@ var peerKinds = []kindInfo{
 	kindOf[PeerWelcome]("PEER_WELCOME"),
 }
 
-// PeerVersion is the only version of the protocol between nodes that this code knows.
-const PeerVersion = 1
-
 // PeerPurpose says what a link between two nodes is for.
 type PeerPurpose uint8
 
@@ -59,7 +56,7 @@ type PeerHello struct {
 	Software      string
 	Features      []string
 	Client        string // HOST:PORT of the sender for clients
-	Commands      uint64 // the highest kind of command that the sender can apply
+	VersionMax    uint8  // the highest cluster version that the sender's program can work in
 	Bootstrap     string // of a node without a log: which nodes it waits for, as one word; "" = it has a log
 	EncryptionKey []byte // public key that encrypts secrets for the sender, 32 bytes; empty = none
 	Start         NodeStart
@@ -77,10 +74,11 @@ func (m *PeerHello) fields(f *codec.Fields) {
 	f.Text(&m.Software, nameBytes)
 	codec.List(f, &m.Features, featuresMax, feature)
 	codec.Str(f, &m.Client, addressBytes)
-	codec.Uint(f, &m.Commands)
+	codec.Uint(f, &m.VersionMax)
 	codec.Str(f, &m.Bootstrap, nameBytes)
 	f.Bin(&m.EncryptionKey, encryptionKeyBytes)
 	f.Struct(m.Start.fields)
+	trialField(f)
 }
 
 // NodeStart describes the disk of a node when its process started. Its numbers never fall, unless the disk was lost,
@@ -108,7 +106,7 @@ type PeerWelcome struct {
 	Software      string
 	Features      []string
 	Client        string
-	Commands      uint64
+	VersionMax    uint8
 	Bootstrap     string
 	EncryptionKey []byte
 	Start         NodeStart
@@ -123,8 +121,9 @@ func (m *PeerWelcome) fields(f *codec.Fields) {
 	f.Text(&m.Software, nameBytes)
 	codec.List(f, &m.Features, featuresMax, feature)
 	codec.Str(f, &m.Client, addressBytes)
-	codec.Uint(f, &m.Commands)
+	codec.Uint(f, &m.VersionMax)
 	codec.Str(f, &m.Bootstrap, nameBytes)
 	f.Bin(&m.EncryptionKey, encryptionKeyBytes)
 	f.Struct(m.Start.fields)
+	trialField(f)
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // A snapshot is a magic, a version and chunks, integers big-endian:
@@ -30,17 +32,13 @@ import (
 //	4 state    a chunk of the state machine's checkpoint; after the values of the last segment
 //	5 end      once, last: the number of chunks before it (8 B), SHA-256 of everything before it (32 B)
 const (
-	magic   = "WAXSNAP"
-	version = 1
+	magic = "WAXSNAP"
 
 	magicBytes = len(magic) + 1
 	chunkHead  = 9
 	valueHead  = 16
 	endBytes   = 8 + 32
 )
-
-// Version is the format version that this program writes and the newest that it reads.
-const Version = version
 
 // Kind says what a chunk is.
 type Kind byte
@@ -60,7 +58,7 @@ const ChunkBytesMax = 64 << 20
 // Errors about a stream. Errors wrap them.
 var (
 	ErrNotSnapshot = errors.New("this is no snapshot of waxwing")
-	ErrNewer       = errors.New("a newer waxwing wrote the snapshot; use that one")
+	ErrNewer       = format.ErrNewer
 	ErrCorrupt     = errors.New("the snapshot is damaged or cut short; use another copy")
 )
 

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -18,6 +19,8 @@ type Head struct {
 	Term     uint64 // of that entry
 	TimeMs   int64  // when it was taken, unix ms
 	Segments []Segment
+
+	Version uint8 // of the format: the byte after the magic. For a writer, 0 stands for 1.
 }
 
 // Segment is a line of the list of segments.
@@ -55,8 +58,12 @@ func (h *Head) fields(f *codec.Fields) {
 }
 
 // parseHead reads and checks a head.
-func parseHead(b []byte) (*Head, error) {
-	h := new(Head)
+func parseHead(b []byte, version uint8) (*Head, error) {
+	b, err := format.Backup.CutTrialField(b, version, ErrCorrupt)
+	if err != nil {
+		return nil, err
+	}
+	h := &Head{Version: version}
 	if err := codec.ReadStruct(b, h.fields); err != nil {
 		return nil, fmt.Errorf("head: %w: %w", ErrCorrupt, err)
 	}

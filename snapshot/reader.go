@@ -11,6 +11,7 @@ import (
 	"hash"
 	"io"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -39,6 +40,8 @@ type Reader struct {
 	buf    bytes.Buffer
 	digest [sha256.Size]byte
 	err    error
+
+	version uint8 // of the format
 }
 
 // readBytes is what a reader asks for at once.
@@ -57,7 +60,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 	if c.Kind != KindHead {
 		return nil, fmt.Errorf("%w: it begins with a chunk of kind %d", ErrCorrupt, c.Kind)
 	}
-	r.head, err = parseHead(c.Payload)
+	r.head, err = parseHead(c.Payload, r.version)
 	return r, err
 }
 
@@ -66,7 +69,7 @@ func (r *Reader) readMagic() error {
 	n, err := io.ReadFull(r.in, b[:])
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		if n > 0 && bytes.HasPrefix(append([]byte(magic), version), b[:n]) {
+		if n > 0 && bytes.HasPrefix([]byte(magic), b[:n]) {
 			return fmt.Errorf("%w: it has %d bytes", ErrCorrupt, n)
 		}
 		return fmt.Errorf("%w: it has %d bytes", ErrNotSnapshot, n)
@@ -76,11 +79,10 @@ func (r *Reader) readMagic() error {
 		return fmt.Errorf("%w: it begins with %x", ErrNotSnapshot, b[:len(magic)])
 	case b[len(magic)] == 0:
 		return fmt.Errorf("%w: format version 0", ErrCorrupt)
-	case b[len(magic)] != version:
-		return fmt.Errorf("format version %d, this program knows %d: %w", b[len(magic)], version, ErrNewer)
 	}
+	r.version = b[len(magic)]
 	r.sum.Write(b[:])
-	return nil
+	return format.Backup.Check(int(r.version))
 }
 
 // Head returns the header of the snapshot.

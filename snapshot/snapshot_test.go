@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/snapshot"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -24,7 +25,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the golden file")
 
 func sampleHead() *snapshot.Head {
-	return &snapshot.Head{Cluster: "CLUSTER", Node: "n1", Program: "test", Index: 300, Term: 4,
+	return &snapshot.Head{Cluster: "CLUSTER", Node: "n1", Program: "test", Index: 300, Term: 4, Version: 1,
 		TimeMs: 1_790_000_000_000, Segments: []snapshot.Segment{
 			{First: 1, Last: 3, From: 1, Index: 120, Records: 7, Bytes: 900},
 			{First: 4, Last: 4, From: 121, Index: 300, Records: 2, Bytes: 80},
@@ -135,7 +136,7 @@ func TestB02EveryDamage(t *testing.T) {
 	bad("an archive", append([]byte("PK\x03\x04"), good...), snapshot.ErrNotSnapshot)
 	bad("text", []byte("waxsnap is no magic"), snapshot.ErrNotSnapshot)
 	newer := bytes.Clone(good)
-	newer[7] = snapshot.Version + 1
+	newer[7] = format.Backup.Newest() + 1
 	bad("a newer version", newer, snapshot.ErrNewer)
 
 	at := chunkStarts(good)

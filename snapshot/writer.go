@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -20,9 +21,9 @@ type Writer struct {
 func (w *Writer) Begin(dst []byte, h *Head) []byte {
 	start := len(dst)
 	w.sum = sha256.New()
-	dst = append(append(dst, magic...), version)
+	dst = append(append(dst, magic...), max(h.Version, 1))
 	w.sum.Write(dst[start:])
-	return w.Chunk(dst, KindHead, codec.AppendStruct(nil, h.fields))
+	return w.Chunk(dst, KindHead, codec.AppendStruct(format.Backup.AppendTrialField(nil, h.Version), h.fields))
 }
 
 // Chunk appends a chunk of at most ChunkBytesMax bytes.

@@ -7,6 +7,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -44,7 +45,6 @@ import (
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
-const checkpointVersion = 1
 
 // CheckpointChunkBytes is where a chunk ends, after the item that reaches it.
 const CheckpointChunkBytes = 256 << 10
@@ -131,7 +131,8 @@ func (c *Checkpoint) Segment() uint64 { return c.view.segment }
 // Chunks encodes the checkpoint. A chunk is valid until the next one is made.
 func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		w := chunkWriter{yield: yield, buf: make([]byte, 0, CheckpointChunkBytes+4096)}
+		w := chunkWriter{yield: yield, buf: make([]byte, 0, CheckpointChunkBytes+4096),
+			version: format.Checkpoint.At(c.view.clusterVersion)}
 		w.begin(chunkHead)
 		v := c.view
 		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.Len()),
@@ -190,7 +191,7 @@ func (c *Checkpoint) writeProducers(w *chunkWriter) {
 	}
 }
 
-// members writes no chunk if there are no members: older programs cannot read one.
+// members writes no chunk if there are no members.
 func (c *Checkpoint) members(w *chunkWriter) {
 	list := c.view.Members()
 	if len(list) == 0 {
@@ -202,7 +203,7 @@ func (c *Checkpoint) members(w *chunkWriter) {
 	}
 }
 
-// tickets writes no chunk if it would be empty: older programs cannot read one.
+// tickets writes no chunk if it would be empty.
 func (c *Checkpoint) tickets(w *chunkWriter) {
 	v, members := c.view, c.view.membersWithKeys()
 	if v.ticketNumber == 0 && len(members) == 0 {
@@ -250,13 +251,15 @@ type chunkWriter struct {
 	count uint64
 	items uint64 // that split has seen
 	ended bool
+
+	version uint8 // of the format
 }
 
 // begin passes on the current chunk and starts one of kind k.
 func (w *chunkWriter) begin(k chunkKind) {
 	w.flush()
 	w.kind = k
-	w.buf = append(w.buf[:0], checkpointVersion, byte(k))
+	w.buf = append(format.Checkpoint.AppendHeader(w.buf[:0], w.version), byte(k))
 }
 
 // split ends the chunk if it is large. It returns whether to go on.

@@ -59,6 +59,7 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.UintMax(f, &n.members, membersMax)
 		codec.Str(f, &v.clusterID, clusterIDBytesMax)
 		codec.UintMax(f, &v.clusterNumber, ClusterNumberMax)
+		codec.Uint(f, &v.clusterVersion)
 	}
 }
 

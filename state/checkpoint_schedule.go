@@ -21,7 +21,7 @@ func (s *Scheduled) item(f *codec.Fields) {
 	codec.Str(f, &s.Postponed, reasonBytesMax)
 }
 
-// schedule writes no chunk if no record is scheduled: older programs cannot read one.
+// schedule writes no chunk if no record is scheduled.
 func (c *Checkpoint) schedule(w *chunkWriter) {
 	if c.view.ScheduleCount() == 0 {
 		return

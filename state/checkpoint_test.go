@@ -298,6 +298,10 @@ func TestRestoreRefuses(t *testing.T) {
 		t.Errorf("a newer version: %v", err)
 	}
 	failed := errors.New("the disk says no")
+	flipped := func(yield func([]byte, error) bool) { _ = yield(newer[0], nil) && yield(nil, failed) }
+	if _, err := state.Restore(crowded, flipped); !errors.Is(err, failed) {
+		t.Errorf("a damaged version byte: %v", err)
+	}
 	if _, err := state.Restore(crowded, func(yield func([]byte, error) bool) { yield(nil, failed) }); !errors.Is(err,
 		failed) {
 		t.Errorf("a read error: %v", err)

@@ -15,6 +15,7 @@ import (
 //	+---------+------+--------------------------------+
 //
 // A kind never changes its fields, nor the values that they may have: both decide results. A change needs a new kind.
+// A command carries the version of format.Command that added its kind.
 const commandVersion = 1
 
 // kind says what a command does. Values are stable for ever.
@@ -51,6 +52,7 @@ const (
 	kindCreateToken       kind = 34
 	kindIssueCertificate  kind = 35
 	kindMerge             kind = 38
+	kindFinalizeUpgrade   kind = 44
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -102,6 +104,7 @@ var handlers = [...]handler{
 	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
 	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
 	kindMerge:             handle("merge segments", (*Machine).onMerge),
+	kindFinalizeUpgrade:   handle("finalise an upgrade", (*Machine).onFinalizeUpgrade),
 }
 
 // handle makes the row of a command type.
@@ -141,7 +144,7 @@ func decode(body []byte, k kind, c command) error {
 	if err != nil {
 		return fmt.Errorf("%w: command kind %d: %w", ErrMalformed, k, err)
 	}
-	return nil
+	return checkClusterVersion(c)
 }
 
 // appendHead starts a publish of n fields.
@@ -155,7 +158,7 @@ func splitHead(cmd []byte) (kind, []byte, error) {
 	case len(cmd) < 2:
 		return 0, nil, fmt.Errorf("%w: a command of %d bytes", ErrMalformed, len(cmd))
 	case cmd[0] != commandVersion:
-		return 0, nil, versionError("command", cmd[0])
+		return 0, nil, versionError(cmd[0])
 	}
 	return kind(cmd[1]), cmd[2:], nil
 }
@@ -177,20 +180,10 @@ func Check(cmd []byte) error {
 	return decode(body, k, h.empty())
 }
 
-// FirstCommands is the highest kind of command that every version with clustering knows. A node that has not told its
-// version knows the kinds up to here.
-const FirstCommands = uint64(kindRemoveMember)
-
-// Kinds that the leader proposes only when every node knows them.
-const (
-	CommandSetEncryptionKey = uint64(kindSetEncryptionKey)
-	CommandSetTicketKey     = uint64(kindSetTicketKey)
-)
-
 // CommandRecover is the kind of Recover. It is never proposed: a tool writes it into the log of a stopped node.
 const CommandRecover = uint64(kindRecover)
 
-// CommandKind returns the kind of an encoded command, or 0 if there is none. Member.Commands is compared with it.
+// CommandKind returns the kind of an encoded command, or 0 if there is none.
 func CommandKind(cmd []byte) uint64 {
 	if len(cmd) < 2 {
 		return 0

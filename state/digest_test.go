@@ -87,7 +87,7 @@ func (r *randomLog) command() []byte {
 		node := r.IntN(6)
 		return state.AppendSetMember(nil,
 			&state.SetMember{Member: state.Member{Node: fmt.Sprintf("n%d", node), Disk: fmt.Sprintf("d%d", r.IntN(2)),
-				Peer: by, Commands: r.Uint64N(3)}})
+				Peer: by, Software: fmt.Sprint(r.Uint64N(3))}})
 	case 23:
 		return state.AppendRemoveMember(nil, &state.RemoveMember{Node: fmt.Sprintf("n%d", 4+r.IntN(2))})
 	case 20:

@@ -1,9 +1,12 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // A raft entry:
@@ -21,8 +24,6 @@ const (
 	CommandOverheadBytes = 4 // before each command
 )
 
-const entryVersion = 1
-
 // timeMsMax is the end of the year 9999; a later stamp is damage.
 const timeMsMax = 253_402_300_799_999
 
@@ -30,12 +31,21 @@ const timeMsMax = 253_402_300_799_999
 // stop.
 var (
 	ErrMalformed = errors.New("malformed entry")
-	ErrVersion   = errors.New("written by a newer version of waxwing; upgrade this node")
+	ErrVersion   = format.ErrNewer
 )
 
-// AppendEntryHeader starts an entry with the time nowMs (unix ms).
+// AppendEntryHeader starts an entry of the first version, which every cluster can apply, with the time nowMs (unix ms).
 func AppendEntryHeader(dst []byte, nowMs int64) []byte {
-	dst = append(dst, entryVersion)
+	return appendEntryHeader(dst, format.First, nowMs)
+}
+
+// AppendEntryHeader starts an entry of the cluster's version.
+func (v *View) AppendEntryHeader(dst []byte, nowMs int64) []byte {
+	return appendEntryHeader(dst, v.clusterVersion, nowMs)
+}
+
+func appendEntryHeader(dst []byte, v format.ClusterVersion, nowMs int64) []byte {
+	dst = format.Command.AppendHeader(dst, format.Command.At(v))
 	return binary.BigEndian.AppendUint64(dst, uint64(nowMs))
 }
 
@@ -52,19 +62,18 @@ type entry struct {
 }
 
 func openEntry(b []byte) (entry, error) {
-	switch {
-	case len(b) == 0:
-		return entry{}, fmt.Errorf("%w: it is empty", ErrMalformed)
-	case b[0] != entryVersion:
-		return entry{}, versionError("entry", b[0])
-	case len(b) < EntryHeaderBytes:
+	rest, err := format.Command.CutHeader(b, ErrMalformed)
+	if err != nil {
+		return entry{}, err
+	}
+	if len(rest) < 8 {
 		return entry{}, fmt.Errorf("%w: its header has %d of %d bytes", ErrMalformed, len(b), EntryHeaderBytes)
 	}
-	ms := binary.BigEndian.Uint64(b[1:])
+	ms := binary.BigEndian.Uint64(rest)
 	if ms > timeMsMax {
 		return entry{}, fmt.Errorf("%w: time stamp %d is out of range", ErrMalformed, ms)
 	}
-	return entry{int64(ms), b[EntryHeaderBytes:]}, nil
+	return entry{int64(ms), rest[8:]}, nil
 }
 
 // next returns the next command; ok is false after the last one.
@@ -84,10 +93,7 @@ func (e *entry) next() (cmd []byte, ok bool, err error) {
 	return cmd, true, nil
 }
 
-// versionError tells damage (version 0 was never written) from a newer format.
-func versionError(what string, got byte) error {
-	if got == 0 {
-		return fmt.Errorf("%w: %s version 0", ErrMalformed, what)
-	}
-	return fmt.Errorf("%s version %d is unknown (this program knows 1): %w", what, got, ErrVersion)
+// versionError explains the unexpected version of a command or result: it is newer, or was never written.
+func versionError(got byte) error {
+	return cmp.Or(format.Command.Check(int(got)), fmt.Errorf("%w: command version %d", ErrMalformed, got))
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -8,7 +9,8 @@ import (
 // nothing; another id is a conflict.
 type Init struct {
 	ClusterID string
-	Number    uint16 // random, 1 to ClusterNumberMax: it decides where ids start
+	Number    uint16                // random, 1 to ClusterNumberMax: it decides where ids start
+	Version   format.ClusterVersion // that the cluster begins with
 }
 
 // AppendInit encodes c.
@@ -17,6 +19,7 @@ func AppendInit(dst []byte, c *Init) []byte { return encode(dst, kindInit, c) }
 func (c *Init) fields(f *codec.Fields) {
 	codec.Str(f, &c.ClusterID, clusterIDBytesMax)
 	codec.UintMax(f, &c.Number, ClusterNumberMax)
+	codec.Uint(f, &c.Version)
 }
 
 func (m *Machine) onInit(c *Init, _ *Effects) Result {
@@ -26,6 +29,7 @@ func (m *Machine) onInit(c *Init, _ *Effects) Result {
 	case m.next.clusterID == "":
 		m.next.clusterID = c.ClusterID
 		m.next.setClusterNumber(c.Number)
+		m.next.clusterVersion = max(m.next.clusterVersion, c.Version)
 	case m.next.clusterID != c.ClusterID:
 		return Result{Status: StatusConflict, Text: "this is cluster " + m.next.clusterID + " already"}
 	}

@@ -7,6 +7,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -57,6 +58,7 @@ func New(l Limits) *Machine {
 			scheduled:         iradix.New[*Scheduled](),
 			due:               iradix.New[*Scheduled](),
 			scheduledByOffset: iradix.New[*Scheduled](),
+			clusterVersion:    format.First,
 			nextPartition:     1,
 			nextIncarnation:   1,
 			nextGroup:         1,

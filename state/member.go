@@ -14,7 +14,6 @@ type Member struct {
 	Peer          string        // HOST:PORT for other nodes
 	Client        string        // HOST:PORT for clients
 	Software      string        // version of its program
-	Commands      uint64        // the highest kind of command that it can apply
 	AtMs          int64         // log time of the last change, unix ms
 	Removed       bool          // a tombstone: the id is never used again
 	EncryptionKey EncryptionKey // with which secrets for it are encrypted; set by SetEncryptionKey
@@ -27,12 +26,7 @@ func (m *Member) fields(f *codec.Fields) {
 	codec.Str(f, &m.Peer, addressBytesMax)
 	codec.Str(f, &m.Client, addressBytesMax)
 	f.Text(&m.Software, nodeBytesMax) // whoever built the program chose the text
-	codec.Uint(f, &m.Commands)
 }
-
-// LatestCommand is the highest kind of command that this program can apply. The leader proposes no kind that a member
-// does not know.
-const LatestCommand = uint64(len(handlers) - 1)
 
 // SetMember adds or changes a node. Repeating it changes nothing. A node that was removed, or that has another disk
 // than before, is a conflict.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -177,7 +178,7 @@ func (m *Machine) encode(meta *batch.Meta, records []byte) []byte {
 	if len(m.slab) < smallBatchBytes {
 		m.slab = make([]byte, slabBytes)
 	}
-	raw := batch.Append(m.slab[:0:smallBatchBytes], meta, records)
+	raw := batch.AppendVersion(m.slab[:0:smallBatchBytes], format.Batch.At(m.next.clusterVersion), meta, records)
 	if len(raw) <= smallBatchBytes {
 		m.slab = m.slab[len(raw):]
 	}

@@ -9,6 +9,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -44,14 +45,23 @@ func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	r := &restorer{m: New(l), homes: map[topic.PartitionID]*partition{}}
 	r.revocations, r.members = r.m.next.revocations.Txn(), r.m.next.members.Txn()
 	r.cursors = r.m.next.cursors.Txn()
+	var newer error
 	for b, err := range chunks {
 		if err != nil {
 			return nil, err
 		}
-		if err := r.chunk(b); err != nil {
+		if newer != nil {
+			continue // a checksum after the last chunk may show that the version byte is only damaged
+		}
+		if err := r.chunk(b); errors.Is(err, ErrVersion) {
+			newer = err
+		} else if err != nil {
 			return nil, fmt.Errorf("chunk %d: %w", r.count, err)
 		}
 		r.count++
+	}
+	if newer != nil {
+		return nil, newer
 	}
 	if err := r.end(); err != nil {
 		return nil, err
@@ -60,26 +70,27 @@ func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	return r.m, nil
 }
 
-func checkpointError(format string, args ...any) error {
-	return fmt.Errorf("%w: %w", ErrCheckpoint, fmt.Errorf(format, args...))
+func checkpointError(text string, args ...any) error {
+	return fmt.Errorf("%w: %w", ErrCheckpoint, fmt.Errorf(text, args...))
 }
 
 // chunk reads the next chunk.
 func (r *restorer) chunk(b []byte) error {
-	if len(b) < 2 {
-		return checkpointError("%d bytes", len(b))
+	b, err := format.Checkpoint.CutHeader(b, ErrCheckpoint)
+	if err != nil {
+		return err
 	}
-	if b[0] != checkpointVersion {
-		return versionError("checkpoint", b[0])
+	if len(b) == 0 {
+		return checkpointError("it has no kind")
 	}
-	k := chunkKind(b[1])
+	k := chunkKind(b[0])
 	spec := specAfter(k, r.kind)
 	if spec == nil {
 		return checkpointError("kind %d after kind %d", k, r.kind)
 	}
 	continued := k == r.kind // it is empty if the last item has just filled the previous chunk
 	r.kind = k
-	c := codec.NewCursor(b[2:])
+	c := codec.NewCursor(b[1:])
 	items := 0
 	for c.More() {
 		if err := spec.read(r, &c); err != nil {
@@ -143,10 +154,10 @@ func specAfter(k, last chunkKind) *chunkSpec {
 
 func (r *restorer) head(c *codec.Cursor) error {
 	v := &r.m.next
-	if read(c, v.headItem(&r.want)) && (v.segment == 0 || v.applied == 0) {
-		return checkpointError("entry %d, segment %d", v.applied, v.segment)
+	if read(c, v.headItem(&r.want)) && (v.segment == 0 || v.applied == 0 || v.clusterVersion == 0) {
+		return checkpointError("entry %d, segment %d, cluster version %d", v.applied, v.segment, v.clusterVersion)
 	}
-	return nil
+	return v.clusterVersion.Check()
 }
 
 func (r *restorer) policy(c *codec.Cursor) error {

@@ -66,7 +66,7 @@ func DecodeResult(b []byte) (Result, error) {
 	case len(b) == 0:
 		return Result{}, fmt.Errorf("%w: an empty result", ErrMalformed)
 	case b[0] != resultVersion:
-		return Result{}, versionError("result", b[0])
+		return Result{}, versionError(b[0])
 	}
 	var r Result
 	if err := codec.ReadStruct(b[1:], r.fields); err != nil {

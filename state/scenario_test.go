@@ -32,7 +32,7 @@ var update = flag.Bool("update", false, "rewrite the expected parts of testdata"
 //	pub NAME/N [who=W id=N epoch=N seq=N n=N inc=N times=N]   times: repeat with rising seq, last result shown
 //	policy DOC expect=N | reset [by=WHO]
 //	revoke KIND VALUE [issuer=S remove]
-//	member NODE [disk=D peer=A client=A software=V commands=N] | remove NODE
+//	member NODE [disk=D peer=A client=A software=V] | remove NODE
 //	recover NODE [LOST ...] from=ID cluster=ID
 //	encryptionkey NODE key=N | ticket NUMBER [NODE:KEY ...]
 //	group NAME topics=P,... [at=NAME/N:OFFSET,... wait=N max=N dead=TOPIC flight=N]
@@ -191,7 +191,7 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		return state.AppendSetMember(nil,
 			&state.SetMember{Member: state.Member{Node: a.text("node", a.pos[0]), Disk: a.text("disk", ""),
 				Peer:   a.text("peer", ""),
-				Client: a.text("client", ""), Software: a.text("software", ""), Commands: a.num("commands", 0)}})
+				Client: a.text("client", ""), Software: a.text("software", "")}})
 	case "remove":
 		return state.AppendRemoveMember(nil, &state.RemoveMember{Node: a.text("node", a.pos[0])})
 	case "recover":
@@ -334,7 +334,7 @@ func (s *scenarioRun) look(what string, a args) string {
 		w = append(w, fmt.Sprintf("version=%d", v.RevocationVersion()))
 	case "members":
 		for _, m := range v.Members() {
-			w = append(w, fmt.Sprintf("%s:%s:%s:%s:%d@%dms:%v", m.Node, m.Disk, m.Peer, m.Client, m.Commands, m.AtMs,
+			w = append(w, fmt.Sprintf("%s:%s:%s:%s:%s@%dms:%v", m.Node, m.Disk, m.Peer, m.Client, m.Software, m.AtMs,
 				m.Removed))
 		}
 	case "tickets":

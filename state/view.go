@@ -5,6 +5,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -17,6 +18,7 @@ type View struct {
 	advances        []Advance // the oldest first; never changed in place
 	clusterID       string
 	clusterNumber   uint16 // a restore or recovery changes the id, but not the number
+	clusterVersion  format.ClusterVersion
 	generation      uint64
 	segment         uint64
 	layout          plan.Layout

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -12,14 +13,14 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checksummed is the format of a small file: a version byte, msgpack, and the CRC-32C of both.
 type checksummed struct {
-	name    string // for errors
-	version byte
+	format  format.Format
 	corrupt error // wrapped by errors about damage
 }
 
-func (c checksummed) append(dst []byte, visit func(*codec.Fields)) []byte {
+// append writes the format of a cluster version.
+func (c checksummed) append(dst []byte, v format.ClusterVersion, visit func(*codec.Fields)) []byte {
 	start := len(dst)
-	dst = codec.AppendFields(append(dst, c.version), visit)
+	dst = codec.AppendFields(c.format.AppendHeader(dst, c.format.At(v)), visit)
 	return binary.BigEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
 }
 
@@ -32,10 +33,11 @@ func (c checksummed) parse(b []byte, visit func(*codec.Fields)) error {
 	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
 		return fmt.Errorf("%w: CRC-32C is %08x, should be %08x", c.corrupt, got, want)
 	}
-	if body[0] != c.version {
-		return fmt.Errorf("%s format version %d, this program knows %d: %w", c.name, body[0], c.version, ErrNewer)
+	body, err := c.format.CutHeader(body, c.corrupt)
+	if err != nil {
+		return err
 	}
-	if err := codec.ReadAll(body[1:], visit); err != nil {
+	if err := codec.ReadAll(body, visit); err != nil {
 		return fmt.Errorf("%w: %w", c.corrupt, err)
 	}
 	return nil

@@ -48,6 +48,7 @@ func (l *Log) commitLocked(e edit) error {
 	e.remove = slices.DeleteFunc(slices.Clone(e.remove), func(s *segment) bool { return !l.set.has(s) })
 	sealed, m := e.applyTo(l.sealedSegments()), manifest{installed: l.edits.installed}
 	for _, s := range sealed {
+		m.version = max(m.version, s.summary.Load().Version)
 		if m.folders = append(m.folders, s.folder); e.install {
 			m.installed = s.Last
 		}

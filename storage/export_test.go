@@ -180,5 +180,5 @@ func (l *Log) PlanRun(first, last uint64) *plan.Merge {
 func ReencodeManifest(b []byte) ([]byte, error) {
 	var m manifest
 	err := manifestFormat.parse(b, m.fields)
-	return manifestFormat.append(nil, m.fields), err
+	return manifestFormat.append(nil, m.version, m.fields), err
 }

@@ -2,11 +2,13 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -19,11 +21,10 @@ import (
 //	+---------+--------------------------------------------------------+----------+
 const (
 	scrubFile     = "SCRUB"
-	scrubVersion  = 1
 	faultBytesMax = 1024
 )
 
-var scrubFormat = checksummed{scrubFile, scrubVersion, errors.New("the file SCRUB is damaged")}
+var scrubFormat = checksummed{format.DataFolder, errors.New("the file SCRUB is damaged")}
 
 type scrubRow struct {
 	segment string
@@ -74,7 +75,17 @@ func (l *Log) appendFindings(dst []byte) []byte {
 		rows = append(rows, scrubRow{s.base(), f})
 	}
 	c.known = known
-	return scrubFormat.append(dst, rows.fields)
+	return scrubFormat.append(dst, format.First, rows.fields)
+}
+
+// checkScrubVersion fails if the file is newer than this program. Any other fault only costs a check of the segments.
+func checkScrubVersion(root string) error {
+	name := filepath.Join(root, scrubFile)
+	text, _ := os.ReadFile(name)
+	if _, err := parseFindings(text); errors.Is(err, ErrNewer) {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
 }
 
 // loadScrub loads the results of earlier checks for the existing segments.

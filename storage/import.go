@@ -262,7 +262,7 @@ func (b *rebuilder) end(m *Summary) error {
 	if got.Contents != m.Contents || !slices.Equal(got.Extents, m.Extents) {
 		return fmt.Errorf("%w: it holds %+v, the snapshot %+v", ErrCorrupt, got.Contents, m.Contents)
 	}
-	c := Rotation{Number: m.Last, Point: m.End}
+	c := Rotation{Number: m.Last, Point: m.End, Version: m.Version}
 	if m.Chunks > 0 {
 		c.Checkpoint, c.Point.Meta = b.checkpoint()
 	}

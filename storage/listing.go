@@ -6,6 +6,7 @@ import (
 	"math"
 	"sort"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -21,7 +22,6 @@ import (
 //
 // The CRC is over everything before it.
 const (
-	listingVersion = 1
 
 	// ListingBytesMax is the maximum size of an encoded listing, enough for 100,000 segments.
 	ListingBytesMax = 16 << 20
@@ -76,9 +76,11 @@ func (e *ListedSegment) same(o ListedSegment) bool {
 func (li *Listing) Head() uint64 { return li.Segments[len(li.Segments)-1].Last }
 
 // Append encodes a listing.
-func (li *Listing) Append(dst []byte) []byte { return listingFormat.append(dst, li.fields) }
+func (li *Listing) Append(dst []byte) []byte {
+	return listingFormat.append(dst, format.First, li.fields)
+}
 
-var listingFormat = checksummed{"list of segments,", listingVersion, ErrListingCorrupt}
+var listingFormat = checksummed{format.PeerLink, ErrListingCorrupt}
 
 func (li *Listing) fields(f *codec.Fields) {
 	f.Exact(func(f *codec.Fields) {

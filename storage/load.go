@@ -46,6 +46,9 @@ func (l *Log) load() error {
 	if err := l.disk.now.Load().checkSize(l.options.Dir, l.options.SegmentBytes); err != nil {
 		return err
 	}
+	if err := checkScrubVersion(l.options.Dir); err != nil {
+		return err
+	}
 	f, err := scan(l.options.Dir)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
@@ -17,20 +18,20 @@ import (
 //	| version | msgpack array: the last segment of the last install; first,| CRC-32C  |
 //	| 0x01    | last, generation and copy of each folder, packed (bin)     | 4 B, BE  |
 //	+---------+------------------------------------------------------------+----------+
-const (
-	// ManifestFile is its name in the log's folder.
-	ManifestFile    = "MANIFEST"
-	manifestVersion = 1
-)
+
+// ManifestFile is its name in the log's folder.
+const ManifestFile = "MANIFEST"
 
 var (
 	errManifest    = errors.New("the file MANIFEST is damaged")
-	manifestFormat = checksummed{ManifestFile, manifestVersion, errManifest}
+	manifestFormat = checksummed{format.Manifest, errManifest}
 )
 
 type manifest struct {
 	installed uint64 // 0 = there was no install
 	folders   []folder
+
+	version format.ClusterVersion // for writing: the highest of its segments
 }
 
 func (m *manifest) fields(f *codec.Fields) {
@@ -58,7 +59,7 @@ func readManifest(root string) (m manifest, err error) {
 func (m *manifest) write(root string) error {
 	name := filepath.Join(root, ManifestFile)
 	err := failpoint.Step("manifest.write", func() error {
-		return durable.WriteFile(name+temporarySuffix, manifestFormat.append(nil, m.fields))
+		return durable.WriteFile(name+temporarySuffix, manifestFormat.append(nil, m.version, m.fields))
 	})
 	if err == nil {
 		err = failpoint.Step("manifest.rename", func() error { return os.Rename(name+temporarySuffix, name) })

@@ -63,7 +63,7 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 		return err
 	}
 	last := inputs[len(inputs)-1]
-	end := Rotation{Point: last.summary.Load().End}
+	end := Rotation{Point: last.summary.Load().End, Version: last.summary.Load().Version}
 	if m.Checkpoint && last.summary.Load().Chunks > 0 {
 		var chunks [][]byte // all are checked before the output is sealed
 		for chunk, err := range l.checkpointOf(last) {

@@ -185,6 +185,9 @@ func (l *Log) markDamaged(s *segment, err error) {
 	if s.summary.Load() == nil || !l.set.has(s) {
 		return
 	}
+	if errors.Is(err, ErrNewer) { // its checksum is right, so a repair would only destroy it
+		return
+	}
 	held := l.isHead(s)
 	before := l.scrub.note(s, func(f *finding) {
 		f.held = f.held || f.fault == "" && held

@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Rotation ends the active segment after an entry of the raft log.
@@ -23,6 +24,8 @@ type Rotation struct {
 	Number     uint64 // of the active segment
 	Point      LogPosition
 	Checkpoint iter.Seq[[]byte] // the owner's state at Point, in chunks; read later, by another goroutine
+
+	Version format.ClusterVersion // at Point
 }
 
 // sealing is a segment that is about to be sealed.
@@ -40,7 +43,7 @@ const closeTimeout = 30 * time.Second
 // need disk space.
 func (l *Log) seal(s sealing, until untilRoom) error {
 	b := s.builder
-	m := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from}
+	m := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from, Version: s.rotation.Version}
 	start := time.Now()
 	var err error
 	step := func(name string, do func() error) {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -21,17 +22,16 @@ import (
 //
 // The CRC is over everything before it.
 const (
-	summaryFile    = "SEALED"
-	summaryVersion = 1
-	metaBytesMax   = 64 << 10
-	nameBytesMax   = 64
+	summaryFile  = "SEALED"
+	metaBytesMax = 64 << 10
+	nameBytesMax = 64
 )
 
 // Errors about a summary.
 var (
 	errSummary = errors.New("the file SEALED is damaged")
 	// ErrNewer means that a newer version of the program has written the data. It is not changed.
-	ErrNewer = errors.New("a newer waxwing wrote it; use that one")
+	ErrNewer = format.ErrNewer
 )
 
 // Summary describes a sealed segment.
@@ -44,6 +44,8 @@ type Summary struct {
 	Contents Contents
 	Extents  []Extent // by partition id
 	Files    []File
+
+	Version format.ClusterVersion // at End; it decides the format
 }
 
 // LogPosition is the position in the raft log where a segment ends, with metadata of the log's owner.
@@ -79,6 +81,7 @@ func (m *Summary) fields(f *codec.Fields) {
 		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
 		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
 		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
+		codec.Uint(f, &m.Version)
 	})
 }
 
@@ -103,9 +106,9 @@ func (file *File) fields(f *codec.Fields) {
 	codec.Uint(f, &file.Sum)
 }
 
-var summaryFormat = checksummed{"segment", summaryVersion, errSummary}
+var summaryFormat = checksummed{format.Segment, errSummary}
 
-func (m *Summary) append(dst []byte) []byte { return summaryFormat.append(dst, m.fields) }
+func (m *Summary) append(dst []byte) []byte { return summaryFormat.append(dst, m.Version, m.fields) }
 
 // parseSummary reads and checks a SEALED file.
 func parseSummary(b []byte) (*Summary, error) {

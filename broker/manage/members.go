@@ -38,6 +38,11 @@ func AcceptClock(c *session.Caller, _ *protocol.ClockAccept) (protocol.Message, 
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionClock})
 }
 
+// FinalizeUpgrade raises the cluster version.
+func FinalizeUpgrade(c *session.Caller, m *protocol.UpgradeFinalize) (protocol.Message, *request.Error) {
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionFinalize, Version: m.Version})
+}
+
 // changeMembers forwards a change to the leader.
 func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Message, *request.Error) {
 	index, err := c.Node.Replica.ChangeMembers(c.Context(), c.Node.Authority.Version(), m)
@@ -54,4 +59,5 @@ func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Messag
 }
 
 var actions = map[protocol.MemberAction]string{protocol.ActionJoin: "join", protocol.ActionRemove: "remove",
-	protocol.ActionTransfer: "transfer", protocol.ActionClock: "accept the clocks"}
+	protocol.ActionTransfer: "transfer", protocol.ActionClock: "accept the clocks",
+	protocol.ActionFinalize: "finalise the upgrade"}

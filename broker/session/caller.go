@@ -21,6 +21,8 @@ type Caller struct {
 	Lifetime   *Lifetime
 	ReadsZstd  bool // else its subscriptions get batches unpacked; set before its first request
 
+	BatchVersion uint8 // the newest format of stored batches that it reads; 0 = any. Set before the first request.
+
 	ctx      context.Context
 	window   window         // of publishes without an answer
 	reads    chan struct{}  // one per delivery that is being read

@@ -32,7 +32,7 @@ func (s *subscription) unpack(buf []byte, start, most int, next topic.Offset) (_
 		if inPlace { // out is about to overwrite the rest
 			rest, inPlace = bytes.Clone(rest), false
 		}
-		out = batch.Append(out, &b.Meta, b.Records)
+		out = batch.AppendVersion(out, b.Version(), &b.Meta, b.Records)
 	}
 	return out, next, nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Names in a data folder.
@@ -23,9 +24,6 @@ const (
 	RaftFolder  = "raft"
 	StoreFolder = "storage"
 )
-
-// nodeVersion is the format of the data folder.
-const nodeVersion = 1
 
 // errNodeFile names the damage and the remedy.
 var errNodeFile = corruptError("the file that says whose data this is is damaged; restore the data folder from a copy")
@@ -43,6 +41,8 @@ type nodeInfo struct {
 	Node    string   `json:"node"`
 	Disk    string   `json:"disk"`            // incarnation, created with the folder
 	Parts   []string `json:"parts,omitempty"` // that were created, and must be there (parts.go)
+
+	Trial bool `json:"added_by_nextformats,omitempty"` // see format.TrialField
 }
 
 // Dir is a locked data folder: no other process uses it.
@@ -87,8 +87,18 @@ func Lock(path, node string) (*Dir, error) {
 	return d, nil
 }
 
-// LockOnly locks a folder and checks nothing.
+// CheckVersion fails if a newer program has upgraded the folder. Nothing in it may be touched then.
+func CheckVersion(path string) error {
+	name := filepath.Join(path, NodeFile)
+	text, _ := os.ReadFile(name) // readNode reports all other faults
+	return checkVersion(name, text)
+}
+
+// LockOnly locks a folder and checks nothing but its version.
 func LockOnly(path string) (*Dir, error) {
+	if err := CheckVersion(path); err != nil {
+		return nil, err
+	}
 	lock, err := os.OpenFile(filepath.Join(path, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
@@ -111,6 +121,9 @@ func LockStopped(path string) (*Dir, error) {
 // LockReadOnly locks the folder of a stopped node in order to read it: no node can start on it meanwhile. Nothing is
 // written.
 func LockReadOnly(path string) (*Dir, error) {
+	if err := CheckVersion(path); err != nil {
+		return nil, err
+	}
 	lock, err := os.Open(filepath.Join(path, LockFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, errNoFolder(path)
@@ -185,13 +198,32 @@ func (d *Dir) checkNode(node string) (err error) {
 	return nil
 }
 
-func newNode(node string) nodeInfo {
-	return nodeInfo{Version: nodeVersion, Node: node, Disk: rand.Text()}
+// newNode begins with the first version: the node may join a cluster that still writes it.
+func newNode(node string) nodeInfo { return nodeInfo{Version: 1, Node: node, Disk: rand.Text()} }
+
+// Upgrade raises the version in node.json, so that older programs refuse the folder before they touch it. Call it
+// before anything is stored in the formats of v, from one goroutine at a time. A full disk must not stop the node: the
+// next call tries again, and until then each file is protected by its own version.
+func (d *Dir) Upgrade(v format.ClusterVersion) error {
+	version := int(format.DataFolder.At(v))
+	if v == format.First || version <= d.info.Version {
+		return nil
+	}
+	next := d.info
+	next.Version = version
+	switch err := writeNode(filepath.Join(d.path, NodeFile), next); {
+	case err == nil:
+		d.info.Version = version
+	case !durable.IsDiskFull(err):
+		return fmt.Errorf("data folder: note format version %d: %w", version, err)
+	}
+	return nil
 }
 
 // CreateRestored completes a folder whose raft log and message store a restore has written.
-func (d *Dir) CreateRestored(node string) error {
+func (d *Dir) CreateRestored(node string, v format.ClusterVersion) error {
 	d.info = newNode(node)
+	d.info.Version = int(format.DataFolder.At(v))
 	return errors.Join(d.countStart(0), d.addParts(folders...))
 }
 
@@ -201,13 +233,13 @@ func readNode(name string) (m nodeInfo, err error) {
 	if err != nil {
 		return m, err
 	}
+	if err := checkVersion(name, text); err != nil {
+		return m, err
+	}
 	if err := json.Unmarshal(text, &m); err != nil {
 		return m, fmt.Errorf("%s: %w: it is not JSON: %w", name, errNodeFile, err)
 	}
 	switch {
-	case m.Version > nodeVersion:
-		return m, fmt.Errorf("%s: format version %d, this program knows %d; a newer program wrote it: use that one",
-			name, m.Version, nodeVersion)
 	case m.Version < 1:
 		return m, fmt.Errorf("%s: %w: format version %d", name, errNodeFile, m.Version)
 	case m.Disk == "":
@@ -216,8 +248,20 @@ func readNode(name string) (m nodeInfo, err error) {
 	return m, nil
 }
 
+// checkVersion fails if a JSON file is newer than this program. It reads only the version, because all other fields may
+// have changed.
+func checkVersion(name string, text []byte) error {
+	var head struct{ Version int }
+	json.Unmarshal(text, &head) // the caller reports damage
+	if err := format.DataFolder.Check(head.Version); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
+}
+
 // writeNode replaces node.json.
 func writeNode(name string, m nodeInfo) error {
+	m.Trial = format.DataFolder.HasTrialField(uint8(m.Version))
 	text, err := json.Marshal(m)
 	if err != nil {
 		return err

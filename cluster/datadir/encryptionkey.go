@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // encryptionKeyFile holds the node's private encryption key, which no backup contains. If the file is damaged, the node
@@ -33,7 +34,7 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 	switch {
 	case err == nil:
 		return k, d.addParts(encryptionKeyFile)
-	case errors.Is(err, errNewerKey):
+	case errors.Is(err, format.ErrNewer):
 		return nil, fmt.Errorf("data folder: %w", err)
 	case !errors.Is(err, os.ErrNotExist):
 		log.Warn("the node's encryption key cannot be read; a new one takes its place, which costs clients a full handshake",
@@ -60,20 +61,17 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 	return k, nil
 }
 
-var errNewerKey = errors.New("a newer program wrote it; use that one")
-
 func readEncryptionKey(name string) (*identity.EncryptionKey, error) {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return nil, err
 	}
+	if err := checkVersion(name, b); err != nil {
+		return nil, err
+	}
 	var text encryptionKeyText
 	if err := json.Unmarshal(b, &text); err != nil {
 		return nil, fmt.Errorf("%s is damaged: it is not JSON", name) // the parser's error could reveal a part of the key
-	}
-	if text.Version > encryptionKeyVersion {
-		return nil, fmt.Errorf("%s: format version %d, this program knows %d: %w", name, text.Version,
-			encryptionKeyVersion, errNewerKey)
 	}
 	k, err := identity.ParseEncryptionKey(text.Key)
 	if err != nil {

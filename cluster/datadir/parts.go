@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Each part of a data folder may be a volume of its own: raft/, storage/ and the file seal.key. node.json lists the
@@ -55,11 +56,10 @@ func (s start) text() []byte {
 func parseStart(b []byte) (s start, err error) {
 	version := 0
 	_, err = fmt.Sscan(string(b), &version, &s.disk, &s.starts)
-	switch {
-	case version > startVersion:
-		return s, fmt.Errorf("format version %d, this program knows %d: a newer program wrote it: use that one",
-			version, startVersion)
-	case err != nil || !bytes.Equal(b, s.text()):
+	if newer := format.DataFolder.Check(version); newer != nil {
+		return s, newer
+	}
+	if err != nil || !bytes.Equal(b, s.text()) {
 		return s, fmt.Errorf("%q is damaged; %w", b, errPart)
 	}
 	return s, nil

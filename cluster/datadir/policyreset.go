@@ -30,6 +30,9 @@ func (d *Dir) PolicyReset() (r *PolicyReset, err error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
+	if newer := checkVersion(name, text); newer != nil {
+		return nil, newer
+	}
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}
@@ -44,7 +47,10 @@ func (d *Dir) PolicyReset() (r *PolicyReset, err error) {
 
 // SetPolicyReset stores a reset in place of an earlier one.
 func (d *Dir) SetPolicyReset(r *PolicyReset) error {
-	text, err := json.Marshal(r)
+	text, err := json.Marshal(struct {
+		Version int `json:"version"`
+		*PolicyReset
+	}{1, r})
 	if err != nil {
 		return err
 	}

@@ -47,6 +47,9 @@ func (d *Dir) SkippedEntries() (s SkippedEntries, err error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return SkippedEntries{Version: skipVersion}, nil
 	}
+	if newer := checkVersion(name, text); newer != nil {
+		return s, newer
+	}
 	if err == nil {
 		err = json.Unmarshal(text, &s)
 	}

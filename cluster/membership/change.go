@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -31,8 +32,8 @@ type ChangeError struct {
 
 func (e *ChangeError) Error() string { return e.Text }
 
-func refusal(code protocol.Code, format string, args ...any) error {
-	return &ChangeError{code, fmt.Sprintf(format, args...)}
+func refusal(code protocol.Code, text string, args ...any) error {
+	return &ChangeError{code, fmt.Sprintf(text, args...)}
 }
 
 const (
@@ -44,6 +45,7 @@ const (
 type ChangerOptions struct {
 	Options
 	CurrentAuth  func() (propose.AuthVersion, uint64)
+	Lister       *Lister
 	Reconciler   *Reconciler
 	Transferer   *leadership.Transferer
 	Lock         leadership.Lock
@@ -61,7 +63,7 @@ func NewChanger(o ChangerOptions) *Changer { return &Changer{options: o} }
 // Errors are *ChangeError and *propose.OutcomeError.
 func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *protocol.MemberChange) (index uint64,
 	err error) {
-	if c.options.Control == nil && want.Action != protocol.ActionClock {
+	if c.options.Control == nil && want.Action != protocol.ActionClock && want.Action != protocol.ActionFinalize {
 		return 0, refusal(protocol.CodeInvalid,
 			"this node is alone; to add nodes, list it and them in cluster.join, restart it with the same data folder, "+
 				"and run waxwing cluster join")
@@ -155,6 +157,8 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		return c.remove(ctx, m)
 	case protocol.ActionTransfer:
 		return c.transfer(ctx, m.Node)
+	case protocol.ActionFinalize:
+		return c.finalize(ctx, format.ClusterVersion(m.Version))
 	case protocol.ActionClock:
 		index, err := c.options.AcceptClocks(ctx)
 		if _, proposed := errors.AsType[*propose.OutcomeError](err); err != nil && !proposed {

@@ -2,16 +2,15 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/transport"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
@@ -32,12 +31,14 @@ type Directory struct {
 	mu         sync.Mutex
 	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
 	discovered map[string]string       // Guarded by mu. Members that another member named: addresses by ID.
+
+	versions map[string]format.ClusterVersion // Guarded by mu. The highest that each node can work in.
 }
 
 // NewDirectory makes a directory. self describes this node.
 func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self state.Member) *Directory {
 	return &Directory{options: o, join: join, promises: promises, self: self, changed: make(chan struct{}, 1),
-		hellos: map[string]state.Member{}}
+		hellos: map[string]state.Member{}, versions: map[string]format.ClusterVersion{}}
 }
 
 // CheckHello says why a node may not have a link to this one, or nil (docs/design.md section 2, rule 5). The node must
@@ -54,6 +55,9 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	case known && m.Disk != "" && m.Disk != h.Disk:
 		return transport.OtherDiskError(h.From)
 	}
+	if err := d.checkProgram(h); err != nil {
+		return err
+	}
 	if raftnode.Contains(servers, h.From) { // only servers have promised anything
 		if err := d.promises.Check(h); err != nil {
 			return err
@@ -69,12 +73,13 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 
 // note stores a node's description of itself.
 func (d *Directory) note(h *protocol.PeerHello) {
-	m := state.Member{Node: h.From, Disk: h.Disk, Client: h.Client, Software: h.Software, Commands: h.Commands}
+	m := state.Member{Node: h.From, Disk: h.Disk, Client: h.Client, Software: h.Software}
 	if len(h.EncryptionKey) == len(m.EncryptionKey) {
 		m.EncryptionKey = state.EncryptionKey(h.EncryptionKey)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.versions[h.From] = format.ClusterVersion(h.VersionMax)
 	if d.hellos[h.From] == m {
 		return
 	}
@@ -163,40 +168,4 @@ func (d *Directory) removed() (list []string) {
 		}
 	}
 	return list
-}
-
-// ErrVersionUnknown rejects a command while nobody knows what some node can apply, as in the first moments of a
-// cluster. It may be sent again.
-var ErrVersionUnknown = errors.New("a node has not said yet which commands it knows; try again in a moment")
-
-// CheckCommand returns nil if every node in raft's newest configuration can apply a kind of command. A nil Directory is
-// that of a single node.
-func (d *Directory) CheckCommand(kind uint64) error {
-	if kind <= state.FirstCommands || d == nil {
-		return nil
-	}
-	for _, s := range d.options.Node.Servers() {
-		node := string(s.ID)
-		if d.commandsOf(node) >= kind {
-			continue
-		}
-		if m, _ := d.options.View().Member(node); m.Disk == "" {
-			return fmt.Errorf("%w: node %s", ErrVersionUnknown, node)
-		}
-		return fmt.Errorf("%w: node %s", propose.ErrMixedVersions, node)
-	}
-	return nil
-}
-
-// commandsOf returns the highest kind of command that a node can apply: the lower one of the replicated state and of
-// the node's latest hello.
-func (d *Directory) commandsOf(node string) uint64 {
-	if node == d.options.Node.ID() {
-		return d.self.Commands
-	}
-	m, _ := d.options.View().Member(node)
-	if hello, ok := d.latest(node); ok {
-		m.Commands = min(m.Commands, hello.Commands)
-	}
-	return max(m.Commands, state.FirstCommands)
 }

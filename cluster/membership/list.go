@@ -68,6 +68,10 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 		m.Figures.AheadMs = l.sync.OwnAheadMs()
 		return
 	}
+	if l.options.Control == nil {
+		m.Error = "no answer: this node runs without cluster.join"
+		return
+	}
 	s, err := l.options.Control.State(ctx, raftnode.Address(m.Node, m.Peer))
 	if err != nil {
 		m.Error = fmt.Sprintf("no answer: %v", err)

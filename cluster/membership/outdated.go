@@ -10,13 +10,17 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // OnRefused ends this node when another member says that it has lost data. One is enough: the others may not know.
-// links are those of this node.
+// It also ends a node whose program is too old for the cluster. links are those of this node.
 func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.RefusedError) {
+	if refused.Code == protocol.CodeOldProgram {
+		r.fail(fmt.Errorf("read the log of node %s: %s: %w", node, refused.Text, format.ErrNewer))
+	}
 	if refused.Code != protocol.CodeOutdated || !raftnode.Contains(r.options.Node.Servers(), node) {
 		return
 	}

@@ -65,8 +65,7 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	if next != old {
 		cmds = append(cmds, state.AppendSetMember(nil, &state.SetMember{Member: next}))
 	}
-	if key != (state.EncryptionKey{}) && key != old.EncryptionKey &&
-		r.directory.CheckCommand(state.CommandSetEncryptionKey) == nil {
+	if key != (state.EncryptionKey{}) && key != old.EncryptionKey {
 		cmds = append(cmds, state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: next.Node, Key: key}))
 	}
 	for _, cmd := range cmds {

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -57,10 +57,10 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 	}
 	switch m := m.(type) {
 	case *protocol.PeerWelcome:
-		if m.Version != protocol.PeerVersion {
+		if format.PeerLink.Choose(m.Version) == 0 {
 			return nil, &RefusedError{protocol.CodeUnsupported,
 				fmt.Sprintf("the node chose version %d of the links, this one speaks %d", m.Version,
-					protocol.PeerVersion)}
+					format.PeerLink.Newest())}
 		}
 		return m, nil
 	case *protocol.Refused:
@@ -96,9 +96,9 @@ func writeFrame(t *tls.Conn, frame []byte) error {
 
 // check validates the PEER_HELLO of an accepted link.
 func (l *Links) check(peer *identity.Peer, h *protocol.PeerHello) error {
-	if !slices.Contains(h.Versions, protocol.PeerVersion) {
+	if format.PeerLink.Choose(h.Versions...) == 0 {
 		return &RefusedError{protocol.CodeUnsupported,
-			fmt.Sprintf("this node speaks version %d of the links, the other offers %v", protocol.PeerVersion,
+			fmt.Sprintf("this node speaks version %d of the links, the other offers %v", format.PeerLink.Newest(),
 				h.Versions)}
 	}
 	if err := l.checkNode(peer, h); err != nil {
@@ -162,9 +162,9 @@ func (l *Links) refuse(t *tls.Conn, peer *identity.Peer, err error) error {
 	return err
 }
 
-func (l *Links) welcomeMessage() *protocol.PeerWelcome {
+func (l *Links) welcomeMessage(version uint64) *protocol.PeerWelcome {
 	o := &l.options
-	return &protocol.PeerWelcome{Version: protocol.PeerVersion, Cluster: o.Cluster(), Node: o.Node, Disk: o.Disk,
-		Software: o.Software, Client: o.Client, Commands: o.Commands, Bootstrap: o.Bootstrap(),
+	return &protocol.PeerWelcome{Version: version, Cluster: o.Cluster(), Node: o.Node, Disk: o.Disk,
+		Software: o.Software, Client: o.Client, VersionMax: o.VersionMax, Bootstrap: o.Bootstrap(),
 		EncryptionKey: o.EncryptionKey, Start: o.Start}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -45,7 +46,7 @@ type Options struct {
 	Bootstrap func() string
 
 	Client        string // HOST:PORT by which clients reach this node, told to others
-	Commands      uint64 // the highest kind of command that it can apply, told to others
+	VersionMax    uint8  // the highest cluster version that it can work in, told to others
 	EncryptionKey []byte // public key with which secrets for it are encrypted, told to others
 	Start         protocol.NodeStart
 
@@ -240,7 +241,8 @@ func (l *Links) welcome(ctx context.Context, raw net.Conn) (*Conn, error) {
 		c.Close()
 		return nil, err
 	}
-	if err := writeFrame(t, protocol.AppendFrame(nil, l.welcomeMessage(), id)); err != nil {
+	welcome := l.welcomeMessage(format.PeerLink.Choose(hello.Versions...))
+	if err := writeFrame(t, protocol.AppendFrame(nil, welcome, id)); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -378,9 +380,9 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (
 		return nil, err
 	}
 	o := &l.options
-	hello := &protocol.PeerHello{Versions: []uint64{protocol.PeerVersion}, Cluster: o.Cluster(), From: o.Node, To: node,
+	hello := &protocol.PeerHello{Versions: format.PeerLink.Offer(), Cluster: o.Cluster(), From: o.Node, To: node,
 		Group: key.Group, Purpose: key.Purpose, Disk: o.Disk, Software: o.Software,
-		Client: o.Client, Commands: o.Commands, Bootstrap: o.Bootstrap(), EncryptionKey: o.EncryptionKey,
+		Client: o.Client, VersionMax: o.VersionMax, Bootstrap: o.Bootstrap(), EncryptionKey: o.EncryptionKey,
 		Start: o.Start}
 	writeErr := writeFrame(t, protocol.AppendFrame(nil, hello, 1))
 	w, err := readWelcome(t) // also if that failed: the other node may have hung up, and its alert says so
@@ -392,7 +394,8 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (
 	}
 	answer := &protocol.PeerHello{Versions: []uint64{w.Version}, Cluster: w.Cluster, From: w.Node, To: o.Node,
 		Group: key.Group, Purpose: key.Purpose, Disk: w.Disk, Software: w.Software, Features: w.Features,
-		Client: w.Client, Commands: w.Commands, Bootstrap: w.Bootstrap, EncryptionKey: w.EncryptionKey, Start: w.Start}
+		Client: w.Client, VersionMax: w.VersionMax, Bootstrap: w.Bootstrap, EncryptionKey: w.EncryptionKey,
+		Start: w.Start}
 	if err := l.checkNode(&peer, answer); err != nil {
 		return nil, err
 	}

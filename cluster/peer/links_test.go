@@ -168,7 +168,7 @@ func (w *world) refusal(g greeting) (*protocol.Refused, error) {
 
 // hello is a good PEER_HELLO of n1, with a change.
 func hello(change func(*protocol.PeerHello)) []byte {
-	h := &protocol.PeerHello{Versions: []uint64{protocol.PeerVersion}, Cluster: "cluster-1", From: "n1", To: "n2",
+	h := &protocol.PeerHello{Versions: []uint64{1}, Cluster: "cluster-1", From: "n1", To: "n2",
 		Group: "0", Purpose: protocol.PeerRaft, Disk: "disk-n1"}
 	change(h)
 	return protocol.AppendFrame(nil, h, 1)

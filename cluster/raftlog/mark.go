@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -73,9 +74,9 @@ func readMark(r io.ReaderAt) (uint64, error) {
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
 		return 0, err
-	case n == markBytes && b[0] > markVersion && crc32.Checksum(b[:9], castagnoli) == binary.BigEndian.Uint32(b[9:]):
-		return 0, fmt.Errorf("%s: format version %d, this program knows %d: a newer program wrote it: use that one",
-			markFile, b[0], markVersion)
+	case n >= markBytes && b[0] > format.DataFolder.Newest() &&
+		crc32.Checksum(b[:9], castagnoli) == binary.BigEndian.Uint32(b[9:]):
+		return 0, fmt.Errorf("%s: %w", markFile, format.DataFolder.Check(int(b[0])))
 	case n != markBytes, b[0] != markVersion, crc32.Checksum(b[:9], castagnoli) != binary.BigEndian.Uint32(b[9:]):
 		return 0, fmt.Errorf("%w: the file %s is damaged (%x): %w", ErrCorrupt, markFile, b[:n], ErrIncomplete)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // The file META holds what raft-wal and raft store besides the entries: the list of log files, the term and the vote.
@@ -193,9 +194,11 @@ func parseMeta(b []byte) (c metaContents, err error) {
 	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
 		return c, fmt.Errorf("%w: its CRC-32C is %08x, should be %08x", ErrCorrupt, got, want)
 	}
+	if err := format.DataFolder.Check(int(body[0])); err != nil {
+		return c, err
+	}
 	if body[0] != metaVersion {
-		return c, fmt.Errorf("format version %d, this program knows %d: a newer program wrote it: use that one",
-			body[0], metaVersion)
+		return c, fmt.Errorf("%w: format version %d", ErrCorrupt, body[0])
 	}
 	d := json.NewDecoder(bytes.NewReader(body[1:]))
 	d.DisallowUnknownFields()

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/snapshot"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -76,6 +77,8 @@ type restorer struct {
 	RestoreOptions
 	ctx context.Context
 	out RestoreReport
+
+	version format.ClusterVersion // of the snapshot, once its segments are written
 }
 
 // target checks the folder, and says whether an earlier restore into it did not finish.
@@ -146,7 +149,7 @@ func (r *restorer) write(dir *datadir.Dir) error {
 	var head storage.Head
 	step("restore.segments", func() (err error) { head, err = r.segments(); return err })
 	step("restore.log", func() error { return r.log(head) })
-	step("restore.node", func() error { return dir.CreateRestored(r.NodeID) })
+	step("restore.node", func() error { return dir.CreateRestored(r.NodeID, r.version) })
 	step("restore.unmark", func() error { return os.Remove(mark) })
 	step("restore.syncdir", func() error { return durable.SyncDir(r.Dir) })
 	return err
@@ -180,6 +183,7 @@ func (r *restorer) segments() (storage.Head, error) {
 		},
 		Checkpoint: func() (iter.Seq[[]byte], []byte) {
 			m := raftnode.Members{Index: in.Head().Index, Encoded: raft.EncodeConfiguration(r.members())}
+			r.version = machine.View().ClusterVersion()
 			return machine.Checkpoint().OfCluster(r.out.Cluster).Chunks(), m.Append(nil)
 		},
 	})

@@ -33,15 +33,14 @@ const (
 
 // Options of a Manager.
 type Options struct {
-	Node         *raftnode.Node
-	View         func() *state.View
-	Clock        *logtime.Clock
-	Propose      func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
-	CheckCommand func(kind uint64) error // nil if every node can apply a kind of command
-	Key          *identity.EncryptionKey // of this node
-	Identity     *identity.Source        // uses the secrets
-	Decrypted    prometheus.Gauge        // keys that this node has decrypted
-	Logger       *slog.Logger
+	Node      *raftnode.Node
+	View      func() *state.View
+	Clock     *logtime.Clock
+	Propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Key       *identity.EncryptionKey // of this node
+	Identity  *identity.Source        // uses the secrets
+	Decrypted prometheus.Gauge        // keys that this node has decrypted
+	Logger    *slog.Logger
 }
 
 // Manager keeps the ticket keys of this node the same as those of the cluster and, on the leader, makes new ones.
@@ -126,7 +125,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	if n := m.options.View().TicketNumber(); n != newest.number {
 		*newest = newestKey{number: n, since: time.Now()}
 	}
-	if !m.options.Node.Leader().Get().Ready || m.options.CheckCommand(state.CommandSetTicketKey) != nil {
+	if !m.options.Node.Leader().Get().Ready {
 		return nil
 	}
 	v, now := m.options.View(), time.Now()

@@ -67,6 +67,7 @@ var components = []component{
 	{"internal/history", 6}, // for tests only: no component is above it
 	{"internal/durable", -1},
 	{"internal/failpoint", -1},
+	{"internal/format", -1},
 	{"internal/lane", -1},
 	{"internal/memnet", -1},
 	{"internal/mutant", -1},

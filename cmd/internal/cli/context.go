@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/workload"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // ContextEntry is a named set of servers and certificates.
@@ -71,7 +72,11 @@ func (a *App) LoadContexts() (*Contexts, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read contexts: %w", err)
 	}
-	if err := json.Unmarshal(text, c); err != nil {
+	err = json.Unmarshal(text, c)
+	if newer := format.Configuration.Check(c.Version); newer != nil { // first: other fields may have changed
+		return nil, UsageError("%s: %w", name, newer)
+	}
+	if err != nil {
 		return nil, UsageError("%s: %w; correct or remove the file", name, err)
 	}
 	if c.Version != contextsVersion {

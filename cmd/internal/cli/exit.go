@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -27,6 +28,7 @@ const (
 	ExitUnreadable = 74 // the broker ended itself or did not start: its data is damaged or unreadable
 	ExitFull       = 75 // the broker ended itself or did not start: the disk is full
 	ExitRemoved    = 76 // the broker ended itself or did not start: its node was removed from the cluster
+	ExitNewer      = 77 // the data or the cluster is newer than this program
 	ExitInterrupt  = 130
 )
 
@@ -78,6 +80,8 @@ func ExitCode(ctx context.Context, err error) int {
 		return known.Code
 	case ctx.Err() != nil:
 		return ExitInterrupt
+	case errors.Is(err, format.ErrNewer):
+		return ExitNewer
 	case errors.Is(err, client.ErrOptions):
 		return ExitUsage
 	case errors.As(err, &refused):

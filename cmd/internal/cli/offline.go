@@ -3,11 +3,13 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"os/user"
 	"path/filepath"
 
 	"github.com/waxwing-mq/waxwing/audit"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 const (
@@ -18,6 +20,9 @@ const (
 
 // AuditOffline records in the node's audit log what a command did while the node was stopped.
 func AuditOffline(dir, node, request, detail string, err error) {
+	if errors.Is(err, format.ErrNewer) { // the command has done nothing, and the folder stays as it is
+		return
+	}
 	l := audit.New(audit.Options{Node: node, File: filepath.Join(dir, AuditFile)})
 	outcome, reason := "ok", ""
 	if err != nil {

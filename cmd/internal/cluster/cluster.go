@@ -15,7 +15,7 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cluster", "Show, add and remove the nodes of a cluster", newClusterStatus(a),
 		newClusterMembers(a), newClusterJoin(a), newClusterRemove(a), newClusterTransfer(a), newClusterAcceptClock(a),
-		newClusterRecover(a))
+		newClusterFinalize(a), newClusterRecover(a))
 }
 
 // MemberJSON is a node as -o json prints it. Values that only the node itself knows are null if it does not answer.
@@ -44,6 +44,9 @@ type MemberJSON struct {
 	ToFetch      *int    `json:"to_fetch_segments"`
 	ToFetchBytes *uint64 `json:"to_fetch_bytes"`
 	Clock        *int64  `json:"clock_ahead_ms"` // ahead of log time; negative = behind
+
+	ClusterVersion    *uint8 `json:"cluster_version"`
+	ClusterVersionMax *uint8 `json:"cluster_version_max"`
 }
 
 func memberOf(m *client.MemberInfo) MemberJSON {
@@ -56,6 +59,7 @@ func memberOf(m *client.MemberInfo) MemberJSON {
 	j.Version, j.PID, j.CertUntil, j.DiskFree, j.DiskTotal = &m.Version, &m.PID, new(cli.FormatTime(m.CertUntil)),
 		&m.DiskFree, &m.DiskTotal
 	j.DiskGuard, j.ToFetch, j.ToFetchBytes = &m.DiskGuard, &m.ToFetch, &m.ToFetchBytes
+	j.ClusterVersion, j.ClusterVersionMax = &m.ClusterVersion, &m.ClusterVersionMax
 	j.Clock = new(m.ClockAhead.Milliseconds())
 	if m.Contact >= 0 {
 		j.Contact = new(m.Contact.Milliseconds())
@@ -103,11 +107,11 @@ func bytesOrDash(n *uint64) any { return orDash((*cli.Bytes)(n)) }
 
 func (c *StatusJSON) status() *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "TO_FETCH", "CONTACT_MS", "VERSION", "PID",
-		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "ERROR"}}
+		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
 	for _, m := range c.Members {
 		t.Add(m.ID, m.Role, orDash(m.Term), orDash(m.Applied), orDash(m.Lag), bytesOrDash(m.ToFetchBytes),
 			orDash(m.Contact), orDash(m.Version), orDash(m.PID), orDash(m.CertUntil), bytesOrDash(m.DiskFree), orDash(m.Clock),
-			cli.OrDash(m.Error))
+			m.clusterVersion(), cli.OrDash(m.Error))
 	}
 	return t
 }
@@ -133,6 +137,7 @@ answer, its values are missing and ERROR has the reason.
 LAG is the number of raft entries that a node is behind the leader. TO_FETCH is the size of the
 segments that it must fetch first, in bytes. Both fall while the node catches up. CLOCK_MS is how
 far its clock is ahead of log time, the time on which a majority of the nodes agrees.
+CLUSTER_VERSION decides which formats a node writes; see 'waxwing cluster finalize-upgrade --help'.
 
 Exit code 7 means that the connected node knows no leader. The table is printed nevertheless.`,
 		Args: cli.Args(cobra.NoArgs),

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // Flags are -c and a flag for each setting.
@@ -160,6 +161,7 @@ func example() string {
 	var b strings.Builder
 	b.WriteString("# Configuration of a Waxwing broker. Precedence: flag, environment, this file, default.\n" +
 		"# Check it with: waxwing config check FILE\n")
+	fmt.Fprintf(&b, "\n# format of this file\n%s: %d\n", versionKey, format.Configuration.Newest())
 	section := ""
 	for _, s := range Default().settings() {
 		head, name, nested := strings.Cut(s.key, ".")

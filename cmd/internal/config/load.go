@@ -25,6 +25,9 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 		if err != nil { // further errors would only be consequences of this one
 			return nil, cli.UsageError("%w", err)
 		}
+		if err := r.readVersion(docs[0].Content[0]); err != nil {
+			return nil, err
+		}
 		r.section("", docs[0].Content[0])
 		if len(docs) > 1 {
 			r.problem(&docs[1], "a second YAML document begins here; a configuration must be a single document")
@@ -75,6 +78,7 @@ type configReader struct {
 	seen map[string]int // line of each key
 	errs []error
 
+	version uint8           // of the format; 0 = the file does not say
 	misread map[string]bool // keys whose value could not be read
 }
 
@@ -97,7 +101,9 @@ func (r *configReader) section(prefix string, n *yaml.Node) {
 			continue
 		}
 		r.seen[key] = name.Line
-		r.key(key, name, v)
+		if !r.ofVersion(key) {
+			r.key(key, name, v)
+		}
 	}
 }
 

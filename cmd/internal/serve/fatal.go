@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -28,6 +29,8 @@ type fatalError struct {
 // fatalReason maps an error of the disk, the raft log or the segments to its exit code.
 func fatalReason(err error) fatalError {
 	switch {
+	case errors.Is(err, format.ErrNewer):
+		return fatalError{cli.ExitNewer, "this program is too old for the data: start the node with a newer one"}
 	case durable.IsDiskFull(err):
 		return fatalError{cli.ExitFull, "the disk is full: free some space and start the node again"}
 	case errors.Is(err, cluster.ErrStalled):

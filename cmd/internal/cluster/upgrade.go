@@ -1,0 +1,51 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+func newClusterFinalize(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "finalize-upgrade VERSION",
+		Aliases: []string{"finalise-upgrade"},
+		Short:   "Switch to the formats of a new program, once every node runs it",
+		Long: `Raise the cluster version to VERSION. Until then a new program writes the formats of the old one, so
+that every node can go back. Afterwards all nodes write the new formats, and the old program refuses
+their data folders and new backups. This cannot be undone, so save a backup first.
+
+CLUSTER_VERSION in 'waxwing cluster status' shows the current version, and the one that each node is
+ready for. The command fails unless every member answers and is ready. It can be repeated.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(c *cobra.Command, list []string) error {
+			version, err := strconv.ParseUint(list[0], 10, 8)
+			if err != nil || version == 0 {
+				return cli.UsageError("%q is no cluster version; see CLUSTER_VERSION in: waxwing cluster status", list[0])
+			}
+			if err := a.Confirm(fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)); err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				if err := c.Cluster().FinalizeUpgrade(ctx, uint8(version)); err != nil {
+					return err
+				}
+				a.Infof("the cluster version is %d", version)
+				return nil
+			})
+		},
+	}
+}
+
+// clusterVersion is the cell of a node in the table of cluster status.
+func (m *MemberJSON) clusterVersion() any {
+	if m.ClusterVersion == nil || *m.ClusterVersionMax <= *m.ClusterVersion {
+		return orDash(m.ClusterVersion)
+	}
+	return fmt.Sprintf("%d (ready for %d)", *m.ClusterVersion, *m.ClusterVersionMax)
+}

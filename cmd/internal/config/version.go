@@ -1,0 +1,36 @@
+package config
+
+import (
+	"strconv"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/format"
+)
+
+// versionKey names the format of a configuration file. A file without it has version 1.
+const versionKey = "version"
+
+// readVersion comes before all other keys, because those of a newer file would look like mistakes.
+func (r *configReader) readVersion(root *yaml.Node) error {
+	for i := 0; root.Kind == yaml.MappingNode && i+1 < len(root.Content); i += 2 {
+		if root.Content[i].Value != versionKey {
+			continue
+		}
+		v := root.Content[i+1]
+		version, err := strconv.Atoi(v.Value)
+		if err != nil || version < 1 {
+			r.problem(v, "%s: expected a number, at least 1", versionKey)
+		} else if err := format.Configuration.Check(version); err != nil {
+			return cli.UsageError("%s: %w", r.file, err)
+		}
+		r.version = uint8(version)
+	}
+	return nil
+}
+
+// ofVersion reports whether a key belongs to the version of the file, and is no setting.
+func (r *configReader) ofVersion(key string) bool {
+	return key == versionKey || key == format.TrialField && format.Configuration.HasTrialField(r.version)
+}

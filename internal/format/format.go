@@ -1,0 +1,125 @@
+package format
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// ClusterVersion stands for one version of each format.
+type ClusterVersion uint8
+
+// The cluster versions that this program can work in.
+const (
+	First  ClusterVersion = 1
+	Latest ClusterVersion = released + trial
+
+	released = 1
+)
+
+// Format is one encoding. Its versions count from 1.
+type Format struct {
+	Name     string
+	raisedAt []ClusterVersion
+}
+
+// The formats, each with the cluster versions that have raised it.
+var (
+	Wire          = define("client protocol")
+	PeerLink      = define("peer protocol")
+	Command       = define("command") // raft entries, their commands and the results
+	Checkpoint    = define("checkpoint")
+	Batch         = define("stored batch")
+	Segment       = define("segment") // SEALED, and the keys and values that it describes
+	Manifest      = define("manifest")
+	Backup        = define("backup")
+	DataFolder    = define("data folder") // node.json, the files of the raft log, and the other small files
+	Configuration = define("configuration")
+
+	// All lists them in the order of the table in PROTOCOL.md.
+	All = []Format{Wire, PeerLink, Command, Checkpoint, Batch, Segment, Manifest, Backup, DataFolder, Configuration}
+)
+
+func define(name string, raisedAt ...ClusterVersion) Format {
+	if Trial {
+		raisedAt = append(raisedAt, Latest)
+	}
+	return Format{name, raisedAt}
+}
+
+// ErrNewer is wrapped by every error about data that this program is too old for. Such data is not damaged: nobody may
+// repair, replace or delete it.
+var ErrNewer = errors.New("a newer waxwing wrote it; use that one")
+
+// Check returns an error that wraps ErrNewer if this program cannot work in v.
+func (v ClusterVersion) Check() error {
+	if v > Latest {
+		return fmt.Errorf("cluster version %d, this program knows %d: %w", v, Latest, ErrNewer)
+	}
+	return nil
+}
+
+// At returns the version that a cluster writes.
+func (f Format) At(v ClusterVersion) uint8 {
+	version := uint8(1)
+	for _, at := range f.raisedAt {
+		if at <= v {
+			version++
+		}
+	}
+	return version
+}
+
+// Newest is the highest version that this program reads. It reads all lower ones, too.
+func (f Format) Newest() uint8 { return uint8(1 + len(f.raisedAt)) }
+
+// Check returns an error that wraps ErrNewer if version is above Newest. Verify the checksum first, if there is one.
+func (f Format) Check(version int) error {
+	if version > int(f.Newest()) {
+		return fmt.Errorf("%s format version %d, this program knows %d: %w", f.Name, version, f.Newest(), ErrNewer)
+	}
+	return nil
+}
+
+// AppendHeader begins an encoding with its version byte. Version 0 stands for 1.
+func (f Format) AppendHeader(dst []byte, version uint8) []byte {
+	return f.AppendTrialField(append(dst, max(version, 1)), version)
+}
+
+// CutHeader returns what follows the header. An error wraps ErrNewer or damaged.
+func (f Format) CutHeader(b []byte, damaged error) ([]byte, error) {
+	if len(b) == 0 || b[0] == 0 {
+		return nil, fmt.Errorf("%w: no %s format version", damaged, f.Name)
+	}
+	if err := f.Check(int(b[0])); err != nil {
+		return nil, err
+	}
+	return f.CutTrialField(b[1:], b[0], damaged)
+}
+
+// Offer lists the versions of a protocol that this program speaks, the best first.
+func (f Format) Offer() (versions []uint64) {
+	for v := f.Newest(); v > 0; v-- {
+		versions = append(versions, uint64(v))
+	}
+	return versions
+}
+
+// Choose returns the highest version of a protocol that both ends speak, or 0.
+func (f Format) Choose(offered ...uint64) uint64 {
+	for _, v := range f.Offer() {
+		if slices.Contains(offered, v) {
+			return v
+		}
+	}
+	return 0
+}
+
+// BatchFor returns the newest version of stored batches that a client with this protocol version reads.
+func BatchFor(wire uint64) uint8 {
+	v := Latest
+	for v > First && uint64(Wire.At(v)) > wire {
+		v--
+	}
+	return Batch.At(v)
+}

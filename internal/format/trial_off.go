@@ -1,0 +1,5 @@
+//go:build !nextformats
+
+package format
+
+const trial = 0
