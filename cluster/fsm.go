@@ -147,7 +147,9 @@ func (f *fsm) store(l *raft.Log) error {
 	for _, p := range f.effects.Dropped {
 		f.log.DropPartition(p)
 	}
-	f.active.Add(len(l.Data))
+	if !f.effects.SegmentsMerged || len(f.effects.Results) > 1 { // or an idle cluster would rotate and delete for ever
+		f.active.Add(len(l.Data))
+	}
 	if f.effects.SegmentRotated || f.effects.SegmentsMerged {
 		f.log.SetLayout(f.machine.View().Layout())
 	}

@@ -126,6 +126,23 @@ func TestAge(t *testing.T) {
 	})
 }
 
+// TestIdleNodeRests: deleting an empty segment does not lead to a rotation, which would make another one.
+func TestIdleNodeRests(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := clustertest.Start(t, t.TempDir())
+		for range 3 {
+			if err := n.Group.Rotate(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(61 * time.Minute)
+		if view := n.Group.View(); view.Segment() != 4 || view.Layout().Generation != 1 {
+			t.Errorf("segment %d is active after %+v", view.Segment(), view.Layout())
+		}
+	})
+}
+
 // sealedNode makes a data folder with two sealed segments, and returns the raft log's folder.
 func sealedNode(t *testing.T) (dir string, p topic.PartitionID, head storage.Head) {
 	t.Helper()

@@ -64,6 +64,12 @@ func (w *world) proposeMerge() error {
 	if m == nil {
 		return nil
 	}
+	if len(m.Inputs) > 1 && w.fault(2) {
+		w.say("all disks are full")
+		for _, n := range w.nodes {
+			n.full = true
+		}
+	}
 	if m == again {
 		w.stats["merges planned again"]++
 	}
