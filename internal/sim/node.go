@@ -59,8 +59,11 @@ func (n *node) follow() error {
 	}
 	_, last := n.disk.bounds()
 	last = max(last, n.head().point)
-	if first, _ := n.leader.disk.bounds(); last+1 < first && n.leader.replica().Complete {
-		return n.install(n.leader)
+	if first, _ := n.leader.disk.bounds(); last+1 < first {
+		// A leader with damage has nothing to offer. In raft, a majority has the entries, so another node would.
+		if r := n.leader.replica(); r.Complete && len(r.Damaged) == 0 {
+			return n.install(n.leader)
+		}
 	}
 	n.disk.log = append(n.disk.log, n.log[last:]...)
 	return n.replay(uint64(len(n.log)))

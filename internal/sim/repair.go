@@ -72,10 +72,7 @@ func (n *node) mayReplace(old, add []*segment) bool {
 
 // install replaces the segments by those of the leader, and empties the raft log. The old folders are still there.
 func (n *node) install(leader *node) error {
-	add, ok := leader.fetch(leader.replica().Sealed...)
-	if !ok {
-		return nil
-	}
+	add, _ := leader.fetch(leader.replica().Sealed...)
 	n.say("installs up to %v", leader.head().id)
 	n.stats["installs"]++
 	n.edit(n.list, add...)

@@ -63,10 +63,10 @@ func (w *world) finish() (err error) {
 		}
 	}
 	w.harmed = nil
+	want := w.model.truth.View().Layout().Segments
 	for _, n := range w.nodes {
-		if r := n.replica(); !slices.Equal(r.Sealed, r.Layout.Segments) || len(r.Damaged) > 0 || !r.Complete {
-			err = errors.Join(err, fmt.Errorf("%s ends with %v, damaged %v; want %v", n.name, r.Sealed, r.Damaged,
-				r.Layout.Segments))
+		if r := n.replica(); !slices.Equal(r.Sealed, want) || len(r.Damaged) > 0 || !r.Complete {
+			err = errors.Join(err, fmt.Errorf("%s ends with %v, damaged %v; want %v", n.name, r.Sealed, r.Damaged, want))
 		}
 		err = errors.Join(err, n.check("at the end"))
 	}
