@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/lane"
@@ -52,13 +53,18 @@ func TestInstallChild(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := pair(t, dir, func(raft.ServerID, error) { os.Exit(failStop) })
 		p := createTopic(t, c.leader().Group, "orders")
-		c.leader().big(t, p, 0, 10)
+		c.leader().big(t, p, 0, 2)
 		to := c.nodes["n2"]
 		c.seal(to)
-		c.leader().big(t, p, 10, 20)
+		c.leader().big(t, p, 2, 4)
 		c.settle(to)
-		c.away(t, p, "n2", 20, 2)
-		c.leader().big(t, p, 84, 90)
+		c.cutOff("n2")
+		c.leader().big(t, p, 4, 6)
+		c.seal()
+		c.leader().big(t, p, 6, 8)
+		c.leader().pad(t, cluster.LogWindow)
+		c.seal()
+		c.leader().big(t, p, 8, 10)
 		if err := failpoint.ArmFromEnv(); err != nil {
 			t.Fatal(err)
 		}
@@ -132,9 +138,9 @@ func installedExactly(t *testing.T, dir string) {
 		}
 		p := topic.PartitionID(1)
 		for _, m := range c.nodes {
-			m.holdsBig(t, p, 90)
+			m.holdsBig(t, p, 10)
 		}
-		c.leader().big(t, p, 90, 92)
+		c.leader().big(t, p, 10, 12)
 		c.seal(to)
 		c.same(c.nodes["n1"], to)
 		for _, s := range to.Log.Status() {

@@ -43,8 +43,9 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	}
 	at := 25
 	for range lane.Pick(2, 2, 3) { // far more entries than the log keeps behind a sealed segment
-		fillTopic(t, n, p, at, at+1200)
-		at += 1200
+		fillTopic(t, n, p, at, at+10)
+		at += 10
+		(&member{Group: n.Group}).pad(t, 1200)
 		if err := n.Group.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -448,12 +448,12 @@ func TestRepairHeld(t *testing.T) {
 func TestC03RepairSteps(t *testing.T) {
 	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "manifest.write",
 		"manifest.rename", "manifest.syncdir", "segment.move", "segment.unseal", "segment.delete"}
-	for _, merged := range []string{"no merge", "own is merged", "the other merged"} {
-		for _, step := range steps {
-			for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
+	for i, merged := range []string{"no merge", "own is merged", "the other merged"} {
+		for j, step := range steps {
+			for k, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
 				t.Run(fmt.Sprintf("%s/%s=%s", merged, step, action), func(t *testing.T) {
 					if merged != "own is merged" || step != "manifest.rename" || action != failpoint.ErrorDone {
-						lane.Need(t, 2, "C-03")
+						lane.Third(t, i+j+k, "C-03")
 					}
 					r := newReplicas(t)
 					mergedCases[merged].prepare(r)

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/powercut"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // cutPoint is a failpoint at which the power is cut, before and after one of its first hits.
@@ -30,7 +31,7 @@ var (
 		{"seal.summary", 3}, {"file.sync", 3}, {"seal.rename", 3}, {"seal.syncdir", 3},
 		{"segment.unseal", 3}, {"segment.delete", 3}, {"seal.rename", 8}, {"seal.syncdir", 8},
 		{"manifest.write", 8}, {"manifest.rename", 8}, {"manifest.syncdir", 8},
-		{"raft.compact", 2}, // last: it takes 60,000 records, which each later cut would read again
+		{"raft.compact", 2},
 	}
 	firstStartPoints = []cutPoint{{"node.write", 1}, {"node.rename", 1}, {"node.syncdir", 1}, {"part.write", 4},
 		{"raft.set", 3}, {"raft.append", 1}, {"segment.open", 1}, {"segment.open", 2}, {"fsm.apply", 1},
@@ -54,6 +55,7 @@ func newHarness(t *testing.T, under ...string) (*powercut.Harness, *rand.Rand) {
 	h, err := powercut.Open(powercut.Options{
 		Dir: t.TempDir(), Start: programUnderCut, Seed: seed, Under: under, Keep: t.ArtifactDir(),
 		BodyMax: lane.Pick(1<<10, 1<<10, 24<<10), // nightly, the raft log goes through several files of 64 MiB
+		CutsMax: lane.Pick(5, 5, 10),             // each cut reads all records of its disk again
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -75,8 +77,11 @@ func atPoints(random *rand.Rand, points []cutPoint, firstStart bool) []powercut.
 			actions = actions[random.IntN(2):][:1]
 		}
 		for _, action := range actions {
-			moments = append(moments, powercut.Moment{Point: p.name, Action: action, Hit: 1 + random.IntN(p.hits),
-				FirstStart: firstStart})
+			m := powercut.Moment{Point: p.name, Action: action, Hit: 1 + random.IntN(p.hits), FirstStart: firstStart}
+			if p.name == "raft.compact" { // the load alone takes long to outgrow the log's window
+				m.Entries = plan.LogWindow
+			}
+			moments = append(moments, m)
 		}
 	}
 	return moments

@@ -137,7 +137,7 @@ func (h *Harness) cut(ctx context.Context, c *Cut) error {
 
 // prepare provides a machine that publishes or, for a first start, one that never ran.
 func (h *Harness) prepare(ctx context.Context, moment Moment) error {
-	if h.machine != nil && !moment.FirstStart && h.machine.cuts < h.options.CutsMax {
+	if h.machine != nil && !moment.FirstStart && moment.Entries == 0 && h.machine.cuts < h.options.CutsMax {
 		return nil
 	}
 	if err := h.machine.discard(); err != nil {
@@ -152,7 +152,7 @@ func (h *Harness) prepare(ctx context.Context, moment Moment) error {
 	if _, err := h.machine.start(ctx, nil, ""); err != nil {
 		return err
 	}
-	if err := h.publish(ctx); err != nil {
+	if err := h.publish(ctx, moment); err != nil {
 		return err
 	}
 	if h.options.Under != nil {
@@ -162,12 +162,12 @@ func (h *Harness) prepare(ctx context.Context, moment Moment) error {
 }
 
 // publish begins to publish, with small bodies on every second disk.
-func (h *Harness) publish(ctx context.Context) error {
+func (h *Harness) publish(ctx context.Context, moment Moment) error {
 	bodyMax := bodyMaxDefault
 	if h.made%2 == 0 {
 		bodyMax = h.options.BodyMax
 	}
-	return h.machine.publish(ctx, bodyMax)
+	return h.machine.publish(ctx, bodyMax, moment.Entries)
 }
 
 // await starts the broker if it must be armed or does not run, and waits for the moment. The broker
@@ -183,7 +183,7 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 		stopped, err = m.start(ctx, h.options.Under, c.Moment.arm())
 	}
 	if err == nil && !stopped {
-		err = h.publish(ctx)
+		err = h.publish(ctx, c.Moment)
 	}
 	if err == nil && !stopped {
 		stopped, err = m.awaitAcks(ctx, acks)

@@ -58,7 +58,7 @@ func (m *machine) awaitReady(ctx context.Context) (stopped bool, err error) {
 }
 
 // publish starts the publisher, unless it is running. The broker must be ready.
-func (m *machine) publish(ctx context.Context, bodyMax int) (err error) {
+func (m *machine) publish(ctx context.Context, bodyMax, entries int) (err error) {
 	if m.client != nil {
 		return nil
 	}
@@ -72,6 +72,11 @@ func (m *machine) publish(ctx context.Context, bodyMax int) (err error) {
 	m.journal.created()
 	if _, err := m.client.Topics().Create(ctx, churnName, client.TopicSpec{MaxBytes: churnKeeps}); err != nil {
 		return fmt.Errorf("create topic: %w", err)
+	}
+	for range entries {
+		if _, err := m.client.Publish(ctx, churnName, client.Record{}); err != nil {
+			return fmt.Errorf("fill the raft log: %w", err)
+		}
 	}
 	m.wg.Go(func() { churn(m.ctx, m.client, bodyMax) })
 	for p := range uint32(partitions) {

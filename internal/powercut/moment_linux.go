@@ -14,6 +14,8 @@ type Moment struct {
 	Hit    int              // the hit of the point, from 1
 	// FirstStart cuts the power in the first start of a broker, on an empty disk.
 	FirstStart bool
+	// Entries, if not 0, takes a new disk and appends that many small entries to the raft log before the load begins.
+	Entries int
 }
 
 func (m Moment) String() string {
