@@ -15,9 +15,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// commandFrames are frames that become commands, at least one of each kind, in an order in which each takes effect. id
-// is the partition of the first topic, from 1 on.
-func commandFrames(id uint64) []protocol.Message {
+// commandFrames are frames that become commands, at least one of each kind, in an order in which each takes effect. r
+// is connected to a new cluster.
+func commandFrames(r *brokertest.Raw) []protocol.Message {
+	first := r.Request(&protocol.TopicCreate{Name: "first"}).(*protocol.Topic).Info.Partitions[0].ID // of the cluster
+	id := first + 1
 	one := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: []byte("b")})
 	spec := protocol.GroupSpec{Topics: []string{"orders"}, AckWait: time.Hour, MaxDeliver: 1 << 20,
 		Backoff: []time.Duration{365 * 24 * time.Hour}, DeadLetter: "dead", MaxInFlight: 9_000,
@@ -56,7 +58,8 @@ func commandFrames(id uint64) []protocol.Message {
 		&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeSerial, Value: "0a", Issuer: "CN=x",
 			Reason: "lost"}},
 		&protocol.PolicyApply{Expect: 1, Document: []byte(brokertest.Policy)},
-		&protocol.ScheduleCancel{ID: 0},
+		&protocol.ScheduleCancel{ID: first},
+		&protocol.UpgradeFinalize{Version: 1},
 		&protocol.GroupDelete{Name: "filtered"},
 		&protocol.TopicDelete{Name: "elsewhere"},
 	}
@@ -87,10 +90,11 @@ func TestCommandsAtTheirLimits(t *testing.T) {
 		}
 		return got
 	}
-	for i, m := range commandFrames(1) {
+	frames := commandFrames(r)
+	for i, m := range frames {
 		switch got := ask("as it is", m).(type) {
 		case *protocol.Error:
-			if i < len(commandFrames(1))-1 {
+			if i < len(frames)-1 {
 				t.Errorf("frame %d, %v: %s", i, m.Kind(), got.Text)
 			}
 		case *protocol.Settled:
@@ -116,8 +120,8 @@ func TestCommandsAtTheirLimits(t *testing.T) {
 func FuzzCommands(f *testing.F) {
 	n := brokertest.Start(f, brokertest.Options{})
 	r := n.Dial(f, longestClient())
-	seeds := commandFrames(1)
-	if len(seeds) != 24 {
+	seeds := commandFrames(r)
+	if len(seeds) != 25 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 	kinds := map[protocol.Kind]bool{}

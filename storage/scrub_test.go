@@ -352,7 +352,7 @@ func TestDamagedStays(t *testing.T) {
 	}
 }
 
-// TestFindingsFile: whatever is wrong with SCRUB costs a check, and nothing else.
+// TestFindingsFile: damage in SCRUB costs a check, and nothing else.
 func TestFindingsFile(t *testing.T) {
 	dir := t.TempDir()
 	want := sealedDir(t, dir)
@@ -372,6 +372,12 @@ func TestFindingsFile(t *testing.T) {
 		}
 	}
 	l.Close()
+	if err := storage.WriteNewer(filepath.Join(dir, "SCRUB")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := storage.Open(storage.Options{Dir: dir}); !errors.Is(err, storage.ErrNewer) {
+		t.Fatalf("a newer file would be overwritten: %v", err)
+	}
 	if err := os.WriteFile(filepath.Join(dir, "SCRUB"), good[:len(good)-1], 0o600); err != nil {
 		t.Fatal(err)
 	}
