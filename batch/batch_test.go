@@ -33,7 +33,7 @@ func TestRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (batch.Info{Count: 3, Flags: batch.HasKeys | batch.HasTTL, MinTTLMs: 3000}); info != want {
+	if want := (batch.Info{Count: 3, Flags: batch.HasKeys | batch.HasTTL, MinTTLMs: 3000, Keys: 2}); info != want {
 		t.Errorf("info %+v, want %+v", info, want)
 	}
 	meta := batch.Meta{Flags: info.Flags, Partition: 7, BaseOffset: 1000, Count: 3, TimeMs: 1e12, MinTTLMs: 3000,

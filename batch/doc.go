@@ -23,4 +23,7 @@
 //	origin = [topic, partition, offset, time (unix ms), publisher, SHA-256 of its key, reason, count]
 //
 // Record i of a batch has offset base + i; its time to live counts from the append time.
+//
+// Compaction removes records but no offsets (Remover). The header then has one more field, which lists the removed
+// offsets (Runs). A plain blob lacks these records; a compressed one still has them, and Batch.Unpack leaves them out.
 package batch

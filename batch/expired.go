@@ -44,7 +44,7 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	}
 	m := Batch{}
 	c := codec.NewCursor(b[headerAt:size])
-	parseTTL(&c, &m.Meta)
+	compacted := parseTTL(&c, &m.Meta)
 	origin := skipToOrigin(&c)
 	if err := c.Err(); err != nil {
 		return 0, 0, false, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
@@ -52,14 +52,17 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	if len(origin) > 0 && unwanted != nil && unwanted(origin) {
 		return size, m.Count, true, nil
 	}
-	if m.MinTTLMs == 0 || nowMs-m.TimeMs < int64(m.MinTTLMs) {
+	mayExpire := m.MinTTLMs > 0 && nowMs-m.TimeMs >= int64(m.MinTTLMs)
+	if !mayExpire && !compacted {
 		return size, m.Count, false, nil
 	}
 	if _, err := Parse(b, &m); err != nil {
 		return 0, 0, false, err
 	}
-	drop, err = m.allExpired(nowMs)
-	return size, m.Count, drop, err
+	if !compacted { // a client must see that records were removed, even if none is left
+		drop, err = m.allExpired(nowMs)
+	}
+	return size, m.Len(), drop, err
 }
 
 // skipToOrigin reads a header after parseTTL, up to the topic of its origin; nil = it has none.

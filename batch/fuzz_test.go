@@ -36,6 +36,7 @@ func FuzzScan(f *testing.F) {
 			got.Count++
 			if r.Key != nil {
 				got.Flags |= batch.HasKeys
+				got.Keys++
 			}
 			if ms := uint64(r.TTL.Milliseconds()); ms > 0 {
 				got.Flags |= batch.HasTTL

@@ -11,16 +11,17 @@ type Meta struct {
 	Flags         Flags
 	Partition     topic.PartitionID
 	BaseOffset    topic.Offset // of record 0
-	Count         uint32
-	TimeMs        int64  // append time, unix ms, never decreasing within a partition
-	MinTTLMs      uint64 // shortest time to live; 0 = no record has one
-	Publisher     string // verified principal
+	Count         uint32       // of offsets; see Len
+	TimeMs        int64        // append time, unix ms, never decreasing within a partition
+	MinTTLMs      uint64       // shortest time to live; 0 = no record has one
+	Publisher     string       // verified principal
 	SPKI          [32]byte
 	PolicyVersion uint64 // the policy that allowed it
 	Producer      [16]byte
 	Epoch         uint64
 	BaseSequence  uint64 // of record 0
 	Origin        *Origin
+	Removed       Runs // the offsets whose records compaction has removed, counted from BaseOffset
 }
 
 // Origin is where a batch was before the broker moved it. Only dead letters and scheduled records have one.

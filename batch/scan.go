@@ -24,6 +24,7 @@ type Info struct {
 	Count    uint32
 	Flags    Flags
 	MinTTLMs uint64 // the shortest time to live in it; 0 = no record has one
+	Keys     uint32 // how many records have a key; commands do not carry this
 }
 
 // Scan validates a blob from a client, plain or compressed: complete records within lim, and headers with valid names.
@@ -64,6 +65,7 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 			return &LimitError{"key bytes", len(key), lim.KeyBytes}
 		}
 		info.Flags |= HasKeys
+		info.Keys++
 	}
 	if !c.Nil() {
 		if err := scanHeaders(c, lim); err != nil {

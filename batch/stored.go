@@ -16,7 +16,7 @@ const (
 	lenAt        = 1
 	crcAt        = 5
 	headerAt     = 9
-	headerFields = 13
+	headerFields = 13 // and one more if records were removed
 	originFields = 8
 )
 
@@ -31,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Overhead is an upper bound of what Append adds to the records of a batch with this meta.
 func Overhead(m *Meta) int {
-	n := headerAt + 160 + len(m.Publisher)
+	n := headerAt + 160 + len(m.Publisher) + len(m.Removed)
 	if m.Origin != nil {
 		n += 120 + len(m.Origin.Topic) + len(m.Origin.Publisher) + len(m.Origin.Reason)
 	}
@@ -59,7 +59,13 @@ func checksum(b []byte) uint32 {
 }
 
 func appendHeader(dst []byte, m *Meta) []byte {
-	dst = codec.AppendArray(dst, headerFields)
+	if m.Removed == "" {
+		return appendHeaderFields(codec.AppendArray(dst, headerFields), m)
+	}
+	return codec.AppendBin(appendHeaderFields(codec.AppendArray(dst, headerFields+1), m), []byte(m.Removed))
+}
+
+func appendHeaderFields(dst []byte, m *Meta) []byte {
 	dst = codec.AppendUint(dst, uint64(m.Flags))
 	dst = codec.AppendUint(dst, uint64(m.Partition))
 	dst = codec.AppendInt(dst, int64(m.BaseOffset))
@@ -142,7 +148,7 @@ func sizeOf(b []byte) (int, error) {
 }
 
 func parseHeader(c *codec.Cursor, m *Meta) {
-	parseTTL(c, m)
+	compacted := parseTTL(c, m)
 	c.StrInto(&m.Publisher, publisherBytesMax)
 	c.Fixed(m.SPKI[:])
 	m.PolicyVersion = c.Uint()
@@ -153,14 +159,20 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 	if !c.Nil() {
 		m.Origin = parseOrigin(c)
 	}
+	if m.Removed = ""; compacted {
+		if m.Removed = Runs(c.Bin(math.MaxInt32)); m.Removed == "" || !m.Removed.Within(uint64(m.Count)) {
+			c.Fail(codec.ErrRange)
+		}
+	}
 	if m.Count == 0 || m.BaseOffset > math.MaxInt64-topic.Offset(m.Count) {
 		c.Fail(codec.ErrRange)
 	}
 }
 
 // parseTTL reads the first fields of the header, up to the time to live.
-func parseTTL(c *codec.Cursor, m *Meta) {
-	if c.Array(headerFields) != headerFields {
+func parseTTL(c *codec.Cursor, m *Meta) (compacted bool) {
+	fields := c.Array(headerFields + 1)
+	if fields < headerFields {
 		c.Fail(codec.ErrCount)
 	}
 	m.Flags = Flags(c.UintMax(math.MaxUint8))
@@ -169,6 +181,7 @@ func parseTTL(c *codec.Cursor, m *Meta) {
 	m.Count = uint32(c.UintMax(math.MaxUint32))
 	m.TimeMs = c.Int()
 	m.MinTTLMs = c.Uint()
+	return fields > headerFields
 }
 
 func parseOrigin(c *codec.Cursor) *Origin {
@@ -197,7 +210,7 @@ func Peek(b []byte) (base topic.Offset, count uint32, size int, err error) {
 		return 0, 0, 0, err
 	}
 	c := codec.NewCursor(b[headerAt:size])
-	c.Array(headerFields)
+	c.Array(headerFields + 1)
 	c.Uint()
 	c.Uint()
 	base = parseOffset(&c)

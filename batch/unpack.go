@@ -75,12 +75,17 @@ func Unpack(blob []byte) ([]byte, error) {
 	return unpackInto(nil, blob)
 }
 
-// Unpack makes b.Records plain. Readers call it before they walk the records. b.Raw stays as it was stored.
+// Unpack makes b.Records plain, without removed records. Readers call it before they walk the records.
+// b.Raw stays as it was stored.
 func (b *Batch) Unpack() (err error) {
+	if !IsCompressed(b.Records) {
+		return nil
+	}
 	if b.Records, err = Unpack(b.Records); err != nil {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return nil
+	b.Records, err = b.withoutRemoved(b.Records)
+	return err
 }
 
 // Scans share their buffers, and at most one for each core runs at a time, however many clients publish.

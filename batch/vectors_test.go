@@ -67,6 +67,7 @@ type wireBatch struct {
 	Epoch         uint64      `json:"epoch"`
 	Sequence      uint64      `json:"sequence"`
 	Origin        *wireOrigin `json:"origin"`
+	Removed       string      `json:"removed,omitempty"`
 	Records       string      `json:"records"`
 	Bytes         string      `json:"bytes"`
 }
@@ -160,7 +161,9 @@ func metas() map[string]batch.Meta {
 	full.Epoch, full.BaseSequence = 2, 1<<33
 	full.Origin = &batch.Origin{Topic: "orders.eu", Partition: 3, Offset: 99, TimeMs: 1_788_000_000_000,
 		Publisher: "spiffe://example.org/client/shop", SPKI: m.SPKI, Reason: "max_deliveries", Count: 5}
-	return map[string]batch.Meta{"plain": m, "with origin": full}
+	compacted := m
+	compacted.Count, compacted.Removed = m.Count+202, "\x00\x02\x01\xc8\x01" // offsets 1002, then 1203 and on
+	return map[string]batch.Meta{"plain": m, "compacted": compacted, "with origin": full}
 }
 
 // TestBatchVectors checks the bytes of stored batches: testdata/batches.json.
@@ -170,7 +173,7 @@ func TestBatchVectors(t *testing.T) {
 		blob = append(blob, blobOf(c.r)...)
 	}
 	var all []wireBatch
-	for _, name := range []string{"plain", "with origin"} {
+	for _, name := range []string{"plain", "with origin", "compacted"} {
 		m := metas()[name]
 		stored := batch.Append(nil, &m, blob)
 		var b batch.Batch
@@ -193,7 +196,7 @@ func inWords(name string, b *batch.Batch) wireBatch {
 		Publisher: b.Publisher, SPKI: hex.EncodeToString(b.SPKI[:]), PolicyVersion: b.PolicyVersion,
 		Producer: hex.EncodeToString(b.Producer[:]),
 		Epoch:    b.Epoch, Sequence: b.BaseSequence, Records: hex.EncodeToString(b.Records),
-		Bytes: hex.EncodeToString(b.Raw),
+		Bytes: hex.EncodeToString(b.Raw), Removed: hex.EncodeToString([]byte(b.Removed)),
 	}
 	if o := b.Origin; o != nil {
 		v.Origin = &wireOrigin{o.Topic, o.Partition, int64(o.Offset), o.TimeMs, o.Publisher,

@@ -76,13 +76,14 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 }
 
 func deadRecord(m *protocol.DeadRecord, body bool) (*DeadRecord, error) {
+	compacted := m.DeadLetterTopic == "" && m.PublishedMs == 0 // only its place is left
 	r := &DeadRecord{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Published: when(m.PublishedMs),
 		Publisher: m.Publisher, Died: when(m.TimeMs), Reason: m.Reason,
-		Attempts: m.Attempts, DeadLetterTopic: m.DeadLetterTopic, Gone: m.ID == 0,
+		Attempts: m.Attempts, DeadLetterTopic: m.DeadLetterTopic, Gone: m.ID == 0 || compacted,
 		item: protocol.DeadItem{ID: m.ID, Offset: m.Offset, DeadLetterID: m.DeadLetterID,
 			DeadLetterOffset: m.DeadLetterOffset}}
 	copy(r.PublisherSPKI[:], m.SPKI)
-	if !body {
+	if !body || compacted {
 		return r, nil
 	}
 	var record batch.Record

@@ -24,12 +24,14 @@ type reader struct {
 	batch      batch.Batch
 	records    batch.Cursor
 	record     batch.Record
-	offset     int64   // of the next record of records
-	left       int     // records left in records
-	hasTTL     bool    // records of the batch have a time to live
-	template   Message // what all messages of the batch share
+	offsets    batch.Offsets // of records
+	left       int           // records left in records
+	hasTTL     bool          // records of the batch have a time to live
+	template   Message       // what all messages of the batch share
 	slab       []Message
 	unfinished int // StopAtEnd: partitions that have not reached their end
+
+	onDelivered func(delivery) // nil, or called after the last record of each delivery
 }
 
 // Messages iterates over the messages until the subscription ends. After Close and, with StopAtEnd, at the end the loop
@@ -75,8 +77,7 @@ func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 // nextRecord returns the next record of the current batch for the program.
 func (s *Subscription) nextRecord() *Message {
 	for s.left > 0 && s.records.Next(&s.record) {
-		offset := s.offset
-		s.offset++
+		offset := int64(s.offsets.Next())
 		s.left--
 		if s.wanted(offset) {
 			s.current.part.position = offset + 1
@@ -158,7 +159,8 @@ func (s *Subscription) nextBatch() error {
 	s.rest = rest
 	b, p := &s.batch, s.current.part
 	s.records = batch.Records(b.Records)
-	s.offset, s.left = int64(b.BaseOffset), int(b.Count)
+	s.offsets, s.left = b.Offsets(), int(b.Len())
+	s.current.lastMs, s.current.compacted = b.TimeMs, s.current.compacted || b.Removed != ""
 	s.hasTTL = b.MinTTLMs > 0
 	s.template = Message{
 		Topic: p.topic, Partition: p.num, Incarnation: p.inc, Time: time.UnixMilli(b.TimeMs),
@@ -184,6 +186,9 @@ func (s *Subscription) finishDelivery() {
 		d.part.position = max(d.part.position, d.next)
 		if d.part.position >= d.part.stop {
 			s.finish(d.part)
+		}
+		if s.onDelivered != nil {
+			s.onDelivered(d)
 		}
 	}
 	if d.credit != (credit{}) {

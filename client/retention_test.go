@@ -16,8 +16,13 @@ import (
 // memoryNode starts a whole node on a network in memory, for a bubble, and dials it.
 func memoryNode(t *testing.T) (*brokertest.Node, *client.Client) {
 	t.Helper()
+	return memoryNodeIn(t, t.TempDir())
+}
+
+func memoryNodeIn(t *testing.T, dir string) (*brokertest.Node, *client.Client) {
+	t.Helper()
 	network := new(memnet.Network)
-	n := brokertest.Start(t, brokertest.Options{Listen: func() (net.Listener,
+	n := brokertest.Start(t, brokertest.Options{Dir: dir, Dial: network.DialContext, Listen: func() (net.Listener,
 		error) {
 		return network.Listen("localhost:1")
 	}})

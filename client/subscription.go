@@ -94,6 +94,10 @@ type delivery struct {
 	credit  credit
 	event   Event
 	left    *subPartition // partition that has left
+
+	// Of the batches that were begun.
+	lastMs    int64 // append time of the last one
+	compacted bool  // records were removed from one
 }
 
 func newSubscription(c *Client, opts SubscribeOptions) *Subscription {

@@ -16,6 +16,14 @@ type TopicSpec struct {
 	MaxAge     time.Duration
 	MaxBytes   uint64
 	MaxRecords uint64
+
+	// Compact keeps only the latest record of each key; see Table. Records need a key and can have no time to live.
+	// MaxAge and MaxBytes still delete the oldest keys. MaxRecords must be 0, and partitions cannot grow.
+	Compact bool
+	// MinAge is the age at which a record may replace older ones: a reader that lags less sees every record.
+	MinAge time.Duration
+	// TombstoneAge is the least time that a tombstone outlives the older records of its key. 0 means a day.
+	TombstoneAge time.Duration
 }
 
 // TopicChange says what Alter changes; nil fields stay as they are. Partitions may
@@ -25,6 +33,10 @@ type TopicChange struct {
 	MaxAge     *time.Duration
 	MaxBytes   *uint64
 	MaxRecords *uint64
+
+	Compact      *bool
+	MinAge       *time.Duration
+	TombstoneAge *time.Duration
 }
 
 // PartitionInfo is the range of one partition: its records have offsets from Low up
@@ -116,24 +128,15 @@ func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, 
 
 // Alter changes settings and returns the topic as it is then.
 func (t *Topics) Alter(ctx context.Context, name string, change TopicChange) (TopicInfo, error) {
-	m := &protocol.TopicAlter{Name: name}
 	var spec TopicSpec
-	if change.Partitions != nil {
-		m.Mask |= protocol.AlterPartitions
-		spec.Partitions = *change.Partitions
-	}
-	if change.MaxAge != nil {
-		m.Mask |= protocol.AlterMaxAge
-		spec.MaxAge = *change.MaxAge
-	}
-	if change.MaxBytes != nil {
-		m.Mask |= protocol.AlterMaxBytes
-		spec.MaxBytes = *change.MaxBytes
-	}
-	if change.MaxRecords != nil {
-		m.Mask |= protocol.AlterMaxRecords
-		spec.MaxRecords = *change.MaxRecords
-	}
+	m := &protocol.TopicAlter{Name: name}
+	m.Mask |= alter(&spec.Partitions, change.Partitions, protocol.AlterPartitions)
+	m.Mask |= alter(&spec.MaxAge, change.MaxAge, protocol.AlterMaxAge)
+	m.Mask |= alter(&spec.MaxBytes, change.MaxBytes, protocol.AlterMaxBytes)
+	m.Mask |= alter(&spec.MaxRecords, change.MaxRecords, protocol.AlterMaxRecords)
+	m.Mask |= alter(&spec.Compact, change.Compact, protocol.AlterCompact)
+	m.Mask |= alter(&spec.MinAge, change.MinAge, protocol.AlterMinAge)
+	m.Mask |= alter(&spec.TombstoneAge, change.TombstoneAge, protocol.AlterTombstoneAge)
 	if err := spec.check("alter topic", name); err != nil {
 		return TopicInfo{}, err
 	}
@@ -143,6 +146,15 @@ func (t *Topics) Alter(ctx context.Context, name string, change TopicChange) (To
 		return TopicInfo{}, err
 	}
 	return topicInfo(&answer.Info), nil
+}
+
+// alter copies a setting and returns its bit of the mask, unless the change is nil.
+func alter[T any](setting, change *T, bit uint8) uint8 {
+	if change == nil {
+		return 0
+	}
+	*setting = *change
+	return bit
 }
 
 // Delete removes a topic and its records.
@@ -159,6 +171,10 @@ func (s TopicSpec) check(op, name string) error {
 	switch {
 	case s.MaxAge < 0, s.MaxAge > 0 && s.MaxAge < time.Millisecond:
 		text = fmt.Sprintf("a maximum age of %v; give at least 1ms, or 0 for no limit", s.MaxAge)
+	case s.MinAge < 0:
+		text = fmt.Sprintf("a minimum age of %v; it must not be negative", s.MinAge)
+	case s.TombstoneAge < 0, s.TombstoneAge > 0 && s.TombstoneAge < time.Millisecond:
+		text = fmt.Sprintf("a tombstone age of %v; give at least 1ms, or 0 for a day", s.TombstoneAge)
 	case s.MaxBytes > settingMax:
 		text = fmt.Sprintf("a maximum of %d bytes; give at most %d, or 0 for no limit", s.MaxBytes, int64(settingMax))
 	case s.MaxRecords > settingMax:
@@ -172,7 +188,8 @@ func (s TopicSpec) check(op, name string) error {
 func (s TopicSpec) wire() protocol.TopicSpec {
 	return protocol.TopicSpec{
 		Partitions: s.Partitions, MaxAgeMs: uint64(s.MaxAge.Milliseconds()),
-		MaxBytes: s.MaxBytes, MaxRecords: s.MaxRecords,
+		MaxBytes: s.MaxBytes, MaxRecords: s.MaxRecords, Compact: s.Compact,
+		MinAgeMs: uint64(s.MinAge.Milliseconds()), TombstoneAgeMs: uint64(s.TombstoneAge.Milliseconds()),
 	}
 }
 
@@ -182,7 +199,8 @@ func topicInfo(m *protocol.TopicInfo) TopicInfo {
 		Created: when(m.CreatedMs), CreatedBy: m.CreatedBy,
 		Spec: TopicSpec{
 			Partitions: m.Spec.Partitions, MaxAge: codec.DurationOf(m.Spec.MaxAgeMs),
-			MaxBytes: m.Spec.MaxBytes, MaxRecords: m.Spec.MaxRecords,
+			MaxBytes: m.Spec.MaxBytes, MaxRecords: m.Spec.MaxRecords, Compact: m.Spec.Compact,
+			MinAge: codec.DurationOf(m.Spec.MinAgeMs), TombstoneAge: codec.DurationOf(m.Spec.TombstoneAgeMs),
 		},
 		Partitions: m.Partitions,
 	}

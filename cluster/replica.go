@@ -261,7 +261,9 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	if g.options.Recovering {
 		return
 	}
-	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run}
+	cleaning := retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery}
+	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run,
+		cleaning.Run}
 	if g.installer.CanFetch() {
 		repairer := segment.NewRepairer(g.installer, segment.RepairOptions{CompareEvery: g.options.CompareEvery,
 			Divergent: g.metrics.divergent})

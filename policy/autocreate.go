@@ -39,11 +39,17 @@ func (p *parser) autoCreate(n *yaml.Node) {
 			field{"topics", func(n *yaml.Node) { p.autoTopics(n, &a.topics) }},
 			field{"partitions",
 				func(n *yaml.Node) { a.spec.Partitions = uint32(p.number(n, "partitions", 1, partitionsMax)) }},
-			field{"max_age", func(n *yaml.Node) { a.spec.MaxAgeMs = p.age(n) }},
+			field{"max_age", func(n *yaml.Node) { a.spec.MaxAgeMs = p.age(n, "max_age") }},
 			field{"max_bytes", func(n *yaml.Node) { a.spec.MaxBytes = p.size(n) }},
 			field{"max_records",
 				func(n *yaml.Node) { a.spec.MaxRecords = p.number(n, "max_records", 1, math.MaxInt64) }},
+			field{"compact", func(n *yaml.Node) { a.spec.Compact = p.boolean(n, "compact") }},
+			field{"min_age", func(n *yaml.Node) { a.spec.MinAgeMs = p.age(n, "min_age") }},
+			field{"tombstone_age", func(n *yaml.Node) { a.spec.TombstoneAgeMs = p.age(n, "tombstone_age") }},
 		)
+		if err := a.spec.Check(); err != nil {
+			p.problem(item, "%s", err)
+		}
 		if len(a.topics) == 0 && len(p.problems) == before {
 			p.problem(item, "an auto_create rule needs topics")
 		}
@@ -79,15 +85,23 @@ func (p *parser) number(n *yaml.Node, what string, least, most uint64) uint64 {
 	return v
 }
 
+func (p *parser) boolean(n *yaml.Node, what string) bool {
+	s, ok := p.text(n, what)
+	if ok && s != "true" && s != "false" {
+		p.problem(n, "%s must be true or false, not %.32q", what, s)
+	}
+	return s == "true"
+}
+
 // age reads a duration like 90m, 168h or 7d.
-func (p *parser) age(n *yaml.Node) uint64 {
-	s, ok := p.text(n, "max_age")
+func (p *parser) age(n *yaml.Node, what string) uint64 {
+	s, ok := p.text(n, what)
 	if !ok {
 		return 0
 	}
 	d, err := parseAge(s)
 	if err != nil || d < time.Millisecond {
-		p.problem(n, "max_age must be a duration like 90m, 168h or 7d, not %.32q", s)
+		p.problem(n, "%s must be a duration like 90m, 168h or 7d, not %.32q", what, s)
 		return 0
 	}
 	return uint64(d.Milliseconds())

@@ -87,12 +87,14 @@ auto_create:
   - topics: ["orders.>", logs]
     max_age: 90m
     max_bytes: 512
+  - {topics: prices, compact: true, min_age: 1s, tombstone_age: 2d}
 `))
 	day := uint64(24 * 3600 * 1000)
 	for name, want := range map[topic.Name]policy.Spec{
 		"orders.eu":   {Partitions: 3, MaxAgeMs: 7 * day, MaxBytes: 2 << 30, MaxRecords: 1000},
 		"orders.eu.x": {Partitions: 1, MaxAgeMs: 90 * 60 * 1000, MaxBytes: 512},
 		"logs":        {Partitions: 1, MaxAgeMs: 90 * 60 * 1000, MaxBytes: 512},
+		"prices":      {Partitions: 1, Compact: true, MinAgeMs: 1000, TombstoneAgeMs: 2 * day},
 		"orders":      {},
 	} {
 		if got, ok := p.AutoCreate(name); got != want || ok != (want.Partitions > 0) {

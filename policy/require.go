@@ -64,7 +64,7 @@ func (p *parser) require(into *Requirements) field {
 		before := len(p.problems)
 		p.fields(n, "require",
 			field{"kex", func(n *yaml.Node) { into.HybridKex, into.KexLine = p.hybrid(n), uint64(n.Line) }},
-			field{"max_age", func(n *yaml.Node) { into.MaxAgeMs, into.MaxAgeLine = p.age(n), uint64(n.Line) }},
+			field{"max_age", func(n *yaml.Node) { into.MaxAgeMs, into.MaxAgeLine = p.age(n, "max_age"), uint64(n.Line) }},
 		)
 		if len(p.problems) == before && *into == (Requirements{}) {
 			p.problem(n, "require needs kex or max_age")

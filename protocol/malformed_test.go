@@ -228,12 +228,12 @@ func hotVersions(t *testing.T) {
 func TestNestedLaterVersion(t *testing.T) {
 	m := protocol.TopicCreate{Name: "a", Spec: protocol.TopicSpec{Partitions: 3}}
 	b := body(&m, 7)
-	longer := bytes.Replace(b, raw(t, "94 03 00 00 00"), raw(t, "95 03 00 00 00 a3616263"), 1)
+	longer := bytes.Replace(b, raw(t, "97 03 00 00 00 c2 00 00"), raw(t, "98 03 00 00 00 c2 00 00 a3616263"), 1)
 	_, got, err := protocol.Decode(longer)
 	if d := cmp.Diff(protocol.Message(&m), got); err != nil || d != "" || bytes.Equal(b, longer) {
 		t.Errorf("%v %s", err, d)
 	}
-	shorter := bytes.Replace(b, raw(t, "94 03 00 00 00"), raw(t, "93 03 00 00"), 1)
+	shorter := bytes.Replace(b, raw(t, "97 03 00 00 00 c2 00 00"), raw(t, "96 03 00 00 00 c2 00"), 1)
 	if _, _, err := protocol.Decode(shorter); !errors.Is(err, protocol.ErrMalformed) {
 		t.Errorf("a spec without its last field: %v", err)
 	}

@@ -81,7 +81,8 @@ func (f fill) value(v reflect.Value) {
 // field fills the fields whose range is narrower than their type.
 func (f fill) field(name string, v reflect.Value) {
 	f.value(v)
-	if name == "MaxAgeMs" || name == "MaxBytes" || name == "MaxRecords" {
+	if name == "MaxAgeMs" || name == "MaxBytes" || name == "MaxRecords" || name == "MinAgeMs" ||
+		name == "TombstoneAgeMs" {
 		v.SetUint(v.Uint() & math.MaxInt64)
 	}
 }

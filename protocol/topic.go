@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"errors"
 	"fmt"
 	"math"
 
@@ -35,6 +36,10 @@ type TopicSpec struct {
 	MaxAgeMs   uint64
 	MaxBytes   uint64
 	MaxRecords uint64
+
+	Compact        bool   // keep only the latest record of each key
+	MinAgeMs       uint64 // a record replaces older ones of its key only at this age
+	TombstoneAgeMs uint64 // how long a tombstone outlives the older records of its key; 0 = a day
 }
 
 func (s *TopicSpec) fields(f *codec.Fields) {
@@ -42,6 +47,21 @@ func (s *TopicSpec) fields(f *codec.Fields) {
 	codec.UintMax(f, &s.MaxAgeMs, math.MaxInt64)
 	codec.UintMax(f, &s.MaxBytes, math.MaxInt64)
 	codec.UintMax(f, &s.MaxRecords, math.MaxInt64)
+	f.Bool(&s.Compact)
+	codec.UintMax(f, &s.MinAgeMs, math.MaxInt64)
+	codec.UintMax(f, &s.TombstoneAgeMs, math.MaxInt64)
+}
+
+// Check reports settings that contradict each other.
+func (s TopicSpec) Check() error {
+	switch {
+	case !s.Compact && (s.MinAgeMs > 0 || s.TombstoneAgeMs > 0):
+		return errors.New("min_age and tombstone_age are settings of compacted topics; set compact, or omit them")
+	case s.Compact && s.MaxRecords > 0:
+		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
+			"records; use max_bytes instead")
+	}
+	return nil
 }
 
 // TopicCreate creates a topic. With IfNotExists an existing topic is not an error, whatever its settings. With Auto the
@@ -122,7 +142,10 @@ const (
 	AlterMaxAge
 	AlterMaxBytes
 	AlterMaxRecords
-	AlterTopicAll = AlterMaxRecords<<1 - 1
+	AlterCompact
+	AlterMinAge
+	AlterTombstoneAge
+	AlterTopicAll = AlterTombstoneAge<<1 - 1
 )
 
 // TopicDelete removes a topic and its records. Incarnation 0 = any.

@@ -83,6 +83,7 @@ func (p *Partition) item(f *codec.Fields) {
 	codec.Uint(f, &p.ID)
 	codec.UintMax(f, &p.Low, math.MaxInt64)
 	codec.UintMax(f, &p.Next, math.MaxInt64)
+	p.Cleaning.fields(f)
 }
 
 func (r *Revocation) item(f *codec.Fields) {

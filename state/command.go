@@ -52,6 +52,7 @@ const (
 	kindCreateToken       kind = 34
 	kindIssueCertificate  kind = 35
 	kindMerge             kind = 38
+	kindMarkClean         kind = 42
 	kindFinalizeUpgrade   kind = 44
 )
 
@@ -104,6 +105,7 @@ var handlers = [...]handler{
 	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
 	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
 	kindMerge:             handle("merge segments", (*Machine).onMerge),
+	kindMarkClean:         handle("mark partitions as compacted", (*Machine).onMarkClean),
 	kindFinalizeUpgrade:   handle("finalise an upgrade", (*Machine).onFinalizeUpgrade),
 }
 

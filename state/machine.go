@@ -36,6 +36,7 @@ type partition struct {
 	name        topic.Name
 	index       uint32
 	low, next   topic.Offset
+	cleaning    Cleaning
 	dirty       bool
 	producers   map[*producer]struct{} // those with a window here
 }
@@ -147,7 +148,8 @@ func (m *Machine) publishView() {
 }
 
 func (p *partition) snapshot() *Partition {
-	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low}
+	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low,
+		Cleaning: p.cleaning}
 }
 
 // partitionKey sorts partitions by id.

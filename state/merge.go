@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -23,6 +24,8 @@ func (c *Merge) fields(f *codec.Fields) {
 		codec.UintMax(f, &l.Offset, math.MaxInt64)
 	})
 	f.Bool(&c.Checkpoint)
+	codec.Packed(f, (*[]plan.Removal)(&c.Removals), plan.RemovalsMax, removalFields)
+	f.Bool(&c.Tombstones)
 }
 
 func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, &id.Generation) }
@@ -35,9 +38,10 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 		}
 	}
 	layout, err := m.next.layout.Merged((*plan.Merge)(c))
-	if err != nil {
+	if err = cmp.Or(err, m.checkRemovals(c.Removals)); err != nil {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
+	m.noteRemovals(c.Removals)
 	m.next.layout, e.SegmentsMerged = layout, true
 	return Result{Version: layout.Generation}
 }

@@ -10,7 +10,8 @@ import (
 // sampleMerge merges the segments 1 and 2.
 func sampleMerge(lows ...plan.Low) []byte {
 	return state.AppendMerge(nil, &plan.Merge{Output: plan.ID{First: 1, Last: 2, Generation: 1},
-		Inputs: []plan.ID{{First: 1, Last: 1}, {First: 2, Last: 2}}, Lows: lows})
+		Inputs: []plan.ID{{First: 1, Last: 1}, {First: 2, Last: 2}}, Lows: lows,
+		Removals: plan.Removals{{Partition: 2, Base: 5, End: 9, Offsets: "\x01\x02"}}, Tombstones: true})
 }
 
 // TestMerge: a merge applies once, and only if it leaves out no readable record.

@@ -212,7 +212,7 @@ func (r *restorer) partition(c *codec.Cursor) error {
 			id, low, next, r.lastID)
 	}
 	r.lastID = id
-	part.low, part.next = low, next
+	part.low, part.next, part.cleaning = low, next, p.Cleaning
 	r.m.parts[id] = part
 	if part.name == scheduleTopic {
 		r.home = part

@@ -14,6 +14,19 @@ func (s *Spec) fields(f *codec.Fields) {
 	codec.Uint(f, &s.MaxAgeMs)
 	codec.Uint(f, &s.MaxBytes)
 	codec.Uint(f, &s.MaxRecords)
+	f.Bool(&s.Compact)
+	codec.Uint(f, &s.MinAgeMs)
+	codec.Uint(f, &s.TombstoneAgeMs)
+}
+
+const tombstoneAgeMsDefault = 24 * 60 * 60 * 1000
+
+// complete sets the default age of tombstones, and reports settings that contradict each other.
+func (s *Spec) complete() error {
+	if s.Compact && s.TombstoneAgeMs == 0 {
+		s.TombstoneAgeMs = tombstoneAgeMsDefault
+	}
+	return protocol.TopicSpec(*s).Check()
 }
 
 // Topic is one incarnation of a topic. It never changes: altering a topic makes a new value.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,6 +14,9 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	}
 	spec := c.Spec
 	spec.Partitions = max(spec.Partitions, 1)
+	if err := spec.complete(); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
 	if t, ok := m.next.Topic(c.Name); ok {
 		return existing(t, spec, c.IfNotExists)
 	}
@@ -53,10 +57,8 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	t := *old
 	t.Spec = c.merge(old.Spec)
 	have := uint32(len(old.Partitions))
-	if t.Spec.Partitions < have {
-		r.Status = StatusInvalid
-		r.Text = fmt.Sprintf("topic %s has %d partitions; they can grow, not shrink to %d", t.Name, have,
-			t.Spec.Partitions)
+	if err := cmp.Or(t.Spec.complete(), t.checkPartitions()); err != nil {
+		r.Status, r.Text = StatusInvalid, err.Error()
 		return r
 	}
 	if t.Spec == old.Spec {
@@ -75,6 +77,18 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	return r
 }
 
+// checkPartitions reports whether a topic can get the number of partitions in its settings.
+func (t *Topic) checkPartitions() error {
+	switch have, want := uint32(len(t.Partitions)), t.Spec.Partitions; {
+	case want < have:
+		return fmt.Errorf("topic %s has %d partitions; they can grow, not shrink to %d", t.Name, have, want)
+	case want > have && t.Spec.Compact:
+		return fmt.Errorf("topic %s is compacted: with more partitions, keys would move and leave old values behind; "+
+			"copy it to a new topic", t.Name)
+	}
+	return nil
+}
+
 // merge returns old with the masked fields replaced.
 func (c *AlterTopic) merge(old Spec) Spec {
 	if c.Mask&protocol.AlterPartitions != 0 {
@@ -88,6 +102,15 @@ func (c *AlterTopic) merge(old Spec) Spec {
 	}
 	if c.Mask&protocol.AlterMaxRecords != 0 {
 		old.MaxRecords = c.Spec.MaxRecords
+	}
+	if c.Mask&protocol.AlterCompact != 0 && old.Compact != c.Spec.Compact {
+		old.Compact, old.MinAgeMs, old.TombstoneAgeMs = c.Spec.Compact, 0, 0
+	}
+	if c.Mask&protocol.AlterMinAge != 0 {
+		old.MinAgeMs = c.Spec.MinAgeMs
+	}
+	if c.Mask&protocol.AlterTombstoneAge != 0 {
+		old.TombstoneAgeMs = c.Spec.TombstoneAgeMs
 	}
 	return old
 }

@@ -53,6 +53,7 @@ type Partition struct {
 	Index       uint32       // its number in the topic, from 0
 	Low         topic.Offset // first readable offset
 	Next        topic.Offset // offset that the next record gets
+	Cleaning
 }
 
 // Applied is the raft index of the last applied entry.

@@ -168,7 +168,7 @@ func (b *builder) writePart(part memtablePart, m *metrics) error {
 		}
 		e.grow(&sorted[i])
 		n := len(sorted[i].Raw)
-		b.contents.add(values[:n], sorted[i].Count) // the copy is contiguous, and faster to read
+		b.contents.add(values[:n], sorted[i].Count-sorted[i].removed) // the copy is contiguous, and faster to read
 		values = values[n:]
 	}
 	return nil

@@ -33,6 +33,7 @@ func (t *compactor) wake() { tick.Wake(t.signal) }
 // SetLayout says which sealed segments the log should have. Call it when the layout changes: after the trims that
 // precede the change, and before Rotate. Call it also after RestorePartition and Install.
 func (l *Log) SetLayout(layout plan.Layout) {
+	l.noteRemovals(layout.Merges)
 	l.compactor.layout.Store(&layout)
 	l.compactor.wake()
 }

@@ -34,6 +34,7 @@ type Batch struct {
 	Partition topic.PartitionID
 	Base      topic.Offset
 	Count     uint32
+	removed   uint32 // of Count, by compaction
 	TimeMs    int64
 	Raw       []byte // owned by the log after Append; must not change
 }

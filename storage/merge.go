@@ -94,6 +94,10 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 		}
 	}
 	for _, id := range partitionsOf(segments) {
+		c.remover = nil
+		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 { // it also joins the inputs' empty batches
+			c.remover = list.Remover()
+		}
 		for _, s := range segments {
 			e, ok := s.extent(id)
 			if !ok || m.Low(id) >= e.Next {
@@ -103,6 +107,11 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 				return err
 			}
 			if err := c.extent(s, e, m.Low(id)); err != nil {
+				return err
+			}
+		}
+		if c.remover != nil {
+			if err := c.add(c.remover.Flush(nil)); err != nil {
 				return err
 			}
 		}
@@ -121,10 +130,11 @@ func partitionsOf(segments []*segment) []topic.PartitionID {
 
 // copier writes batches to a segment, in chunks.
 type copier struct {
-	log   *Log
-	to    *builder
-	chunk []Batch
-	bytes int
+	log     *Log
+	to      *builder
+	remover *batch.Remover // of the current partition; nil = its batches stay as they are
+	chunk   []Batch
+	bytes   int
 }
 
 // extent copies the batches of one partition in a segment that have records from low on.
@@ -144,6 +154,11 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 		if err != nil {
 			return fmt.Errorf("partition %d at %d, in segment %s: %w", e.Partition, at, s.name(), c.log.noteDamage(s, err))
 		}
+		if c.remover != nil {
+			if r.out, err = c.remover.Append(nil, r.out); err != nil {
+				return fmt.Errorf("partition %d at %d, in segment %s: %w: %w", e.Partition, at, s.name(), ErrCorrupt, err)
+			}
+		}
 		if err := c.add(r.out); err != nil {
 			return err
 		}
@@ -161,7 +176,7 @@ func (c *copier) add(raw []byte) error {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		c.chunk = append(c.chunk, Batch{Partition: b.Partition, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
-			Raw: b.Raw})
+			Raw: b.Raw, removed: b.Count - b.Len()})
 		c.bytes += len(b.Raw)
 		raw = rest
 	}

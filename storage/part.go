@@ -19,6 +19,7 @@ type part struct {
 	low     topic.Offset // Guarded by mu. First readable offset.
 	end     topic.Offset // Guarded by mu. Next offset.
 	stored  topic.Offset // Guarded by mu. Badger has all records below it.
+	removed topic.Offset // Guarded by mu. Below it, the tail may have records that a merge removes.
 	tail    []Batch      // Guarded by mu. The newest batches, without gaps, up to end.
 	waiters []*Waiter    // Guarded by mu.
 	dropped bool         // Guarded by mu.
@@ -69,7 +70,7 @@ func (p *part) inTail(offset topic.Offset, maxBytes int, room []Batch) (bs []Bat
 		return nil, true, fmt.Errorf("%w: %d, the end is %d", ErrRange, offset, p.end)
 	case offset == p.end:
 		return nil, true, nil
-	case len(p.tail) == 0 || offset < p.tail[0].Base:
+	case len(p.tail) == 0 || offset < p.tail[0].Base || offset < min(p.removed, p.stored):
 		return nil, false, nil
 	}
 	i := sort.Search(len(p.tail), func(i int) bool { return p.tail[i].End() > offset })

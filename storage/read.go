@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // Read appends stored batches to dst, starting with the one that contains offset from. It returns about maxBytes, but
-// at least one batch if there is one. next is the offset after the last batch, and records is the number of records in
+// at least one batch if there is one. next is the offset after the last batch, and records is the number of offsets in
 // them. At the end of the partition, Read returns no batches and no error. Errors wrap ErrTrimmed, ErrRange, ErrCorrupt
 // or ErrClosed.
 func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []byte) (out []byte, next topic.Offset,
@@ -149,7 +150,7 @@ func (r *coldRead) collect(value []byte) error {
 		if b.Partition != r.part || (b.BaseOffset != r.next && r.records > 0) || b.BaseOffset > r.next {
 			return fmt.Errorf("%w: batch of partition %d at %d", ErrCorrupt, b.Partition, b.BaseOffset)
 		}
-		if r.records > 0 && len(r.out)-r.start+len(b.Raw) > r.maxBytes {
+		if r.records > 0 && len(r.out)-r.start+len(b.Raw) > r.maxBytes || b.Count > math.MaxUint32-r.records {
 			r.full = true
 			return nil
 		}

@@ -142,7 +142,7 @@ func (v *verifier) batches(value []byte, id topic.PartitionID, base topic.Offset
 				base, ErrCorrupt, b.Partition, b.BaseOffset, v.extent.Next)
 		}
 		v.extent.grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs, Raw: b.Raw})
-		v.got.add(b.Raw, b.Count)
+		v.got.add(b.Raw, b.Len())
 		base, value = b.End(), rest
 	}
 	return nil

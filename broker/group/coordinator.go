@@ -237,7 +237,7 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 		again = l.grantsFrom
 	case !g.Paused:
 		l.leaseLocked(now, view)
-		if needsLookahead(&g.Spec) {
+		if needsLookahead(&g.Spec) || l.table.AwaitsMarks() {
 			blind, look = l.unmarkedLocked(view)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 const (
@@ -200,6 +201,10 @@ func (c *Coordinators) newTable(g *state.Group) *lease.Table {
 		t = lease.NewMarked(settingsOf(g))
 	}
 	t.When = c.timeOfLog
+	t.RemovedBelow = func(id topic.PartitionID) topic.Offset {
+		p, _ := c.options.Replica.View().Partition(id)
+		return p.RemovedBelow
+	}
 	return t
 }
 

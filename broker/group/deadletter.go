@@ -24,7 +24,7 @@ type deadLetterWriter struct {
 	options *Options
 	view    *state.View
 	group   *state.Group
-	target  *state.Topic // nil = it does not exist, or the group may not publish there: dead records are parked
+	target  *state.Topic // nil = it is missing or compacted, or the group may not publish there: dead records are parked
 	records RecordReader
 }
 
@@ -41,7 +41,8 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 	w := &deadLetterWriter{options: l.options, view: view, group: g, records: RecordReader{Log: l.options.Store}}
 	// The identity that chose the topic must still have the right to publish there.
 	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
-	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && subject.Decide(policy.Publish, t.Name).Allow {
+	t, ok := view.Topic(g.Spec.DeadLetterTopic())
+	if ok && !t.Spec.Compact && subject.Decide(policy.Publish, t.Name).Allow {
 		w.target = t
 	}
 	return w
@@ -105,6 +106,8 @@ func (w *deadLetterWriter) address(s *state.Settlement) {
 	b, raw, err := w.records.At(s.Partition, s.Offset)
 	switch {
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state knows that it is gone
+		return
+	case errors.Is(err, ErrCompacted):
 		return
 	case err == nil && MovedFrom(b, part.Topic):
 		return // dead letters are not copied again: they could go in circles, and would lose their origin

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 const (
@@ -60,6 +61,9 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 		}
 		return time.Time{}
 	}
+	if err == nil && l.skipRemoved(buf, r) {
+		return time.Time{}
+	}
 	var marks []lease.Mark
 	if err == nil {
 		marks, err = l.marks(spec, buf, r)
@@ -80,6 +84,25 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 	return time.Time{}
 }
 
+// skipRemoved skips in one step a long run of offsets from r on whose records compaction has removed, if there is one.
+func (l *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
+	var b batch.Batch
+	if _, err := batch.Parse(buf, &b); err != nil {
+		return false // marks reports it
+	}
+	removed := b.Removed.From(b.BaseOffset)
+	count := uint32(min(removed.NextOut(r.Offset)-r.Offset, skipMax))
+	if count < lookaheadRecords {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.table.Skip(r, count)
+	l.skipped.addRange(r, count)
+	l.signal()
+	return true
+}
+
 func (a *lookahead) cancel(log *storage.Log) {
 	if a.waiter != nil {
 		log.RemoveWaiter(a.waiter)
@@ -93,33 +116,34 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 	if !ok {
 		return nil, nil // its topic was deleted just now
 	}
+	// skipTo marks the offsets whose records were removed, and reports whether there is room for more marks.
+	skipTo := func(at topic.Offset) bool {
+		for len(marks) < lookaheadRecords && from.Offset+topic.Offset(len(marks)) < at {
+			marks = append(marks, lease.Skipped)
+		}
+		return len(marks) < lookaheadRecords
+	}
 	var b batch.Batch
-	var r batch.Record
 	now := l.options.Replica.LogTimeMs()
-	for len(buf) > 0 {
+	for skipTo(b.End()) && len(buf) > 0 {
 		if buf, err = batch.Parse(buf, &b); err != nil {
 			return nil, err
 		}
-		if err := b.Unpack(); err != nil {
-			return nil, err
-		}
-		records := batch.Records(b.Records)
-		for at := b.BaseOffset; at < b.End() && records.Next(&r); at++ {
+		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
 			switch {
+			case !skipTo(at):
+				return false
 			case at < from.Offset:
-				continue
-			case b.Expired(&r, now) && !known.Redelivered(at), !matches(spec.Filters, r.Headers):
+			case b.Expired(r, now) && !known.Redelivered(at), !matches(spec.Filters, r.Headers):
 				marks = append(marks, lease.Skipped)
 			case spec.Order == protocol.OrderKey && r.Key != nil:
 				marks = append(marks, l.table.KeyMark(r.Key))
 			default:
 				marks = append(marks, lease.Free)
 			}
-			if len(marks) == lookaheadRecords {
-				return marks, nil
-			}
-		}
-		if err := records.Err(); err != nil {
+			return true
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -1,12 +1,16 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
 )
+
+// ErrCompacted means that compaction has removed a record.
+var ErrCompacted = errors.New("a later record with the same key has replaced the record")
 
 // RecordReader reads single records. It keeps the batch of the last one, since the next one is often beside it.
 type RecordReader struct {
@@ -22,16 +26,20 @@ func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, 
 			return nil, nil, err
 		}
 	}
-	records, left := batch.Records(r.batch.Records), r.batch.Records
-	var record batch.Record
-	for next := r.batch.BaseOffset; records.Next(&record); next++ {
-		raw := left[:len(left)-len(records.Rest())]
-		if left = records.Rest(); next == at {
-			return &r.batch, raw, nil
+	var found []byte
+	err := r.batch.Each(func(offset topic.Offset, _ *batch.Record, raw []byte) bool {
+		if offset == at {
+			found = raw
 		}
+		return offset < at
+	})
+	switch {
+	case err != nil:
+		return nil, nil, fmt.Errorf("%w: partition %d: %w", storage.ErrCorrupt, id, err)
+	case found == nil:
+		return nil, nil, ErrCompacted
 	}
-	return nil, nil, fmt.Errorf("%w: record %d of partition %d is not in its batch: %w", storage.ErrCorrupt, at, id,
-		records.Err())
+	return &r.batch, found, nil
 }
 
 func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
@@ -43,8 +51,6 @@ func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 	if len(buf) == 0 {
 		return fmt.Errorf("%w: record %d of partition %d is not there yet", storage.ErrRange, at, id)
 	}
-	if _, err = batch.Parse(buf, &r.batch); err != nil {
-		return err
-	}
-	return r.batch.Unpack()
+	_, err = batch.Parse(buf, &r.batch)
+	return err
 }

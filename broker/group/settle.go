@@ -206,8 +206,8 @@ func (l *coordinator) onProposed(items []state.Settlement, ok bool, leftOut []to
 		if len(leftOut) > 0 && leftOut[0] == topic.Offset(i) {
 			leftOut, due = leftOut[1:], now.Add(limitedRetryDelay)
 		}
-		for at := range topic.Offset(s.Count) {
-			if r := (lease.Record{Partition: s.Partition, Offset: s.Offset + at}); ok {
+		for r := range l.table.HeldIn(lease.Record{Partition: s.Partition, Offset: s.Offset}, s.Count) {
+			if ok {
 				l.table.Done(r, due)
 			} else {
 				l.table.Undo(now, r)

@@ -23,17 +23,19 @@ const skipMax = 1 << 30
 // add notes the skipped records among the marks from r on.
 func (s *skippedRecords) add(r lease.Record, marks []lease.Mark) {
 	for i, mark := range marks {
-		if mark != lease.Skipped {
-			continue
+		if mark == lease.Skipped {
+			s.addRange(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, 1)
 		}
-		at := r.Offset + topic.Offset(i)
-		if last := len(s.list) - 1; last >= 0 && s.list[last].Partition == r.Partition &&
-			s.list[last].Offset+topic.Offset(s.list[last].Count) == at && s.list[last].Count < skipMax {
-			s.list[last].Count++
-			continue
-		}
-		s.list = append(s.list, state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: at, Count: 1})
 	}
+}
+
+// addRange notes count skipped records from r on.
+func (s *skippedRecords) addRange(r lease.Record, count uint32) {
+	if last := len(s.list) - 1; last >= 0 && extends(&s.list[last], r) && s.list[last].Count+count <= skipMax {
+		s.list[last].Count += count
+		return
+	}
+	s.list = append(s.list, state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: count})
 }
 
 // settleSkipped settles skipped records, and returns when to try again. Zero means that a signal follows.

@@ -23,10 +23,14 @@ func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.
 	if fail := c.Allowed(policy.Publish, name); fail != nil {
 		return fail
 	}
-	if _, ok := c.Node.Replica.View().Topic(name); ok {
+	t, exists := c.Node.Replica.View().Topic(name)
+	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
+	if exists && t.Spec.Compact || !exists && spec.Compact {
+		return request.Invalid("topic %s is compacted, so dead letters would replace each other; choose another topic", name)
+	}
+	if exists {
 		return nil
 	}
-	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
 	if !auto && !c.Subject().Decide(policy.Manage, name).Allow {
 		return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
 			Text: fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+

@@ -109,6 +109,8 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 		b, raw, err := p.records.At(id, at)
 		if errors.Is(err, storage.ErrTrimmed) {
 			continue
+		} else if errors.Is(err, group.ErrCompacted) {
+			b = new(batch.Batch) // it is listed, so that it can be purged
 		} else if err != nil {
 			return false, err
 		}
@@ -163,11 +165,20 @@ func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 		DeadLetterID: uint64(part.ID), DeadLetterOffset: int64(b.BaseOffset)}
 	t, ok := p.view.Topic(topic.Name(o.Topic))
 	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
-		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low {
+		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isCompacted(&from, o.Offset) {
 			r.ID = uint64(from.ID)
 		}
 	}
 	p.add(r, b.Records)
+}
+
+// isCompacted reports whether compaction has removed a record.
+func (p *deadLetterPage) isCompacted(part *state.Partition, at topic.Offset) bool {
+	if at >= part.RemovedBelow {
+		return false
+	}
+	_, _, err := p.records.At(part.ID, at)
+	return errors.Is(err, group.ErrCompacted)
 }
 
 func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {

@@ -261,7 +261,8 @@ func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Grant) {
 	registration.GiveBack(hidden, time.Second)
 }
 
-// send sends the leased records of one batch and removes them from the lease. Expired records are settled instead.
+// send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
+// compaction has removed, are settled instead.
 func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Grant) {
 	var expired []protocol.Settlement
 	m := protocol.Leased{Sub: k.sub, Topic: string(part.Topic), Partition: part.Index,
@@ -287,9 +288,11 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Grant) {
 	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
 	now := k.c.Node.Replica.LogTimeMs()
 	known, _ := k.c.Node.Replica.View().Cursor(k.id, part.ID)
+	removed := b.Removed.From(b.BaseOffset)
 	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
-		from := len(b.Records) - len(records.Rest())
-		if !records.Next(&r) {
+		at = min(removed.NextOut(at), g.Offset)
+		from, gone := len(b.Records)-len(records.Rest()), removed.Has(at)
+		if !gone && !records.Next(&r) {
 			break
 		}
 		if at < g.Offset {
@@ -297,7 +300,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Grant) {
 		}
 		g.Offset++
 		g.Count--
-		if b.Expired(&r, now) && !(known != nil && known.Redelivered(at)) {
+		if gone || b.Expired(&r, now) && !(known != nil && known.Redelivered(at)) {
 			flush()
 			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
 				Offset: int64(at), Count: 1, Attempt: g.Attempt})

@@ -118,6 +118,9 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	if err != nil {
 		return b, request.From(n.Logger, err)
 	}
+	if fail := checkCompacted(t, info); fail != nil {
+		return b, fail
+	}
 	if info.Count != m.Count {
 		return b, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}

@@ -29,6 +29,7 @@ var testedCommands = []struct {
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
+	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},
 	{"docs/policy.md", `^\$ waxwing `, "TestDevPages"},
 }
 
@@ -65,7 +66,7 @@ func TestDevPages(t *testing.T) {
 	lane.Slow(t)
 	w := newPageCommands(t)
 	w.broker, _ = w.dev()
-	for _, page := range []string{"tls", "policy"} {
+	for _, page := range []string{"compacted-topics", "tls", "policy"} {
 		text, err := os.ReadFile("../../docs/" + page + ".md")
 		if err != nil {
 			t.Fatal(err)

@@ -69,6 +69,9 @@ type Merge struct {
 	Inputs     []ID  // none = the segments are deleted, and there is no output
 	Lows       []Low // by partition; other partitions are copied whole
 	Checkpoint bool  // Output keeps the checkpoint of its only input, because a start may need it
+
+	Removals   Removals // records of compacted topics to leave out
+	Tombstones bool     // some of them are the last records of their keys
 }
 
 // Low says that a merge leaves out the batches of a partition that lie wholly below Offset.
@@ -99,7 +102,7 @@ func (m *Merge) Low(id topic.PartitionID) topic.Offset {
 func (m *Merge) Valid() bool {
 	return Ordered([]ID{m.Output}) && Ordered(m.Inputs) && m.Output.includesAll(m.Inputs) && !has(m.Inputs, m.Output) &&
 		slices.IsSortedFunc(m.Lows, func(a, b Low) int { return cmp.Compare(a.Partition, b.Partition) }) &&
-		(!m.Checkpoint || len(m.Inputs) == 1 && m.Output.First == m.Output.Last)
+		(!m.Checkpoint || len(m.Inputs) == 1 && m.Output.First == m.Output.Last) && m.Removals.Valid()
 }
 
 // Layout is the part of the replicated state that says which sealed segments every replica should have. Its slices

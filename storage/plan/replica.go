@@ -1,6 +1,9 @@
 package plan
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // Replica compares the sealed segments of one node with the layout. The node can be behind the layout, because it
 // merges in the background. It can also be ahead, while it replays the log after a start or an install.
@@ -26,9 +29,20 @@ func (r *Replica) unusable(id ID) bool { return has(r.Damaged, id) || has(r.Fail
 // Pending returns the merges that the node has yet to carry out, in order, and the segments of the layout that it
 // lacks even then. It must fetch those from another node.
 func (r *Replica) Pending() (merges []*Merge, lacking []ID) {
+	if merges, lacking = r.pending(math.MaxUint64); len(lacking) == 0 {
+		return merges, nil
+	}
+	return r.pending(lacking[0].First) // the node may still have records there that later tombstones delete
+}
+
+// pending is Pending without the merges that remove tombstones after the segment with a number.
+func (r *Replica) pending(tombstonesUpTo uint64) (merges []*Merge, lacking []ID) {
 	have := slices.Clone(r.Sealed)
 	for i := range r.Layout.Merges {
 		m := &r.Layout.Merges[i]
+		if m.Tombstones && m.Output.First > tombstonesUpTo {
+			continue
+		}
 		if !slices.ContainsFunc(m.Inputs, func(id ID) bool { return !has(have, id) || r.unusable(id) }) {
 			from, to := bounds(have, m.Output)
 			have, merges = slices.Replace(have, from, to, m.Output), append(merges, m)

@@ -23,6 +23,13 @@ const (
 // KeyMark returns the mark of a key. Two keys may have the same mark; their records then wait for each other.
 func (t *Table) KeyMark(key []byte) Mark { return Mark(maphash.Bytes(t.seed, key)) | keyMark }
 
+// AwaitsMarks reports whether Take has stopped at a record without a mark since the last call.
+func (t *Table) AwaitsMarks() bool {
+	awaits := t.awaitsMarks
+	t.awaitsMarks = false
+	return awaits
+}
+
 // Unmarked returns the first record without a mark that a member could get. The records after it are to be checked,
 // too.
 func (t *Table) Unmarked(src Source, may func(topic.PartitionID) bool) (Record, bool) {
@@ -36,11 +43,33 @@ func (t *Table) Unmarked(src Source, may func(topic.PartitionID) bool) (Record, 
 		switch {
 		case len(p.again) > 0:
 			return Record{p.id, p.again[0]}, true
-		case len(p.marks) == 0 && p.next < end:
+		case len(p.marks) == 0 && p.next < t.markedBelow(p, end):
 			return Record{p.id, p.next}, true
 		}
 	}
 	return Record{}, false
+}
+
+// markedBelow returns the offset below which the records of a partition need a mark.
+func (t *Table) markedBelow(p *part, end topic.Offset) topic.Offset {
+	switch {
+	case t.marked:
+		return end
+	case t.RemovedBelow == nil:
+		return 0
+	}
+	return min(t.RemovedBelow(p.id), end)
+}
+
+// Skip is Learn for count records with the mark Skipped.
+func (t *Table) Skip(r Record, count uint32) {
+	end := r.Offset + topic.Offset(count)
+	for _, p := range t.parts {
+		if p.id == r.Partition && p.next >= r.Offset {
+			p.again = slices.DeleteFunc(p.again, func(at topic.Offset) bool { return at >= r.Offset && at < end })
+			p.pass(end)
+		}
+	}
 }
 
 // Learn sets the marks of the records from r on. It ignores marks that are known or no longer needed.

@@ -3,6 +3,7 @@ package lease
 import (
 	"container/heap"
 	"hash/maphash"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -54,10 +55,14 @@ type part struct {
 // Table has the leases of one group. It measures elapsed time.
 type Table struct {
 	When func(logMs int64) time.Time // converts log time to elapsed time; nil = both are the same
+	// RemovedBelow returns the offset below which compaction may have removed records. They need a mark in every table,
+	// so that removed ones are skipped without a lease. nil = none.
+	RemovedBelow func(topic.PartitionID) topic.Offset
 
 	ackWait     time.Duration
 	maxInFlight int
 	marked      bool // nobody gets a record without a mark
+	awaitsMarks bool
 	seed        maphash.Seed
 	now         time.Time // the latest time that a caller passed
 
@@ -204,10 +209,12 @@ func (t *Table) takeNew(now time.Time, p *part, n *int, src Source, give func(Re
 		return
 	}
 	t.reach(p, c)
+	markedBelow := t.markedBelow(p, end)
 	for ; p.next < end && *n > 0 && !t.mustWait(); p.pass(p.next + 1) {
 		mark := Free
-		if t.marked {
+		if p.next < markedBelow {
 			if len(p.marks) == 0 || p.queued >= t.queueMax() {
+				t.awaitsMarks = true
 				return
 			}
 			mark = p.marks[0]
@@ -369,6 +376,26 @@ func (t *Table) Done(r Record, due time.Time) {
 		t.settled(r, mark)
 	case mark != unknown: // else it is waiting already, or was not checked
 		t.again(retry{r, due, mark})
+	}
+}
+
+// HeldIn returns the leased records among count records from r on. A skipped range may have a billion offsets.
+func (t *Table) HeldIn(r Record, count uint32) iter.Seq[Record] {
+	return func(yield func(Record) bool) {
+		end := r.Offset + topic.Offset(count)
+		if int(count) <= t.held.Len() {
+			for h := r; h.Offset < end; h.Offset++ {
+				if t.heldAt(h) != nil && !yield(h) {
+					return
+				}
+			}
+			return
+		}
+		for p := range t.held.All() {
+			if h := recordAt(p); h.Partition == r.Partition && h.Offset >= r.Offset && h.Offset < end && !yield(h) {
+				return
+			}
+		}
 	}
 }
 

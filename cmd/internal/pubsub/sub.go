@@ -26,7 +26,8 @@ type SubOptions struct {
 	partition int
 	hasPart   bool
 
-	local bool
+	local       bool
+	latestByKey bool
 
 	group string
 	exec  string
@@ -54,6 +55,9 @@ With --stop-at-end, the command stops after the last record that existed when it
 --wait, it stops when no record has arrived for that long; the exit code is 6 if none arrived at
 all.
 
+With --latest-by-key, the command reads one topic from its start, prints the latest record of each
+key that has not been deleted, and then every new record. This suits compacted topics.
+
 With -g, the command is a member of a consumer group. It acknowledges each record after printing it.
 With --stop-at-end, it stops when the group has settled all records that existed when it started.
 
@@ -80,6 +84,9 @@ returns it to the group.`,
 				o.wait = d
 			}
 			switch {
+			case o.latestByKey && (len(list) != 1 || o.group != "" || c.Flags().Changed("from") || o.hasPart || o.local):
+				return cli.UsageError("sub --latest-by-key reads one whole topic; omit other topics, -g, --from, " +
+					"--partition and --local")
 			case o.group == "" && len(list) == 0:
 				return cli.UsageError("sub: name at least one topic, or a consumer group with -g")
 			case o.group == "" && (o.exec != "" || c.Flags().Changed("ack")):
@@ -100,6 +107,7 @@ returns it to the group.`,
 	f.StringVar(&o.From, "from", "latest", "where to start: latest, earliest, OFFSET, -1h, a time or tail:N")
 	f.IntVarP(&o.Count, "count", "n", 0, "stop after `N` records (default: no limit)")
 	f.BoolVar(&o.StopAtEnd, "stop-at-end", false, "stop after the last record that exists now")
+	f.BoolVar(&o.latestByKey, "latest-by-key", false, "print the latest record of each key, then new records")
 	f.StringVar(&wait, "wait", "", "stop when no record has arrived for this long, such as 5s")
 	f.BoolVar(&o.Headers, "headers", false, "show headers with -o pretty")
 	cli.LocalFlag(c, &o.local)
@@ -176,6 +184,9 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		return cli.UsageError("-o %q: sub prints pretty, raw or jsonl", a.Flags.Output)
 	}
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		if o.latestByKey {
+			return printLatest(ctx, a, c, o)
+		}
 		options.OnEvent = func(e client.Event) { tell(a, e) }
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)

@@ -1,6 +1,7 @@
 package topic
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"time"
@@ -14,11 +15,14 @@ import (
 
 // topicFlags are the flags for the settings of a topic.
 type topicFlags struct {
-	partitions  uint32
-	maxAge      string
-	maxBytes    string
-	maxRecords  uint64
-	ifNotExists bool
+	partitions   uint32
+	maxAge       string
+	maxBytes     string
+	maxRecords   uint64
+	compact      bool
+	minAge       string
+	tombstoneAge string
+	ifNotExists  bool
 }
 
 func (f *topicFlags) add(c *cobra.Command) {
@@ -27,6 +31,9 @@ func (f *topicFlags) add(c *cobra.Command) {
 	p.StringVar(&f.maxAge, "max-age", "", "delete records older than this, such as 90m, 168h or 7d")
 	p.StringVar(&f.maxBytes, "max-bytes", "", "delete the oldest records beyond this size, such as 512MiB or 10GiB")
 	p.Uint64Var(&f.maxRecords, "max-records", 0, "delete the oldest records beyond this number")
+	p.BoolVar(&f.compact, "compact", false, "keep only the latest record of each key")
+	p.StringVar(&f.minAge, "min-age", "", "with --compact: a record replaces older ones only at this age, such as 1h")
+	p.StringVar(&f.tombstoneAge, "tombstone-age", "", "with --compact: keep tombstones at least this long (default 24h)")
 }
 
 // change collects the flags that were set.
@@ -36,12 +43,8 @@ func (f *topicFlags) change(c *cobra.Command) (client.TopicChange, error) {
 	if given("partitions") {
 		ch.Partitions = &f.partitions
 	}
-	if given("max-age") {
-		d, err := cli.ParseAge(f.maxAge)
-		if err != nil {
-			return ch, cli.UsageError("--max-age: %w", err)
-		}
-		ch.MaxAge = &d
+	if given("compact") {
+		ch.Compact = &f.compact
 	}
 	if given("max-bytes") {
 		n, err := cli.ParseSize(f.maxBytes)
@@ -53,7 +56,22 @@ func (f *topicFlags) change(c *cobra.Command) (client.TopicChange, error) {
 	if given("max-records") {
 		ch.MaxRecords = &f.maxRecords
 	}
-	return ch, nil
+	err := cmp.Or(parseAge(c, "max-age", f.maxAge, &ch.MaxAge), parseAge(c, "min-age", f.minAge, &ch.MinAge),
+		parseAge(c, "tombstone-age", f.tombstoneAge, &ch.TombstoneAge))
+	return ch, err
+}
+
+// parseAge reads the value of a flag, if it was set.
+func parseAge(c *cobra.Command, flag, value string, into **time.Duration) error {
+	if !c.Flags().Changed(flag) {
+		return nil
+	}
+	d, err := cli.ParseAge(value)
+	if err != nil {
+		return cli.UsageError("--%s: %w", flag, err)
+	}
+	*into = &d
+	return nil
 }
 
 // spec returns the settings of a new topic.
@@ -62,15 +80,12 @@ func (f *topicFlags) spec(c *cobra.Command) (client.TopicSpec, error) {
 	if err != nil {
 		return client.TopicSpec{}, err
 	}
-	s := client.TopicSpec{Partitions: f.partitions, MaxRecords: f.maxRecords}
-	if ch.MaxAge != nil {
-		s.MaxAge = *ch.MaxAge
-	}
-	if ch.MaxBytes != nil {
-		s.MaxBytes = *ch.MaxBytes
-	}
-	return s, nil
+	return client.TopicSpec{Partitions: f.partitions, MaxAge: orZero(ch.MaxAge), MaxBytes: orZero(ch.MaxBytes),
+		MaxRecords: f.maxRecords, Compact: f.compact, MinAge: orZero(ch.MinAge),
+		TombstoneAge: orZero(ch.TombstoneAge)}, nil
 }
+
+func orZero[T any](p *T) T { return *cmp.Or(p, new(T)) }
 
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("topic", "Create, list, show, change and remove topics",
@@ -169,7 +184,8 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 				return err
 			}
 			if change == (client.TopicChange{}) {
-				return cli.UsageError("topic alter: nothing to change; give --partitions, --max-age, --max-bytes or --max-records")
+				return cli.UsageError("topic alter: nothing to change; give --partitions, --max-age, --max-bytes, " +
+					"--max-records, --compact, --min-age or --tombstone-age")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				info, err := c.Topics().Alter(ctx, list[0], change)
@@ -178,6 +194,9 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 				}
 				if change.Partitions != nil {
 					a.Infof("note: records with the same key may now go to a different partition than before")
+				}
+				if s := info.Spec; s.Compact && (s.MaxAge > 0 || s.MaxBytes > 0) {
+					a.Infof("note: max_age and max_bytes also delete the latest record of a key; set them to 0 to keep all keys")
 				}
 				return showTopic(a, &info)
 			})
@@ -213,16 +232,19 @@ func newTopicPeek(a *cli.App) *cobra.Command {
 
 // topicJSON is a topic as -o json prints it.
 type topicJSON struct {
-	Name        string          `json:"name"`
-	Incarnation uint64          `json:"incarnation"`
-	Created     string          `json:"created"`
-	CreatedBy   string          `json:"created_by"`
-	MaxAge      string          `json:"max_age"` // "" = unlimited
-	MaxAgeMs    int64           `json:"max_age_ms"`
-	MaxBytes    uint64          `json:"max_bytes"`
-	MaxRecords  uint64          `json:"max_records"`
-	Records     int64           `json:"records"`
-	Partitions  []partitionJSON `json:"partitions"`
+	Name           string          `json:"name"`
+	Incarnation    uint64          `json:"incarnation"`
+	Created        string          `json:"created"`
+	CreatedBy      string          `json:"created_by"`
+	MaxAge         string          `json:"max_age"` // "" = unlimited
+	MaxAgeMs       int64           `json:"max_age_ms"`
+	MaxBytes       uint64          `json:"max_bytes"`
+	MaxRecords     uint64          `json:"max_records"`
+	Compact        bool            `json:"compact"`
+	MinAgeMs       int64           `json:"min_age_ms"`
+	TombstoneAgeMs int64           `json:"tombstone_age_ms"`
+	Records        int64           `json:"records"` // including those that compaction has removed
+	Partitions     []partitionJSON `json:"partitions"`
 }
 
 type partitionJSON struct {
@@ -236,6 +258,7 @@ func topicOf(i *client.TopicInfo) *topicJSON {
 	t := &topicJSON{Name: i.Name, Incarnation: i.Incarnation, Created: cli.FormatTime(i.Created),
 		CreatedBy: i.CreatedBy,
 		MaxAgeMs:  i.Spec.MaxAge.Milliseconds(), MaxBytes: i.Spec.MaxBytes, MaxRecords: i.Spec.MaxRecords,
+		Compact: i.Spec.Compact, MinAgeMs: i.Spec.MinAge.Milliseconds(), TombstoneAgeMs: i.Spec.TombstoneAge.Milliseconds(),
 		Partitions: []partitionJSON{}}
 	if i.Spec.MaxAge > 0 {
 		t.MaxAge = i.Spec.MaxAge.Round(time.Millisecond).String()
@@ -256,6 +279,11 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 	t.Add("max_age", orNone(j.MaxAge))
 	t.Add("max_bytes", orNoneInt(cli.Bytes(j.MaxBytes)))
 	t.Add("max_records", orNoneInt(j.MaxRecords))
+	if j.Compact {
+		t.Add("compact", "yes")
+		t.Add("min_age", i.Spec.MinAge.String())
+		t.Add("tombstone_age", i.Spec.TombstoneAge.String())
+	}
 	for _, p := range j.Partitions {
 		t.Add("partition "+strconv.Itoa(p.Partition), "offsets "+strconv.FormatInt(p.Low,
 			10)+" to "+strconv.FormatInt(p.Next, 10))

@@ -1,0 +1,152 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"sync"
+)
+
+// tablePosition says how far a table has read a partition.
+type tablePosition struct {
+	next int64
+	// sinceMs is the log time of the first delivery or of the last record, whichever is later. Every tombstone that the
+	// table still needs stays for the topic's tombstone age after it.
+	sinceMs int64
+}
+
+// load reads until the table has caught up.
+func (t *Table) load(ctx context.Context) error {
+	t.sub.onDelivered = t.onDelivered
+	t.sub.mu.Lock()
+	for _, p := range t.sub.parts {
+		t.incarnation, t.positions[p.num] = p.inc, tablePosition{next: p.position}
+	}
+	t.sub.mu.Unlock()
+	loading, pause := context.WithCancel(ctx)
+	var reading sync.WaitGroup
+	reading.Go(func() { t.followLoop(loading, nil) })
+	err := t.Sync(ctx)
+	pause()
+	reading.Wait()
+	return cmp.Or(err, t.Err())
+}
+
+// followLoop applies records until the subscription ends, which ends the table, or until ctx ends, which does not.
+func (t *Table) followLoop(ctx context.Context, onChange func(*Message)) {
+	for ctx.Err() == nil {
+		m, err := t.sub.Next(ctx)
+		gap, isGap := errors.AsType[*GapEvent](err)
+		_, isEvent := err.(Event) // Next returns an event only once
+		switch {
+		case isGap:
+			t.onGap(gap)
+		case isEvent, err != nil && ctx.Err() == nil:
+			t.end(err)
+			return
+		case err == nil && m.Key != nil:
+			if m = t.apply(m); onChange != nil {
+				onChange(m)
+			}
+		}
+	}
+}
+
+// apply keeps and returns a copy of a message. The original would keep its whole batch in memory.
+func (t *Table) apply(original *Message) *Message {
+	m := *original
+	m.Key, m.Body = bytes.Clone(m.Key), bytes.Clone(m.Body)
+	for i := range m.Headers {
+		m.Headers[i].Value = bytes.Clone(m.Headers[i].Value)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m.Body == nil {
+		delete(t.latest, string(m.Key))
+	} else {
+		t.latest[string(m.Key)] = &m
+	}
+	return &m
+}
+
+// onGap forgets the keys of a partition. Retention has deleted their records, and maybe unread tombstones.
+func (t *Table) onGap(gap *GapEvent) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.latest, func(_ string, m *Message) bool { return m.Partition == gap.Partition })
+	delete(t.positions, gap.Partition)
+}
+
+// onDelivered notes that all records of a delivery were applied.
+func (t *Table) onDelivered(d delivery) {
+	if !t.advance(&d) {
+		t.sub.abort(ErrTableBehind)
+	}
+}
+
+// advance moves the position past a delivery, unless the table may have missed a tombstone in it.
+func (t *Table) advance(d *delivery) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	sinceMs := cmp.Or(t.positions[d.part.num].sinceMs, d.sentMs)
+	if d.compacted {
+		if t.compacted++; t.tombstoneAge > 0 && d.sentMs-sinceMs >= t.tombstoneAge.Milliseconds() {
+			return false
+		}
+	}
+	t.positions[d.part.num] = tablePosition{next: d.part.position, sinceMs: max(sinceMs, d.lastMs)}
+	close(t.progress)
+	t.progress = make(chan struct{})
+	return true
+}
+
+func (t *Table) end(err error) {
+	t.sub.abort(err)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.err = err
+	close(t.done)
+}
+
+func (t *Table) compactedCount() uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.compacted
+}
+
+// await waits until the table has read up to the ends in info.
+func (t *Table) await(ctx context.Context, info *TopicInfo) error {
+	for {
+		progress, err := t.behind(info)
+		if progress == nil {
+			return err
+		}
+		select {
+		case <-progress:
+		case <-t.done:
+		case <-ctx.Done():
+			return ended(ctx)
+		}
+	}
+}
+
+// behind returns the signal of the next delivery if the table has not reached the ends in info, and still can.
+func (t *Table) behind(info *TopicInfo) (<-chan struct{}, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.err != nil:
+		return nil, t.err
+	case info.Incarnation != t.incarnation:
+		return nil, &RecreatedEvent{Topic: t.topic}
+	}
+	t.tombstoneAge = info.Spec.TombstoneAge
+	for _, p := range info.Partitions {
+		if t.positions[p.Partition].next < p.Next {
+			return t.progress, nil
+		}
+	}
+	return nil, nil
+}

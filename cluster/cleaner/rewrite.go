@@ -1,0 +1,88 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sort"
+
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// A segment is rewritten at once if that frees this part of it, so at most three bytes are written for each freed one.
+const worthPart = 4
+
+// rewriteBytesMin is what a merge costs besides its batches. Without it, tiny segments could be rewritten at any rate.
+const rewriteBytesMin = 256 << 10
+
+// candidate is a segment and its obsolete records.
+type candidate struct {
+	storage.Sealed
+	lists []*obsolete
+	freed uint64
+	pass  uint64 // the oldest of the lists
+}
+
+// rewrite merges the segments that are worth it, and as many others as the pace allows.
+func (c *Cleaner) rewrite(ctx context.Context, parts []*partition) error {
+	var errs []error
+	crowded := obsoleteBytes(parts...) > obsoleteBytesMax
+	for _, s := range c.candidates(parts) {
+		if s.freed*worthPart >= s.Bytes || crowded || c.writes.take(c.NowMs(), (s.Bytes+rewriteBytesMin)/writeBytesPerMs) {
+			if err := c.merge(ctx, &s); err != nil {
+				errs = append(errs, fmt.Errorf("segment %s: %w", s.ID, err))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// candidates returns the segments with obsolete records. The one that has waited longest is the first.
+func (c *Cleaner) candidates(parts []*partition) []candidate {
+	segments, complete := c.Log.Sealed()
+	all := make([]candidate, len(segments))
+	for i, s := range segments {
+		all[i] = candidate{Sealed: s, pass: math.MaxUint64}
+	}
+	for _, p := range parts {
+		if !complete && slices.ContainsFunc(p.obsolete, func(o *obsolete) bool { return o.tombstones }) {
+			delete(c.partitions, p.ID) // a repair may bring older records back: check again after it
+			continue
+		}
+		for _, o := range p.obsolete {
+			if i := sort.Search(len(all), func(i int) bool { return all[i].ID.Last >= o.segment }); i < len(all) {
+				s := &all[i]
+				s.lists, s.freed, s.pass = append(s.lists, o), s.freed+o.bytes, min(s.pass, o.pass)
+			}
+		}
+	}
+	all = slices.DeleteFunc(all, func(s candidate) bool { return len(s.lists) == 0 || s.Damaged })
+	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.pass, b.pass) })
+	return all
+}
+
+// merge removes the obsolete records of a segment, with as many commands as their lists need.
+func (c *Cleaner) merge(ctx context.Context, s *candidate) error {
+	slices.SortStableFunc(s.lists, func(a, b *obsolete) int { return cmp.Compare(a.Partition, b.Partition) })
+	for rest := s.lists; len(rest) > 0; {
+		var removals plan.Removals
+		size, tombstones := 0, false
+		for _, o := range rest {
+			if size += o.Size(); size > plan.RemovalBytesMax {
+				break
+			}
+			removals, tombstones = append(removals, o.Removal), tombstones || o.tombstones
+		}
+		if err := c.Merge(ctx, s.ID.Last, removals, tombstones); err != nil {
+			return err
+		}
+		for range removals {
+			rest[0].merged, rest = true, rest[1:]
+		}
+	}
+	return nil
+}

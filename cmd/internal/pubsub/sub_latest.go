@@ -1,0 +1,63 @@
+package pubsub
+
+import (
+	"context"
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// errEnough ends a table after -n records.
+var errEnough = errors.New("enough records")
+
+// printLatest prints the latest record of each key, and then every new record.
+func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	p, shown := NewPrinter(a, o.Headers), 0
+	defer p.Flush()
+	quiet := newIdleTimer(o.wait, func() { cancel(errIdle) })
+	quiet.stop() // nothing is printed while the table catches up
+	defer quiet.stop()
+	err := followTable(ctx, a, c, o, quiet, func(m *client.Message) {
+		if ctx.Err() != nil {
+			return
+		}
+		quiet.stop()
+		defer quiet.reset()
+		if err := p.Print(m); err != nil {
+			cancel(err)
+		} else if shown++; shown == o.Count {
+			cancel(errEnough)
+		}
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return ending(ctx, err, shown)
+}
+
+// followTable passes records to show until ctx or the table ends. With --stop-at-end it passes only the current ones.
+func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions, quiet *idleTimer,
+	show func(*client.Message)) error {
+	var options client.TableOptions
+	if !o.StopAtEnd {
+		options.OnChange = show
+	}
+	table, err := c.OpenTable(ctx, o.Topics[0], options)
+	if err != nil {
+		return err
+	}
+	defer table.Close()
+	if o.StopAtEnd {
+		for _, m := range table.Snapshot() {
+			show(m)
+		}
+		return context.Cause(ctx)
+	}
+	a.Infof("caught up with %s; new records follow", o.Topics[0])
+	quiet.reset()
+	<-table.Done()
+	return table.Err()
+}

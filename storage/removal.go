@@ -1,0 +1,79 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/topic"
+)
+
+// Sealed describes a sealed segment for the search of obsolete records.
+type Sealed struct {
+	ID      plan.ID
+	Bytes   uint64   // of stored batches
+	Extents []Extent // by partition; read-only
+	Damaged bool     // it cannot be merged
+}
+
+// Extent returns the records of a partition in the segment.
+func (s *Sealed) Extent(id topic.PartitionID) (Extent, bool) {
+	i, ok := slices.BinarySearchFunc(s.Extents, id, func(e Extent, id topic.PartitionID) int {
+		return cmp.Compare(e.Partition, id)
+	})
+	if !ok {
+		return Extent{}, false
+	}
+	return s.Extents[i], true
+}
+
+// Sealed returns the sealed segments, oldest first. complete is false if the node must fetch segments of the layout.
+func (l *Log) Sealed() (list []Sealed, complete bool) {
+	r := l.replica()
+	for _, id := range r.Sealed {
+		summary := r.segments[id].summary.Load()
+		list = append(list, Sealed{ID: id, Bytes: summary.Contents.Bytes, Extents: summary.Extents,
+			Damaged: slices.Contains(r.Damaged, id) || slices.Contains(r.Failed, id)})
+	}
+	_, lacking := r.Pending()
+	return list, len(lacking) == 0
+}
+
+// Merging reports whether the node has yet to carry out the merge with an output.
+func (l *Log) Merging(output plan.ID) bool {
+	pending, _ := l.replica().Pending()
+	return slices.ContainsFunc(pending, func(m *plan.Merge) bool { return m.Output == output })
+}
+
+// PlanRemoval returns the merge that removes records from the segment with a number; nil = another merge is pending.
+func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (*plan.Merge, error) {
+	r := l.replica()
+	pending, lacking := r.Pending()
+	i := slices.IndexFunc(r.Sealed, plan.ID{First: segment, Last: segment}.Overlaps)
+	switch {
+	case len(pending) > 0:
+		return nil, nil
+	case i < 0 || !r.Mergeable(r.Sealed[i]) || tombstones && len(lacking) > 0:
+		return nil, errors.New("the segment was deleted, or a segment must be repaired first")
+	}
+	m := r.MergeOf(r.Sealed[i : i+1])
+	m.Removals, m.Tombstones = list, tombstones
+	if l.withLows(r, m) == nil {
+		return nil, errors.New("the disk has no room to rewrite the segment")
+	}
+	return m, nil
+}
+
+// noteRemovals makes readers use the segments, not the copies in memory, where merges remove records.
+func (l *Log) noteRemovals(merges []plan.Merge) {
+	for _, m := range merges {
+		for _, r := range m.Removals {
+			if p := l.part(r.Partition); p != nil {
+				p.mu.Lock()
+				p.removed = max(p.removed, r.End)
+				p.mu.Unlock()
+			}
+		}
+	}
+}
