@@ -53,10 +53,11 @@ func (r *Replica) ChooseSort(unsorted func(ID) bool) *Merge {
 }
 
 // ChooseAgain replaces a merge whose output no node has, and which this node cannot carry out any more. The new merge
-// takes the segments that this node has instead.
+// takes the segments that this node has instead. That brings back records that compaction had removed, so the newest
+// segment is first: otherwise a waiting merge would remove their tombstones.
 func (r *Replica) ChooseAgain(unavailable func(ID) bool) *Merge {
 	_, lacking := r.Pending()
-	for _, id := range lacking {
+	for _, id := range slices.Backward(lacking) {
 		own := overlapping(r.Sealed, id)
 		if r.Complete && unavailable(id) && !slices.ContainsFunc(own, r.unusable) {
 			if m := r.MergeOf([]ID{id}); m != nil && len(m.Inputs) > 0 && len(m.Inputs) <= InputsMax && m.Valid() {

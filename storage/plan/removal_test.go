@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -16,5 +17,26 @@ func TestTombstonesWait(t *testing.T) {
 	}
 	if r.Sealed[0] = id(1, 1); r.NextMerge() == nil {
 		t.Error("tombstones are not removed after their values")
+	}
+}
+
+// TestChooseAgainKeepsTombstones: a node that has missed the merge that removed a value is all that is left, as after a
+// restore of its backup. The value stays then, so its tombstone must stay, too.
+func TestChooseAgainKeepsTombstones(t *testing.T) {
+	id := func(n, generation uint64) plan.ID { return plan.ID{First: n, Last: n, Generation: generation} }
+	r := plan.Replica{Sealed: []plan.ID{id(1, 0), id(2, 0)}, Complete: true}
+	r.Layout = plan.Layout{Segments: []plan.ID{id(1, 1), id(2, 20)}, Generation: 20,
+		Merges: []plan.Merge{{Output: id(2, 20), Inputs: []plan.ID{id(2, 0)}, Checkpoint: true, Tombstones: true}}}
+	for !slices.Equal(r.Sealed, r.Layout.Segments) {
+		var err error
+		if r.Layout, err = r.Layout.Merged(r.ChooseAgain(func(plan.ID) bool { return true })); err != nil {
+			t.Fatal(err)
+		}
+		for m := r.NextMerge(); m != nil; m = r.NextMerge() {
+			if m.Tombstones {
+				t.Fatal("the tombstone is removed, but its value is not: the key is back")
+			}
+			r.Sealed[m.Output.First-1] = m.Output
+		}
 	}
 }
