@@ -23,6 +23,7 @@ type Account struct {
 
 	receiving Budget // large requests that are being received
 	publishes Budget // unanswered publishes
+	creations Budget // counts topics, not bytes, that auto_create rules are making
 }
 
 // Accounts are the accounts of all identities that are connected to a node.
@@ -53,7 +54,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
 		a = &Account{connectRate: rate.NewLimiter(rate.Limit(most), most),
 			publishes: Budget{max: bytes, wait: budgetWait}, receiving: Budget{max: bytes},
-			Unsent: newUnsent(bytes, s.limits.BatchBytes)}
+			creations: Budget{max: creationsMax}, Unsent: newUnsent(bytes, s.limits.BatchBytes)}
 		s.byPrincipal[p] = a
 	}
 	if !a.connectRate.AllowN(now, 1) {

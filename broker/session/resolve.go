@@ -1,8 +1,6 @@
 package session
 
 import (
-	"sync/atomic"
-
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/policy"
@@ -70,37 +68,25 @@ func (ts targets) find(c *Caller) (policyVersion uint64) {
 	return current.Version()
 }
 
-// creation is the command that creates a topic, and its answer.
-type creation struct {
-	name    topic.Name
-	command []byte
-	result  state.Result
-	index   uint64
-	err     error
-}
-
 // createMissing creates the missing topics that an auto_create rule covers. Afterwards none is missing, unless it
 // returns an error, which applies to the whole request.
 func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
-	var list []*creation
-	byName := map[topic.Name]*creation{}
+	var names []topic.Name
+	current := c.Node.Authority.Policy()
 	for i := range ts {
-		t := &ts[i]
-		if !t.missing() || byName[t.name] != nil {
-			continue
+		if t := &ts[i]; t.missing() {
+			if _, ok := current.AutoCreate(t.name); ok {
+				names = append(names, t.name)
+			} else {
+				t.fail = topicNotFound(t.name)
+			}
 		}
-		spec, ok := c.Node.Authority.Policy().AutoCreate(t.name)
-		if !ok {
-			t.fail = topicNotFound(t.name)
-			continue
-		}
-		list = append(list, &creation{name: t.name, command: createTopicCommand(c, t.name, state.Spec(spec), true)})
-		byName[t.name] = list[len(list)-1]
 	}
-	if len(list) == 0 {
+	if len(names) == 0 {
 		return nil
 	}
-	if fail := createAll(c, j, list); fail != nil {
+	byName, fail := createAll(c, j, current, names...)
+	if fail != nil {
 		return fail
 	}
 	for i := range ts {
@@ -110,44 +96,6 @@ func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error
 		}
 	}
 	return nil
-}
-
-// createAll submits the commands together, so that they share raft entries, and waits until this node has applied them.
-func createAll(c *Caller, j cluster.AuthVersion, list []*creation) (fail *request.Error) {
-	var answers atomic.Int64
-	answered := make(chan struct{})
-	for _, cr := range list {
-		c.Node.Replica.Submit(j, cr.command, func(r state.Result, index uint64, err error) {
-			cr.result, cr.index, cr.err = r, index, err
-			if answers.Add(1) == int64(len(list)) {
-				close(answered)
-			}
-		})
-	}
-	select {
-	case <-answered:
-	case <-c.ctx.Done():
-		return &request.Error{Code: protocol.CodeShutdown, Text: "the session has ended"}
-	}
-	var last uint64
-	var created []string
-	for _, cr := range list {
-		last = max(last, cr.index)
-		if cr.result.Created {
-			created = append(created, string(cr.name))
-		} else if cr.err != nil && fail == nil {
-			fail = request.From(c.Node.Logger, cr.err)
-		}
-	}
-	auditAutoCreate(c, created...)
-	if behind := c.After(last); behind != nil {
-		return behind
-	}
-	if fail != nil && fail.Outcome == protocol.OutcomeUnknown {
-		return &request.Error{Code: protocol.CodeStale,
-			Text: "it is unknown whether a topic was created; no records were published; try again"}
-	}
-	return fail
 }
 
 // failRest gives an error to the targets that have none.
