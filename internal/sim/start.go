@@ -30,7 +30,19 @@ func (n *node) crash() error {
 		n.stats["lost manifests"]++
 		n.disk.manifest.folders = [][]*segment{nil, n.disk.earlier.folders}[n.r.IntN(2)]
 	}
-	return n.start()
+	listed := n.disk.manifest.folders
+	if slices.ContainsFunc(listed, func(s *segment) bool {
+		return s.mark != sealed || !slices.Contains(n.disk.folders, s)
+	}) {
+		listed = nil
+	}
+	err := n.start()
+	for _, s := range listed {
+		if !slices.Contains(n.list, s) {
+			return fmt.Errorf("%s: the start has left out segment %v, which the MANIFEST lists", n.name, s.id)
+		}
+	}
+	return err
 }
 
 // start is what storage and cluster do when they are opened. A follower may replay only a part of its log for now.
