@@ -54,6 +54,10 @@ func TestU01RollingUpgrade(t *testing.T) {
 	u.oldProgramIsRefused("n3")
 	u.start(u.next, "n3")
 	u.await("n3")
+	u.start(u.next, "n4") // on the folder with which the old program was refused
+	u.expect(cli.ExitOK, "", u.next, "cluster", "join", "n4@"+u.network+"4:17421")
+	u.await("n4")
+	u.expect(cli.ExitNewer, "data folder format version", u.old, "storage", "verify", "data-n4")
 	u.work("n3")
 	u.load.check()
 	u.expect(cli.ExitOK, "load", u.next, "sub", recordedTopic, "--from", "tail:1", "-n", "1") // a new client
