@@ -121,7 +121,7 @@ func fill(b *testing.B, dir string) {
 	for i := range fillTopics {
 		cmd := state.AppendCreateTopic(nil, &state.CreateTopic{Name: topic.Name(fillTopic(i)),
 			Spec: state.Spec{Partitions: 1}, By: "bench"})
-		r, _, err := n.Group.ProposeAndWait(b.Context(), cmd)
+		r, _, err := n.Replica.ProposeAndWait(b.Context(), cmd)
 		if err != nil || r.Status != state.StatusOK {
 			b.Fatalf("create topic: %+v, %v", r, err)
 		}
@@ -129,12 +129,12 @@ func fill(b *testing.B, dir string) {
 	}
 	for range (*sealedMiB + segmentMiB - 1) / segmentMiB {
 		f.publish(segmentMiB - 4)
-		if err := n.Group.Rotate(b.Context()); err != nil {
+		if err := n.Replica.Rotate(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}
 	f.publish(activeMiB)
-	if err := errors.Join(n.Log.WaitSealed(b.Context(), n.Group.View().Segment()-1), n.Stop()); err != nil {
+	if err := errors.Join(n.Log.WaitSealed(b.Context(), n.Replica.View().Segment()-1), n.Stop()); err != nil {
 		b.Fatal(err)
 	}
 }
@@ -171,7 +171,7 @@ func (f *filler) publish(mib int) {
 			Batches: []state.PublishBatch{{Partition: f.partitions[f.sent%fillTopics],
 				Sequence: uint64(f.sent/fillTopics) * fillRecords, Info: info, Records: f.records}}})
 		f.sent++
-		f.n.Group.Propose(cmd, func(r state.Result, _ uint64, err error) {
+		f.n.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
 			if err == nil && r.Status != state.StatusOK {
 				err = fmt.Errorf("publish: %+v", r)
 			}

@@ -64,7 +64,7 @@ func TestO06Topics(t *testing.T) {
 	start = time.Now()
 	again := clustertest.Start(t, dir)
 	t.Logf("the checkpoint has %d bytes; a start from it takes %v", size, time.Since(start))
-	if got := again.Group.View().TopicCount(); got != n {
+	if got := again.Replica.View().TopicCount(); got != n {
 		t.Errorf("%d topics after a restart, want %d", got, n)
 	}
 	runtime.KeepAlive(node)

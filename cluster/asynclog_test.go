@@ -66,35 +66,35 @@ func TestLeaderWritesBeside(t *testing.T) {
 			})
 		}
 		leader := f.ready(threeIDs...)
-		p := createTopic(t, leader.Group, "orders")
+		p := createTopic(t, leader.Replica, "orders")
 		leader.fill(t, p, 0, 5)
 		f.settle()
-		before := leader.Group.View().Applied()
+		before := leader.Replica.View().Applied()
 
 		release := logs[string(leader.id)].hold()
 		answered := make(chan error, 1)
-		leader.Group.Propose(publish(p, 1, 5, smallBody(5)),
+		leader.Replica.Propose(publish(p, 1, 5, smallBody(5)),
 			func(_ state.Result, _ uint64, err error) { answered <- err })
 		time.Sleep(2 * time.Second) // many heartbeats and commit timeouts
 		synctest.Wait()
 		for _, m := range f.followers(leader) {
-			if last, err := m.Group.Store().LastIndex(); err != nil || last <= before {
+			if last, err := m.Replica.Store().LastIndex(); err != nil || last <= before {
 				t.Errorf("%s has entries up to %d on disk, %v; the leader does not send before it has written", m.id,
 					last, err)
 			}
 		}
-		if last, err := leader.Group.Store().LastIndex(); err != nil || last != before {
+		if last, err := leader.Replica.Store().LastIndex(); err != nil || last != before {
 			t.Fatalf("the leader has entries up to %d on disk, %v; the test holds it at %d", last, err, before)
 		}
 		for id, m := range f.nodes {
-			if applied := m.Group.View().Applied(); applied != before {
+			if applied := m.Replica.View().Applied(); applied != before {
 				t.Errorf("%s has applied entry %d, which is not on the leader's disk", id, applied)
 			}
 		}
 		if len(answered) > 0 {
 			t.Error("answered before the leader has written it")
 		}
-		if index, err := leader.Group.ReadIndex(t.Context()); err != nil || index != before {
+		if index, err := leader.Replica.ReadIndex(t.Context()); err != nil || index != before {
 			t.Errorf("a linearizable read needs entry %d, %v; acknowledged is everything up to %d", index, err, before)
 		}
 
@@ -103,7 +103,7 @@ func TestLeaderWritesBeside(t *testing.T) {
 			t.Error(err)
 		}
 		f.same()
-		if applied := leader.Group.View().Applied(); applied <= before {
+		if applied := leader.Replica.View().Applied(); applied <= before {
 			t.Errorf("applied up to %d", applied)
 		}
 	})

@@ -96,16 +96,16 @@ func TestB01BackupUnderLoad(t *testing.T) {
 	lane.Slow(t)
 	n := clustertest.StartWith(t, t.TempDir(), smallSegment)
 	parts := []*loaded{
-		{name: "orders", producer: 1, id: createTopic(t, n.Group, "orders")},
-		{name: "few", producer: 2, id: createLimited(t, n.Group, "few", state.Spec{MaxRecords: 20})},
-		{name: "small", producer: 3, id: createLimited(t, n.Group, "small", state.Spec{MaxBytes: 1 << 20})},
+		{name: "orders", producer: 1, id: createTopic(t, n.Replica, "orders")},
+		{name: "few", producer: 2, id: createLimited(t, n.Replica, "few", state.Spec{MaxRecords: 20})},
+		{name: "small", producer: 3, id: createLimited(t, n.Replica, "small", state.Spec{MaxBytes: 1 << 20})},
 	}
-	gone := createTopic(t, n.Group, "gone")
+	gone := createTopic(t, n.Replica, "gone")
 	fillTopic(t, n, gone, 0, 10)
-	do(t, n.Group, state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "gone", By: "test"}))
-	do(t, n.Group, state.AppendSetPolicy(nil, &state.SetPolicy{Reset: true, Document: []byte("bindings: []\n"),
+	do(t, n.Replica, state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "gone", By: "test"}))
+	do(t, n.Replica, state.AppendSetPolicy(nil, &state.SetPolicy{Reset: true, Document: []byte("bindings: []\n"),
 		By: "test"}))
-	do(t, n.Group, state.AppendRevoke(nil,
+	do(t, n.Replica, state.AppendRevoke(nil,
 		&state.Revoke{Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://td/client/lost",
 			By: "test"}}))
 
@@ -114,7 +114,7 @@ func TestB01BackupUnderLoad(t *testing.T) {
 	acked := make(chan struct{}, 1)
 	var load sync.WaitGroup
 	for _, p := range parts {
-		load.Go(func() { p.fill(ctx, t, n.Group, acked) })
+		load.Go(func() { p.fill(ctx, t, n.Replica, acked) })
 	}
 	between := lane.Pick(100, 200, 300) // records of 64 KiB
 	type saved struct {
@@ -129,7 +129,7 @@ func TestB01BackupUnderLoad(t *testing.T) {
 			}
 			<-acked
 			if i%50 == 0 {
-				if err := n.Group.ApplyRetention(t.Context()); err != nil {
+				if err := n.Replica.ApplyRetention(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -138,7 +138,7 @@ func TestB01BackupUnderLoad(t *testing.T) {
 		done := make(chan error)
 		go func() {
 			var err error
-			s.head, err = saveSnapshot(t.Context(), n.Group, s.file)
+			s.head, err = saveSnapshot(t.Context(), n.Replica, s.file)
 			done <- err
 		}()
 		for waiting := true; waiting; {
@@ -192,7 +192,7 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 	if err != nil {
 		t.Fatal(err)
 	}
-	view, old := n.Group.View(), from.Group.View()
+	view, old := n.Replica.View(), from.Replica.View()
 	if view.ClusterID() != restored.Cluster || view.ClusterID() == old.ClusterID() || head.Cluster != old.ClusterID() {
 		t.Errorf("cluster %s, told %s, restored from %s, the file says %s", view.ClusterID(), restored.Cluster,
 			old.ClusterID(), head.Cluster)
@@ -223,19 +223,19 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 			t.Errorf("%s: read below the low offset: %v", l.name, err)
 		}
 		last := uint64(p.Next - 1)
-		if r, _, err := n.Group.ProposeAndWait(t.Context(),
+		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(l.id, l.producer, last, crashBody(int(last)))); err != nil || r.Status != state.StatusDuplicate ||
 			r.Offset != topic.Offset(last) {
 			t.Errorf("%s: a repeat of record %d: %+v, %v", l.name, last, r, err)
 		}
-		if r, _, err := n.Group.ProposeAndWait(t.Context(),
+		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(l.id, l.producer, last+1, crashBody(int(last+1)))); err != nil || r.Status != state.StatusOK ||
 			r.Offset != p.Next {
 			t.Errorf("%s: publish behind the snapshot: %+v, %v, want offset %d", l.name, r, err, p.Next)
 		}
 		checkTopic(t, n, l.id, int(p.Low), int(p.Next)+1)
 	}
-	if id, before := createTopic(t, n.Group, "newer"), parts[len(parts)-1].id; id <= before || id>>40 != before>>40 ||
+	if id, before := createTopic(t, n.Replica, "newer"), parts[len(parts)-1].id; id <= before || id>>40 != before>>40 ||
 		id>>40 == 0 {
 		t.Errorf("a new partition has id %#x, one from before the backup %#x", id, before)
 	}
@@ -248,13 +248,13 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 // restart rotates and seals a restored node's first segment of its own, stops it, and starts it again.
 func restart(t *testing.T, n *clustertest.Node, dir string) {
 	t.Helper()
-	if err := n.Group.Rotate(t.Context()); err != nil {
+	if err := n.Replica.Rotate(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if err := n.Log.WaitSealed(t.Context(), n.Group.View().Segment()-1); err != nil {
+	if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {
 		t.Error(err)
 	}
-	id := n.Group.View().ClusterID()
+	id := n.Replica.View().ClusterID()
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -262,8 +262,8 @@ func restart(t *testing.T, n *clustertest.Node, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n.Group.View().ClusterID() != id {
-		t.Errorf("cluster %s after a restart, was %s", n.Group.View().ClusterID(), id)
+	if n.Replica.View().ClusterID() != id {
+		t.Errorf("cluster %s after a restart, was %s", n.Replica.View().ClusterID(), id)
 	}
 	if err := n.Stop(); err != nil {
 		t.Error(err)
@@ -274,14 +274,14 @@ func restart(t *testing.T, n *clustertest.Node, dir string) {
 func goodSnapshot(t testing.TB) (file string) {
 	t.Helper()
 	n := clustertest.Start(t, t.TempDir())
-	p := createTopic(t, n.Group, "orders")
+	p := createTopic(t, n.Replica, "orders")
 	fillTopic(t, n, p, 0, 3)
-	if err := n.Group.Rotate(t.Context()); err != nil {
+	if err := n.Replica.Rotate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	fillTopic(t, n, p, 3, 6)
 	file = filepath.Join(t.TempDir(), "backup")
-	if _, err := saveSnapshot(t.Context(), n.Group, file); err != nil {
+	if _, err := saveSnapshot(t.Context(), n.Replica, file); err != nil {
 		t.Fatal(err)
 	}
 	return file
@@ -396,7 +396,7 @@ func TestB02RefusesFolders(t *testing.T) {
 		t.Errorf("a second restore into the same folder: %v", err)
 	}
 	n := clustertest.Start(t, mounted)
-	found, _ := n.Group.View().Topic("orders")
+	found, _ := n.Replica.View().Topic("orders")
 	checkTopic(t, n, found.Partitions[0], 0, 6)
 }
 
@@ -449,7 +449,7 @@ func TestRestoreFaults(t *testing.T) {
 					}
 				}
 				n := clustertest.Start(t, dir)
-				found, ok := n.Group.View().Topic("orders")
+				found, ok := n.Replica.View().Topic("orders")
 				if !ok {
 					t.Fatal("the topic is missing")
 				}

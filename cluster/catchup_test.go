@@ -27,7 +27,7 @@ func (c *replicaSet) load(t *testing.T, p topic.PartitionID, next int) int {
 	n := c.leader()
 	n.big(t, p, next, next+4)
 	n.pad(t, cluster.LogWindow)
-	if err := n.Group.Rotate(t.Context()); err != nil {
+	if err := n.Replica.Rotate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(2 * time.Second)
@@ -50,7 +50,7 @@ func TestInstallMovingTarget(t *testing.T) {
 		"leader changes": {three, 1, func(c *replicaSet, to raft.ServerID) {
 			l := c.leader()
 			o := other(c, l, c.nodes[to])
-			_ = l.Group.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
+			_ = l.Replica.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestInstallMovingTarget(t *testing.T) {
 				lane.Need(t, 3, "R-05")
 			}
 			inReplicaSet(t, test.ids, func(t *testing.T, c *replicaSet) {
-				p := createTopic(t, c.leader().Group, "orders")
+				p := createTopic(t, c.leader().Replica, "orders")
 				var behind []raft.ServerID
 				for _, m := range c.followers()[:test.behind] {
 					c.settle(m)
@@ -80,14 +80,14 @@ func TestInstallMovingTarget(t *testing.T) {
 						test.meanwhile(c, behind[0])
 					}
 					next = c.load(t, p, next)
-					last := c.leader().Group.Raft().LastIndex()
+					last := c.leader().Replica.Raft().LastIndex()
 					for i := len(behind) - 1; i >= 0; i-- {
 						m := c.nodes[behind[i]]
-						now := m.Group.ToFetch()
+						now := m.Replica.ToFetch()
 						if before := left[m.id]; before > 0 && now > before && test.meanwhile == nil {
 							t.Errorf("%s has %d bytes to fetch, had %d", m.id, now, before)
 						}
-						if left[m.id] = now; m.Group.Raft().AppliedIndex()+cluster.LogWindow > last {
+						if left[m.id] = now; m.Replica.Raft().AppliedIndex()+cluster.LogWindow > last {
 							behind = append(behind[:i], behind[i+1:]...)
 						}
 					}
@@ -106,7 +106,7 @@ func TestInstallShortDisk(t *testing.T) {
 	for name, short := range map[string]bool{"enough": false, "short": true} {
 		t.Run(name, func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-				p := createTopic(t, c.leader().Group, "orders")
+				p := createTopic(t, c.leader().Replica, "orders")
 				to := c.followers()[0].id
 				c.settle(c.nodes[to])
 				if short {
@@ -123,7 +123,7 @@ func TestInstallShortDisk(t *testing.T) {
 				}
 				c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return slowLink{conn} })
 				c.heal()
-				for c.nodes[to].Group.ToFetch() == 0 {
+				for c.nodes[to].Replica.ToFetch() == 0 {
 					time.Sleep(10 * time.Millisecond)
 				}
 				offered, _ := c.leader().Log.Head()
@@ -131,7 +131,7 @@ func TestInstallShortDisk(t *testing.T) {
 					next = c.load(t, p, next)
 				}
 				c.seal(c.followers()...)
-				if first, _ := bounds(t, c.leader().Group.Store()); (first > offered.Point.Index) != short {
+				if first, _ := bounds(t, c.leader().Replica.Store()); (first > offered.Point.Index) != short {
 					t.Errorf("the log begins at entry %d, segments up to entry %d are on offer", first,
 						offered.Point.Index)
 				}
@@ -153,7 +153,7 @@ func TestBehindFollowsLog(t *testing.T) {
 		for i := range 4 {
 			leader.fill(t, p, 20+i*5, 25+i*5)
 			leader.pad(t, cluster.LogWindow)
-			if err := leader.Group.Rotate(t.Context()); err != nil {
+			if err := leader.Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(5 * time.Second)

@@ -59,17 +59,17 @@ func TestClockOfOneNode(t *testing.T) {
 				f.ready(f.ids...)
 				f.lead("n1")
 				leader := f.nodes["n1"]
-				p := createLimited(t, leader.Group, "day",
+				p := createLimited(t, leader.Replica, "day",
 					state.Spec{MaxAgeMs: uint64((24 * time.Hour).Milliseconds())})
 				leader.fill(t, p, 0, 5)
 				time.Sleep(time.Minute)
 				for _, id := range f.ids {
-					near(t, id, f.nodes[id].Group, 100*time.Millisecond)
+					near(t, id, f.nodes[id].Replica, 100*time.Millisecond)
 				}
-				if low := lowOf(leader.Group, p); low != 0 {
+				if low := lowOf(leader.Replica, p); low != 0 {
 					t.Errorf("records below %d are gone", low)
 				}
-				for _, m := range f.nodes["n2"].Group.Members(t.Context()).Members {
+				for _, m := range f.nodes["n2"].Replica.Members(t.Context()).Members {
 					if off := time.Duration(
 						m.Figures.AheadMs)*time.Millisecond - f.wall[m.Node].ahead(); off.Abs() > 100*time.Millisecond {
 						t.Errorf("status: the clock of %s is %d ms ahead", m.Node, m.Figures.AheadMs)
@@ -88,7 +88,7 @@ func TestClocksAfterAStop(t *testing.T) {
 		f := newTestCluster(t, "n1", "n2", "n3")
 		f.startAll()
 		leader := f.ready(f.ids...)
-		p := createLimited(t, leader.Group, "brief", state.Spec{MaxAgeMs: uint64((10 * time.Minute).Milliseconds())})
+		p := createLimited(t, leader.Replica, "brief", state.Spec{MaxAgeMs: uint64((10 * time.Minute).Milliseconds())})
 		leader.fill(t, p, 0, 5)
 		f.settle()
 		f.stopAll()
@@ -96,33 +96,33 @@ func TestClocksAfterAStop(t *testing.T) {
 		f.startAll()
 		leader = f.ready(f.ids...)
 		time.Sleep(time.Minute)
-		near(t, "after a weekend", leader.Group, time.Second)
+		near(t, "after a weekend", leader.Replica, time.Second)
 		f.stopAll()
 		time.Sleep(30 * 24 * time.Hour)
 		f.startAll()
 		leader = f.ready(f.ids...)
 		time.Sleep(time.Minute)
-		near(t, "after a month", leader.Group, 31*24*time.Hour)
-		if off := time.Since(time.UnixMilli(leader.Group.LogTimeMs())); off < 29*24*time.Hour {
+		near(t, "after a month", leader.Replica, 31*24*time.Hour)
+		if off := time.Since(time.UnixMilli(leader.Replica.LogTimeMs())); off < 29*24*time.Hour {
 			t.Errorf("log time went on by itself: it is %v behind", off)
 		}
 		other := f.nodes["n1"]
 		if other == leader {
 			other = f.nodes["n2"]
 		}
-		if _, err := other.Group.ChangeMembers(t.Context(), propose.AuthVersion{}, acceptClock); err != nil {
+		if _, err := other.Replica.ChangeMembers(t.Context(), propose.AuthVersion{}, acceptClock); err != nil {
 			t.Fatal(err)
 		}
-		near(t, "accepted", leader.Group, time.Second)
-		if _, err := other.Group.ChangeMembers(t.Context(), propose.AuthVersion{}, acceptClock); err == nil {
+		near(t, "accepted", leader.Replica, time.Second)
+		if _, err := other.Replica.ChangeMembers(t.Context(), propose.AuthVersion{}, acceptClock); err == nil {
 			t.Error("accepted twice")
 		}
 		time.Sleep(6 * time.Minute)
-		if low := lowOf(leader.Group, p); low != 0 {
+		if low := lowOf(leader.Replica, p); low != 0 {
 			t.Errorf("records below %d are gone after less than 10 minutes of running", low)
 		}
 		time.Sleep(3 * time.Minute)
-		if low := lowOf(leader.Group, p); low != 5 {
+		if low := lowOf(leader.Replica, p); low != 5 {
 			t.Errorf("records from %d on are still there", low)
 		}
 	})
@@ -149,25 +149,25 @@ func TestClockOfALoneNode(t *testing.T) {
 			}
 		}
 		n := start()
-		p := createLimited(t, n.Group, "day", state.Spec{MaxAgeMs: uint64((24 * time.Hour).Milliseconds())})
+		p := createLimited(t, n.Replica, "day", state.Spec{MaxAgeMs: uint64((24 * time.Hour).Milliseconds())})
 		fillTopic(t, n, p, 0, 5)
 		wall.by.Store(int64(5 * year))
 		time.Sleep(10 * time.Minute)
-		near(t, "set ahead while it runs", n.Group, time.Second)
+		near(t, "set ahead while it runs", n.Replica, time.Second)
 		stop(n)
 		n = start()
-		near(t, "started ahead", n.Group, 11*time.Minute) // nobody counted since the last entry
+		near(t, "started ahead", n.Replica, 11*time.Minute) // nobody counted since the last entry
 		wall.by.Store(int64(-5 * year))
 		stop(n)
 		n = start()
-		near(t, "started behind", n.Group, 11*time.Minute)
+		near(t, "started behind", n.Replica, 11*time.Minute)
 		wall.by.Store(0)
 		stop(n)
 		time.Sleep(48 * time.Hour)
 		n = start()
-		near(t, "stopped for two days", n.Group, time.Second)
+		near(t, "stopped for two days", n.Replica, time.Second)
 		time.Sleep(time.Minute)
-		if low := lowOf(n.Group, p); low != 0 {
+		if low := lowOf(n.Replica, p); low != 0 {
 			t.Errorf("records below %d are gone", low)
 		}
 		wall.by.Store(int64(40 * time.Second)) // within what a start takes
@@ -175,7 +175,7 @@ func TestClockOfALoneNode(t *testing.T) {
 		n = start()
 		wall.by.Store(0)
 		time.Sleep(10 * time.Minute)
-		near(t, "set back to the right time", n.Group, time.Second)
+		near(t, "set back to the right time", n.Replica, time.Second)
 		stop(n)
 	})
 }

@@ -122,7 +122,7 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 	if err != nil {
 		return nil, errors.Join(err, log.Close(), p.Listener.Close())
 	}
-	m := &member{id: raft.ServerID(id), Group: g, Log: log}
+	m := &member{id: raft.ServerID(id), Replica: g, Log: log}
 	m.stop = m.run()
 	f.nodes[id] = m
 	return m, nil
@@ -154,7 +154,7 @@ func (f *testCluster) stop(id string) {
 // kill disconnects a node and stops it, so it cannot transfer leadership.
 func (f *testCluster) kill(id string) {
 	f.t.Helper()
-	f.nodes[id].Group.Links().Suspend(errors.New("the test killed it"))
+	f.nodes[id].Replica.Links().Suspend(errors.New("the test killed it"))
 	f.stop(id)
 }
 
@@ -177,8 +177,8 @@ func (f *testCluster) ready(ids ...string) *member {
 	f.t.Helper()
 	for _, id := range ids {
 		ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
-		if err := f.nodes[id].Group.WaitReady(ctx); err != nil {
-			f.t.Fatalf("%s is not ready: %v; %+v", id, err, f.nodes[id].Group.Status())
+		if err := f.nodes[id].Replica.WaitReady(ctx); err != nil {
+			f.t.Fatalf("%s is not ready: %v; %+v", id, err, f.nodes[id].Replica.Status())
 		}
 		cancel()
 	}
@@ -198,7 +198,7 @@ func (f *testCluster) ready(ids ...string) *member {
 func (f *testCluster) startWithRecords() (leader *member, p topic.PartitionID) {
 	f.startAll()
 	leader = f.ready(f.ids...)
-	p = createTopic(f.t, leader.Group, "orders")
+	p = createTopic(f.t, leader.Replica, "orders")
 	leader.fill(f.t, p, 0, 20)
 	f.settle()
 	return leader, p
@@ -206,7 +206,7 @@ func (f *testCluster) startWithRecords() (leader *member, p topic.PartitionID) {
 
 // leads says whether a node leads and a majority follows it.
 func (m *member) leads() bool {
-	return m.Group.Raft().State() == raft.Leader && m.Group.Raft().Barrier(0).Error() == nil
+	return m.Replica.Raft().State() == raft.Leader && m.Replica.Raft().Barrier(0).Error() == nil
 }
 
 // settle waits until the leader has registered all nodes and made a ticket key for them, and all nodes have applied its
@@ -215,16 +215,16 @@ func (f *testCluster) settle() {
 	f.t.Helper()
 	leader := f.ready(f.running()...)
 	for range 100 {
-		if len(leader.Group.View().Members()) >= len(f.nodes) && f.hasTicketKey(leader) {
+		if len(leader.Replica.View().Members()) >= len(f.nodes) && f.hasTicketKey(leader) {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	last := leader.Group.Raft().LastIndex()
+	last := leader.Replica.Raft().LastIndex()
 	for id, m := range f.nodes {
-		for wait := 0; m.Group.Raft().AppliedIndex() < last; wait++ {
+		for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
 			if wait > 1200 {
-				f.t.Fatalf("%s has applied entry %d, the leader has %d", id, m.Group.Raft().AppliedIndex(), last)
+				f.t.Fatalf("%s has applied entry %d, the leader has %d", id, m.Replica.Raft().AppliedIndex(), last)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -234,7 +234,7 @@ func (f *testCluster) settle() {
 
 // hasTicketKey says whether a node knows of a ticket key that all running nodes can decrypt.
 func (f *testCluster) hasTicketKey(m *member) bool {
-	keys := m.Group.View().TicketKeys()
+	keys := m.Replica.View().TicketKeys()
 	for id := range f.nodes {
 		if len(keys) == 0 {
 			return false
@@ -263,7 +263,7 @@ func (f *testCluster) same() {
 		synctest.Wait()
 		applied := map[uint64]bool{}
 		for _, id := range f.running() {
-			applied[f.nodes[id].Group.Raft().AppliedIndex()] = true
+			applied[f.nodes[id].Replica.Raft().AppliedIndex()] = true
 		}
 		return len(applied) == 1
 	})
@@ -273,7 +273,7 @@ func (f *testCluster) same() {
 		if first == nil {
 			first = m
 		}
-		if m.Group.Digest() != first.Group.Digest() {
+		if m.Replica.Digest() != first.Replica.Digest() {
 			f.t.Errorf("%s and %s have other states", m.id, first.id)
 		}
 	}
@@ -296,14 +296,14 @@ func TestSeveralBegin(t *testing.T) {
 				f.start(order[1])
 				time.Sleep(2 * time.Minute)
 				for id, m := range f.nodes {
-					if s := m.Group.Status(); s.Leader != "" || s.Last != 0 || s.Ready {
+					if s := m.Replica.Status(); s.Leader != "" || s.Last != 0 || s.Ready {
 						t.Fatalf("%s began without the third node: %+v", id, s)
 					}
 				}
 				f.start(order[2])
 				n := f.ready(f.ids...)
-				cluster1 := n.Group.View().ClusterID()
-				p := createTopic(t, n.Group, "orders")
+				cluster1 := n.Replica.View().ClusterID()
+				p := createTopic(t, n.Replica, "orders")
 				n.fill(t, p, 0, 20)
 				f.same()
 				checkMembers(t, f)
@@ -316,7 +316,7 @@ func TestSeveralBegin(t *testing.T) {
 				n.fill(t, p, 20, 40)
 				f.same()
 				for id, m := range f.nodes {
-					if got := m.Group.View().ClusterID(); got != cluster1 || got == "" {
+					if got := m.Replica.View().ClusterID(); got != cluster1 || got == "" {
 						t.Errorf("%s is of cluster %q, was of %q", id, got, cluster1)
 					}
 					m.holds(t, p, 40)
@@ -330,7 +330,7 @@ func TestSeveralBegin(t *testing.T) {
 func checkMembers(t *testing.T, f *testCluster) {
 	t.Helper()
 	for id, m := range f.nodes {
-		list := m.Group.View().Members()
+		list := m.Replica.View().Members()
 		if len(list) != len(f.ids) {
 			t.Fatalf("%s knows %d nodes", id, len(list))
 		}
@@ -341,8 +341,8 @@ func checkMembers(t *testing.T, f *testCluster) {
 				t.Errorf("%s knows of %s: %+v", id, n, member)
 			}
 		}
-		if leader, _ := m.Group.Leader(); m.Group.LeaderClient() != leader+":7420" {
-			t.Errorf("%s: %s leads, clients find it at %q", id, leader, m.Group.LeaderClient())
+		if leader, _ := m.Replica.Leader(); m.Replica.LeaderClient() != leader+":7420" {
+			t.Errorf("%s: %s leads, clients find it at %q", id, leader, m.Replica.LeaderClient())
 		}
 	}
 }
@@ -356,13 +356,13 @@ func TestSeveralFollower(t *testing.T) {
 			if m == n {
 				continue
 			}
-			_, _, err := m.Group.ProposeAndWait(t.Context(), publish(p, 1, 20, smallBody(20)))
+			_, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, 20, smallBody(20)))
 			var outcome *propose.OutcomeError
 			if !errors.As(err, &outcome) || outcome.Outcome != propose.Rejected ||
 				!errors.Is(err, propose.ErrNotLeader) {
 				t.Errorf("%s: %v, want: rejected, it does not lead", m.id, err)
 			}
-			if err := errors.Join(m.Group.Rotate(t.Context()), m.Group.ApplyRetention(t.Context())); err != nil {
+			if err := errors.Join(m.Replica.Rotate(t.Context()), m.Replica.ApplyRetention(t.Context())); err != nil {
 				t.Errorf("%s: %v", m.id, err)
 			}
 			m.holds(t, p, 20)
@@ -378,7 +378,7 @@ func TestSeveralLeaderLost(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		at := 0
 		for range 3 {
 			n.fill(t, p, at, at+20)
@@ -410,7 +410,7 @@ func TestSeveralHandOver(t *testing.T) {
 		// less than it takes to detect a lost leader, even one that has closed its links
 		for wait := 0; wait < 4 && !led; wait++ {
 			for _, m := range f.nodes {
-				led = led || m.Group.Raft().State() == raft.Leader
+				led = led || m.Replica.Raft().State() == raft.Leader
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -462,7 +462,7 @@ func TestR08NewDisk(t *testing.T) {
 						t.Errorf("%s leads with the vote of a node that lost its disk", id)
 					}
 				}
-				if s := empty.Group.Status(); s.Last != 0 || s.Ready || s.Leader != "" {
+				if s := empty.Replica.Status(); s.Last != 0 || s.Ready || s.Leader != "" {
 					t.Errorf("the node without its disk: %+v", s)
 				}
 				f.start("n2")
@@ -514,7 +514,7 @@ func TestSeveralStrangers(t *testing.T) {
 		b.startAll()
 		b.ready(b.ids...)
 		raftLink := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
-		if _, err := b.nodes["n2"].Group.Links().Dial(t.Context(), "n1", f.address("n1"),
+		if _, err := b.nodes["n2"].Replica.Links().Dial(t.Context(), "n1", f.address("n1"),
 			raftLink); refusedWith(err) != protocol.CodeWrongCluster {
 			t.Errorf("a node of another cluster: %v", err)
 		}
@@ -523,11 +523,11 @@ func TestSeveralStrangers(t *testing.T) {
 		defer stranger.stopAll()
 		n7 := stranger.start("n7")
 		for id := range f.nodes {
-			if _, err := n7.Group.Links().Dial(t.Context(), id, f.address(id),
+			if _, err := n7.Replica.Links().Dial(t.Context(), id, f.address(id),
 				raftLink); refusedWith(err) != protocol.CodeNotMember {
 				t.Errorf("a stranger dials %s: %v", id, err)
 			}
-			if _, err := f.nodes[id].Group.Links().Dial(t.Context(), "n7", stranger.address("n7"),
+			if _, err := f.nodes[id].Replica.Links().Dial(t.Context(), "n7", stranger.address("n7"),
 				raftLink); refusedWith(err) != protocol.CodeNotMember {
 				t.Errorf("%s dials a stranger: %v", id, err)
 			}
@@ -547,7 +547,7 @@ func TestSeveralOtherList(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		for id, m := range f.nodes {
-			if s := m.Group.Status(); s.Last != 0 || s.Leader != "" {
+			if s := m.Replica.Status(); s.Last != 0 || s.Leader != "" {
 				t.Errorf("%s began: %+v", id, s)
 			}
 		}
@@ -562,16 +562,16 @@ func TestSeveralOtherList(t *testing.T) {
 func TestD02Stall(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		old, p := f.startWithRecords()
-		release := old.Group.Hang()
+		release := old.Replica.Hang()
 		time.Sleep(8500 * time.Millisecond) // 5 s, the next check, and half a second without followers
-		if old.Group.Raft().State() == raft.Leader {
+		if old.Replica.Raft().State() == raft.Leader {
 			t.Error("it leads, though its disk hangs")
 		}
 		for id, m := range f.nodes {
 			if m == old {
 				continue
 			}
-			if _, err := m.Group.Links().Dial(t.Context(), string(old.id), f.address(string(old.id)),
+			if _, err := m.Replica.Links().Dial(t.Context(), string(old.id), f.address(string(old.id)),
 				peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}); refusedWith(
 				err) != protocol.CodeOverloaded {
 				t.Errorf("%s dials the node whose disk hangs: %v", id, err)
@@ -627,7 +627,7 @@ func openWith(t *testing.T, dir string, p *cluster.PeerOptions) error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
-	m := &member{Group: g, Log: log}
+	m := &member{Replica: g, Log: log}
 	m.stop = m.run()
 	if p == nil {
 		err = g.WaitReady(t.Context())

@@ -88,7 +88,7 @@ func (c *child) createTopics() error {
 	for name, most := range map[topic.Name]uint64{"orders": 0, "brief": 4, "tiny": 0} {
 		create := state.AppendCreateTopic(nil,
 			&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1, MaxRecords: most}, By: "test"})
-		if _, _, err := c.node.Group.ProposeAndWait(context.Background(), create); err != nil {
+		if _, _, err := c.node.Replica.ProposeAndWait(context.Background(), create); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func (c *child) createTopics() error {
 
 // publish waits for each record's acknowledgement, which must name the offset that is its number.
 func (c *child) publish(name topic.Name, count int) error {
-	t, ok := c.node.Group.View().Topic(name)
+	t, ok := c.node.Replica.View().Topic(name)
 	if !ok {
 		return fmt.Errorf("topic %s is gone", name)
 	}
@@ -107,7 +107,7 @@ func (c *child) publish(name topic.Name, count int) error {
 		if name == "tiny" {
 			body = body[:2]
 		}
-		answer, _, err := c.node.Group.ProposeAndWait(context.Background(),
+		answer, _, err := c.node.Replica.ProposeAndWait(context.Background(),
 			publish(t.Partitions[0], 1, uint64(n), body))
 		if err != nil {
 			return err
@@ -128,7 +128,7 @@ func (c *child) churn() error {
 		if err := errors.Join(c.publish("brief", 20), c.publish("orders", 2), c.publish("tiny", 180)); err != nil {
 			return err
 		}
-		if err := c.node.Group.ApplyRetention(context.Background()); err != nil {
+		if err := c.node.Replica.ApplyRetention(context.Background()); err != nil {
 			return err
 		}
 	}
@@ -138,13 +138,13 @@ func (c *child) churn() error {
 // sealed rotates the segment, and waits for all the work that follows.
 func (c *child) sealed() error {
 	ctx := context.Background()
-	if err := c.node.Group.Rotate(ctx); err != nil {
+	if err := c.node.Replica.Rotate(ctx); err != nil {
 		return err
 	}
-	if err := c.node.Log.WaitSealed(ctx, c.node.Group.View().Segment()-1); err != nil {
+	if err := c.node.Log.WaitSealed(ctx, c.node.Replica.View().Segment()-1); err != nil {
 		return err
 	}
-	return c.node.Group.Compact(ctx)
+	return c.node.Replica.Compact(ctx)
 }
 
 // cutTail does to the log of a stopped node what raft does to an entry that a new leader does not have.
@@ -279,7 +279,7 @@ func checkAcknowledged(t *testing.T, dir string, acked map[topic.Name]int) {
 	t.Helper()
 	n := clustertest.StartWith(t, dir, smallSegment)
 	for name, count := range acked {
-		found, ok := n.Group.View().Topic(name)
+		found, ok := n.Replica.View().Topic(name)
 		if !ok {
 			t.Errorf("topic %s is lost with %d acknowledged records", name, count)
 			continue
@@ -291,14 +291,14 @@ func checkAcknowledged(t *testing.T, dir string, acked map[topic.Name]int) {
 		if name == "tiny" {
 			continue
 		}
-		low := int(lowOf(n.Group, p))
+		low := int(lowOf(n.Replica, p))
 		if name == "orders" && low > 0 || name == "brief" && low > max(count-3, 0) {
 			t.Errorf("%s: low offset %d of %d records", name, low, count)
 		}
 		checkTopic(t, n, p, low, int(n.Log.NextOffset(p)))
 	}
-	p := createTopic(t, n.Group, "after")
-	r, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 2, 0, []byte("after")))
+	p := createTopic(t, n.Replica, "after")
+	r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 2, 0, []byte("after")))
 	if err != nil || r.Status != state.StatusOK || r.Offset != 0 {
 		t.Errorf("publish after the restart: %+v, %v", r, err)
 	}

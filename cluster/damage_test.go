@@ -59,7 +59,7 @@ func newDirImage(t *testing.T) *dirImage {
 	s := &dirImage{files: map[string]imageFile{}, bodies: map[topic.PartitionID][][]byte{}}
 	var parts []topic.PartitionID
 	for i := range 5 {
-		parts = append(parts, createTopic(t, n.Group, topic.Name(fmt.Sprintf("orders.%d", i))))
+		parts = append(parts, createTopic(t, n.Replica, topic.Name(fmt.Sprintf("orders.%d", i))))
 	}
 	r := rand.New(rand.NewPCG(7, 7))
 	for segment := range 5 {
@@ -70,14 +70,14 @@ func newDirImage(t *testing.T) *dirImage {
 				body[i] = byte(r.Uint32())
 			}
 			at := len(s.bodies[p])
-			answer, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(at), body))
+			answer, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(at), body))
 			if err != nil || answer.Status != state.StatusOK || answer.Offset != topic.Offset(at) {
 				t.Fatalf("publish: %+v, %v", answer, err)
 			}
 			s.bodies[p] = append(s.bodies[p], body)
 		}
 		if segment < 4 {
-			if err := n.Group.Rotate(t.Context()); err != nil {
+			if err := n.Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -128,7 +128,7 @@ func (s *dirImage) write(t *testing.T, dir string) {
 // viewOf describes the state of a node in words.
 func viewOf(n *clustertest.Node) string {
 	var b strings.Builder
-	view := n.Group.View()
+	view := n.Replica.View()
 	fmt.Fprintln(&b, view.ClusterID(), view.Policy().Version)
 	for p := range view.Partitions() {
 		fmt.Fprintln(&b, p.Topic, p.ID, p.Low, p.Next)
@@ -227,7 +227,7 @@ func (s *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome
 			t.Errorf("%s: partition %d: %v", what, p, err)
 		}
 		last := uint64(len(bodies) - 1)
-		r, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, last, bodies[last]))
+		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, last, bodies[last]))
 		if err != nil || r.Status != state.StatusDuplicate || r.Offset != topic.Offset(last) {
 			t.Errorf("%s: the newest batch, sent again: %+v, %v", what, r, err)
 		}

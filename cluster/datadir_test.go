@@ -105,9 +105,9 @@ func TestDamagedEntryAtStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := createTopic(t, n.Group, "orders")
+	p := createTopic(t, n.Replica, "orders")
 	for i := range 5 {
-		if _, _, err := n.Group.ProposeAndWait(t.Context(),
+		if _, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(p, 1, uint64(i), []byte("some body that is found again "+string(rune('a'+i))))); err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +147,7 @@ func TestHalfBootstrap(t *testing.T) {
 		if err == nil {
 			t.Errorf("%s: the first start went through", action)
 		}
-		if n := clustertest.Start(t, dir); n.Group.View().ClusterID() == "" {
+		if n := clustertest.Start(t, dir); n.Replica.View().ClusterID() == "" {
 			t.Errorf("%s: no cluster id", action)
 		}
 	}

@@ -108,7 +108,7 @@ func (f *testCluster) followers(leader *member) (list []*member) {
 func (f *testCluster) checkTimeouts() {
 	f.t.Helper()
 	for id, m := range f.nodes {
-		if c := m.Group.Raft().ReloadableConfig(); c.HeartbeatTimeout != time.Second ||
+		if c := m.Replica.Raft().ReloadableConfig(); c.HeartbeatTimeout != time.Second ||
 			c.ElectionTimeout != time.Second {
 			f.t.Errorf("%s: timeouts of %v and %v, want a second", id, c.HeartbeatTimeout, c.ElectionTimeout)
 		}
@@ -122,17 +122,17 @@ func TestHintLeaderGone(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		for at := 0; at < 60; at += 20 {
 			n.fill(t, p, at, at+20)
 			f.settle()
-			old, term, start := n, n.Group.Raft().CurrentTerm(), time.Now()
-			n.Group.Links().Suspend(errors.New("the test killed it"))
+			old, term, start := n, n.Replica.Raft().CurrentTerm(), time.Now()
+			n.Replica.Links().Suspend(errors.New("the test killed it"))
 			n = f.ready(string(f.followers(old)[0].id), string(f.followers(old)[1].id))
 			if took := time.Since(start); took > 750*time.Millisecond { // the earliest election without a hint: 800 ms
 				t.Errorf("%v without a leader", took)
 			}
-			if now := n.Group.Raft().CurrentTerm(); now != term+1 {
+			if now := n.Replica.Raft().CurrentTerm(); now != term+1 {
 				t.Errorf("it took from term %d to %d", term, now)
 			}
 			f.stop(string(old.id))
@@ -151,10 +151,10 @@ func TestHintLivingLeader(t *testing.T) {
 	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {
 		n := f.ready(f.ids...)
 		f.settle()
-		term, cut := n.Group.Raft().CurrentTerm(), f.followers(n)[0]
+		term, cut := n.Replica.Raft().CurrentTerm(), f.followers(n)[0]
 		same := func(after string) {
 			t.Helper()
-			if now := n.Group.Raft().CurrentTerm(); !n.leads() || now != term {
+			if now := n.Replica.Raft().CurrentTerm(); !n.leads() || now != term {
 				t.Fatalf("%s: leads %v, in term %d; it led in term %d", after, n.leads(), now, term)
 			}
 		}
@@ -168,7 +168,7 @@ func TestHintLivingLeader(t *testing.T) {
 		time.Sleep(300 * time.Millisecond)
 		l.hold(string(n.id), string(cut.id), 700*time.Millisecond)
 		same("dialed again, and slow")
-		if asked := cut.Group.Hints(); asked != 0 {
+		if asked := cut.Replica.Hints(); asked != 0 {
 			t.Errorf("%s asked %d times to be elected, and the leader was there", cut.id, asked)
 		}
 		for range 40 { // a minute
@@ -178,7 +178,7 @@ func TestHintLivingLeader(t *testing.T) {
 			time.Sleep(800 * time.Millisecond)
 		}
 		same("down again and again")
-		if asked := cut.Group.Hints(); asked < 1 || asked > 7 {
+		if asked := cut.Replica.Hints(); asked < 1 || asked > 7 {
 			t.Errorf("%s asked %d times to be elected within a minute, want once in 10 s", cut.id, asked)
 		}
 		l.cut(string(n.id), string(cut.id), true)
@@ -197,20 +197,20 @@ func TestHintLivingLeader(t *testing.T) {
 func TestHintTurns(t *testing.T) {
 	inFaultyNet(t, func(t *testing.T, f *testCluster, l *faultyNet) {
 		n := f.ready(f.ids...)
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		f.settle()
 		turns := func(first, last *member) {
 			t.Helper()
-			if a, b := first.Group.Turn(string(n.id)), last.Group.Turn(string(n.id)); a != 0 || b != 1 {
+			if a, b := first.Replica.Turn(string(n.id)), last.Replica.Turn(string(n.id)); a != 0 || b != 1 {
 				t.Errorf("turn %d of %s, which has %d entries, and %d of %s, which has %d", a, first.id,
-					first.Group.Raft().LastIndex(), b, last.id, last.Group.Raft().LastIndex())
+					first.Replica.Raft().LastIndex(), b, last.id, last.Replica.Raft().LastIndex())
 			}
 		}
 		low, high := f.followers(n)[0], f.followers(n)[1]
 		turns(low, high)
 		l.cut(string(n.id), string(high.id), true)
 		n.fill(t, p, 0, 20)
-		if low.Group.Raft().LastIndex() <= high.Group.Raft().LastIndex() {
+		if low.Replica.Raft().LastIndex() <= high.Replica.Raft().LastIndex() {
 			t.Fatal("the test has not kept anything from a follower")
 		}
 		turns(high, low)

@@ -23,7 +23,7 @@ func TestSealKeyFaults(t *testing.T) {
 				}
 				f.startAll()
 				n := f.ready(f.ids...)
-				n.fill(t, createTopic(t, n.Group, "orders"), 0, 3)
+				n.fill(t, createTopic(t, n.Replica, "orders"), 0, 3)
 				f.same()
 			})
 		})

@@ -70,7 +70,7 @@ func inForwardNet(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *
 func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 	p.t.Helper()
 	n := &forwarder{p: p, id: id}
-	group := func() *cluster.Replica { return p.nodes[id].Group }
+	group := func() *cluster.Replica { return p.nodes[id].Replica }
 	pass := func(cmd []byte, done propose.Done) { group().Propose(cmd, done) }
 	toGroup := func(cmd []byte, done propose.Done) {
 		n.mu.Lock()
@@ -140,7 +140,7 @@ func (n *forwarder) lead() error {
 	n.mu.Lock()
 	refuse := n.refuse
 	n.mu.Unlock()
-	if refuse == nil && n.p.nodes[n.id].Group.Raft().State() != raft.Leader {
+	if refuse == nil && n.p.nodes[n.id].Replica.Raft().State() != raft.Leader {
 		return propose.ErrNotLeader
 	}
 	return refuse
@@ -276,14 +276,14 @@ func TestForward(t *testing.T) {
 		cmd := state.AppendCreateTopic(nil,
 			&state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 4096, MaxAgeMs: 5}, By: "test"})
 		created := follower.ask(propose.AuthVersion{}, cmd)
-		want, _ := p.nodes[leader.id].Group.View().Topic("orders")
+		want, _ := p.nodes[leader.id].Replica.View().Topic("orders")
 		if d := cmp.Diff(want, created.result.Topic); created.err != nil || !created.result.Created || d != "" {
 			t.Fatalf("%v %+v %s", created.err, created.result.Status, d)
 		}
-		if err := p.nodes[follower.id].Group.WaitApplied(t.Context(), created.index); err != nil {
+		if err := p.nodes[follower.id].Replica.WaitApplied(t.Context(), created.index); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := p.nodes[follower.id].Group.View().Topic("orders"); !ok {
+		if _, ok := p.nodes[follower.id].Replica.View().Topic("orders"); !ok {
 			t.Error("the follower has applied the index and has no topic")
 		}
 		var r replies
@@ -344,7 +344,7 @@ func (n *forwarder) withhold() (proposed func() int, release func()) {
 func TestForwardCut(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		proposed, release := leader.withhold()
 		var r replies
 		for i := range 4 { // each is a batch of its own, and more are not sent while four are not answered
@@ -390,7 +390,7 @@ func TestForwardCut(t *testing.T) {
 func TestForwardSilentLeader(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		synctest.Wait()
 		_, release := leader.withhold()
 		start := time.Now()
@@ -435,7 +435,7 @@ func TestForwardNoLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
 				leader, follower := p.pair()
-				part := createTopic(t, p.nodes[leader.id].Group, "orders")
+				part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 				synctest.Wait()
 				test.before(p, leader, follower)
 				synctest.Wait()
@@ -474,7 +474,7 @@ func TestForwardNoLeader(t *testing.T) {
 func TestForwardStale(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		leader.set(func(n *forwarder) { n.auth = propose.AuthVersion{Policy: 3, Revocations: 5} })
 		for _, test := range []struct {
 			auth propose.AuthVersion
@@ -486,7 +486,7 @@ func TestForwardStale(t *testing.T) {
 			{propose.AuthVersion{Policy: 3, Revocations: 5}, "ok"},
 			{propose.AuthVersion{Policy: 4, Revocations: 6}, "ok"},
 		} {
-			next := p.nodes[leader.id].Group.View()
+			next := p.nodes[leader.id].Replica.View()
 			at, _ := next.Partition(part)
 			a := follower.ask(test.auth, publish(part, 1, uint64(at.Next), smallBody(int(at.Next))))
 			if resultText(a.err) != test.want || a.err != nil && a.index != next.Applied() {
@@ -515,7 +515,7 @@ func TestForwardStale(t *testing.T) {
 func TestForwardBadCommands(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		good := func(i int) []byte { return publish(part, 1, uint64(i), smallBody(i)) }
 		follower.loseLeader() // so that all are one batch
 		var r replies
@@ -547,7 +547,7 @@ func TestForwardPressure(t *testing.T) {
 	const queueBytes, size, count = 24 << 20, 900 << 10, 40
 	inForwardNet(t, []raft.ServerID{"n1"}, func(t *testing.T, p *forwardNet) {
 		leader := p.queues[p.leader().id]
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		proposed, release := leader.withhold()
 		slow := p.setUp("n2", queueBytes) // a node that only forwards
 		slow.follow(leader.id)
@@ -579,7 +579,7 @@ func TestForwardPressure(t *testing.T) {
 func TestForwardGarbage(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		proposed, release := leader.withhold()
 		release()
 		good := protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{publish(part, 1, 0, smallBody(0))}}, 0)
@@ -712,7 +712,7 @@ func TestForwardAnswers(t *testing.T) {
 func TestForwardDialHangs(t *testing.T) {
 	inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		silent, err := p.network.Listen("silent")
 		if err != nil {
 			t.Fatal(err)
@@ -799,7 +799,7 @@ func TestForwardLeaderMoves(t *testing.T) {
 		t.Run(after.String(), func(t *testing.T) {
 			inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 				leader, follower := p.pair()
-				part := createTopic(t, p.nodes[leader.id].Group, "orders")
+				part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 				next := p.followers()[1].id
 				_, release := leader.withhold()
 				var r replies
@@ -810,7 +810,7 @@ func TestForwardLeaderMoves(t *testing.T) {
 				for i := 4; i < 10; i++ {
 					follower.submit(&r, part, i)
 				}
-				if err := p.nodes[leader.id].Group.Raft().LeadershipTransferToServer(next,
+				if err := p.nodes[leader.id].Replica.Raft().LeadershipTransferToServer(next,
 					raft.ServerAddress(next)).Error(); err != nil {
 					t.Fatal(err)
 				}
@@ -846,7 +846,7 @@ func TestForwardLeaderMoves(t *testing.T) {
 func TestForwardToItself(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, other := p.pair()
-		part := createTopic(t, p.nodes[leader.id].Group, "orders")
+		part := createTopic(t, p.nodes[leader.id].Replica, "orders")
 		var r replies
 		for i := range 5 {
 			leader.submit(&r, part, i)
@@ -859,7 +859,7 @@ func TestForwardToItself(t *testing.T) {
 		leader.follow(leader.id)
 		synctest.Wait()
 		r.wantInOrder(t, 10)
-		if err := p.nodes[leader.id].Group.Raft().LeadershipTransferToServer(raft.ServerID(other.id),
+		if err := p.nodes[leader.id].Replica.Raft().LeadershipTransferToServer(raft.ServerID(other.id),
 			raft.ServerAddress(other.id)).Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -893,7 +893,7 @@ func TestForwardToItself(t *testing.T) {
 func TestProposeIsNotForwarded(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		next, former := p.pair()
-		part := createTopic(t, p.nodes[next.id].Group, "orders")
+		part := createTopic(t, p.nodes[next.id].Replica, "orders")
 		former.source.Set(leader.Info{Self: true}) // elected and not ready: commands wait
 		var submitted, proposed replies
 		former.submit(&submitted, part, 0)

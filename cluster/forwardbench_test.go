@@ -56,10 +56,10 @@ func BenchmarkForward(b *testing.B) {
 			name := map[int]string{1: "one", 256: "many"}[inFlight]
 			b.Run(mode+"/"+name, func(b *testing.B) {
 				n := clustertest.Start(b, b.TempDir())
-				part := createTopic(b, n.Group, "orders")
-				submit := n.Group.Propose
+				part := createTopic(b, n.Replica, "orders")
+				submit := n.Replica.Propose
 				if mode == "forwarded" {
-					f := benchForwarder(b, n.Group)
+					f := benchForwarder(b, n.Replica)
 					submit = func(cmd []byte, done propose.Done) { f.Submit(propose.AuthVersion{}, cmd, done) }
 				}
 				benchPublish(b, part, inFlight, submit)

@@ -67,7 +67,7 @@ func (p *forwardNet) followLeaders(ctx context.Context) (wait func()) {
 	var work sync.WaitGroup
 	for _, id := range p.ids {
 		work.Go(func() {
-			for l := range p.nodes[id].Group.Leadership().Changes(ctx) {
+			for l := range p.nodes[id].Replica.Leadership().Changes(ctx) {
 				time.Sleep(10 * time.Millisecond) // meanwhile commands go to a node that no longer leads
 				if l.ID != "" {
 					l.Address = address(raft.ServerID(l.ID))
@@ -92,7 +92,7 @@ func TestR01Forwarding(t *testing.T) {
 
 func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 	const count = 150
-	part := createTopic(t, p.leader().Group, "orders")
+	part := createTopic(t, p.leader().Replica, "orders")
 	ctx, stop := context.WithCancel(t.Context())
 	told := p.followLeaders(ctx)
 	var testProducers []*testProducer
@@ -149,7 +149,7 @@ func (p *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 		case what == 1:
 			p.queues[victim].cut()
 		case what == 2:
-			p.nodes[victim].Group.Raft().LeadershipTransfer() // fails on two of three
+			p.nodes[victim].Replica.Raft().LeadershipTransfer() // fails on two of three
 		default:
 			cut = victim
 			p.cutOff(victim)

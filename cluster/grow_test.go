@@ -17,10 +17,10 @@ func TestSingleNodeGrows(t *testing.T) {
 					dir = f.dir("lost")
 				}
 				n := clustertest.Start(t, dir)
-				p := createTopic(t, n.Group, "orders")
-				(&member{Group: n.Group}).fill(t, p, 0, 20)
+				p := createTopic(t, n.Replica, "orders")
+				(&member{Replica: n.Replica}).fill(t, p, 0, 20)
 				if origin == "restored backup" {
-					if _, err := saveSnapshot(t.Context(), n.Group, f.dir("backup")); err != nil {
+					if _, err := saveSnapshot(t.Context(), n.Replica, f.dir("backup")); err != nil {
 						t.Fatal(err)
 					}
 					if _, err := restore(t, f.dir("backup"), f.dir("n1")); err != nil {

@@ -34,7 +34,7 @@ func (f *testCluster) makeLead(id string) *member {
 		if string(leader.id) == id {
 			return leader
 		}
-		_ = leader.Group.Raft().LeadershipTransferToServer(raft.ServerID(id),
+		_ = leader.Replica.Raft().LeadershipTransferToServer(raft.ServerID(id),
 			raftnode.Address(id, f.address(id))).Error()
 	}
 	f.t.Fatalf("%s does not lead", id)
@@ -52,12 +52,12 @@ func TestFullLeaderYields(t *testing.T) {
 		f.makeLead("n1")
 		time.Sleep(5 * time.Second)
 		next := f.ready(f.ids...)
-		if string(next.id) == "n1" || next.Group.CheckSpace() != nil || f.nodes["n1"].Group.CheckSpace() != nil {
-			t.Fatalf("%s leads; full: %v, %v", next.id, next.Group.CheckSpace(), f.nodes["n1"].Group.CheckSpace())
+		if string(next.id) == "n1" || next.Replica.CheckSpace() != nil || f.nodes["n1"].Replica.CheckSpace() != nil {
+			t.Fatalf("%s leads; full: %v, %v", next.id, next.Replica.CheckSpace(), f.nodes["n1"].Replica.CheckSpace())
 		}
-		term := next.Group.Status().Term
+		term := next.Replica.Status().Term
 		time.Sleep(time.Minute)
-		if now := next.Group.Status(); now.Term != term || now.Leader != string(next.id) {
+		if now := next.Replica.Status(); now.Term != term || now.Leader != string(next.id) {
 			t.Errorf("leadership went on from %s in term %d: %+v", next.id, term, now)
 		}
 
@@ -65,14 +65,14 @@ func TestFullLeaderYields(t *testing.T) {
 		f.makeLead("n3")
 		time.Sleep(5 * time.Second)
 		n3 := f.ready(f.ids...)
-		if err := n3.Group.CheckSpace(); string(n3.id) != "n3" || !errors.Is(err, propose.ErrDiskFull) {
+		if err := n3.Replica.CheckSpace(); string(n3.id) != "n3" || !errors.Is(err, propose.ErrDiskFull) {
 			t.Errorf("%s leads, two of three disks are full: %v", n3.id, err)
 		}
 		f.full("n1", false)
 		f.ready(f.ids...)
 		time.Sleep(5 * time.Second)
-		if leader := f.ready(f.ids...); leader.Group.CheckSpace() != nil {
-			t.Errorf("a majority has room: %v", leader.Group.CheckSpace())
+		if leader := f.ready(f.ids...); leader.Replica.CheckSpace() != nil {
+			t.Errorf("a majority has room: %v", leader.Replica.CheckSpace())
 		}
 	})
 }
@@ -86,23 +86,23 @@ func TestStuckLeaderYields(t *testing.T) {
 		failpoint.Arm("storage.write", failpoint.Hang, 1) // on whatever node comes first
 		defer failpoint.Disarm()
 		for i := range 100 {
-			leader.Group.Propose(publish(p, 1, uint64(20+i), smallBody(20+i)), func(state.Result, uint64, error) {})
+			leader.Replica.Propose(publish(p, 1, uint64(20+i), smallBody(20+i)), func(state.Result, uint64, error) {})
 			time.Sleep(50 * time.Millisecond)
 		}
 		stuck := leader
 		for _, m := range f.nodes {
-			if m.Group.View().Applied() < stuck.Group.View().Applied() {
+			if m.Replica.View().Applied() < stuck.Replica.View().Applied() {
 				stuck = m
 			}
 		}
-		if stuck != leader && leader.Group.Raft().State() == raft.Leader {
-			if err := leader.Group.Raft().LeadershipTransferToServer(stuck.id,
+		if stuck != leader && leader.Replica.Raft().State() == raft.Leader {
+			if err := leader.Replica.Raft().LeadershipTransferToServer(stuck.id,
 				raftnode.Address(string(stuck.id), f.address(string(stuck.id)))).Error(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(10 * time.Second)
-		if id, _ := stuck.Group.Leader(); id == "" || id == string(stuck.id) {
+		if id, _ := stuck.Replica.Leader(); id == "" || id == string(stuck.id) {
 			t.Errorf("%s applies nothing, and %q leads", stuck.id, id)
 		}
 		failpoint.Disarm()

@@ -21,7 +21,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // installEnv names the folder of a child that installs until a fault ends it.
@@ -52,7 +51,7 @@ func TestInstallChild(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := pair(t, dir, func(raft.ServerID, error) { os.Exit(failStop) })
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		c.leader().big(t, p, 0, 2)
 		to := c.nodes["n2"]
 		c.seal(to)
@@ -136,7 +135,8 @@ func installedExactly(t *testing.T, dir string) {
 		if h, _ := to.Log.Head(); h.Number < 3 {
 			t.Errorf("head %+v", h)
 		}
-		p := topic.PartitionID(1)
+		orders, _ := to.Replica.View().Topic("orders")
+		p := orders.Partitions[0]
 		for _, m := range c.nodes {
 			m.holdsBig(t, p, 10)
 		}

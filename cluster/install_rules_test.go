@@ -31,7 +31,7 @@ func (c *replicaSet) deadLinks() {
 func TestRule4OpenSnapshot(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		c.away(t, p, to.id, 0, 2)
@@ -46,14 +46,14 @@ func TestRule4OpenSnapshot(t *testing.T) {
 			leader.pad(t, 2*cluster.LogWindow)
 			c.seal()
 		}
-		if first, _ := bounds(t, leader.Group.Store()); first > x.Point.Index+1 || c.leader() != leader {
+		if first, _ := bounds(t, leader.Replica.Store()); first > x.Point.Index+1 || c.leader() != leader {
 			t.Errorf("the log begins at %d, a snapshot of entry %d is open", first, x.Point.Index)
 		}
 		c.cutOff(to.id)
 		time.Sleep(2 * time.Minute)
 		leader.pad(t, 10)
 		c.seal()
-		if first, _ := bounds(t, leader.Group.Store()); first <= x.Point.Index+1 || c.leader() != leader {
+		if first, _ := bounds(t, leader.Replica.Store()); first <= x.Point.Index+1 || c.leader() != leader {
 			t.Errorf("the log begins at %d, although nobody asks for a snapshot any more", first)
 		}
 		c.segments.setWrap(nil)
@@ -82,18 +82,18 @@ func TestRule5Wipe(t *testing.T) {
 		t.Run(string(action), func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 				defer failpoint.Disarm()
-				p := createTopic(t, c.leader().Group, "orders")
+				p := createTopic(t, c.leader().Replica, "orders")
 				to := c.followers()[0]
 				c.settle(to)
 				c.away(t, p, to.id, 0, 2)
-				_, before := bounds(t, to.Group.Store())
+				_, before := bounds(t, to.Replica.Store())
 				failed := c.failures()
 				failpoint.Arm("raft.wipe", action, 1)
 				c.heal()
 				if err := <-failed; !errors.Is(err, failpoint.ErrInjected) {
 					t.Fatal(err)
 				}
-				if first, last := bounds(t, to.Group.Store()); (last == before) != (action == failpoint.Error) ||
+				if first, last := bounds(t, to.Replica.Store()); (last == before) != (action == failpoint.Error) ||
 					(last == 0) != (action == failpoint.ErrorDone) {
 					t.Errorf("the log is %d to %d, it ended at %d", first, last, before)
 				}
@@ -104,7 +104,7 @@ func TestRule5Wipe(t *testing.T) {
 				c.fail = nil
 				to = c.start(to.id)
 				h, _ := to.Log.Head()
-				if first, last := bounds(t, to.Group.Store()); !h.Installed || last > 0 && first != h.Point.Index+1 {
+				if first, last := bounds(t, to.Replica.Store()); !h.Installed || last > 0 && first != h.Point.Index+1 {
 					t.Errorf("head %+v, log %d to %d", h, first, last)
 				}
 				c.settle(to)
@@ -122,11 +122,11 @@ func TestRule5TailBeyond(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
-		p := createTopic(t, old.Group, "orders")
+		p := createTopic(t, old.Replica, "orders")
 		c.settle(c.followers()...)
 		c.cutOff(old.id)
 		for range 6 * cluster.LogWindow {
-			old.Group.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
+			old.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
 		}
 		n := c.leader()
 		for i := range 2 {
@@ -135,7 +135,7 @@ func TestRule5TailBeyond(t *testing.T) {
 			c.seal(c.followers()...)
 		}
 		x, _ := n.Log.Head()
-		if _, last := bounds(t, old.Group.Store()); last <= x.Point.Index+cluster.LogWindow {
+		if _, last := bounds(t, old.Replica.Store()); last <= x.Point.Index+cluster.LogWindow {
 			t.Fatalf("the tail ends at %d, sealed are entries up to %d: the test proves nothing", last, x.Point.Index)
 		}
 		failed := c.failures()
@@ -166,7 +166,7 @@ func TestRule6Stream(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.big(t, p, 0, 4)
 		c.seal(c.followers()...)
 		late, _ := n.Log.Listing()
@@ -176,8 +176,8 @@ func TestRule6Stream(t *testing.T) {
 		to := c.followers()[0]
 		c.settle(to)
 		li, _ := n.Log.Listing()
-		_, last := bounds(t, to.Group.Store())
-		digest, files := to.Group.Digest(), listFiles(t, c.dir(to.id)+"/storage")
+		_, last := bounds(t, to.Replica.Store())
+		digest, files := to.Replica.Digest(), listFiles(t, c.dir(to.id)+"/storage")
 		ahead := *li
 		ahead.Point.Index = last + 100
 		ahead.Segments = append(ahead.Segments[:1:1], li.Segments[1])
@@ -205,7 +205,7 @@ func TestRule6Stream(t *testing.T) {
 			"longer than 16": {last + 100, make([]byte, 17<<20), "more than", meta[0].ConfigurationIndex},
 		} {
 			req := &raft.InstallSnapshotRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(n.id),
-				Addr: []byte(n.id)}, SnapshotVersion: 1, Term: n.Group.Raft().CurrentTerm(),
+				Addr: []byte(n.id)}, SnapshotVersion: 1, Term: n.Replica.Raft().CurrentTerm(),
 				LastLogIndex: test.index, LastLogTerm: h.Point.Term,
 				Configuration: raft.EncodeConfiguration(meta[0].Configuration), ConfigurationIndex: test.conf,
 				Size: int64(len(test.stream))}
@@ -215,7 +215,7 @@ func TestRule6Stream(t *testing.T) {
 				t.Errorf("%s: %+v, %v, want %q", name, resp, err, test.want)
 			}
 		}
-		if _, l := bounds(t, to.Group.Store()); l < last || to.Group.Digest() != digest ||
+		if _, l := bounds(t, to.Replica.Store()); l < last || to.Replica.Digest() != digest ||
 			listFiles(t, c.dir(to.id)+"/storage") != files {
 			t.Error("an install that was refused changed the node")
 		}
@@ -248,7 +248,7 @@ func TestRule8Installed(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-				p := createTopic(t, c.leader().Group, "orders")
+				p := createTopic(t, c.leader().Replica, "orders")
 				to := c.followers()[0]
 				c.settle(to)
 				c.away(t, p, to.id, 0, 2)
@@ -257,7 +257,7 @@ func TestRule8Installed(t *testing.T) {
 				c.leader().big(t, p, 64, 68)
 				c.settle(to)
 				h, _ := to.Log.Head()
-				if first, _ := bounds(t, to.Group.Store()); !h.Installed || first != h.Point.Index+1 {
+				if first, _ := bounds(t, to.Replica.Store()); !h.Installed || first != h.Point.Index+1 {
 					t.Fatalf("head %+v, the log begins at %d", h, first)
 				}
 				c.stop(to.id)
@@ -287,7 +287,7 @@ func TestRule9Conflict(t *testing.T) {
 	five := []raft.ServerID{"n1", "n2", "n3", "n4", "n5"}
 	inReplicaSet(t, five, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
-		p := createTopic(t, old.Group, "orders")
+		p := createTopic(t, old.Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		c.cutOff(to.id)
@@ -303,14 +303,14 @@ func TestRule9Conflict(t *testing.T) {
 			h, _ = to.Log.Head()
 		}
 		synctest.Wait()
-		if first, last := bounds(t, to.Group.Store()); old.Group.Raft().State() != raft.Leader || last != 0 {
+		if first, last := bounds(t, to.Replica.Store()); old.Replica.Raft().State() != raft.Leader || last != 0 {
 			t.Fatalf("head %+v, log %d to %d: the test proves nothing", h, first, last)
 		}
 		c.side = map[raft.ServerID]int{old.id: 1, to.id: 1}
 		c.wire()
-		old.Group.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
+		old.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
 		time.Sleep(100 * time.Millisecond)
-		if first, last := bounds(t, to.Group.Store()); first != h.Point.Index+1 || last != first {
+		if first, last := bounds(t, to.Replica.Store()); first != h.Point.Index+1 || last != first {
 			t.Fatalf("log %d to %d: the test proves nothing", first, last)
 		}
 		time.Sleep(time.Minute) // the others elect a leader, which writes X+1
@@ -324,7 +324,7 @@ func TestRule9Conflict(t *testing.T) {
 			t.Errorf("%d installs", got)
 		}
 		var at raft.Log
-		if err := to.Group.Store().GetLog(h.Point.Index+1, &at); err != nil || at.Term <= h.Point.Term {
+		if err := to.Replica.Store().GetLog(h.Point.Index+1, &at); err != nil || at.Term <= h.Point.Term {
 			t.Errorf("entry X+1: %+v, %v: it was not replaced", at, err)
 		}
 		c.seal(c.followers()...)

@@ -41,7 +41,7 @@ func TestInstallEmpty(t *testing.T) {
 		if err := os.RemoveAll(c.dir(empty)); err != nil {
 			t.Fatal(err)
 		}
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.leaveBehind(t, p, 0, c.followers()...)
 		c.leader().fill(t, p, next, next+5)
 		c.start(empty)
@@ -70,7 +70,7 @@ func (c *replicaSet) allNodes() []*member {
 func (m *member) big(t *testing.T, p topic.PartitionID, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
-		r, _, err := m.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), crashBody(i)))
+		r, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), crashBody(i)))
 		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
@@ -101,7 +101,7 @@ func TestInstallSome(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.big(t, p, 0, 64)
 		n.pad(t, cluster.LogWindow)
 		c.seal(c.followers()...)
@@ -147,7 +147,7 @@ func (c *limitedConn) Read(b []byte) (int, error) {
 func TestInstallInterrupted(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		lacked := c.away(t, p, to.id, 0, 3)
@@ -205,7 +205,7 @@ func (c *corruptingConn) Read(b []byte) (int, error) {
 func TestInstallDamagedOnTheWay(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		lacked := c.away(t, p, to.id, 0, 2)
@@ -225,7 +225,7 @@ func TestInstallDamagedOnTheWay(t *testing.T) {
 func TestInstallDamagedSource(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		c.away(t, p, to.id, 0, 2)
@@ -254,7 +254,7 @@ func TestInstallDamagedSource(t *testing.T) {
 func TestInstallUnderLoad(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		next, installed := 0, 0
 		for round := range 3 {
 			to := c.followers()[0]
@@ -273,11 +273,11 @@ func TestInstallUnderLoad(t *testing.T) {
 				leader.big(t, p, next, next+8)
 				next += 8
 				leader.pad(t, cluster.LogWindow)
-				if err := leader.Group.Rotate(t.Context()); err != nil {
+				if err := leader.Replica.Rotate(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 				if o := other(c, leader, to); round == 1 {
-					_ = leader.Group.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
+					_ = leader.Replica.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
 				}
 			}
 			c.segments.setWrap(nil)
@@ -299,7 +299,7 @@ func TestInstallUnderLoad(t *testing.T) {
 func TestInstallMerged(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p, brief := createTopic(t, c.leader().Group, "orders"), createTopic(t, c.leader().Group, "brief")
+		p, brief := createTopic(t, c.leader().Replica, "orders"), createTopic(t, c.leader().Replica, "brief")
 		to := c.followers()[0]
 		for i := range 10 {
 			c.leader().big(t, p, i*4, i*4+4)

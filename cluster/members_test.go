@@ -31,7 +31,7 @@ func (f *testCluster) joiner(id, knows string) func(*cluster.PeerOptions) {
 // change has a node change members.
 func (m *member) change(t *testing.T, c protocol.MemberChange) error {
 	t.Helper()
-	_, err := m.Group.ChangeMembers(t.Context(), propose.AuthVersion{}, &c)
+	_, err := m.Replica.ChangeMembers(t.Context(), propose.AuthVersion{}, &c)
 	return err
 }
 
@@ -63,7 +63,7 @@ func codeOfChange(err error) protocol.Code {
 
 // voter says whether raft counts a node's vote, as another node sees it.
 func (m *member) voter(id string) bool {
-	for _, s := range m.Group.Raft().GetConfiguration().Configuration().Servers {
+	for _, s := range m.Replica.Raft().GetConfiguration().Configuration().Servers {
 		if string(s.ID) == id {
 			return s.Suffrage == raft.Voter
 		}
@@ -102,7 +102,7 @@ func TestMembersJoin(t *testing.T) {
 		f.adopt("n4")
 		n4 := f.start("n4", f.joiner("n4", string(f.follower(leader).id)))
 		time.Sleep(30 * time.Second)
-		if s := n4.Group.Status(); s.Ready || s.Leader != "" || s.Last != 0 {
+		if s := n4.Replica.Status(); s.Ready || s.Leader != "" || s.Last != 0 {
 			t.Fatalf("nobody has let n4 in: %+v", s)
 		}
 		for range 2 {
@@ -149,7 +149,7 @@ func TestMembersJoinByInstall(t *testing.T) {
 		for number := range uint64(2) {
 			leader.pad(t, cluster.LogWindow+100)
 			for _, m := range f.nodes {
-				if err := m.Group.Rotate(t.Context()); err != nil {
+				if err := m.Replica.Rotate(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -160,7 +160,7 @@ func TestMembersJoinByInstall(t *testing.T) {
 				}
 			}
 		}
-		if s := leader.Group.Status(); s.First == 1 {
+		if s := leader.Replica.Status(); s.First == 1 {
 			t.Fatalf("the log still holds everything: %+v", s)
 		}
 		f.adopt("n4")
@@ -182,10 +182,10 @@ func TestMembersRefused(t *testing.T) {
 		leader, _ := f.startWithRecords()
 		f.join(leader, "n4")
 		eventually(t, "n4 is known", func() bool {
-			return len(leader.Group.Raft().GetConfiguration().Configuration().Servers) == 4
+			return len(leader.Replica.Raft().GetConfiguration().Configuration().Servers) == 4
 		})
 		f.remove(leader, "n4")
-		before := leader.Group.View().Members()
+		before := leader.Replica.View().Members()
 		for name, c := range map[string]struct {
 			protocol.MemberChange
 			want protocol.Code
@@ -216,7 +216,7 @@ func TestMembersRefused(t *testing.T) {
 				}
 			}
 		}
-		after := leader.Group.View().Members()
+		after := leader.Replica.View().Members()
 		if len(after) != len(before) {
 			t.Errorf("members were %+v, are %+v", before, after)
 		}
@@ -228,7 +228,7 @@ func TestMembersRefused(t *testing.T) {
 func TestMembersStale(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, _ := f.startWithRecords()
-		if r, _, err := leader.Group.ProposeAndWait(t.Context(),
+		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
 			state.AppendSetPolicy(nil, &state.SetPolicy{Document: []byte("x"), By: "test"})); err != nil ||
 			!r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
@@ -289,9 +289,9 @@ func TestMembersMoved(t *testing.T) {
 func (m *member) gone(t *testing.T) {
 	t.Helper()
 	select {
-	case <-m.Group.Removed():
+	case <-m.Replica.Removed():
 	case <-time.After(time.Minute):
-		t.Fatalf("%s does not know that it was removed: %+v", m.id, m.Group.Status())
+		t.Fatalf("%s does not know that it was removed: %+v", m.id, m.Replica.Status())
 	}
 }
 
@@ -306,7 +306,7 @@ func TestR07Removed(t *testing.T) {
 				if who == "follower" {
 					gone = f.follower(leader)
 				}
-				term := leader.Group.Raft().CurrentTerm()
+				term := leader.Replica.Raft().CurrentTerm()
 				f.remove(f.follower(gone), string(gone.id))
 				gone.gone(t)
 				f.stop(string(gone.id))
@@ -315,7 +315,7 @@ func TestR07Removed(t *testing.T) {
 				}
 				leader = f.ready(f.running()...)
 				leader.fill(t, p, 20, 40)
-				if now := leader.Group.Raft().CurrentTerm(); who == "follower" && now != term {
+				if now := leader.Replica.Raft().CurrentTerm(); who == "follower" && now != term {
 					t.Errorf("the term was %d, is %d", term, now)
 				}
 				f.same()
@@ -338,22 +338,22 @@ func TestR07RemovedWhileDown(t *testing.T) {
 		f.stop(gone)
 		f.remove(leader, gone)
 		leader.fill(t, p, 20, 40)
-		term := leader.Group.Raft().CurrentTerm()
+		term := leader.Replica.Raft().CurrentTerm()
 		again := f.start(gone)
 		time.Sleep(30 * time.Second)
-		if s := again.Group.Status(); s.Ready || s.Leader != "" ||
-			again.Group.Raft().AppliedIndex() >= leader.Group.Raft().LastIndex() {
+		if s := again.Replica.Status(); s.Ready || s.Leader != "" ||
+			again.Replica.Raft().AppliedIndex() >= leader.Replica.Raft().LastIndex() {
 			t.Errorf("the removed node: %+v", s)
 		}
-		if now := leader.Group.Raft().CurrentTerm(); now != term || !leader.leads() {
+		if now := leader.Replica.Raft().CurrentTerm(); now != term || !leader.leads() {
 			t.Errorf("the term was %d, is %d", term, now)
 		}
 		key := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
-		_, err := again.Group.Links().Dial(t.Context(), string(leader.id), f.address(string(leader.id)), key)
+		_, err := again.Replica.Links().Dial(t.Context(), string(leader.id), f.address(string(leader.id)), key)
 		if err == nil || refusedWith(err) != 0 || !strings.Contains(err.Error(), "remote error: tls") {
 			t.Errorf("the removed node dials, and is not refused in TLS: %v", err)
 		}
-		_, err = leader.Group.Links().Dial(t.Context(), gone, f.address(gone), key)
+		_, err = leader.Replica.Links().Dial(t.Context(), gone, f.address(gone), key)
 		if refused, ok := errors.AsType[*identity.RefusedError](err); !ok || refused.Reason != identity.ReasonRemoved {
 			t.Errorf("the leader dials the removed node: %v", err)
 		}
@@ -366,20 +366,20 @@ func TestR07RemovedUnheard(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		gone := f.follower(leader)
-		hold := leader.Group.HoldChanges()
-		if r, _, err := leader.Group.ProposeAndWait(t.Context(),
+		hold := leader.Replica.HoldChanges()
+		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
 			state.AppendRemoveMember(nil, &state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		time.Sleep(5 * time.Second)
-		gone.Group.Links().Suspend(errors.New("the test cut it off"))
+		gone.Replica.Links().Suspend(errors.New("the test cut it off"))
 		hold()
 		time.Sleep(10 * time.Second)
-		if m, _ := gone.Group.View().Member(string(gone.id)); !m.Removed || !gone.voter(string(gone.id)) ||
+		if m, _ := gone.Replica.View().Member(string(gone.id)); !m.Removed || !gone.voter(string(gone.id)) ||
 			leader.voter(string(gone.id)) {
 			t.Fatal("it is to know the tombstone, and not the configuration")
 		}
-		gone.Group.Links().Resume()
+		gone.Replica.Links().Resume()
 		gone.gone(t)
 		f.stop(string(gone.id))
 		f.ready(f.running()...).fill(t, p, 20, 40)
@@ -409,7 +409,7 @@ func TestMembersRemoveStops(t *testing.T) {
 		here.gone(t)
 		f.stop(string(here.id))
 		time.Sleep(30 * time.Second)
-		if leader.Group.Raft().State() == raft.Leader {
+		if leader.Replica.Raft().State() == raft.Leader {
 			t.Error("one of two leads alone")
 		}
 		f.start(away)
@@ -430,16 +430,16 @@ func TestMembersRemoveHalf(t *testing.T) {
 		f.ids = []string{"n1", "n2", "n3", "n4", "n5"}
 		leader, p := f.startWithRecords()
 		gone := f.follower(leader)
-		hold := leader.Group.HoldChanges()
-		if r, _, err := leader.Group.ProposeAndWait(t.Context(),
+		hold := leader.Replica.HoldChanges()
+		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
 			state.AppendRemoveMember(nil, &state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		time.Sleep(5 * time.Second)
-		if !leader.voter(string(gone.id)) || !gone.Group.Status().Ready || gone.Group.Status().Leader == "" {
+		if !leader.voter(string(gone.id)) || !gone.Replica.Status().Ready || gone.Replica.Status().Leader == "" {
 			t.Fatal("it is to be shown that a tombstone alone changes nothing")
 		}
-		f.nodes[string(leader.id)].Group.Links().Suspend(errors.New("the test killed it"))
+		f.nodes[string(leader.id)].Replica.Links().Suspend(errors.New("the test killed it"))
 		hold()
 		f.stop(string(leader.id))
 		gone.gone(t)
@@ -511,12 +511,12 @@ func TestMembersStatus(t *testing.T) {
 		f.join(leader, "n4")
 		f.join(leader, "n5")
 		eventually(t, "two more are known",
-			func() bool { return len(leader.Group.Raft().GetConfiguration().Configuration().Servers) == 5 })
+			func() bool { return len(leader.Replica.Raft().GetConfiguration().Configuration().Servers) == 5 })
 		f.remove(leader, "n5")
 		leader.fill(t, p, 20, 30)
 		f.settle()
 		for _, id := range f.ids {
-			c := f.nodes[id].Group.Members(t.Context())
+			c := f.nodes[id].Replica.Members(t.Context())
 			if c.Node != id || c.Leader != string(leader.id) || c.Cluster == "" || len(c.Members) != 5 {
 				t.Fatalf("%s: %+v", id, c)
 			}
@@ -548,7 +548,7 @@ func TestMembersStatus(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second)
 		start := time.Now()
-		c := left.Group.Members(t.Context())
+		c := left.Replica.Members(t.Context())
 		if took := time.Since(start); took > 3*time.Second {
 			t.Errorf("took %v", took)
 		}
@@ -574,7 +574,7 @@ func TestMembersAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &member{Group: g, Log: log}
+	m := &member{Replica: g, Log: log}
 	m.stop = m.run()
 	if err := g.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)

@@ -48,7 +48,7 @@ func TestR04Members(t *testing.T) {
 func (s *memberChurn) run(seed uint64) {
 	const count = 400
 	s.startAll()
-	part := createTopic(s.t, s.ready(s.ids...).Group, "orders")
+	part := createTopic(s.t, s.ready(s.ids...).Replica, "orders")
 	s.settle()
 	s.stopRemoved()
 	var testProducers []*testProducer
@@ -91,7 +91,7 @@ func (s *memberChurn) submitter(number int) func(propose.AuthVersion, []byte, pr
 			at = live[number%len(live)]
 		}
 		inFlight.Add(1)
-		at.Group.Submit(j, cmd, func(r state.Result, index uint64, err error) {
+		at.Replica.Submit(j, cmd, func(r state.Result, index uint64, err error) {
 			inFlight.Add(-1)
 			done(r, index, err)
 		})
@@ -113,7 +113,7 @@ func (s *memberChurn) publishes(but string) {
 func (s *memberChurn) stopRemoved() {
 	for _, id := range s.running() {
 		select {
-		case <-s.nodes[id].Group.Removed():
+		case <-s.nodes[id].Replica.Removed():
 			s.end(id)
 			s.drop(id)
 		default:
@@ -150,7 +150,7 @@ func (s *memberChurn) any() *member {
 
 func (s *memberChurn) leader() *member {
 	for _, id := range s.running() {
-		if s.nodes[id].Group.Raft().State() == raft.Leader {
+		if s.nodes[id].Replica.Raft().State() == raft.Leader {
 			return s.nodes[id]
 		}
 	}
@@ -175,7 +175,7 @@ func (s *memberChurn) step() {
 		victim := s.any()
 		if l := s.leader(); victim != l {
 			s.did["demote"]++
-			l.Group.Raft().DemoteVoter(victim.id, 0, time.Second) // the leader gives it back
+			l.Replica.Raft().DemoteVoter(victim.id, 0, time.Second) // the leader gives it back
 		}
 	case 3:
 		s.ask("transfer", protocol.MemberChange{Action: protocol.ActionTransfer})
@@ -216,9 +216,9 @@ func (s *memberChurn) disturb(m *member) {
 	id, wait := string(m.id), time.Duration(s.random.IntN(5000))*time.Millisecond
 	if s.random.IntN(2) == 0 {
 		s.did["cut"]++
-		m.Group.Links().Suspend(errors.New("the test cuts it off"))
+		m.Replica.Links().Suspend(errors.New("the test cuts it off"))
 		time.Sleep(wait)
-		m.Group.Links().Resume()
+		m.Replica.Links().Resume()
 		return
 	}
 	s.did["kill"]++
@@ -234,7 +234,7 @@ func (s *memberChurn) finish() {
 		s.stopRemoved()
 		l := s.leader()
 		wanted := 0
-		for _, m := range l.Group.View().Members() {
+		for _, m := range l.Replica.View().Members() {
 			if m.Removed {
 				if s.nodes[m.Node] != nil {
 					s.end(m.Node)
@@ -247,6 +247,6 @@ func (s *memberChurn) finish() {
 				return false
 			}
 		}
-		return wanted == len(s.ids) && len(l.Group.Raft().GetConfiguration().Configuration().Servers) == wanted
+		return wanted == len(s.ids) && len(l.Replica.Raft().GetConfiguration().Configuration().Servers) == wanted
 	})
 }

@@ -20,9 +20,10 @@ func (c *replicaSet) merged(nodes ...*member) {
 	c.t.Helper()
 	synctest.Wait()
 	for _, m := range nodes {
-		for wait := 0; !hasLayout(m.Group.View(), m.Log) || m.Group.View().Layout().Generation < newestMerge(nodes); wait++ {
+		for wait := 0; !hasLayout(m.Replica.View(), m.Log) ||
+			m.Replica.View().Layout().Generation < newestMerge(nodes); wait++ {
 			if wait > 1200 {
-				c.t.Fatalf("%s has\n%swant %v", m.id, segmentSums(c.t, m.Log), m.Group.View().Layout().Segments)
+				c.t.Fatalf("%s has\n%swant %v", m.id, segmentSums(c.t, m.Log), m.Replica.View().Layout().Segments)
 			}
 			time.Sleep(500 * time.Millisecond)
 		}
@@ -31,7 +32,7 @@ func (c *replicaSet) merged(nodes ...*member) {
 
 func newestMerge(nodes []*member) (generation uint64) {
 	for _, m := range nodes {
-		generation = max(generation, m.Group.View().Layout().Generation)
+		generation = max(generation, m.Replica.View().Layout().Generation)
 	}
 	return generation
 }
@@ -45,7 +46,7 @@ func hasLayout(view *state.View, log *storage.Log) bool {
 func (c *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
 	c.t.Helper()
 	cmd := state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: low}}})
-	if _, _, err := c.leader().Group.ProposeAndWait(c.t.Context(), cmd); err != nil {
+	if _, _, err := c.leader().Replica.ProposeAndWait(c.t.Context(), cmd); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -54,7 +55,7 @@ func (c *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
 // writes the same segment by itself, although more was trimmed since.
 func TestMergePendingAtRestart(t *testing.T) {
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p, late := createTopic(t, c.leader().Group, "orders"), c.followers()[0]
+		p, late := createTopic(t, c.leader().Replica, "orders"), c.followers()[0]
 		late.Log.PauseCompaction()
 		c.sealSome(t, p, 0, 3)
 		c.trim(p, 5)
@@ -78,7 +79,7 @@ func TestSortYields(t *testing.T) {
 		var topics []*tenant
 		for i := range 16 {
 			topics = append(topics, &tenant{records: 1, body: 64 << 10,
-				p: createTopic(t, n.Group, topic.Name(fmt.Sprint("t", i)))})
+				p: createTopic(t, n.Replica, topic.Name(fmt.Sprint("t", i)))})
 		}
 		load := func(rounds int, pause time.Duration) {
 			for range rounds {
@@ -89,7 +90,7 @@ func TestSortYields(t *testing.T) {
 			}
 		}
 		load(8, 2*time.Second)
-		if err := n.Group.Rotate(t.Context()); err != nil {
+		if err := n.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		load(15, 150*time.Millisecond)

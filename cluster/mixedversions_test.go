@@ -19,7 +19,7 @@ import (
 // highestVersion is the highest version of a command in a node's raft log.
 func (m *member) highestVersion(t *testing.T) (highest uint8) {
 	t.Helper()
-	s := m.Group.Store()
+	s := m.Replica.Store()
 	first, err := s.FirstIndex()
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestU04MixedCluster(t *testing.T) {
 		f.start("n2", upgraded)
 		f.start("n3")
 		n := f.ready(f.ids...)
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		cmd := state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}})
 		cmd[0] = format.Command.Newest() + 1
 		refused := func(why string, ids ...string) {
@@ -64,7 +64,7 @@ func TestU04MixedCluster(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			f.ready(ids...)
 			for _, id := range ids {
-				g := f.nodes[id].Group
+				g := f.nodes[id].Replica
 				_, err := g.ChangeMembers(t.Context(), propose.AuthVersion{},
 					&protocol.MemberChange{Action: protocol.ActionFinalize, Version: uint8(format.Latest + 1)})
 				if e, ok := errors.AsType[*cluster.ChangeError](err); !ok || !strings.HasSuffix(e.Text, why) {

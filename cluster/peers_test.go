@@ -117,11 +117,11 @@ func (s *segmentNet) setWrap(wrap func(to raft.ServerID, c net.Conn) net.Conn) {
 
 // member is one node of a replicaSet.
 type member struct {
-	id    raft.ServerID
-	Group *cluster.Replica
-	Log   *storage.Log
-	link  *link
-	stop  func() error
+	id      raft.ServerID
+	Replica *cluster.Replica
+	Log     *storage.Log
+	link    *link
+	stop    func() error
 }
 
 // link is a member's network.
@@ -226,7 +226,7 @@ func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 	if c.change != nil {
 		c.change(&o)
 	}
-	m.Group, err = cluster.Open(context.Background(), o)
+	m.Replica, err = cluster.Open(context.Background(), o)
 	if err != nil {
 		return nil, errors.Join(err, m.Log.Close())
 	}
@@ -239,10 +239,10 @@ func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 func (m *member) run() (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { _ = m.Group.Run(ctx) })
+	wg.Go(func() { _ = m.Replica.Run(ctx) })
 	wg.Go(func() { _ = m.Log.Run(ctx) })
 	return sync.OnceValue(func() error {
-		err := m.Group.Shutdown(context.Background())
+		err := m.Replica.Shutdown(context.Background())
 		cancel()
 		wg.Wait()
 		return errors.Join(err, m.Log.Close())
@@ -266,7 +266,7 @@ func (c *replicaSet) wire() {
 	clear(c.segments.nodes)
 	for id, m := range c.nodes {
 		if !c.apart[id] {
-			c.segments.nodes[id] = m.Group
+			c.segments.nodes[id] = m.Replica
 		}
 	}
 	c.segments.mu.Unlock()
@@ -299,8 +299,8 @@ func (c *replicaSet) leader() *member {
 	c.t.Helper()
 	for range 600 {
 		for _, m := range c.nodes {
-			if !c.apart[m.id] && m.Group.Raft().State() == raft.Leader && m.Group.Raft().Barrier(0).Error() == nil &&
-				m.Group.View().ClusterID() != "" {
+			if !c.apart[m.id] && m.Replica.Raft().State() == raft.Leader && m.Replica.Raft().Barrier(0).Error() == nil &&
+				m.Replica.View().ClusterID() != "" {
 				return m
 			}
 		}
@@ -324,11 +324,11 @@ func (c *replicaSet) followers() (list []*member) {
 // settle waits until nodes have applied what the leader has, and all are idle.
 func (c *replicaSet) settle(nodes ...*member) {
 	c.t.Helper()
-	last := c.leader().Group.Raft().LastIndex()
+	last := c.leader().Replica.Raft().LastIndex()
 	for _, m := range nodes {
-		for wait := 0; m.Group.Raft().AppliedIndex() < last; wait++ {
+		for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
 			if wait > 1200 {
-				c.t.Fatalf("%s has applied entry %d, the leader has %d", m.id, m.Group.Raft().AppliedIndex(), last)
+				c.t.Fatalf("%s has applied entry %d, the leader has %d", m.id, m.Replica.Raft().AppliedIndex(), last)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -341,7 +341,7 @@ func (m *member) pad(t *testing.T, entries int) {
 	t.Helper()
 	var futures []raft.ApplyFuture
 	for range entries {
-		futures = append(futures, m.Group.Raft().Apply(state.AppendEntryHeader(nil, 1), 0))
+		futures = append(futures, m.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0))
 	}
 	for _, f := range futures {
 		if err := f.Error(); err != nil {
@@ -354,7 +354,7 @@ func (m *member) pad(t *testing.T, entries int) {
 func (m *member) fill(t *testing.T, p topic.PartitionID, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
-		r, _, err := m.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i)))
+		r, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i)))
 		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
@@ -365,8 +365,8 @@ func (m *member) fill(t *testing.T, p topic.PartitionID, from, to int) {
 func (c *replicaSet) seal(nodes ...*member) storage.Head {
 	c.t.Helper()
 	leader := c.leader()
-	number := leader.Group.View().Segment()
-	if err := leader.Group.Rotate(c.t.Context()); err != nil {
+	number := leader.Replica.View().Segment()
+	if err := leader.Replica.Rotate(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, m := range append(nodes, leader) {

@@ -14,16 +14,16 @@ import (
 func TestPoisonedLog(t *testing.T) {
 	dir := t.TempDir()
 	n := clustertest.Start(t, dir)
-	part := createTopic(t, n.Group, "orders")
+	part := createTopic(t, n.Replica, "orders")
 	retry := state.Settlement{Op: state.SettleRetry, Partition: part, Count: 1, Attempt: 1,
 		DelayMs: state.DelayMsMax + 1}
 	cmd := state.AppendSettle(nil, &state.Settle{Group: "billing", ID: 1, By: "w", Items: []state.Settlement{retry}})
-	if _, _, err := n.Group.ProposeAndWait(t.Context(), cmd); !errors.Is(err, state.ErrMalformed) ||
+	if _, _, err := n.Replica.ProposeAndWait(t.Context(), cmd); !errors.Is(err, state.ErrMalformed) ||
 		resultText(err) != "rejected: malformed" {
 		t.Errorf("a command that cannot be applied: %v", err)
 	}
 	answered := make(chan state.Result, 1)
-	cluster.ProposeUnchecked(n.Group, cmd, func(r state.Result, _ uint64, err error) {
+	cluster.ProposeUnchecked(n.Replica, cmd, func(r state.Result, _ uint64, err error) {
 		if err != nil {
 			t.Error(err)
 		}
@@ -36,7 +36,7 @@ func TestPoisonedLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = clustertest.Start(t, dir)
-	if r, _, err := n.Group.ProposeAndWait(t.Context(), publish(part, 1, 0, []byte("x"))); err != nil ||
+	if r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(part, 1, 0, []byte("x"))); err != nil ||
 		r.Status != state.StatusOK {
 		t.Errorf("publish behind it: %+v, %v", r, err)
 	}

@@ -19,15 +19,15 @@ func TestPolicyResetInCluster(t *testing.T) {
 		id := string(f.follower(leader).id)
 		restart := func(meanwhile, want string) {
 			t.Helper()
-			set := state.SetPolicy{Expect: leader.Group.View().Policy().Version, Document: []byte(meanwhile), By: "admin"}
-			if r, _, err := leader.Group.ProposeAndWait(t.Context(), state.AppendSetPolicy(nil, &set)); err != nil ||
+			set := state.SetPolicy{Expect: leader.Replica.View().Policy().Version, Document: []byte(meanwhile), By: "admin"}
+			if r, _, err := leader.Replica.ProposeAndWait(t.Context(), state.AppendSetPolicy(nil, &set)); err != nil ||
 				!r.Status.Done() {
 				t.Fatal(r, err)
 			}
 			m := f.start(id)
 			f.same()
 			m.holds(t, p, 20)
-			if got := string(m.Group.View().Policy().Document); got != want {
+			if got := string(m.Replica.View().Policy().Document); got != want {
 				t.Fatalf("the policy is %q, want %q", got, want)
 			}
 			f.stop(id)

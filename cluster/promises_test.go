@@ -51,7 +51,7 @@ func (f *testCluster) endsOutdated(id string) {
 			f.t.Errorf("%s ends with %v", id, err)
 		}
 	case <-time.After(time.Minute):
-		f.t.Errorf("%s goes on with an older copy of its folder: %+v", id, f.nodes[id].Group.Status())
+		f.t.Errorf("%s goes on with an older copy of its folder: %+v", id, f.nodes[id].Replica.Status())
 	}
 	f.stop(id)
 	if _, err := f.open(id); !errors.Is(err, datadir.ErrOutdated) {

@@ -50,7 +50,7 @@ func survivorDir(t *testing.T) (dir string) {
 	dir = filepath.Join(t.TempDir(), "n1")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
-		if err := leader.Group.Rotate(t.Context()); err != nil {
+		if err := leader.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := f.nodes["n1"].Log.WaitSealed(t.Context(), 1); err != nil {
@@ -216,7 +216,7 @@ func checkRecovered(t *testing.T, dir string, found recovery.SurvivorReport) {
 			t.Error(err)
 		}
 	}()
-	view := n.Group.View()
+	view := n.Replica.View()
 	if view.ClusterID() != found.Cluster {
 		t.Errorf("it is cluster %s, want %s", view.ClusterID(), found.Cluster)
 	}
@@ -226,9 +226,9 @@ func checkRecovered(t *testing.T, dir string, found recovery.SurvivorReport) {
 		}
 	}
 	orders, _ := view.Topic("orders")
-	m := &member{id: "n1", Group: n.Group, Log: n.Log}
+	m := &member{id: "n1", Replica: n.Replica, Log: n.Log}
 	m.holds(t, orders.Partitions[0], 40)
-	if r, _, err := n.Group.ProposeAndWait(t.Context(),
+	if r, _, err := n.Replica.ProposeAndWait(t.Context(),
 		publish(orders.Partitions[0], 2, 0, smallBody(40))); err != nil || r.Status != state.StatusOK ||
 		r.Offset != 40 {
 		t.Errorf("publish: %+v, %v", r, err)

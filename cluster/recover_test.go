@@ -50,7 +50,7 @@ func TestB04Recover(t *testing.T) {
 		one := string(f.follower(leader).id)
 		f.stop(one)
 		leader.fill(t, p, 20, 40)
-		old := leader.Group.View().ClusterID()
+		old := leader.Replica.View().ClusterID()
 		others := f.running()
 		f.stopAll()
 
@@ -100,8 +100,8 @@ func TestB04Recover(t *testing.T) {
 			n = f.start(one)
 			f.ready(one)
 			n.fill(t, p, next, next+10)
-			if n.Group.View().ClusterID() != after.Cluster || past.Group.View().ClusterID() != old {
-				t.Fatalf("clusters %s and %s", n.Group.View().ClusterID(), past.Group.View().ClusterID())
+			if n.Replica.View().ClusterID() != after.Cluster || past.Replica.View().ClusterID() != old {
+				t.Fatalf("clusters %s and %s", n.Replica.View().ClusterID(), past.Replica.View().ClusterID())
 			}
 		}
 		for _, id := range others {
@@ -126,7 +126,7 @@ func TestB04Recover(t *testing.T) {
 			eventually(t, id+" has all", func() bool { return f.nodes[id].Log.NextOffset(p) == 70 })
 			f.nodes[id].holds(t, p, 70)
 		}
-		if leader, _ := late.Group.Leader(); leader != "" {
+		if leader, _ := late.Replica.Leader(); leader != "" {
 			t.Errorf("%s follows %s", late.id, leader)
 		}
 		if err := next.change(t, protocol.MemberChange{Action: protocol.ActionJoin, Node: others[0],
@@ -146,9 +146,9 @@ func TestRecoverShortened(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		for i := range 10 {
-			if _, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i))); err != nil {
+			if _, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i))); err != nil {
 				t.Fatal(err)
 			}
 		}

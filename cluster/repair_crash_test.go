@@ -12,7 +12,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // repairEnv names the folder of a child that repairs until a fault ends it.
@@ -30,7 +29,8 @@ func TestRepairChild(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := pair(t, dir, func(raft.ServerID, error) { os.Exit(failStop) })
-		c.sealSome(t, createTopic(t, c.leader().Group, "orders"), 0, 3)
+		p := createTopic(t, c.leader().Replica, "orders")
+		c.sealSome(t, p, 0, 3)
 		to := c.nodes["n2"]
 		c.settle(to)
 		for _, name := range []string{"0000000001-0000000001", "0000000003-0000000003"} {
@@ -41,7 +41,7 @@ func TestRepairChild(t *testing.T) {
 		}
 		c.scrubbed(to)
 		c.repaired(to)
-		to.holds(t, 1, 35)
+		to.holds(t, p, 35)
 		c.same(c.nodes["n1"], to)
 	})
 }
@@ -80,7 +80,8 @@ func repairedExactly(t *testing.T, dir string) {
 		c.settle(to)
 		c.scrubbed(to)
 		c.repaired(to)
-		p := topic.PartitionID(1)
+		orders, _ := to.Replica.View().Topic("orders")
+		p := orders.Partitions[0]
 		for _, m := range c.nodes {
 			m.holds(t, p, 35)
 		}

@@ -65,13 +65,13 @@ func TestReplicasDiffer(t *testing.T) {
 			for _, id := range three {
 				c.start(id)
 			}
-			p := createTopic(t, c.leader().Group, "orders")
+			p := createTopic(t, c.leader().Replica, "orders")
 			for i := range 3 {
 				body := []byte("the same")
 				if i == 1 && dir == twin {
 					body = []byte("others!!")
 				}
-				if r, _, err := c.leader().Group.ProposeAndWait(t.Context(),
+				if r, _, err := c.leader().Replica.ProposeAndWait(t.Context(),
 					publish(p, 1, uint64(i), body)); err != nil || !r.Status.Done() {
 					t.Fatal(r, err)
 				}

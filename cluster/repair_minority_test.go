@@ -48,7 +48,7 @@ func inMinority(t *testing.T, r *rand.Rand, test func(t *testing.T, c *minority)
 		for _, id := range three {
 			c.start(id)
 		}
-		m.p = createTopic(t, c.leader().Group, "orders")
+		m.p = createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, m.p, 0, 4)
 		for i := range next {
 			m.bodies = append(m.bodies, smallBody(i))
@@ -120,8 +120,8 @@ func (c *minority) startDamaged(t *testing.T, id raft.ServerID, what string) out
 		}
 		return refused
 	}
-	last := c.leader().Group.Raft().LastIndex()
-	for wait := 0; m.Group.Raft().AppliedIndex() < last; wait++ {
+	last := c.leader().Replica.Raft().LastIndex()
+	for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
 		if c.stopped(id) != nil {
 			c.endBroken(id)
 			return refused
@@ -144,7 +144,7 @@ func (c *minority) endBroken(id raft.ServerID) {
 // checkRecovers reads and checks everything on a node, waits for its repair, and reads again.
 func (c *minority) checkRecovers(t *testing.T, m *member, what string) outcome {
 	t.Helper()
-	if err := m.Group.WaitReady(t.Context()); err != nil {
+	if err := m.Replica.WaitReady(t.Context()); err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 	before := c.segments.fetched(m.id)
@@ -161,7 +161,7 @@ func (c *minority) checkRecovers(t *testing.T, m *member, what string) outcome {
 		t.Errorf("%s: after the repair: %v", what, err)
 	}
 	c.whole(m)
-	if m.Group.Digest() != c.leader().Group.Digest() {
+	if m.Replica.Digest() != c.leader().Replica.Digest() {
 		t.Errorf("%s: another state", what)
 	}
 	if c.segments.fetched(m.id) > before {

@@ -32,7 +32,7 @@ func (c *replicaSet) sealSome(t *testing.T, p topic.PartitionID, from, segments 
 // repaired waits until a node knows of no damage.
 func (c *replicaSet) repaired(m *member) {
 	c.t.Helper()
-	if err := m.Group.WaitReady(c.t.Context()); err != nil {
+	if err := m.Replica.WaitReady(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
 	for wait := 0; m.Log.NeedsRepair(); wait++ {
@@ -88,7 +88,7 @@ var damages = map[string]func(t *testing.T, dir string){
 // scrubbed has a node read every sealed segment.
 func (c *replicaSet) scrubbed(m *member) {
 	c.t.Helper()
-	if err := m.Group.WaitReady(c.t.Context()); err != nil {
+	if err := m.Replica.WaitReady(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
 	m.Log.Scrub()
@@ -102,7 +102,7 @@ func (c *replicaSet) scrubbed(m *member) {
 func TestRepairAtStart(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 4)
 		for way, damageFile := range damages {
 			if lane.Current() < 2 && way != "SEALED" && way != "value log" && way != "no folder" {
@@ -152,13 +152,13 @@ func segmentOf(t *testing.T, m *member, cut uint64) string {
 func TestRepairLeader(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 3)
 		id := c.leader().id
 		c.stop(id) // so that nothing is in memory
 		n := c.start(id)
 		c.settle(n)
-		if err := c.leader().Group.Raft().LeadershipTransferToServer(id, raft.ServerAddress(id)).Error(); err != nil ||
+		if err := c.leader().Replica.Raft().LeadershipTransferToServer(id, raft.ServerAddress(id)).Error(); err != nil ||
 			c.leader() != n {
 			t.Fatalf("%s does not lead: %v", id, err)
 		}
@@ -179,7 +179,7 @@ func TestRepairLeader(t *testing.T) {
 func TestRepairLate(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 3)
 		both := []*member{c.leader(), c.followers()[0]}
 		last := other(c, both[0], both[1])
@@ -216,7 +216,7 @@ func TestRepairLate(t *testing.T) {
 func TestRepairMergedElsewhere(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		n, to, late := c.leader(), c.followers()[0], c.followers()[1]
 		resumeTo, resumeLate := to.Log.PauseCompaction(), late.Log.PauseCompaction()
 		next := c.sealSome(t, p, 0, 10)
@@ -267,10 +267,10 @@ func TestRepairOverTLS(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		for i := range 3 {
 			n.fill(t, p, i*10, i*10+10)
-			if err := n.Group.Rotate(t.Context()); err != nil {
+			if err := n.Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -300,7 +300,7 @@ func TestRepairOverTLS(t *testing.T) {
 func TestRepairUnderLoad(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		next, low := c.sealSome(t, p, 0, 3), 0
 		r := seeded(t)
 		for round := range lane.Pick(2, 3, 100) {
@@ -318,13 +318,13 @@ func TestRepairUnderLoad(t *testing.T) {
 			for range 3 {
 				c.leader().fill(t, p, next, next+7)
 				next += 7
-				if err := c.leader().Group.Rotate(t.Context()); err != nil {
+				if err := c.leader().Replica.Rotate(t.Context()); err != nil {
 					t.Fatal(err)
 				}
 			}
 			if round%2 == 1 {
 				low += 15
-				if _, _, err := c.leader().Group.ProposeAndWait(t.Context(),
+				if _, _, err := c.leader().Replica.ProposeAndWait(t.Context(),
 					state.AppendTrim(nil,
 						&state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: topic.Offset(low)}}})); err != nil {
 					t.Fatal(err)
@@ -344,8 +344,8 @@ func TestRepairUnderLoad(t *testing.T) {
 				t.Errorf("%s: %d records from %d to %d, %v", m.id, want, low, next, err)
 			}
 		}
-		if d := c.leader().Group.Digest(); c.nodes["n1"].Group.Digest() != d || c.nodes["n2"].Group.Digest() != d ||
-			c.nodes["n3"].Group.Digest() != d {
+		if d := c.leader().Replica.Digest(); c.nodes["n1"].Replica.Digest() != d || c.nodes["n2"].Replica.Digest() != d ||
+			c.nodes["n3"].Replica.Digest() != d {
 			t.Error("other states")
 		}
 	})

@@ -47,21 +47,21 @@ func TestAcknowledgedSurvivesRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := createTopic(t, n.Group, "orders")
+	p := createTopic(t, n.Replica, "orders")
 	const batches = 50
 	for i := range batches {
-		r, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(2*i), fmt.Append(nil, "a", i),
+		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(2*i), fmt.Append(nil, "a", i),
 			fmt.Append(nil, "b", i)))
 		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(2*i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
 	}
-	id := n.Group.View().ClusterID()
+	id := n.Replica.View().ClusterID()
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
 	n = clustertest.Start(t, dir)
-	if got := n.Group.View().ClusterID(); got != id || got == "" {
+	if got := n.Replica.View().ClusterID(); got != id || got == "" {
 		t.Errorf("cluster id %q, was %q", got, id)
 	}
 	data, next, records, err := n.Log.Read(p, 0, 1<<20, nil)
@@ -69,7 +69,7 @@ func TestAcknowledgedSurvivesRestart(t *testing.T) {
 		t.Fatalf("read to %d, %d records, %v", next, records, err)
 	}
 	checkBodies(t, data)
-	r, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, 2*batches-2, fmt.Append(nil, "a", batches-1),
+	r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, 2*batches-2, fmt.Append(nil, "a", batches-1),
 		fmt.Append(nil, "b", batches-1)))
 	if err != nil || r.Status != state.StatusDuplicate || r.Offset != 2*batches-2 {
 		t.Errorf("repeat after the restart: %+v, %v", r, err)
@@ -100,7 +100,7 @@ func BenchmarkPropose(b *testing.B) {
 	for _, size := range []int{4 << 10, 64 << 10} {
 		b.Run(fmt.Sprintf("%dKiB", size>>10), func(b *testing.B) {
 			n := clustertest.Start(b, b.TempDir())
-			p := createTopic(b, n.Group, "bench")
+			p := createTopic(b, n.Replica, "bench")
 			records := size / 256
 			bodies := make([][]byte, records)
 			for i := range bodies {
@@ -115,7 +115,7 @@ func BenchmarkPropose(b *testing.B) {
 				sequence += uint64(records)
 				window <- struct{}{}
 				wg.Add(1)
-				n.Group.Propose(cmd, func(r state.Result, _ uint64, err error) {
+				n.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
 					if err != nil || r.Status != state.StatusOK {
 						b.Errorf("%+v, %v", r, err)
 					}
@@ -138,7 +138,7 @@ func TestShutdownAnswersEverything(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		var answers sync.WaitGroup
 		var acked atomic.Int64
 		reached := make(chan struct{})
@@ -153,7 +153,7 @@ func TestShutdownAnswersEverything(t *testing.T) {
 					default:
 					}
 					answers.Add(1)
-					n.Group.Propose(publish(p, byte(i), sequence, []byte("x")),
+					n.Replica.Propose(publish(p, byte(i), sequence, []byte("x")),
 						func(_ state.Result, _ uint64, err error) {
 							defer answers.Done()
 							if err == nil && acked.Add(1) == 100 {

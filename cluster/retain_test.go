@@ -41,16 +41,16 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	few := createLimited(t, n.Group, "few", state.Spec{MaxRecords: 7})
-	small := createLimited(t, n.Group, "small", state.Spec{MaxBytes: 200 << 10})
-	all := createLimited(t, n.Group, "all", state.Spec{})
+	few := createLimited(t, n.Replica, "few", state.Spec{MaxRecords: 7})
+	small := createLimited(t, n.Replica, "small", state.Spec{MaxBytes: 200 << 10})
+	all := createLimited(t, n.Replica, "all", state.Spec{})
 	for _, p := range []topic.PartitionID{few, small, all} {
 		fillTopic(t, n, p, 0, 40) // of 64 KiB
 	}
-	if err := n.Group.ApplyRetention(t.Context()); err != nil {
+	if err := n.Replica.ApplyRetention(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if f, s, a := lowOf(n.Group, few), lowOf(n.Group, small), lowOf(n.Group, all); f != 33 || s < 36 || s > 39 ||
+	if f, s, a := lowOf(n.Replica, few), lowOf(n.Replica, small), lowOf(n.Replica, all); f != 33 || s < 36 || s > 39 ||
 		a != 0 {
 		t.Errorf("low offsets %d, %d, %d", f, s, a)
 	}
@@ -58,7 +58,7 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	n = clustertest.Start(t, dir)
-	if got := lowOf(n.Group, few); got != 33 {
+	if got := lowOf(n.Replica, few); got != 33 {
 		t.Errorf("low offset %d after the restart", got)
 	}
 	checkTopic(t, n, few, 33, 40)
@@ -69,24 +69,24 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 func TestRetainAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
-		p := createLimited(t, n.Group, "brief", state.Spec{MaxAgeMs: uint64(24 * time.Minute.Milliseconds())})
+		p := createLimited(t, n.Replica, "brief", state.Spec{MaxAgeMs: uint64(24 * time.Minute.Milliseconds())})
 		for i := range 10 {
 			fillTopic(t, n, p, i, i+1)
 			time.Sleep(time.Minute)
 		}
 		synctest.Wait()
-		if got := lowOf(n.Group, p); got != 0 {
+		if got := lowOf(n.Replica, p); got != 0 {
 			t.Errorf("low offset %d after 10 minutes", got)
 		}
 		time.Sleep(14*time.Minute + 30*time.Second)
 		synctest.Wait()
-		if got := lowOf(n.Group, p); got != 1 {
+		if got := lowOf(n.Replica, p); got != 1 {
 			t.Errorf("low offset %d after 24 minutes and a half, want 1", got)
 		}
 		checkTopic(t, n, p, 1, 10)
 		time.Sleep(24 * time.Minute)
 		synctest.Wait()
-		if got := lowOf(n.Group, p); got != 10 {
+		if got := lowOf(n.Replica, p); got != 10 {
 			t.Errorf("low offset %d after 48 minutes, want 10", got)
 		}
 	})
@@ -105,7 +105,7 @@ type tenant struct {
 func (w *tenant) round(t *testing.T, n *clustertest.Node) {
 	t.Helper()
 	for range w.records {
-		r, _, err := n.Group.ProposeAndWait(t.Context(),
+		r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(w.p, 1, uint64(w.next), bytes.Repeat([]byte{byte(w.next), byte(w.next >> 8)}, w.body/2)))
 		if err != nil || r.Status != state.StatusOK {
 			t.Fatalf("%s: publish: %+v, %v", w.name, r, err)
@@ -135,7 +135,7 @@ func TestDiskStaysBounded(t *testing.T) {
 				records: 100, body: 2000},
 		}
 		for _, w := range tenants {
-			w.p = createLimited(t, n.Group, w.name, w.spec)
+			w.p = createLimited(t, n.Replica, w.name, w.spec)
 		}
 		written, worst := int64(0), 0.0
 		measure := func(what string) {
@@ -165,7 +165,7 @@ func TestDiskStaysBounded(t *testing.T) {
 			measure(fmt.Sprintf("quiet hour %d", i))
 		}
 		for _, w := range tenants[:2] {
-			if low := lowOf(n.Group, w.p); low != 0 {
+			if low := lowOf(n.Replica, w.p); low != 0 {
 				t.Errorf("%s lost records below %d", w.name, low)
 			}
 			if err := n.Log.CheckCoverage(w.p, 0, topic.Offset(w.next)); err != nil {
@@ -188,7 +188,7 @@ const manySegments = 24
 // readable is how many bytes of records the low offsets leave.
 func readable(n *clustertest.Node, tenants []*tenant) (sum int64) {
 	for _, w := range tenants {
-		p, _ := n.Group.View().Partition(w.p)
+		p, _ := n.Replica.View().Partition(w.p)
 		sum += int64(p.Next-p.Low) * int64(w.body)
 	}
 	return sum

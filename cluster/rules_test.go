@@ -76,7 +76,7 @@ func (c *replicaSet) same(nodes ...*member) {
 	c.merged(nodes...)
 	want := segmentSums(c.t, nodes[0].Log)
 	for _, m := range nodes[1:] {
-		if m.Group.Digest() != nodes[0].Group.Digest() {
+		if m.Replica.Digest() != nodes[0].Replica.Digest() {
 			c.t.Errorf("%s and %s have other states", m.id, nodes[0].id)
 		}
 		if got := segmentSums(c.t, m.Log); got != want {
@@ -103,31 +103,31 @@ func segmentSums(t *testing.T, log *storage.Log) (s string) {
 func TestRule1TailCut(t *testing.T) {
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
-		p := createTopic(t, old.Group, "orders")
+		p := createTopic(t, old.Replica, "orders")
 		old.fill(t, p, 0, 20)
 		c.settle(c.followers()...)
 		c.cutOff(old.id)
 		for i := range 10 {
-			old.Group.Propose(publish(p, 9, uint64(i), []byte("never committed")),
+			old.Replica.Propose(publish(p, 9, uint64(i), []byte("never committed")),
 				func(_ state.Result, _ uint64, err error) {
 					if err == nil {
 						t.Error("a leader without followers acknowledged a record")
 					}
 				})
 		}
-		tail := old.Group.Raft().LastIndex()
+		tail := old.Replica.Raft().LastIndex()
 		c.leader().fill(t, p, 20, 60)
 		c.heal()
 		c.settle(old)
-		if last := old.Group.Raft().LastIndex(); last <= tail || c.installs() != 0 {
+		if last := old.Replica.Raft().LastIndex(); last <= tail || c.installs() != 0 {
 			t.Errorf("the tail up to %d stands, the log ends at %d; %d installs", tail, last, c.installs())
 		}
 		c.stop(old.id)
 		again := c.start(old.id)
 		c.settle(again)
-		first, last := bounds(t, again.Group.Store())
+		first, last := bounds(t, again.Replica.Store())
 		for i := first; i <= last; i++ {
-			if err := again.Group.Store().GetLog(i, new(raft.Log)); err != nil {
+			if err := again.Replica.Store().GetLog(i, new(raft.Log)); err != nil {
 				t.Fatalf("entry %d of %d to %d after the cut and a start: %v", i, first, last, err)
 			}
 		}
@@ -156,19 +156,19 @@ func TestRule2NoSnapshotOfRafts(t *testing.T) {
 	}
 	inReplicaSet(t, []raft.ServerID{"n1"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.fill(t, p, 0, 5)
 		h := c.seal()
 		n.fill(t, p, 5, 9)
-		first, last := bounds(t, n.Group.Store())
-		if err := n.Group.Raft().Snapshot().Error(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		first, last := bounds(t, n.Replica.Store())
+		if err := n.Replica.Raft().Snapshot().Error(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			t.Errorf("a snapshot by raft: %v", err)
 		}
 		meta := &raft.SnapshotMeta{Version: 1, Index: 3, Term: 1}
-		if err := n.Group.Raft().Restore(meta, strings.NewReader(""), 0); err == nil {
+		if err := n.Replica.Raft().Restore(meta, strings.NewReader(""), 0); err == nil {
 			t.Error("raft restored a foreign snapshot")
 		}
-		if f, l := bounds(t, n.Group.Store()); f != first || l < last {
+		if f, l := bounds(t, n.Replica.Store()); f != first || l < last {
 			t.Errorf("the log was %d to %d, is %d to %d", first, last, f, l)
 		}
 		n = c.leader()
@@ -238,14 +238,14 @@ func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 func TestRule3Membership(t *testing.T) {
 	inReplicaSet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.fill(t, p, 0, 5)
-		below := n.Group.Raft().AddNonvoter("below", "below", 0, 0)
+		below := n.Replica.Raft().AddNonvoter("below", "below", 0, 0)
 		if err := below.Error(); err != nil {
 			t.Fatal(err)
 		}
 		h := c.seal(c.followers()...)
-		above := n.Group.Raft().AddNonvoter("above", "above", 0, 0)
+		above := n.Replica.Raft().AddNonvoter("above", "above", 0, 0)
 		if err := above.Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -265,7 +265,7 @@ func TestRule3Membership(t *testing.T) {
 		}
 		c.leader()
 		for _, m := range c.nodes {
-			f := m.Group.Raft().GetConfiguration()
+			f := m.Replica.Raft().GetConfiguration()
 			if err := f.Error(); err != nil || fmt.Sprint(serverIDs(f.Configuration())) != "[n1 n2 below above]" {
 				t.Errorf("%s: members after a start %v, %v", m.id, serverIDs(f.Configuration()), err)
 			}
@@ -317,18 +317,18 @@ func checkSnapshotOnDisk(t *testing.T, dir string, h storage.Head, configured ui
 func TestRule4Window(t *testing.T) {
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.fill(t, p, 0, 10)
 		c.seal(c.followers()...)
 		n.pad(t, cluster.LogWindow+200)
 		h := c.seal(c.followers()...)
-		first, _ := bounds(t, n.Group.Store())
+		first, _ := bounds(t, n.Replica.Store())
 		if first == 1 || first > h.Point.Index-cluster.LogWindow || first >= h.From {
 			t.Fatalf("the log begins at %d, sealed are %d to %d: dropped too much or nothing", first, h.From,
 				h.Point.Index)
 		}
 		var at raft.Log
-		if err := n.Group.Store().GetLog(h.Point.Index, &at); err != nil || at.Type != raft.LogCommand ||
+		if err := n.Replica.Store().GetLog(h.Point.Index, &at); err != nil || at.Type != raft.LogCommand ||
 			at.Term != h.Point.Term {
 			t.Errorf("entry X: %+v, %v", at, err)
 		}
@@ -358,26 +358,26 @@ func TestRule4BehindWindow(t *testing.T) {
 	lane.Slow(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.fill(t, p, 0, 10)
 		away := c.followers()[0]
 		c.settle(away)
 		c.cutOff(away.id)
 		had, _ := away.Log.Head()
-		applied, digest := away.Group.Raft().AppliedIndex(), away.Group.Digest()
+		applied, digest := away.Replica.Raft().AppliedIndex(), away.Replica.Digest()
 		n = c.leader()
 		for range 2 {
 			n.pad(t, cluster.LogWindow)
 			c.seal(c.followers()...)
 		}
-		if first, _ := bounds(t, n.Group.Store()); first <= applied+1 {
+		if first, _ := bounds(t, n.Replica.Store()); first <= applied+1 {
 			t.Fatalf("the log begins at %d, the follower ends at %d: the test proves nothing", first, applied)
 		}
 		c.deadLinks()
 		c.heal()
 		c.refusedInstalls(5 * time.Minute)
 		leader := c.leader()
-		if err := leader.Group.Raft().LeadershipTransferToServer(other(c, leader, away).id,
+		if err := leader.Replica.Raft().LeadershipTransferToServer(other(c, leader, away).id,
 			raft.ServerAddress(other(c, leader, away).id)).Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -388,15 +388,15 @@ func TestRule4BehindWindow(t *testing.T) {
 		c.refusedInstalls(5 * time.Minute)
 		c.leader().fill(t, p, 10, 20)
 		c.seal()
-		if h, _ := away.Log.Head(); h.Number != had.Number || away.Group.Raft().AppliedIndex() != applied ||
-			away.Group.Digest() != digest {
-			t.Errorf("the follower changed: head %+v, applied %d", h, away.Group.Raft().AppliedIndex())
+		if h, _ := away.Log.Head(); h.Number != had.Number || away.Replica.Raft().AppliedIndex() != applied ||
+			away.Replica.Digest() != digest {
+			t.Errorf("the follower changed: head %+v, applied %d", h, away.Replica.Raft().AppliedIndex())
 		}
-		_, last := bounds(t, away.Group.Store())
+		_, last := bounds(t, away.Replica.Store())
 		c.stop(away.id)
 		away = c.start(away.id) // it learns what is committed from a leader that can send it entries: here from none
 		time.Sleep(10 * time.Second)
-		if _, l := bounds(t, away.Group.Store()); l != last {
+		if _, l := bounds(t, away.Replica.Store()); l != last {
 			t.Errorf("the follower's log ended at %d, ends at %d", last, l)
 		}
 		c.leader().holds(t, p, 20)
@@ -433,20 +433,20 @@ func (c *replicaSet) refusedInstalls(within time.Duration) {
 func TestRule5StaleTail(t *testing.T) {
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		old := c.leader()
-		p := createTopic(t, old.Group, "orders")
+		p := createTopic(t, old.Replica, "orders")
 		old.fill(t, p, 0, 10)
 		old.pad(t, cluster.LogWindow)
 		h0 := c.seal(c.followers()...)
 		c.settle(c.followers()...)
 		c.cutOff(old.id)
 		for range 200 {
-			old.Group.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
+			old.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
 		}
 		n := c.leader()
 		n.fill(t, p, 10, 20)
 		n.pad(t, 50)
 		h := c.seal(c.followers()...)
-		if tail := old.Group.Raft().LastIndex(); tail <= h.Point.Index || h.Point.Index <= h0.Point.Index {
+		if tail := old.Replica.Raft().LastIndex(); tail <= h.Point.Index || h.Point.Index <= h0.Point.Index {
 			t.Fatalf("the stale tail ends at %d, the others have sealed up to %d: the test proves nothing", tail,
 				h.Point.Index)
 		}
@@ -466,19 +466,19 @@ func TestRule5StaleTail(t *testing.T) {
 func TestRule6LateInstall(t *testing.T) {
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.fill(t, p, 0, 10)
 		h := c.seal(c.followers()...)
 		n.fill(t, p, 10, 20)
 		to := c.followers()[0]
 		c.settle(to)
-		first, last := bounds(t, to.Group.Store())
-		digest, files := to.Group.Digest(), listFiles(t, filepath.Join(c.dir(to.id), "storage"))
+		first, last := bounds(t, to.Replica.Store())
+		digest, files := to.Replica.Digest(), listFiles(t, filepath.Join(c.dir(to.id), "storage"))
 		conf := raft.EncodeConfiguration(raft.Configuration{Servers: c.servers()})
 		for _, index := range []uint64{h.Point.Index - 3, h.Point.Index, last + 100} {
 			req := &raft.InstallSnapshotRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(n.id),
 				Addr: []byte(n.id)}, SnapshotVersion: 1,
-				Term: n.Group.Raft().CurrentTerm(), LastLogIndex: index, LastLogTerm: h.Point.Term, Configuration: conf,
+				Term: n.Replica.Raft().CurrentTerm(), LastLogIndex: index, LastLogTerm: h.Point.Term, Configuration: conf,
 				ConfigurationIndex: 1, Size: 4}
 			var resp raft.InstallSnapshotResponse
 			err := n.link.InstallSnapshot(to.id, raft.ServerAddress(to.id), req, &resp, strings.NewReader("data"))
@@ -486,7 +486,7 @@ func TestRule6LateInstall(t *testing.T) {
 				t.Errorf("install at %d: %+v, %v", index, resp, err)
 			}
 		}
-		if f, l := bounds(t, to.Group.Store()); f != first || l < last || to.Group.Digest() != digest ||
+		if f, l := bounds(t, to.Replica.Store()); f != first || l < last || to.Replica.Digest() != digest ||
 			listFiles(t, filepath.Join(c.dir(to.id), "storage")) != files {
 			t.Errorf("an install that was refused changed the node: log %d to %d, was %d to %d", f, l, first, last)
 		}
@@ -576,7 +576,7 @@ func TestRule9EntryX(t *testing.T) {
 // nothing is installed.
 func TestReplicaRestart(t *testing.T) {
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		at := 0
 		for range 2 {
 			for _, id := range c.ids {
@@ -592,7 +592,7 @@ func TestReplicaRestart(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for _, m := range c.nodes {
-			if err := m.Log.WaitSealed(ctx, c.leader().Group.View().Segment()-1); err != nil {
+			if err := m.Log.WaitSealed(ctx, c.leader().Replica.View().Segment()-1); err != nil {
 				t.Fatal(err)
 			}
 			m.holds(t, p, at)

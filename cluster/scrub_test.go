@@ -45,15 +45,15 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	for range lane.Pick(2, 2, 3) { // far more entries than the log keeps behind a sealed segment
 		fillTopic(t, n, p, at, at+10)
 		at += 10
-		(&member{Group: n.Group}).pad(t, 1200)
-		if err := n.Group.Rotate(t.Context()); err != nil {
+		(&member{Replica: n.Replica}).pad(t, 1200)
+		if err := n.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := n.Log.WaitSealed(t.Context(), n.Group.View().Segment()-1); err != nil {
+	if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Group.Compact(t.Context()); err != nil {
+	if err := n.Replica.Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Stop(); err != nil {
@@ -77,7 +77,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 	}
 	n = clustertest.Start(t, dir)
 	checkTopic(t, n, p, 0, at)
-	if err := n.Log.WaitSealed(t.Context(), n.Group.View().Segment()-1); err != nil {
+	if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Log.CheckSegments(); err != nil {

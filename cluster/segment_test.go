@@ -30,7 +30,7 @@ const smallSegment = storage.SegmentBytesMin
 func fillTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
-		r, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), crashBody(i)))
+		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), crashBody(i)))
 		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
@@ -70,18 +70,18 @@ func TestSegments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := createTopic(t, n.Group, "orders")
+	p := createTopic(t, n.Replica, "orders")
 	const records = 1300 // of 32 KiB: more entries than stay behind a sealed point
 	fillTopic(t, n, p, 0, records)
-	if err := n.Group.Rotate(t.Context()); err != nil {
+	if err := n.Replica.Rotate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	last := n.Group.View().Segment() - 1
+	last := n.Replica.View().Segment() - 1
 	if err := n.Log.WaitSealed(t.Context(), last); err != nil {
 		t.Fatal(err)
 	}
 	h, _ := n.Log.Head()
-	if s := n.Group.Status(); last < 30 || h.Number != last || s.First == 1 || s.First > h.From ||
+	if s := n.Replica.Status(); last < 30 || h.Number != last || s.First == 1 || s.First > h.From ||
 		s.First+1024 > h.Point.Index {
 		t.Errorf("%d segments, head %+v, log from %d to %d", last, h, s.First, s.Last)
 	}
@@ -92,7 +92,7 @@ func TestSegments(t *testing.T) {
 
 	n = clustertest.StartWith(t, dir, smallSegment)
 	checkTopic(t, n, p, 0, records)
-	if r, _, err := n.Group.ProposeAndWait(t.Context(), publish(p, 1, records-1, crashBody(records-1))); err != nil ||
+	if r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, records-1, crashBody(records-1))); err != nil ||
 		r.Status != state.StatusDuplicate || r.Offset != records-1 {
 		t.Errorf("a repeat after the restart: %+v, %v: the checkpoint has no producers", r, err)
 	}
@@ -105,22 +105,22 @@ func TestAge(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		fillTopic(t, n, p, 0, 1)
-		before := n.Group.View().Segment()
+		before := n.Replica.View().Segment()
 		time.Sleep(59 * time.Minute)
 		synctest.Wait()
-		if got := n.Group.View().Segment(); got != before {
+		if got := n.Replica.View().Segment(); got != before {
 			t.Errorf("segment %d after 59 minutes, want %d", got, before)
 		}
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
-		if got := n.Group.View().Segment(); got != before+1 {
+		if got := n.Replica.View().Segment(); got != before+1 {
 			t.Errorf("segment %d after an hour, want %d", got, before+1)
 		}
 		time.Sleep(5 * time.Hour)
 		synctest.Wait()
-		if got := n.Group.View().Segment(); got != before+1 {
+		if got := n.Replica.View().Segment(); got != before+1 {
 			t.Errorf("empty segments were cut: %d", got)
 		}
 	})
@@ -132,12 +132,12 @@ func TestIdleNodeRests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
 		for range 3 {
-			if err := n.Group.Rotate(t.Context()); err != nil {
+			if err := n.Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(61 * time.Minute)
-		if view := n.Group.View(); view.Segment() != 4 || view.Layout().Generation != 1 {
+		if view := n.Replica.View(); view.Segment() != 4 || view.Layout().Generation != 1 {
 			t.Errorf("segment %d is active after %+v", view.Segment(), view.Layout())
 		}
 	})
@@ -151,10 +151,10 @@ func sealedNode(t *testing.T) (dir string, p topic.PartitionID, head storage.Hea
 	if err != nil {
 		t.Fatal(err)
 	}
-	p = createTopic(t, n.Group, "orders")
+	p = createTopic(t, n.Replica, "orders")
 	for i := range 2 {
 		fillTopic(t, n, p, 10*i, 10*i+10)
-		if err := n.Group.Rotate(t.Context()); err != nil {
+		if err := n.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -34,13 +34,13 @@ func TestSkipEntry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	part := createTopic(t, n.Group, "orders")
-	if r, _, err := n.Group.ProposeAndWait(t.Context(), publish(part, 1, 0, []byte("before"))); err != nil ||
+	part := createTopic(t, n.Replica, "orders")
+	if r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(part, 1, 0, []byte("before"))); err != nil ||
 		r.Status != state.StatusOK {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	index := n.Group.Status().Last + 1
-	cluster.ProposeUnchecked(n.Group, []byte{1, 200, 0x90}, func(state.Result, uint64, error) {})
+	index := n.Replica.Status().Last + 1
+	cluster.ProposeUnchecked(n.Replica, []byte{1, 200, 0x90}, func(state.Result, uint64, error) {})
 	if err := <-failed; !strings.Contains(err.Error(), "newer waxwing") {
 		t.Errorf("the node ended: %v", err)
 	}
@@ -70,19 +70,19 @@ func TestSkipEntry(t *testing.T) {
 	}
 	for range 2 { // the second start begins with a sealed segment
 		n = clustertest.Start(t, dir)
-		if list := n.Group.View().Skipped(); len(list) != 1 || list[0].Index != index {
+		if list := n.Replica.View().Skipped(); len(list) != 1 || list[0].Index != index {
 			t.Errorf("skipped: %v", list)
 		}
-		p, _ := n.Group.View().Partition(part)
-		if r, _, err := n.Group.ProposeAndWait(t.Context(),
+		p, _ := n.Replica.View().Partition(part)
+		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(part, 1, uint64(p.Next), []byte("behind"))); err != nil || r.Status != state.StatusOK {
 			t.Errorf("publish behind it: %+v, %v", r, err)
 		}
-		if _, _, err := n.Group.ProposeAndWait(t.Context(),
-			state.AppendRotateSegment(nil, &state.RotateSegment{Segment: n.Group.View().Segment()})); err != nil {
+		if _, _, err := n.Replica.ProposeAndWait(t.Context(),
+			state.AppendRotateSegment(nil, &state.RotateSegment{Segment: n.Replica.View().Segment()})); err != nil {
 			t.Error(err)
 		}
-		if err := n.Log.WaitSealed(t.Context(), n.Group.View().Segment()-1); err != nil {
+		if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {
 			t.Error(err)
 		}
 		if err := n.Stop(); err != nil {

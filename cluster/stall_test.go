@@ -61,9 +61,11 @@ func hangingNode(t *testing.T, failed *report) (n *clustertest.Node, publishOne 
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := createTopic(t, n.Group, "orders")
+	p := createTopic(t, n.Replica, "orders")
 	failpoint.Arm("raft.append", failpoint.Hang, 1)
-	return n, func(sequence uint64) *pendingReply { return proposeNote(n.Group, publish(p, 1, sequence, []byte("x"))) }
+	return n, func(sequence uint64) *pendingReply {
+		return proposeNote(n.Replica, publish(p, 1, sequence, []byte("x")))
+	}
 }
 
 // TestDiskStalls: if an append takes 5 s, waiting commands are unknown and new ones are rejected. When it returns, the
@@ -135,8 +137,8 @@ func TestTwoWritesHang(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer n.Stop()
-		n.Group.Hang()
-		n.Group.Hang()()
+		n.Replica.Hang()
+		n.Replica.Hang()()
 		time.Sleep(11*time.Second + time.Millisecond)
 		synctest.Wait()
 		if !errors.Is(failed.get(), propose.ErrStalled) {
@@ -155,10 +157,10 @@ func TestDiskStallsLater(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer n.Stop()
-		n.Group.Hang()
+		n.Replica.Hang()
 		at := func(name topic.Name, after time.Duration) *pendingReply {
 			time.Sleep(after)
-			a := proposeNote(n.Group, state.AppendCreateTopic(nil,
+			a := proposeNote(n.Replica, state.AppendCreateTopic(nil,
 				&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"}))
 			time.Sleep(time.Second)
 			synctest.Wait()

@@ -18,7 +18,7 @@ import (
 // ask submits a command through a node.
 func (m *member) ask(t *testing.T, j propose.AuthVersion, cmd []byte) (state.Result, uint64, error) {
 	t.Helper()
-	return m.Group.SubmitAndWait(contextFor(t, time.Minute), j, cmd)
+	return m.Replica.SubmitAndWait(contextFor(t, time.Minute), j, cmd)
 }
 
 // TestSeveralAnyNode: every node takes requests; what was answered can be read on the same node once the index is
@@ -36,10 +36,10 @@ func TestSeveralAnyNode(t *testing.T) {
 			if err != nil || !r.Created {
 				t.Fatalf("%s: %+v, %v", id, r, err)
 			}
-			if err := m.Group.WaitApplied(t.Context(), index); err != nil {
+			if err := m.Replica.WaitApplied(t.Context(), index); err != nil {
 				t.Fatal(err)
 			}
-			got, _ := m.Group.View().Topic(name)
+			got, _ := m.Replica.View().Topic(name)
 			if d := cmp.Diff(r.Topic, got); d != "" {
 				t.Errorf("%s: %s", id, d)
 			}
@@ -73,12 +73,12 @@ func TestSeveralForward(t *testing.T) {
 				const count = 60
 				f.startAll()
 				leader := f.ready(f.ids...)
-				part := createTopic(t, leader.Group, "orders")
+				part := createTopic(t, leader.Replica, "orders")
 				f.settle()
 				var testProducers []*testProducer
 				var work sync.WaitGroup
 				for i, id := range f.ids {
-					a := &testProducer{t, f.nodes[id].Group.Submit, byte(i + 1), part, map[string]int{}}
+					a := &testProducer{t, f.nodes[id].Replica.Submit, byte(i + 1), part, map[string]int{}}
 					testProducers = append(testProducers, a)
 					if f.nodes[id] != leader {
 						work.Go(func() { a.write(count, rand.New(rand.NewPCG(1, uint64(i)))) })
@@ -112,7 +112,7 @@ func TestSeveralNoMajority(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		leader := f.ready(f.ids...)
-		part := createTopic(t, leader.Group, "orders")
+		part := createTopic(t, leader.Replica, "orders")
 		f.settle()
 		var left *member
 		for id, m := range f.nodes {
@@ -124,7 +124,7 @@ func TestSeveralNoMajority(t *testing.T) {
 			f.kill(id)
 		}
 		time.Sleep(5 * time.Second)
-		if id, _ := left.Group.Leader(); id != "" {
+		if id, _ := left.Replica.Leader(); id != "" {
 			t.Fatalf("%s leads", id)
 		}
 		start := time.Now()

@@ -27,7 +27,7 @@ func (f *testCluster) secrets() []identity.TicketSecret {
 	f.settle()
 	var first []identity.TicketSecret
 	for i, id := range f.running() {
-		got := f.nodes[id].Group.TicketSecrets()
+		got := f.nodes[id].Replica.TicketSecrets()
 		if i == 0 {
 			first = got
 		}
@@ -61,11 +61,11 @@ func TestTicketKeys(t *testing.T) {
 		f.startAll()
 		leader := f.ready(f.ids...)
 		for id, m := range f.nodes {
-			if got := m.Group.TicketSecrets(); len(got) != 1 || got[0] != first[0] {
+			if got := m.Replica.TicketSecrets(); len(got) != 1 || got[0] != first[0] {
 				t.Errorf("%s opens %d keys after a restart, or another one", id, len(got))
 			}
 		}
-		if n := leader.Group.View().TicketNumber(); n != 1 {
+		if n := leader.Replica.View().TicketNumber(); n != 1 {
 			t.Errorf("a restart made key %d", n)
 		}
 		second := restart()
@@ -89,7 +89,7 @@ func TestTicketKeysRemoved(t *testing.T) {
 		if gone == n {
 			gone = f.nodes["n2"]
 		}
-		r, _, err := n.Group.ProposeAndWait(t.Context(),
+		r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			state.AppendRemoveMember(nil, &state.RemoveMember{Node: string(gone.id)}))
 		if err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
@@ -100,7 +100,7 @@ func TestTicketKeysRemoved(t *testing.T) {
 		if len(after) != 1 || after[0] == before[0] {
 			t.Errorf("%d keys, or the one from before", len(after))
 		}
-		for _, k := range n.Group.View().TicketKeys() {
+		for _, k := range n.Replica.View().TicketKeys() {
 			if _, ok := k.Copy(string(gone.id)); ok {
 				t.Error("the removed node has a copy")
 			}
@@ -127,7 +127,7 @@ func TestTicketKeysLostKey(t *testing.T) {
 			}
 			m := f.start("n2")
 			f.ready(f.ids...)
-			if got := m.Group.TicketSecrets(); len(got) > 1 || len(got) == 1 && got[0] == before[0] {
+			if got := m.Replica.TicketSecrets(); len(got) > 1 || len(got) == 1 && got[0] == before[0] {
 				t.Errorf("%s: opened %d keys without the key for them", name, len(got))
 			}
 			time.Sleep(15 * time.Second)
@@ -179,7 +179,7 @@ func TestTicketKeysOneDown(t *testing.T) {
 		}
 		f.start(down)
 		f.ready(f.ids...)
-		if got := f.nodes[down].Group.TicketSecrets(); len(got) == 0 || got[0] != made[0] {
+		if got := f.nodes[down].Replica.TicketSecrets(); len(got) == 0 || got[0] != made[0] {
 			t.Errorf("it opens %d keys, or another one", len(got))
 		}
 	})
@@ -198,10 +198,10 @@ func TestTicketKeysBadKey(t *testing.T) {
 		f.stop(down)
 		// a point of low order
 		bad := state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: down, Key: state.EncryptionKey{1}})
-		if r, _, err := n.Group.ProposeAndWait(t.Context(), bad); err != nil || !r.Status.Done() {
+		if r, _, err := n.Replica.ProposeAndWait(t.Context(), bad); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
-		number := n.Group.View().TicketNumber()
+		number := n.Replica.View().TicketNumber()
 		f.stopAll() // no leader has seen the node's real key
 		for _, id := range f.ids {
 			if id != down {
@@ -210,10 +210,10 @@ func TestTicketKeysBadKey(t *testing.T) {
 		}
 		n = f.ready(f.running()...)
 		time.Sleep(time.Minute)
-		if m, _ := n.Group.View().Member(down); m.EncryptionKey != (state.EncryptionKey{1}) {
+		if m, _ := n.Replica.View().Member(down); m.EncryptionKey != (state.EncryptionKey{1}) {
 			t.Fatal("the key was replaced: the test proves nothing")
 		}
-		if now := n.Group.View().TicketNumber(); now != number {
+		if now := n.Replica.View().TicketNumber(); now != number {
 			t.Errorf("%d keys were made for it", now-number)
 		}
 	})
@@ -229,15 +229,15 @@ func TestA11TicketKeys(t *testing.T) {
 		f.log = slog.New(slog.NewJSONHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		f.startAll()
 		n := f.ready(f.ids...)
-		p := createTopic(t, n.Group, "orders")
+		p := createTopic(t, n.Replica, "orders")
 		n.fill(t, p, 0, 50)
 		secrets := f.secrets()
 		backup := filepath.Join(t.TempDir(), "backup")
-		if _, err := saveSnapshot(t.Context(), n.Group, backup); err != nil {
+		if _, err := saveSnapshot(t.Context(), n.Replica, backup); err != nil {
 			t.Fatal(err)
 		}
 		f.settle()
-		sealed := n.Group.View().TicketKeys()[0].Copies[0].Ciphertext
+		sealed := n.Replica.View().TicketKeys()[0].Copies[0].Ciphertext
 		f.stopAll()
 
 		var forms [][]byte
@@ -285,7 +285,7 @@ func TestA11TicketKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		alone := clustertest.Start(t, restored)
-		if v := alone.Group.View(); v.TicketNumber() != 0 || len(v.TicketKeys()) != 0 {
+		if v := alone.Replica.View(); v.TicketNumber() != 0 || len(v.TicketKeys()) != 0 {
 			t.Errorf("the restored cluster has ticket keys %v", v.TicketKeys())
 		}
 		if err := alone.Stop(); err != nil {

@@ -16,7 +16,7 @@ func (m *member) keepPublishing(t *testing.T, p topic.PartitionID, from int) (st
 	go func() {
 		longest, last := time.Duration(0), time.Now()
 		for i := from; ; {
-			if _, _, err := m.Group.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i))); err == nil {
+			if _, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i))); err == nil {
 				longest, last = max(longest, time.Since(last)), time.Now()
 				i++
 			}
@@ -72,8 +72,8 @@ func TestStepDownDeadVoter(t *testing.T) {
 			f.kill(string(f.follower(leader).id))
 			time.Sleep(30 * time.Second)
 			start := time.Now()
-			leader.Group.TransferLeadership(t.Context())
-			if _, self := leader.Group.Leader(); self || time.Since(start) > time.Second {
+			leader.Replica.TransferLeadership(t.Context())
+			if _, self := leader.Replica.Leader(); self || time.Since(start) > time.Second {
 				t.Errorf("it led for %v more, or still does: %v", time.Since(start), self)
 			}
 			for _, id := range f.ids {

@@ -146,7 +146,7 @@ func TestThreeNodes(t *testing.T) {
 			return ends[id]
 		}, three...)
 		old := c.leader()
-		p := createTopic(t, old.Group, "orders")
+		p := createTopic(t, old.Replica, "orders")
 		old.fill(t, p, 0, 50)
 		c.settle(c.nodes["n1"], c.nodes["n2"], c.nodes["n3"])
 
@@ -157,7 +157,7 @@ func TestThreeNodes(t *testing.T) {
 			t.Fatal("the node without links leads")
 		}
 		leader.fill(t, p, 50, 100)
-		if _, _, err := old.Group.ProposeAndWait(contextFor(t, 10*time.Second),
+		if _, _, err := old.Replica.ProposeAndWait(contextFor(t, 10*time.Second),
 			publish(p, 1, 50, smallBody(50))); err == nil {
 			t.Error("a leader without followers acknowledged a record")
 		}
@@ -185,9 +185,9 @@ func TestInstallOverTLS(t *testing.T) {
 			return segment.Dialer(ends[from].links)(ctx, to)
 		})
 		for id, end := range ends {
-			end.group.Store(c.nodes[id].Group)
+			end.group.Store(c.nodes[id].Replica)
 		}
-		p := createTopic(t, c.leader().Group, "orders")
+		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
 		ends[to.id].links.Suspend(errors.New("the test cuts it off"))

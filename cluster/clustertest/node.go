@@ -19,8 +19,8 @@ const Patience = 5 * time.Minute
 
 // Node is a running replica with its storage.
 type Node struct {
-	Group *cluster.Replica
-	Log   *storage.Log
+	Replica *cluster.Replica
+	Log     *storage.Log
 
 	stop func() error
 }
@@ -69,9 +69,9 @@ func OpenOptions(ctx context.Context, s storage.Options, o cluster.Options) (*No
 		return nil, err
 	}
 	stop := store.Start()
-	n := &Node{Group: store.Replica, Log: store.Log,
+	n := &Node{Replica: store.Replica, Log: store.Log,
 		stop: sync.OnceValue(func() error { return stop(context.Background()) })}
-	if err := n.Group.WaitReady(ctx); err != nil {
+	if err := n.Replica.WaitReady(ctx); err != nil {
 		return nil, errors.Join(err, n.Stop())
 	}
 	return n, nil
