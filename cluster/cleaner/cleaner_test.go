@@ -135,6 +135,20 @@ func TestTombstoneOutlivesValue(t *testing.T) {
 	w.settle()
 }
 
+// TestTombstoneAgeStartsAfterMerge: the time that a value waits for its merge does not count for its tombstone.
+func TestTombstoneAgeStartsAfterMerge(t *testing.T) {
+	w := deletedKey(t)
+	w.refuse = true
+	w.step(hourMs)
+	w.refuse = false
+	w.step(tombstoneAgeMs - 1)
+	w.step(1)
+	if got := w.offsets(); !slices.Equal(got, []topic.Offset{1, 2}) {
+		t.Fatalf("records %v", got)
+	}
+	w.settle()
+}
+
 // TestMissingSegment: a tombstone stays while older records cannot be read.
 func TestMissingSegment(t *testing.T) {
 	w := deletedKey(t)
