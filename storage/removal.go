@@ -3,6 +3,7 @@ package storage
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -40,10 +41,13 @@ func (l *Log) Sealed() (list []Sealed, complete bool) {
 	return list, len(lacking) == 0
 }
 
-// Merging reports whether the node has yet to carry out the merge with an output.
-func (l *Log) Merging(output plan.ID) bool {
-	pending, _ := l.replica().Pending()
-	return slices.ContainsFunc(pending, func(m *plan.Merge) bool { return m.Output == output })
+// Merged reports whether the node has carried out the merge with an output. An error says that it cannot.
+func (l *Log) Merged(output plan.ID) (bool, error) {
+	pending, lacking := l.replica().Pending()
+	if slices.ContainsFunc(lacking, output.Overlaps) {
+		return false, fmt.Errorf("this node cannot write segment %s", output)
+	}
+	return !slices.ContainsFunc(pending, func(m *plan.Merge) bool { return m.Output == output }), nil
 }
 
 // PlanRemoval returns the merge that removes records from the segment with a number; nil = another merge is pending.

@@ -22,27 +22,31 @@ type Cleaning struct {
 	View     func() *state.View
 	NowMs    func() int64 // log time
 	Interval time.Duration
+
+	term uint64 // Owned by Run. What the cleaner has found is valid only in this term.
 }
 
 // Run compacts at intervals until ctx ends.
 func (g *Cleaning) Run(ctx context.Context) {
 	c := cleaner.Cleaner{Log: g.Merger.Log, View: g.View, NowMs: g.NowMs, Propose: g.propose, Merge: g.merge}
 	for range tick.Every(ctx, g.Interval) {
+		if term := g.Merger.Node.Leader().Get().Term; term != g.term {
+			g.term = term
+			c.Reset()
+		}
 		var err error
 		for more := true; more && err == nil && g.leads(); {
 			more, err = c.Step(ctx)
 		}
-		if !g.leads() {
-			c.Reset()
-		} else if err != nil && ctx.Err() == nil {
+		if err != nil && g.leads() && ctx.Err() == nil {
 			g.Merger.Logger.Warn("a topic was not compacted; it is tried again", "error", err)
 		}
 	}
 }
 
 func (g *Cleaning) leads() bool {
-	leader, _ := g.Merger.Node.Leader().Watch()
-	return leader.Ready
+	leader := g.Merger.Node.Leader().Get()
+	return leader.Ready && leader.Term == g.term
 }
 
 func (g *Cleaning) propose(ctx context.Context, cmd []byte) error {
@@ -65,7 +69,7 @@ func (g *Cleaning) merge(ctx context.Context, segment uint64, list plan.Removals
 	if err != nil {
 		return err
 	}
-	return g.await(ctx, func() (bool, error) { return !g.Merger.Log.Merging(m.Output), nil })
+	return g.await(ctx, func() (bool, error) { return g.Merger.Log.Merged(m.Output) })
 }
 
 func (g *Cleaning) await(ctx context.Context, done func() (bool, error)) error {

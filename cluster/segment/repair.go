@@ -113,10 +113,8 @@ func (r *Repairer) round(ctx context.Context) {
 	}
 	for _, inputs := range []bool{false, true} { // the output of a merge is better than its inputs
 		for _, s := range sources {
-			for _, repair := range r.log.Repairs(s.listing, inputs) {
-				if err := r.repairFrom(ctx, s, repair, disputed); err != nil {
-					errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
-				}
+			if err := r.repairAllFrom(ctx, s, inputs, disputed); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
 			}
 		}
 	}
@@ -158,6 +156,22 @@ func (r *Repairer) connect(ctx context.Context, to raft.Server, do func(*client)
 func (r *Repairer) listing(ctx context.Context, to raft.Server) (li *storage.Listing, err error) {
 	err = r.connect(ctx, to, func(c *client) error { li, err = c.listing(); return err })
 	return li, err
+}
+
+// repairAllFrom tries each repair that a member allows once, including those that another repair makes possible.
+func (r *Repairer) repairAllFrom(ctx context.Context, s source, inputs bool, disputed map[string]bool) error {
+	var errs []error
+	tried := map[string]bool{}
+	for ctx.Err() == nil {
+		list := r.log.Repairs(s.listing, inputs)
+		i := slices.IndexFunc(list, func(repair *storage.Repair) bool { return !tried[repair.Want()[0].Name()] })
+		if i < 0 {
+			break
+		}
+		tried[list[i].Want()[0].Name()] = true
+		errs = append(errs, r.repairFrom(ctx, s, list[i], disputed))
+	}
+	return errors.Join(errs...)
 }
 
 // repairFrom makes a repair with the segments of a member.

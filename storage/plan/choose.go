@@ -53,13 +53,16 @@ func (r *Replica) ChooseSort(unsorted func(ID) bool) *Merge {
 }
 
 // ChooseAgain replaces a merge whose output no node has, and which this node cannot carry out any more. The new merge
-// takes the segments that this node has instead. That brings back records that compaction had removed, so the newest
-// segment is first: otherwise a waiting merge would remove their tombstones.
+// takes the segments that this node has instead. That brings back records that compaction had removed, so it first does
+// the same for all newer segments that the node lacks: their outputs may be without the tombstones.
 func (r *Replica) ChooseAgain(unavailable func(ID) bool) *Merge {
 	_, lacking := r.Pending()
-	for _, id := range slices.Backward(lacking) {
-		own := overlapping(r.Sealed, id)
-		if r.Complete && unavailable(id) && !slices.ContainsFunc(own, r.unusable) {
+	oldest := slices.IndexFunc(lacking, unavailable)
+	if oldest < 0 || !r.Complete {
+		return nil
+	}
+	for _, id := range slices.Backward(lacking[oldest:]) {
+		if !slices.ContainsFunc(overlapping(r.Sealed, id), r.unusable) {
 			if m := r.MergeOf([]ID{id}); m != nil && len(m.Inputs) > 0 && len(m.Inputs) <= InputsMax && m.Valid() {
 				return m
 			}

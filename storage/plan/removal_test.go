@@ -40,3 +40,17 @@ func TestChooseAgainKeepsTombstones(t *testing.T) {
 		}
 	}
 }
+
+// TestFetchKeepsTombstones: a node has missed the merge that removed a value, and the one that removed its tombstone.
+// It does not take the second output without the first, neither before nor after it has given up on the first.
+func TestFetchKeepsTombstones(t *testing.T) {
+	id := func(n, generation uint64) plan.ID { return plan.ID{First: n, Last: n, Generation: generation} }
+	r := plan.Replica{Sealed: []plan.ID{id(1, 0), id(2, 0)}, Complete: true}
+	r.Layout = plan.Layout{Segments: []plan.ID{id(1, 1), id(2, 2)}, Generation: 20}
+	if got := r.Repairs(r.Layout.Segments, false); len(got) != 1 || got[0][0] != id(1, 1) {
+		t.Errorf("it fetches %v, although the first may fail", got)
+	}
+	if m := r.ChooseAgain(func(lacking plan.ID) bool { return lacking == id(1, 1) }); m == nil || m.Output.First != 2 {
+		t.Errorf("%+v keeps the value, but not its tombstone", m)
+	}
+}

@@ -83,12 +83,14 @@ func (r *Replica) Obsolete(full bool) (list []ID) {
 
 // Repairs returns what to fetch of another node's segments. Each element replaces the own segments that it overlaps.
 // With inputs, it takes segments that the other node has not merged yet, if records are damaged or missing here.
+// Intact segments are replaced oldest first, so ask again after a repair.
 func (r *Replica) Repairs(other []ID, inputs bool) (list [][]ID) {
 	_, lacking := r.Pending()
 	for _, id := range r.Layout.Segments {
 		damaged, offered := len(overlapping(r.Damaged, id)) > 0, overlapping(other, id)
 		switch {
 		case !damaged && !has(lacking, id), id.Last > r.head():
+		case !damaged && r.Complete && id != lacking[0]: // it may lack tombstones for records in the older one
 		case !id.includesAll(offered) || !id.includesAll(overlapping(r.Sealed, id)): // one of the nodes is ahead
 		case has(offered, id) != inputs && (!inputs || damaged || !r.Complete):
 			want := slices.DeleteFunc(slices.Clone(offered), func(o ID) bool {
