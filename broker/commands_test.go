@@ -26,7 +26,8 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 		Filters: []protocol.HeaderFilter{{Name: "a", Value: []byte("b")}}}
 	all := spec
 	all.Filters, all.DeadLetter = nil, ""
-	nack := protocol.Settlement{Op: protocol.SettleNack, ID: id, Count: 1, Attempt: 1, HasDelay: true, DelayMs: 1}
+	nack := protocol.Settlement{Op: protocol.SettleNack, ID: id, Count: 1, Attempt: 1, HasDelay: true,
+		DelayMs: 3_600_000} // a redelivery of record 1 would make the next settlement stale
 	return []protocol.Message{
 		&protocol.TopicCreate{Name: "orders", Spec: protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1 << 40,
 			MaxBytes: 1 << 40, MaxRecords: 1 << 40}},

@@ -153,13 +153,15 @@ func (s *dirImage) kinds(t *testing.T) map[string][]string {
 			kind := base
 			if ext := filepath.Ext(base); ext == ".vlog" || ext == ".sst" {
 				kind = ext
+			} else if name == "storage/MANIFEST" { // not Badger's; only a start reads it
+				kind = name
 			}
 			kinds[kind] = append(kinds[kind], name)
 		}
 	}
 	kinds["sealed .wal"], kinds["newest .wal"] = logs[:len(logs)-1], logs[len(logs)-1:]
 	want := []string{".sst", ".vlog", "KEYREGISTRY", "MANIFEST", "MARK", "META", "SCRUB", "SEALED", "START",
-		"newest .wal", "node.json", "sealed .wal"}
+		"newest .wal", "node.json", "sealed .wal", "storage/MANIFEST"}
 	if got := slices.Sorted(maps.Keys(kinds)); !slices.Equal(got, want) || len(logs) < 3 {
 		t.Fatalf("kinds of files: %q, want %q; %d files of the raft log", got, want, len(logs))
 	}

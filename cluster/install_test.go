@@ -311,6 +311,7 @@ func TestInstallMerged(t *testing.T) {
 		c.away(t, brief, to.id, 0, 3)
 		c.trim(brief, 32)
 		c.merged(c.leader())
+		time.Sleep(2 * time.Minute) // an earlier offer pins the deleted segment for a minute
 		c.heal()
 		c.settle(to)
 		if got, most := c.segments.fetched(to.id), int64(4<<20+200<<10); got > most || got < 4<<20 {

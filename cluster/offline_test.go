@@ -20,7 +20,7 @@ func verifyStopped(t testing.TB, dir string) (faults []string, r recovery.DataDi
 	t.Helper()
 	lock, err := datadir.LockReadOnly(dir)
 	if err != nil {
-		t.Fatal(err)
+		return []string{err.Error()}, r
 	}
 	defer lock.Close()
 	err = storage.Verify(t.Context(), filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {

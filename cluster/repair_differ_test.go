@@ -59,13 +59,25 @@ func TestReplicasDiffer(t *testing.T) {
 			o.CompareEvery = time.Minute
 			o.Logger = slog.New(slog.NewTextHandler(&words, nil))
 		}
-		for _, dir := range []string{twin, root} { // the same history twice, with other bytes in segment 2
+		start := func(dir string) *replicaSet {
 			c := newReplicaSetIn(t, dir, nil)
 			c.ids, c.change = three, change
 			for _, id := range three {
 				c.start(id)
 			}
-			p := createTopic(t, c.leader().Replica, "orders")
+			return c
+		}
+		c := start(root) // both histories need the same ids
+		p := createTopic(t, c.leader().Replica, "orders")
+		c.settle(c.followers()...)
+		for _, id := range three {
+			c.stop(id)
+		}
+		if err := copyDir(twin, root); err != nil {
+			t.Fatal(err)
+		}
+		for _, dir := range []string{twin, root} { // the same history twice, with other bytes in segment 2
+			c := start(dir)
 			for i := range 3 {
 				body := []byte("the same")
 				if i == 1 && dir == twin {
@@ -75,6 +87,8 @@ func TestReplicasDiffer(t *testing.T) {
 					publish(p, 1, uint64(i), body)); err != nil || !r.Status.Done() {
 					t.Fatal(r, err)
 				}
+				synctest.Wait()
+				c.leader().pad(t, 50*(i+1)-int(c.leader().Replica.Raft().LastIndex())) // at the same entries
 				c.seal(c.followers()...)
 			}
 			c.settle(c.followers()...)
