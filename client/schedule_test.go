@@ -39,7 +39,7 @@ func TestSchedule(t *testing.T) {
 		c := s.dial(s.follower())
 		everything := subscribe(t, c, client.SubscribeOptions{Topics: []string{">"}, From: client.Earliest()})
 		const records = 40
-		var first uint64 // of the ids
+		var first uint64                      // of the ids
 		start := time.Now().Add(-time.Second) // the nodes' time is near this one, and not the same
 		for i := range records {
 			got, err := c.Schedule(t.Context(), "later", client.Record{Body: body(i), TTL: time.Hour},

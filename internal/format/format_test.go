@@ -23,19 +23,19 @@ func TestTable(t *testing.T) {
 	if len(rows) != 2+int(format.Latest) {
 		t.Fatalf("the table has %d lines for %d cluster versions", len(rows), format.Latest)
 	}
-	head := "| cluster version |"
+	head := []byte("| cluster version |")
 	for _, f := range format.All {
-		head += " " + f.Name + " |"
+		head = fmt.Appendf(head, " %s |", f.Name)
 	}
-	if rows[0] != head {
+	if rows[0] != string(head) {
 		t.Errorf("the head is\n%s\nwant\n%s", rows[0], head)
 	}
 	for v := format.First; v <= format.Latest; v++ {
-		want := fmt.Sprintf(" %d |", v)
+		want := fmt.Appendf(nil, " %d |", v)
 		for _, f := range format.All {
-			want += fmt.Sprintf(" %d |", f.At(v))
+			want = fmt.Appendf(want, " %d |", f.At(v))
 		}
-		if _, got, _ := strings.Cut(rows[1+v][1:], "|"); got != want {
+		if _, got, _ := strings.Cut(rows[1+v][1:], "|"); got != string(want) {
 			t.Errorf("the table has\n%s\nwant\n%s", got, want)
 		}
 		if format.DataFolder.At(v) != uint8(v) {

@@ -51,13 +51,6 @@ func (s *segment) add(a *state.Append) {
 	e.bytes += uint64(len(a.Raw))
 }
 
-func (s *segment) bytes() (n uint64) {
-	for _, e := range s.extents {
-		n += e.bytes
-	}
-	return n
-}
-
 func (s *segment) partitions() []topic.PartitionID { return slices.Sorted(maps.Keys(s.extents)) }
 
 // entry is an entry of the raft log.
