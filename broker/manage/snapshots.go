@@ -111,20 +111,22 @@ func (t *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 			Text: fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
 				"not read for %v; open a new one", m.Token, snapshotIdle)}
 	}
-	whole, err := s.send(c, id, m)
+	last, err := s.send(c, id, m)
 	switch {
 	case err != nil:
 		t.end(s, "it could not be read")
 		return nil, snapshotError(c, err)
-	case whole:
+	case last != nil:
 		t.end(s, "whole")
+		return last, nil
 	}
 	return nil, nil
 }
 
 // send answers a SNAPSHOT_READ. It first waits for space in the outbox, and holds the snapshot's lock until the answer
-// is there. So parts are sent in order, and no faster than the client reads them.
-func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRead) (whole bool, err error) {
+// is there. So parts are sent in order, and no faster than the client reads them. It returns the last part instead,
+// so that the snapshot has ended when the client has it.
+func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRead) (*protocol.SnapshotData, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.idle.Stop()
@@ -133,22 +135,25 @@ func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRe
 		c.Answer(id, nil,
 			request.Invalid("the next offset of the snapshot is %d, so %d bytes at offset %d cannot be read",
 				s.offset, m.Max, m.Offset))
-		return false, nil
+		return nil, nil
 	}
 	if err := c.Output.WaitRoom(c.Context()); err != nil {
-		return false, err
+		return nil, err
 	}
 	part := &protocol.SnapshotData{Data: make([]byte, min(m.Max, snapshotPartBytes))}
 	n, err := io.ReadFull(s.export, part.Data)
 	part.Last = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	if err != nil && !part.Last {
-		return false, err
+		return nil, err
 	}
 	part.Data = part.Data[:n]
 	s.offset += uint64(n)
 	c.Node.Metrics.SnapshotBytes.Add(float64(n))
+	if part.Last {
+		return part, nil
+	}
 	c.Answer(id, part, nil)
-	return part.Last, nil
+	return nil, nil
 }
 
 // Close ends a snapshot.
