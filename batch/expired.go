@@ -44,7 +44,7 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	}
 	m := Batch{}
 	c := codec.NewCursor(b[headerAt:size])
-	compacted := parseTTL(&c, &m.Meta)
+	compacted := parseHeaderStart(&c, &m.Meta)
 	origin := skipToOrigin(&c)
 	if err := c.Err(); err != nil {
 		return 0, 0, false, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
@@ -65,7 +65,7 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	return size, m.Len(), drop, err
 }
 
-// skipToOrigin reads a header after parseTTL, up to the topic of its origin; nil = it has none.
+// skipToOrigin reads a header after parseHeaderStart, up to the topic of its origin; nil = it has none.
 func skipToOrigin(c *codec.Cursor) []byte {
 	c.Str(publisherBytesMax)
 	c.Bin(32)

@@ -148,7 +148,7 @@ func sizeOf(b []byte) (int, error) {
 }
 
 func parseHeader(c *codec.Cursor, m *Meta) {
-	compacted := parseTTL(c, m)
+	compacted := parseHeaderStart(c, m)
 	c.StrInto(&m.Publisher, publisherBytesMax)
 	c.Fixed(m.SPKI[:])
 	m.PolicyVersion = c.Uint()
@@ -169,8 +169,9 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 	}
 }
 
-// parseTTL reads the first fields of the header, up to the time to live.
-func parseTTL(c *codec.Cursor, m *Meta) (compacted bool) {
+// parseHeaderStart reads the first fields of the header, up to the time to live.
+// It reports whether the header ends with a list of removed records.
+func parseHeaderStart(c *codec.Cursor, m *Meta) (compacted bool) {
 	fields := c.Array(headerFields + 1)
 	if fields < headerFields {
 		c.Fail(codec.ErrCount)

@@ -46,8 +46,8 @@ func (m *member) highestVersion(t *testing.T) (highest uint8) {
 	return highest
 }
 
-// TestU04MixedCluster: before an upgrade is finalised, no command of the new version reaches a log, through whatever
-// node it comes; everything else continues. It is not finalised while a member is old or silent. TestU01RollingUpgrade
+// TestU04MixedCluster: before an upgrade is finalized, no command of the new version reaches a log, through whatever
+// node it comes; everything else continues. It is not finalized while a member is old or silent. TestU01RollingUpgrade
 // goes on from there, with a program that has a new version.
 func TestU04MixedCluster(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -68,7 +68,7 @@ func TestU04MixedCluster(t *testing.T) {
 				_, err := g.ChangeMembers(t.Context(), propose.AuthVersion{},
 					&protocol.MemberChange{Action: protocol.ActionFinalize, Version: uint8(format.Latest + 1)})
 				if e, ok := errors.AsType[*cluster.ChangeError](err); !ok || !strings.HasSuffix(e.Text, why) {
-					t.Errorf("finalise through %s: %v, want %q", id, err, why)
+					t.Errorf("finalize through %s: %v, want %q", id, err, why)
 				}
 				_, _, err = g.SubmitAndWait(t.Context(), propose.AuthVersion{}, cmd)
 				if o, ok := errors.AsType[*propose.OutcomeError](err); !ok || o.Outcome != propose.Rejected ||

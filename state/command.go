@@ -106,7 +106,7 @@ var handlers = [...]handler{
 	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
 	kindMerge:             handle("merge segments", (*Machine).onMerge),
 	kindMarkClean:         handle("mark partitions as compacted", (*Machine).onMarkClean),
-	kindFinalizeUpgrade:   handle("finalise an upgrade", (*Machine).onFinalizeUpgrade),
+	kindFinalizeUpgrade:   handle("finalize an upgrade", (*Machine).onFinalizeUpgrade),
 }
 
 // handle makes the row of a command type.

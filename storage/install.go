@@ -114,7 +114,7 @@ func (l *Log) install(list []*segment, ranges []PartitionRange) error {
 	}
 	l.placePartitions(ranges)
 	l.FindMissingRanges()
-	l.sealed.tell()
+	l.sealed.broadcast()
 	h, _ := l.Head()
 	l.options.Logger.Info("segments installed", "index", h.Point.Index, "segments", len(list), "received", len(e.add))
 	return errors.Join(l.sweep(), os.RemoveAll(filepath.Join(l.options.Dir, installDir)), l.beginActive(), l.look())

@@ -75,7 +75,7 @@ func TestTrimInsideBatch(t *testing.T) {
 // MANIFEST. Later it merges the rest.
 func TestDeleteWithoutRoom(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
-		t.Skip(err)
+		t.Skipf("needs /dev/full, on which every write fails: %v", err)
 	}
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})

@@ -1,6 +1,10 @@
 package storage
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
 
 // queuedRotation is a rotation between two batches.
 type queuedRotation struct {
@@ -50,7 +54,7 @@ func (q *queue) put(parts []*part, bs []Batch) {
 		q.bytes += int64(len(bs[i].Raw))
 	}
 	if q.isDueLocked() {
-		q.tell()
+		tick.Wake(q.full)
 	}
 }
 
@@ -64,14 +68,7 @@ func (q *queue) putRotation(c *queuedRotation) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.chunks = append(q.chunks, chunk{rotation: c})
-	q.tell()
-}
-
-func (q *queue) tell() {
-	select {
-	case q.full <- struct{}{}:
-	default:
-	}
+	tick.Wake(q.full)
 }
 
 // take removes and returns the oldest chunk. It is empty if nothing is queued, or if the chunk is incomplete and early

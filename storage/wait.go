@@ -61,7 +61,7 @@ func (s *sealSignal) wait() <-chan struct{} {
 	return s.waiting
 }
 
-func (s *sealSignal) tell() {
+func (s *sealSignal) broadcast() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.waiting != nil {

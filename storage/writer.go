@@ -235,7 +235,7 @@ func (l *Log) sealOne(ctx context.Context, s sealing) error {
 	}
 	h, _ := l.Head()
 	l.onSeal(h)
-	l.sealed.tell()
+	l.sealed.broadcast()
 	return nil
 }
 

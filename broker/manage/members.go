@@ -60,4 +60,4 @@ func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Messag
 
 var actions = map[protocol.MemberAction]string{protocol.ActionJoin: "join", protocol.ActionRemove: "remove",
 	protocol.ActionTransfer: "transfer", protocol.ActionClock: "accept the clocks",
-	protocol.ActionFinalize: "finalise the upgrade"}
+	protocol.ActionFinalize: "finalize the upgrade"}

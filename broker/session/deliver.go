@@ -153,7 +153,7 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	}
 	*buffer, buf = buf, buf[start:]
 	if err == nil && records > 0 {
-		buf, records, err = s.dropExpired(buf)
+		buf, records, err = s.deliverable(buf)
 	}
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
 		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(log.NextOffset(cur.id)),

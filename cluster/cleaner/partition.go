@@ -16,7 +16,7 @@ type partition struct {
 	keysFrom       topic.Offset // where the next window of keys begins
 	tombstonesFrom topic.Offset // where the next window of tombstones begins
 	windowFull     bool         // the last window ended early
-	failed         bool         // the last pass did
+	failed         bool         // the last pass ended with an error
 	lastPass       uint64
 	obsolete       []*obsolete // by offset
 }

@@ -30,9 +30,9 @@ type candidate struct {
 // rewrite merges the segments that are worth it, and as many others as the pace allows.
 func (c *Cleaner) rewrite(ctx context.Context, parts []*partition) error {
 	var errs []error
-	crowded := obsoleteBytes(parts...) > obsoleteBytesMax
+	urgent := obsoleteBytes(parts...) > obsoleteBytesMax
 	for _, s := range c.candidates(parts) {
-		if s.freed*worthPart >= s.Bytes || crowded || c.writes.take(c.NowMs(), (s.Bytes+rewriteBytesMin)/writeBytesPerMs) {
+		if s.freed*worthPart >= s.Bytes || urgent || c.writes.take(c.NowMs(), (s.Bytes+rewriteBytesMin)/writeBytesPerMs) {
 			if err := c.merge(ctx, &s); err != nil {
 				errs = append(errs, fmt.Errorf("segment %s: %w", s.ID, err))
 			}

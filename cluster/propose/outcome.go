@@ -36,7 +36,7 @@ var (
 	ErrRefused        = errors.New("the leader refused the command")
 
 	// A node that runs an older program would have to stop.
-	ErrMixedVersions = errors.New("this needs a newer cluster version; upgrade all nodes, then finalise the upgrade")
+	ErrMixedVersions = errors.New("this needs a newer cluster version; upgrade all nodes, then finalize the upgrade")
 )
 
 // OutcomeError is the answer to a command that has no result.

@@ -27,7 +27,7 @@ import (
 )
 
 // TestU01RollingUpgrade follows docs/operations.md while clients of the old version publish and read: to the new
-// program, back, to the new one again, and then the upgrade is finalised. The new program is this source with the tag
+// program, back, to the new one again, and then the upgrade is finalized. The new program is this source with the tag
 // nextformats. Segments are rotated at every step.
 func TestU01RollingUpgrade(t *testing.T) {
 	lane.Need(t, 2, "U-01")
@@ -44,7 +44,7 @@ func TestU01RollingUpgrade(t *testing.T) {
 	u.restart(u.old, threeNames...)
 	u.restart(u.next, threeNames...)
 	if found := u.filesWithTheNewField(); len(found) > 0 {
-		t.Errorf("new formats before the upgrade was finalised: %v", found)
+		t.Errorf("new formats before the upgrade was finalized: %v", found)
 	}
 
 	u.expect(cli.ExitOK, "", u.next, finalize...)
@@ -73,7 +73,7 @@ func TestU01RollingUpgrade(t *testing.T) {
 		u.stop(name)
 	}
 	if log, _ := os.ReadFile(u.path("data-n1/audit.log")); !bytes.Contains(bytes.ToLower(log), []byte("finalize")) {
-		t.Errorf("the audit log does not have the finalisation:\n%s", log)
+		t.Errorf("the audit log does not have the finalization:\n%s", log)
 	}
 	u.expect(cli.ExitOK, "", u.next, "snapshot", "restore", "backup", "--data-dir", "restored", "--node-id", "n1")
 	u.expect(cli.ExitOK, "", u.next, "storage", "verify", "restored")

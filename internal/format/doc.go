@@ -1,7 +1,7 @@
 // Package format holds the version of every format that Waxwing writes, and the error for a newer one.
 //
 // The cluster version is one number in the replicated state. It decides which version of each stored format the nodes
-// write, so a new program writes what the old one can read until an admin finalises the upgrade. Connections negotiate
+// write, so a new program writes what the old one can read until an admin finalizes the upgrade. Connections negotiate
 // their version instead. PROTOCOL.md has the table, and docs/decisions/0341 the reasons.
 //
 // To change a format: raise the constant released, and add that number to the lists of the format and of DataFolder.

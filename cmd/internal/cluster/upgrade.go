@@ -14,7 +14,7 @@ import (
 func newClusterFinalize(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "finalize-upgrade VERSION",
-		Aliases: []string{"finalise-upgrade"},
+		Aliases: []string{"finalize-upgrade"},
 		Short:   "Switch to the formats of a new program, once every node runs it",
 		Long: `Raise the cluster version to VERSION. Until then a new program writes the formats of the old one, so
 that every node can go back. Afterwards all nodes write the new formats, and the old program refuses

@@ -10,9 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// dropExpired removes batches in which every record has expired by log time, and dead letters of topics that the client
+// deliverable removes batches in which every record has expired by log time, and dead letters of topics that the client
 // may not read. If nothing is left, the client still learns the next offset. The rest is in a format it knows.
-func (s *subscription) dropExpired(buf []byte) (left []byte, records uint32, err error) {
+func (s *subscription) deliverable(buf []byte) (left []byte, records uint32, err error) {
 	left, records, err = batch.RemoveExpired(buf, s.c.Node.Replica.LogTimeMs(), func(from []byte) bool {
 		return !s.policy.For(string(s.c.Peer.Principal)).Decide(policy.Subscribe, topic.Name(from)).Allow
 	})
