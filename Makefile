@@ -8,19 +8,22 @@ TOOLS   := honnef.co/go/tools/cmd/staticcheck golang.org/x/vuln/cmd/govulncheck 
 
 FUZZTIME ?= 2s
 
+# The nested modules that `make modules` checks.
+MODULES := $(patsubst %/go.mod,%,$(wildcard contrib/*/go.mod))
+
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
 # many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.
 ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards25519 nistec mlkem bigmod)
 RACE       := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
 
-.PHONY: build check lint background test race nightly mutants fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
+.PHONY: build check lint background test race modules tidy nightly mutants fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
 
 check: fmt ## everything a merge needs
 	$(MAKE) -j2 race background
-	$(MAKE) -j2 compose fuzz
+	$(MAKE) -j2 modules compose fuzz
 
 background: # uses the processors while tests wait
 	GOGC=300 nice $(MAKE) -j1 lint static
@@ -32,6 +35,12 @@ test: ## what the README says
 
 race: ## lanes 1 and 2, with the race detector; the longest packages start first
 	WAXWING_LANE=2 $(RACE) -p 3 -timeout 80m ./cmd/waxwing ./cluster ./...
+
+modules: ## vets and tests the nested modules, without the race detector
+	@set -e; for m in $(MODULES); do echo "== $$m"; $(GO) vet -C $$m ./...; WAXWING_LANE=2 $(GO) test -C $$m ./...; done
+
+tidy: ## after a change of go.mod: the nested modules must follow it
+	@set -e; for m in . bench/peers $(MODULES); do $(GO) mod tidy -C $$m; done
 
 nightly: ## lanes 1 to 3
 	WAXWING_LANE=3 $(RACE) -timeout 6h ./...
