@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/history"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
 // members are the member processes of a consumer group.
@@ -63,7 +63,7 @@ func (m *members) printed(seen *history.GroupRecorder) {
 		}
 		lines := bytes.Split(text, []byte("\n"))
 		for _, line := range lines[:len(lines)-1] {
-			var r pubsub.RecordJSON
+			var r recordjson.Record
 			if err := json.Unmarshal(line, &r); err != nil {
 				m.t.Fatalf("%s: %v: %s", file, err, line)
 			}

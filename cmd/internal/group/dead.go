@@ -10,9 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
 func NewDeadCommand(a *cli.App) *cobra.Command {
@@ -182,7 +184,7 @@ type deadJSON struct {
 	SPKI       string `json:"publisher_spki"`
 	DeadLetter string `json:"dead_letter,omitempty"`
 	Gone       bool   `json:"gone,omitempty"`
-	pubsub.FieldsJSON
+	recordjson.Fields
 }
 
 func deadOf(r *client.DeadRecord) *deadJSON {
@@ -198,7 +200,7 @@ func dead(p *pubsub.Printer, r *client.DeadRecord) error {
 	switch p.Form {
 	case "json", "jsonl":
 		j := deadOf(r)
-		j.FieldsJSON = pubsub.FieldsOf(&r.Record)
+		j.Fields = recordjson.FieldsOf((*batch.Record)(&r.Record))
 		return p.JSON.Encode(j)
 	case "raw":
 		return p.Print(m)

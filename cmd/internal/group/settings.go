@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -42,7 +42,7 @@ func (s setting) Set(text string) (err error) {
 		}
 		*v = protocol.Order(slices.Index(orders, text))
 	case *[]protocol.HeaderFilter:
-		h, err := pubsub.ParseHeader(text)
+		h, err := recordjson.ParseHeader(text)
 		if err != nil {
 			return err
 		}
@@ -84,12 +84,12 @@ func (s setting) value() any {
 			return orders[v]
 		}
 	case []protocol.HeaderFilter:
-		var headers []pubsub.HeaderJSON
+		var headers []recordjson.Header
 		for _, f := range v {
 			if f.Nil {
 				f.Value = nil
 			}
-			headers = append(headers, pubsub.HeaderOf(client.Header{Name: f.Name, Value: f.Value}))
+			headers = append(headers, recordjson.HeaderOf(client.Header{Name: f.Name, Value: f.Value}))
 		}
 		return headers
 	}
@@ -103,7 +103,7 @@ func (s setting) String() string {
 		return ""
 	case []string:
 		return strings.Join(v, " ")
-	case []pubsub.HeaderJSON:
+	case []recordjson.Header:
 		var list []string
 		for _, f := range *s.Field.(*[]protocol.HeaderFilter) {
 			value := strconv.Quote(string(f.Value))

@@ -2,14 +2,16 @@ package pubsub
 
 import (
 	"bufio"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // Printer prints messages.
@@ -67,7 +69,7 @@ func (p *Printer) Pretty(m *client.Message) error {
 		fmt.Fprintf(p.Out, " key=%s", cli.Printable(string(m.Key)))
 	}
 	if !m.EventTime.IsZero() {
-		fmt.Fprintf(p.Out, " event_time=%v", formatEventTime(m.EventTime))
+		fmt.Fprintf(p.Out, " event_time=%v", recordjson.FormatEventTime(m.EventTime))
 	}
 	if m.Body == nil {
 		fmt.Fprint(p.Out, " tombstone")
@@ -93,42 +95,13 @@ func (p *Printer) Pretty(m *client.Message) error {
 	return err
 }
 
-// RecordJSON is a line of -o jsonl. pub --jsonl accepts it.
-type RecordJSON struct {
-	Handle    string `json:"handle,omitempty"` // only with sub --ack manual
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	Offset    int64  `json:"offset"`
-	Time      string `json:"time"`
-	FieldsJSON
-	Publisher string      `json:"publisher"`
-	SPKI      string      `json:"publisher_spki"`
-	Policy    uint64      `json:"policy_version"`
-	Origin    *originJSON `json:"origin,omitempty"`
-}
-
-// originJSON says where a record was before the broker moved it.
-type originJSON struct {
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	Offset    int64  `json:"offset"`
-	Time      string `json:"time"`
-	Publisher string `json:"publisher"`
-	SPKI      string `json:"publisher_spki"`
-	Reason    string `json:"reason"`
-	Attempts  uint64 `json:"attempts"`
-}
-
-func originOf(o *client.Origin) *originJSON {
-	if o == nil {
-		return nil
+// MessageJSON returns a line of -o jsonl. pub --jsonl accepts it.
+func MessageJSON(m *client.Message) *recordjson.Record {
+	meta := batch.Meta{TimeMs: m.Time.UnixMilli(), Publisher: m.Publisher, SPKI: m.PublisherSPKI,
+		PolicyVersion: m.PolicyVersion}
+	if o := m.Origin; o != nil {
+		meta.Origin = &batch.Origin{Topic: o.Topic, Partition: o.Partition, Offset: topic.Offset(o.Offset),
+			TimeMs: o.Time.UnixMilli(), Publisher: o.Publisher, SPKI: o.PublisherSPKI, Reason: o.Reason, Count: o.Attempts}
 	}
-	return &originJSON{o.Topic, o.Partition, o.Offset, cli.FormatTime(o.Time), o.Publisher,
-		hex.EncodeToString(o.PublisherSPKI[:]), o.Reason, o.Attempts}
-}
-
-func MessageJSON(m *client.Message) *RecordJSON {
-	return &RecordJSON{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Time: cli.FormatTime(m.Time),
-		Publisher: m.Publisher, SPKI: hex.EncodeToString(m.PublisherSPKI[:]), Policy: m.PolicyVersion,
-		Origin: originOf(m.Origin), FieldsJSON: FieldsOf(&m.Record)}
+	return recordjson.Of(m.Topic, m.Partition, m.Offset, &meta, (*batch.Record)(&m.Record))
 }

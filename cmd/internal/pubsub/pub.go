@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
 // pubOptions are the flags of pub.
@@ -127,7 +128,7 @@ func (o *pubOptions) record() (client.Record, error) {
 		r.Key = []byte(o.key)
 	}
 	for _, text := range o.headers {
-		h, err := ParseHeader(text)
+		h, err := recordjson.ParseHeader(text)
 		if err != nil {
 			return r, cli.UsageError("-H %q: %w", text, err)
 		}
@@ -141,7 +142,7 @@ func (o *pubOptions) record() (client.Record, error) {
 		r.TTL = d
 	}
 	if o.eventTime != "" {
-		t, err := parseEventTime(o.eventTime)
+		t, err := recordjson.ParseEventTime(o.eventTime)
 		if err != nil {
 			return r, cli.UsageError("%w", err)
 		}

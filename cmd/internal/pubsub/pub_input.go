@@ -11,8 +11,10 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -134,41 +136,20 @@ func byLine(r io.Reader, make func(n int, line []byte) (*item, error)) func() (*
 	}
 }
 
-// jsonRecord is a line of --jsonl. It accepts the output of sub -o jsonl.
-type jsonRecord struct {
-	FieldsJSON
-	Partition *int   `json:"partition"`
-	Topic     string `json:"topic"`         // printed by sub; the target only with --atomic
-	Expect    *int64 `json:"expect_offset"` // with --atomic
-
-	// Printed by sub and ignored here.
-	Handle    string `json:"handle"`
-	Origin    any    `json:"origin"`
-	Offset    int64  `json:"offset"`
-	Time      string `json:"time"`
-	Publisher string `json:"publisher"`
-	SPKI      string `json:"publisher_spki"`
-	Policy    uint64 `json:"policy_version"`
-}
-
 // jsonItem parses one line of --jsonl. Its fields take precedence over the flags, except --partition.
 func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, error) {
-	var j jsonRecord
-	if err := decodeStrictly(line, &j); err != nil {
-		return nil, cli.UsageError("pub: line %d: %w", n, err)
-	}
-	r, err := j.record(base)
+	l, err := (&recordjson.Decoder{Defaults: batch.Record(base)}).Decode(line)
 	if err != nil {
 		return nil, cli.UsageError("pub: line %d: %w", n, err)
 	}
-	// The partition that a record had in another topic may not exist here, or may not be that of its key.
-	partition, sameTopic := o.partition, o.atomic || j.Topic == "" || j.Topic == o.topic
-	if j.Partition != nil && partition < 0 && sameTopic {
-		partition = *j.Partition
-	}
-	i := &item{number: n, record: r, partition: partition, topic: j.Topic, expect: -1}
-	if j.Expect != nil {
-		i.expect = *j.Expect
+	i := &item{number: n, record: client.Record(l.Record), topic: string(l.Topic), expect: l.Expect}
+	switch {
+	case o.partition >= 0:
+		i.partition = o.partition
+	case o.atomic:
+		i.partition = int(l.Partition)
+	default:
+		i.partition = int(l.PartitionIn(o.topic))
 	}
 	return i, nil
 }

@@ -7,8 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
 func NewReqCommand(a *cli.App) *cobra.Command {
@@ -65,7 +67,7 @@ func request(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 
 // replyJSON is an answer as -o json prints it.
 type replyJSON struct {
-	FieldsJSON
+	recordjson.Fields
 	Responder string `json:"responder"`
 	SPKI      string `json:"responder_spki"`
 	Policy    uint64 `json:"policy_version"`
@@ -80,7 +82,7 @@ func printReply(a *cli.App, r *client.Reply) error {
 		}
 		return err
 	}
-	j := replyJSON{FieldsJSON: FieldsOf(&r.Record), Responder: r.Responder,
+	j := replyJSON{Fields: recordjson.FieldsOf((*batch.Record)(&r.Record)), Responder: r.Responder,
 		SPKI: hex.EncodeToString(r.ResponderSPKI[:]), Policy: r.PolicyVersion}
 	e := json.NewEncoder(a.Stdout)
 	e.SetEscapeHTML(false)

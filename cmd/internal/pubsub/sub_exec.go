@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
 // headerEnvBytes limits the size of all headers in a command's environment.
@@ -26,7 +27,7 @@ func run(ctx context.Context, a *cli.App, command string, d *client.Delivery) {
 		"WAXWING_ATTEMPT="+strconv.FormatUint(d.Attempt, 10), "WAXWING_PUBLISHER="+d.Publisher)
 	c.Env = append(c.Env, "WAXWING_TOMBSTONE="+strconv.FormatBool(d.Body == nil))
 	if !d.EventTime.IsZero() {
-		c.Env = append(c.Env, fmt.Sprint("WAXWING_EVENT_TIME=", formatEventTime(d.EventTime)))
+		c.Env = append(c.Env, fmt.Sprint("WAXWING_EVENT_TIME=", recordjson.FormatEventTime(d.EventTime)))
 	}
 	c.Env = append(c.Env, headerEnv(d.Headers)...)
 	stop := d.KeepAlive() // the command may take longer than the group's acknowledgement time

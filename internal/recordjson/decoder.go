@@ -1,0 +1,182 @@
+package recordjson
+
+import (
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/batch"
+)
+
+// Line is a record to publish.
+type Line struct {
+	batch.Record
+	Topic     []byte // where a reader found it, or the target of an atomic publish
+	Partition int64  // -1 = not given
+	Expect    int64  // the offset that it must get; -1 = any
+}
+
+// PartitionIn returns the partition that l names for a topic, or -1. The partition that a record had in another topic
+// may not exist in this one, or may not be that of its key.
+func (l *Line) PartitionIn(topic string) int64 {
+	if len(l.Topic) > 0 && string(l.Topic) != topic {
+		return -1
+	}
+	return l.Partition
+}
+
+// Decoder reads records to publish. It refuses unknown members, and ignores those of Record that the broker sets.
+type Decoder struct {
+	Defaults   batch.Record // for members that a line lacks, except the body; a line adds its headers to these
+	HeadersMax int          // of one record; 0 = any number
+
+	scanner
+	line      Line
+	key, body bytesMember
+}
+
+// bytesMember is the pair of members NAME and NAME_base64.
+type bytesMember struct {
+	present      bool // NAME is there, even if it is null
+	text, binary []byte
+}
+
+// Decode reads one object. The result shares memory with text, and is valid until the next call.
+func (d *Decoder) Decode(text []byte) (*Line, error) {
+	d.begin(text)
+	l, headers := &d.line, append(d.line.Headers[:0], d.Defaults.Headers...)
+	*l, d.key, d.body = Line{Record: d.Defaults, Partition: -1, Expect: -1}, bytesMember{}, bytesMember{}
+	l.Headers = headers
+	d.object(d.member)
+	l.Key = d.either("key", &d.key, l.Key)
+	l.Body = d.either("body", &d.body, []byte{}) // a forgotten body deletes no key
+	return l, d.end()
+}
+
+func (d *Decoder) member(name []byte) {
+	switch l := &d.line; string(name) {
+	case "key":
+		d.key.present, d.key.text = true, d.textOrNull()
+	case "key_base64":
+		d.key.binary = d.binary()
+	case "body":
+		d.body.present, d.body.text = true, d.textOrNull()
+	case "body_base64":
+		d.body.binary = d.binary()
+	case "headers":
+		d.headers()
+		return
+	case "ttl":
+		parseInto(d, &l.TTL, ParseTTL)
+	case "event_time":
+		parseInto(d, &l.EventTime, ParseEventTime)
+	case "topic":
+		l.Topic = d.textOrNull()
+	case "partition":
+		l.Partition = d.natural(math.MaxInt32)
+	case "expect_offset":
+		l.Expect = d.natural(math.MaxInt64)
+	case "handle", "offset", "time", "publisher", "publisher_spki", "policy_version":
+		d.scalar()
+	case "origin":
+		if !d.null() {
+			d.object(func([]byte) { d.scalar() })
+		}
+	default:
+		d.fail(fmt.Errorf(`unknown field %.64q; a record looks like {"key":"K","body":"TEXT"}`, name))
+		return
+	}
+	if d.err != nil {
+		d.err = fmt.Errorf("%s: %w", name, d.err)
+	}
+}
+
+// parseInto parses a scalar, unless it is null or empty.
+func parseInto[T any](d *Decoder, v *T, parse func(string) (T, error)) {
+	if text := d.scalar(); len(text) > 0 {
+		var err error
+		*v, err = parse(string(text))
+		d.fail(err)
+	}
+}
+
+// binary reads base64. For null it returns nil.
+func (d *Decoder) binary() []byte {
+	text := d.textOrNull()
+	if text == nil {
+		return nil
+	}
+	start := len(d.buf)
+	buf, err := base64.StdEncoding.AppendDecode(d.buf, text)
+	d.fail(err)
+	if d.buf = buf; len(buf) == start {
+		return []byte{}
+	}
+	return buf[start:]
+}
+
+// either returns the value of a pair of members, or missing if both are missing.
+func (d *Decoder) either(name string, m *bytesMember, missing []byte) []byte {
+	switch {
+	case m.text != nil && m.binary != nil:
+		d.fail(errors.New(name + ": give it as text or as base64, not both"))
+	case m.text != nil:
+		return m.text
+	case m.present || m.binary != nil:
+		return m.binary
+	}
+	return missing
+}
+
+// headers reads a list of Header, or the shorter {"NAME": "VALUE", ...}.
+func (d *Decoder) headers() {
+	if d.peek() == '{' {
+		d.object(func(name []byte) { d.addHeader(batch.Header{Name: string(name), Value: d.textOrNull()}) })
+	} else if !d.null() {
+		d.list('[', ']', func() { d.addHeader(d.header()) })
+	}
+}
+
+func (d *Decoder) addHeader(h batch.Header) {
+	if d.err != nil {
+		d.err = fmt.Errorf("header %.64q: %w", h.Name, d.err)
+	}
+	d.line.Headers = append(d.line.Headers, h)
+	if n := len(d.line.Headers); d.HeadersMax > 0 && n > d.HeadersMax {
+		d.fail(&batch.LimitError{What: "headers", Got: n, Max: d.HeadersMax})
+	}
+}
+
+func (d *Decoder) header() (h batch.Header) {
+	var value bytesMember
+	d.object(func(name []byte) {
+		switch string(name) {
+		case "name":
+			h.Name = string(d.textOrNull())
+		case "value":
+			value.present, value.text = true, d.textOrNull()
+		case "value_base64":
+			value.binary = d.binary()
+		default:
+			d.fail(fmt.Errorf(`unknown field %.64q; a header looks like {"name":"N","value":"TEXT"}`, name))
+		}
+	})
+	h.Value = d.either("value", &value, []byte{})
+	return h
+}
+
+// ParseHeader reads NAME=VALUE, or a Header in JSON.
+func ParseHeader(text string) (batch.Header, error) {
+	if strings.HasPrefix(text, "{") {
+		var d Decoder
+		d.begin([]byte(text))
+		return d.header(), d.end()
+	}
+	name, value, ok := strings.Cut(text, "=")
+	if !ok || name == "" {
+		return batch.Header{}, errors.New(`write NAME=VALUE, or JSON such as {"name":"id","value_base64":"/w=="}`)
+	}
+	return batch.Header{Name: name, Value: []byte(value)}, nil
+}

@@ -1,0 +1,135 @@
+package recordjson
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math/bits"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/waxwing-mq/waxwing/batch"
+)
+
+// Encoder writes the records of stored batches. It encodes what they share only once.
+type Encoder struct {
+	beforeOffset, afterOffset, afterFields []byte
+}
+
+// Begin starts a batch.
+func (e *Encoder) Begin(topic string, partition uint32, m *batch.Meta) {
+	b := AppendString(append(e.beforeOffset[:0], `"topic":`...), topic)
+	b = strconv.AppendUint(append(b, `,"partition":`...), uint64(partition), 10)
+	e.beforeOffset = append(b, `,"offset":`...)
+	e.afterOffset = append(m.Time().UTC().AppendFormat(append(e.afterOffset[:0], `,"time":"`...), timeLayout), '"')
+	b = AppendString(append(e.afterFields[:0], `,"publisher":`...), m.Publisher)
+	b = hex.AppendEncode(append(b, `,"publisher_spki":"`...), m.SPKI[:])
+	b = strconv.AppendUint(append(b, `","policy_version":`...), m.PolicyVersion, 10)
+	if m.Origin != nil {
+		origin, _ := json.Marshal(originOf(m.Origin)) // strings and numbers cannot fail
+		b = append(append(b, `,"origin":`...), origin...)
+	}
+	e.afterFields = b
+}
+
+// AppendPosition appends the first members of a Record: topic, partition, offset and time.
+func (e *Encoder) AppendPosition(dst []byte, offset int64) []byte {
+	return append(strconv.AppendInt(append(dst, e.beforeOffset...), offset, 10), e.afterOffset...)
+}
+
+// Append appends the members of a Record, without the braces around them.
+func (e *Encoder) Append(dst []byte, offset int64, r *batch.Record) []byte {
+	dst = e.AppendPosition(dst, offset)
+	if r.Key != nil {
+		dst = appendBytes(append(dst, `,"key`...), r.Key)
+	}
+	dst = appendHeaders(dst, r.Headers)
+	dst = appendBytes(append(dst, `,"body`...), r.Body)
+	if r.TTL > 0 {
+		dst = AppendString(append(dst, `,"ttl":`...), r.TTL.String())
+	}
+	if !r.EventTime.IsZero() {
+		dst = fmt.Appendf(dst, `,"event_time":%#v`, FormatEventTime(r.EventTime))
+	}
+	return append(dst, e.afterFields...)
+}
+
+func appendHeaders(dst []byte, headers batch.Headers) []byte {
+	if len(headers) == 0 {
+		return dst
+	}
+	dst = append(dst, `,"headers":[`...)
+	for _, h := range headers {
+		dst = AppendString(append(dst, `{"name":`...), h.Name)
+		dst = append(appendBytes(append(dst, `,"value`...), h.Value), "},"...)
+	}
+	return append(dst[:len(dst)-1], ']')
+}
+
+// appendBytes completes a member whose name dst ends with.
+func appendBytes(dst, b []byte) []byte {
+	switch {
+	case b == nil:
+		return append(dst, `":null`...)
+	case utf8.Valid(b):
+		return appendText(append(dst, `":`...), b)
+	}
+	return append(base64.StdEncoding.AppendEncode(append(dst, `_base64":"`...), b), '"')
+}
+
+// AppendString appends s as a JSON string.
+func AppendString(dst []byte, s string) []byte { return appendText(dst, []byte(s)) }
+
+// The characters that have a short escape, and its letter.
+const (
+	escaped       = "\"\\\b\f\n\r\t/"
+	escapeLetters = `"\bfnrt/`
+)
+
+func appendText(dst, text []byte) []byte {
+	dst = append(dst, '"')
+	for {
+		n := plainPrefix(text)
+		if dst, text = append(dst, text[:n]...), text[n:]; len(text) == 0 {
+			return append(dst, '"')
+		}
+		r, size := utf8.DecodeRune(text)
+		if r == '"' { // most bodies are JSON
+			dst = append(dst, `\"`...)
+		} else {
+			dst = appendRune(dst, r)
+		}
+		text = text[size:]
+	}
+}
+
+// appendRune appends a character that plainPrefix stops at.
+func appendRune(dst []byte, r rune) []byte {
+	if r >= utf8.RuneSelf && r != '\u2028' && r != '\u2029' { // some programs end a line at these two
+		return utf8.AppendRune(dst, r)
+	}
+	if i := strings.IndexRune(escaped, r); i >= 0 {
+		return append(dst, '\\', escapeLetters[i])
+	}
+	return hex.AppendEncode(append(dst, `\u`...), []byte{byte(r >> 8), byte(r)})
+}
+
+// plainPrefix counts the leading bytes that are ASCII and need no escape. It tests eight bytes at a time: a subtraction
+// sets the high bit of the first byte that is too small.
+func plainPrefix(b []byte) int {
+	const ones = 0x0101010101010101
+	rest := b
+	for ; len(rest) >= 8; rest = rest[8:] {
+		w := binary.LittleEndian.Uint64(rest)
+		if found := (w | (w - ones*' ') | (w ^ ones*'"' - ones) | (w ^ ones*'\\' - ones)) & (ones * 0x80); found != 0 {
+			return len(b) - len(rest) + bits.TrailingZeros64(found)/8
+		}
+	}
+	for len(rest) > 0 && rest[0] >= ' ' && rest[0] < utf8.RuneSelf && rest[0] != '"' && rest[0] != '\\' {
+		rest = rest[1:]
+	}
+	return len(b) - len(rest)
+}
