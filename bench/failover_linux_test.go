@@ -195,7 +195,7 @@ func (a *acknowledged) verify() {
 		a.s.b.Fatal(err)
 	}
 	n := 0
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(a.s.b.Context()) {
 		if err != nil || m.Offset != int64(n) || string(m.Body) != string(numbered(n)) {
 			a.s.b.Fatalf("%s: offset %d is read where record %d should be: %v", a.topic, m.Offset, n, err)
 		}

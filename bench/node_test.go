@@ -69,7 +69,7 @@ func BenchmarkRead(b *testing.B) {
 			b.Fatal(err)
 		}
 		next := int64(0)
-		for m, err := range sub.Messages() {
+		for m, err := range sub.Messages(b.Context()) {
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -145,7 +145,7 @@ func (s *replicated) steady(b *testing.B, d time.Duration) {
 		go func() {
 			defer sub.Close()
 			n := 0
-			for m, err := range sub.Messages() {
+			for m, err := range sub.Messages(b.Context()) {
 				if err != nil {
 					read <- err
 					return

@@ -39,6 +39,7 @@ func TestA10SameAnswers(t *testing.T) {
 		must(&protocol.TopicCreate{Name: "other.here", Spec: protocol.TopicSpec{Partitions: 3}})
 		must(brokertest.PublishOf("other.here", 0, "secret"))
 		must(groupOn("other.here", "other.here"))
+		must(&protocol.TopicCreate{Name: "other.gone"}) // only until the groups exist
 		for _, at := range ids[:2] {
 			for _, world := range []string{"here", "gone"} {
 				own := "own." + at + "." + world
@@ -46,6 +47,7 @@ func TestA10SameAnswers(t *testing.T) {
 				must(groupOn(own, own, "other."+world))
 			}
 		}
+		must(&protocol.TopicDelete{Name: "other.gone"})
 		time.Sleep(time.Second)
 		for _, at := range ids[:2] {
 			kinds := slices.Sorted(maps.Keys(broker.RequestKinds()))

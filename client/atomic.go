@@ -46,6 +46,9 @@ func (c *Client) PublishAtomic(ctx context.Context, records ...AtomicRecord) ([]
 // program expects an offset: that belongs to the old topic.
 func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 	schedule *protocol.Schedule) ([]Future, error) {
+	if err := checkContext(ctx, "publish", ""); err != nil {
+		return nil, err
+	}
 	ctx, cancel := p.client.bounded(ctx)
 	defer cancel()
 	select {
@@ -62,7 +65,7 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 		b.schedule = schedule
 		futures := b.futures
 		if err := p.sendAtomic(ctx, b); !b.outdated || b.expects || sleep(ctx, wait.next()) != nil {
-			return futures, err
+			return futures, withEnd(ctx, err)
 		}
 	}
 }

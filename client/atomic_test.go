@@ -21,7 +21,7 @@ func to(topic, body string, options ...client.PublishOption) client.AtomicRecord
 func bodiesOf(t *testing.T, c *client.Client, topic string) (list []string) {
 	t.Helper()
 	sub := subscribe(t, c, client.SubscribeOptions{Topics: []string{topic}, From: client.Earliest(), StopAtEnd: true})
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -74,28 +74,31 @@ func Dial(ctx context.Context, opts Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	source, err := opts.openSource()
+	source, err := opts.openSource(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c := newClient(opts, source)
 	if opts.Renew {
 		if err := c.renewBeforeDial(ctx); err != nil {
-			return nil, err
+			return nil, withEnd(ctx, err)
 		}
 	}
 	s, err := c.connect(ctx)
 	if err != nil {
-		return nil, err
+		return nil, withEnd(ctx, err)
 	}
 	c.run(s)
 	return c, nil
 }
 
-func (o *Options) openSource() (*identity.ClientSource, error) {
+func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error) {
 	own := o.Identity()
 	own.Sessions = true
-	source, err := identity.OpenClient(own)
+	source, err := identity.OpenClientContext(ctx, own)
+	if err != nil && o.Provider != nil && ctx.Err() != nil {
+		return nil, fmt.Errorf("%v: no certificate yet; check its log: %w", o.Provider, ended(ctx))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
 	}
@@ -179,7 +182,7 @@ func (c *Client) attach(s *session) {
 		s.welcome.Resumed)
 	c.events.put(&ConnectedEvent{Server: s.server, Node: s.welcome.Node, Resumed: s.welcome.Resumed})
 	c.chooseSession()
-	trySignal(c.hinted)
+	tick.Wake(c.hinted)
 	for _, sub := range streamsOf[*Subscription](c) {
 		sub.resume(s)
 	}
@@ -289,6 +292,8 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 		switch {
 		case closed:
 			return nil, ErrClosed
+		case ctx.Err() != nil:
+			return nil, errors.Join(ended(ctx), lastErr)
 		case s != nil:
 			return s, nil
 		case refused != nil:
@@ -297,7 +302,6 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, errors.Join(ended(ctx), lastErr)
 		}
 	}
 }

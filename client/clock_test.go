@@ -21,6 +21,9 @@ func TestLogTimeAhead(t *testing.T) {
 				func(t *testing.T, s *testCluster) {
 					ahead.Store(0)
 					c := s.dial(s.follower())
+					if _, err := c.Topics().Create(t.Context(), "jobs", client.TopicSpec{}); err != nil {
+						t.Fatal(err)
+					}
 					if _, _, err := c.Groups().Create(t.Context(), "billing",
 						client.GroupSpec{Topics: []string{"jobs"}},
 						client.Earliest()); err != nil {

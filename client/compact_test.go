@@ -185,7 +185,7 @@ func TestCompactedGroups(t *testing.T) {
 		// These groups have a dead record and a leased one that compaction removes.
 		early, held := map[string]*client.Consumer{}, []*client.Delivery{}
 		for name, deadLetters := range map[string]string{"parks": "", "copies": "dead"} {
-			k := open(name, client.GroupSpec{DeadLetter: deadLetters, AckWait: time.Hour}, 1)
+			k := open(name, client.GroupSpec{Backoff: atOnce, DeadLetter: deadLetters, AckWait: time.Hour}, 1)
 			if err := next(t, k).Term(t.Context(), "bad"); err != nil {
 				t.Fatal(err)
 			}

@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -22,7 +23,8 @@ func TestConsumeSlowHandler(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		handled := int64(0)
-		err := s.dial(s.follower()).Consume(ctx, "billing", func(_ context.Context, d *client.Delivery) error {
+		member := s.dial(s.follower())
+		err := member.Consume(ctx, "billing", client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
 			if d.Offset != handled || d.Attempt != 1 {
 				t.Errorf("record %d, delivery %d, want %d, 1", d.Offset, d.Attempt, handled)
 			}
@@ -32,7 +34,7 @@ func TestConsumeSlowHandler(t *testing.T) {
 			}
 			return nil
 		})
-		if err != nil || handled != 5 {
+		if !errors.Is(err, context.Canceled) || handled != 5 {
 			t.Errorf("%d records, %v", handled, err)
 		}
 		info, err := c.Groups().Get(t.Context(), "billing")
@@ -48,11 +50,11 @@ func TestConsumeCancelled(t *testing.T) {
 	_, c := groupFixture(t, 20, client.GroupSpec{})
 	ctx, cancel := context.WithCancel(t.Context())
 	handled := 0
-	if err := c.Consume(ctx, "billing", func(context.Context, *client.Delivery) error {
+	if err := c.Consume(ctx, "billing", client.ConsumeOptions{}, func(context.Context, *client.Delivery) error {
 		handled++
 		cancel()
 		return nil
-	}); err != nil || handled != 1 {
+	}); !errors.Is(err, context.Canceled) || handled != 1 {
 		t.Errorf("%d records after the end, %v", handled, err)
 	}
 	k := openConsumer(t, c, 20)

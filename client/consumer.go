@@ -24,6 +24,10 @@ type ConsumeOptions struct {
 	// program has received them. Other members do not get them in the meantime. If one record takes long, 1 distributes
 	// the work best. At most 10,000; 0 = DefaultConsumeWindow.
 	Window int
+	// OnError gets each error of the handler of Consume, after the record was nacked. If it returns nil, Consume
+	// continues; otherwise Consume returns that error. Default: Consume returns the handler's first error.
+	// OpenConsumer does not use it.
+	OnError func(*Delivery, error) error
 }
 
 // ErrStaleDelivery says that a settlement did not count, because the record had been delivered again, perhaps to
@@ -73,40 +77,12 @@ const (
 	settleRecords = protocol.SettledMax
 )
 
-// Consume joins a group and calls fn for every record, one at a time, until ctx ends or the membership does. If fn
-// returns nil, the record is acknowledged; after an error it is delivered again. fn may take as long as it needs: the
-// record stays with this member meanwhile. An acknowledgement that did not count is logged (Options.Logger). Consume
-// returns nil if ctx has ended; records that fn never got do not count as delivered.
-func (c *Client) Consume(ctx context.Context, group string, fn func(context.Context, *Delivery) error) error {
-	k, err := c.OpenConsumer(ctx, group, ConsumeOptions{})
-	if err != nil {
-		return err
-	}
-	defer k.Close()
-	for d, err := range k.Deliveries(ctx) {
-		if err != nil {
-			return err
-		}
-		stop := d.KeepAlive()
-		err = fn(ctx, d)
-		stop()
-		if err != nil {
-			d.Nack()
-			continue
-		}
-		k.settle(d.resetCount, d.item(protocol.SettleAck), func(err error) {
-			if errors.Is(err, ErrStaleDelivery) {
-				c.opts.Logger.Warn("acknowledged too late", "group", group, "topic", d.Topic, "partition", d.Partition,
-					"offset", d.Offset, "attempt", d.Attempt)
-			}
-		})
-	}
-	return nil
-}
-
 // OpenConsumer joins a group. It returns when the broker has accepted the member; any broker can accept members.
-// Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.
+// The membership lasts until Close. Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.
 func (c *Client) OpenConsumer(ctx context.Context, group string, o ConsumeOptions) (*Consumer, error) {
+	if err := checkContext(ctx, "consume", group); err != nil {
+		return nil, err
+	}
 	setDefault(&o.Window, DefaultConsumeWindow)
 	k := &Consumer{client: c, group: group, window: o.Window, opened: make(chan struct{}), wake: make(chan struct{})}
 	rand.Read(k.member[:])
@@ -372,8 +348,11 @@ const consumeWindowMax = 10_000
 
 // Next returns the next record, waiting for one until ctx ends. Errors: ErrClosed after Close; *DeniedError or
 // ErrNotFound when the membership has ended.
-func (k *Consumer) Next(ctx context.Context) (*Delivery, error) {
-	for {
+func (k *Consumer) Next(ctx context.Context) (*Delivery, error) { return k.next(ctx, nil) }
+
+// next is Next, but returns neither a record nor an error when timeout fires.
+func (k *Consumer) next(ctx context.Context, timeout <-chan time.Time) (*Delivery, error) {
+	for ctx.Err() == nil {
 		k.mu.Lock()
 		d, err, wake := k.takeLocked(), k.err, k.wake
 		late := d != nil && k.renewLocked(d)
@@ -390,9 +369,11 @@ func (k *Consumer) Next(ctx context.Context) (*Delivery, error) {
 		select {
 		case <-wake:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%s: next record: %w", k.where(), ended(ctx))
+		case <-timeout:
+			return nil, nil
 		}
 	}
+	return nil, fmt.Errorf("%s: next record: %w", k.where(), ended(ctx))
 }
 
 func (k *Consumer) takeLocked() *Delivery {
@@ -446,13 +427,8 @@ func (k *Consumer) extendLocked(d *Delivery) {
 
 // Fetch returns up to n records, as soon as there are some. After wait it returns none.
 func (k *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Delivery, error) {
-	waiting, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
-	d, err := k.Next(waiting)
-	switch {
-	case err != nil && ctx.Err() == nil && waiting.Err() != nil:
-		return nil, nil
-	case err != nil:
+	d, err := k.next(ctx, time.After(wait))
+	if d == nil {
 		return nil, err
 	}
 	list := []*Delivery{d}
@@ -468,13 +444,13 @@ func (k *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Del
 	return list, nil
 }
 
-// Deliveries iterates over the records until ctx ends or the consumer does. Any other end than Close or that of ctx is
-// yielded as an error.
+// Deliveries iterates over the records until ctx ends or the consumer does. Any other end than Close is yielded as an
+// error. The end of ctx does not close the consumer.
 func (k *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
-		for ctx.Err() == nil {
+		for {
 			d, err := k.Next(ctx)
-			if err != nil && (ctx.Err() != nil || errors.Is(err, ErrClosed)) {
+			if err == ErrClosed {
 				return
 			}
 			if !yield(d, err) || err != nil {

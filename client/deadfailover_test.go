@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"sync"
 	"testing"
 
@@ -12,7 +13,7 @@ import (
 func TestDeadLetterFailover(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		const records, most = 30, 3
-		s.createClusterGroup(records, client.GroupSpec{DeadLetter: "orders.dead", MaxDeliver: most})
+		s.createClusterGroup(records, client.GroupSpec{Backoff: atOnce, DeadLetter: "orders.dead", MaxDeliver: most})
 		c := s.dial(s.follower())
 		k := openConsumer(t, c, 4)
 		count, dead, left := map[int64]uint64{}, 0, records
@@ -62,12 +63,12 @@ func TestDeadLetterFailover(t *testing.T) {
 // once.
 func TestHundredNacks(t *testing.T) {
 	const nacks = 100
-	node, c := groupFixture(t, 1, client.GroupSpec{})
+	node, c := groupFixture(t, 1, client.GroupSpec{Backoff: atOnce})
 	deliveries := make(chan *client.Delivery)
 	for _, who := range []string{"a", "b", "c"} {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, who)), 1)
 		go func() {
-			for d := range k.Deliveries(t.Context()) {
+			for d := range k.Deliveries(context.Background()) { // until Close
 				deliveries <- d
 			}
 		}()

@@ -43,7 +43,7 @@ func settleAll(t *testing.T, k *client.Consumer, n int, dead ...int64) {
 // TestDeadLetter: a dead record is in the group's dead-letter topic, with all its metadata; it is delivered
 // again to this group alone, as often as it dies; and a purge deletes it from there.
 func TestDeadLetter(t *testing.T) {
-	node, admin := groupFixture(t, 4, client.GroupSpec{DeadLetter: "orders.dead", MaxDeliver: 2})
+	node, admin := groupFixture(t, 4, client.GroupSpec{Backoff: atOnce, DeadLetter: "orders.dead", MaxDeliver: 2})
 	if _, _, err := admin.Groups().Create(t.Context(), "audit", client.GroupSpec{Topics: []string{"orders"}},
 		client.Earliest()); err != nil {
 		t.Fatal(err)
@@ -80,7 +80,7 @@ func TestDeadLetter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -139,7 +139,7 @@ func TestDeadLetterDenied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil || m.Origin != nil || string(m.Body) != "published here" {
 			t.Errorf("a subscriber to everything got %+v, %v", m, err)
 		}

@@ -34,10 +34,10 @@ func (d *Delivery) AckSync(ctx context.Context) error {
 	return d.wait(ctx, d.item(protocol.SettleAck))
 }
 
-// Nack returns the record. It is delivered again, to any member, after the group's backoff, or at once if it has none.
+// Nack returns the record. It is delivered again, to any member, after the group's backoff.
 func (d *Delivery) Nack() { d.consumer.settle(d.resetCount, d.item(protocol.SettleNack), nil) }
 
-// NackDelay is Nack with another delay, at most a year.
+// NackDelay is Nack with another delay, from 0 (at once) to a year.
 func (d *Delivery) NackDelay(delay time.Duration) {
 	item := d.item(protocol.SettleNack)
 	item.HasDelay, item.DelayMs = true, uint64(max(delay.Milliseconds(), 0))
@@ -85,6 +85,9 @@ func (d *Delivery) KeepAlive() (stop func()) {
 }
 
 func (d *Delivery) wait(ctx context.Context, item protocol.Settlement) error {
+	if err := checkContext(ctx, "settle", d.consumer.group); err != nil {
+		return err
+	}
 	ctx, cancel := d.consumer.client.bounded(ctx)
 	defer cancel()
 	answer := make(chan error, 1)

@@ -58,7 +58,7 @@ func Renew(ctx context.Context, opts Options) error {
 	if err != nil {
 		return err
 	}
-	source, err := opts.openSource()
+	source, err := opts.openSource(ctx)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (r *certificateRequest) signer(ctx context.Context) renew.Sign {
 			}
 			errs = append(errs, err)
 		}
-		return nil, errors.Join(errs...)
+		return nil, withEnd(ctx, errors.Join(errs...))
 	}
 }
 

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // eventsMax is how many events wait for a slow OnEvent.
@@ -34,7 +36,7 @@ func (q *eventQueue) put(e Event) {
 	}
 	q.waiting = append(q.waiting, e)
 	q.mu.Unlock()
-	trySignal(q.wake)
+	tick.Wake(q.wake)
 }
 
 func (q *eventQueue) take() []Event {
@@ -59,13 +61,5 @@ func (q *eventQueue) loop(ctx context.Context) {
 			}
 			return
 		}
-	}
-}
-
-// trySignal signals a channel of capacity 1 without blocking.
-func trySignal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }

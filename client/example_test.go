@@ -60,7 +60,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer sub.Close()
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			log.Fatal(err)
 		}

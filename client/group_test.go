@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -18,6 +19,9 @@ bindings:
   - identity: "spiffe://test.example/client/*"
     allow: [{verbs: [publish, consume, manage], topics: [">"], groups: [">"]}]
 `
+
+// atOnce is the backoff of a group whose failed records return without a delay.
+var atOnce = []time.Duration{0}
 
 // groupFixture is a node with a topic of n records and a group.
 func groupFixture(t *testing.T, n int, spec client.GroupSpec) (*brokertest.Node, *client.Client) {
@@ -62,7 +66,7 @@ func TestGroupShares(t *testing.T) {
 	for m := range 3 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 50)
 		go func() {
-			for d, err := range k.Deliveries(t.Context()) {
+			for d, err := range k.Deliveries(context.Background()) { // until Close
 				if err != nil {
 					t.Error(err)
 					return
@@ -114,7 +118,7 @@ func TestGroupWide(t *testing.T) {
 // TestGroupNack: a record that a member returns is delivered again, with its number; one that was delivered too often
 // or rejected is parked.
 func TestGroupNack(t *testing.T) {
-	_, c := groupFixture(t, 3, client.GroupSpec{MaxDeliver: 3})
+	_, c := groupFixture(t, 3, client.GroupSpec{Backoff: atOnce, MaxDeliver: 3})
 	k := openConsumer(t, c, 1)
 	for attempt := uint64(1); attempt <= 3; attempt++ {
 		if d := next(t, k); d.Offset != 0 || d.Attempt != attempt {

@@ -9,7 +9,7 @@ import (
 
 // TestGroupMetrics: a group has figures under its name, and beyond 100 groups the others share a label.
 func TestGroupMetrics(t *testing.T) {
-	node, c := groupFixture(t, 5, client.GroupSpec{})
+	node, c := groupFixture(t, 5, client.GroupSpec{Backoff: atOnce})
 	k := openConsumer(t, c, 2)
 	next(t, k).Nack()
 	for range 2 {

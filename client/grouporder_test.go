@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 	"sync"
@@ -43,7 +44,7 @@ func (l *orderChecker) end(d *client.Delivery, done bool) {
 
 // work takes records until the member ends. Every third one fails at first.
 func (l *orderChecker) work(k *client.Consumer) {
-	for d, err := range k.Deliveries(l.t.Context()) {
+	for d, err := range k.Deliveries(context.Background()) { // until Close
 		if err != nil {
 			l.t.Error(err)
 			return
@@ -88,7 +89,7 @@ func publishKeys(t *testing.T, c *client.Client, records, keys int) {
 // when members come and go.
 func TestGroupKeyOrder(t *testing.T) {
 	const records, keys = 400, 7
-	node, c := groupFixture(t, 0, client.GroupSpec{Order: client.OrderKey})
+	node, c := groupFixture(t, 0, client.GroupSpec{Backoff: atOnce, Order: client.OrderKey})
 	publishKeys(t, c, records, keys)
 	l := &orderChecker{t: t, busy: map[string]bool{}, done: map[string]int{}}
 	l.left.Add(records)
@@ -116,7 +117,7 @@ func TestGroupKeyOrder(t *testing.T) {
 // TestGroupTotalOrder: with one record in flight, members take turns, and what failed comes again before anything else.
 func TestGroupTotalOrder(t *testing.T) {
 	const records = 60
-	node, c := groupFixture(t, 0, client.GroupSpec{MaxInFlight: 1})
+	node, c := groupFixture(t, 0, client.GroupSpec{Backoff: atOnce, MaxInFlight: 1})
 	publishKeys(t, c, records, 1)
 	l := &orderChecker{t: t, busy: map[string]bool{}, done: map[string]int{}}
 	l.left.Add(records)

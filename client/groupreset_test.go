@@ -80,7 +80,7 @@ func TestGroupResetMembers(t *testing.T) {
 
 // TestGroupAlter: members go on under the new settings.
 func TestGroupAlter(t *testing.T) {
-	_, c := groupFixture(t, 3, client.GroupSpec{})
+	_, c := groupFixture(t, 3, client.GroupSpec{Backoff: atOnce})
 	k := openConsumer(t, c, 1)
 	next(t, k).Nack()
 	most, dead, backoff := uint64(2), "orders.dead", []time.Duration{time.Millisecond}

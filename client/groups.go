@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -59,15 +61,28 @@ func (c *Client) Groups() *Groups { return &Groups{c: c} }
 func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
 
 // Create creates a group and reports whether it is new. If a group with the same settings exists, Create succeeds; with
-// other settings the error is ErrExists. from says where the group starts in existing partitions. It consumes new
-// partitions from their first record.
+// other settings the error is ErrExists. from says where the group starts in existing partitions; Start{} is
+// Earliest. It consumes new partitions from their first record.
+//
+// If a topic is missing, the error is ErrNotFound. A pattern may match nothing yet.
 func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool, error) {
 	if err := checkDurations("create group", name, &spec); err != nil {
 		return GroupInfo{}, false, err
 	}
 	m := &protocol.GroupCreate{Name: name, Spec: spec}
-	m.Start, m.Value = from.wire()
+	m.Start, m.Value = cmp.Or(from, Earliest()).wire()
 	return g.call(ctx, "create group", name, m)
+}
+
+// CreateIfMissing creates a group unless it exists, whatever its settings, and says whether it did. A service can call
+// it at every start, also after an operator has altered the group. It needs the rights of Create and of Get.
+func (g *Groups) CreateIfMissing(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool,
+	error) {
+	info, created, err := g.Create(ctx, name, spec, from)
+	if errors.Is(err, ErrExists) {
+		info, err = g.Get(ctx, name)
+	}
+	return info, created, err
 }
 
 // checkDurations refuses durations that would get another meaning as unsigned milliseconds.

@@ -32,7 +32,7 @@ func TestGroupEnsured(t *testing.T) {
 // TestGroupNackedByMany: three members give one record back a hundred times, and it is delivered again at once each
 // time.
 func TestGroupNackedByMany(t *testing.T) {
-	node, c := groupFixture(t, 1, client.GroupSpec{})
+	node, c := groupFixture(t, 1, client.GroupSpec{Backoff: atOnce})
 	deliveries := make(chan *client.Delivery)
 	for m := range 3 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 1)

@@ -39,7 +39,7 @@ func runStorm(c *testCluster, random *rand.Rand) {
 	const records, members = 400, 5
 	done, finish := context.WithCancel(c.t.Context())
 	s := &storm{testCluster: c, seen: history.NewGroupRecorder(), ackWait: 5 * time.Second, done: done}
-	admin := s.createClusterGroup(1, client.GroupSpec{AckWait: s.ackWait})
+	admin := s.createClusterGroup(1, client.GroupSpec{Backoff: atOnce, AckWait: s.ackWait})
 	var work sync.WaitGroup
 	for m := range members {
 		r := rand.New(rand.NewPCG(random.Uint64(), 0))

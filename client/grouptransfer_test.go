@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
@@ -25,7 +26,7 @@ func TestR03Group(t *testing.T) {
 			k := s.member(s.Nodes[id], 7)
 			members = append(members, k)
 			work.Go(func() {
-				for d, err := range k.Deliveries(t.Context()) {
+				for d, err := range k.Deliveries(context.Background()) { // until Close
 					if err != nil {
 						t.Errorf("%s: %v", id, err)
 						return

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Every broker accepts records and forwards them to the leader. To save that hop, the producer moves to a second
@@ -160,7 +162,7 @@ func (c *Client) leaderLost(s *session, err error) {
 	if !errors.Is(err, errMoved) && !errors.Is(err, ErrClosed) {
 		c.log.Info("the connection to the leader was lost; publishing is back", "server", s.server, "error", err)
 	}
-	trySignal(c.hinted)
+	tick.Wake(c.hinted)
 }
 
 // chooseSession gives the producer its session: the one to the leader, else the client's own.
@@ -179,5 +181,5 @@ func (c *Client) chooseSession() {
 // hint remembers who the leader is.
 func (c *Client) hint(leader string) {
 	c.servers.setLeader(leader)
-	trySignal(c.hinted)
+	tick.Wake(c.hinted)
 }

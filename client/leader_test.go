@@ -198,7 +198,7 @@ func (s *testCluster) holds(c *client.Client, n int) {
 	s.t.Helper()
 	sub := subscribe(s.t, c, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	i := 0
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(s.t.Context()) {
 		if err != nil || m.Offset != int64(i) || string(m.Body) != string(body(i)) {
 			s.t.Fatalf("offset %d where record %d should be: %v", m.Offset, i, err)
 		}

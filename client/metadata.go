@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -56,7 +57,7 @@ func (p *producer) topicLocked(name string) (*topicState, error) {
 	}
 	t := &topicState{producer: p, name: name, refreshing: true, sticky: rand.Uint32()}
 	p.topics[name] = t
-	trySignal(p.client.hinted) // the producer now needs to know the leader
+	tick.Wake(p.client.hinted) // the producer now needs to know the leader
 	p.asking = append(p.asking, t)
 	p.resolveLocked()
 	return t, nil
@@ -134,7 +135,12 @@ func (p *producer) refreshTopics(now time.Time) {
 
 // sendResolveLocked sends one request. Unless the topics are needed now, it creates none and ignores errors.
 func (p *producer) sendResolveLocked(s *session, topics []*topicState, needed bool) {
-	m := &protocol.TopicResolve{Names: make([]string, len(topics)), Create: needed, After: s.applied.Load()}
+	m := &protocol.TopicResolve{Names: make([]string, len(topics)), After: s.applied.Load()}
+	if needed && p.client.opts.DisableAutoCreate {
+		m.After = protocol.AfterLinearizable // another client may just have created the topic
+	} else {
+		m.Create = needed
+	}
 	for i, t := range topics {
 		m.Names[i] = t.name
 	}

@@ -49,7 +49,7 @@ func TestNodeRoundTrip(t *testing.T) {
 	reader := dialNode(t, nodeOptions(n, "billing"))
 	sub := subscribe(t, reader, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	i := 0
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -449,7 +449,7 @@ func TestNodeStarts(t *testing.T) {
 	} {
 		sub := subscribe(t, c, client.SubscribeOptions{From: tt.from, Partition: &zero, StopAtEnd: true})
 		var got []string
-		for m, err := range sub.Messages() {
+		for m, err := range sub.Messages(t.Context()) {
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}

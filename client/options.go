@@ -90,6 +90,9 @@ type Options struct {
 	// that saves a fifth. Set it if secrets share a partition with data that an attacker chooses (see SECURITY.md).
 	// The client reads compressed batches either way.
 	DisableCompression bool
+	// DisableAutoCreate makes publishing to a missing topic fail with ErrNotFound. Default: the broker creates the
+	// topic if the policy has an auto_create rule for it.
+	DisableAutoCreate bool
 
 	// StayOnServer keeps publishing on the connection to the server that accepted the client, which forwards records
 	// to the leader. Default: while another one of Servers leads, records travel over a second connection, to the

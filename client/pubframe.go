@@ -3,6 +3,7 @@ package client
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -39,7 +40,7 @@ func (p *producer) frameDueLocked() bool {
 
 func (p *producer) wakeWriterLocked() {
 	if p.frameDueLocked() {
-		trySignal(p.sess.wake)
+		tick.Wake(p.sess.wake)
 	}
 }
 

@@ -34,6 +34,9 @@ func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts .
 // Wait for every future or call Flush, because errors are reported there. Records of one partition are stored in the
 // order of the calls.
 func (c *Client) PublishAsync(ctx context.Context, topicName string, r Record, opts ...PublishOption) *Future {
+	if err := checkContext(ctx, "publish", topicName); err != nil {
+		return failed(topicName, err)
+	}
 	opt := optionsOf(opts)
 	if opt.atomic() {
 		return failed(topicName,

@@ -34,13 +34,13 @@ type reader struct {
 	onDelivered func(delivery) // nil, or called after the last record of each delivery
 }
 
-// Messages iterates over the messages until the subscription ends. After Close and, with StopAtEnd, at the end the loop
-// just ends; any other end is yielded as an error. Leaving the loop does not close the subscription: another loop
-// continues after the last message.
-func (s *Subscription) Messages() iter.Seq2[*Message, error] {
+// Messages iterates over the messages until ctx or the subscription ends. After Close and, with StopAtEnd, at the end
+// the loop just ends; any other end is yielded as an error. Neither the end of ctx nor leaving the loop closes the
+// subscription: another loop continues after the last message.
+func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		for {
-			m, err := s.Next(context.Background())
+			m, err := s.Next(ctx)
 			if err == io.EOF || err == ErrClosed {
 				return
 			}
@@ -58,12 +58,15 @@ func (s *Subscription) Messages() iter.Seq2[*Message, error] {
 }
 
 // Next returns the next message, waiting for it until ctx ends. Errors: io.EOF at the end if StopAtEnd is set,
-// ErrClosed after Close, the context's error when the context of Subscribe has ended; *GapEvent, *RecreatedEvent and
+// ErrClosed after Close, the context's error, after which Next may be called again; *GapEvent, *RecreatedEvent and
 // *TopicDeniedEvent as described at SubscribeOptions.OnEvent. Any other error ends the subscription.
 func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 	for {
 		if s.aborted.Load() {
 			return nil, s.reason()
+		}
+		if ctx.Err() != nil {
+			return nil, s.interrupted(ctx)
 		}
 		if m := s.nextRecord(); m != nil {
 			return m, nil
@@ -72,6 +75,10 @@ func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 			return nil, err
 		}
 	}
+}
+
+func (s *Subscription) interrupted(ctx context.Context) error {
+	return fmt.Errorf("%s: next message: %w", s.where(), ended(ctx))
 }
 
 // nextRecord returns the next record of the current batch for the program.
@@ -230,7 +237,7 @@ func (s *Subscription) nextDelivery(ctx context.Context) error {
 		select {
 		case <-s.wake:
 		case <-ctx.Done():
-			return fmt.Errorf("%s: next message: %w", s.where(), ended(ctx))
+			return s.interrupted(ctx)
 		}
 		if s.aborted.Load() {
 			return s.reason()

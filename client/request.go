@@ -60,7 +60,7 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
 			if r == again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
 				continue
 			}
-			return nil, errors.Join(last, lostAnswer(op, resource, r, err))
+			return nil, errors.Join(last, lostAnswer(op, resource, r, withEnd(ctx, err)))
 		}
 		e, failed := answer.(*protocol.Error)
 		if !failed {
@@ -99,39 +99,6 @@ func (s *session) ask(ctx context.Context, m protocol.Message) (protocol.Message
 		return r.m, r.err
 	case <-ctx.Done():
 		return nil, ended(ctx)
-	}
-}
-
-// bounded applies Options.RequestTimeout to a context without a deadline.
-func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return withDefaultTimeout(ctx, c.opts.RequestTimeout)
-}
-
-// withDefaultTimeout limits a context that has no deadline. A negative d means no limit.
-func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok || d < 0 {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, d)
-}
-
-// ended returns the error for an ended ctx. It matches both ErrTimeout and ctx's own error.
-func ended(ctx context.Context) error {
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("%w: %w", ErrTimeout, ctx.Err())
-	}
-	return context.Cause(ctx)
-}
-
-// sleep waits for d or the end of ctx.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

@@ -65,6 +65,9 @@ type Responder struct {
 // *DeniedError, *RejectedError, or as Dial.
 func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	fn func(context.Context, *Call) (Record, error)) (*Responder, error) {
+	if err := checkContext(ctx, "respond", pattern); err != nil {
+		return nil, err
+	}
 	setDefault(&o.Window, DefaultRespondWindow)
 	r := &Responder{client: c, pattern: pattern, window: o.Window, handle: fn, opened: make(chan struct{}),
 		done: make(chan struct{})}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -134,7 +135,7 @@ func (s *session) send(m protocol.Message, done func(protocol.Message, error)) {
 	s.pending[id] = done
 	s.control = protocol.AppendFrame(s.control, m, id)
 	s.mu.Unlock()
-	trySignal(s.wake)
+	tick.Wake(s.wake)
 }
 
 // sendOneWay sends a frame that has no answer.
@@ -144,7 +145,7 @@ func (s *session) sendOneWay(m protocol.Message) {
 		s.control = protocol.AppendFrame(s.control, m, 0)
 	}
 	s.mu.Unlock()
-	trySignal(s.wake)
+	tick.Wake(s.wake)
 }
 
 // writeLoop is the only writer: control frames first, then batches that are ready.

@@ -7,30 +7,33 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Start says where a subscription begins. The zero value is Latest.
+// Start says where reading begins. The zero value is the default: Earliest for a new group, otherwise Latest.
 type Start struct {
+	set   bool
 	kind  protocol.StartKind
 	value int64
 }
 
 // Latest starts after the newest record.
-func Latest() Start { return Start{kind: protocol.StartLatest} }
+func Latest() Start { return Start{set: true, kind: protocol.StartLatest} }
 
 // Earliest starts at the oldest record that is still there.
-func Earliest() Start { return Start{kind: protocol.StartEarliest} }
+func Earliest() Start { return Start{set: true, kind: protocol.StartEarliest} }
 
 // AtOffset starts at one offset. It needs exactly one partition: one topic name
 // with one partition, or SubscribeOptions.Partition.
-func AtOffset(n int64) Start { return Start{kind: protocol.StartOffset, value: n} }
+func AtOffset(n int64) Start { return Start{set: true, kind: protocol.StartOffset, value: n} }
 
 // At starts at the first record that was appended at t or later.
-func At(t time.Time) Start { return Start{kind: protocol.StartTime, value: t.UnixMilli()} }
+func At(t time.Time) Start { return Start{set: true, kind: protocol.StartTime, value: t.UnixMilli()} }
 
 // Since starts at the first record that was appended in the last d, by the broker's time.
-func Since(d time.Duration) Start { return Start{kind: protocol.StartAgo, value: d.Milliseconds()} }
+func Since(d time.Duration) Start {
+	return Start{set: true, kind: protocol.StartAgo, value: d.Milliseconds()}
+}
 
 // Tail starts n records before the end of each partition.
-func Tail(n int64) Start { return Start{kind: protocol.StartTail, value: n} }
+func Tail(n int64) Start { return Start{set: true, kind: protocol.StartTail, value: n} }
 
 // String names the start in words, as the CLI's --from does.
 func (s Start) String() string {

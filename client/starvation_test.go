@@ -73,7 +73,7 @@ func TestO08HotKey(t *testing.T) {
 	sub := subscribe(t, dialNode(t, nodeOptions(n, "billing")),
 		client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	before, others := 0, 0
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		switch {
 		case err != nil:
 			t.Fatal(err)

@@ -41,9 +41,9 @@ type SubscribeOptions struct {
 	OnEvent func(Event)
 }
 
-// Subscribe opens a subscription and waits until the broker has accepted it. It lives until ctx ends, Close is called
-// or, with StopAtEnd, all is read; after a lost connection it continues after the last record received, without loss or
-// repetition.
+// Subscribe opens a subscription and waits until the broker has accepted it; ctx limits only that wait. The
+// subscription lives until Close or, with StopAtEnd, until all is read. After a lost connection it continues after the
+// last record received, without loss or repetition.
 //
 // Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.
 func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscription, error) {
@@ -52,6 +52,9 @@ func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscri
 		return nil, err
 	}
 	sub := newSubscription(c, opts)
+	if err := checkContext(ctx, "subscribe", sub.resource()); err != nil {
+		return nil, err
+	}
 	s, err := c.register(sub, &sub.id)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", sub.where(), err)
@@ -62,19 +65,18 @@ func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscri
 	if err := sub.awaitOpen(ctx); err != nil {
 		return nil, err
 	}
-	sub.watch(ctx)
 	return sub, nil
 }
 
 // SubscribeFunc calls fn for every message, one at a time, until fn returns an error,
-// ctx ends, or (with StopAtEnd) all is read. It returns the error, or nil at the end.
+// ctx ends, or (with StopAtEnd) all is read. It returns the error of fn or of ctx, or nil at the end.
 func (c *Client) SubscribeFunc(ctx context.Context, opts SubscribeOptions, fn func(*Message) error) error {
 	sub, err := c.Subscribe(ctx, opts)
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return err
 		}
@@ -118,13 +120,4 @@ func (s *Subscription) awaitOpen(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
-}
-
-// watch ends the subscription with ctx.
-func (s *Subscription) watch(ctx context.Context) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.err == nil {
-		s.unwatch = context.AfterFunc(ctx, func() { s.abort(context.Cause(ctx)) })
-	}
 }

@@ -20,7 +20,7 @@ import (
 func readAll(t *testing.T, sub *client.Subscription) []string {
 	t.Helper()
 	var bodies []string
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatalf("after %d messages: %v", len(bodies), err)
 		}
@@ -285,7 +285,7 @@ func TestSubscribeStopAtEndWithoutTheRest(t *testing.T) {
 	}
 }
 
-// The context of Subscribe ends the subscription, the one of Next only the wait.
+// The end of a context ends a wait, and not the subscription.
 func TestSubscribeContexts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
@@ -306,7 +306,7 @@ func TestSubscribeContexts(t *testing.T) {
 			t.Errorf("Next after a timeout: %v", err)
 		}
 		cancel()
-		for _, err := range sub.Messages() {
+		for _, err := range sub.Messages(whole) {
 			if !errors.Is(err, context.Canceled) {
 				t.Errorf("Messages: %v", err)
 			}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -31,7 +32,7 @@ type Subscription struct {
 	opened chan struct{} // closed at the first SUBSCRIBED or the end
 	wake   chan struct{} // cap 1: queue or err changed
 
-	aborted atomic.Bool // Close or the context: do not even drain the queue
+	aborted atomic.Bool // after Close: do not even drain the queue
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -41,11 +42,10 @@ type Subscription struct {
 	parts    map[partitionKey]*subPartition
 	cursors  map[string][]Assignment // by cluster id: where it stood in the clusters that it has left
 	queue    []delivery
-	held     credit      // received and not yet consumed
-	returned credit      // consumed and not yet granted again
-	err      error       // why it ended
-	refused  error       // the broker's latest reason for not opening it
-	unwatch  func() bool // ends the watch on Subscribe's context
+	held     credit // received and not yet consumed
+	returned credit // consumed and not yet granted again
+	err      error  // why it ended
+	refused  error  // the broker's latest reason for not opening it
 
 	reader // owned by the reading goroutine
 }
@@ -137,13 +137,10 @@ func (s *Subscription) end(err error) {
 		return
 	}
 	s.err = err
-	sess, unwatch := s.sess, s.unwatch
+	sess := s.sess
 	closeOnce(s.opened)
 	s.mu.Unlock()
-	if unwatch != nil {
-		unwatch()
-	}
-	trySignal(s.wake)
+	tick.Wake(s.wake)
 	s.client.unregister(s.id)
 	if sess != nil {
 		sess.unwatch(s.id)
@@ -238,7 +235,7 @@ func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 
 func (s *Subscription) pushLocked(d delivery) {
 	s.queue = append(s.queue, d)
-	trySignal(s.wake)
+	tick.Wake(s.wake)
 }
 
 // onDeliver queues a copy of the batches; the frame's buffer belongs to the session.

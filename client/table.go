@@ -41,7 +41,7 @@ type Table struct {
 }
 
 // OpenTable reads a topic, usually a compacted one, and returns when the table has caught up as after Sync. The table
-// then follows the topic, across lost connections, until ctx ends or Close is called. Errors are those of Subscribe.
+// then follows the topic, across lost connections, until Close. Errors are those of Subscribe.
 func (c *Client) OpenTable(ctx context.Context, topic string, opts TableOptions) (*Table, error) {
 	sub, err := c.Subscribe(ctx, SubscribeOptions{Topics: []string{topic}, From: Earliest()})
 	if err != nil {
@@ -58,7 +58,7 @@ func (c *Client) OpenTable(ctx context.Context, topic string, opts TableOptions)
 			opts.OnChange(m)
 		}
 	}
-	go t.followLoop(context.Background(), opts.OnChange) // the subscription ends with ctx
+	go t.followLoop(context.Background(), opts.OnChange) // Close ends it
 	return t, nil
 }
 
@@ -108,7 +108,7 @@ func (t *Table) Sync(ctx context.Context) error {
 // Done is closed when the table no longer follows its topic. It keeps its last content.
 func (t *Table) Done() <-chan struct{} { return t.done }
 
-// Err returns nil until Done is closed, and then the reason: ErrClosed, the context's error, ErrRecreated, ErrDenied,
+// Err returns nil until Done is closed, and then the reason: ErrClosed, ErrRecreated, ErrDenied,
 // ErrTableBehind, or another error of Subscription.Next.
 func (t *Table) Err() error {
 	t.mu.RLock()

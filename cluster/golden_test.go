@@ -133,7 +133,7 @@ func (g *goldenNode) describeTopic(b []byte, info client.TopicInfo) []byte {
 		b = fmt.Appendf(b, " partition %d, id %d, from %d to %d\n", p.Partition, p.ID, p.Low, p.Next)
 		sub := must(g.c.Subscribe(g.t.Context(), client.SubscribeOptions{Topics: []string{info.Name},
 			Partition: &p.Partition, From: client.Earliest(), StopAtEnd: true}))
-		for m, err := range sub.Messages() {
+		for m, err := range sub.Messages(g.t.Context()) {
 			b = fmt.Appendf(b, "  %d at %d by %s %x policy %d: %s\n", must(m, err).Offset, m.Time.UnixMilli(), m.Publisher,
 				m.PublisherSPKI[:4], m.PolicyVersion, describeRecord(&m.Record))
 			if o := m.Origin; o != nil {

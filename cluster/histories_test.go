@@ -239,8 +239,8 @@ func (s *historyRun) read(c *client.Client, name string, p uint32, from int64, n
 		begin = s.recorder.ReadNow
 	}
 	end := begin(name, partitionName(p), from)
-	records, err := recordsOf(c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p,
-		From: client.AtOffset(from), StopAtEnd: true, Local: !now}))
+	records, err := recordsOf(ctx, c, client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p,
+		From: client.AtOffset(from), StopAtEnd: true, Local: !now})
 	end(records, err)
 	return records, err
 }
@@ -262,12 +262,13 @@ func (s *historyRun) tail(c *client.Client, name string) {
 }
 
 // recordsOf reads a subscription to its end.
-func recordsOf(sub *client.Subscription, err error) (records []history.Record, _ error) {
+func recordsOf(ctx context.Context, c *client.Client, o client.SubscribeOptions) (records []history.Record, _ error) {
+	sub, err := c.Subscribe(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 	defer sub.Close()
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return records, err
 		}
@@ -304,7 +305,7 @@ func (s *historyRun) follow(p uint32) *follower {
 }
 
 func (f *follower) read() {
-	for m, err := range f.sub.Messages() {
+	for m, err := range f.sub.Messages(f.s.t.Context()) {
 		f.mu.Lock()
 		if err != nil && f.err == nil {
 			f.err = err
@@ -373,9 +374,9 @@ func (s *historyRun) readBack(probes map[string]*client.Client) {
 		name := partitionName(p)
 		s.final[name] = map[string][]history.Record{}
 		for _, id := range s.IDs {
-			records, err := recordsOf(probes[id].Subscribe(s.t.Context(),
+			records, err := recordsOf(s.t.Context(), probes[id],
 				client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p, From: client.Earliest(),
-					StopAtEnd: true}))
+					StopAtEnd: true})
 			if err != nil {
 				s.t.Errorf("read %s back from %s: %v", name, id, err)
 			}

@@ -50,9 +50,14 @@ type clientFiles struct {
 // OpenClient loads and checks the files. An incomplete set is an error; the client never connects without a
 // certificate.
 func OpenClient(o ClientOptions) (*ClientSource, error) {
+	return OpenClientContext(context.Background(), o)
+}
+
+// OpenClientContext is OpenClient; ctx limits the wait for a provider.
+func OpenClientContext(ctx context.Context, o ClientOptions) (*ClientSource, error) {
 	var err error
 	hasFiles := o.CertFile+o.KeyFile+o.CAFile != "" || len(o.CertPEM)+len(o.KeyPEM)+len(o.CAPEM) > 0
-	if o.provided, err = openProvider(o.Provider, hasFiles); err != nil {
+	if o.provided, err = openProvider(ctx, o.Provider, hasFiles); err != nil {
 		return nil, fmt.Errorf("open client certificate: %w", err)
 	}
 	s := &ClientSource{options: o}

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 )
 
 // TestExpiryMetrics: the metrics have the end of the node's certificate, and follow the revocation list.
@@ -21,7 +22,7 @@ func TestExpiryMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root, registry := authorityOf(t, "root", nil, nil, nil), prometheus.NewRegistry()
 		o := filesBelow(t, root, root.list(time.Second))
-		o.Registerer = registry
+		o.Metrics = tlsmetrics.New(registry)
 		source := opened(t, o)
 		rewrite(t, o.CRLFile, root.list(time.Minute))
 		if err := source.Reload(); err != nil {

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"context"
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
@@ -109,7 +110,7 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 
 // trustFor reads what a node verifies a chain against. It does not need the node's key.
 func (o *Options) trustFor(chain []*x509.Certificate) (_ *snapshot, err error) {
-	if o.provided, err = openProvider(o.Provider, o.CAFile != ""); err != nil {
+	if o.provided, err = openProvider(context.Background(), o.Provider, o.CAFile != ""); err != nil {
 		return nil, err
 	}
 	m := &material{chain: chain}

@@ -33,14 +33,14 @@ type provided struct {
 }
 
 // openProvider waits for the first credentials of a provider, if there is one.
-func openProvider(from Provider, hasFiles bool) (*provided, error) {
+func openProvider(ctx context.Context, from Provider, hasFiles bool) (*provided, error) {
 	if from == nil {
 		return nil, nil
 	}
 	if hasFiles {
 		return nil, fmt.Errorf("%v provides certificate, key and CA certificates; do not set them as well", from)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), providerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
 	p, err := &provided{from: from}, fmt.Errorf("%v: no certificate within %v; check its log", from, providerTimeout)
 	p.watch(ctx, func(first error) {

@@ -24,7 +24,7 @@ func (s *Source) Refusal(port Port, err error) *RefusedError {
 		return refused // verify has counted it
 	}
 	refused := s.explain(err)
-	s.metrics.refused(port, refused.Reason)
+	s.options.Metrics.Refused(port, refused.Reason)
 	return refused
 }
 

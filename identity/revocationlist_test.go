@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 )
 
 // list signs a revocation list, PEM, that is current for a time.
@@ -184,7 +185,7 @@ func TestExpiredList(t *testing.T) {
 	for _, refuse := range []bool{false, true} {
 		registry := prometheus.NewRegistry()
 		o := filesBelow(t, root, root.list(-time.Minute, bad.Leaf))
-		o.Registerer, o.RefuseExpiredCRLs = registry, refuse
+		o.Metrics, o.RefuseExpiredCRLs = tlsmetrics.New(registry), refuse
 		source := opened(t, o)
 		if n := gauge(t, registry, "waxwing_tls_expired_crls"); n != 1 {
 			t.Errorf("%v lists have expired by the metric", n)

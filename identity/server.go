@@ -51,7 +51,7 @@ func (s *Source) verify(port Port, cs tls.ConnectionState) error {
 	err := s.refuse(port, cs)
 	var refused *RefusedError
 	if errors.As(err, &refused) {
-		s.metrics.refused(port, refused.Reason)
+		s.options.Metrics.Refused(port, refused.Reason)
 		if port == ClientPort && !refused.ofChain() {
 			return nil // Peer returns the same error, and the broker sends it in a frame
 		}

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -11,8 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -78,15 +77,14 @@ type Options struct {
 	Issues bool // the client port also speaks ALPNEnroll and ALPNRenew
 	Renews bool // the node renews its certificate, so Open accepts one that has expired within RenewalGrace
 
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
+	Logger  *slog.Logger
+	Metrics Metrics // nil = none
 }
 
 // Source holds a node's certificate, roots and revocations, and everything that is derived from them. Any number of
 // goroutines may use it.
 type Source struct {
 	options Options
-	metrics metrics
 	current atomic.Pointer[snapshot]
 
 	loading sync.Mutex // One reload at a time: the files that were read last are the ones in use.
@@ -130,15 +128,17 @@ type Status struct {
 // Open loads and checks all files. The node's certificate must be that of a broker in the trust domain.
 func Open(o Options) (*Source, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if o.Metrics == nil {
+		o.Metrics = noMetrics{}
+	}
 	if err := o.check(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 	var err error
-	if o.provided, err = openProvider(o.Provider, o.CertFile+o.KeyFile+o.CAFile != ""); err != nil {
+	if o.provided, err = openProvider(context.Background(), o.Provider, o.CertFile+o.KeyFile+o.CAFile != ""); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 	s := &Source{options: o, revoked: &Revocations{}, issuers: newIssuers(o.Issuers)}
-	s.metrics = newMetrics(o.Registerer, s.expiredLists)
 	if err := s.Reload(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
@@ -169,7 +169,7 @@ func (s *Source) Reload() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status.LastError = err
-	s.metrics.reloaded(err)
+	s.options.Metrics.Reloaded(err)
 	if files == nil {
 		return err
 	}
@@ -216,14 +216,6 @@ func (s *Source) checkListsLocked() {
 			"issuer", l.Issuer.String(), "next_update", l.NextUpdate, "clients_refused", s.options.RefuseExpiredCRLs)
 	}
 	s.notifyLocked()
-}
-
-// expiredLists is the number of revocation lists past their next update.
-func (s *Source) expiredLists() float64 {
-	if n := s.current.Load(); n != nil {
-		return float64(len(n.files.expired(time.Now())))
-	}
-	return 0
 }
 
 // SetRevocations replaces the replicated revocation list. The caller must not change r afterwards, and its version must
@@ -275,7 +267,7 @@ func (s *Source) installLocked(n *snapshot) {
 	}
 	s.current.Store(n)
 	s.status.NotAfter, s.status.Generation = n.files.cert.Leaf.NotAfter, n.generation
-	s.metrics.expires(n.files)
+	s.options.Metrics.Expires(n.files.cert.Leaf.NotAfter, n.files.nextUpdates())
 }
 
 // notifyLocked tells the watchers.

@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/tlsmetrics"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/web"
@@ -123,7 +124,7 @@ func (n *Node) openIdentity() (err error) {
 		return nil
 	}
 	o := n.options.Identity
-	o.Node, o.Logger, o.Registerer = n.options.ID, n.log, n.registry
+	o.Node, o.Logger, o.Metrics = n.options.ID, n.log, tlsmetrics.New(n.registry)
 	o.Issues, o.Renews = n.options.Issuer != nil, n.options.renews()
 	if n.identity, err = identity.Open(o); err != nil {
 		return optionsError{err}

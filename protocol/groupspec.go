@@ -18,7 +18,7 @@ type GroupSpec struct {
 	Topics      []string        // names or patterns: at least one, at most 64
 	AckWait     time.Duration   // how long a member may hold a record; 0 = DefaultAckWait
 	MaxDeliver  uint64          // deliveries before a record is dead; 0 = no limit
-	Backoff     []time.Duration // delay before delivery 2, 3, ...; the last one repeats; none = at once
+	Backoff     []time.Duration // delay before delivery 2, 3, ...; the last one repeats; none = DefaultBackoff
 	MaxInFlight uint64          // records that all members together hold; 0 = no limit
 	Order       Order
 	DeadLetter  string         // topic for copies of dead records; "" = they are parked
@@ -27,6 +27,12 @@ type GroupSpec struct {
 
 // DefaultAckWait is the default of GroupSpec.AckWait.
 const DefaultAckWait = 30 * time.Second
+
+// DefaultBackoff returns the delays after a nack in a group without Backoff. They do not apply when a lease expires,
+// because that record has waited already. For no delay, set Backoff to one delay of 0.
+func DefaultBackoff() []time.Duration {
+	return []time.Duration{time.Second, 5 * time.Second, 30 * time.Second, time.Minute}
+}
 
 // Order says in which order records of a group are delivered.
 type Order uint8
@@ -98,7 +104,7 @@ func (s *GroupSpec) Settings() []GroupSetting {
 		{&s.MaxDeliver, AlterMaxDeliver, "max-deliver", "max_deliver",
 			"a record is dead after `N` deliveries; 0 means no limit"},
 		{&s.Backoff, AlterBackoff, "backoff", "backoff",
-			"`delays` between deliveries of a record, such as 1s,5s,30s; the last one repeats; '' means none"},
+			"`delays` before a failed record returns; the last one repeats; 0s means at once (default 1s,5s,30s,1m)"},
 		{&s.MaxInFlight, AlterMaxInFlight, "max-in-flight", "max_in_flight",
 			"at most `N` unacknowledged records in the whole group; 0 means no limit"},
 		{&s.Order, 0, "order", "order",

@@ -20,7 +20,7 @@ func TestPublishAndRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
 		}

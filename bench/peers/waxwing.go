@@ -163,7 +163,7 @@ func (c *waxwingConn) read(ctx context.Context, n int, ready chan<- struct{}, ea
 	if ready != nil {
 		close(ready)
 	}
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return err
 		}
@@ -186,6 +186,9 @@ func (c *waxwingConn) share(ctx context.Context, each func([]byte)) error {
 		return unlessOver(ctx, err)
 	}
 	for d, err := range member.Deliveries(ctx) {
+		if err != nil && ctx.Err() != nil {
+			break
+		}
 		if err != nil {
 			return err
 		}

@@ -104,7 +104,7 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 	switch s.Op {
 	case protocol.SettleNack:
 		out.Op = state.SettleRetry
-		if out.DelayMs = backoff(spec, s.Attempt); s.HasDelay {
+		if out.DelayMs = backoff(nackDelays(spec), s.Attempt); s.HasDelay {
 			out.DelayMs = min(s.DelayMs, state.DelayMsMax)
 		}
 		return applyMaxDeliver(spec, out)
@@ -127,7 +127,7 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
 			s := state.Settlement{Op: state.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
 				Attempt: e.Attempt}
 			if late {
-				s.DelayMs = backoff(&g.Spec, e.Attempt)
+				s.DelayMs = backoff(g.Spec.Backoff, e.Attempt)
 			}
 			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
@@ -139,12 +139,19 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
 	}
 }
 
-// backoff returns the delay after a delivery attempt: the group's setting, give or take a tenth, up to the maximum.
-func backoff(spec *state.GroupSpec, attempt uint64) uint64 {
+func nackDelays(spec *state.GroupSpec) []time.Duration {
 	if len(spec.Backoff) == 0 {
+		return protocol.DefaultBackoff()
+	}
+	return spec.Backoff
+}
+
+// backoff returns the delay after a delivery attempt: the group's setting, give or take a tenth, up to the maximum.
+func backoff(delays []time.Duration, attempt uint64) uint64 {
+	if len(delays) == 0 {
 		return 0
 	}
-	ms := uint64(spec.Backoff[min(attempt-1, uint64(len(spec.Backoff)-1))].Milliseconds())
+	ms := uint64(delays[min(attempt-1, uint64(len(delays)-1))].Milliseconds())
 	return min(ms-ms/10+rand.Uint64N(ms/5+1), state.DelayMsMax)
 }
 

@@ -25,6 +25,9 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	if fail != nil {
 		return nil, fail
 	}
+	if fail := requireTopics(c, name, &spec); fail != nil {
+		return nil, fail
+	}
 	cmd := state.CreateGroup{Name: name, Spec: spec, By: string(c.Peer.Principal)}
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
@@ -39,6 +42,34 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 		return nil, fail
 	}
 	return groupAnswer(c, index, r.Created, name)
+}
+
+// requireTopics refuses a new group that names a missing topic, which is usually a typing error.
+func requireTopics(c *session.Caller, name topic.Name, spec *protocol.GroupSpec) *request.Error {
+	if missingTopic(c, name, spec) == nil {
+		return nil
+	}
+	if fail := c.After(protocol.AfterLinearizable); fail != nil { // this node may be behind
+		return fail
+	}
+	return missingTopic(c, name, spec)
+}
+
+// missingTopic skips patterns, and topics that the caller has no right to: an error would reveal which of them exist.
+func missingTopic(c *session.Caller, groupName topic.Name, spec *protocol.GroupSpec) *request.Error {
+	view := c.Node.Replica.View()
+	if _, exists := view.Group(groupName); exists {
+		return nil
+	}
+	for _, text := range spec.Topics {
+		name, err := topic.ParseName(text)
+		if _, exists := view.Topic(name); err == nil && !exists && session.MayUse(c.Subject(), name) {
+			fail := topicNotFound(name)
+			fail.Outcome = protocol.OutcomeRejected
+			return fail
+		}
+	}
+	return nil
 }
 
 // startPositions sets where a new group starts. The state machine fills in the first and last offsets; other positions

@@ -57,8 +57,7 @@ func GetTopic(c *session.Caller, m *protocol.TopicGet) (protocol.Message, *reque
 	}
 	t, ok := c.Node.Replica.View().Topic(name)
 	if !ok {
-		return nil, &request.Error{Code: protocol.CodeNotFound,
-			Text: fmt.Sprintf("topic %s does not exist; to create it, run: waxwing topic create %s", name, name)}
+		return nil, topicNotFound(name)
 	}
 	return topicAnswer(c, 0, false, t), nil
 }
@@ -144,4 +143,9 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 			Low: int64(p.Low), Next: int64(p.Next)})
 	}
 	return info
+}
+
+func topicNotFound(name topic.Name) *request.Error {
+	return &request.Error{Code: protocol.CodeNotFound,
+		Text: fmt.Sprintf("topic %s does not exist; to create it, run: waxwing topic create %s", name, name)}
 }

@@ -107,7 +107,7 @@ func (j *journal) verify(s *brokerProcess, want int64) {
 		j.t.Fatal(err)
 	}
 	var log []history.Record
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(j.t.Context()) {
 		if err != nil {
 			j.t.Fatal(err)
 		}

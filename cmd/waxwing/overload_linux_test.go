@@ -338,7 +338,7 @@ func (o *overload) verify(c *client.Client) {
 	}
 	defer sub.Close()
 	var log []history.Record
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(o.s.t.Context()) {
 		if err != nil {
 			o.s.t.Fatal(err)
 		}

@@ -93,7 +93,7 @@ func (l *recordedLoad) read(c *client.Client, from int64) (records []history.Rec
 		return nil, err
 	}
 	defer sub.Close()
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(l.nodes.t.Context()) {
 		if err != nil {
 			return nil, err
 		}

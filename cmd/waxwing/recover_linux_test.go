@@ -301,7 +301,7 @@ func (s *threeNodes) records() (list [][]byte) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(s.t.Context()) {
 		if err != nil {
 			s.t.Fatal(err)
 		}

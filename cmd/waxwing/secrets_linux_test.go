@@ -61,7 +61,7 @@ func TestA11Secrets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(t.Context()) {
 		if err != nil || string(m.Body) != "marker-body" {
 			t.Fatalf("%q, %v", m.Body, err)
 		}

@@ -24,7 +24,7 @@ func newGroupCreate(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "create GROUP --topic PATTERN... | create TOPIC GROUP", Short: "Create a group",
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
 		Long: `Create a consumer group. Repeating the command with the same settings succeeds; different settings
-fail.
+fail. Topics must exist, but a pattern may match nothing yet.
 
 --from sets where the group starts in existing partitions: earliest (default), latest, an OFFSET (if
 there is only one partition), -1h for records of the last hour, or a time such as

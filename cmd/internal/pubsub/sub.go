@@ -210,7 +210,7 @@ func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOpti
 	p := NewPrinter(a, o.Headers)
 	defer p.Flush()
 	shown := 0
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return shown, err
 		}

@@ -38,7 +38,7 @@ func run(ctx context.Context, a *cli.App, command string, d *client.Delivery) {
 		d.Nack()
 		return
 	}
-	if err := d.AckSync(ctx); errors.Is(err, client.ErrStaleDelivery) {
+	if err := d.AckSync(context.WithoutCancel(ctx)); errors.Is(err, client.ErrStaleDelivery) {
 		a.Infof("record %d of %s: acknowledged too late; it is delivered again", d.Offset, d.Topic)
 	}
 }

@@ -128,6 +128,9 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 		a.Infof("nothing is acknowledged: these records will be delivered again, and this counts as a delivery")
 	}
 	for d, err := range k.Deliveries(ctx) {
+		if err != nil && ctx.Err() != nil {
+			break
+		}
 		if err != nil {
 			return shown, err
 		}
@@ -143,7 +146,7 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 				err = awaitReader(ctx, a.Stdout) // what waits in a pipe can still be lost
 			}
 			if err != nil {
-				d.Nack()
+				d.NackDelay(0) // the record is not at fault
 				return shown, err
 			}
 			if o.ack == "auto" {

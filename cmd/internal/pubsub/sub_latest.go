@@ -58,6 +58,10 @@ func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOption
 	}
 	a.Infof("caught up with %s; new records follow", o.Topics[0])
 	quiet.reset()
-	<-table.Done()
-	return table.Err()
+	select {
+	case <-table.Done():
+		return table.Err()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }

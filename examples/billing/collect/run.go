@@ -56,7 +56,7 @@ func collect(ctx context.Context, c *client.Client, cfg Config, report *Report) 
 	}
 	defer sub.Close()
 	ledger := newLedger(cfg.Publisher)
-	for m, err := range sub.Messages() {
+	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// bounded applies Options.RequestTimeout to a context without a deadline.
+func (c *Client) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	return withDefaultTimeout(ctx, c.opts.RequestTimeout)
+}
+
+// withDefaultTimeout limits a context that has no deadline. A negative d means no limit.
+func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok || d < 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, d)
+}
+
+// ended returns nil until ctx ends. Then it returns an error that matches the error and the cause of ctx, and
+// ErrTimeout after a deadline.
+func ended(ctx context.Context) error {
+	err := ctx.Err()
+	if err == nil {
+		return nil
+	}
+	if err == context.DeadlineExceeded {
+		err = fmt.Errorf("%w: %w", ErrTimeout, err)
+	}
+	if cause := context.Cause(ctx); cause != ctx.Err() {
+		err = fmt.Errorf("%w: %w", err, cause)
+	}
+	return err
+}
+
+// withEnd adds the end of ctx to the error of a call, unless the error has it.
+func withEnd(ctx context.Context, err error) error {
+	end := ended(ctx)
+	if err == nil || end == nil || errors.Is(err, ctx.Err()) && errors.Is(err, context.Cause(ctx)) &&
+		(errors.Is(err, ErrTimeout) || !errors.Is(end, ErrTimeout)) {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", err, end)
+}
+
+// checkContext refuses a call whose context has ended before it began.
+func checkContext(ctx context.Context, op, resource string) error {
+	if ctx.Err() == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: not sent: %w", where(op, resource), ended(ctx))
+}
+
+// sleep waits for d or the end of ctx.
+func sleep(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

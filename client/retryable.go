@@ -1,0 +1,27 @@
+package client
+
+import (
+	"context"
+	"errors"
+)
+
+// Retryable reports whether it is safe to repeat the call that returned err, and whether that may succeed later: a
+// timeout, an unreachable or overloaded broker, no quorum, a full disk, or no responder. The client has already retried
+// most of these until its time ran out, so pause first, and use a new context.
+//
+// It is false for an *UnknownOutcomeError, because the write could happen twice, and after a cancellation or Close.
+func Retryable(err error) bool {
+	if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown || final(err) ||
+		errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
+		return false
+	}
+	if e, ok := errors.AsType[*RejectedError](err); ok && e.Code.Retryable() {
+		return true
+	}
+	if e, ok := errors.AsType[*RefusedError](err); ok && e.Code.Retryable() {
+		return true
+	}
+	_, unreachable := errors.AsType[*ConnectError](err)
+	return unreachable || errors.Is(err, errLostRequest) || errors.Is(err, ErrTimeout) || errors.Is(err, ErrFull) ||
+		errors.Is(err, ErrNoResponders)
+}

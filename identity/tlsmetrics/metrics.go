@@ -1,0 +1,70 @@
+package tlsmetrics
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+type metrics struct {
+	refusals *prometheus.CounterVec
+	reloads  *prometheus.CounterVec
+	notAfter prometheus.Gauge
+	listsEnd prometheus.Gauge
+	lists    atomic.Pointer[[]time.Time] // next updates
+}
+
+// New registers the metrics of one source.
+func New(r prometheus.Registerer) identity.Metrics {
+	auto := promauto.With(r)
+	m := &metrics{
+		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_refused_total",
+			Help: "Handshakes and certificates refused, by listener and reason."}, []string{"listener", "reason"}),
+		reloads: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_reloads_total",
+			Help: "Reloads of certificate files, by result."}, []string{"result"}),
+		notAfter: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_expiry_seconds",
+			Help: "When the node's certificate ends, as unix time."}),
+		listsEnd: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
+			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
+	}
+	m.lists.Store(new([]time.Time))
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
+		Help: "Revocation lists in use that are past their next update."}, m.expiredLists)
+	return m
+}
+
+func (m *metrics) Refused(port identity.Port, why identity.Reason) {
+	m.refusals.WithLabelValues(port.String(), string(why)).Inc()
+}
+
+func (m *metrics) Reloaded(err error) {
+	result := "ok"
+	if err != nil {
+		result = "failed"
+	}
+	m.reloads.WithLabelValues(result).Inc()
+}
+
+func (m *metrics) Expires(certificate time.Time, lists []time.Time) {
+	m.notAfter.Set(float64(certificate.Unix()))
+	first := math.Inf(1)
+	for _, next := range lists {
+		first = min(first, float64(next.Unix()))
+	}
+	m.listsEnd.Set(first)
+	m.lists.Store(&lists)
+}
+
+func (m *metrics) expiredLists() (n float64) {
+	for _, next := range *m.lists.Load() {
+		if time.Now().After(next) {
+			n++
+		}
+	}
+	return n
+}
