@@ -40,6 +40,11 @@ func (s *Server) Connect(ctx context.Context, peer identity.Peer, t session.Tran
 	return &Session{caller: caller, calls: s.calls.Client(caller), snapshots: manage.NewSnapshots(caller)}, nil
 }
 
+// Refused counts, audits and logs a peer that got no session.
+func (s *Server) Refused(remote string, peer *identity.Peer, fail *request.Error) {
+	s.node.Refused(remote, peer, fail)
+}
+
 // Caller returns the caller of the session.
 func (c *Session) Caller() *session.Caller { return c.caller }
 

@@ -31,6 +31,9 @@ type Peer struct {
 	port      Port
 }
 
+// Port returns the port to which the peer has connected.
+func (p *Peer) Port() Port { return p.port }
+
 // SPKIHash returns the hash that identifies a key.
 func SPKIHash(c *x509.Certificate) [32]byte { return sha256.Sum256(c.RawSubjectPublicKeyInfo) }
 

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -61,7 +60,7 @@ func (s *Source) verify(port Port, cs tls.ConnectionState) error {
 
 // refuse applies every rule of a port to a connection.
 func (s *Source) refuse(port Port, cs tls.ConnectionState) error {
-	if !slices.Contains(port.protocols(), cs.NegotiatedProtocol) {
+	if !port.speaks(cs.NegotiatedProtocol) {
 		return &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("the client did not offer a supported protocol (ALPN %q); this port speaks %v",
 				cs.NegotiatedProtocol,

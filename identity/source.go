@@ -45,12 +45,17 @@ func (s Port) protocols() []string {
 	return []string{ALPNH2, ALPNHTTP}
 }
 
+// speaks reports whether a port accepts a negotiated protocol. On the HTTPS port, none means HTTP/1.1.
+func (s Port) speaks(alpn string) bool {
+	return slices.Contains(s.protocols(), alpn) || s == WebPort && alpn == ""
+}
+
 func (s Port) String() string { return [...]string{"client", "peer", "https"}[s] }
 
 // portOf finds the port of the negotiated protocol.
 func portOf(alpn string) (Port, bool) {
 	for _, s := range []Port{ClientPort, PeerPort, WebPort} {
-		if slices.Contains(s.protocols(), alpn) {
+		if s.speaks(alpn) {
 			return s, true
 		}
 	}

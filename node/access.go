@@ -15,7 +15,7 @@ func (n *Node) ClientAddr() string { return addr(n.listeners.client) }
 // PeerAddr is where it listens for other nodes; "" = nowhere.
 func (n *Node) PeerAddr() string { return addr(n.listeners.peer) }
 
-// HTTPSAddr is where it serves metrics and health; "" = nowhere.
+// HTTPSAddr is where it serves the HTTPS API, metrics and health; "" = nowhere.
 func (n *Node) HTTPSAddr() string { return addr(n.listeners.https) }
 
 func addr(l net.Listener) string {

@@ -33,7 +33,7 @@ import (
 //	7420 clients ──> broker ──propose──> replica ──fsync──> raft log
 //	                   │  ^                 │ apply
 //	                   │  └───── reads ── storage <──┘      (Badger)
-//	7422 https ──> web ──> policy of the broker, metrics of all parts
+//	7422 https ──> web ──> sessions at the broker, metrics of all parts
 //	7421 peers ──> cluster/peer ──raft──> replica; a single node refuses them
 //	               identity: certificates, revocations and the tls.Config of all three ports
 //
@@ -157,7 +157,7 @@ func (n *Node) serveHTTPS(background context.Context) {
 		return
 	}
 	n.web = web.New(web.Options{NodeID: n.options.ID, Identity: n.identity, Policy: n.policy, Gatherer: n.registry,
-		Checks: n.checks(), Logger: n.log, Audit: n.audit.logger})
+		Broker: n.serving.Load, Limits: n.options.Limits, Checks: n.checks(), Logger: n.log, Audit: n.audit.logger})
 	n.run("https", func() error { return n.web.Serve(background, n.listeners.https) })
 }
 
@@ -278,10 +278,12 @@ func (n *Node) stop(ctx context.Context) error {
 	var errs []error
 	if n.broker != nil {
 		n.store.Replica.TransferLeadership(ctx) // while clients are served: their publishes go to the next leader
-		errs = append(errs, n.broker.Shutdown(ctx))
 	}
 	if n.web != nil {
 		errs = append(errs, n.web.Shutdown(ctx))
+	}
+	if n.broker != nil {
+		errs = append(errs, n.broker.Shutdown(ctx))
 	}
 	if n.refuser != nil {
 		errs = append(errs, n.refuser.Shutdown(ctx))

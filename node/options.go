@@ -49,7 +49,7 @@ type Options struct {
 type Addresses struct {
 	Client string
 	Peer   string // "" = no other node can connect
-	HTTPS  string // "" = no metrics and no health checks
+	HTTPS  string // "" = no HTTPS API, no metrics and no health checks
 }
 
 // ErrOptions matches errors that only other options can fix.

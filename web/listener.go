@@ -11,32 +11,21 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/accept"
 )
 
-// Limits on callers: the port is for a few monitoring systems.
-const (
-	handshakeTimeout = 5 * time.Second
-	handshakesMax    = 32  // in progress
-	connectionsMax   = 256 // a further one is closed at once
-)
-
-// tlsListener gives http.Server only connections that have completed their TLS handshake. http.Server could do the
-// handshakes itself, but would not limit their number and size, and would not log refusals.
+// tlsListener gives http.Server only connections that have completed their TLS handshake, under the limits that all
+// client ports share.
 type tlsListener struct {
-	server      *Server
-	tcp         net.Listener
-	config      *tls.Config
-	ctx         context.Context
-	cancel      context.CancelFunc
-	accepted    chan *tls.Conn
-	failed      chan error // cap 1: why the port accepts no more
-	connections chan struct{}
-	handshakes  chan struct{}
-	work        sync.WaitGroup
+	server   *Server
+	tcp      net.Listener
+	ctx      context.Context // ends when the listener is closed, and with it all sessions
+	cancel   context.CancelFunc
+	accepted chan *tls.Conn
+	failed   chan error // cap 1: why the port accepts no more
+	conns    sync.Map   // *tls.Conn -> *conn
+	work     sync.WaitGroup
 }
 
 func (s *Server) newListener(ctx context.Context, l net.Listener) *tlsListener {
-	g := &tlsListener{server: s, tcp: l, config: s.options.Identity.ServerConfig(identity.WebPort),
-		accepted: make(chan *tls.Conn), failed: make(chan error, 1),
-		connections: make(chan struct{}, connectionsMax), handshakes: make(chan struct{}, handshakesMax)}
+	g := &tlsListener{server: s, tcp: l, accepted: make(chan *tls.Conn), failed: make(chan error, 1)}
 	g.ctx, g.cancel = context.WithCancel(ctx)
 	return g
 }
@@ -56,13 +45,13 @@ func (g *tlsListener) Accept() (net.Conn, error) {
 // Addr is the address of the listener.
 func (g *tlsListener) Addr() net.Addr { return g.tcp.Addr() }
 
-// Close stops accepting and ends the handshakes in progress.
+// Close stops accepting, and ends all handshakes and sessions.
 func (g *tlsListener) Close() error {
 	g.cancel()
 	return g.tcp.Close()
 }
 
-// acceptLoop accepts connections until the port is closed or fails.
+// acceptLoop accepts connections until the port is closed or fails, and then waits for them.
 func (g *tlsListener) acceptLoop() {
 	defer g.work.Wait()
 	g.failed <- accept.Loop(g.ctx, g.tcp, g.server.options.Logger.With("listener", "https"), g.admit)
@@ -70,78 +59,39 @@ func (g *tlsListener) acceptLoop() {
 
 // admit starts a handshake unless a limit is reached.
 func (g *tlsListener) admit(raw net.Conn) {
-	select {
-	case g.connections <- struct{}{}:
-	default:
-		g.refuseConn(raw, "connections")
-		return
+	admit := g.server.starting.AdmitHandshake
+	if b := g.server.options.Broker(); b != nil {
+		admit = b.AdmitHandshake
 	}
-	c := &limitedConn{Conn: raw, release: sync.OnceFunc(func() { <-g.connections })}
-	select {
-	case g.handshakes <- struct{}{}:
-	default:
-		g.refuseConn(c, "handshakes")
+	c := newConn(g.server, raw)
+	pending := admit(c, identity.WebPort)
+	if pending == nil {
 		return
 	}
 	g.work.Go(func() {
-		defer func() { <-g.handshakes }()
-		g.handshake(c)
+		if t := pending.Handshake(g.ctx); t != nil && c.open(t.ConnectionState()) {
+			g.work.Go(func() { g.serve(c, t) }) // on a new goroutine, without the large stack of the handshake
+			return
+		}
+		c.Close()
 	})
 }
 
-func (g *tlsListener) refuseConn(raw net.Conn, limit string) {
-	g.server.refused.warn(g.server.options.Logger, "connection refused", "listener", "https", "limit", limit, "remote",
-		raw.RemoteAddr().String())
-	g.server.options.Audit.Info("refused", "port", "https", "remote", raw.RemoteAddr().String(),
-		"code", "limit", "reason", limit)
-	raw.Close()
-}
-
-// auditConn writes the start and the end of a connection into the audit log.
-func (g *tlsListener) auditConn(t *tls.Conn, raw *limitedConn) {
-	peer, _ := g.server.options.Identity.Peer(t.ConnectionState()) // guard refuses it later if it has no rights
-	began, audit := time.Now(), g.server.options.Audit
-	who := append([]any{"port", "https", "remote", raw.RemoteAddr().String()}, peer.Who()...)
-	audit.Info("connect", who...)
-	leave := raw.release
-	raw.release = sync.OnceFunc(func() {
-		leave()
-		audit.Info("disconnect", append(who, "seconds", time.Since(began).Round(time.Millisecond).Seconds())...)
-	})
-}
-
-// handshake does the TLS handshake and passes the connection to Accept.
-func (g *tlsListener) handshake(raw *limitedConn) {
-	guard := identity.Guard(raw)
-	t := tls.Server(guard, g.config)
-	ctx, cancel := context.WithTimeout(g.ctx, handshakeTimeout)
-	defer cancel()
-	if err := t.HandshakeContext(ctx); err != nil {
-		why := g.server.options.Identity.Refusal(identity.WebPort, err)
-		g.server.refused.warn(g.server.options.Logger, "handshake refused", "listener", "https", "remote",
-			raw.RemoteAddr().String(), "reason", string(why.Reason), "identity", identity.Printable(why.Identity, 256),
-			"error", identity.Printable(why.Detail, 512))
-		g.server.options.Audit.Info("refused", "port", "https", "remote", raw.RemoteAddr().String(), "code", "tls",
-			"reason", string(why.Reason), "detail", why.Detail, "claimed", why.Identity)
-		raw.Close()
-		return
-	}
-	guard.Open()
-	g.auditConn(t, raw)
+// serve passes a connection to http.Server and waits for its end.
+func (g *tlsListener) serve(c *conn, t *tls.Conn) {
+	defer c.finish()
+	t.SetDeadline(time.Time{})
+	g.conns.Store(t, c)
 	select {
 	case g.accepted <- t:
+		c.awaitEnd(g.ctx)
 	case <-g.ctx.Done():
-		raw.Close()
+		g.conns.Delete(t)
 	}
 }
 
-// limitedConn counts towards connectionsMax until it is closed.
-type limitedConn struct {
-	net.Conn
-	release func()
-}
-
-func (p *limitedConn) Close() error {
-	defer p.release()
-	return p.Conn.Close()
+// connContext returns the context of the requests of a connection that Accept has returned.
+func (g *tlsListener) connContext(ctx context.Context, t net.Conn) context.Context {
+	c, _ := g.conns.LoadAndDelete(t)
+	return c.(*conn).requestContext(ctx)
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/memnet"
@@ -45,12 +47,15 @@ func newTestServer(t *testing.T) *testServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+	limits := session.DefaultLimits()
+	limits.HandshakesAtOnce = 32
 	server := web.New(web.Options{NodeID: "n1", Identity: s.pki.Source("n1"), Policy: func() *policy.Policy {
 		if s.unknown.Load() {
 			return nil
 		}
 		return p
-	}, Gatherer: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(&s.log, nil))})
+	}, Broker: func() *broker.Server { return nil }, Limits: limits,
+		Gatherer: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(&s.log, nil))})
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(context.Background(), l) }()
 	t.Cleanup(func() {

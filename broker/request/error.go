@@ -45,6 +45,12 @@ func (fail *Error) Message() *protocol.Error {
 		Next: fail.Next, Retry: fail.Code.Retryable()}
 }
 
+// FromMessage is the reverse of Message.
+func FromMessage(m *protocol.Error) *Error {
+	return &Error{Code: m.Code, Outcome: m.Outcome, Text: m.Text, incident: m.Incident, Part: m.Part, Next: m.Next,
+		Decision: policy.Decision{Rule: m.Rule, Line: int(m.Line), Version: m.PolicyVer}}
+}
+
 // From converts any error. For an unexpected error, the client only gets an incident number, and the details go to the
 // log.
 func From(log *slog.Logger, err error) *Error {

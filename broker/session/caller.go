@@ -79,6 +79,6 @@ func (c *Caller) Answer(id uint64, m protocol.Message, fail *request.Error) {
 
 // Audit writes a line about the caller into the audit log.
 func (c *Caller) Audit(event string, attributes ...any) {
-	list := append([]any{"port", "client", "remote", c.RemoteAddr}, c.Peer.Who()...)
+	list := append([]any{"port", c.Peer.Port().String(), "remote", c.RemoteAddr}, c.Peer.Who()...)
 	c.Node.Audit.Info(event, append(list, attributes...)...)
 }

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"crypto/tls"
+	"log/slog"
 	"net"
 	"time"
 
@@ -11,6 +12,14 @@ import (
 
 // HandshakeTimeout is how long a client may take for its part of the TLS handshake.
 const HandshakeTimeout = 5 * time.Second
+
+// NewStartingNode returns a Node that can only admit handshakes, for a port that answers before the broker exists.
+func NewStartingNode(source *identity.Source, l Limits, logger, auditLog *slog.Logger) *Node {
+	n := &Node{Identity: source, Handshakes: NewHandshakeLimiter(l), Logger: logger, LogLimiter: &LogLimiter{},
+		Audit: auditLog}
+	n.Metrics = NewMetrics(nil, n)
+	return n
+}
 
 // AdmitHandshake applies the limits of handshakes to a connection that was just accepted. It does not block. At a limit
 // it closes the connection and returns nil. Otherwise the front end must call either Handshake or Release.
@@ -48,6 +57,9 @@ func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 		return nil
 	}
 	c.Open()
+	if c.port == identity.WebPort { // reading the metric must not change it
+		return t
+	}
 	kind := "full"
 	if t.ConnectionState().DidResume {
 		kind = "resumed"

@@ -16,19 +16,29 @@ type Input struct {
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
 // memory is allocated for the request.
 func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
+	in.reserved, waited, err = in.acquire(in.caller.ctx, bytes)
+	return waited, err
+}
+
+// Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it.
+func (in *Input) Acquire(ctx context.Context, bytes int) (release func(), err error) {
+	reserved, _, err := in.acquire(ctx, bytes)
+	return func() { in.caller.Account.receiving.Release(reserved) }, err
+}
+
+func (in *Input) acquire(ctx context.Context, bytes int) (reserved int, waited time.Duration, err error) {
 	c := in.caller
 	budget := &c.Account.receiving
 	bytes = min(bytes, budget.max)
 	if !budget.TryAcquire(bytes) {
 		c.Node.Metrics.Limits.WithLabelValues("in_flight_bytes").Inc()
 		began := time.Now()
-		if err := budget.Acquire(c.ctx, bytes); err != nil {
-			return 0, err
+		if err := budget.Acquire(ctx, bytes); err != nil {
+			return 0, 0, err
 		}
 		waited = time.Since(began)
 	}
-	in.reserved = bytes
-	return waited, nil
+	return bytes, waited, nil
 }
 
 // Release undoes Reserve. It must come before the next Reserve, and before the session is finished.

@@ -15,8 +15,12 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "tls",
 		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
 	host, _, _ := net.SplitHostPort(remote)
-	if skipped, ok := n.LogLimiter.Allow(host, reason); ok {
-		n.Logger.Warn("handshake refused", "remote", remote, "reason", reason, "identity",
+	if skipped, ok := n.LogLimiter.Allow(host, port.String()+" "+reason); ok {
+		log := n.Logger
+		if port != identity.ClientPort {
+			log = log.With("listener", port.String())
+		}
+		log.Warn("handshake refused", "remote", remote, "reason", reason, "identity",
 			Printable(refused.Identity), "error", Printable(refused.Detail), "suppressed", skipped)
 	}
 }
@@ -26,7 +30,7 @@ func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) 
 	n.Metrics.Refused(fail.Code.String())
 	n.Metrics.Failed(fail)
 	who := string(peer.Principal)
-	n.Audit.Info("refused", append(peer.Who(), "port", "client", "remote", remote,
+	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
 		"code", fail.Code.String(), "reason", fail.Text)...)
 	if skipped, ok := n.LogLimiter.Allow(who, fail.Code.String()); ok {
 		n.Logger.Warn("connection refused", "identity", Printable(who), "remote", remote,

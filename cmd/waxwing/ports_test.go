@@ -68,6 +68,9 @@ func TestT03EveryPort(t *testing.T) {
 			"no ALPN":        {},
 			"another's ALPN": {NextProtos: []string{"waxwing-other/1"}},
 		} {
+			if port == "https" && name == "no ALPN" { // that means HTTP/1.1
+				continue
+			}
 			cert := s.certificate("orders")
 			conf.InsecureSkipVerify = true
 			conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }

@@ -55,6 +55,7 @@ var components = []component{
 	{"broker/call", 3.6},
 	{"broker/schedule", 3.6},
 	{"broker", 4},
+	{"broker/mux", 4.5},
 	{"examples", 4},
 	{"web", 5},
 	{"bench/handshake", 5},

@@ -6,16 +6,18 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/waxwing-mq/waxwing/web/api"
 )
 
-// routes lists every page.
+// routes adds metrics and health to the table of calls.
 func (s *Server) routes() http.Handler {
 	metrics := promhttp.HandlerFor(s.options.Gatherer, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", s.guard(observers, metrics.ServeHTTP))
-	mux.HandleFunc("GET /livez", s.guard(observersOrSelf, live))
-	mux.HandleFunc("GET /readyz", s.guard(observersOrSelf, s.ready))
-	return mux
+	routes := api.NewRouter(Calls(), sessionOf)
+	routes.HandleFunc("GET /metrics", s.guard(observers, metrics.ServeHTTP))
+	routes.HandleFunc("GET /livez", s.guard(observersOrSelf, live))
+	routes.HandleFunc("GET /readyz", s.guard(observersOrSelf, s.ready))
+	return routes
 }
 
 // live only says that the process answers. It does not look at other nodes: a node that waits for a leader must not be

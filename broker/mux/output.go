@@ -1,0 +1,115 @@
+package mux
+
+import (
+	"context"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// queuedBytesMax is how much may wait in all streams of a session before deliveries stop.
+const queuedBytesMax = 512 << 10
+
+// output implements session.Output. It passes answers to their requests, and records and events to their streams.
+type output struct {
+	ctx context.Context // of the session; nothing is passed on after its end
+
+	mu sync.Mutex
+	// Guarded by mu.
+	pending map[uint64]*Pending
+	streams map[uint64]*Stream
+	queued  int           // bytes in the queues of all streams
+	drained chan struct{} // closed when there is room again; nil = nobody waits
+}
+
+func (o *output) expect(id uint64, p *Pending) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.pending[id] = p
+}
+
+// Push implements session.Output.
+func (o *output) Push(m protocol.Message, id uint64) {
+	if o.ctx.Err() != nil {
+		return
+	}
+	frame := encode(m)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if p := o.pending[id]; p != nil {
+		delete(o.pending, id)
+		p.frame = frame
+		close(p.answered)
+	} else if st := o.streams[streamOf(m)]; st != nil {
+		st.queue = append(st.queue, frame)
+		o.queued += len(frame)
+		st.unsent.Add(len(frame))
+		tick.Wake(st.wake)
+	}
+}
+
+// streamOf returns the stream that a message belongs to, or 0.
+func streamOf(m protocol.Message) uint64 {
+	switch m := m.(type) {
+	case *protocol.Deliver:
+		return m.Sub
+	case *protocol.Leased:
+		return m.Sub
+	case *protocol.Event:
+		return m.Sub
+	}
+	return 0
+}
+
+// Deliver implements session.Output.
+func (o *output) Deliver(m *protocol.Deliver) { o.Push(m, 0) }
+
+// HasRoom implements session.Output.
+func (o *output) HasRoom() bool { return o.full() == nil }
+
+// Below implements session.Output.
+func (o *output) Below(bytes int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.queued < bytes
+}
+
+// WaitRoom implements session.Output.
+func (o *output) WaitRoom(ctx context.Context) error {
+	for drained := o.full(); drained != nil; drained = o.full() {
+		select {
+		case <-drained:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// full returns nil if there is room, or else a channel that is closed when there is.
+func (o *output) full() <-chan struct{} {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.queued >= queuedBytesMax && o.drained == nil {
+		o.drained = make(chan struct{})
+	}
+	return o.drained
+}
+
+// take removes the first frame of a stream, if there is one. wake says that the session's streams waited for the room.
+func (o *output) take(st *Stream) (frame []byte, wake bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(st.queue) == 0 {
+		return nil, false
+	}
+	frame, st.queue[0] = st.queue[0], nil
+	st.queue = st.queue[1:]
+	o.queued -= len(frame)
+	if wake = o.drained != nil && o.queued < queuedBytesMax; wake {
+		close(o.drained)
+		o.drained = nil
+	}
+	return frame, wake
+}

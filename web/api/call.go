@@ -1,0 +1,66 @@
+package api
+
+import (
+	"cmp"
+	"net/http"
+)
+
+// Media types.
+const (
+	MediaJSON    = "application/json"
+	MediaNDJSON  = "application/x-ndjson"
+	MediaEvents  = "text/event-stream"
+	MediaProblem = "application/problem+json"
+)
+
+// Values of Call.Right that are no verbs.
+const (
+	Anybody  = "anybody"  // every identified client may call
+	Filtered = "filtered" // the answer has only what the caller may use
+)
+
+// Call is one row of the table of calls. The table gives the routes, the OpenAPI document and the permission test.
+type Call struct {
+	Name     string // the operationId
+	Method   string
+	Path     string // as for http.ServeMux; only paths below /v1/ are in the OpenAPI document
+	Summary  string
+	Right    string  // the verb that the session demands, or Anybody, or Filtered
+	Params   []Param // other query parameters are refused
+	Body     Content
+	Answer   Content
+	Status   int  // of a success; 0 = 200
+	NoQuorum bool // a node without a quorum answers, too
+	Example  Example
+
+	// Handle serves the call. Its error becomes a Problem, or aborts a response that has begun.
+	Handle func(w http.ResponseWriter, r *Request) error
+}
+
+func (c *Call) status() int { return cmp.Or(c.Status, http.StatusOK) }
+
+// Param is an optional parameter.
+type Param struct {
+	Name string
+	In   string // "header" or "query"; "" = "query"
+	Doc  string
+}
+
+func (p Param) in() string { return cmp.Or(p.In, "query") }
+
+// Example is a valid request to a broker with the topic "orders" and the group "billing".
+type Example struct {
+	Path        string // with the query; "" = the call's path, with these names in it
+	ContentType string // "" = MediaJSON
+	Body        string
+}
+
+// Content maps media types to values whose Go types describe the content; nil = any bytes. For NDJSON it is the type
+// of a line, and for an event stream that of the data. The tag `doc` describes a field.
+type Content map[string]any
+
+// JSON is the Content of one JSON value of the type of v.
+func JSON(v any) Content { return Content{MediaJSON: v} }
+
+// OneOf stands in a Content for a value of any of these types.
+type OneOf []any

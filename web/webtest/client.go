@@ -1,0 +1,112 @@
+package webtest
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/web/api"
+)
+
+// Client calls the API of one node.
+type Client struct {
+	URL       string
+	HTTP      *http.Client    // fails the test if a response does not match the OpenAPI document
+	Transport *http.Transport // checks nothing
+
+	t testing.TB
+}
+
+// Client returns an HTTP/2 client of node i for spiffe://test.example/client/NAME.
+func (c *Cluster) Client(i int, name string) *Client {
+	h := c.ClientHTTP1(i, name)
+	h.Transport.ForceAttemptHTTP2 = true
+	return h
+}
+
+// ClientHTTP1 is Client with HTTP/1.1, and without ALPN.
+func (c *Cluster) ClientHTTP1(i int, name string) *Client { return c.ClientWith(i, c.PKI.Client(name)) }
+
+// ClientWith is ClientHTTP1 with any certificate.
+func (c *Cluster) ClientWith(i int, cert *ca.Issued) *Client {
+	transport := &http.Transport{DialContext: c.Dial, MaxIdleConnsPerHost: 64,
+		TLSClientConfig: &tls.Config{RootCAs: c.PKI.Roots(), Certificates: []tls.Certificate{cert.TLS()}}}
+	c.t.Cleanup(transport.CloseIdleConnections)
+	return &Client{URL: c.URL(i), Transport: transport, HTTP: &http.Client{Transport: Checked(c.t, transport)}, t: c.t}
+}
+
+// For returns the same client for a subtest.
+func (h Client) For(t testing.TB) *Client {
+	h.t = t
+	return &h
+}
+
+// Open sends a request and returns the response before its body is read. headers are names and values in turn.
+func (h *Client) Open(method, path, body string, headers ...string) *http.Response {
+	h.t.Helper()
+	r, err := http.NewRequestWithContext(h.t.Context(), method, h.URL+path, strings.NewReader(body))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for pair := range slices.Chunk(headers, 2) {
+		r.Header.Add(pair[0], pair[1])
+	}
+	answer, err := h.HTTP.Do(r)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.t.Cleanup(func() { answer.Body.Close() })
+	return answer
+}
+
+// Do is Open, and reads the whole response.
+func (h *Client) Do(method, path, body string, headers ...string) Response {
+	h.t.Helper()
+	answer := h.Open(method, path, body, headers...)
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	if err != nil {
+		h.t.Fatalf("%s %s: %v after %.500q", method, path, err, text)
+	}
+	return Response{Status: answer.StatusCode, Header: answer.Header, Body: string(text), t: h.t,
+		call: method + " " + path}
+}
+
+// Response is a complete response.
+type Response struct {
+	Status int
+	Header http.Header
+	Body   string
+
+	t    testing.TB
+	call string
+}
+
+// Want ends the test unless the response has this status, and its body contains all these texts.
+func (r Response) Want(status int, texts ...string) Response {
+	r.t.Helper()
+	if r.Status != status || slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(r.Body, s) }) {
+		r.t.Fatalf("%.200s: %d %.2000s, want %d %s", r.call, r.Status, r.Body, status, texts)
+	}
+	return r
+}
+
+// Decode decodes the body, which is JSON.
+func (r Response) Decode(v any) {
+	r.t.Helper()
+	if err := json.Unmarshal([]byte(r.Body), v); err != nil {
+		r.t.Fatalf("%s: %v in %.2000s", r.call, err, r.Body)
+	}
+}
+
+// Problem decodes the body of an error.
+func (r Response) Problem() (p api.Problem) {
+	r.t.Helper()
+	r.Decode(&p)
+	return p
+}
