@@ -21,6 +21,7 @@ var components = []component{
 	{"identity", 1},
 	{"snapshot", 1},
 	{"storage/plan", 1.5},
+	{"internal/position", 1.5},
 	{"internal/recordjson", 1.5},
 	{"state", 2},
 	{"storage", 2},

@@ -6,23 +6,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/position"
 )
 
 // ParseAge reads a duration like 90m, 168h, or a number of days like 7d.
-func ParseAge(s string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 32)
-		if err != nil || n > 36_500 {
-			return 0, fmt.Errorf("%q is not a number of days", s)
-		}
-		return time.Duration(n) * 24 * time.Hour, nil
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%q is not a duration; write 90m, 168h or 7d", s)
-	}
-	return d, nil
-}
+func ParseAge(s string) (time.Duration, error) { return position.ParseAge(s) }
 
 // sizeUnits are the units that may follow a number of bytes.
 var sizeUnits = []struct {

@@ -1,11 +1,11 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +13,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // SubOptions are the flags of sub.
@@ -120,35 +122,23 @@ func ParseFrom(s string) (client.Start, error) { return ParseStart("--from", s) 
 
 // ParseStart parses a flag that names a start position.
 func ParseStart(flag, s string) (client.Start, error) {
-	switch s {
-	case "", "latest":
-		return client.Latest(), nil
-	case "earliest":
-		return client.Earliest(), nil
-	}
-	if tail, ok := strings.CutPrefix(s, "tail:"); ok {
-		n, err := strconv.ParseInt(tail, 10, 64)
-		if err != nil || n < 1 {
-			return client.Start{}, cli.UsageError("%s %q: tail:N needs a number of records", flag, s)
-		}
-		return client.Tail(n), nil
-	}
-	if back, ok := strings.CutPrefix(s, "-"); ok {
-		d, err := cli.ParseAge(back)
-		if err != nil {
-			return client.Start{}, cli.UsageError("%s %q: %w", flag, s, err)
-		}
-		return client.Since(d), nil
-	}
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
-		return client.AtOffset(n), nil
-	}
-	at, err := time.Parse(time.RFC3339Nano, s)
+	kind, value, err := position.Parse(cmp.Or(s, "latest"))
 	if err != nil {
-		return client.Start{}, cli.UsageError(
-			"%s %q: use latest, earliest, an offset, -1h, tail:N or a time like 2026-11-24T10:00:00Z", flag, s)
+		return client.Start{}, cli.UsageError("%s %q: %w", flag, s, err)
 	}
-	return client.At(at), nil
+	switch kind {
+	case protocol.StartEarliest:
+		return client.Earliest(), nil
+	case protocol.StartTail:
+		return client.Tail(value), nil
+	case protocol.StartAgo:
+		return client.Since(time.Duration(value) * time.Millisecond), nil
+	case protocol.StartOffset:
+		return client.AtOffset(value), nil
+	case protocol.StartTime:
+		return client.At(time.UnixMilli(value)), nil
+	}
+	return client.Latest(), nil
 }
 
 // options returns the options for the client.
