@@ -38,6 +38,7 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 			{Topic: "orders", Count: 1, Records: one}, {Topic: "new", Expects: true, Count: 1, Records: one}}},
 		&protocol.Publish{Atomic: true, Producer: [16]byte{2},
 			Batches: []protocol.PublishBatch{{Topic: "orders", Count: 1, Records: one}}},
+		&protocol.PlainPublish{Topic: "first", Key: [16]byte{1}, Batches: []protocol.PlainBatch{{Count: 1, Records: one}}},
 		&protocol.Schedule{Topic: "orders", Producer: [16]byte{3}, DelayMs: 1 << 30, Records: one},
 		&protocol.TopicAlter{Name: "orders", Mask: protocol.AlterMaxAge,
 			Spec: protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1 << 41}},
@@ -122,7 +123,7 @@ func FuzzCommands(f *testing.F) {
 	n := brokertest.Start(f, brokertest.Options{})
 	r := n.Dial(f, longestClient())
 	seeds := commandFrames(r)
-	if len(seeds) != 25 {
+	if len(seeds) != 26 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 	kinds := map[protocol.Kind]bool{}

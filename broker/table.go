@@ -39,6 +39,7 @@ type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Messa
 // requests is the one table of what clients may send: kind -> right -> handler.
 var requests = map[protocol.Kind]operation{
 	protocol.KindPublish:       {right: publishing, inline: inline(callerOf, (*session.Caller).Publish)},
+	protocol.KindPlainPublish:  {right: publishing, inline: inline(callerOf, session.PlainPublish)},
 	protocol.KindTopicResolve:  {right: publishing, handle: onWithAuthVersion((*session.Caller).ResolveTopics)},
 	protocol.KindSchedule:      {right: publishing, inline: inline(callerOf, (*session.Caller).Schedule)},
 	protocol.KindCredit:        {right: anybody, inline: inline(callerOf, (*session.Caller).Credit)},

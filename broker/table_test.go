@@ -19,6 +19,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 			Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}}}
 	case protocol.KindTopicResolve:
 		return &protocol.TopicResolve{Names: []string{topicName}, Create: true}
+	case protocol.KindPlainPublish:
+		return &protocol.PlainPublish{Topic: topicName, Batches: []protocol.PlainBatch{{Count: 1, Records: recordOf("b")}}}
 	case protocol.KindSchedule:
 		return &protocol.Schedule{Topic: topicName, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("b")})}
 	case protocol.KindSubscribe:

@@ -206,6 +206,11 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.Settle{Sub: w.random.Uint64N(4)}, protocol.CodeNotLeader, 0)
 	case protocol.KindTopicResolve:
 		w.ask(requestOf(w.t, k, name), code, protocol.KindTopicsResolved)
+	case protocol.KindPlainPublish:
+		w.ask(requestOf(w.t, k, name), code, protocol.KindPlainPublished)
+		if code == 0 {
+			w.topics[name]++
+		}
 	case protocol.KindSchedule:
 		m := requestOf(w.t, k, name).(*protocol.Schedule)
 		// not while this runs

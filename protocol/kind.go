@@ -29,6 +29,7 @@ func kindOf[T any, M interface {
 var kinds = tableOf(
 	connectionKinds,
 	publishKinds,
+	plainPublishKinds,
 	scheduleKinds,
 	subscribeKinds,
 	topicKinds,

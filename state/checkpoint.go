@@ -42,6 +42,7 @@ import (
 //	17 lineages    issued certificates with their renewals, by ID; not there if there are none
 //	19 layout      0 and the number of merges; 2 and a recent merge; 1 and a sealed segment, the oldest first; not there
 //	               before the first rotation
+//	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -68,6 +69,7 @@ const (
 	chunkTokens      chunkKind = 16
 	chunkLineages    chunkKind = 17
 	chunkLayout      chunkKind = 19
+	chunkIdempotency chunkKind = 24
 )
 
 // Tags of items in a chunk of producers.
@@ -87,6 +89,7 @@ type Checkpoint struct {
 	view      *View
 	producers []checkpointProducer
 	windows   []checkpointWindow
+	keys      []*idempotencyKey
 }
 
 // checkpointProducer is a producer as of the checkpoint. Its windows are the next count entries of Checkpoint.windows.
@@ -112,7 +115,7 @@ func (m *Machine) Checkpoint() *Checkpoint {
 func (m *Machine) capture() *Checkpoint {
 	ps := m.producers
 	c := &Checkpoint{view: m.View(), producers: make([]checkpointProducer, 0, len(ps.byKey)),
-		windows: make([]checkpointWindow, 0, ps.windows.all)}
+		windows: make([]checkpointWindow, 0, ps.windows.all), keys: m.keys.byAge}
 	for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
 		c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
 		for part, w := range p.windows {
@@ -155,6 +158,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.writeAdvances(&w)
 		c.certificates(&w)
 		c.layout(&w)
+		c.writeIdempotencyKeys(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()
@@ -286,5 +290,5 @@ func (c *Checkpoint) OfCluster(id string) *Checkpoint {
 	view := *c.view
 	view.clusterID, view.members = id, iradix.New[Member]()
 	view.ticketNumber, view.tickets = 0, nil
-	return &Checkpoint{view: &view, producers: c.producers, windows: c.windows}
+	return &Checkpoint{view: &view, producers: c.producers, windows: c.windows, keys: c.keys}
 }

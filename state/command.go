@@ -54,6 +54,7 @@ const (
 	kindMerge             kind = 38
 	kindMarkClean         kind = 42
 	kindFinalizeUpgrade   kind = 44
+	kindPlainPublish      kind = 48
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -107,6 +108,8 @@ var handlers = [...]handler{
 	kindMerge:             handle("merge segments", (*Machine).onMerge),
 	kindMarkClean:         handle("mark partitions as compacted", (*Machine).onMarkClean),
 	kindFinalizeUpgrade:   handle("finalize an upgrade", (*Machine).onFinalizeUpgrade),
+	kindPlainPublish: {name: "plain publish", checkInPlace: checkPlainPublish,
+		applyInPlace: (*Machine).plainPublish},
 }
 
 // handle makes the row of a command type.
@@ -196,7 +199,7 @@ func CommandKind(cmd []byte) uint64 {
 // IsPublish reports whether a command is a publish of any kind.
 func IsPublish(cmd []byte) bool {
 	k := kind(CommandKind(cmd))
-	return k == kindPublish || k == kindSchedule
+	return k == kindPublish || k == kindSchedule || k == kindPlainPublish
 }
 
 // command applies one command. A command that cannot be read changes nothing and gets StatusInvalid on every node: the

@@ -14,6 +14,7 @@
 //   - Partition ids and incarnations are never reused. Offsets of a partition are dense.
 //   - A (principal, producer, epoch, sequence) is appended at most once while it is among the last WindowBatches
 //     batches of its producer and partition.
+//   - A (principal, idempotency key) is appended at most once within IdempotencyTTL.
 //   - One entry publishes a scheduled record and removes it from the schedule.
 //   - One entry appends all batches of an atomic publish, or none.
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.

@@ -15,6 +15,8 @@ func Recode(cmd []byte) ([]byte, error) {
 	switch k {
 	case kindPublish:
 		return recode(body, decodePublish, AppendPublish)
+	case kindPlainPublish:
+		return recode(body, decodePlainPublish, AppendPlainPublish)
 	case kindSchedule:
 		return recode(body, publicSchedule, AppendSchedule)
 	}

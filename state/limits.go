@@ -47,6 +47,10 @@ type Limits struct {
 	ScheduledBytes          int // of records that wait to be delivered; default 8 GiB
 	PrincipalScheduledBytes int // default 1 GiB
 
+	// IdempotentBatches is how many batches are remembered with their idempotency key; default 1,000,000. One principal
+	// can have half of them.
+	IdempotentBatches int
+
 	GroupParked int // parked records of a group in one partition; default 10,000
 
 	// Memory for the cursors of groups and for what they know about single records (Cursor.recordBytes), in bytes: for
@@ -70,6 +74,7 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.PrincipalProducers, 10_000)
 	fill(&l.Windows, 250_000)
 	fill(&l.Batches, 4_000_000)
+	fill(&l.IdempotentBatches, 1_000_000)
 	fill(&l.PolicyBytes, 256<<10)
 	fill(&l.Revocations, 65_536)
 	fill(&l.Tokens, 10_000)

@@ -21,6 +21,7 @@ type Machine struct {
 	parts          map[topic.PartitionID]*partition
 	dirty          []*partition // partitions whose numbers changed in this entry
 	producers      *producers
+	keys           *idempotencyKeys
 	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
 	usage          usage
 	rotatedAt      uint64        // the last entry that ended a segment
@@ -49,6 +50,7 @@ func New(l Limits) *Machine {
 		parts:          map[topic.PartitionID]*partition{},
 		changedCursors: map[cursorKey]*Cursor{},
 		usage:          newUsage(),
+		keys:           newIdempotencyKeys(),
 		next: View{
 			revocations:       iradix.New[Revocation](),
 			tokens:            iradix.New[*Token](),
@@ -79,6 +81,7 @@ func (m *Machine) View() *View { return m.view.Load() }
 func (m *Machine) Adopt(other *Machine) {
 	m.next, m.parts, m.dirty, m.producers, m.usage, m.rotatedAt = other.next, other.parts, other.dirty, other.producers,
 		other.usage, other.rotatedAt
+	m.keys = other.keys
 	m.publishView()
 }
 
@@ -97,6 +100,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	m.next.applied = index
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
 	m.producers.expire(m.next.timeMs)
+	m.keys.expire(&m.next)
 	for n := 0; ; n++ {
 		cmd, ok, err := in.next()
 		if err != nil {

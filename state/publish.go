@@ -52,7 +52,10 @@ const (
 
 // AppendPublish encodes c.
 func AppendPublish(dst []byte, c *Publish) []byte {
-	dst = appendHead(dst, kindPublish, publishFields)
+	return appendPublishFields(appendHead(dst, kindPublish, publishFields), c)
+}
+
+func appendPublishFields(dst []byte, c *Publish) []byte {
 	dst = codec.AppendBin(dst, c.Producer[:])
 	dst = codec.AppendStr(dst, c.Principal)
 	dst = codec.AppendBin(dst, c.SPKI[:])

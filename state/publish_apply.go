@@ -130,12 +130,17 @@ func (m *Machine) targetOf(b *PublishBatch) (*partition, BatchResult) {
 	return part, BatchResult{}
 }
 
-// append notes a checked batch in its producer's window, gives it offsets and builds the stored form.
+// append notes a checked batch in its producer's window, and stores it.
 func (m *Machine) append(part *partition, c *publishing, b *PublishBatch, e *Effects) BatchResult {
 	if c.producer == nil {
 		c.producer = m.producers.add(producerKey{c.Principal, c.Producer})
 	}
 	m.producers.use(c.producer, part, b, m.next.timeMs)
+	return m.storeBatch(part, c.Publish, b, e)
+}
+
+// storeBatch gives a checked batch its offsets and builds the stored form.
+func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Effects) BatchResult {
 	meta := batch.Meta{
 		Flags:         b.Info.Flags,
 		Count:         b.Info.Count,

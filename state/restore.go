@@ -132,6 +132,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkTokens, read: (*restorer).token, optional: true},
 	{kind: chunkLineages, read: (*restorer).lineage, optional: true},
 	{kind: chunkLayout, read: (*restorer).layout, optional: true},
+	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

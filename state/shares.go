@@ -115,6 +115,8 @@ const (
 	LimitParked         = "parked_records"
 	LimitScheduled      = "scheduled"
 	LimitScheduledBytes = "scheduled_bytes"
+
+	LimitIdempotencyKeys = "idempotency_keys"
 )
 
 // full is the answer when a limit does not allow something.

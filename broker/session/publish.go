@@ -15,11 +15,7 @@ import (
 // Publish appends batches to their partitions, and answers when they are committed. It waits while the caller has too
 // many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
 func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
-	size, saved := state.PublishOverheadBytes, 0 // what compression saves counts against window and budget, too
-	for i := range m.Batches {
-		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
-		saved += batch.UnpackedLen(m.Batches[i].Records) - len(m.Batches[i].Records)
-	}
+	size, saved := publishSize(m)
 	p := &publication{c: c}
 	return c.propose(id, size+saved, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		cmd, fail := p.check(j, m)
@@ -28,6 +24,17 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 		}
 		return state.AppendPublish(make([]byte, 0, size+len(cmd.Principal)), &cmd), nil
 	}, p.answer)
+}
+
+// publishSize returns the most that the command takes without its principal, and what compression has saved. Both
+// count against window and budget.
+func publishSize(m *protocol.Publish) (size, saved int) {
+	size = state.PublishOverheadBytes
+	for i := range m.Batches {
+		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
+		saved += batch.UnpackedLen(m.Batches[i].Records) - len(m.Batches[i].Records)
+	}
+	return size, saved
 }
 
 // publication is a publish between its checks and its answer.
