@@ -167,6 +167,15 @@ func (d *Decoder) header() (h batch.Header) {
 	return h
 }
 
+// ParseHeaders reads the value of the member "headers", which may have at most that many.
+func ParseHeaders(text string, most int) (batch.Headers, error) {
+	d := Decoder{HeadersMax: most}
+	d.begin([]byte(text))
+	d.headers()
+	err := d.end()
+	return d.line.Headers, err
+}
+
 // ParseHeader reads NAME=VALUE, or a Header in JSON.
 func ParseHeader(text string) (batch.Header, error) {
 	if strings.HasPrefix(text, "{") {

@@ -16,6 +16,10 @@ import (
 
 // Encoder writes the records of stored batches. It encodes what they share only once.
 type Encoder struct {
+	// Drain may write the output so far, and returns the buffer to continue in. If it is set, it is called between the
+	// pieces of a long value, whose escapes could take six times its size.
+	Drain func(dst []byte) []byte
+
 	beforeOffset, afterOffset, afterFields []byte
 }
 
@@ -44,10 +48,10 @@ func (e *Encoder) AppendPosition(dst []byte, offset int64) []byte {
 func (e *Encoder) Append(dst []byte, offset int64, r *batch.Record) []byte {
 	dst = e.AppendPosition(dst, offset)
 	if r.Key != nil {
-		dst = appendBytes(append(dst, `,"key`...), r.Key)
+		dst = e.appendBytes(append(dst, `,"key`...), r.Key)
 	}
-	dst = appendHeaders(dst, r.Headers)
-	dst = appendBytes(append(dst, `,"body`...), r.Body)
+	dst = e.appendHeaders(dst, r.Headers)
+	dst = e.appendBytes(append(dst, `,"body`...), r.Body)
 	if r.TTL > 0 {
 		dst = AppendString(append(dst, `,"ttl":`...), r.TTL.String())
 	}
@@ -57,31 +61,45 @@ func (e *Encoder) Append(dst []byte, offset int64, r *batch.Record) []byte {
 	return append(dst, e.afterFields...)
 }
 
-func appendHeaders(dst []byte, headers batch.Headers) []byte {
+func (e *Encoder) appendHeaders(dst []byte, headers batch.Headers) []byte {
 	if len(headers) == 0 {
 		return dst
 	}
 	dst = append(dst, `,"headers":[`...)
 	for _, h := range headers {
 		dst = AppendString(append(dst, `{"name":`...), h.Name)
-		dst = append(appendBytes(append(dst, `,"value`...), h.Value), "},"...)
+		dst = append(e.appendBytes(append(dst, `,"value`...), h.Value), "},"...)
 	}
 	return append(dst[:len(dst)-1], ']')
 }
 
+// pieceBytes is a multiple of 3, so that base64 pads only the last piece.
+const pieceBytes = 12 << 10
+
 // appendBytes completes a member whose name dst ends with.
-func appendBytes(dst, b []byte) []byte {
-	switch {
-	case b == nil:
+func (e *Encoder) appendBytes(dst, b []byte) []byte {
+	if b == nil {
 		return append(dst, `":null`...)
-	case utf8.Valid(b):
-		return appendText(append(dst, `":`...), b)
 	}
-	return append(base64.StdEncoding.AppendEncode(append(dst, `_base64":"`...), b), '"')
+	isText, encode := utf8.Valid(b), appendText
+	if !isText {
+		dst, encode = append(dst, "_base64"...), base64.StdEncoding.AppendEncode
+	}
+	dst = append(dst, `":"`...)
+	for e.Drain != nil && len(b) > pieceBytes {
+		n := pieceBytes
+		for isText && !utf8.RuneStart(b[n]) {
+			n--
+		}
+		dst, b = e.Drain(encode(dst, b[:n])), b[n:]
+	}
+	return append(encode(dst, b), '"')
 }
 
 // AppendString appends s as a JSON string.
-func AppendString(dst []byte, s string) []byte { return appendText(dst, []byte(s)) }
+func AppendString(dst []byte, s string) []byte {
+	return append(appendText(append(dst, '"'), []byte(s)), '"')
+}
 
 // The characters that have a short escape, and its letter.
 const (
@@ -90,11 +108,10 @@ const (
 )
 
 func appendText(dst, text []byte) []byte {
-	dst = append(dst, '"')
 	for {
 		n := plainPrefix(text)
 		if dst, text = append(dst, text[:n]...), text[n:]; len(text) == 0 {
-			return append(dst, '"')
+			return dst
 		}
 		r, size := utf8.DecodeRune(text)
 		if r == '"' { // most bodies are JSON

@@ -18,11 +18,13 @@ func FuzzEncoder(f *testing.F) {
 		f.Add([]byte(strings.Repeat("x", c%19)+string([]byte{byte(c)})+"1234"), int64(c)<<(c%56))
 	}
 	f.Add([]byte("{\"ä\":\"\u2028😀\ufffd<\\\"}"), int64(-1))
+	f.Add([]byte("x"+strings.Repeat("😀", 7_000)), int64(0))
+	f.Add(bytes.Repeat([]byte{0x80}, 25_000), int64(0))
 	f.Fuzz(func(t *testing.T, b []byte, ms int64) {
 		r := batch.Record{Key: b, Body: b, Headers: batch.Headers{{Name: "a\n", Value: b}, {}}, TTL: time.Second,
 			EventTime: batch.EventTime(ms)}
 		meta := batch.Meta{TimeMs: 5, Publisher: "p", PolicyVersion: 2, Origin: &batch.Origin{Topic: "o"}}
-		var e recordjson.Encoder
+		e := recordjson.Encoder{Drain: bytes.Clone}
 		e.Begin("t", 3, &meta)
 		got := append(e.Append([]byte("{"), 7, &r), "}\n"...)
 		var want bytes.Buffer
