@@ -67,6 +67,9 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	if err := c.Node.Replica.CheckSpace(); err != nil {
 		p.targets.failRest(&request.Error{Code: protocol.CodeFull, Text: err.Error()})
 	}
+	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
+		return cmd, fail
+	}
 	if fail := p.targets.createMissing(c, j); fail != nil {
 		return cmd, fail
 	}

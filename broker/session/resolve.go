@@ -68,6 +68,32 @@ func (ts targets) find(c *Caller) (policyVersion uint64) {
 	return current.Version()
 }
 
+// refuseDeleted keeps a batch for a deleted incarnation from creating its topic again. The batch could not be stored
+// there, and the client decides with TOPIC_RESOLVE whether it wants a new topic.
+func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *request.Error {
+	caughtUp := false
+	for i := range ts {
+		t := &ts[i]
+		if !t.missing() || batches[i].Incarnation == 0 {
+			continue
+		}
+		if _, auto := c.Node.Authority.Policy().AutoCreate(t.name); !auto {
+			continue
+		}
+		if !caughtUp { // the topic may be too new for this node
+			if fail := c.After(protocol.AfterLinearizable); fail != nil {
+				return new(*fail) // it may be shared, and the caller sets its outcome
+			}
+			caughtUp = true
+		}
+		if t.topic, _ = c.Node.Replica.View().Topic(t.name); t.topic == nil {
+			t.fail = &request.Error{Code: protocol.CodeRecreated,
+				Text: "topic " + string(t.name) + " was deleted; request its description again"}
+		}
+	}
+	return nil
+}
+
 // createMissing creates the missing topics that an auto_create rule covers. Afterwards none is missing, unless it
 // returns an error, which applies to the whole request.
 func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
