@@ -64,3 +64,25 @@ func TestConsumeCancelled(t *testing.T) {
 		}
 	}
 }
+
+// TestConsumeHandlerError: the error goes to the caller or to OnError, and the record is delivered again.
+func TestConsumeHandlerError(t *testing.T) {
+	_, c := groupFixture(t, 1, client.GroupSpec{Backoff: atOnce})
+	failure, enough, calls := errors.New("database is down"), errors.New("enough"), uint64(0)
+	fail := func(context.Context, *client.Delivery) error { return failure }
+	o := client.ConsumeOptions{OnError: func(d *client.Delivery, err error) error {
+		if calls++; err != failure || d.Attempt != calls {
+			t.Errorf("call %d: delivery %d, %v", calls, d.Attempt, err)
+		}
+		if calls == 3 {
+			return enough
+		}
+		return nil
+	}}
+	if err := c.Consume(t.Context(), "billing", o, fail); !errors.Is(err, enough) {
+		t.Errorf("with OnError: %v", err)
+	}
+	if err := c.Consume(t.Context(), "billing", client.ConsumeOptions{}, fail); !errors.Is(err, failure) {
+		t.Errorf("without OnError: %v", err)
+	}
+}

@@ -8,6 +8,39 @@
 //		CertFile: "orders.crt", KeyFile: "orders.key", CAFile: "roots.crt",
 //	})
 //
+// [OptionsFromEnv] and [OptionsFromContext] return the settings of the command waxwing. One [Client] publishes, reads
+// and manages, from any number of goroutines. In tests, package waxwingtest starts a real broker.
+//
+// # Concepts
+//
+// A [Record] has a body, and may have a key and [Headers]. A topic, such as "orders.eu", stores records in one or more
+// partitions. A partition is an ordered log, and an offset is a position in it. Records with the same key go to the
+// same partition. Reading removes nothing: records stay until the topic's retention ends. A pattern names many topics:
+// "*" is one segment, and ">" is the rest. Readers get a [Message]: the record, its position and its publisher.
+//
+//	Waxwing            nats.go (JetStream)     franz-go, sarama
+//	topic              subject and stream      topic
+//	Publish            Publish                 ProduceSync, SyncProducer
+//	PublishAsync       PublishAsync            Produce, AsyncProducer
+//	consumer group     durable consumer        consumer group
+//	Consume, Fetch     Consume, Fetch          ConsumeClaim, PollRecords
+//	Ack, Nack, Term    Ack, Nak, Term          committing an offset
+//	Subscribe          ordered consumer        ConsumePartitions, ConsumePartition
+//	Table              KeyValue with Watch     reading a compacted topic
+//
+// # Consumer groups
+//
+// Most services read in a consumer group. Its members share the records, and the broker remembers which ones are
+// acknowledged. Create it with [Groups.CreateIfMissing], then call [Client.Consume], or [Client.OpenConsumer] to settle
+// each [Delivery] yourself. A group starts at the earliest record by default.
+//
+// Unlike in Kafka, members get single records and not partitions. There is no rebalancing, and a group may have more
+// members than partitions. Records of one key stay in order only with [OrderKey].
+//
+// Each record is delivered at least once. It is delivered again if its member does not acknowledge it in time. By
+// default, a failed record returns after 1 s, 5 s, 30 s and then every minute. [GroupSpec] sets other delays, a limit
+// of deliveries, and a dead-letter topic.
+//
 // # Publishing
 //
 // Publish sends one record and waits until it is durable on a majority of the brokers. PublishAsync returns a Future
@@ -20,21 +53,29 @@
 // unknown (UnknownOutcomeError).
 //
 // PublishAtomic stores records of several topics together or not at all. With ExpectOffset a record is stored only if
-// nobody else has written to the partition. Schedule publishes a record later.
+// nobody else has written to the partition. Schedule publishes a record later. Publishing creates a missing topic if
+// the policy says so, unless Options.DisableAutoCreate is set.
 //
-// # Subscriptions and consumer groups
+// # Subscriptions
 //
-// Subscribe reads the records of one or more topics. Every message contains the verified identity of its publisher. The
-// broker sends as much in advance as the window allows, so a slow reader only falls behind. After a lost connection the
-// subscription continues at the next record.
-//
-// Consume and OpenConsumer join a consumer group, whose members share the records. A record that a member does not
-// acknowledge in time is delivered again.
+// [Client.Subscribe] reads all records of some topics, in the order of each partition. It starts after the latest
+// record by default. Nothing is acknowledged, and the broker stores no position. The broker sends as much in advance as
+// the window allows, so a slow reader only falls behind. After a lost connection the subscription continues at the next
+// record. [Client.OpenTable] keeps the latest record of each key in memory.
 //
 // # Request and reply
 //
 // Request sends a request to a responder of a topic and waits for the reply. Respond handles requests. Both sides learn
 // the verified identity of the other. One responder gets the request, at most once, and it is never stored.
+//
+// # Contexts
+//
+// A context limits the call that it is passed to, and never what that call has opened. A Client, Subscription,
+// Consumer, Table or Responder lives until its Close, or that of the client.
+//
+// When its context ends, a call returns an error that matches ctx.Err() and context.Cause(ctx), and ErrTimeout after a
+// deadline. An iterator yields this error once. A change that was sent may still happen. If the context has ended
+// before the call, the call sends no request and takes no record.
 //
 // # Connection
 //
@@ -45,10 +86,10 @@
 // # Errors
 //
 // Use errors.AsType for the typed errors and errors.Is for the sentinels. Each error says what was tried, why it
-// failed, and what to do next. TLSError explains TLS failures.
+// failed, and what to do next. TLSError explains TLS failures. [Retryable] says whether to repeat a call.
 //
 // # What it does not do
 //
-// The client does not compress and does not write to disk. It keeps no state across restarts: after a crash, the
+// The client does not buffer records on disk. It keeps no state across restarts: after a crash, the
 // program must publish its unacknowledged records again.
 package client

@@ -5,41 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
 
-// exampleTB lets the examples use the broker of the tests.
-type exampleTB struct {
-	testing.TB
-	cleanups []func()
-}
-
-func (*exampleTB) Helper()                   {}
-func (*exampleTB) Fatal(args ...any)         { panic(fmt.Sprint(args...)) }
-func (*exampleTB) Errorf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
-func (tb *exampleTB) Cleanup(f func())       { tb.cleanups = append(tb.cleanups, f) }
-
-func (tb *exampleTB) stop() {
-	for i := len(tb.cleanups) - 1; i >= 0; i-- {
-		tb.cleanups[i]()
+// A subscription reads all records of its topics, and the broker keeps no position for it.
+func ExampleClient_Subscribe() {
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
 	}
-}
-
-// exampleBroker stands for your broker and its certificates.
-func exampleBroker() (options client.Options, stop func()) {
-	tb := &exampleTB{}
-	w := newFixture(tb)
-	w.broker.create("orders", 1)
-	return w.options, tb.stop
-}
-
-func Example() {
-	options, stop := exampleBroker() // Servers, CertFile, KeyFile and CAFile of yours
-	defer stop()
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	ctx := context.Background()
 
 	c, err := client.Dial(ctx, options)
@@ -68,14 +48,18 @@ func Example() {
 	}
 	// Output:
 	// stored at offset 0
-	// 3 apples from spiffe://test/client/orders
+	// 3 apples from spiffe://test.example/client/orders
 }
 
 // Records that are published without waiting are sent together. Keep the futures, or call Flush, to learn their
 // outcomes.
 func ExampleClient_PublishAsync() {
-	options, stop := exampleBroker()
-	defer stop()
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -97,17 +81,23 @@ func ExampleClient_PublishAsync() {
 }
 
 func ExampleClient_SubscribeFunc() {
-	options, stop := exampleBroker()
-	defer stop()
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close(ctx)
-	c.Publish(ctx, "orders", client.Record{Body: []byte("one"),
+	_, err = c.Publish(ctx, "orders", client.Record{Body: []byte("one"),
 		Headers: client.Headers{{Name: "priority", Value: []byte("high")}}})
-	c.Publish(ctx, "orders", client.Record{Body: []byte("two")})
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	read := client.SubscribeOptions{Topics: []string{"orders"}, From: client.AtOffset(0), StopAtEnd: true}
 	err = c.SubscribeFunc(ctx, read, func(m *client.Message) error {
@@ -120,7 +110,6 @@ func ExampleClient_SubscribeFunc() {
 	}
 	// Output:
 	// 0: one high
-	// 1: two
 }
 
 // A publish ends as stored, as not stored, or as unknown; the error's type says which.
@@ -143,7 +132,7 @@ func ExampleUnknownOutcomeError() {
 		if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
 			return "read back before publishing it again"
 		}
-		if errors.Is(err, client.ErrOverloaded) {
+		if client.Retryable(err) {
 			return "not stored, try again later"
 		}
 		return "not stored"
@@ -158,8 +147,12 @@ func ExampleUnknownOutcomeError() {
 
 // Events tell what the client does on its own.
 func ExampleOptions_onEvent() {
-	options, stop := exampleBroker()
-	defer stop()
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	connected := make(chan string, 1)
 	options.OnEvent = func(e client.Event) {
 		switch e := e.(type) {
@@ -175,12 +168,16 @@ func ExampleOptions_onEvent() {
 	}
 	defer c.Close(context.Background())
 	fmt.Println("connected to node", <-connected)
-	// Output: connected to node fake
+	// Output: connected to node n1
 }
 
 func ExampleClient_Topics() {
-	options, stop := exampleBroker()
-	defer stop()
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -205,8 +202,12 @@ func ExampleClient_Topics() {
 }
 
 func ExampleClient_WhoAmI() {
-	options, stop := exampleBroker()
-	defer stop()
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -218,15 +219,19 @@ func ExampleClient_WhoAmI() {
 		log.Fatal(err)
 	}
 	fmt.Println(me.Principal)
-	// Output: spiffe://test/client/orders
+	// Output: spiffe://test.example/client/orders
 }
 
 // A failure of TLS says what is wrong, with which certificate, and what to do.
 func ExampleTLSError() {
-	options, stop := exampleBroker()
-	defer stop()
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
 	options.ServerName = "elsewhere.example.org"
-	_, err := client.Dial(context.Background(), options)
+	_, err = client.Dial(context.Background(), options)
 	if failed, ok := errors.AsType[*client.TLSError](err); ok {
 		fmt.Println(failed.What)
 		fmt.Println("expected:", failed.Expected)
@@ -236,4 +241,43 @@ func ExampleTLSError() {
 	// the server's certificate is for another host
 	// expected: elsewhere.example.org
 	// connect by a name in the certificate, or set the server name
+}
+
+func ExampleHeaders() {
+	var r client.Record
+	r.Headers.Set("content-type", "text/plain")
+	r.Headers.Set("region", "us")
+	r.Headers.Set("region", "eu")
+	fmt.Println(r.Headers.Keys(), r.Headers.Get("region"))
+	// Output: [content-type region] eu
+}
+
+func ExampleClient_Request() {
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer broker.Close()
+	ctx := context.Background()
+	c, err := client.Dial(ctx, broker.ClientOptions("shop")) // in production: client.OptionsFromEnv
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close(ctx)
+
+	responder, err := c.Respond(ctx, "greet", client.RespondOptions{},
+		func(_ context.Context, call *client.Call) (client.Record, error) {
+			return client.Record{Body: fmt.Appendf(nil, "hello, %s", call.Body)}, nil
+		})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer responder.Close()
+
+	reply, err := c.Request(ctx, "greet", client.Record{Body: []byte("Ada")})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%s\n", reply.Body)
+	// Output: hello, Ada
 }

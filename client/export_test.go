@@ -82,3 +82,10 @@ func Translate(op, resource, principal string, m *protocol.Error) error {
 
 // SendQueue is sendQueue.
 var SendQueue = sendQueue
+
+// ProducerTopics returns how many topics the producer knows, and how many of them it checks at each tick.
+func (c *Client) ProducerTopics() (known, active int) {
+	c.producer.mu.Lock()
+	defer c.producer.mu.Unlock()
+	return len(c.producer.topics), len(c.producer.active)
+}

@@ -115,3 +115,16 @@ func (w *fixture) wantRecords(topic string, n int) {
 		w.t.Fatalf("%d records are stored, want %d", len(got), n)
 	}
 }
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// errOf returns the error among the results of a call.
+func errOf(results ...any) error {
+	err, _ := results[len(results)-1].(error)
+	return err
+}

@@ -36,6 +36,8 @@ type topicState struct {
 	unrouted   []unroutedBatch // its records until then
 	sticky     uint32          // partition of records without a key
 	retry      backoff
+	active     bool // in producer.active
+	used       bool // since producer.lookedAt
 
 	compression compressBackoff
 }
@@ -43,19 +45,20 @@ type topicState struct {
 // topicLocked returns a topic. It asks the broker about a new one.
 func (p *producer) topicLocked(name string) (*topicState, error) {
 	if t := p.latest; t != nil && t.name == name {
+		t.used = true
 		return t, nil
 	}
 	if p.refused != nil {
 		return nil, fmt.Errorf("publish %q: %w", name, p.refused)
 	}
 	if t := p.topics[name]; t != nil {
-		p.latest = t
+		p.latest, t.used = t, true
 		return t, nil
 	}
 	if _, err := topic.ParseName(name); err != nil {
 		return nil, &RejectedError{Op: "publish", Resource: name, Code: protocol.CodeInvalid, Text: err.Error()}
 	}
-	t := &topicState{producer: p, name: name, refreshing: true, sticky: rand.Uint32()}
+	t := &topicState{producer: p, name: name, refreshing: true, used: true, sticky: rand.Uint32()}
 	p.topics[name] = t
 	tick.Wake(p.client.hinted) // the producer now needs to know the leader
 	p.asking = append(p.asking, t)
@@ -128,6 +131,7 @@ func (p *producer) refreshTopics(now time.Time) {
 		return
 	}
 	p.lookedAt = now
+	p.forgetIdleLocked()
 	for topics := range slices.Chunk(slices.Collect(maps.Values(p.topics)), protocol.FramePartitionsMax) {
 		p.sendResolveLocked(p.sess, topics, false)
 	}
@@ -204,6 +208,7 @@ func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
 	if t.inc != m.Incarnation {
 		t.recreated(m.Incarnation)
 	}
+	t.used = t.used || t.refreshing // a call may still wait for this answer
 	t.refreshing = false
 	t.retry.reset()
 	n := int(m.Spec.Partitions)

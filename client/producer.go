@@ -34,21 +34,22 @@ type producer struct {
 	used         int // unresolved bytes
 	waiters      []chan struct{}
 	topics       map[string]*topicState
-	atomic       []*batchQueue // as many as slots
-	latest       *topicState   // of the latest record: saves the map look-up
-	ready        []*batchQueue // sendable ones, first come first served
-	sent         int           // batches in session.pubs
-	gathered     int           // about the bytes that were added since ready was empty
-	asking       []*topicState // to be named in the next TOPIC_RESOLVE
-	unrouted     int           // batches that wait for their topic to be resolved
-	floor        uint64        // first epoch of a partition that is new to us
+	active       map[*topicState]struct{} // topics that may have unresolved batches
+	atomic       []*batchQueue            // as many as slots
+	latest       *topicState              // of the latest record: saves the map look-up
+	ready        []*batchQueue            // sendable ones, first come first served
+	sent         int                      // batches in session.pubs
+	gathered     int                      // about the bytes that were added since ready was empty
+	asking       []*topicState            // to be named in the next TOPIC_RESOLVE
+	unrouted     int                      // batches that wait for their topic to be resolved
+	floor        uint64                   // first epoch of a partition that is new to us
 	free         [][]byte
 	lookedAt     time.Time // when topics were last checked for new partitions
 }
 
 func newProducer(c *Client) *producer {
 	p := &producer{client: c, topics: make(map[string]*topicState), window: c.opts.WindowBytes, lookedAt: time.Now(),
-		slots: make(chan struct{}, atomicMax)}
+		slots: make(chan struct{}, atomicMax), active: make(map[*topicState]struct{})}
 	rand.Read(p.id[:]) // never fails
 	for range atomicMax {
 		p.atomic = append(p.atomic, p.newAtomicQueue())
@@ -87,6 +88,11 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	if err := p.awaitRoomLocked(ctx, name, n); err != nil {
 		return nil, err
 	}
+	if t.err == errIdleTopic {
+		if t, err = p.topicLocked(name); err != nil {
+			return nil, err
+		}
+	}
 	if t.err != nil { // forgotten while we waited
 		return nil, t.err
 	}
@@ -94,6 +100,7 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	if err != nil {
 		return nil, err
 	}
+	p.activateLocked(t)
 	before := b.bytes()
 	f := b.add(0, r)
 	p.used += b.bytes() - before
@@ -322,7 +329,7 @@ func (p *producer) unresolved() []*pubBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var all []*pubBatch
-	for _, t := range p.topics {
+	for t := range p.active {
 		for _, u := range t.unrouted {
 			all = append(all, u.batch)
 		}
@@ -336,12 +343,13 @@ func (p *producer) unresolved() []*pubBatch {
 
 // expire ends batches that are older than the request timeout.
 func (p *producer) expire(now time.Time, lastErr error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.deactivateLocked()
 	if p.client.opts.RequestTimeout < 0 {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, t := range p.topics {
+	for t := range p.active {
 		p.expireUnroutedLocked(t, now, lastErr)
 		for _, q := range t.parts {
 			p.expireLocked(q, now, lastErr)

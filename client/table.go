@@ -19,6 +19,9 @@ var ErrTableBehind = errors.New("the table was behind for longer than the topic'
 type TableOptions struct {
 	// OnChange is called with the latest record of every key before OpenTable returns, and then with every new record,
 	// including tombstones. Calls come one at a time, and the table waits for each: do not call Sync or Close in it.
+	//
+	// If retention deletes records before the table has read them, the table drops the older keys of that partition.
+	// OnChange gets a tombstone for each, with the offset of the dropped record and without Publisher and Time.
 	OnChange func(*Message)
 }
 

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"sync"
 )
 
@@ -42,7 +41,7 @@ func (t *Table) followLoop(ctx context.Context, onChange func(*Message)) {
 		_, isEvent := err.(Event) // Next returns an event only once
 		switch {
 		case isGap:
-			t.onGap(gap)
+			t.onGap(gap, onChange)
 		case isEvent, err != nil && ctx.Err() == nil:
 			t.end(err)
 			return
@@ -72,10 +71,19 @@ func (t *Table) apply(original *Message) *Message {
 }
 
 // onGap forgets the keys of a partition. Retention has deleted their records, and maybe unread tombstones.
-func (t *Table) onGap(gap *GapEvent) {
+func (t *Table) onGap(gap *GapEvent, onChange func(*Message)) {
+	for _, old := range t.Snapshot() {
+		if old.Partition != gap.Partition {
+			continue
+		}
+		tombstone := t.apply(&Message{Topic: old.Topic, Partition: old.Partition, Incarnation: old.Incarnation,
+			Offset: old.Offset, Record: Record{Key: old.Key}})
+		if onChange != nil {
+			onChange(tombstone)
+		}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.latest, func(_ string, m *Message) bool { return m.Partition == gap.Partition })
 	delete(t.positions, gap.Partition)
 }
 

@@ -2,7 +2,13 @@ package waxwingtest
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -10,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/policy"
@@ -32,7 +39,9 @@ type Broker struct {
 	Addr      string // HOST:PORT for clients
 	HTTPSAddr string // HOST:PORT for metrics and health; "" unless Options.HTTPS is set
 
-	pki *identitytest.PKI
+	ca    *ca.Authority
+	dir   string // certificates and data
+	close func() error
 }
 
 const nodeID = "n1"
@@ -55,18 +64,56 @@ func New(t testing.TB) *Broker {
 // NewWith is New with other options.
 func NewWith(t testing.TB, o Options) *Broker {
 	t.Helper()
-	pki := identitytest.New(t)
-	files := pki.Save(nodeID, pki.Broker(nodeID))
+	b, err := start(o, t.TempDir(), func(err error) { t.Errorf("the broker failed: %v", err) })
+	if err != nil {
+		t.Fatalf("start a broker: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := b.Close(); err != nil {
+			t.Errorf("stop the broker: %v", err)
+		}
+	})
+	return b
+}
+
+// Start starts a broker where there is no test, as in an example or in TestMain. The caller must close it. If its disk
+// fails, the broker panics.
+func Start(o Options) (*Broker, error) {
+	dir, err := os.MkdirTemp("", "waxwingtest")
+	if err != nil {
+		return nil, fmt.Errorf("start a broker: %w", err)
+	}
+	b, err := start(o, dir, func(err error) { panic(fmt.Errorf("the broker failed: %w", err)) })
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("start a broker: %w", err), os.RemoveAll(dir))
+	}
+	return b, nil
+}
+
+func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
+	authority, err := ca.New(TrustDomain)
+	if err != nil {
+		return nil, err
+	}
+	b := &Broker{ca: authority, dir: dir}
+	files, err := b.issue(ca.Request{Name: nodeID, Role: identity.RoleBroker, DNS: []string{"localhost"},
+		IPs: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}})
+	if err != nil {
+		return nil, err
+	}
 	document := []byte(o.Policy)
 	if o.Policy == "" {
 		document = policy.Dev(TrustDomain)
+	}
+	if _, err := policy.Compile(document, 1); err != nil { // the broker would start and deny everything
+		return nil, fmt.Errorf("policy: %w", err)
 	}
 	listen := node.Addresses{Client: "127.0.0.1:0"}
 	if o.HTTPS {
 		listen.HTTPS = "127.0.0.1:0"
 	}
-	n, err := node.Start(t.Context(), node.Options{
-		ID: nodeID, DataDir: t.TempDir(), Version: "test", Listen: listen,
+	n, err := node.Start(context.Background(), node.Options{
+		ID: nodeID, DataDir: filepath.Join(dir, "data"), Version: "test", Listen: listen,
 		Identity: identity.Options{TrustDomain: TrustDomain, CertFile: files.Cert, KeyFile: files.Key,
 			CAFile: files.CA},
 		Storage: storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
@@ -75,22 +122,41 @@ func NewWith(t testing.TB, o Options) *Broker {
 		Limits:      o.Limits,
 		FirstPolicy: func() ([]byte, error) { return document, nil },
 		Logger:      o.Logger,
-		OnFatal:     func(err error) { t.Errorf("the broker failed: %v", err) },
+		OnFatal:     onFatal,
 	})
 	if err != nil {
-		t.Fatalf("start a broker: %v", err)
+		return nil, err
 	}
-	t.Cleanup(func() {
-		if err := n.Stop(); err != nil {
-			t.Errorf("stop the broker: %v", err)
-		}
-	})
-	return &Broker{Addr: n.ClientAddr(), HTTPSAddr: n.HTTPSAddr(), pki: pki}
+	b.Addr, b.HTTPSAddr = n.ClientAddr(), n.HTTPSAddr()
+	b.close = sync.OnceValue(func() error { return errors.Join(n.Stop(), os.RemoveAll(dir)) })
+	return b, nil
 }
 
-// ClientOptions issues a certificate for a client and returns what it needs to connect.
+// Close stops the broker and removes its files. It may be called more than once.
+func (b *Broker) Close() error { return b.close() }
+
+// issue writes a new certificate to a folder of its own, so that it replaces none that is in use.
+func (b *Broker) issue(r ca.Request) (f identitytest.Files, _ error) {
+	issued, err := b.ca.Issue(r)
+	if err != nil {
+		return f, err
+	}
+	dir, err := os.MkdirTemp(b.dir, "tls")
+	if err != nil {
+		return f, err
+	}
+	f.Cert, f.Key, f.CA = filepath.Join(dir, "tls.crt"), filepath.Join(dir, "tls.key"), filepath.Join(dir, ca.RootsFile)
+	return f, errors.Join(os.WriteFile(f.Cert, issued.CertPEM, 0o644), os.WriteFile(f.Key, issued.KeyPEM, 0o600),
+		os.WriteFile(f.CA, b.ca.RootsPEM(), 0o644))
+}
+
+// ClientOptions issues a certificate for a client and returns what it needs to connect. It panics if the name is not
+// valid or the files cannot be written.
 func (b *Broker) ClientOptions(name string) client.Options {
-	f := b.pki.ClientFiles(name)
+	f, err := b.issue(ca.Request{Name: name})
+	if err != nil {
+		panic(fmt.Errorf("issue a certificate for %q: %w", name, err))
+	}
 	return client.Options{Servers: []string{b.Addr}, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA}
 }
 

@@ -2,6 +2,7 @@ package waxwingtest_test
 
 import (
 	"errors"
+	"os"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -47,6 +48,26 @@ auto_create:
 	if _, err := broker.Client(t, "billing").Publish(t.Context(), "orders", client.Record{}); !errors.Is(err,
 		client.ErrDenied) {
 		t.Errorf("billing publishes: %v, want ErrDenied", err)
+	}
+}
+
+// TestStart: a broker without a test serves clients, and leaves nothing behind, also if it does not start.
+func TestStart(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	if _, err := waxwingtest.Start(waxwingtest.Options{Policy: "typo: 1"}); err == nil {
+		t.Error("it started with a bad policy")
+	}
+	broker, err := waxwingtest.Start(waxwingtest.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = broker.Client(t, "orders").Publish(t.Context(), "orders", client.Record{})
+	if err := errors.Join(err, broker.Close(), broker.Close()); err != nil {
+		t.Error(err)
+	}
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
 

@@ -9,6 +9,8 @@
 //		}
 //	}
 //
+// Examples and TestMain have no t. They call Start and Broker.Close.
+//
 // Most of a start is waiting for the disk: about 50 fsyncs. With TMPDIR in memory, for example TMPDIR=/dev/shm, tests
 // run faster. Each broker needs 120 MiB there.
 //

@@ -78,6 +78,7 @@ var components = []component{
 	{"internal/rows", -1},
 	{"internal/tick", -1},
 	{"internal/accept", -0.5},
+	{"internal/clientconfig", -0.5},
 	{"internal/house", -1},
 }
 

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,10 +13,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 )
 
 // ClientPort is the default port of brokers for clients.
-const ClientPort = "7420"
+const ClientPort = clientconfig.Port
 
 // timeoutDefault limits a request if --timeout is not set.
 const timeoutDefault = 10 * time.Second
@@ -77,7 +76,7 @@ func (a *App) ClientOptions() (client.Options, error) {
 		return client.Options{}, err
 	}
 	o := client.Options{
-		Servers: splitServers(r.Servers.Value), CertFile: r.Cert.Value, KeyFile: r.Key.Value, CAFile: r.CA.Value,
+		Servers: clientconfig.SplitServers(r.Servers.Value), CertFile: r.Cert.Value, KeyFile: r.Key.Value, CAFile: r.CA.Value,
 		ServerName: r.ServerName.Value, TrustDomain: r.TrustDomain.Value, AnyKeyMode: r.KeyMode.Value == KeyModeAny,
 		Name: "waxwing/" + a.Version, DialTimeout: timeout, RequestTimeout: timeout,
 		Provider: workload.API(r.WorkloadAPI.Value),
@@ -110,18 +109,6 @@ func (a *App) IdentityFlags() *identity.ClientOptions {
 	f := &a.Flags
 	return &identity.ClientOptions{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, ServerName: f.serverName,
 		AnyKeyMode: f.keyMode == KeyModeAny}
-}
-
-// splitServers separates addresses. One without a port gets that of clients.
-func splitServers(list string) (servers []string) {
-	for text := range strings.SplitSeq(list, ",") {
-		address := strings.TrimSpace(text)
-		if _, _, err := net.SplitHostPort(address); err != nil && address != "" {
-			address = net.JoinHostPort(strings.Trim(address, "[]"), ClientPort)
-		}
-		servers = append(servers, address)
-	}
-	return servers
 }
 
 // WithClient connects, calls f and closes the connection.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"reflect"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,13 +14,6 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 )
-
-func TestSplitServers(t *testing.T) {
-	got := splitServers("a:1, b:2 ,c,[::1],::1,[::1]:3")
-	if !slices.Equal(got, []string{"a:1", "b:2", "c:7420", "[::1]:7420", "[::1]:7420", "[::1]:3"}) {
-		t.Errorf("%q", got)
-	}
-}
 
 // TestExpiryWarning: commands that connect warn once less than 20 % of the certificate's lifetime is left.
 func TestExpiryWarning(t *testing.T) {

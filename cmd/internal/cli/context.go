@@ -15,82 +15,42 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/workload"
-	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 )
 
-// ContextEntry is a named set of servers and certificates.
-type ContextEntry struct {
-	Servers    []string `json:"servers"`
-	Cert       string   `json:"cert"`
-	Key        string   `json:"key"`
-	CA         string   `json:"ca"`
-	ServerName string   `json:"server_name,omitempty"`
-
-	TrustDomain string `json:"server_trust_domain,omitempty"`
-	KeyMode     string `json:"key_mode,omitempty"`
-	WorkloadAPI string `json:"workload_api,omitempty"`
-}
+// The settings of a connection. The Go client reads them, too.
+type (
+	ContextEntry = clientconfig.Entry
+	Contexts     = clientconfig.Contexts
+	Target       = clientconfig.Target
+)
 
 // Who may read the file of a private key.
 const (
-	KeyModePrivate = "private" // its owner and group; the default
-	KeyModeAny     = "any"     // everybody
+	KeyModePrivate = clientconfig.KeyModePrivate
+	KeyModeAny     = clientconfig.KeyModeAny
 )
-
-// Contexts is the file of contexts. It also says which one is selected.
-type Contexts struct {
-	Version int                     `json:"version"`
-	Current string                  `json:"current"`
-	Named   map[string]ContextEntry `json:"contexts"`
-}
-
-const contextsVersion = 1
-
-// contextsFile is contexts.json in the user's config folder, or in $WAXWING_CONFIG_DIR.
-func (a *App) contextsFile() (string, error) {
-	if dir := a.Env("WAXWING_CONFIG_DIR"); dir != "" {
-		return filepath.Join(dir, "contexts.json"), nil
-	}
-	dir, err := os.UserConfigDir()
-	if err != nil {
-		return "", fmt.Errorf("find the folder of contexts: %w; set WAXWING_CONFIG_DIR", err)
-	}
-	return filepath.Join(dir, "waxwing", "contexts.json"), nil
-}
 
 // LoadContexts reads the file. A missing file means no contexts.
 func (a *App) LoadContexts() (*Contexts, error) {
-	c := &Contexts{Version: contextsVersion, Named: map[string]ContextEntry{}}
-	name, err := a.contextsFile()
-	if err != nil { // without a home folder there are no contexts; flags and environment may say everything
-		return c, nil
+	c, err := clientconfig.Load(a.Env)
+	return c, contextError(err)
+}
+
+// contextError adds the exit code to an error of package clientconfig.
+func contextError(err error) error {
+	if _, unreadable := errors.AsType[*os.PathError](err); unreadable || err == nil {
+		return err
 	}
-	text, err := os.ReadFile(name)
-	if errors.Is(err, os.ErrNotExist) {
-		return c, nil
+	if errors.Is(err, clientconfig.ErrNoContext) {
+		return &ExitError{ExitNotFound, err}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read contexts: %w", err)
-	}
-	err = json.Unmarshal(text, c)
-	if newer := format.Configuration.Check(c.Version); newer != nil { // first: other fields may have changed
-		return nil, UsageError("%s: %w", name, newer)
-	}
-	if err != nil {
-		return nil, UsageError("%s: %w; correct or remove the file", name, err)
-	}
-	if c.Version != contextsVersion {
-		return nil, UsageError("%s: format version %d, this program knows %d", name, c.Version, contextsVersion)
-	}
-	if c.Named == nil {
-		c.Named = map[string]ContextEntry{}
-	}
-	return c, nil
+	return UsageError("%w", err)
 }
 
 // SaveContexts replaces the file atomically. Only its owner can read it.
 func (a *App) SaveContexts(c *Contexts) error {
-	name, err := a.contextsFile()
+	name, err := clientconfig.File(a.Env)
 	if err != nil {
 		return err
 	}
@@ -210,22 +170,13 @@ func (a *App) contextList() error {
 	return a.Print(rows, t)
 }
 
-// pick returns the context with this name, or the selected one. A missing context is an error.
-func (c *Contexts) pick(name string) (ContextEntry, error) {
-	e, ok := c.Named[name]
-	if !ok {
-		return e, &ExitError{ExitNotFound, fmt.Errorf("context %q does not exist; see: waxwing context ls", name)}
-	}
-	return e, nil
-}
-
 func (a *App) contextUse(name string) error {
 	c, err := a.LoadContexts()
 	if err != nil {
 		return err
 	}
-	if _, err := c.pick(name); err != nil {
-		return err
+	if _, err := c.Get(name); err != nil {
+		return contextError(err)
 	}
 	c.Current = name
 	return a.SaveContexts(c)
@@ -236,8 +187,8 @@ func (a *App) contextRemove(name string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.pick(name); err != nil {
-		return err
+	if _, err := c.Get(name); err != nil {
+		return contextError(err)
 	}
 	delete(c.Named, name)
 	if c.Current == name {
@@ -246,81 +197,16 @@ func (a *App) contextRemove(name string) error {
 	return a.SaveContexts(c)
 }
 
-// value is a value and its source.
-type value struct {
-	Value  string `json:"value"`
-	Origin string `json:"origin"`
-	rank   int    // of the origin; the higher one wins
-}
-
-// Target holds the settings with which a command reaches brokers, and where each one comes from.
-type Target struct {
-	Context    string `json:"context"`
-	Servers    value  `json:"servers"`
-	Cert       value  `json:"cert"`
-	Key        value  `json:"key"`
-	CA         value  `json:"ca"`
-	ServerName value  `json:"server_name"`
-
-	TrustDomain value `json:"server_trust_domain"`
-	KeyMode     value `json:"key_mode"`
-	WorkloadAPI value `json:"workload_api"`
-}
-
 // ResolveTarget chooses each value: flag before environment before context.
 func (a *App) ResolveTarget() (*Target, error) {
 	c, err := a.LoadContexts()
 	if err != nil {
 		return nil, err
 	}
-	name := cmp.Or(a.Flags.Context, a.Env("WAXWING_CONTEXT"), c.Current)
-	var e ContextEntry
-	if name != "" {
-		if e, err = c.pick(name); err != nil {
-			return nil, err
-		}
-	}
 	f := &a.Flags
-	resolve := func(flag, flagName, env, fromContext string) value {
-		switch {
-		case flag != "":
-			return value{flag, "flag " + flagName, 3}
-		case a.Env(env) != "":
-			return value{a.Env(env), "environment " + env, 2}
-		case fromContext != "":
-			return value{fromContext, "context " + name, 1}
-		}
-		return value{}
-	}
-	t := &Target{
-		Context:    name,
-		Servers:    resolve(strings.Join(f.Servers, ","), "--server", "WAXWING_SERVER", strings.Join(e.Servers, ",")),
-		Cert:       resolve(f.Cert, "--cert", "WAXWING_CERT", e.Cert),
-		Key:        resolve(f.Key, "--key", "WAXWING_KEY", e.Key),
-		CA:         resolve(f.CA, "--ca", "WAXWING_CA", e.CA),
-		ServerName: resolve(f.serverName, "--server-name", "WAXWING_SERVER_NAME", e.ServerName),
-
-		TrustDomain: resolve(f.trustDomain, "--server-trust-domain", "WAXWING_SERVER_TRUST_DOMAIN", e.TrustDomain),
-		KeyMode:     resolve(f.keyMode, "--key-mode", "WAXWING_KEY_MODE", e.KeyMode),
-		WorkloadAPI: resolve(f.workloadAPI, "--workload-api", "WAXWING_WORKLOAD_API", e.WorkloadAPI),
-	}
-	if mode := t.KeyMode; !slices.Contains([]string{"", KeyModePrivate, KeyModeAny}, mode.Value) {
-		return nil, UsageError("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
-	}
-	t.chooseSource()
-	return t, nil
-}
-
-// chooseSource decides between files and the Workload API, as between two values of one setting.
-func (t *Target) chooseSource() {
-	if t.Cert.rank > t.WorkloadAPI.rank {
-		t.WorkloadAPI = value{}
-	}
-	for _, file := range []*value{&t.Cert, &t.Key, &t.CA} {
-		if file.rank < t.WorkloadAPI.rank {
-			*file = value{}
-		}
-	}
+	t, err := c.Resolve(f.Context, a.Env, ContextEntry{Servers: f.Servers, Cert: f.Cert, Key: f.Key, CA: f.CA,
+		ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode, WorkloadAPI: f.workloadAPI})
+	return t, contextError(err)
 }
 
 func (a *App) contextShow() error {
@@ -331,7 +217,7 @@ func (a *App) contextShow() error {
 	t := &Table{Head: []string{"SETTING", "VALUE", "ORIGIN"}}
 	for _, row := range []struct {
 		name string
-		v    value
+		v    clientconfig.Value
 	}{{"servers", r.Servers}, {"cert", r.Cert}, {"key", r.Key}, {"ca", r.CA}, {"server_name", r.ServerName},
 		{"server_trust_domain", r.TrustDomain}, {"key_mode", r.KeyMode}, {"workload_api", r.WorkloadAPI}} {
 		t.Add(row.name, OrDash(row.v.Value), OrDash(row.v.Origin))

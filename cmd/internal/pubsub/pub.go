@@ -33,6 +33,7 @@ type pubOptions struct {
 	expect    int64
 	delay     string
 	at        string
+	noCreate  bool
 	plain     bool
 }
 
@@ -91,6 +92,7 @@ appear once, or never.`,
 	f.StringVar(&o.delay, "delay", "", "deliver the records after this delay, such as 10m (see: waxwing schedule ls)")
 	f.StringVar(&o.at, "at", "", "deliver the records at this time, such as 2026-12-24T18:00:00Z")
 	f.BoolVar(&o.plain, "no-compression", false, "never compress batches")
+	f.BoolVar(&o.noCreate, "no-create", false, "fail if the topic is missing, even if the policy would create it")
 	f.Int64Var(&o.expect, "expect-offset", -1, "publish only if the record gets this offset")
 	return c
 }
@@ -158,7 +160,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		return err
 	}
 	defer in.close()
-	options := func(c *client.Options) { c.DisableCompression = o.plain }
+	options := func(c *client.Options) { c.DisableCompression, c.DisableAutoCreate = o.plain, o.noCreate }
 	return a.WithClientOptions(ctx, options, func(ctx context.Context, c *client.Client) error {
 		switch {
 		case o.isAtomic():

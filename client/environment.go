@@ -1,0 +1,61 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+)
+
+// OptionsFromEnv returns the servers and certificates that the command waxwing would use. It reads WAXWING_SERVER
+// (separated by commas), WAXWING_CERT, WAXWING_KEY, WAXWING_CA, WAXWING_SERVER_NAME, WAXWING_SERVER_TRUST_DOMAIN and
+// WAXWING_KEY_MODE. Missing values come from the CLI context that WAXWING_CONTEXT names, or from the selected one.
+//
+// If the settings name the SPIFFE Workload API, Dial fails until the program links it:
+//
+//	if o.Provider != nil {
+//		o.Provider = workload.API(o.Provider.String())
+//	}
+//
+// Errors match ErrOptions.
+func OptionsFromEnv() (Options, error) { return loadOptions("", os.Getenv) }
+
+// OptionsFromContext returns the servers and certificates of a CLI context (see "waxwing context ls"); "" is the
+// selected one. It is like OptionsFromEnv, but the only variable that it reads is WAXWING_CONFIG_DIR.
+func OptionsFromContext(name string) (Options, error) {
+	return loadOptions(name, func(string) string { return "" })
+}
+
+func loadOptions(name string, getenv func(string) string) (Options, error) {
+	contexts, err := clientconfig.Load(os.Getenv)
+	if err != nil {
+		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+	t, err := contexts.Resolve(name, getenv, clientconfig.Entry{})
+	if err != nil {
+		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
+	}
+	if t.Servers.Value == "" {
+		return Options{}, fmt.Errorf("%w: no servers; select a context with 'waxwing context use NAME', or set "+
+			"WAXWING_SERVER for OptionsFromEnv", ErrOptions)
+	}
+	o := Options{Servers: clientconfig.SplitServers(t.Servers.Value), CertFile: t.Cert.Value, KeyFile: t.Key.Value,
+		CAFile: t.CA.Value, ServerName: t.ServerName.Value, TrustDomain: t.TrustDomain.Value,
+		AnyKeyMode: t.KeyMode.Value == clientconfig.KeyModeAny}
+	if t.WorkloadAPI.Value != "" {
+		o.Provider = workloadAddress(t.WorkloadAPI.Value)
+	}
+	return o, nil
+}
+
+// workloadAddress carries the address of a Workload API to the program. This package must not link grpc-go.
+type workloadAddress string
+
+func (a workloadAddress) String() string { return string(a) }
+
+func (workloadAddress) Watch(_ context.Context, update func(*identity.Credentials, error)) {
+	update(nil, errors.New("to use the Workload API, set Options.Provider to workload.API of this address"))
+}

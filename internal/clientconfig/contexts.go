@@ -1,0 +1,93 @@
+package clientconfig
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+)
+
+// Entry is a named set of servers and certificates.
+type Entry struct {
+	Servers    []string `json:"servers"`
+	Cert       string   `json:"cert"`
+	Key        string   `json:"key"`
+	CA         string   `json:"ca"`
+	ServerName string   `json:"server_name,omitempty"`
+
+	TrustDomain string `json:"server_trust_domain,omitempty"`
+	KeyMode     string `json:"key_mode,omitempty"`
+	WorkloadAPI string `json:"workload_api,omitempty"`
+}
+
+// Who may read the file of a private key.
+const (
+	KeyModePrivate = "private" // its owner and group; the default
+	KeyModeAny     = "any"     // everybody
+)
+
+// Contexts is the file of contexts. It also says which one is selected.
+type Contexts struct {
+	Version int              `json:"version"`
+	Current string           `json:"current"`
+	Named   map[string]Entry `json:"contexts"`
+}
+
+const contextsVersion = 1
+
+// File is contexts.json in the user's config folder, or in $WAXWING_CONFIG_DIR.
+func File(getenv func(string) string) (string, error) {
+	if dir := getenv("WAXWING_CONFIG_DIR"); dir != "" {
+		return filepath.Join(dir, "contexts.json"), nil
+	}
+	dir, err := os.UserConfigDir()
+	if err != nil {
+		return "", fmt.Errorf("find the folder of contexts: %w; set WAXWING_CONFIG_DIR", err)
+	}
+	return filepath.Join(dir, "waxwing", "contexts.json"), nil
+}
+
+// Load reads the file. A missing file means no contexts.
+func Load(getenv func(string) string) (*Contexts, error) {
+	c := &Contexts{Version: contextsVersion, Named: map[string]Entry{}}
+	name, err := File(getenv)
+	if err != nil { // without a home folder there are no contexts; flags and environment may say everything
+		return c, nil
+	}
+	text, err := os.ReadFile(name)
+	if errors.Is(err, os.ErrNotExist) {
+		return c, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read contexts: %w", err)
+	}
+	err = json.Unmarshal(text, c)
+	if newer := format.Configuration.Check(c.Version); newer != nil { // first: other fields may have changed
+		return nil, fmt.Errorf("%s: %w", name, newer)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w; correct or remove the file", name, err)
+	}
+	if c.Version != contextsVersion {
+		return nil, fmt.Errorf("%s: format version %d, this program knows %d", name, c.Version, contextsVersion)
+	}
+	if c.Named == nil {
+		c.Named = map[string]Entry{}
+	}
+	return c, nil
+}
+
+// ErrNoContext says that no context has a name.
+var ErrNoContext = errors.New("does not exist")
+
+// Get returns the context with this name.
+func (c *Contexts) Get(name string) (Entry, error) {
+	e, ok := c.Named[name]
+	if !ok {
+		return e, fmt.Errorf("context %q %w; see: waxwing context ls", name, ErrNoContext)
+	}
+	return e, nil
+}
