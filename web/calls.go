@@ -4,9 +4,10 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/web/api"
+	"github.com/waxwing-mq/waxwing/web/records"
 )
 
 // Calls returns the table of calls, for one server.
 func Calls() []api.Call {
-	return api.WithDocument(slices.Concat[[]api.Call]())
+	return api.WithDocument(slices.Concat(records.Calls()))
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -162,7 +163,14 @@ func (c *Cluster) Stop(i int) {
 func (c *Cluster) Native(name string) *client.Client {
 	c.t.Helper()
 	f := c.PKI.ClientFiles(name)
-	o := client.Options{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, Dialer: c.Dial}
+	read := func(file string) []byte { // a client that watches files stops the clock of a bubble
+		text, err := os.ReadFile(file)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		return text
+	}
+	o := client.Options{CertPEM: read(f.Cert), KeyPEM: read(f.Key), CAPEM: read(f.CA), Dialer: c.Dial}
 	for _, n := range c.Nodes {
 		o.Servers = append(o.Servers, n.ClientAddr())
 	}

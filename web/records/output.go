@@ -1,0 +1,149 @@
+package records
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/broker/mux"
+	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/web/api"
+)
+
+const (
+	// writeBytes is how much output is gathered for one write.
+	writeBytes = 64 << 10
+
+	// partitionsPerID bounds the cost of event ids, which grow with the partitions. Up to this many, every record has
+	// an id. With N times as many, every Nth has one.
+	partitionsPerID = 256
+)
+
+// output is the response to a read: lines, or an event stream. After the first error it writes nothing more.
+type output struct {
+	w           http.ResponseWriter
+	request     *api.Request
+	cursor      *cursor
+	eventStream bool
+	encoder     recordjson.Encoder
+	buf         []byte
+	writes      int
+	withoutID   int // records since the last id
+	err         error
+}
+
+func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream bool) *output {
+	o := &output{w: w, request: r, cursor: c, eventStream: eventStream}
+	o.encoder.Drain = o.drain
+	media := api.MediaNDJSON
+	if eventStream {
+		media = api.MediaEvents
+	}
+	w.Header().Set("Content-Type", media)
+	return o
+}
+
+// writeRecord writes a record of the encoder's batch. The cursor must be past it.
+func (o *output) writeRecord(offset int64, r *batch.Record) {
+	if o.eventStream {
+		if o.withoutID++; o.withoutID*partitionsPerID >= len(o.cursor.byKey) {
+			o.appendID()
+		}
+		o.buf = append(o.buf, "data: "...)
+	}
+	o.buf = append(o.encoder.Append(append(o.buf, '{'), offset, r), '}')
+	o.endLine()
+}
+
+func (o *output) writeEvent(e *ReadEvent) {
+	if o.eventStream {
+		o.buf = fmt.Appendf(o.buf, "event: %s\ndata: ", e.Event)
+	}
+	o.buf = appendJSON(o.buf, e)
+	o.endLine()
+}
+
+func (o *output) endLine() {
+	if o.eventStream {
+		o.buf = append(o.buf, '\n')
+	}
+	o.buf = o.drain(append(o.buf, '\n'))
+}
+
+// writeID gives an event stream its position, without an event.
+func (o *output) writeID() {
+	if o.eventStream {
+		o.appendID()
+		o.buf = append(o.buf, '\n')
+	}
+}
+
+func (o *output) appendID() {
+	token, err := o.cursor.token(o.request)
+	o.buf, o.withoutID, o.err = append(append(append(o.buf, "id: "...), token...), '\n'), 0, cmp.Or(o.err, err)
+}
+
+// drain writes buf if it is full, and returns the buffer to continue in.
+func (o *output) drain(buf []byte) []byte {
+	if len(buf) < writeBytes {
+		return buf
+	}
+	o.write(buf)
+	return buf[:0]
+}
+
+func (o *output) write(buf []byte) {
+	if o.err == nil && len(buf) > 0 {
+		o.writes++
+		o.err = writeCounted(o.w, o.request.Session, buf)
+	}
+}
+
+// flush sends everything to the client. A reader that may be idle now keeps no buffer.
+func (o *output) flush() {
+	o.write(o.buf)
+	if o.buf = o.buf[:0]; o.cursor.behind == 0 {
+		o.buf = nil
+	}
+	if o.err == nil && o.writes > 0 {
+		o.err = http.NewResponseController(o.w).Flush()
+	}
+}
+
+// end completes the response.
+func (o *output) end(withCursor bool) error {
+	if o.writeID(); withCursor || o.eventStream {
+		token, err := o.cursor.token(o.request)
+		if err != nil {
+			return o.fail(err)
+		}
+		o.writeEvent(&ReadEvent{Event: "end", Cursor: token})
+	}
+	o.write(o.buf)
+	return o.err
+}
+
+// fail tells the client about an error after the status was sent. It returns the error, which aborts the response, so
+// that no client takes it for complete.
+func (o *output) fail(err error) error {
+	if o.writes > 0 && request.As(err) != nil {
+		o.writeEvent(&ReadEvent{Event: "error", Error: new(api.ProblemOf(err))})
+		o.flush()
+	}
+	return err
+}
+
+// writeCounted counts b against the identity's limit of unsent bytes until it is written.
+func writeCounted(w http.ResponseWriter, s *mux.Session, b []byte) error {
+	defer s.CountUnsent(cap(b))()
+	_, err := w.Write(b)
+	return err
+}
+
+func appendJSON(dst []byte, v any) []byte {
+	text, _ := json.Marshal(v) // strings and numbers cannot fail
+	return append(dst, text...)
+}
