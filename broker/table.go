@@ -78,6 +78,8 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindDeadSettle:  {right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},
 	protocol.KindConsume:     {right: consuming, handle: onWithID(callerOf, (*session.Caller).Consume)},
 	protocol.KindSettle:      {right: anybody, inline: inline(callerOf, (*session.Caller).Settle)},
+	protocol.KindTake:        {right: consuming, inline: inline(callerOf, (*session.Caller).Take)},
+	protocol.KindTakeSettle:  {right: consuming, handle: on((*session.Caller).SettleTaken)},
 
 	protocol.KindRequest: {right: publishing, inline: inline(callsOf, (*call.Client).Request)},
 	protocol.KindRespond: {right: consuming, handle: onWithID(callsOf, (*call.Client).Respond)},

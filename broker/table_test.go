@@ -55,6 +55,10 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.DeadSettle{Group: topicName, Op: protocol.DeadReplay, Items: []protocol.DeadItem{{ID: 1}}}
 	case protocol.KindConsume:
 		return &protocol.Consume{Sub: 1, Group: topicName, Window: 1}
+	case protocol.KindTake:
+		return &protocol.Take{Sub: 1, Group: topicName, Max: 1}
+	case protocol.KindTakeSettle:
+		return &protocol.TakeSettle{Group: topicName}
 	case protocol.KindRequest:
 		return askFor(topicName, "b")
 	case protocol.KindRespond:

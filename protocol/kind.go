@@ -36,6 +36,7 @@ var kinds = tableOf(
 	deadKinds,
 	groupKinds,
 	consumeKinds,
+	takeKinds,
 	policyKinds,
 	revocationKinds,
 	certificateKinds,

@@ -32,7 +32,7 @@ import (
 //	               the newest first; not there if there are none
 //	10 groups      first one item: the next id, how many groups and positions follow; then 0 and a group, by name; then
 //	               1 and a position, by partition and group, and after it 2 and settled ranges, 3 and an attempt, 4 and
-//	               a parked record; not there while the next id is 1
+//	               a parked record, 7 and a detached lease; not there while the next id is 1
 //	11 schedule    first one item: how many follow; then records that wait to be delivered, by id; not there if there are
 //	               none
 //	12 skipped     index and sum of entries that were passed over, by index; not there if there are none

@@ -16,6 +16,7 @@ const (
 	parkedTag  = 4 // of the last cursor
 	replayTag  = 5 // of the last cursor, before its attempts
 	countTag   = 6 // the last item: the number of items after the first
+	holderTag  = 7 // of the last cursor: offset and holder of a detached lease
 )
 
 // settledItemBytes is where an item of settled ranges ends.
@@ -101,6 +102,9 @@ func (c *Cursor) items(w *chunkWriter, key cursorKey) {
 	}
 	for at, p := range c.Parked() {
 		w.add(recordItem(parkedTag, &at, p.fields))
+	}
+	for at, h := range c.DetachedLeases() {
+		w.add(recordItem(holderTag, &at, h.fields))
 	}
 }
 

@@ -55,6 +55,7 @@ const (
 	kindMarkClean         kind = 42
 	kindFinalizeUpgrade   kind = 44
 	kindPlainPublish      kind = 48
+	kindDetachLeases      kind = 50
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -95,6 +96,7 @@ var handlers = [...]handler{
 	kindResetGroup:        handle("reset a group", (*Machine).onResetGroup),
 	kindDeleteGroup:       handle("delete a group", (*Machine).onDeleteGroup),
 	kindSettle:            handle("settle deliveries", (*Machine).onSettle),
+	kindDetachLeases:      handle("detach leases", (*Machine).onDetachLeases),
 	kindReplayDead:        handle("replay dead records", (*Machine).onReplayDead),
 	kindPurgeDead:         handle("purge dead records", (*Machine).onPurgeDead),
 	kindSchedule:          {name: "schedule a record", checkInPlace: checkSchedule, applyInPlace: (*Machine).schedule},

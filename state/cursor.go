@@ -24,6 +24,7 @@ type Cursor struct {
 	attempts *sparse[Attempt]      // of records that failed and are not settled
 	parked   *sparse[ParkedRecord] // dead records that are not in a dead-letter topic
 	replays  *sparse[replayMark]   // settled records that will be delivered again: AckFloor never falls
+	holders  *sparse[Holder]       // of unsettled records with a detached lease
 	edit     *edit
 }
 
@@ -42,7 +43,7 @@ func (replayMark) size() int     { return 8 }
 
 // recordBytes is the memory that counts for single records. It depends on nothing but the state.
 func (c *Cursor) recordBytes() int {
-	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size()
+	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size() + c.holders.size()
 }
 
 // Attempt describes a record whose delivery failed.
@@ -141,7 +142,8 @@ func (c *Cursor) Pending(end topic.Offset) uint64 {
 // above returns c without the records below low, which retention has deleted. Unsettled and parked ones among them
 // count as lost.
 func (c *Cursor) above(low topic.Offset) *Cursor {
-	if c.AckFloor >= low && !anyBelow(c.attempts, low) && !anyBelow(c.parked, low) && !anyBelow(c.replays, low) {
+	if c.AckFloor >= low && !anyBelow(c.attempts, low) && !anyBelow(c.parked, low) && !anyBelow(c.replays, low) &&
+		!anyBelow(c.holders, low) {
 		return c
 	}
 	n := c.copy()
@@ -154,6 +156,7 @@ func (c *Cursor) above(low topic.Offset) *Cursor {
 		n.settle(low, low)
 		n.ranges = n.rangesIn(n.AckFloor, math.MaxInt64-1)
 	}
+	n.holders = n.holders.without(n.edit, 0, low)
 	before := n.parked.len() + n.replays.len()
 	n.attempts, n.parked, n.replays = n.attempts.without(n.edit, 0, low), n.parked.without(n.edit, 0, low),
 		n.replays.without(n.edit, 0, low)
@@ -173,6 +176,7 @@ func (c *Cursor) copy() *Cursor {
 
 // settle marks the records [from, end) as settled and raises the ack floor if possible. c must be a copy.
 func (c *Cursor) settle(from, end topic.Offset) {
+	c.holders = c.holders.without(c.edit, from, end)
 	from = max(from, c.AckFloor)
 	switch {
 	case from < end && c.acked == nil && from == c.AckFloor:
@@ -256,6 +260,7 @@ func (c *Cursor) retried(at topic.Offset, count uint64, dueMs int64) {
 		return
 	}
 	c.Retries++
+	c.holders = c.holders.without(c.edit, at, at+1)
 	c.attempts = c.attempts.with(c.edit, at, Attempt{count, dueMs})
 }
 

@@ -54,6 +54,8 @@ func (r *restorer) ofGroup(c *codec.Cursor, tag uint64) error {
 		return r.parked(c)
 	case tag == replayTag:
 		return r.replay(c)
+	case tag == holderTag:
+		return r.holder(c)
 	}
 	c.Fail(codec.ErrCount)
 	return nil
@@ -170,6 +172,19 @@ func (r *restorer) parked(c *codec.Cursor) error {
 		return checkpointError("record %d was not parked, or is out of order", at)
 	}
 	cur.parked = cur.parked.with(cur.edit, at, p)
+	return nil
+}
+
+func (r *restorer) holder(c *codec.Cursor) error {
+	at, h := topic.Offset(0), Holder{}
+	if !read(c, recordItem(holderTag, &at, h.fields)) {
+		return nil
+	}
+	cur := r.groups.cursor
+	if cur.Settled(at) || at >= r.m.parts[r.groups.lastKey.partition].next || !isAbove(cur.holders, at) {
+		return checkpointError("record %d cannot be leased, or it is out of order", at)
+	}
+	cur.holders = cur.holders.with(cur.edit, at, h)
 	return nil
 }
 

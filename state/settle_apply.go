@@ -10,13 +10,8 @@ import (
 // onSettle settles as much as the limits allow. Result.Offsets has the numbers of the items that a limit left out;
 // Limit and Text name the last limit.
 func (m *Machine) onSettle(c *Settle, e *Effects) Result {
-	g, r, ok := m.group(c.Group)
+	g, r, ok := m.deliveringGroup(c.Group, c.ID, c.Resets)
 	if !ok {
-		return r
-	}
-	if r.Version = g.Resets; c.ID != g.ID || c.Resets != g.Resets {
-		r.Status = StatusConflict
-		r.Text = fmt.Sprintf("group %s was reset or created again since these records were delivered", g.Name)
 		return r
 	}
 	for i := range c.Items {
@@ -31,6 +26,19 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 		}
 	}
 	return r
+}
+
+// deliveringGroup finds the group that has delivered the records of a command. If ok is false, r is the answer.
+func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g *Group, r Result, ok bool) {
+	if g, r, ok = m.group(name); !ok {
+		return nil, r, false
+	}
+	if r.Version = g.Resets; id != g.ID || resets != g.Resets {
+		r.Status = StatusConflict
+		r.Text = fmt.Sprintf("group %s was reset or created again since these records were delivered", g.Name)
+		return nil, r, false
+	}
+	return g, r, true
 }
 
 // settleable reports whether a settlement makes sense.

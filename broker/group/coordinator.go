@@ -6,6 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/policy"
@@ -15,14 +16,15 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// coordinator assigns the records of one consumer group, on the leader. While the group has members, a loop leases
-// records to them.
+// coordinator assigns the records of one consumer group, on the leader. While the group has members or leases, a loop
+// leases records and ends expired leases.
 type coordinator struct {
 	options    *Options
 	work       *sync.WaitGroup
 	name       topic.Name
 	id         state.GroupID
 	resets     uint64
+	secret     [16]byte      // random; see nameOf
 	grantsFrom time.Time     // no records are leased before this time
 	wake       chan struct{} // cap 1
 
@@ -100,12 +102,17 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 			l.table.Register(now, m.Name, lease.Record{Partition: id, Offset: at}, h.Attempt)
 		}
 	}
+	l.startLocked()
+	return nil
+}
+
+// startLocked starts or wakes the loop.
+func (l *coordinator) startLocked() {
 	if !l.running {
 		l.running = true
 		l.work.Go(l.loop)
 	}
 	l.signal()
-	return nil
 }
 
 var errReplaced = &request.Error{Code: protocol.CodeConflict,
@@ -178,7 +185,7 @@ type watchedPartitions struct {
 	lookahead  lookahead
 }
 
-// loop leases records until the group has no members or the coordinator ends.
+// loop leases records until the group has neither members nor leases, or the coordinator ends.
 func (l *coordinator) loop() {
 	var p watchedPartitions
 	defer func() { l.cancel(&p) }()
@@ -218,7 +225,7 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 	}
 	fresh := l.watchPartitions(p, view, g)
 	l.mu.Lock()
-	if more = l.closed == nil && len(l.members) > 0; !more {
+	if more = l.closed == nil && (len(l.members) > 0 || l.table.InFlight() > 0); !more {
 		l.running = false
 		l.mu.Unlock()
 		return time.Time{}, false
@@ -241,13 +248,28 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 			blind, look = l.unmarkedLocked(view)
 		}
 	}
-	again = earlier(again, l.table.Due())
+	if again.IsZero() && !look {
+		l.reportIdleLocked()
+	}
+	if again = earlier(again, l.table.NextExpiry()); len(l.members) > 0 {
+		again = earlier(again, l.table.Due())
+	}
 	l.mu.Unlock()
 	l.endDeliveries(ended, true)
 	if look {
 		again = earlier(again, l.lookAhead(&p.lookahead, &g.Spec, blind))
 	}
 	return earlier(again, l.settleSkipped()), true
+}
+
+// reportIdleLocked tells each member without leases, once, that there are no records for it.
+func (l *coordinator) reportIdleLocked() {
+	for _, m := range l.members {
+		if !m.toldIdle && l.table.Held(m.Name) == 0 {
+			m.toldIdle = true
+			m.Receiver.Leased(nil, 0)
+		}
+	}
 }
 
 // earlier returns the earlier of two times. The zero time means never.
@@ -310,7 +332,7 @@ func (l *coordinator) source(view *state.View) lease.Source {
 func (l *coordinator) leaseLocked(now time.Time, view *state.View) {
 	source := l.source(view)
 	for _, m := range l.members {
-		may := l.allowedPartitions(m, view)
+		may := l.allowedPartitions(m.Principal, view)
 		if may == nil {
 			continue // the node that it is connected to ends it
 		}
@@ -320,10 +342,10 @@ func (l *coordinator) leaseLocked(now time.Time, view *state.View) {
 	}
 }
 
-// allowedPartitions returns a check for the partitions that a member may read. It is nil if the member may not consume
-// the group.
-func (l *coordinator) allowedPartitions(m *member, view *state.View) func(topic.PartitionID) bool {
-	subject := l.options.Authority.Policy().For(string(m.Principal))
+// allowedPartitions returns a check for the partitions that an identity may read. It is nil if the identity may not
+// consume the group.
+func (l *coordinator) allowedPartitions(p identity.Principal, view *state.View) func(topic.PartitionID) bool {
+	subject := l.options.Authority.Policy().For(string(p))
 	if !subject.DecideGroup(l.name).Allow {
 		return nil
 	}

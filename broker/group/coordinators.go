@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -191,6 +192,8 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it
 		l.grantsFrom = c.since.Add(registerWait)
 	}
+	rand.Read(l.secret[:])
+	l.restoreDetached(g)
 	c.byGroup[g.ID] = l
 	return l
 }

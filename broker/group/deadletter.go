@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -74,7 +75,7 @@ type pendingProposals struct {
 
 	mu    sync.Mutex
 	open  int            // Guarded by mu. Outstanding answers.
-	err   *request.Error // Guarded by mu. The first one.
+	err   *request.Error // Guarded by mu. The first one, or one with an unknown outcome.
 	index uint64         // Guarded by mu. The highest one.
 }
 
@@ -87,7 +88,7 @@ func (a *pendingProposals) expect() {
 func (a *pendingProposals) take(fail *request.Error, index uint64) {
 	a.mu.Lock()
 	a.index, a.open = max(a.index, index), a.open-1
-	if a.err == nil {
+	if a.err == nil || fail != nil && fail.Outcome == protocol.OutcomeUnknown {
 		a.err = fail
 	}
 	last := a.open == 0

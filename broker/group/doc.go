@@ -2,6 +2,9 @@
 // members. It leases records to the members, and proposes what they settle to the log. Members are connected to any
 // node: those of other nodes are registered over a link from their node to the leader.
 //
-// Leases are in the leader's memory only. After an election the members register with the new leader, and say which
-// records they hold.
+// The leases of members are in the leader's memory only. After an election the members register with the new leader,
+// and say which records they hold.
+//
+// A member can detach leases. They then belong to its identity, which can settle them on any connection. Nobody would
+// register them after an election, so they are in the replicated state.
 package group

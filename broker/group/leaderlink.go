@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -96,18 +97,49 @@ func (l *leaderLink) register(g *state.Group, m *Member, held []protocol.HeldRec
 
 // Settle implements Registration.
 func (r *remoteRegistration) Settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
-	r.leader.link.Request(&protocol.LeaseSettle{Registration: r.number,
-		RevocationVer: r.leader.authority.Version().Revocations, Items: items},
-		func(answer protocol.Message, err error) {
-			switch m := answer.(type) {
-			case *protocol.Settled:
-				done(m, nil)
-			case *protocol.Error:
-				done(nil, &request.Error{Code: m.Code, Outcome: m.Outcome, Text: m.Text})
-			default:
-				done(nil, errLinkLost)
-			}
-		})
+	ask(r.leader, &protocol.LeaseSettle{Registration: r.number,
+		RevocationVer: r.leader.authority.Version().Revocations, Items: items}, done)
+}
+
+// Detach implements Registration.
+func (r *remoteRegistration) Detach(held []protocol.HeldRecord, done func(int, *request.Error)) {
+	m := &protocol.LeaseDetach{Registration: r.number, RevocationVer: r.leader.authority.Version().Revocations,
+		Held: held}
+	ask(r.leader, m, func(a *protocol.Settled, fail *request.Error) {
+		switch {
+		case fail != nil:
+			done(0, fail)
+		case len(a.Stale) > 0:
+			done(int(min(a.Stale[0], uint64(len(held)))), nil)
+		default:
+			done(len(held), nil)
+		}
+	})
+}
+
+// settleDetached forwards settlements to the leader. done may keep the answer.
+func (l *leaderLink) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *request.Error)) {
+	ask(l, m, func(a *protocol.TakeSettled, fail *request.Error) {
+		if fail == nil {
+			a = &protocol.TakeSettled{Applied: a.Applied, Errors: slices.Clone(a.Errors)}
+		}
+		done(a, fail)
+	})
+}
+
+// ask sends a request to the leader. The answer is valid until done returns.
+func ask[A protocol.Message](l *leaderLink, m protocol.Message, done func(A, *request.Error)) {
+	l.link.Request(m, func(answer protocol.Message, _ error) {
+		var none A
+		switch m := answer.(type) {
+		case A:
+			done(m, nil)
+		case *protocol.Error:
+			done(none, &request.Error{Code: m.Code, Outcome: m.Outcome, Text: m.Text})
+		default:
+			done(none, errLinkLost)
+		}
+	})
 }
 
 // GiveBack implements Registration.

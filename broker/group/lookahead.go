@@ -36,7 +36,7 @@ func (l *coordinator) unmarkedLocked(view *state.View) (r lease.Record, ok bool)
 		return r, false
 	}
 	for _, m := range l.members {
-		if may := l.allowedPartitions(m, view); may != nil && m.Window > l.table.Held(m.Name) {
+		if may := l.allowedPartitions(m.Principal, view); may != nil && m.Window > l.table.Held(m.Name) {
 			if r, ok = l.table.Unmarked(l.source(view), may); ok {
 				return r, true
 			}

@@ -26,6 +26,7 @@ type Member struct {
 // Receiver receives the leases of a member. Its methods must not block: the coordinator calls them with its lock held.
 type Receiver interface {
 	// Leased adds records that the member holds from now on. They are readable on nodes that have applied index.
+	// A call without grants says that there are no records for the member now.
 	Leased(grants []lease.Grant, index uint64)
 
 	// Ended says that the registration has ended, and why. If Moved(fail), the member should register again.
@@ -37,6 +38,10 @@ type Registration interface {
 	// Settle settles records, in the order of calls. done gets the answer once it is in the log. It must not block, and
 	// the answer is valid until it returns.
 	Settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error))
+
+	// Detach moves leases to the member's identity, in order, and the member gets no more. Once that is in the log,
+	// done gets the number of leases that were moved. It must not block.
+	Detach(held []protocol.HeldRecord, done func(int, *request.Error))
 
 	// GiveBack returns records that were never sent. They can be leased again after the given time.
 	GiveBack(g lease.Grant, after time.Duration)
@@ -81,4 +86,5 @@ type member struct {
 	Member
 	coordinator *coordinator
 	node        string // that it is connected to
+	toldIdle    bool   // Guarded by coordinator.mu.
 }

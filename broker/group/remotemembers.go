@@ -81,6 +81,10 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 		}
 	case *protocol.LeaseSettle:
 		return r.settle(id, m)
+	case *protocol.LeaseDetach:
+		r.detach(id, m)
+	case *protocol.PeerTakeSettle:
+		r.coordinators.settleDetached(m, func(a *protocol.TakeSettled, fail *request.Error) { r.reply(id, a, fail) })
 	case *protocol.LeaseReturn:
 		if member := r.members[m.Registration]; member != nil {
 			member.GiveBack(grantOf(&m.Range), time.Duration(min(m.DelayMs, state.DelayMsMax))*time.Millisecond)
@@ -141,23 +145,46 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {
 
 // settle passes a member's settlements to the coordinator.
 func (r *remoteMembers) settle(id uint64, m *protocol.LeaseSettle) error {
-	done := func(a *protocol.Settled, fail *request.Error) {
-		if fail != nil {
-			r.link.Reply(id, fail.Message())
-			return
-		}
-		r.link.Reply(id, a)
-	}
 	if fail := CheckSettlements(m.Items); fail != nil {
 		return fail
 	}
-	switch member := r.members[m.Registration]; {
-	case member == nil:
-		done(nil, errNotCoordinator)
-	case m.RevocationVer < r.coordinators.options.Authority.Version().Revocations:
-		done(nil, errRevocationsBehind)
-	default:
-		member.Settle(m.Items, done)
+	if member := r.requester(id, m.Registration, m.RevocationVer); member != nil {
+		member.Settle(m.Items, func(a *protocol.Settled, fail *request.Error) { r.reply(id, a, fail) })
 	}
 	return nil
+}
+
+// detach moves leases of a member to its identity.
+func (r *remoteMembers) detach(id uint64, m *protocol.LeaseDetach) {
+	member, all := r.requester(id, m.Registration, m.RevocationVer), len(m.Held)
+	if member == nil {
+		return
+	}
+	member.Detach(m.Held, func(count int, fail *request.Error) {
+		answer := &protocol.Settled{}
+		if count < all {
+			answer.Stale = []uint64{uint64(count)}
+		}
+		r.reply(id, answer, fail)
+	})
+}
+
+// requester returns the member that has sent a request. If it returns nil, it has refused the request.
+func (r *remoteMembers) requester(id, registration, revocationVer uint64) *member {
+	switch member := r.members[registration]; {
+	case member == nil:
+		r.reply(id, nil, errNotCoordinator)
+	case revocationVer < r.coordinators.options.Authority.Version().Revocations:
+		r.reply(id, nil, errRevocationsBehind)
+	default:
+		return member
+	}
+	return nil
+}
+
+func (r *remoteMembers) reply(id uint64, answer protocol.Message, fail *request.Error) {
+	if fail != nil {
+		answer = fail.Message()
+	}
+	r.link.Reply(id, answer)
 }

@@ -182,15 +182,18 @@ func (l *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []s
 		PolicyVersion: l.options.Authority.Policy().Version(), Items: items})
 	began := time.Now()
 	l.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
-		var fail *request.Error
-		if err != nil {
-			fail = request.From(l.options.Logger, err)
-		} else {
-			fail = request.FromResult(&r)
-		}
+		fail := l.proposalError(&r, err)
 		l.onProposed(items, fail == nil || len(r.Offsets) > 0, r.Offsets, time.Since(began))
 		done(fail, index)
 	})
+}
+
+// proposalError is nil if a command took effect.
+func (l *coordinator) proposalError(r *state.Result, err error) *request.Error {
+	if err != nil {
+		return request.From(l.options.Logger, err)
+	}
+	return request.FromResult(r)
 }
 
 // limitedRetryDelay is the delay before a record is delivered again if a limit rejected its settlement. That delivery

@@ -37,7 +37,10 @@ type consumer struct {
 	done        chan struct{} // closed when the loop has ended
 	settleSlots chan struct{} // one per SETTLE without an answer
 
+	emit func(*protocol.Leased) // gets the records, which are valid until it returns
+
 	// Owned by loop.
+	full          bool      // emit accepts no more records
 	registerAfter time.Time // earliest time of the next registration
 
 	sending sync.Mutex // keeps the client's settlements in order
@@ -70,21 +73,15 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 	if m.Window == 0 || m.Window > group.WindowMax {
 		return nil, request.Invalid("the window is %d records; it must be from 1 to %d", m.Window, group.WindowMax)
 	}
-	g, ok := c.Node.Replica.View().Group(name)
-	if !ok { // another node may have made it a moment ago
-		if fail := c.After(protocol.AfterLinearizable); fail != nil {
-			return nil, fail
-		}
-		if g, ok = c.Node.Replica.View().Group(name); !ok {
-			return nil, group.NotFound(name)
-		}
+	g, fail := findGroup(c, name)
+	if fail != nil {
+		return nil, fail
 	}
 	if len(m.Held) > 0 && m.Resets != g.Resets {
 		return nil, errHeldBeforeReset
 	}
-	k := &consumer{c: c, sub: m.Sub, group: name, id: g.ID, name: m.Member, window: int(m.Window), resets: g.Resets,
-		wake: make(chan struct{}, 1), done: make(chan struct{}), settleSlots: make(chan struct{}, settlesMax)}
-	k.ctx, k.cancel = context.WithCancelCause(c.ctx)
+	k := newConsumer(c, m.Sub, name, m.Window)
+	k.id, k.resets, k.name, k.emit = g.ID, g.Resets, m.Member, k.push
 	until := time.Now().Add(ackWaitOf(g))
 	for _, h := range m.Held {
 		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
@@ -95,6 +92,26 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
 	c.work.Go(k.loop)
 	return nil, nil
+}
+
+func newConsumer(c *Caller, sub uint64, name topic.Name, window uint32) *consumer {
+	k := &consumer{c: c, sub: sub, group: name, window: int(window),
+		wake: make(chan struct{}, 1), done: make(chan struct{}), settleSlots: make(chan struct{}, settlesMax)}
+	k.ctx, k.cancel = context.WithCancelCause(c.ctx)
+	return k
+}
+
+func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
+	g, ok := c.Node.Replica.View().Group(name)
+	if !ok { // another node may have made it a moment ago
+		if fail := c.After(protocol.AfterLinearizable); fail != nil {
+			return nil, fail
+		}
+		if g, ok = c.Node.Replica.View().Group(name); !ok {
+			return nil, group.NotFound(name)
+		}
+	}
+	return g, nil
 }
 
 var errHeldBeforeReset = &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
@@ -142,7 +159,7 @@ func (k *consumer) runOnce() *request.Error {
 		return fail
 	}
 	k.sendSettlements()
-	for k.ctx.Err() == nil && k.c.Node.Authority.Valid() && k.c.hasRoom() {
+	for k.ctx.Err() == nil && !k.full && k.c.Node.Authority.Valid() && k.c.hasRoom() {
 		if fail := k.c.MayConsume(k.group); fail != nil {
 			return fail
 		}
@@ -276,10 +293,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Grant) {
 	}
 	flush := func() {
 		if m.Count > 0 {
-			k.hold(&m)
-			k.c.Output.Push(&m, 0)
-			k.c.Node.Metrics.Delivered.Add(float64(m.Count))
-			k.c.Node.Metrics.DeliveredBytes.Add(float64(len(m.Records)))
+			k.emit(&m)
 			m.Count = 0
 		}
 	}
@@ -316,6 +330,18 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Grant) {
 	if len(expired) > 0 {
 		k.settle(expired, func(*protocol.Settled, *request.Error) {})
 	}
+}
+
+// push sends records to the client.
+func (k *consumer) push(m *protocol.Leased) {
+	k.hold(m)
+	k.c.Output.Push(m, 0)
+	k.countDelivered(m)
+}
+
+func (k *consumer) countDelivered(m *protocol.Leased) {
+	k.c.Node.Metrics.Delivered.Add(float64(m.Count))
+	k.c.Node.Metrics.DeliveredBytes.Add(float64(len(m.Records)))
 }
 
 // Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first

@@ -13,6 +13,7 @@ import (
 type membership struct {
 	k            *consumer
 	registration group.Registration // Guarded by consumer.mu. nil until it is there.
+	idle         bool               // Guarded by consumer.mu. The coordinator had no records for it at some time.
 }
 
 // Leased implements group.Receiver.
@@ -22,6 +23,7 @@ func (p *membership) Leased(grants []lease.Grant, index uint64) {
 	if p.k.membership != p {
 		return
 	}
+	p.idle = p.idle || len(grants) == 0
 	for _, g := range grants {
 		p.k.leases = append(p.k.leases, pendingLease{g, index})
 	}

@@ -96,6 +96,9 @@ func (t *Table) Configure(ackWait time.Duration, maxInFlight int) {
 
 // SetParts sets the partitions of the group. It forgets deleted ones. New ones start at their ack floor.
 func (t *Table) SetParts(ids []topic.PartitionID, src Source) {
+	if slices.EqualFunc(t.parts, ids, func(p *part, id topic.PartitionID) bool { return p.id == id }) {
+		return // it keeps the turn, or members that come for one record would all get the first partition
+	}
 	old := t.parts
 	t.parts, t.turn = nil, 0
 	for _, id := range ids {
@@ -302,9 +305,27 @@ func (t *Table) Register(now time.Time, m Member, r Record, attempt uint64) bool
 	return true
 }
 
+// Holds reports whether a delivery is leased to a member, and nothing is proposed for it.
+func (t *Table) Holds(m Member, r Record, attempt uint64) bool {
+	h := t.heldAt(r)
+	return h != nil && h.member == m && h.attempt == attempt && !h.settling
+}
+
+// Transfer moves a lease to another member, if from holds it. Like Settle, it marks the record until Done or Undo.
+func (t *Table) Transfer(from, to Member, r Record, attempt uint64) bool {
+	if !t.Holds(from, r, attempt) {
+		return false
+	}
+	h := *t.heldAt(r)
+	h.member, h.settling = to, true
+	t.release(r, from)
+	t.hold(r, h)
+	return true
+}
+
 // GiveBack ends the lease of a record that never reached its member. The record can be leased again from due on.
 func (t *Table) GiveBack(m Member, r Record, attempt uint64, due time.Time) {
-	if h := t.heldAt(r); h != nil && h.member == m && h.attempt == attempt && !h.settling {
+	if t.Holds(m, r, attempt) {
 		t.Done(r, due)
 	}
 }
@@ -441,6 +462,9 @@ func (t *Table) end(which func(*held) bool) (list []Ended) {
 	slices.SortFunc(list, func(a, b Ended) int { return a.compare(b.Record) })
 	return list
 }
+
+// NextExpiry returns when the next lease may expire. Zero means never.
+func (t *Table) NextExpiry() time.Time { return t.ends }
 
 // Due returns when the next lease may expire or the next delivery is due. Zero means never.
 func (t *Table) Due() (due time.Time) {

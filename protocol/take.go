@@ -1,0 +1,130 @@
+package protocol
+
+import (
+	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/topic"
+)
+
+// Kinds of messages in this file. A comment names the answer.
+const (
+	KindTake           Kind = 210 // (KindTaken)
+	KindTaken          Kind = 211
+	KindTakeSettle     Kind = 212 // (KindTakeSettled)
+	KindTakeSettled    Kind = 213
+	KindLeaseDetach    Kind = 214 // node, on a link of purpose group (KindSettled)
+	KindPeerTakeSettle Kind = 215 // node, on a link of purpose group (KindTakeSettled)
+)
+
+var takeKinds = []kindInfo{
+	kindOf[Take]("TAKE"),
+	kindOf[Taken]("TAKEN"),
+	kindOf[TakeSettle]("TAKE_SETTLE"),
+	kindOf[TakeSettled]("TAKE_SETTLED"),
+	kindOf[LeaseDetach]("LEASE_DETACH"),
+	kindOf[PeerTakeSettle]("PEER_TAKE_SETTLE"),
+}
+
+// Limits of Take and TakeSettle.
+const (
+	TakeMax       = 1_000 // records of one request
+	TakeWaitMsMax = 60_000
+)
+
+// Take leases records of a group to the client's identity. The leases are detached: they outlive the connection and
+// the leader. The client picks Sub as in Subscribe, and can end the wait with Unsubscribe.
+type Take struct {
+	Sub    uint64
+	Group  string
+	Max    uint32 // records
+	WaitMs uint64 // for the first record
+}
+
+func (*Take) Kind() Kind { return KindTake }
+func (m *Take) fields(f *codec.Fields) {
+	codec.Uint(f, &m.Sub)
+	codec.Str(f, &m.Group, topic.MaxBytes)
+	codec.Uint(f, &m.Max)
+	codec.Uint(f, &m.WaitMs)
+}
+
+// Taken answers Take.
+type Taken struct {
+	GroupID uint64
+	Parts   []Leased
+}
+
+func (*Taken) Kind() Kind { return KindTaken }
+func (m *Taken) fields(f *codec.Fields) {
+	codec.Uint(f, &m.GroupID)
+	codec.Structs(f, &m.Parts, TakeMax, (*Leased).fields)
+}
+
+// TakeSettlement settles one detached lease.
+type TakeSettlement struct {
+	GroupID    uint64     // as in Taken
+	Resets     uint64     // as in Leased
+	Settlement Settlement // with Count 1
+}
+
+func (s *TakeSettlement) fields(f *codec.Fields) {
+	codec.Uint(f, &s.GroupID)
+	codec.Uint(f, &s.Resets)
+	f.Struct(s.Settlement.fields)
+}
+
+// TakeSettle settles detached leases of the client's identity, on any connection.
+type TakeSettle struct {
+	Group string
+	Items []TakeSettlement
+}
+
+func (*TakeSettle) Kind() Kind { return KindTakeSettle }
+func (m *TakeSettle) fields(f *codec.Fields) {
+	codec.Str(f, &m.Group, topic.MaxBytes)
+	codec.Structs(f, &m.Items, TakeMax, (*TakeSettlement).fields)
+}
+
+// TakeSettled answers TakeSettle. Items without an error are done.
+type TakeSettled struct {
+	Applied uint64
+	Errors  []Error // Part is the number of the item
+}
+
+func (*TakeSettled) Kind() Kind { return KindTakeSettled }
+func (m *TakeSettled) fields(f *codec.Fields) {
+	codec.Uint(f, &m.Applied)
+	codec.Structs(f, &m.Errors, TakeMax, (*Error).fields)
+}
+
+// LeaseDetach moves leases from a member to its identity, in order. Settled.Stale has the number of the first one that
+// was not moved.
+type LeaseDetach struct {
+	Registration  uint64
+	RevocationVer uint64
+	Held          []HeldRecord
+}
+
+func (*LeaseDetach) Kind() Kind { return KindLeaseDetach }
+func (m *LeaseDetach) fields(f *codec.Fields) {
+	codec.Uint(f, &m.Registration)
+	codec.Uint(f, &m.RevocationVer)
+	codec.Structs(f, &m.Held, TakeMax, (*HeldRecord).fields)
+}
+
+// PeerTakeSettle forwards a TakeSettle to the leader.
+type PeerTakeSettle struct {
+	RevocationVer uint64
+	Principal     string // of the client
+	SPKI          [32]byte
+	Group         string
+	Items         []TakeSettlement
+}
+
+func (*PeerTakeSettle) Kind() Kind { return KindPeerTakeSettle }
+func (m *PeerTakeSettle) fields(f *codec.Fields) {
+	codec.Uint(f, &m.RevocationVer)
+	codec.Str(f, &m.Principal, identityBytes)
+	f.Fixed(m.SPKI[:])
+	codec.Str(f, &m.Group, topic.MaxBytes)
+	codec.Structs(f, &m.Items, TakeMax, (*TakeSettlement).fields)
+}
