@@ -5,9 +5,10 @@ import (
 
 	"github.com/waxwing-mq/waxwing/web/api"
 	"github.com/waxwing-mq/waxwing/web/records"
+	"github.com/waxwing-mq/waxwing/web/take"
 )
 
 // Calls returns the table of calls, for one server.
 func Calls() []api.Call {
-	return api.WithDocument(slices.Concat(records.Calls()))
+	return api.WithDocument(slices.Concat(records.Calls(), take.Calls()))
 }
