@@ -1,0 +1,167 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+const pythonService, nodeService, shellService = "python/service.py", "node/service.mjs", "shell/service.sh"
+
+// TestExampleServices runs the services in examples against three broker processes.
+func TestExampleServices(t *testing.T) {
+	lane.Slow(t)
+	for _, program := range []string{"python3", "node", "curl", "jq"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("%s is missing; install the packages python3, nodejs, curl and jq", program)
+		}
+	}
+	t.Parallel()
+	s := newThreeNodes(t)
+	for i, name := range threeNames {
+		config, err := os.ReadFile(s.path(name + ".yaml"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.write(name+".yaml", bytes.Replace(config, []byte(`https: ""`), fmt.Appendf(nil, "https: %q", s.https(i)), 1))
+		s.spawn(name)
+	}
+	s.await(threeNames...)
+	c := s.dial("orders")
+	t.Run("node to shell", func(t *testing.T) { exchangeRecords(t, s, c, "first", nodeService, shellService) })
+	t.Run("shell to python", func(t *testing.T) { exchangeRecords(t, s, c, "second", shellService, pythonService) })
+	t.Run("python to node while the leader is killed", func(t *testing.T) { exchangeAcrossKill(t, s, c) })
+}
+
+func exchangeRecords(t *testing.T, s *threeNodes, c *client.Client, name, from, to string) {
+	createTopicAndGroup(t, c, name, time.Hour)
+	publisher, consumer := startService(t, s, 0, from, "publish", name), startService(t, s, 1, to, "consume", name)
+	for _, body := range []string{`{"city": "Zürich\n"}`, `@file $HOME %s`} {
+		fmt.Fprintln(publisher.in, body)
+		if acked, got := publisher.line(), consumer.line(); acked != body || got != body {
+			t.Fatalf("sent %q, acknowledged %q, consumed %q", body, acked, got)
+		}
+	}
+	awaitSettled(t, c, name)
+}
+
+// exchangeAcrossKill kills the leader while both services use it. Every acknowledged record is stored once, consumed
+// and settled.
+func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
+	const name, records, ahead = "failover", 200, 50
+	createTopicAndGroup(t, c, name, 2*time.Second)
+	leader := slices.Index(threeNames, s.leader())
+	publisher := startService(t, s, leader, pythonService, "publish", name)
+	consumer := startService(t, s, leader, nodeService, "consume", name)
+	for i := range ahead {
+		fmt.Fprintln(publisher.in, i)
+	}
+	consumed := map[string]bool{consumer.line(): true}
+	for i := range records {
+		if i+ahead < records {
+			fmt.Fprintln(publisher.in, i+ahead)
+		}
+		if acked := publisher.line(); acked != strconv.Itoa(i) {
+			t.Fatalf("acknowledgement %d is for %q", i, acked)
+		}
+		if i == records/2 {
+			s.kill(threeNames[leader])
+		}
+	}
+	awaitSettled(t, c, name)
+	consumer.kill()
+	for consumer.out.Scan() {
+		consumed[consumer.out.Text()] = true
+	}
+	for i := range records {
+		if !consumed[strconv.Itoa(i)] {
+			t.Errorf("record %d was acknowledged and never consumed", i)
+		}
+	}
+	if info, err := c.Topics().Get(t.Context(), name); err != nil || info.Partitions[0].Next != records {
+		t.Errorf("%d records were published, and the topic is %+v, %v", records, info, err)
+	}
+}
+
+func createTopicAndGroup(t *testing.T, c *client.Client, name string, ackWait time.Duration) {
+	if _, err := c.Topics().Create(t.Context(), name, client.TopicSpec{}); err != nil {
+		t.Fatal(err)
+	}
+	spec := client.GroupSpec{Topics: []string{name}, AckWait: ackWait, Backoff: []time.Duration{0}}
+	if _, _, err := c.Groups().Create(t.Context(), name, spec, client.Start{}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// awaitSettled asks until a group has settled all records. No event tells a client that.
+func awaitSettled(t *testing.T, c *client.Client, name string) {
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	for range tick.NowAndEvery(ctx, 50*time.Millisecond) {
+		if info, err := c.Groups().Get(ctx, name); err == nil && info.Positions[0].Pending == 0 {
+			return
+		}
+	}
+	t.Fatalf("group %s has not settled all records", name)
+}
+
+// https returns a node's address for HTTPS.
+func (s *threeNodes) https(i int) string { return fmt.Sprintf("%s%d:17422", s.network, i+1) }
+
+// exampleService is a running example.
+type exampleService struct {
+	t    *testing.T
+	in   io.Writer
+	out  *bufio.Scanner
+	kill func()
+}
+
+// startService starts an example that knows all nodes, and begins with the node first.
+func startService(t *testing.T, s *threeNodes, first int, file string, args ...string) *exampleService {
+	var urls []string
+	for i := range threeNames {
+		urls = append(urls, "https://"+s.https((first+i)%len(threeNames)))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
+	cmd := exec.CommandContext(ctx, "../../examples/"+file, args...)
+	cmd.Env = append(os.Environ(), "no_proxy=*", "WAXWING_API="+strings.Join(urls, ","),
+		"WAXWING_CA="+s.path("roots.crt"), "WAXWING_CERT="+s.path("orders.crt"), "WAXWING_KEY="+s.path("orders.key"))
+	cmd.Stderr, cmd.SysProcAttr = t.Output(), &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the shell's curl, too
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Wait() })
+	return &exampleService{t, in, bufio.NewScanner(out), cancel}
+}
+
+func (e *exampleService) line() string {
+	e.t.Helper()
+	if !e.out.Scan() {
+		e.t.Fatal("the service has ended")
+	}
+	return e.out.Text()
+}
