@@ -96,7 +96,7 @@ func TestTake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := inBubble(t, func(*session.Limits) {})
 		for i, test := range []func(taker){takeUntilDead, takeWaits, takeFromEachPartition, takeLargeRecords,
-			takeAndForge} {
+			takeUntilParkedLimit, takeAndForge, takeAndLoseRight} {
 			test(taker{t, n, "user", fmt.Sprint("g", i)})
 		}
 	})
@@ -166,6 +166,39 @@ func takeLargeRecords(k taker) {
 	k.publish(0, strings.Repeat("b", 600<<10), "c")
 	k.expect(3, "aa/1")
 	k.expect(3, "bb/1", "c/1")
+}
+
+// A limit that refuses one settlement does not hide that the others are done.
+func takeUntilParkedLimit(k taker) {
+	const parkedMax = 10_000
+	k.create(protocol.GroupSpec{})
+	k.publish(0, slices.Repeat([]string{"a"}, parkedMax+1)...)
+	reject := func(most uint32) []protocol.Error {
+		leases, _ := k.take(most, 0)
+		for i := range leases {
+			leases[i].Settlement.Op = protocol.SettleTerm
+		}
+		return k.must(&protocol.TakeSettle{Group: k.group, Items: leases}).(*protocol.TakeSettled).Errors
+	}
+	errs := reject(1)
+	for range parkedMax / protocol.TakeMax {
+		errs = append(errs, reject(protocol.TakeMax)...)
+	}
+	if len(errs) != 1 || errs[0].Code != protocol.CodeLimit || errs[0].Part != protocol.TakeMax-1 {
+		k.t.Fatalf("%d errors: %+v", len(errs), errs[:min(len(errs), 3)])
+	}
+}
+
+func takeAndLoseRight(k taker) {
+	k.as("admin").create(protocol.GroupSpec{})
+	waiting := k.node.Dial(k.t, k.name)
+	waiting.Send(&protocol.Take{Group: k.group, Max: 1, WaitMs: 60_000})
+	time.Sleep(time.Second)
+	k.node.SetPolicy(k.t, brokertest.PolicyFor("user", "publish", `">"`))
+	k.publish(0, "a")
+	if m := waiting.Receive(); brokertest.Code(m) != protocol.CodeDenied {
+		k.t.Fatalf("without the right: %+v", m)
+	}
 }
 
 func takeAndForge(k taker) {
