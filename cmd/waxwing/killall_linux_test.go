@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/cmd/internal/cluster"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
@@ -73,7 +73,7 @@ func TestR04MembersAndKills(t *testing.T) {
 		if victim != name {
 			s.await(name)
 		}
-		s.status(name+" votes", func(c *cluster.StatusJSON) bool {
+		s.status(name+" votes", func(c *adminjson.Cluster) bool {
 			return role(c, name) == "follower" ||
 				role(c, name) == "leader"
 		})

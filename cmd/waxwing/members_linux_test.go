@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/cmd/internal/cluster"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
@@ -58,14 +58,14 @@ func (s *threeNodes) must(list ...string) string {
 }
 
 // status waits until the members are as expected, which may take an election.
-func (s *threeNodes) status(what string, is func(*cluster.StatusJSON) bool) *cluster.StatusJSON {
+func (s *threeNodes) status(what string, is func(*adminjson.Cluster) bool) *adminjson.Cluster {
 	s.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
 		if code != cli.ExitOK {
 			continue
 		}
-		var c cluster.StatusJSON
+		var c adminjson.Cluster
 		if err := json.Unmarshal([]byte(out), &c); err != nil {
 			s.t.Fatalf("%v: %s", err, out)
 		}
@@ -77,7 +77,7 @@ func (s *threeNodes) status(what string, is func(*cluster.StatusJSON) bool) *clu
 	return nil
 }
 
-func role(c *cluster.StatusJSON, node string) string {
+func role(c *adminjson.Cluster, node string) string {
 	for _, m := range c.Members {
 		if m.ID == node {
 			return m.Role
@@ -124,12 +124,12 @@ func TestR04Processes(t *testing.T) {
 	s.configure("n4", 4, 0, fmt.Sprintf("n1@%[1]s1:17421, n4@%[1]s4:17421", s.network))
 	s.spawn("n4")
 	s.must(append(readme["join"], "--wait")...)
-	if role(s.status("any status", func(*cluster.StatusJSON) bool { return true }), "n4") == "learner" {
+	if role(s.status("any status", func(*adminjson.Cluster) bool { return true }), "n4") == "learner" {
 		t.Error("cluster join --wait returned before the node could vote")
 	}
 	s.await("n4")
 	some()
-	c := s.status("n4 votes", func(c *cluster.StatusJSON) bool {
+	c := s.status("n4 votes", func(c *adminjson.Cluster) bool {
 		return role(c, "n4") == "follower" ||
 			role(c, "n4") == "leader"
 	})
@@ -149,7 +149,7 @@ func TestR04Processes(t *testing.T) {
 	s.await(c.Leader)
 
 	s.must(readme["transfer-leader"]...)
-	s.status("n4 leads", func(c *cluster.StatusJSON) bool { return c.Leader == "n4" })
+	s.status("n4 leads", func(c *adminjson.Cluster) bool { return c.Leader == "n4" })
 	some()
 	s.must(readme["remove"]...)
 	if code := exitCodeOf(s.nodes["n2"].Wait()); code != cli.ExitRemoved {
@@ -161,7 +161,7 @@ func TestR04Processes(t *testing.T) {
 		t.Errorf("the removed node, started again, ended with %d", code)
 	}
 	s.must(readme["members"]...)
-	c = s.status("n2 is gone", func(c *cluster.StatusJSON) bool { return role(c, "n2") == "" })
+	c = s.status("n2 is gone", func(c *adminjson.Cluster) bool { return role(c, "n2") == "" })
 	if len(c.Removed) != 1 || c.Removed[0].ID != "n2" {
 		t.Errorf("removed: %+v", c.Removed)
 	}
@@ -211,7 +211,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 	}
 	for end := time.Now().Add(2 * time.Minute); ; {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
-		var c cluster.StatusJSON
+		var c adminjson.Cluster
 		if err := json.Unmarshal([]byte(out), &c); err == nil && code == cli.ExitNoQuorum && c.Leader == "" {
 			if len(c.Members) != 3 || c.Members[0].Error != "" || c.Members[1].Error == "" || c.Members[2].Error == "" {
 				t.Errorf("%s", out)

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cluster"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
@@ -179,7 +180,7 @@ func loseTheMajority(t *testing.T, some int) {
 	}
 	s.spawn("n1")
 	s.await("n1")
-	if c := s.status("n1 leads", func(c *cluster.StatusJSON) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
+	if c := s.status("n1 leads", func(c *adminjson.Cluster) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
 		len(c.Removed) != 2 || c.Cluster == look.Cluster {
 		t.Errorf("%+v", c)
 	}
@@ -220,8 +221,8 @@ func (s *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 			s.t.Fatalf("record %d: %+v, %v", n, ack, err)
 		}
 	}
-	s.status("all have everything", func(c *cluster.StatusJSON) bool {
-		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m cluster.MemberJSON) bool {
+	s.status("all have everything", func(c *adminjson.Cluster) bool {
+		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m adminjson.Member) bool {
 			return m.Error != "" || *m.Lag > 0
 		})
 	})
@@ -274,14 +275,14 @@ func (s *threeNodes) grow(steps [][]string, book *logBuffer) {
 		s.must(steps[3+i]...)
 		s.await(name)
 	}
-	before := s.status("both vote", func(c *cluster.StatusJSON) bool { return voters(c) == 3 })
+	before := s.status("both vote", func(c *adminjson.Cluster) bool { return voters(c) == 3 })
 	if err := os.Rename(s.path("aside"), s.path("data-n2")); err != nil {
 		s.t.Fatal(err)
 	}
 	s.spawn("n2")
 	book.await(s.t, "the other node refuses this node's certificate")
 	some()
-	after := s.status("nothing has changed", func(c *cluster.StatusJSON) bool { return voters(c) == 3 })
+	after := s.status("nothing has changed", func(c *adminjson.Cluster) bool { return voters(c) == 3 })
 	if after.Leader != before.Leader || *after.Members[0].Term != *before.Members[0].Term || role(after, "n2") != "" {
 		s.t.Errorf("with n2: %+v, before: %+v", after, before)
 	}
@@ -359,7 +360,7 @@ func readAnew(t *testing.T, sub *client.Subscription, log [][]byte) {
 	}
 }
 
-func voters(c *cluster.StatusJSON) (n int) {
+func voters(c *adminjson.Cluster) (n int) {
 	for _, m := range c.Members {
 		if m.Voter && m.Error == "" {
 			n++

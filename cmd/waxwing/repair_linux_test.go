@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
@@ -72,7 +72,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 }
 
 // awaitSealed waits until all segments of a node but the newest are sealed, and at least this many.
-func (s *threeNodes) awaitSealed(node string, most int) (sealed []storage.SegmentJSON) {
+func (s *threeNodes) awaitSealed(node string, most int) (sealed []adminjson.Segment) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
@@ -83,7 +83,7 @@ func (s *threeNodes) awaitSealed(node string, most int) (sealed []storage.Segmen
 		}
 		var status struct {
 			Node     string
-			Segments []storage.SegmentJSON
+			Segments []adminjson.Segment
 		}
 		if err := json.Unmarshal(out, &status); err != nil || status.Node != node {
 			s.t.Fatalf("%s of %s: %v", out, node, err)

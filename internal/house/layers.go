@@ -23,6 +23,7 @@ var components = []component{
 	{"storage/plan", 1.5},
 	{"internal/position", 1.5},
 	{"internal/recordjson", 1.5},
+	{"internal/adminjson", 1.6},
 	{"state", 2},
 	{"storage", 2},
 	{"policy", 2},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewWhoAmICommand(a *cli.App) *cobra.Command {
@@ -19,48 +20,8 @@ func NewWhoAmICommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.Print(identityJSON(&id), identityTable(&id))
+			return a.Print(adminjson.IdentityOf(&id), identityTable(&id))
 		})}
-}
-
-// rightJSON is one right of the caller.
-type rightJSON struct {
-	Allow   bool   `json:"allow"`
-	Verb    string `json:"verb"`
-	Pattern string `json:"pattern,omitempty"`
-	Rule    string `json:"rule"`
-	Line    uint64 `json:"line"`
-}
-
-// whoJSON is what whoami prints with -o json.
-type whoJSON struct {
-	Identity      string      `json:"identity"`
-	Serial        string      `json:"serial"`
-	Issuer        string      `json:"issuer"`
-	SPKI          string      `json:"spki_sha256"`
-	NotAfter      string      `json:"not_after"`
-	TLSVersion    string      `json:"tls_version"`
-	Cipher        string      `json:"cipher"`
-	Group         string      `json:"group"`
-	PostQuantum   bool        `json:"post_quantum"`
-	Resumed       bool        `json:"resumed"`
-	PolicyVersion uint64      `json:"policy_version"`
-	Node          string      `json:"node"`
-	RemoteAddr    string      `json:"remote_addr"`
-	Rights        []rightJSON `json:"rights"`
-
-	Require []cli.Requirement `json:"require"`
-}
-
-func identityJSON(id *client.Identity) *whoJSON {
-	w := &whoJSON{Identity: id.Principal, Serial: id.Serial, Issuer: id.Issuer, SPKI: id.SPKI,
-		NotAfter: cli.FormatTime(id.NotAfter), TLSVersion: id.TLSVersion, Cipher: id.Cipher,
-		Group: id.Group, PostQuantum: id.PostQuantum, Resumed: id.Resumed, PolicyVersion: id.PolicyVersion,
-		Node: id.Node, RemoteAddr: id.RemoteAddr, Rights: []rightJSON{}, Require: cli.Requirements(id.Require)}
-	for _, r := range id.Rights {
-		w.Rights = append(w.Rights, rightJSON(r))
-	}
-	return w
 }
 
 func identityTable(id *client.Identity) *cli.Table {
@@ -78,7 +39,7 @@ func identityTable(id *client.Identity) *cli.Table {
 	t.Add("policy_version", id.PolicyVersion)
 	t.Add("node", id.Node)
 	t.Add("remote_addr", id.RemoteAddr)
-	for _, r := range cli.Requirements(id.Require) {
+	for _, r := range adminjson.Requirements(id.Require) {
 		t.Add("require", r)
 	}
 	for _, r := range id.Rights {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewRevokeCommand(a *cli.App) *cobra.Command {
@@ -112,17 +113,6 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 	return c.Revocations().Remove(ctx, e)
 }
 
-// revocationJSON is an entry as -o json prints it.
-type revocationJSON struct {
-	Identity string `json:"identity,omitempty"`
-	SPKI     string `json:"spki_sha256,omitempty"`
-	Serial   string `json:"serial,omitempty"`
-	Issuer   string `json:"issuer,omitempty"`
-	Reason   string `json:"reason"`
-	By       string `json:"by"`
-	At       string `json:"at"`
-}
-
 func newRevokeList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the revocations", Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
@@ -130,10 +120,11 @@ func newRevokeList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := []revocationJSON{}
+			out := []adminjson.Revocation{}
 			for _, r := range list {
-				out = append(out, revocationJSON{r.Identity, r.SPKI, r.Serial, r.Issuer, r.Reason, r.By,
-					cli.FormatTime(r.At)})
+				out = append(out, adminjson.Revocation{Identity: r.Identity, SPKI: r.SPKI,
+					Serial: r.Serial, Issuer: r.Issuer, Reason: r.Reason, By: r.By,
+					At: cli.FormatTime(r.At)})
 			}
 			t := &cli.Table{Head: []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"}}
 			for _, r := range out {

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewTokenCommand(a *cli.App) *cobra.Command {
@@ -31,13 +32,6 @@ must have the setting issuer.file.`,
 	return cli.CommandGroup("token", "Create tokens for enrolment", c)
 }
 
-// tokenJSON is a token as -o json prints it.
-type tokenJSON struct {
-	Token    string `json:"token"`
-	Identity string `json:"identity"`
-	Expires  string `json:"expires"`
-}
-
 func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string) error {
 	if f.id == "" {
 		return cli.UsageError("token create: --identity is required, such as orders")
@@ -57,7 +51,7 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 			return err
 		}
 		if a.Flags.Output == "json" || a.Flags.Output == "jsonl" {
-			return a.PrintJSON(tokenJSON{t.Text, t.Identity, cli.FormatTime(t.Expires)})
+			return a.PrintJSON(adminjson.Token{Token: t.Text, Identity: t.Identity, Expires: cli.FormatTime(t.Expires)})
 		}
 		a.Infof("token for %s, valid until %s; use it with: waxwing cert enroll --server HOST --token TOKEN",
 			t.Identity, cli.FormatTime(t.Expires))

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 // Table is rows of cells with a header. A terminal shows aligned columns, or one line per cell if a row is wider than
@@ -205,12 +207,7 @@ func (a *App) Confirm(question string) error {
 }
 
 // FormatTime prints a time.
-func FormatTime(t time.Time) string {
-	if t.IsZero() || t.UnixMilli() == 0 {
-		return "-"
-	}
-	return t.UTC().Format("2006-01-02T15:04:05.000Z07:00")
-}
+func FormatTime(t time.Time) string { return adminjson.FormatTime(t) }
 
 // OrDash shows that a field is empty.
 func OrDash(s string) string { return cmp.Or(s, "-") }

@@ -12,25 +12,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 // clientsJSON is what the command clients prints.
 type clientsJSON struct {
-	Clients []connectionJSON `json:"clients"`
-	Silent  []string         `json:"silent_nodes"`
-}
-
-type connectionJSON struct {
-	Identity    string `json:"identity"`
-	Serial      string `json:"serial"`
-	Node        string `json:"node"`
-	RemoteAddr  string `json:"remote_addr"`
-	Version     string `json:"version"`
-	Group       string `json:"group"`
-	PostQuantum bool   `json:"post_quantum"`
-	Resumed     bool   `json:"resumed"`
-	Connected   string `json:"connected"`
-	Expires     string `json:"expires"`
+	Clients []adminjson.Connection `json:"clients"`
+	Silent  []string               `json:"silent_nodes"`
 }
 
 // NewClientsCommand makes the command that lists client connections.
@@ -54,11 +42,12 @@ func showClients(a *cli.App, list []client.Connection, silent []string) error {
 	slices.SortStableFunc(list, func(a, b client.Connection) int {
 		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal))
 	})
-	out := clientsJSON{[]connectionJSON{}, append([]string{}, silent...)}
+	out := clientsJSON{[]adminjson.Connection{}, append([]string{}, silent...)}
 	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES"}}
 	for _, c := range list {
-		out.Clients = append(out.Clients, connectionJSON{c.Principal, c.Serial, c.Node, c.RemoteAddr, c.Name, c.Group,
-			c.PostQuantum, c.Resumed, cli.FormatTime(c.Connected), cli.FormatTime(c.Expires)})
+		out.Clients = append(out.Clients, adminjson.Connection{Identity: c.Principal, Serial: c.Serial,
+			Node: c.Node, RemoteAddr: c.RemoteAddr, Version: c.Name, Group: c.Group,
+			PostQuantum: c.PostQuantum, Resumed: c.Resumed, Connected: cli.FormatTime(c.Connected), Expires: cli.FormatTime(c.Expires)})
 		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339))
 	}
 	if err := a.Print(out, t); err != nil || len(silent) == 0 {

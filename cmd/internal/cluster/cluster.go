@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -18,39 +19,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		newClusterFinalize(a), newClusterRecover(a))
 }
 
-// MemberJSON is a node as -o json prints it. Values that only the node itself knows are null if it does not answer.
-type MemberJSON struct {
-	ID        string  `json:"id"`
-	Role      string  `json:"role"` // leader, follower or learner
-	Voter     bool    `json:"voter"`
-	Peer      string  `json:"peer"`
-	Client    string  `json:"client"`
-	Disk      string  `json:"disk"`
-	Changed   string  `json:"changed"`
-	Error     string  `json:"error"` // why values are missing
-	Leader    *string `json:"leader"`
-	Term      *uint64 `json:"term"`
-	Applied   *uint64 `json:"applied"`
-	Last      *uint64 `json:"last"`
-	Lag       *uint64 `json:"lag"`
-	Contact   *int64  `json:"last_contact_ms"` // null = no contact, or unknown
-	Version   *string `json:"version"`
-	PID       *int    `json:"pid"`
-	CertUntil *string `json:"cert_not_after"`
-	DiskFree  *uint64 `json:"disk_free_bytes"`
-	DiskTotal *uint64 `json:"disk_total_bytes"`
-	DiskGuard *uint64 `json:"disk_guard_bytes"`
-
-	ToFetch      *int    `json:"to_fetch_segments"`
-	ToFetchBytes *uint64 `json:"to_fetch_bytes"`
-	Clock        *int64  `json:"clock_ahead_ms"` // ahead of log time; negative = behind
-
-	ClusterVersion    *uint8 `json:"cluster_version"`
-	ClusterVersionMax *uint8 `json:"cluster_version_max"`
-}
-
-func memberOf(m *client.MemberInfo) MemberJSON {
-	j := MemberJSON{ID: m.ID, Role: string(m.Role), Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
+func memberOf(m *client.MemberInfo) adminjson.Member {
+	j := adminjson.Member{ID: m.ID, Role: string(m.Role), Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
 		Changed: cli.FormatTime(m.Changed), Error: m.Error}
 	if m.Error != "" {
 		return j
@@ -67,27 +37,13 @@ func memberOf(m *client.MemberInfo) MemberJSON {
 	return j
 }
 
-type removedJSON struct {
-	ID      string `json:"id"`
-	Removed string `json:"removed"` // log time
-}
-
-// StatusJSON is a cluster as -o json prints it.
-type StatusJSON struct {
-	Cluster string        `json:"cluster"`
-	Node    string        `json:"node"`   // the node that answered
-	Leader  string        `json:"leader"` // "" = none known
-	Members []MemberJSON  `json:"members"`
-	Removed []removedJSON `json:"removed"`
-}
-
-func clusterOf(info *client.ClusterInfo) StatusJSON {
-	j := StatusJSON{Cluster: info.ID, Node: info.Node, Leader: info.Leader, Members: []MemberJSON{},
-		Removed: []removedJSON{}}
+func clusterOf(info *client.ClusterInfo) adminjson.Cluster {
+	j := adminjson.Cluster{Cluster: info.ID, Node: info.Node, Leader: info.Leader, Members: []adminjson.Member{},
+		Removed: []adminjson.RemovedMember{}}
 	for i := range info.Members {
 		m := &info.Members[i]
 		if m.Role == client.MemberRemoved {
-			j.Removed = append(j.Removed, removedJSON{m.ID, cli.FormatTime(m.Changed)})
+			j.Removed = append(j.Removed, adminjson.RemovedMember{ID: m.ID, Removed: cli.FormatTime(m.Changed)})
 			continue
 		}
 		j.Members = append(j.Members, memberOf(m))
@@ -105,18 +61,18 @@ func orDash[T comparable](v *T) any {
 
 func bytesOrDash(n *uint64) any { return orDash((*cli.Bytes)(n)) }
 
-func (c *StatusJSON) status() *cli.Table {
+func statusTable(c *adminjson.Cluster) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "TO_FETCH", "CONTACT_MS", "VERSION", "PID",
 		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
 	for _, m := range c.Members {
 		t.Add(m.ID, m.Role, orDash(m.Term), orDash(m.Applied), orDash(m.Lag), bytesOrDash(m.ToFetchBytes),
 			orDash(m.Contact), orDash(m.Version), orDash(m.PID), orDash(m.CertUntil), bytesOrDash(m.DiskFree), orDash(m.Clock),
-			m.clusterVersion(), cli.OrDash(m.Error))
+			clusterVersion(&m), cli.OrDash(m.Error))
 	}
 	return t
 }
 
-func (c *StatusJSON) members() *cli.Table {
+func membersTable(c *adminjson.Cluster) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"}}
 	for _, m := range c.Members {
 		t.Add(m.ID, m.Role, m.Voter, cli.OrDash(m.Peer), cli.OrDash(m.Client), cli.OrDash(m.Disk), m.Changed)
@@ -141,7 +97,7 @@ CLUSTER_VERSION decides which formats a node writes; see 'waxwing cluster finali
 
 Exit code 7 means that the connected node knows no leader. The table is printed nevertheless.`,
 		Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error { return withCluster(c.Context(), a, (*StatusJSON).status) },
+		RunE: func(c *cobra.Command, _ []string) error { return withCluster(c.Context(), a, statusTable) },
 	}
 }
 
@@ -150,12 +106,12 @@ func newClusterMembers(a *cli.App) *cobra.Command {
 		Use:   "members",
 		Short: "List the nodes with their votes, addresses and disks, and the IDs of removed nodes",
 		Args:  cli.Args(cobra.NoArgs),
-		RunE:  func(c *cobra.Command, _ []string) error { return withCluster(c.Context(), a, (*StatusJSON).members) },
+		RunE:  func(c *cobra.Command, _ []string) error { return withCluster(c.Context(), a, membersTable) },
 	}
 }
 
 // withCluster prints the nodes, even without a leader.
-func withCluster(ctx context.Context, a *cli.App, tabulate func(*StatusJSON) *cli.Table) error {
+func withCluster(ctx context.Context, a *cli.App, tabulate func(*adminjson.Cluster) *cli.Table) error {
 	return a.WithClientOptions(ctx, func(o *client.Options) { o.WithoutQuorum = true },
 		func(ctx context.Context, c *client.Client) error {
 			info, err := c.Cluster().Status(ctx)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func newClusterFinalize(a *cli.App) *cobra.Command {
@@ -43,7 +44,7 @@ ready for. The command fails unless every member answers and is ready. It can be
 }
 
 // clusterVersion is the cell of a node in the table of cluster status.
-func (m *MemberJSON) clusterVersion() any {
+func clusterVersion(m *adminjson.Member) any {
 	if m.ClusterVersion == nil || *m.ClusterVersionMax <= *m.ClusterVersion {
 		return orDash(m.ClusterVersion)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/tlstrace"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -197,7 +198,7 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 		}
 	}
 	finding := fmt.Sprintf("%s has %s", who.Principal, cli.Plural(allowed, "right"))
-	if required := cli.Requirements(who.Require); len(required) > 0 {
+	if required := adminjson.Requirements(who.Require); len(required) > 0 {
 		finding += fmt.Sprintf(" and fulfils the requirements %v", required)
 	}
 	return finding, nil

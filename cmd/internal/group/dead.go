@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
@@ -81,7 +82,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := []*deadJSON{}
+			rows := []*adminjson.DeadRecord{}
 			for _, r := range records {
 				rows = append(rows, deadOf(r))
 			}
@@ -171,24 +172,8 @@ func counted(a *cli.App, what string, n uint64) error {
 	return a.Print(map[string]uint64{what: n}, t)
 }
 
-// deadJSON is a dead record as -o json prints it.
-type deadJSON struct {
-	Topic      string `json:"topic"`
-	Partition  uint32 `json:"partition"`
-	Offset     int64  `json:"offset"`
-	Attempts   uint64 `json:"attempts"`
-	Died       string `json:"died"`
-	Reason     string `json:"reason"`
-	Time       string `json:"time"`
-	Publisher  string `json:"publisher"`
-	SPKI       string `json:"publisher_spki"`
-	DeadLetter string `json:"dead_letter,omitempty"`
-	Gone       bool   `json:"gone,omitempty"`
-	recordjson.Fields
-}
-
-func deadOf(r *client.DeadRecord) *deadJSON {
-	return &deadJSON{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Attempts: r.Attempts,
+func deadOf(r *client.DeadRecord) *adminjson.DeadRecord {
+	return &adminjson.DeadRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Attempts: r.Attempts,
 		Died: cli.FormatTime(r.Died), Reason: r.Reason, Time: cli.FormatTime(r.Published),
 		Publisher: r.Publisher, SPKI: hex.EncodeToString(r.PublisherSPKI[:]), DeadLetter: r.DeadLetterTopic, Gone: r.Gone}
 }

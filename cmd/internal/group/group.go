@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -117,37 +118,6 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 		})}
 }
 
-type positionJSON struct {
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	AckFloor  int64  `json:"ack_floor"`
-	End       int64  `json:"end"`
-	Pending   uint64 `json:"pending"`
-	Retries   uint64 `json:"retries"`
-	Parked    uint64 `json:"parked"`
-	Lost      uint64 `json:"lost"`
-	Oldest    string `json:"oldest,omitempty"`
-}
-
-// lagJSON is how far a group is behind the ends of its partitions.
-type lagJSON struct {
-	Records uint64  `json:"records"`
-	Seconds float64 `json:"seconds"` // age of the oldest unsettled record
-}
-
-// membersJSON lists the members of a group. It is missing if the leader did not answer.
-type membersJSON struct {
-	InFlight uint64       `json:"in_flight"`
-	Count    uint64       `json:"count"`
-	List     []memberJSON `json:"list"`
-}
-
-type memberJSON struct {
-	Identity string `json:"identity"`
-	Node     string `json:"node"`
-	Held     uint64 `json:"held"`
-}
-
 // groupOf returns a group as -o json prints it.
 func groupOf(i *client.GroupInfo) map[string]any {
 	g := map[string]any{"name": i.Name, "paused": i.Paused, "created_by": i.CreatedBy}
@@ -156,15 +126,8 @@ func groupOf(i *client.GroupInfo) map[string]any {
 			g[s.JSON] = v
 		}
 	}
-	var positions []positionJSON
-	for _, p := range i.Positions {
-		j := positionJSON{Topic: p.Topic, Partition: p.Partition, AckFloor: p.AckFloor, End: p.End, Pending: p.Pending,
-			Retries: p.Retries, Parked: p.Parked, Lost: p.Lost}
-		if !p.Oldest.IsZero() {
-			j.Oldest = cli.FormatTime(p.Oldest)
-		}
-		positions = append(positions, j)
-		g["positions"] = positions
+	if len(i.Positions) > 0 {
+		g["positions"] = adminjson.List(i.Positions, adminjson.PositionOf)
 	}
 	return g
 }

@@ -6,18 +6,15 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 // showMembers prints a group with its lag and its members.
 func showMembers(a *cli.App, i *client.GroupInfo) error {
-	g, lag := groupOf(i), lagOf(i)
+	g, lag := groupOf(i), adminjson.LagOf(&i.GroupInfo)
 	g["lag"] = lag
 	if i.LeasesKnown {
-		members := &membersJSON{InFlight: i.InFlight, Count: i.MemberCount, List: []memberJSON{}}
-		for _, m := range i.Members {
-			members.List = append(members.List, memberJSON(m))
-		}
-		g["members"] = members
+		g["members"] = adminjson.GroupMembersOf(i.InFlight, i.MemberCount, i.Members)
 	}
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(g)
@@ -51,13 +48,4 @@ func describe(i *client.GroupInfo) string {
 		words = append(words, "paused")
 	}
 	return strings.Join(words, ", ")
-}
-
-func lagOf(i *client.GroupInfo) *lagJSON {
-	lag := &lagJSON{}
-	for _, p := range i.Positions {
-		lag.Records += p.Pending
-		lag.Seconds = max(lag.Seconds, float64(p.AgeMs)/1000)
-	}
-	return lag
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func newGroupReset(a *cli.App) *cobra.Command {
@@ -77,21 +78,8 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	return showMoves(a, moves)
 }
 
-// moveJSON is one partition in the plan of a reset.
-type moveJSON struct {
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	From      int64  `json:"from"`
-	To        int64  `json:"to"`
-	Again     int64  `json:"again"`
-	Skipped   int64  `json:"skipped"`
-}
-
 func showMoves(a *cli.App, moves []client.ResetMove) error {
-	rows := []moveJSON{}
-	for _, m := range moves {
-		rows = append(rows, moveJSON{m.Topic, m.Partition, m.From, m.To, max(m.From-m.To, 0), max(m.To-m.From, 0)})
-	}
+	rows := adminjson.List(moves, adminjson.MoveOf)
 	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "FROM", "TO", "AGAIN", "SKIPPED"}}
 	for _, r := range rows {
 		t.Add(r.Topic, r.Partition, r.From, r.To, r.Again, r.Skipped)

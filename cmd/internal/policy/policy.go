@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/policy"
 )
 
@@ -86,17 +87,6 @@ func newPolicyCheck(a *cli.App) *cobra.Command {
 		}}
 }
 
-// decisionJSON is what explain prints.
-type decisionJSON struct {
-	Allow   bool   `json:"allow"`
-	Rule    string `json:"rule"`
-	Line    uint64 `json:"line"`
-	Version uint64 `json:"version"`
-	Reason  string `json:"reason"`
-
-	Require []cli.Requirement `json:"require"`
-}
-
 func newPolicyExplain(a *cli.App) *cobra.Command {
 	var identity, action, topic, groupName, file string
 	c := &cobra.Command{Use: "explain",
@@ -133,7 +123,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 	return c
 }
 
-func decisionTable(d *decisionJSON) *cli.Table {
+func decisionTable(d *adminjson.Decision) *cli.Table {
 	t := &cli.Table{}
 	word := "denied"
 	if d.Allow {
@@ -151,20 +141,20 @@ func decisionTable(d *decisionJSON) *cli.Table {
 }
 
 // explain asks the broker, or evaluates a local document.
-func explain(ctx context.Context, a *cli.App, identity, action, resource, file string) (*decisionJSON, error) {
+func explain(ctx context.Context, a *cli.App, identity, action, resource, file string) (*adminjson.Decision, error) {
 	if file != "" {
 		return explainOffline(a, identity, action, resource, file)
 	}
-	var out *decisionJSON
+	var out *adminjson.Decision
 	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		d, err := c.Policy().Explain(ctx, identity, action, resource)
-		out = &decisionJSON{d.Allow, d.Rule, d.Line, d.Version, d.Reason, cli.Requirements(d.Require)}
+		out = adminjson.DecisionOf(&d)
 		return err
 	})
 	return out, err
 }
 
-func explainOffline(a *cli.App, identity, action, resource, file string) (*decisionJSON, error) {
+func explainOffline(a *cli.App, identity, action, resource, file string) (*adminjson.Decision, error) {
 	if identity == "" {
 		return nil, cli.UsageError("policy explain -f: --identity is required")
 	}
@@ -184,16 +174,8 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*decis
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
-	return &decisionJSON{d.Allow, d.Rule, uint64(d.Line), d.Version, d.Reason,
-		cli.Requirements(client.Requirements(p.For(identity).Requirements()))}, nil
-}
-
-// policyJSON is the policy as -o json prints it.
-type policyJSON struct {
-	Version   uint64 `json:"version"`
-	ChangedBy string `json:"changed_by"`
-	Changed   string `json:"changed"`
-	Document  string `json:"document"`
+	return &adminjson.Decision{Allow: d.Allow, Rule: d.Rule,
+		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason, Require: adminjson.Requirements(client.Requirements(p.For(identity).Requirements()))}, nil
 }
 
 func newPolicyApply(a *cli.App) *cobra.Command {
@@ -234,8 +216,9 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 	return c
 }
 
-func policyOf(d *client.PolicyDocument) *policyJSON {
-	return &policyJSON{d.Version, d.ChangedBy, cli.FormatTime(d.Changed), string(d.Document)}
+func policyOf(d *client.PolicyDocument) *adminjson.Policy {
+	return &adminjson.Policy{Version: d.Version, ChangedBy: d.ChangedBy,
+		Changed: cli.FormatTime(d.Changed), Document: string(d.Document)}
 }
 
 func newPolicyShow(a *cli.App) *cobra.Command {

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
@@ -65,14 +66,6 @@ func request(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	})
 }
 
-// replyJSON is an answer as -o json prints it.
-type replyJSON struct {
-	recordjson.Fields
-	Responder string `json:"responder"`
-	SPKI      string `json:"responder_spki"`
-	Policy    uint64 `json:"policy_version"`
-}
-
 // printReply prints the body, or with -o json the whole answer.
 func printReply(a *cli.App, r *client.Reply) error {
 	if a.Flags.Output != "json" && a.Flags.Output != "jsonl" {
@@ -82,7 +75,7 @@ func printReply(a *cli.App, r *client.Reply) error {
 		}
 		return err
 	}
-	j := replyJSON{Fields: recordjson.FieldsOf((*batch.Record)(&r.Record)), Responder: r.Responder,
+	j := adminjson.Reply{Fields: recordjson.FieldsOf((*batch.Record)(&r.Record)), Responder: r.Responder,
 		SPKI: hex.EncodeToString(r.ResponderSPKI[:]), Policy: r.PolicyVersion}
 	e := json.NewEncoder(a.Stdout)
 	e.SetEscapeHTML(false)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 // scheduled says whether delivery is delayed.
@@ -36,26 +37,6 @@ func (o *pubOptions) when() (client.When, error) {
 	return client.DueAt(t), nil
 }
 
-// scheduledJSON is a scheduled record as -o json prints it.
-type scheduledJSON struct {
-	ID        uint64 `json:"id"`
-	Topic     string `json:"topic"`
-	Partition uint32 `json:"partition"`
-	Due       string `json:"due"`
-	Publisher string `json:"publisher,omitempty"`
-	Held      string `json:"held,omitempty"`
-	Next      string `json:"next,omitempty"`
-}
-
-func scheduledOf(s *client.Scheduled) *scheduledJSON {
-	j := &scheduledJSON{ID: s.ID, Topic: s.Topic, Partition: s.Partition, Due: s.Due.UTC().Format(time.RFC3339),
-		Publisher: s.Publisher, Held: s.Postponed}
-	if s.Postponed != "" {
-		j.Next = s.Next.UTC().Format(time.RFC3339)
-	}
-	return j
-}
-
 // publishScheduled schedules the records one by one.
 func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input) error {
 	when, err := o.when()
@@ -75,7 +56,7 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)
 		}
-		if j := scheduledOf(&s); a.Flags.Output == "json" {
+		if j := adminjson.ScheduledOf(&s); a.Flags.Output == "json" {
 			fmt.Fprintf(a.Stdout, "{\"id\":%d,\"topic\":%q,\"partition\":%d,\"due\":%q}\n", j.ID, j.Topic, j.Partition,
 				j.Due)
 		} else {
@@ -97,12 +78,12 @@ func newScheduleList(a *cli.App) *cobra.Command {
 delivered when it was due, HELD shows the reason. The broker retries.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				list := []*scheduledJSON{}
+				list := []*adminjson.Scheduled{}
 				for s, err := range c.Schedules(ctx, all) {
 					if err != nil {
 						return err
 					}
-					list = append(list, scheduledOf(&s))
+					list = append(list, adminjson.ScheduledOf(&s))
 				}
 				t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
 				for _, s := range list {

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -61,7 +62,7 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 	if err != nil {
 		return err
 	}
-	list, damaged := []SegmentJSON{}, 0
+	list, damaged := []adminjson.Segment{}, 0
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
 	for i := range info.Segments {
@@ -78,13 +79,13 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 			damaged++
 		}
 		progress.Infof("%d of %d: %s %s", i+1, len(info.Segments), s.Name, s.State)
-		list = append(list, segmentOf(&s))
+		list = append(list, adminjson.SegmentOf(&s))
 	}
 	progress.Stop()
 	out := struct {
-		Node     string        `json:"node"`
-		Damaged  int           `json:"damaged"`
-		Segments []SegmentJSON `json:"segments"`
+		Node     string              `json:"node"`
+		Damaged  int                 `json:"damaged"`
+		Segments []adminjson.Segment `json:"segments"`
 	}{info.Node, damaged, list}
 	if err := a.Print(out, segmentTable(list)); err != nil || damaged == 0 {
 		return err
@@ -94,12 +95,12 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 
 // folderJSON is a stopped node's data folder as -o json prints it.
 type folderJSON struct {
-	Dir      string        `json:"dir"`
-	Node     string        `json:"node"`
-	Damaged  int           `json:"damaged"`
-	Errors   []string      `json:"errors"` // outside the segments
-	Log      folderLogJSON `json:"log"`
-	Segments []SegmentJSON `json:"segments"`
+	Dir      string              `json:"dir"`
+	Node     string              `json:"node"`
+	Damaged  int                 `json:"damaged"`
+	Errors   []string            `json:"errors"` // outside the segments
+	Log      folderLogJSON       `json:"log"`
+	Segments []adminjson.Segment `json:"segments"`
 }
 
 type folderLogJSON struct {
@@ -118,7 +119,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 		return err
 	}
 	defer lock.Close()
-	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []SegmentJSON{}}
+	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []adminjson.Segment{}}
 	progress := a.StartProgress("verifying the segments")
 	defer progress.Stop()
 	err = storage.Verify(ctx, filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
@@ -151,9 +152,9 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 // add adds a segment to the result.
 func (f *folderJSON) add(s *storage.SegmentStatus) {
 	n := &s.Contents
-	j := SegmentJSON{Name: s.Name, Dir: s.Dir, State: string(s.State), First: s.First, Last: s.Last, From: s.From,
+	j := adminjson.Segment{Name: s.Name, Dir: s.Dir, State: string(s.State), First: s.First, Last: s.Last, From: s.From,
 		Index: s.Index, Partitions: len(s.Extents), Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
-		DiskBytes: uint64(s.DiskBytes()), Error: s.Error, Files: []fileJSON{}}
+		DiskBytes: uint64(s.DiskBytes()), Error: s.Error, Files: []adminjson.File{}}
 	if s.State == storage.StateSealed {
 		j.Digest = n.Digest.String()
 	}
@@ -162,7 +163,7 @@ func (f *folderJSON) add(s *storage.SegmentStatus) {
 		f.Damaged++
 	}
 	for _, file := range s.Files {
-		j.Files = append(j.Files, fileJSON{file.Name, uint64(file.Size), crcText(file.Sum)})
+		j.Files = append(j.Files, adminjson.File{Name: file.Name, Size: uint64(file.Size), CRC: adminjson.FormatCRC(file.Sum)})
 	}
 	f.Segments = append(f.Segments, j)
 }

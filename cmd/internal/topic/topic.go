@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 // topicFlags are the flags for the settings of a topic.
@@ -140,7 +141,7 @@ func newTopicList(a *cli.App) *cobra.Command {
 				pattern = list[0]
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				topics := []*topicJSON{}
+				topics := []*adminjson.Topic{}
 				for info, err := range topicsAs(c, local).List(ctx, pattern) {
 					if err != nil {
 						return err
@@ -230,43 +231,12 @@ func newTopicPeek(a *cli.App) *cobra.Command {
 	return c
 }
 
-// topicJSON is a topic as -o json prints it.
-type topicJSON struct {
-	Name           string          `json:"name"`
-	Incarnation    uint64          `json:"incarnation"`
-	Created        string          `json:"created"`
-	CreatedBy      string          `json:"created_by"`
-	MaxAge         string          `json:"max_age"` // "" = unlimited
-	MaxAgeMs       int64           `json:"max_age_ms"`
-	MaxBytes       uint64          `json:"max_bytes"`
-	MaxRecords     uint64          `json:"max_records"`
-	Compact        bool            `json:"compact"`
-	MinAgeMs       int64           `json:"min_age_ms"`
-	TombstoneAgeMs int64           `json:"tombstone_age_ms"`
-	Records        int64           `json:"records"` // including those that compaction has removed
-	Partitions     []partitionJSON `json:"partitions"`
-}
-
-type partitionJSON struct {
-	Partition int    `json:"partition"`
-	ID        uint64 `json:"id"`
-	Low       int64  `json:"low"`
-	Next      int64  `json:"next"`
-}
-
-func topicOf(i *client.TopicInfo) *topicJSON {
-	t := &topicJSON{Name: i.Name, Incarnation: i.Incarnation, Created: cli.FormatTime(i.Created),
+func topicOf(i *client.TopicInfo) *adminjson.Topic {
+	t := &adminjson.Topic{Name: i.Name, Incarnation: i.Incarnation, Created: cli.FormatTime(i.Created),
 		CreatedBy: i.CreatedBy,
 		MaxAgeMs:  i.Spec.MaxAge.Milliseconds(), MaxBytes: i.Spec.MaxBytes, MaxRecords: i.Spec.MaxRecords,
-		Compact: i.Spec.Compact, MinAgeMs: i.Spec.MinAge.Milliseconds(), TombstoneAgeMs: i.Spec.TombstoneAge.Milliseconds(),
-		Partitions: []partitionJSON{}}
-	if i.Spec.MaxAge > 0 {
-		t.MaxAge = i.Spec.MaxAge.Round(time.Millisecond).String()
-	}
-	for _, p := range i.Partitions {
-		t.Partitions = append(t.Partitions, partitionJSON{int(p.Partition), p.ID, p.Low, p.Next})
-		t.Records += p.Next - p.Low
-	}
+		Compact: i.Spec.Compact, MinAgeMs: i.Spec.MinAge.Milliseconds(), TombstoneAgeMs: i.Spec.TombstoneAge.Milliseconds()}
+	t.Complete(i.Partitions)
 	return t
 }
 
