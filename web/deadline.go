@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,18 +17,20 @@ const (
 // serveWithDeadlines runs a handler, and fails each of its reads and writes that takes longer than progressTimeout.
 func serveWithDeadlines(h http.Handler, w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
+	in := &timedBody{ReadCloser: r.Body, watchdog: watchdog{setDeadline: control.SetReadDeadline}}
 	setDeadlines := func(at time.Time) error {
-		if r.ProtoMajor == 1 { // the server reads the rest of the body before it answers
+		if r.ProtoMajor == 1 && !in.expired.Load() { // the server reads the rest of the body before it answers
 			control.SetReadDeadline(at)
 		}
 		return control.SetWriteDeadline(at)
 	}
-	in := &timedBody{ReadCloser: r.Body, watchdog: watchdog{setDeadline: control.SetReadDeadline}}
 	out := &timedWriter{ResponseWriter: w, watchdog: watchdog{setDeadline: setDeadlines}}
 	timed := *r
 	timed.Body = in
 	h.ServeHTTP(out, &timed)
-	setDeadlines(time.Now().Add(progressTimeout)) // for what is still buffered
+	if !out.expired.Load() {
+		setDeadlines(time.Now().Add(progressTimeout)) // for what is still buffered
+	}
 }
 
 // watchdog sets a deadline only once it has passed. With HTTP/2 that is much cheaper than setting and clearing one for
@@ -36,6 +39,7 @@ type watchdog struct {
 	setDeadline func(time.Time) error
 	timer       *time.Timer
 	fired       chan struct{}
+	expired     atomic.Bool
 }
 
 func (d *watchdog) start() {
@@ -45,6 +49,7 @@ func (d *watchdog) start() {
 	}
 	d.fired = make(chan struct{})
 	d.timer = time.AfterFunc(progressTimeout, func() {
+		d.expired.Store(true)
 		d.setDeadline(time.Unix(1, 0))
 		d.fired <- struct{}{}
 	})

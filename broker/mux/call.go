@@ -25,9 +25,13 @@ func Call[A protocol.Message](ctx context.Context, s *Session, m protocol.Messag
 }
 
 // Send passes a request to the broker. It blocks while the caller is at a limit. Publishes and settlements take effect
-// in the order in which they were sent, and a publish may be reused when Send returns. After an error the request has
+// in the order in which they were sent, and m may be reused when Send returns. After an error the request has
 // no effect.
 func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error) {
+	m, err := checked(m)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.lock(ctx); err != nil {
 		return nil, err
 	}
@@ -41,6 +45,17 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 		return nil, err
 	}
 	return p, nil
+}
+
+// checked returns a request as it would arrive from a native client. Handlers rely on the decoder's limits for the
+// lengths of names and lists.
+func checked(m protocol.Message) (protocol.Message, error) {
+	decoded, err := decode(encode(m))
+	if err != nil {
+		return nil, &request.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
+			Text: fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err)}
+	}
+	return decoded, nil
 }
 
 // Notify sends a message that has no answer, such as CREDIT.

@@ -28,6 +28,7 @@ var testedCommands = []struct {
 	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},
+	{"docs/http.md", `.`, "TestHTTPPage in package web"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},
 	{"docs/policy.md", `^\$ waxwing `, "TestDevPages"},

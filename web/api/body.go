@@ -57,8 +57,11 @@ func (r *Request) releaseBody() {
 
 // ReadJSON decodes the body into v, whatever its content type. It refuses unknown fields. An empty body leaves v as
 // it is.
-func (r *Request) ReadJSON(v any) error {
-	body, err := r.ReadBody(jsonBytesMax)
+func (r *Request) ReadJSON(v any) error { return r.ReadJSONUpTo(jsonBytesMax, v) }
+
+// ReadJSONUpTo is ReadJSON with another limit in bytes.
+func (r *Request) ReadJSONUpTo(most int, v any) error {
+	body, err := r.ReadBody(most)
 	if err != nil || len(body) == 0 {
 		return err
 	}

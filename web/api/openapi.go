@@ -17,7 +17,7 @@ type object = map[string]any
 func WithDocument(calls []Call) []Call {
 	document := sync.OnceValues(func() ([]byte, error) { return Document(calls) })
 	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Path: documentPath, Right: Anybody,
-		Summary: "Get this document.", Answer: JSON(object{}), NoQuorum: true,
+		Summary: "Get this document", Answer: JSON(object{}), NoQuorum: true,
 		Handle: func(w http.ResponseWriter, _ *Request) error {
 			text, err := document()
 			if err == nil {

@@ -28,7 +28,11 @@ type Schema struct {
 func schemaOf(v any) *Schema {
 	choices, ok := v.(OneOf)
 	if !ok {
-		return schemaOfType(reflect.TypeOf(v))
+		t := reflect.TypeOf(v)
+		if t.Kind() == reflect.Pointer { // a whole body is never null
+			t = t.Elem()
+		}
+		return schemaOfType(t)
 	}
 	s := &Schema{}
 	for _, choice := range choices {
