@@ -49,7 +49,7 @@ func TestHTTPPage(t *testing.T) {
 	shell := exec.CommandContext(t.Context(), "bash", "-exo", "pipefail", "-c", strings.NewReplacer(
 		"https://localhost:7422", c.URL(0), pki+"me.crt", f.Cert, pki+"me.key", f.Key, pki+"roots.crt", f.CA,
 	).Replace(script.String()))
-	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}
+	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir()}
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("%v after ...%s", err, out[max(0, len(out)-2000):])
 	}

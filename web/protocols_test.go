@@ -2,7 +2,9 @@ package web_test
 
 import (
 	"testing"
+	"testing/synctest"
 
+	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/web/webtest"
 )
 
@@ -23,4 +25,19 @@ func TestProtocols(t *testing.T) {
 	self := c.ClientWith(0, c.PKI.Broker("n1"))
 	self.Do("GET", "/readyz", "").Want(200)
 	self.Do("GET", "/v1/openapi.json", "").Want(403, `"code":"identity"`)
+}
+
+// TestStreamsOfAConnection: the client needs a second HTTP/2 connection for the 33rd open request.
+func TestStreamsOfAConnection(t *testing.T) {
+	lane.Slow(t)
+	inBubble(t, webtest.Options{}, func(t *testing.T, c *webtest.Cluster) {
+		h := c.Client(0, "a")
+		for range 31 {
+			openStream(t, h)
+		}
+		h.Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 1\n")
+		synctest.Wait()
+		openStream(t, h)
+		h.Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 2\n")
+	})
 }

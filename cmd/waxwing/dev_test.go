@@ -123,7 +123,7 @@ func (d *commandLine) contexts() (names []string, dev string) {
 	return names, strings.Join(c.Named["dev"].Servers, ",")
 }
 
-// TestDev runs the two example commands and checks what is left after dev has stopped.
+// TestDev runs the example commands and checks what is left after dev has stopped.
 func TestDev(t *testing.T) {
 	d := newCommandLine(t)
 	d.must("pki", "init", "prod", "--trust-domain", "prod.example")
@@ -131,8 +131,8 @@ func TestDev(t *testing.T) {
 	d.must("context", "add", "prod", "-s", "prod.example:7420", "--cert", "prod/me.crt", "--key", "prod/me.key", "--ca",
 		"prod/roots.crt")
 	p, lines := d.dev()
-	if len(lines) != 2 {
-		t.Fatalf("printed %q, want two lines to paste", lines)
+	if len(lines) != 3 {
+		t.Fatalf("printed %q, want three lines to paste", lines)
 	}
 	if names, server := d.contexts(); !slices.Equal(names, []string{"dev", "prod"}) || server != p.Ready.Client {
 		t.Errorf("contexts %q, dev at %s, want dev selected, at %s", names, server, p.Ready.Client)
@@ -143,6 +143,11 @@ func TestDev(t *testing.T) {
 	if out, code := d.finish(d.command("sh", "-c", lines[0]+" --from earliest -n 1")); code != 0 ||
 		!strings.Contains(out, "\nhello\n") {
 		t.Errorf("%s: exit code %d: %s", lines[0], code, out)
+	}
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Log("install curl to test the third line")
+	} else if out, _ := d.finish(d.command("sh", "-c", lines[2]+" --noproxy '*'")); !strings.Contains(out, `"hello`) {
+		t.Errorf("%s: %s", lines[2], out)
 	}
 	if who := d.must("whoami"); !strings.Contains(who, "spiffe://dev.waxwing.local/client/me") || !strings.Contains(who,
 		"may\tadmin (") {
@@ -219,8 +224,8 @@ func TestDevNodes(t *testing.T) {
 	lane.Slow(t)
 	d := newCommandLine(t)
 	p, lines := d.dev("--dir", "kept", "--nodes", "3")
-	if len(lines) != 2 {
-		t.Fatalf("printed %q, want two lines to paste", lines)
+	if len(lines) != 3 {
+		t.Fatalf("printed %q, want three lines to paste", lines)
 	}
 	names, servers := d.contexts()
 	if !slices.Equal(names, []string{"dev"}) || len(strings.Split(servers, ",")) != 3 {

@@ -21,7 +21,7 @@ const (
 
 // Call is one row of the table of calls. The table gives the routes, the OpenAPI document and the permission test.
 type Call struct {
-	Name     string // the operationId
+	Name     string // the id of the operation in OpenAPI
 	Method   string
 	Path     string // as for http.ServeMux; only paths below /v1/ are in the OpenAPI document
 	Summary  string

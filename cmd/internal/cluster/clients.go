@@ -47,7 +47,8 @@ func showClients(a *cli.App, list []client.Connection, silent []string) error {
 	for _, c := range list {
 		out.Clients = append(out.Clients, adminjson.Connection{Identity: c.Principal, Serial: c.Serial,
 			Node: c.Node, RemoteAddr: c.RemoteAddr, Version: c.Name, Group: c.Group,
-			PostQuantum: c.PostQuantum, Resumed: c.Resumed, Connected: cli.FormatTime(c.Connected), Expires: cli.FormatTime(c.Expires)})
+			PostQuantum: c.PostQuantum, Resumed: c.Resumed, Connected: cli.FormatTime(c.Connected),
+			Expires: cli.FormatTime(c.Expires)})
 		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339))
 	}
 	if err := a.Print(out, t); err != nil || len(silent) == 0 {

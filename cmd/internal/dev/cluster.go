@@ -135,7 +135,7 @@ func introduceCluster(a *cli.App, nodes *nodeList, running []*launch.Process, f 
 	}
 	text := fmt.Sprintf("%d brokers. The context \"dev\" is selected. ^C stops them all. If you kill one, the others "+
 		"continue.", len(running))
-	if err := f.introduce(a, servers, text); err != nil {
+	if err := f.introduce(a, servers, running[0].Ready.HTTPS, text); err != nil {
 		return err
 	}
 	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(servers, ",")}, a.Env)

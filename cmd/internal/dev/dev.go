@@ -126,7 +126,7 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 		return err
 	}
 	err = serve.Run(ctx, a, c, func() (*config.Config, error) { return c, nil }, func(n *node.Node) error {
-		return files.introduce(a, []string{n.ClientAddr()},
+		return files.introduce(a, []string{n.ClientAddr()}, n.HTTPSAddr(),
 			"Broker on "+n.ClientAddr()+`. The context "dev" is selected. ^C stops the broker.`)
 	})
 	if errors.Is(err, storage.ErrDiskTooSmall) {
@@ -139,7 +139,7 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 const GuardBytes = 1 << 30
 
 // introduce selects the context, and prints a text about the brokers and what to try next.
-func (f *Files) introduce(a *cli.App, servers []string, text string) error {
+func (f *Files) introduce(a *cli.App, servers []string, https, text string) error {
 	entry := cli.ContextEntry{Servers: servers, Cert: f.ClientCert, Key: f.ClientKey, CA: f.Roots}
 	if err := a.SaveContext(devContext, entry); err != nil {
 		return err
@@ -147,7 +147,9 @@ func (f *Files) introduce(a *cli.App, servers []string, text string) error {
 	program := invocation()
 	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
 	a.Infof("%s Try in other terminals:", text)
-	_, err := fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n", program, program)
+	curl := fmt.Sprintf("curl --cert %s --key %s --cacert %s %s", quote(f.ClientCert), quote(f.ClientKey), quote(f.Roots),
+		quote("https://"+https+"/v1/topics/greetings.en/records"))
+	_, err := fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n%s\n", program, program, curl)
 	return err
 }
 
@@ -163,8 +165,11 @@ func invocation() string {
 			return "waxwing"
 		}
 	}
-	return "'" + strings.ReplaceAll(self, "'", `'\''`) + "'"
+	return quote(self)
 }
+
+// quote makes s one word for a shell.
+func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // checkLoopback allows only loopback addresses, because everybody may do everything.
 func checkLoopback(listen string) error {

@@ -175,7 +175,8 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*admin
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
 	return &adminjson.Decision{Allow: d.Allow, Rule: d.Rule,
-		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason, Require: adminjson.Requirements(client.Requirements(p.For(identity).Requirements()))}, nil
+		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
+		Require: adminjson.Requirements(client.Requirements(p.For(identity).Requirements()))}, nil
 }
 
 func newPolicyApply(a *cli.App) *cobra.Command {

@@ -163,7 +163,8 @@ func (f *folderJSON) add(s *storage.SegmentStatus) {
 		f.Damaged++
 	}
 	for _, file := range s.Files {
-		j.Files = append(j.Files, adminjson.File{Name: file.Name, Size: uint64(file.Size), CRC: adminjson.FormatCRC(file.Sum)})
+		j.Files = append(j.Files, adminjson.File{Name: file.Name, Size: uint64(file.Size),
+			CRC: adminjson.FormatCRC(file.Sum)})
 	}
 	f.Segments = append(f.Segments, j)
 }
