@@ -291,11 +291,13 @@ func TestTakeSettleOnALaggingNode(t *testing.T) {
 		leases := admin.on(s.Nodes[ids[2]]).as("user").expect(1, "a/1")
 		user := s.Nodes[ids[2]].Dial(t, "user")
 		s.Peers.Hold(ids[0], ids[2])
-		admin.must(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
+		// The answer would wait for the lagging node, which meanwhile gives up its leader.
+		admin.node.Dial(t, "admin").Send(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
 			Value: s.PKI.Client("user").ID}})
+		time.Sleep(50 * time.Millisecond)
 		leases[0].Settlement.Op = protocol.SettleAck
 		user.Send(&protocol.TakeSettle{Group: "orders", Items: leases})
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(50 * time.Millisecond)
 		s.Peers.Release(ids[0], ids[2])
 		time.Sleep(takeAckWait + time.Second)
 		admin.expect(1, "a/2")
