@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// writeBytes is how much output is gathered for one write.
-	writeBytes = 64 << 10
+	// writeBytes is how much output is gathered for one write. With one more record it mostly fits four TLS records.
+	writeBytes = 62 << 10
 
 	// partitionsPerID bounds the cost of event ids, which grow with the partitions. Up to this many, every record has
 	// an id. With N times as many, every Nth has one.

@@ -28,15 +28,16 @@ const (
 // publication is one POST.
 type publication struct {
 	*api.Request
-	caller *session.Caller
-	name   topic.Name
-	topic  *state.Topic // after resolve
-	key    string       // idempotency key; "" = none
-	digest [16]byte     // of the request, if it has a key
+	compressors compressors
+	caller      *session.Caller
+	name        topic.Name
+	topic       *state.Topic // after resolve
+	key         string       // idempotency key; "" = none
+	digest      [16]byte     // of the request, if it has a key
 }
 
-func publish(w http.ResponseWriter, r *api.Request) error {
-	p := &publication{Request: r, caller: r.Session.Caller()}
+func publish(w http.ResponseWriter, r *api.Request, shared compressors) error {
+	p := &publication{Request: r, caller: r.Session.Caller(), compressors: shared}
 	if err := p.begin(); err != nil {
 		return rejected(err)
 	}
@@ -96,6 +97,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		return c, nil
 	}
 	m.Batches, m.Memo = c.finish(), c.layout()
+	p.compressors.compress(m.Batches)
 	stored, err := p.send(m)
 	if err != nil {
 		return c, err

@@ -1,9 +1,11 @@
 package records_test
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"testing"
@@ -118,7 +120,8 @@ func (f *fixture) wantNumbered(name string, n int, answers []line) {
 func TestPublish(t *testing.T) {
 	limits := session.DefaultLimits()
 	limits.RecordBytes, limits.BatchBytes, limits.KeyBytes, limits.HeaderBytes = 2<<10, 2<<10, 512, 512
-	inBubble(t, webtest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats)
+	inBubble(t, webtest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats,
+		failedChunk)
 }
 
 func singleRecord(f *fixture) {
@@ -211,7 +214,24 @@ func repeats(f *fixture) {
 	f.post("once", "x").Want(200, `"offset":3`)
 }
 
-// TestOtherNodesContinue: keys and cursors of a node that has stopped work on the others.
+// failedChunk deletes the topic while the request waits for its client to read the answers.
+func failedChunk(f *fixture) {
+	const n = 5 << 10
+	name := strings.Repeat("long-name.", 8) + "t"
+	response := f.cluster.ClientHTTP1(0, "app").Open("POST", pathOf(name), numbered(n), "Content-Type", api.MediaNDJSON)
+	synctest.Wait()
+	info, err := f.native.Topics().Get(f.t.Context(), name)
+	f.must(nil, cmp.Or(err, f.native.Topics().Delete(f.t.Context(), name)))
+	text, err := io.ReadAll(response.Body)
+	count := func(s string) int64 { return int64(bytes.Count(text, []byte(s))) }
+	stored := info.Partitions[0].Next
+	if err != nil || count("offset") != stored || count("rejected") != n-stored || count("not tried") != n-stored-1024 {
+		f.t.Errorf("%d stored, %d acknowledged, %d rejected, %v", stored, count("offset"), count("rejected"), err)
+	}
+}
+
+// TestOtherNodesContinue: keys and cursors of a node that has stopped work on the others. Without a majority the
+// outcome is unknown.
 func TestOtherNodesContinue(t *testing.T) {
 	lane.Slow(t)
 	inBubble(t, webtest.Options{Nodes: 3}, func(f *fixture) {
@@ -230,5 +250,9 @@ func TestOtherNodesContinue(t *testing.T) {
 				f.t.Errorf("after the cursor: %+v", rest)
 			}
 		}
+		leader, stopped := f.cluster.Leader(), leader
+		f.Client = f.cluster.Client(leader, "app")
+		f.cluster.Stop(3 - leader - stopped)
+		f.post("t", "no majority").Want(504, `"outcome":"unknown"`)
 	})
 }

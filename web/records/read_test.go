@@ -18,7 +18,7 @@ import (
 )
 
 func TestRead(t *testing.T) {
-	inBubble(t, webtest.Options{}, starts, longPoll, cursors, forgedCursors, eventStream)
+	inBubble(t, webtest.Options{}, starts, longPoll, cursors, forgedCursors, eventStream, gap)
 }
 
 // wantRead checks the bodies and events of a read, and returns its cursor.
@@ -75,6 +75,15 @@ func cursors(f *fixture) {
 	cursor = f.wantRead("c.b", "cursor="+cursor, "deleted end")
 	f.post("c.b", "again").Want(200)
 	f.wantRead("c.b", "cursor="+cursor, "again end")
+}
+
+func gap(f *fixture) {
+	f.must(f.native.Topics().Create(f.t.Context(), "short", client.TopicSpec{MaxRecords: 1}))
+	cursor := f.wantRead("short", "cursor=", "end")
+	f.post("short", "1").Want(200)
+	f.post("short", "2").Want(200)
+	time.Sleep(15 * time.Second)
+	f.wantRead("short", "cursor="+cursor, "gap 2 end")
 }
 
 // deny applies a policy under which nobody may subscribe to a topic.
