@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/bits"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -39,14 +40,9 @@ func (e *Encoder) Begin(topic string, partition uint32, m *batch.Meta) {
 	e.afterFields = b
 }
 
-// AppendPosition appends the first members of a Record: topic, partition, offset and time.
-func (e *Encoder) AppendPosition(dst []byte, offset int64) []byte {
-	return append(strconv.AppendInt(append(dst, e.beforeOffset...), offset, 10), e.afterOffset...)
-}
-
 // Append appends the members of a Record, without the braces around them.
 func (e *Encoder) Append(dst []byte, offset int64, r *batch.Record) []byte {
-	dst = e.AppendPosition(dst, offset)
+	dst = append(strconv.AppendInt(append(dst, e.beforeOffset...), offset, 10), e.afterOffset...)
 	if r.Key != nil {
 		dst = e.appendBytes(append(dst, `,"key`...), r.Key)
 	}
@@ -113,14 +109,40 @@ func appendText(dst, text []byte) []byte {
 		if dst, text = append(dst, text[:n]...), text[n:]; len(text) == 0 {
 			return dst
 		}
-		r, size := utf8.DecodeRune(text)
-		if r == '"' { // most bodies are JSON
-			dst = append(dst, `\"`...)
+		if text[0] == '"' {
+			dst, n = appendQuoted(dst, text[:min(len(text), 512)])
 		} else {
-			dst = appendRune(dst, r)
+			r, size := utf8.DecodeRune(text)
+			dst, n = appendRune(dst, r), size
 		}
-		text = text[size:]
+		text = text[n:]
 	}
+}
+
+// widths has the bytes that a printable ASCII character takes in a string. It is 0 for all others.
+var widths = func() (w [256]uint8) {
+	for c := ' '; c < utf8.RuneSelf; c++ {
+		w[c] = 1
+	}
+	w['"'], w['\\'] = 2, 2
+	return w
+}()
+
+// appendQuoted appends the leading printable ASCII of text, and returns its length. It does not branch on quotes,
+// because most bodies are JSON and full of them.
+func appendQuoted(dst, text []byte) ([]byte, int) {
+	end := len(dst)
+	dst = slices.Grow(dst, 2*len(text))[:end+2*len(text)]
+	for i, c := range text {
+		width := int(widths[c])
+		if width == 0 {
+			return dst[:end], i
+		}
+		dst[end] = '\\'
+		end += width
+		dst[end-1] = c
+	}
+	return dst[:end], len(text)
 }
 
 // appendRune appends a character that plainPrefix stops at.

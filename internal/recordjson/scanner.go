@@ -187,7 +187,7 @@ func (s *scanner) escape() {
 	s.buf = utf8.AppendRune(s.buf, r)
 }
 
-// codeUnit reads \uXXXX.
+// codeUnit reads an escape with four hexadecimal digits.
 func (s *scanner) codeUnit() rune {
 	if len(s.rest) >= 6 && string(s.rest[:2]) == `\u` {
 		if n, err := strconv.ParseUint(string(s.rest[2:6]), 16, 16); err == nil {
