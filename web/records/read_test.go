@@ -155,7 +155,7 @@ func (f *fixture) deliveredRecords() float64 {
 func TestSlowReader(t *testing.T) {
 	const batches, each = 5, 100
 	inBubble(t, webtest.Options{}, func(f *fixture) {
-		// A batch has 300 kB, and six times as much in JSON.
+		// A batch has 300,000 bytes, and six times as much in JSON.
 		body := `{"body_base64":"` + strings.Repeat("A", 4_000) + "\"}\n"
 		for range batches {
 			f.postLines("big", strings.Repeat(body, each)).Want(200)
