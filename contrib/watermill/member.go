@@ -1,0 +1,68 @@
+package waxwingwatermill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/waxwing-mq/waxwing/client"
+)
+
+// member reads in a consumer group. The broker repeats failed messages.
+type member struct{ *client.Consumer }
+
+func (s *Subscriber) openMember(ctx context.Context, topic string) (reader, error) {
+	if err := s.ensureGroup(ctx, topic); err != nil {
+		return nil, err
+	}
+	k, err := s.client.OpenConsumer(ctx, s.groupOf(topic), client.ConsumeOptions{Window: s.opts.Window})
+	return member{k}, err
+}
+
+func (s *Subscriber) groupOf(topic string) string { return s.opts.Group + "." + topic }
+
+// ensureGroup only creates what is missing, because creating needs other rights than consuming.
+func (s *Subscriber) ensureGroup(ctx context.Context, topic string) error {
+	info, err := s.client.Groups().Get(ctx, s.groupOf(topic))
+	if errors.Is(err, client.ErrNotFound) {
+		info, err = s.createGroup(ctx, topic)
+	}
+	if err == nil && !slices.Equal(info.Spec.Topics, []string{topic}) {
+		return fmt.Errorf("subscribe to %q: group %q %w for %q; choose another Group", topic, info.Name,
+			client.ErrExists, info.Spec.Topics)
+	}
+	return err
+}
+
+func (s *Subscriber) createGroup(ctx context.Context, topic string) (client.GroupInfo, error) {
+	name, spec := s.groupOf(topic), s.opts.GroupSpec
+	spec.Topics = []string{topic}
+	info, _, err := s.client.Groups().CreateIfMissing(ctx, name, spec, s.opts.From)
+	if !errors.Is(err, client.ErrNotFound) {
+		return info, err
+	}
+	if _, _, err := s.client.Topics().CreateIfMissing(ctx, topic, client.TopicSpec{}); err != nil {
+		return info, err
+	}
+	info, _, err = s.client.Groups().CreateIfMissing(ctx, name, spec, s.opts.From)
+	return info, err
+}
+
+func (m member) deliverNext(ctx context.Context, out chan<- *message.Message) error {
+	d, err := m.Next(ctx)
+	if err != nil {
+		return err
+	}
+	stop := d.KeepAlive()
+	defer stop()
+	switch {
+	case deliver(ctx, &d.Message, out):
+		d.Ack()
+	case ctx.Err() == nil: // otherwise Close returns the record
+		d.Nack()
+	}
+	return nil
+}
