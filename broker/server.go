@@ -113,6 +113,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer work.Wait()
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.calls.Run(ctx) })
+	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
 	l := leadership{told: s.leader()}
 	s.followLeader(&l)

@@ -341,6 +341,7 @@ func (k *consumer) push(m *protocol.Leased) {
 
 func (k *consumer) countDelivered(m *protocol.Leased) {
 	k.c.Node.Metrics.Delivered.Add(float64(m.Count))
+	k.c.Node.Activity.Delivered.Add(int64(m.Count))
 	k.c.Node.Metrics.DeliveredBytes.Add(float64(len(m.Records)))
 }
 

@@ -172,6 +172,7 @@ func (s *subscription) send(d *delivery) {
 		s.spend(d.cost)
 		n.Metrics.Delivered.Add(float64(d.cost.records))
 		n.Metrics.DeliveredBytes.Add(float64(d.cost.bytes))
+		n.Activity.Delivered.Add(d.cost.records)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/broker/activity"
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/group"
 	"github.com/waxwing-mq/waxwing/broker/issuer"
@@ -31,6 +32,7 @@ type Node struct {
 	Limits     Limits
 	Snapshots  chan struct{} // one for each open snapshot; its capacity is their limit
 	Accounts   *Accounts
+	Activity   activity.Sampler
 	Metrics    *Metrics
 	Logger     *slog.Logger
 	LogLimiter *LogLimiter

@@ -49,6 +49,7 @@ var components = []component{
 	{"client", 3},
 	{"identity/workload", 3}, // not below client, which must not depend on grpc-go
 	{"broker/request", 3.1},
+	{"broker/activity", 3.1},
 	{"broker/authority", 3.2},
 	{"broker/group", 3.3},
 	{"broker/issuer", 3.3},
@@ -78,6 +79,7 @@ var components = []component{
 	{"internal/mutant", -1},
 	{"internal/rows", -1},
 	{"internal/tick", -1},
+	{"internal/units", -1},
 	{"internal/accept", -0.5},
 	{"internal/clientconfig", -0.5},
 	{"internal/house", -1},

@@ -1,0 +1,45 @@
+package manage
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/activity"
+	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/topic"
+)
+
+// Activity returns the rates of the topics that the caller may use. Only observers get the totals.
+func Activity(c *session.Caller) activity.Report {
+	all, subject := c.Node.Activity.Report(), c.Subject()
+	report := activity.Report{Rates: map[topic.Name]float64{}}
+	if subject.Has(policy.Observe).Allow {
+		report.History = all.History
+	}
+	for name, rate := range all.Rates {
+		if session.MayUse(subject, name) {
+			report.Rates[name] = rate
+		}
+	}
+	return report
+}
+
+// GroupLag is a group with its lag in the topics that the caller may use.
+type GroupLag struct {
+	*state.Group
+	Lag      uint64
+	Complete bool // else there were too many partitions, and the lag may be higher
+}
+
+// GroupLags measures the groups after from that the caller may consume, by name. It leaves out those that do not
+// match, and ends when yield returns false.
+func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
+	view, subject := c.Node.Replica.View(), c.Subject()
+	meter := activity.LagMeter{View: view, Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
+	view.Groups(from, func(g *state.Group) bool {
+		if !match(g.Name) || !subject.DecideGroup(g.Name).Allow {
+			return true
+		}
+		lag, complete := meter.Lag(g)
+		return yield(GroupLag{g, lag, complete})
+	})
+}
