@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
 	"github.com/waxwing-mq/waxwing/cmd/internal/topic"
+	"github.com/waxwing-mq/waxwing/cmd/internal/ui"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
@@ -78,7 +79,7 @@ Exit codes:
 		}
 	}
 	add("use", pubsub.NewPubCommand(a), pubsub.NewSubCommand(a), pubsub.NewReqCommand(a), pubsub.NewReplyCommand(a),
-		about.NewWhoAmICommand(a), cli.NewContextCommand(a))
+		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),

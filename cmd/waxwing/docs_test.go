@@ -25,6 +25,7 @@ var testedCommands = []struct {
 	{"README.md", `^\$ waxwing (cluster|serve) `, "TestR04Processes and TestB04Processes"},
 	{"README.md", `^docker-compose `, ".ci/compose"},
 	{"docs/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
+	{"docs/web-page.md", `^waxwing ui$`, "TestUI"},
 	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},

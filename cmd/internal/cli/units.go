@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // ParseAge reads a duration like 90m, 168h, or a number of days like 7d.
@@ -39,18 +40,7 @@ func ParseSize(s string) (uint64, error) {
 }
 
 // Bytes is a size that people read: 1.5 GiB.
-type Bytes uint64
-
-func (b Bytes) String() string {
-	if b < 1<<10 {
-		return strconv.FormatUint(uint64(b), 10) + " B"
-	}
-	value, unit := float64(b)/(1<<10), 0
-	for ; value >= 1023.95 && unit < len("KMGTPE")-1; unit++ {
-		value /= 1 << 10
-	}
-	return strconv.FormatFloat(value, 'f', 1, 64) + " " + "KMGTPE"[unit:unit+1] + "iB"
-}
+type Bytes = units.Bytes
 
 // Plural returns a number with its noun: 1 error, 2 errors.
 func Plural(n int, noun string) string {

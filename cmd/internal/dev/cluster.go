@@ -34,6 +34,7 @@ type Member struct {
 	ID     string `json:"id"`
 	Client string `json:"client"`
 	Peer   string `json:"peer"`
+	HTTPS  string `json:"https,omitempty"` // "" = any free port
 }
 
 // checkNodeCount checks the value of --nodes.
@@ -181,7 +182,7 @@ func fixedPorts(host, first string, count int) (nodes []Member, err error) {
 	}
 	for i, id := range NodeNames(count) {
 		n := Member{ID: id}
-		for offset, address := range []*string{&n.Client, &n.Peer} {
+		for offset, address := range []*string{&n.Client, &n.Peer, &n.HTTPS} {
 			*address = net.JoinHostPort(host, strconv.Itoa(port+i*portStep+offset))
 			l, err := net.Listen("tcp", *address)
 			if err != nil {

@@ -49,6 +49,7 @@ named "dev", so that other commands need no flags.
 
 The broker listens on localhost:7420 and keeps everything in the folder .waxwing-dev. Programs connect
 with me.crt, me.key and roots.crt in .waxwing-dev/pki. Delete the folder to start afresh.
+HTTPS is on port 7422; 'waxwing ui' opens the web page.
 
 With --nodes 3, three brokers run as a cluster on ports 7420, 7430 and 7440, each in its own process,
 in the folder .waxwing-dev-3. You can kill one of them, and the others continue. A broker that was
@@ -119,7 +120,7 @@ func explainPort(err error) error {
 
 // serveDev runs the broker.
 func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files) error {
-	self := Member{ID: NodeName, Client: listen, Peer: "127.0.0.1:0"}
+	self := Member{ID: NodeName, Client: listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(listen)}
 	noEnv := func(string) string { return "" }
 	c, err := config.Load("", noEnv, files.Settings(filepath.Join(dir, dataDir), self, nil, a.Flags.Verbose))
 	if err != nil {

@@ -1,6 +1,7 @@
 package dev
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +19,7 @@ func (f *Files) Settings(dataDir string, n Member, all []Member, verbose bool) m
 		"trust_domain":           TrustDomain,
 		"listen.client":          n.Client,
 		"listen.peer":            n.Peer,
-		"listen.https":           "127.0.0.1:0",
+		"listen.https":           cmp.Or(n.HTTPS, "127.0.0.1:0"),
 		"tls.cert":               f.Brokers[n.ID].Cert,
 		"tls.key":                f.Brokers[n.ID].Key,
 		"tls.ca":                 f.Roots,

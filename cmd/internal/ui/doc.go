@@ -1,0 +1,2 @@
+// Package ui is the command that opens the web page in a browser without a client certificate.
+package ui

@@ -1,0 +1,90 @@
+package ui
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"runtime"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/web/proxy"
+)
+
+func NewCommand(a *cli.App) *cobra.Command {
+	var o proxy.Options
+	var noBrowser bool
+	c := &cobra.Command{
+		Use:   "ui",
+		Short: "Open the web page in a browser, with your certificate",
+		Long: `Open the broker's web page through a proxy on 127.0.0.1 that uses your certificate. The command prints
+the address, and runs until you stop it. The address contains a secret: on this machine, whoever knows it has your
+rights.`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(c *cobra.Command, _ []string) error {
+			return run(c.Context(), a, o, !noBrowser && cli.IsTerminal(a.Stdout))
+		},
+	}
+	c.Flags().StringSliceVar(&o.Brokers, "https", nil,
+		"`HOST:PORT` of a broker's HTTPS listener, repeatable (default: each server, with its port + 2)")
+	c.Flags().IntVar(&o.Port, "port", 0, "local port (default: a free one)")
+	c.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
+	return c
+}
+
+func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
+	if len(o.Brokers) > 0 {
+		a.Flags.Servers = o.Brokers // no other server is needed
+	}
+	options, err := a.ClientOptions()
+	if err != nil {
+		return err
+	}
+	if len(o.Brokers) == 0 {
+		for _, server := range options.Servers {
+			o.Brokers = append(o.Brokers, cli.HTTPSAddress(server))
+		}
+	}
+	if o.Identity, err = identity.OpenClient(options.Identity()); err != nil {
+		return cli.UsageError("%w; see: waxwing context show", err)
+	}
+	p, err := proxy.Open(ctx, o)
+	if err != nil {
+		return explain(err)
+	}
+	a.Infof("This address works with your rights; keep it to yourself. ^C stops the proxy.")
+	fmt.Fprintln(a.Stdout, p.URL())
+	if browser && openBrowser(p.OneTimeURL()) != nil {
+		a.Infof("Open it in a browser.")
+	}
+	return p.Run(ctx)
+}
+
+func explain(err error) error {
+	switch {
+	case errors.Is(err, proxy.ErrUnreachable):
+		return &cli.ExitError{Code: cli.ExitConnect,
+			Err: fmt.Errorf("%w; if listen.https has another address, give it with --https", err)}
+	case errors.Is(err, proxy.ErrRefused):
+		return &cli.ExitError{Code: cli.ExitConnect, Err: fmt.Errorf("%w; for the reason, run: waxwing doctor", err)}
+	}
+	return err
+}
+
+// openBrowser does not wait for the browser, and keeps ^C from ending it.
+func openBrowser(url string) error {
+	program := "xdg-open"
+	if runtime.GOOS == "darwin" {
+		program = "open"
+	}
+	c := exec.Command(program, url)
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := c.Start(); err != nil {
+		return err
+	}
+	return c.Process.Release()
+}

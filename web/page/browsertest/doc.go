@@ -1,0 +1,3 @@
+// Package browsertest tests the web page in Chromium. It is a module of its own, so that the broker does not depend on
+// chromedp.
+package browsertest

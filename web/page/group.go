@@ -1,0 +1,42 @@
+package page
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+type groupPage struct {
+	protocol.GroupInfo
+	Leases            protocol.GroupLeases
+	Lag, LagMax, Lost uint64
+	Partitions        int // Positions has those with the most lag
+	Dead              *deadList
+	Done              string // what the caller has just confirmed
+	Count             int
+}
+
+func loadGroup(v *visit) (any, error) {
+	answer, err := call[*protocol.ConsumerGroup](v, &protocol.GroupGet{Name: v.Query("name")})
+	if err != nil {
+		return nil, err
+	}
+	v.updateLive()
+	v.frame.Title = answer.Info.Name
+	p := &groupPage{GroupInfo: answer.Info, Leases: answer.Leases, Partitions: len(answer.Info.Positions),
+		Done: v.Query("done")}
+	for _, at := range p.Positions {
+		p.Lag, p.LagMax, p.Lost = p.Lag+at.Pending, max(p.LagMax, at.Pending), p.Lost+at.Lost
+	}
+	if len(p.Positions) > listRows {
+		slices.SortStableFunc(p.Positions, func(a, b protocol.GroupPosition) int { return cmp.Compare(b.Pending, a.Pending) })
+		p.Positions = p.Positions[:listRows]
+	}
+	if p.Count, err = v.Int("count", 0, 0, math.MaxInt); err != nil {
+		return nil, err
+	}
+	p.Dead, err = listDead(v, protocol.DeadList{Group: p.Name, Max: recordRows}, v.Query("at"))
+	return p, err
+}

@@ -1,0 +1,68 @@
+package page
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// visible returns about limit bytes of a text. It escapes what a reader could not see and what would reorder the text
+// around it, except for the characters in keep.
+func visible(text []byte, limit int, keep string) string {
+	var out strings.Builder
+	for len(text) > 0 && out.Len() < limit {
+		r, size := utf8.DecodeRune(text)
+		switch {
+		case r == utf8.RuneError && size == 1:
+			fmt.Fprintf(&out, `\x%02x`, text[0])
+		case strconv.IsGraphic(r) || strings.ContainsRune(keep, r):
+			out.WriteRune(r)
+		default:
+			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
+		}
+		text = text[size:]
+	}
+	if len(text) > 0 {
+		out.WriteString("…")
+	}
+	return out.String()
+}
+
+func oneLine(text []byte, limit int) string { return visible(text, limit, "") }
+
+// isBinary guesses from the first bytes.
+func isBinary(body []byte) bool {
+	const probeBytes = 512
+	for i, r := range string(body[:min(len(body), probeBytes+utf8.UTFMax)]) {
+		if i < probeBytes && (r == utf8.RuneError || r < '\t') {
+			return true
+		}
+	}
+	return false
+}
+
+// preview returns the start of a body on one line.
+func preview(body []byte) string {
+	if isBinary(body) {
+		return fmt.Sprintf("% .32x", body)
+	}
+	return oneLine(bytes.Join(bytes.Fields(body[:min(len(body), 1024)]), []byte(" ")), 160)
+}
+
+// hexDump shows eight bytes on each line, which fits a phone.
+func hexDump(body []byte) string {
+	var out strings.Builder
+	for at := 0; at < len(body); at += 8 {
+		row := bytes.Clone(body[at:min(at+8, len(body))])
+		fmt.Fprintf(&out, "%04x  % -23x  ", at, row)
+		for i, b := range row {
+			if b < ' ' || b > '~' {
+				row[i] = '.'
+			}
+		}
+		fmt.Fprintf(&out, "%s\n", row)
+	}
+	return out.String()
+}
