@@ -66,7 +66,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 				}
 				user.Send(&protocol.Settle{Sub: 1,
 					Items: []protocol.Settlement{{Op: protocol.SettleAck, ID: got.ID, Offset: got.Offset,
-						Attempt: got.Attempt}}})
+						Count: 1, Attempt: got.Attempt}}})
 				time.Sleep(2 * time.Second)
 				for _, id := range ids {
 					s.Peers.Release(id, ids[2])
