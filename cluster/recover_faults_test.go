@@ -33,7 +33,13 @@ func recoverUntilFault(dir string) int {
 		fmt.Println(err)
 		return 9
 	}
-	if err := s.Recover(context.Background(), recoverOptions); errors.Is(err, failpoint.ErrInjected) {
+	o := recoverOptions
+	o.OnFatal = func(err error) { os.Exit(exitCodeOfRecovery(err)) }
+	return exitCodeOfRecovery(s.Recover(context.Background(), o))
+}
+
+func exitCodeOfRecovery(err error) int {
+	if errors.Is(err, failpoint.ErrInjected) {
 		return failStop
 	} else if err != nil {
 		fmt.Println(err)
@@ -133,6 +139,7 @@ func TestB04RecoverFaults(t *testing.T) {
 		must(at, table...)
 	}
 	if lane.Current() < 3 {
+		must("raft.set@3", failpoint.Error) // raft itself stores its term
 		return
 	}
 	for _, point := range failpoint.Points() {

@@ -35,6 +35,10 @@ type RecoverOptions struct {
 	SegmentBytes int64  // as the node has it
 	GuardBytes   uint64 // the same
 	Logger       *slog.Logger
+
+	// OnFatal should end the process. It is called if the disk fails while raft runs, because raft panics if it cannot
+	// store its term. It may be nil.
+	OnFatal func(error)
 }
 
 // Recover makes a cluster of this node alone, with a new id, or completes an interrupted recovery. If the node is a
@@ -157,6 +161,9 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	fail := func(err error) {
 		mu.Lock()
 		defer mu.Unlock()
+		if o.OnFatal != nil {
+			o.OnFatal(err)
+		}
 		failed = errors.Join(failed, err)
 		cancel(err)
 	}

@@ -65,15 +65,19 @@ func survivorOf(a *cli.App, file, dir string) (survivorAt, error) {
 		return survivorAt{}, cli.UsageError(
 			"cluster recover: set either -c (the node's configuration) or --data-dir (its data folder)")
 	}
+	o := recovery.RecoverOptions{OnFatal: func(err error) {
+		fmt.Fprintf(a.Stderr, "waxwing: recover: %v; check the disk, then run it again\n", err)
+		a.Exit(cli.ExitFailure)
+	}}
 	if dir != "" {
-		return survivorAt{dir: dir}, nil
+		return survivorAt{dir: dir, options: o}, nil
 	}
 	c, err := config.Load(file, a.Env, nil)
 	if err != nil {
 		return survivorAt{}, err
 	}
-	return survivorAt{c.DataDir, c.NodeID, recovery.RecoverOptions{SegmentBytes: int64(c.SegmentBytes),
-		GuardBytes: uint64(c.GuardBytes)}}, nil
+	o.SegmentBytes, o.GuardBytes = int64(c.SegmentBytes), uint64(c.GuardBytes)
+	return survivorAt{c.DataDir, c.NodeID, o}, nil
 }
 
 // SurvivorJSON is what recover found and did, as -o json prints it.
