@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -164,6 +165,9 @@ func Open(o Options) (*Log, error) {
 			o.ScrubBytesPerSecond, ScrubBytesPerSecondMin)
 	}
 	if err := l.load(); err != nil {
+		if errors.Is(err, syscall.EIO) && !errors.Is(err, ErrFailed) {
+			err = fmt.Errorf("%w: %w", ErrFailed, err)
+		}
 		return nil, errors.Join(fmt.Errorf("open storage: %w", err), l.Close())
 	}
 	return l, nil

@@ -191,7 +191,8 @@ func (s *brokerProcess) checkEnd(p *launch.Process, first injectedFault, j *ackJ
 	}
 	codes := []int{cli.ExitStorage, cli.ExitStuck, cli.ExitUnreadable}
 	// The node's start counter is in each folder, but counts as part of the data folder.
-	if !strings.Contains(first.line, s.path("data/storage")) || strings.Contains(first.line, "/START") {
+	ofCounter := strings.Contains(first.line, "/START") || strings.Contains(p.Log(), "waxwing: data folder: sync ")
+	if !strings.Contains(first.line, s.path("data/storage")) || ofCounter {
 		codes = append(codes, cli.ExitRaftLog)
 	}
 	if !slices.Contains(codes, exit.ExitCode()) {
