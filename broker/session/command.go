@@ -23,6 +23,7 @@ func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *r
 		return r, index, request.From(c.Node.Logger, err)
 	}
 	if fail := c.After(index); fail != nil {
+		fail.Outcome = protocol.OutcomeUnknown // or clients would repeat it
 		fail.Text = "the leader has made the change, but this node has not applied it in time; check the result later, or " +
 			"ask the leader"
 		if err != nil {
