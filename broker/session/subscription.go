@@ -54,6 +54,10 @@ type cursorKey struct {
 	partition   uint32
 }
 
+func keyOf(p protocol.Cursor) cursorKey {
+	return cursorKey{topic.Name(p.Topic), topic.Incarnation(p.Incarnation), p.Partition}
+}
+
 // cursor is a subscription's position in a partition.
 type cursor struct {
 	key     cursorKey
@@ -94,8 +98,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 	s.generation, s.policy = view.Generation(), s.c.Node.Authority.Policy()
 	pinned := map[cursorKey]topic.Offset{}
 	for _, p := range m.Cursors {
-		s.staleCursors = append(s.staleCursors, p)
-		pinned[cursorKey{topic.Name(p.Topic), topic.Incarnation(p.Incarnation), p.Partition}] = topic.Offset(p.Offset)
+		pinned[keyOf(p)] = topic.Offset(p.Offset)
 	}
 	var fail *request.Error
 	room := s.assignmentRoom(m)
@@ -121,12 +124,10 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 			return false
 		}
 		s.add(key, id, at)
-		s.staleCursors = slices.DeleteFunc(s.staleCursors, func(p protocol.Cursor) bool {
-			return p.Topic == string(key.name) && p.Incarnation == uint64(key.incarnation) &&
-				p.Partition == key.partition
-		})
 		return true
 	})
+	s.staleCursors = slices.DeleteFunc(slices.Clone(m.Cursors),
+		func(p protocol.Cursor) bool { return s.cursors[keyOf(p)] != nil })
 	if fail == nil && m.Start == protocol.StartOffset && len(m.Cursors) == 0 && len(s.cursors) != 1 {
 		fail = request.Invalid("a start offset needs exactly one partition, but the subscription has %d; name a topic and "+
 			"a partition", len(s.cursors))
