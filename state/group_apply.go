@@ -185,6 +185,7 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	}
 	g := *old
 	g.Resets++
+	m.dropDetachedLeases(&g)
 	m.place(&g, c.Starts)
 	m.setGroup(&g, e)
 	r.Version = g.Resets

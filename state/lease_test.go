@@ -64,3 +64,18 @@ func TestDetachedLeases(t *testing.T) {
 		}
 	}
 }
+
+// After a reset nobody can settle an earlier lease, so none may stay, even where the group has not moved.
+func TestResetEndsTheLeasesOfAllPartitions(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	parts := l.create("t", 2)
+	l.apply(publish(parts[0], "p", 1, 0, 0, 10),
+		state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test",
+			Starts: []state.Position{{Partition: parts[0]}}}), detach(1, 0))
+	l.apply(state.AppendResetGroup(nil,
+		&state.ResetGroup{Name: "g", ID: 1, Starts: []state.Position{{Partition: parts[1]}}}))
+	cur, _ := l.m.View().Cursor(1, parts[0])
+	for at := range cur.DetachedLeases() {
+		t.Errorf("record %d is still leased", at)
+	}
+}
