@@ -64,6 +64,10 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 				sendExample(as(t, "root"), call, "Sec-Fetch-Site", "same-site").Want(403, "another website")
 				sendExample(as(t, "root"), call, "Origin", "https://evil.example").Want(403, "another website")
 			}
+			sendExample(as(t, "root"), call, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "empty").Want(403)
+			if strings.HasPrefix(call.Path, "/v1/") {
+				sendExample(as(t, "root"), call, "Sec-Fetch-Site", "same-site", "Sec-Fetch-Dest", "document").Want(403)
+			}
 			switch nobody := sendExample(as(t, "nobody"), call); call.Right {
 			case api.Anybody:
 				nobody.Want(200)

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"net/http"
+	"strings"
 )
 
 // Media types.
@@ -38,6 +39,8 @@ type Call struct {
 }
 
 func (c *Call) status() int { return cmp.Or(c.Status, http.StatusOK) }
+
+func (c *Call) isPage() bool { return !strings.HasPrefix(c.Path, "/v1/") }
 
 // Param is an optional parameter.
 type Param struct {

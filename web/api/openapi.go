@@ -33,7 +33,7 @@ func WithDocument(calls []Call) []Call {
 func Document(calls []Call) ([]byte, error) {
 	paths := map[string]object{}
 	for _, c := range calls {
-		if !strings.HasPrefix(c.Path, "/v1/") {
+		if c.isPage() {
 			continue
 		}
 		if paths[c.Path] == nil {

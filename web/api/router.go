@@ -61,16 +61,13 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	}
 }
 
-var errCrossOrigin = &request.Error{Code: protocol.CodeDenied,
-	Text: "a browser sent this request for another website; such requests must not change anything"}
-
 // admit completes a request, or returns why its handler must not run.
 func (rt *Router) admit(r *Request) (err error) {
 	if r.Session, err = rt.session(r.Request); err != nil {
 		return err
 	}
 	caller := r.Session.Caller()
-	if rt.origins.Check(r.Request) != nil {
+	if rt.refusesOrigin(r) {
 		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text)
 		return errCrossOrigin
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -63,9 +62,6 @@ func notFound(text string) error { return &request.Error{Code: protocol.CodeNotF
 
 func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 	setSecurityHeaders(w.Header())
-	if isEmbedded(req.Header) {
-		return &request.Error{Code: protocol.CodeDenied, Text: "other sites may only link to this page"}
-	}
 	ctx, cancel := context.WithTimeout(req.Context(), loadTimeout)
 	defer cancel()
 	v := newVisit(ctx, req, r.section)
@@ -85,12 +81,6 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 		return v.write(w, http.StatusOK, "application/octet-stream", data)
 	}
 	return v.render(w, http.StatusOK, r.template, data)
-}
-
-// isEmbedded reports whether another site loads the page in the background. It could not read the answer, but the time
-// of a search would tell it something about the records.
-func isEmbedded(h http.Header) bool {
-	return strings.HasSuffix(h.Get("Sec-Fetch-Site"), "-site") && h.Get("Sec-Fetch-Dest") != "document"
 }
 
 // setSecurityHeaders adds to the headers of api.Router.
