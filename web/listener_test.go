@@ -36,7 +36,7 @@ type testServer struct {
 
 const surfaceAddress = "n1.test:7422"
 
-func newTestServer(t *testing.T) *testServer {
+func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 	s := &testServer{t: t, pki: identitytest.New(t), network: new(memnet.Network)}
 	p, err := policy.Compile([]byte("bindings:\n  - {identity: spiffe://test.example/client/ops, allow: [{verbs: "+
 		"[observe]}]}\n"), 1)
@@ -54,7 +54,7 @@ func newTestServer(t *testing.T) *testServer {
 			return nil
 		}
 		return p
-	}, Broker: func() *broker.Server { return nil }, Limits: limits,
+	}, Broker: func() *broker.Server { return nil }, Limits: limits, Checks: checks,
 		Gatherer: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(&s.log, nil))})
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(context.Background(), l) }()
@@ -171,6 +171,21 @@ func TestPolicyUnknown(t *testing.T) {
 		s.unknown.Store(false)
 		if code, err := s.live("ops"); code != 200 || err != nil {
 			t.Errorf("with a policy: %d, %v", code, err)
+		}
+	})
+}
+
+func TestPanicIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestServer(t, web.Check{Func: func(context.Context) error { panic("broken invariant") }})
+		conn := tls.Client(s.dial(), &tls.Config{RootCAs: s.pki.Roots(), ServerName: "localhost",
+			Certificates: []tls.Certificate{s.pki.Client("ops").TLS()}})
+		defer conn.Close()
+		io.WriteString(conn, "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n")
+		answer, _ := io.ReadAll(conn)
+		synctest.Wait()
+		if len(answer) > 0 || !strings.Contains(s.log.String(), "broken invariant") {
+			t.Errorf("the answer is %q, and the log %q", answer, &s.log)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -87,6 +88,7 @@ func New(o Options) *Server {
 
 // handle serves one request. If its connection cannot serve every call, the client is told to open a new one.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
+	defer s.logPanic(r)
 	c := connOf(r)
 	c.handlers.RLock()
 	defer c.handlers.RUnlock()
@@ -95,6 +97,20 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close")
 	}
 	serveWithDeadlines(s.router, w, r)
+}
+
+// logPanic logs the panic of a handler as an error, and aborts the response. Package http would write it to ErrorLog,
+// which has the level debug because clients can fill it.
+func (s *Server) logPanic(r *http.Request) {
+	cause := recover()
+	if cause == nil {
+		return
+	}
+	if cause != http.ErrAbortHandler {
+		s.options.Logger.Error("https handler panicked", "path", identity.Printable(r.URL.Path, 256), "error", cause,
+			"stack", string(debug.Stack()))
+	}
+	panic(http.ErrAbortHandler)
 }
 
 // Serve accepts on a plain listener, speaks TLS on it, and returns when Shutdown was
