@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/mux"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 	"github.com/waxwing-mq/waxwing/web/api"
@@ -75,6 +76,9 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 		encoder.Begin(p.Topic, p.Partition, metaOf(p))
 		records := batch.Records(p.Records)
 		for at := p.Offset; records.Next(&record); at++ {
+			if err := cmp.Or(err, mayContinue(r, p)); err != nil {
+				return err
+			}
 			l := lease{m.GroupID, p.Resets, p.ID, uint64(at), p.Attempt}
 			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
 				p.AckWaitMs)
@@ -83,6 +87,15 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	}
 	write(append(out, "]}\n"...))
 	return err
+}
+
+// mayContinue checks the rights again, because a slow client can make an answer last for minutes.
+func mayContinue(r *api.Request, p *protocol.Leased) error {
+	c, group := r.Session.Caller(), topic.Name(r.PathValue("group"))
+	if fail := cmp.Or(c.MayConsume(group), c.Allowed(policy.Consume, topic.Name(p.Topic))); fail != nil {
+		return fail
+	}
+	return nil
 }
 
 func metaOf(p *protocol.Leased) *batch.Meta {
