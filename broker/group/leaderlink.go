@@ -135,7 +135,7 @@ func ask[A protocol.Message](l *leaderLink, m protocol.Message, done func(A, *re
 		case A:
 			done(m, nil)
 		case *protocol.Error:
-			done(none, &request.Error{Code: m.Code, Outcome: m.Outcome, Text: m.Text})
+			done(none, request.FromMessage(m))
 		default:
 			done(none, errLinkLost)
 		}

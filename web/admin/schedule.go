@@ -66,9 +66,6 @@ func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line
 	if err != nil {
 		return err
 	}
-	if len(resolved.Errors) > 0 {
-		return request.FromMessage(&resolved.Errors[0])
-	}
 	t := resolved.Topics[0]
 	m.Incarnation = t.Incarnation
 	switch named := line.PartitionIn(m.Topic); {
