@@ -164,7 +164,7 @@ func (g *GroupInfo) fields(f *codec.Fields) {
 	codec.Str(f, &g.CreatedBy, identityBytes)
 	f.Struct(g.Spec.fields)
 	f.Bool(&g.Paused)
-	codec.Structs(f, &g.Positions, cursorsMax, (*GroupPosition).fields)
+	codec.Structs(f, &g.Positions, CursorsMax, (*GroupPosition).fields)
 }
 
 // ConsumerGroup answers GroupCreate, GroupGet and GroupPause.
@@ -300,5 +300,5 @@ func (*GroupPlan) Kind() Kind { return KindGroupPlan }
 func (m *GroupPlan) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
 	codec.Uint(f, &m.Resets)
-	codec.Structs(f, &m.Moves, cursorsMax, (*GroupMove).fields)
+	codec.Structs(f, &m.Moves, CursorsMax, (*GroupMove).fields)
 }

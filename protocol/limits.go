@@ -13,6 +13,9 @@ const RecordBytesMax = 16 << 20
 // AtomicBytes is the most bytes of all parts of an atomic publish: 1 MiB, or one record of the maximum size.
 func (l *Limits) AtomicBytes() int { return int(min(l.BatchBytes, max(atomicBytes, l.RecordBytes))) }
 
+// CursorsMax is how many positions a SUBSCRIBE can have, and how many partitions its answer.
+const CursorsMax = 10_000
+
 // HelloBytesMax limits the first frame of a connection, when the broker does not know the client yet.
 const HelloBytesMax = 8 << 10
 
@@ -42,7 +45,6 @@ const (
 	addressBytes       = 512
 	encryptionKeyBytes = 32
 	patternsMax        = 64
-	cursorsMax         = 10_000 // also assignments: partitions of one subscription
 	topicsMax          = 1_000
 	partitionsMax      = 10_000
 	documentBytes      = 1 << 20

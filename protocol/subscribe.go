@@ -78,7 +78,7 @@ func (m *Subscribe) fields(f *codec.Fields) {
 	f.Int(&m.Value)
 	codec.Uint(f, &m.CreditBytes)
 	codec.Uint(f, &m.CreditRecords)
-	codec.Structs(f, &m.Cursors, cursorsMax, (*Cursor).fields)
+	codec.Structs(f, &m.Cursors, CursorsMax, (*Cursor).fields)
 	codec.Uint(f, &m.After)
 	f.Bool(&m.HasPartition)
 	codec.Uint(f, &m.OnlyPartition)
@@ -112,7 +112,7 @@ type Subscribed struct {
 func (*Subscribed) Kind() Kind { return KindSubscribed }
 func (m *Subscribed) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
-	codec.Structs(f, &m.Assignments, cursorsMax, (*Assignment).fields)
+	codec.Structs(f, &m.Assignments, CursorsMax, (*Assignment).fields)
 }
 
 // Deliver carries stored batches for some partitions of a subscription.

@@ -41,8 +41,9 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 	}
 	id, p := s.lastID.Add(1), &Pending{s: s, answered: make(chan struct{})}
 	s.out.expect(id, p)
-	if err := s.handle(ctx, id, m); err != nil {
-		return nil, err
+	if err := s.inner.Handle(id, m); err != nil {
+		s.End(request.As(err))
+		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
 	return p, nil
 }
@@ -56,15 +57,6 @@ func checked(m protocol.Message) (protocol.Message, error) {
 			Text: fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err)}
 	}
 	return decoded, nil
-}
-
-// Notify sends a message that has no answer, such as CREDIT.
-func (s *Session) Notify(ctx context.Context, m protocol.Message) error {
-	if err := s.lock(ctx); err != nil {
-		return err
-	}
-	defer s.unlock()
-	return s.handle(ctx, 0, m)
 }
 
 func (s *Session) lock(ctx context.Context) error {
@@ -81,14 +73,6 @@ func (s *Session) lock(ctx context.Context) error {
 }
 
 func (s *Session) unlock() { <-s.sending }
-
-func (s *Session) handle(ctx context.Context, id uint64, m protocol.Message) error {
-	if err := s.inner.Handle(id, m); err != nil {
-		s.End(request.As(err))
-		return s.interrupted(ctx, protocol.OutcomeRejected)
-	}
-	return nil
-}
 
 // Wait returns the answer to a request. An ERROR becomes a *request.Error. If ctx or the session ends first, the
 // outcome is unknown.

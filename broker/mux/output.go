@@ -8,7 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// queuedBytesMax is how much may wait in all streams of a session before deliveries stop.
+// queuedBytesMax is how much may wait in one stream before all deliveries of its session stop. A stream with less
+// credit than this only stops itself.
 const queuedBytesMax = 512 << 10
 
 // output implements session.Output. It passes answers to their requests, and records and events to their streams.
@@ -20,7 +21,7 @@ type output struct {
 	pending map[uint64]*Pending
 	streams map[uint64]*Stream
 	queued  int           // bytes in the queues of all streams
-	drained chan struct{} // closed when there is room again; nil = nobody waits
+	drained chan struct{} // closed when there is room again; nil = no stream is full
 }
 
 func (o *output) expect(id uint64, p *Pending) {
@@ -43,7 +44,11 @@ func (o *output) Push(m protocol.Message, id uint64) {
 		close(p.answered)
 	} else if st := o.streams[streamOf(m)]; st != nil {
 		st.queue = append(st.queue, frame)
+		st.queued += len(frame)
 		o.queued += len(frame)
+		if o.drained == nil && st.fullLocked() {
+			o.drained = make(chan struct{})
+		}
 		st.unsent.Add(len(frame))
 		tick.Wake(st.wake)
 	}
@@ -91,14 +96,11 @@ func (o *output) WaitRoom(ctx context.Context) error {
 func (o *output) full() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.queued >= queuedBytesMax && o.drained == nil {
-		o.drained = make(chan struct{})
-	}
 	return o.drained
 }
 
-// take removes the first frame of a stream, if there is one. wake says that the session's streams waited for the room.
-func (o *output) take(st *Stream) (frame []byte, wake bool) {
+// pop removes the first frame of a stream, if there is one. wake says that the session's streams waited for the room.
+func (o *output) pop(st *Stream) (frame []byte, wake bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(st.queue) == 0 {
@@ -106,10 +108,25 @@ func (o *output) take(st *Stream) (frame []byte, wake bool) {
 	}
 	frame, st.queue[0] = st.queue[0], nil
 	st.queue = st.queue[1:]
+	st.queued -= len(frame)
 	o.queued -= len(frame)
-	if wake = o.drained != nil && o.queued < queuedBytesMax; wake {
+	if wake = o.drained != nil && !o.anyFullLocked(); wake {
 		close(o.drained)
 		o.drained = nil
 	}
 	return frame, wake
+}
+
+func (o *output) anyFullLocked() bool {
+	for _, st := range o.streams {
+		if st.fullLocked() {
+			return true
+		}
+	}
+	return false
+}
+
+// fullLocked does not count the newest frame, because one large batch may exceed any credit.
+func (st *Stream) fullLocked() bool {
+	return len(st.queue) > 0 && st.queued-len(st.queue[len(st.queue)-1]) >= queuedBytesMax
 }

@@ -18,6 +18,7 @@ type Stream struct {
 	opening *Pending
 	current int      // bytes of the message that Next returned last
 	queue   [][]byte // Guarded by output.mu.
+	queued  int      // Guarded by output.mu. Bytes in queue.
 }
 
 // NewStream makes a stream with a new ID.
@@ -64,12 +65,18 @@ func (st *Stream) advance() []byte {
 	if st.current > 0 {
 		st.unsent.Sent(st.current)
 	}
-	frame, wake := st.s.out.take(st)
+	frame, wake := st.s.out.pop(st)
 	if wake {
 		st.s.Caller().WakeStreams()
 	}
 	st.current = len(frame)
 	return frame
+}
+
+// Credit lets a subscription deliver more bytes. It does not wait behind requests, which may themselves wait until this
+// stream is read.
+func (st *Stream) Credit(bytes int) {
+	st.s.Caller().Credit(0, &protocol.Credit{Sub: st.ID, Bytes: uint64(bytes)})
 }
 
 // Buffered returns how many messages Next can return without waiting.

@@ -90,7 +90,7 @@ func (l *Limits) Problems() []LimitProblem {
 		{"handshakes_at_once", l.HandshakesAtOnce, 100_000},
 		{"handshakes_per_second", l.HandshakesPerSecond, 1_000_000},
 		{"subscriptions", l.Subscriptions, 100_000},
-		{"partitions_per_subscription", l.PartitionsPerSubscription, assignmentsMax},
+		{"partitions_per_subscription", l.PartitionsPerSubscription, protocol.CursorsMax},
 		{"topics", l.Topics, 1_000_000},
 		{"partitions", l.Partitions, 10_000_000},
 	} {
@@ -112,9 +112,6 @@ func (l *Limits) Problems() []LimitProblem {
 	}
 	return problems
 }
-
-// assignmentsMax is how many partitions a SUBSCRIBED frame can list.
-const assignmentsMax = 10_000
 
 // frameSlack is what a frame may hold besides a batch.
 const frameSlack = 64 << 10

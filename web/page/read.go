@@ -48,7 +48,7 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 			used, err = r.take(m)
 		}
 		if t.bytes += max(used, firstCreditBytes); err == nil && r.from < r.end {
-			err = v.Session.Notify(v.ctx, &protocol.Credit{Sub: stream.ID, Bytes: uint64(used + extra)})
+			stream.Credit(used + extra)
 		}
 	}
 	return err

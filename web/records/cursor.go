@@ -91,9 +91,9 @@ func (c *cursor) token(r *api.Request) (string, error) {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, p.incarnation-previous), uint64(p.partition))
 		b, previous = binary.AppendUvarint(b, uint64(p.next)), p.incarnation
 	}
-	if len(b) > cursorBytesMax {
+	if len(b) > cursorBytesMax || len(c.sorted) > protocol.CursorsMax {
 		return "", &request.Error{Code: protocol.CodeTooLarge, Text: fmt.Sprintf(
-			"a cursor for %d partitions has more than %d bytes; use a narrower pattern", len(c.sorted), cursorBytesMax)}
+			"%d partitions are too many for a cursor or an event id; use a narrower pattern", len(c.sorted))}
 	}
 	return r.Token(cursorKind, b), nil
 }

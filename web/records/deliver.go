@@ -14,12 +14,12 @@ import (
 )
 
 // onDeliver writes the records of a delivery. The subscription reads the next one meanwhile.
-func (r *reader) onDeliver(m *protocol.Deliver) error {
-	credit := &protocol.Credit{Sub: r.stream.ID}
+func (r *reader) onDeliver(m *protocol.Deliver) (err error) {
+	size, before := 0, r.sent
 	for i := range m.Parts {
-		credit.Bytes += uint64(len(m.Parts[i].Batches))
+		size += len(m.Parts[i].Batches)
 	}
-	err, before := r.Session.Notify(r.Context(), credit), r.sent
+	r.stream.Credit(size)
 	for i := 0; i < len(m.Parts) && err == nil; i++ {
 		err = r.writePart(&m.Parts[i])
 	}

@@ -1,10 +1,10 @@
 package records
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/mux"
@@ -20,6 +20,9 @@ const (
 	// partitionsPerID bounds the cost of event ids, which grow with the partitions. Up to this many, every record has
 	// an id. With N times as many, every Nth has one.
 	partitionsPerID = 256
+
+	// silenceMax is how long an event stream is silent at most.
+	silenceMax = 15 * time.Second
 )
 
 // output is the response to a read: lines, or an event stream. After the first error it writes nothing more.
@@ -31,12 +34,13 @@ type output struct {
 	encoder     recordjson.Encoder
 	buf         []byte
 	writes      int
+	wroteAt     time.Time
 	withoutID   int // records since the last id
 	err         error
 }
 
 func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream bool) *output {
-	o := &output{w: w, request: r, cursor: c, eventStream: eventStream}
+	o := &output{w: w, request: r, cursor: c, eventStream: eventStream, wroteAt: time.Now()}
 	o.encoder.Drain = o.drain
 	media := api.MediaNDJSON
 	if eventStream {
@@ -81,9 +85,24 @@ func (o *output) writeID() {
 	}
 }
 
+// keepAlive sends the position after a silence, also if records come that the reader does not want. It returns the time
+// until it must be called again.
+func (o *output) keepAlive() time.Duration {
+	if left := silenceMax - time.Since(o.wroteAt); left > 0 {
+		return left
+	}
+	o.writeID()
+	o.flush()
+	return silenceMax
+}
+
 func (o *output) appendID() {
 	token, err := o.cursor.token(o.request)
-	o.buf, o.withoutID, o.err = append(append(append(o.buf, "id: "...), token...), '\n'), 0, cmp.Or(o.err, err)
+	if err != nil {
+		o.err = o.fail(err)
+		return
+	}
+	o.buf, o.withoutID = append(append(append(o.buf, "id: "...), token...), '\n'), 0
 }
 
 // drain writes buf if it is full, and returns the buffer to continue in.
@@ -97,7 +116,7 @@ func (o *output) drain(buf []byte) []byte {
 
 func (o *output) write(buf []byte) {
 	if o.err == nil && len(buf) > 0 {
-		o.writes++
+		o.writes, o.wroteAt = o.writes+1, time.Now()
 		o.err = writeCounted(o.w, o.request.Session, buf)
 	}
 }

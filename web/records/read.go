@@ -14,13 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/web/api"
 )
 
-const (
-	// creditBytes is how much a subscription may deliver ahead of the response.
-	creditBytes = 128 << 10
-
-	// keepAlive is how long an event stream is silent at most.
-	keepAlive = 15 * time.Second
-)
+// creditBytes is how much a subscription may deliver ahead of the response.
+const creditBytes = 128 << 10
 
 // reader is one GET.
 type reader struct {
@@ -105,7 +100,7 @@ func (r *reader) run() error {
 		if patience <= 0 {
 			break
 		}
-		m, err := r.next(min(patience, keepAlive))
+		m, err := r.next(min(patience, r.out.keepAlive()))
 		switch m := m.(type) {
 		case *protocol.Deliver:
 			err = r.onDeliver(m)
@@ -139,7 +134,6 @@ func (r *reader) next(timeout time.Duration) (protocol.Message, error) {
 	defer cancel()
 	m, err := r.stream.Next(ctx)
 	if errors.Is(err, context.DeadlineExceeded) && r.Context().Err() == nil {
-		r.out.writeID()
 		return nil, nil
 	}
 	return m, err
