@@ -1,0 +1,3 @@
+// Package clients tests the Kafka listener with clients that others wrote. It is a module of its own, so that none of
+// them becomes a dependency of Waxwing.
+package clients
