@@ -78,6 +78,11 @@ func (s *Source) Peer(cs tls.ConnectionState) (Peer, error) {
 		return Peer{}, &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("no port speaks the protocol %q (ALPN)", cs.NegotiatedProtocol)}
 	}
+	return s.PeerAt(port, cs)
+}
+
+// PeerAt is Peer for a port that the negotiated protocol does not tell.
+func (s *Source) PeerAt(port Port, cs tls.ConnectionState) (Peer, error) {
 	p, err := s.examine(port, cs.PeerCertificates)
 	p.describe(&cs)
 	return p, err
@@ -145,7 +150,7 @@ func (n *snapshot) refusePath(port Port, id ID, p *validChain) error {
 
 // allowed checks role and revocation of an identity.
 func (n *snapshot) allowed(port Port, id ID) error {
-	if port == ClientPort && id.Role != RoleClient {
+	if (port == ClientPort || port == KafkaPort) && id.Role != RoleClient {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
 			Detail: "the certificate of a node has no client rights; use a client certificate"}
 	}

@@ -24,6 +24,7 @@ const (
 	ClientPort Port = iota
 	PeerPort
 	WebPort
+	KafkaPort
 )
 
 // The ALPN protocols of the listeners.
@@ -41,16 +42,18 @@ func (s Port) protocols() []string {
 		return []string{ALPNClient}
 	case PeerPort:
 		return []string{ALPNPeer}
+	case KafkaPort:
+		return nil // Kafka clients send none
 	}
 	return []string{ALPNH2, ALPNHTTP}
 }
 
 // speaks reports whether a port accepts a negotiated protocol. On the HTTPS port, none means HTTP/1.1.
 func (s Port) speaks(alpn string) bool {
-	return slices.Contains(s.protocols(), alpn) || s == WebPort && alpn == ""
+	return slices.Contains(s.protocols(), alpn) || (s == WebPort || s == KafkaPort) && alpn == ""
 }
 
-func (s Port) String() string { return [...]string{"client", "peer", "https"}[s] }
+func (s Port) String() string { return [...]string{"client", "peer", "https", "kafka"}[s] }
 
 // portOf finds the port of the negotiated protocol.
 func portOf(alpn string) (Port, bool) {
@@ -119,7 +122,7 @@ type snapshot struct {
 	clients       *chainCache
 	brokers       *chainCache
 	generation    uint64
-	configs       [WebPort + 1]*tls.Config
+	configs       [KafkaPort + 1]*tls.Config
 }
 
 // Status describes the state of a Source.
@@ -267,7 +270,7 @@ func (s *Source) installLocked(n *snapshot) {
 		secrets = s.own
 	}
 	keys := n.ticketKeys(&s.options, secrets)
-	for _, port := range []Port{ClientPort, PeerPort, WebPort} {
+	for _, port := range []Port{ClientPort, PeerPort, WebPort, KafkaPort} {
 		n.configs[port] = s.newConfig(n, port, keys)
 	}
 	s.current.Store(n)

@@ -18,6 +18,9 @@ func (n *Node) PeerAddr() string { return addr(n.listeners.peer) }
 // HTTPSAddr is where it serves the HTTPS API, metrics and health; "" = nowhere.
 func (n *Node) HTTPSAddr() string { return addr(n.listeners.https) }
 
+// KafkaAddr is where it listens for Kafka clients; "" = nowhere.
+func (n *Node) KafkaAddr() string { return addr(n.listeners.kafka) }
+
 func addr(l net.Listener) string {
 	if l == nil {
 		return ""

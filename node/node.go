@@ -34,8 +34,9 @@ import (
 //	                   │  ^                 │ apply
 //	                   │  └───── reads ── storage <──┘      (Badger)
 //	7422 https ──> web ──> sessions at the broker, metrics of all parts
+//	9093 kafka ──> kafka ──> sessions at the broker
 //	7421 peers ──> cluster/peer ──raft──> replica; a single node refuses them
-//	               identity: certificates, revocations and the tls.Config of all three ports
+//	               identity: certificates, revocations and the tls.Config of all ports
 //
 // It starts from right to left and stops from left to right. Only HTTPS serves from the start.
 type Node struct {
@@ -55,6 +56,7 @@ type Node struct {
 	serving atomic.Pointer[broker.Server]
 
 	listeners listeners
+	stopKafka func() // ends its connections and waits for them; nil = it does not run
 	work      sync.WaitGroup
 	cancel    context.CancelFunc
 	closed    sync.Once
@@ -111,7 +113,10 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.serveClients(background); err != nil {
 		return nil, err
 	}
-	return n, n.broker.Authority().Ready(ctx)
+	if err := n.broker.Authority().Ready(ctx); err != nil {
+		return nil, err
+	}
+	return n, n.serveKafka(ctx, background)
 }
 
 // run runs a part on a goroutine of its own, for which Stop waits.
@@ -139,7 +144,7 @@ func (n *Node) listen() (err error) {
 		name, address string
 		to            *net.Listener
 	}{{"listen.client", at.Client, &l.client}, {"listen.peer", at.Peer, &l.peer}, {"listen.https", at.HTTPS,
-		&l.https}} {
+		&l.https}, {"listen.kafka", at.Kafka, &l.kafka}} {
 		if port.address == "" {
 			continue
 		}
@@ -279,6 +284,9 @@ func (n *Node) stop(ctx context.Context) error {
 	if n.broker != nil {
 		n.store.Replica.TransferLeadership(ctx) // while clients are served: their publishes go to the next leader
 	}
+	if n.stopKafka != nil {
+		n.stopKafka()
+	}
 	if n.web != nil {
 		errs = append(errs, n.web.Shutdown(ctx))
 	}
@@ -291,7 +299,7 @@ func (n *Node) stop(ctx context.Context) error {
 	if n.store != nil {
 		errs = append(errs, n.store.Replica.Shutdown(ctx))
 	}
-	for _, l := range []net.Listener{n.listeners.client, n.listeners.peer, n.listeners.https} {
+	for _, l := range []net.Listener{n.listeners.client, n.listeners.peer, n.listeners.https, n.listeners.kafka} {
 		if l != nil {
 			l.Close()
 		}

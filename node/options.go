@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/kafka/api"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -21,12 +22,14 @@ type Options struct {
 
 	Listen          Addresses
 	AdvertiseClient string // HOST:PORT by which clients reach the node; "" = where it listens
+	AdvertiseKafka  string // the same for Kafka clients; "" = its Kafka port at the host for other clients
 
 	Identity identity.Options     // certificate files
 	Storage  storage.Options      // sizes and rates
 	Replica  cluster.Options      // times and limits
 	Peers    *cluster.PeerOptions // the other nodes; nil = the node is alone
 	Limits   session.Limits       // of clients
+	Kafka    api.Options          // settings for Kafka clients
 	Audit    *audit.Options       // nil = no audit log
 
 	// With either of these, the node renews its certificate files.
@@ -50,6 +53,7 @@ type Addresses struct {
 	Client string
 	Peer   string // "" = no other node can connect
 	HTTPS  string // "" = no HTTPS API, no metrics and no health checks
+	Kafka  string // "" = no Kafka clients
 }
 
 // ErrOptions matches errors that only other options can fix.
@@ -62,4 +66,4 @@ func (e optionsError) Unwrap() error        { return e.error }
 func (e optionsError) Is(target error) bool { return target == ErrOptions }
 
 // listeners are the open ports of a node; nil = none.
-type listeners struct{ client, peer, https net.Listener }
+type listeners struct{ client, peer, https, kafka net.Listener }

@@ -43,6 +43,7 @@ import (
 //	19 layout      0 and the number of merges; 2 and a recent merge; 1 and a sealed segment, the oldest first; not there
 //	               before the first rotation
 //	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
+//	26 kafka       node id and Kafka address, by member number; not there if there are none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -70,6 +71,7 @@ const (
 	chunkLineages    chunkKind = 17
 	chunkLayout      chunkKind = 19
 	chunkIdempotency chunkKind = 24
+	chunkKafka       chunkKind = 26
 )
 
 // Tags of items in a chunk of producers.
@@ -159,6 +161,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.certificates(&w)
 		c.layout(&w)
 		c.writeIdempotencyKeys(&w)
+		c.writeKafkaAddresses(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()
@@ -289,6 +292,6 @@ func (w *chunkWriter) flush() {
 func (c *Checkpoint) OfCluster(id string) *Checkpoint {
 	view := *c.view
 	view.clusterID, view.members = id, iradix.New[Member]()
-	view.ticketNumber, view.tickets = 0, nil
+	view.ticketNumber, view.tickets, view.kafkaAddresses = 0, nil, nil
 	return &Checkpoint{view: &view, producers: c.producers, windows: c.windows, keys: c.keys}
 }

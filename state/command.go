@@ -56,6 +56,7 @@ const (
 	kindFinalizeUpgrade   kind = 44
 	kindPlainPublish      kind = 48
 	kindDetachLeases      kind = 50
+	kindSetKafkaAddress   kind = 51
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -89,6 +90,7 @@ var handlers = [...]handler{
 	kindSetMember:         handle("add or change a node", (*Machine).onSetMember),
 	kindRemoveMember:      handle("remove a node", (*Machine).onRemoveMember),
 	kindSetEncryptionKey:  handle("set the key of a node", (*Machine).onSetEncryptionKey),
+	kindSetKafkaAddress:   handle("set the Kafka address of a node", (*Machine).onSetKafkaAddress),
 	kindSetTicketKey:      handle("add a ticket key", (*Machine).onSetTicketKey),
 	kindRecover:           handle("recover the cluster", (*Machine).onRecover),
 	kindCreateGroup:       handle("create a group", (*Machine).onCreateGroup),

@@ -133,6 +133,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkLineages, read: (*restorer).lineage, optional: true},
 	{kind: chunkLayout, read: (*restorer).layout, optional: true},
 	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
+	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

@@ -33,6 +33,7 @@ type View struct {
 	tokens          *iradix.Tree[*Token]  // by hash
 	lineages        *iradix.Tree[Lineage] // by ID
 	members         *iradix.Tree[Member]
+	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
 	ticketNumber    uint64
 	nextGroup       GroupID
 	groups          *iradix.Tree[*Group]

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/node"
+	"github.com/waxwing-mq/waxwing/node/nodetest"
 	"github.com/waxwing-mq/waxwing/web/webtest"
 )
 
@@ -31,7 +32,7 @@ func TestChangeOnALaggingNode(t *testing.T) {
 	lane.Slow(t)
 	var lagging atomic.Value // a peer address
 	var addresses []string
-	change := func(c *webtest.Cluster, o *node.Options) {
+	change := func(c *nodetest.Cluster, o *node.Options) {
 		addresses = append(addresses, o.Listen.Peer)
 		o.Peers.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := c.Dial(ctx, network, address)

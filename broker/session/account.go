@@ -22,6 +22,7 @@ type Account struct {
 	Partitions   atomic.Int64 // in which subscriptions have a position
 
 	receiving Budget // large requests that are being received
+	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
 	publishes Budget // unanswered publishes
 	creations Budget // counts topics, not bytes, that auto_create rules are making
 }
@@ -53,7 +54,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 		s.sweepLocked(now)
 		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
 		a = &Account{connectRate: rate.NewLimiter(rate.Limit(most), most),
-			publishes: Budget{max: bytes, wait: budgetWait}, receiving: Budget{max: bytes},
+			publishes: Budget{max: bytes, wait: budgetWait}, receiving: Budget{max: bytes}, decoded: Budget{max: bytes},
 			creations: Budget{max: creationsMax}, Unsent: newUnsent(bytes, s.limits.BatchBytes)}
 		s.byPrincipal[p] = a
 	}

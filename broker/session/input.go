@@ -16,19 +16,26 @@ type Input struct {
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
 // memory is allocated for the request.
 func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
-	in.reserved, waited, err = in.acquire(in.caller.ctx, bytes)
+	in.reserved, waited, err = in.acquire(in.caller.ctx, &in.caller.Account.receiving, bytes)
 	return waited, err
 }
 
 // Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it.
 func (in *Input) Acquire(ctx context.Context, bytes int) (release func(), err error) {
-	reserved, _, err := in.acquire(ctx, bytes)
+	reserved, _, err := in.acquire(ctx, &in.caller.Account.receiving, bytes)
 	return func() { in.caller.Account.receiving.Release(reserved) }, err
 }
 
-func (in *Input) acquire(ctx context.Context, bytes int) (reserved int, waited time.Duration, err error) {
+// AcquireDecoded is Acquire for the memory that a request or its answer needs beyond its bytes. It has a budget of its
+// own. It may be called while a reservation of Acquire is held, but not the other way round.
+func (in *Input) AcquireDecoded(ctx context.Context, bytes int) (release func(), err error) {
+	reserved, _, err := in.acquire(ctx, &in.caller.Account.decoded, bytes)
+	return func() { in.caller.Account.decoded.Release(reserved) }, err
+}
+
+func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserved int, waited time.Duration,
+	err error) {
 	c := in.caller
-	budget := &c.Account.receiving
 	bytes = min(bytes, budget.max)
 	if !budget.TryAcquire(bytes) {
 		c.Node.Metrics.Limits.WithLabelValues("in_flight_bytes").Inc()

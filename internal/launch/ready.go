@@ -17,6 +17,7 @@ type Ready struct {
 	Client string `json:"client"` // HOST:PORT of the client listener, as bound
 	Peer   string `json:"peer,omitempty"`
 	HTTPS  string `json:"https,omitempty"`
+	Kafka  string `json:"kafka,omitempty"`
 }
 
 // Announce writes r to the descriptor that ReadyFD names and closes it. Without the

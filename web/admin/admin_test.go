@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/audit"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/node"
+	"github.com/waxwing-mq/waxwing/node/nodetest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/snapshot"
 	"github.com/waxwing-mq/waxwing/web/webtest"
@@ -43,7 +44,7 @@ func walk(h *webtest.Client, path string) (names []string) {
 
 func TestCalls(t *testing.T) {
 	auditFile := filepath.Join(t.TempDir(), "audit.log")
-	c := webtest.Start(t, webtest.Options{Change: func(_ *webtest.Cluster, o *node.Options) {
+	c := webtest.Start(t, webtest.Options{Change: func(_ *nodetest.Cluster, o *node.Options) {
 		o.Audit = &audit.Options{File: auditFile}
 	}})
 	h := c.Client(0, "root")

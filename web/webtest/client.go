@@ -1,7 +1,6 @@
 package webtest
 
 import (
-	"crypto/tls"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -34,9 +33,7 @@ func (c *Cluster) ClientHTTP1(i int, name string) *Client { return c.ClientWith(
 
 // ClientWith is ClientHTTP1 with any certificate.
 func (c *Cluster) ClientWith(i int, cert *ca.Issued) *Client {
-	transport := &http.Transport{DialContext: c.Dial, MaxIdleConnsPerHost: 64,
-		TLSClientConfig: &tls.Config{RootCAs: c.PKI.Roots(), ServerName: "localhost",
-			Certificates: []tls.Certificate{cert.TLS()}}}
+	transport := &http.Transport{DialContext: c.Dial, MaxIdleConnsPerHost: 64, TLSClientConfig: c.TLS(cert)}
 	c.t.Cleanup(transport.CloseIdleConnections)
 	return &Client{URL: c.URL(i), Transport: transport, HTTP: &http.Client{Transport: Checked(c.t, transport)}, t: c.t}
 }

@@ -83,7 +83,8 @@ func (k *configChecker) addresses() {
 		key, value string
 		may        bool // be empty
 	}{{"listen.client", c.ListenClient, false}, {"listen.peer", c.ListenPeer, true}, {"listen.https", c.ListenHTTPS,
-		true}, {"advertise.client", c.AdvertiseClient, true}, {"advertise.peer", c.AdvertisePeer, true}} {
+		true}, {"advertise.client", c.AdvertiseClient, true}, {"advertise.peer", c.AdvertisePeer, true},
+		{"listen.kafka", c.ListenKafka, true}, {"advertise.kafka", c.AdvertiseKafka, true}} {
 		if err := checkAddress(l.value); err != nil && (l.value != "" || !l.may) {
 			k.problem(l.key, "%v", err)
 		}

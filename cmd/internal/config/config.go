@@ -21,6 +21,8 @@ type Config struct {
 	ListenClient     string
 	ListenPeer       string
 	ListenHTTPS      string
+	ListenKafka      string
+	AdvertiseKafka   string
 	AdvertiseClient  string
 	AdvertisePeer    string
 	BootstrapExpect  int

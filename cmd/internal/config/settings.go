@@ -27,10 +27,15 @@ func (c *Config) nodeSettings() []setting {
 			doc: "Address for other nodes; empty = none. A single node refuses all connections there."},
 		{key: "listen.https", text: &c.ListenHTTPS, def: ":7422",
 			doc: "Address for metrics and health checks, over mutual TLS; empty = none."},
+		{key: "listen.kafka", text: &c.ListenKafka, example: "0.0.0.0:9093",
+			doc: "Address for Kafka clients, over mutual TLS; empty = none."},
 		{key: "advertise.client", text: &c.AdvertiseClient, example: "node-1.example.org:7420",
 			doc: "HOST:PORT at which clients reach this node (default: listen.client)."},
 		{key: "advertise.peer", text: &c.AdvertisePeer, example: "node-1.example.org:7421",
 			doc: "HOST:PORT at which other nodes reach this node."},
+		{key: "advertise.kafka", text: &c.AdvertiseKafka, example: "node-1.example.org:9093",
+			doc: "HOST:PORT at which Kafka clients reach this node (default: listen.kafka, with the host of " +
+				"advertise.client)."},
 		{key: "cluster.bootstrap_expect", number: &c.BootstrapExpect,
 			doc: "Number of nodes that form a new cluster: as many as cluster.join lists. 0 = a single node or, with " +
 				"cluster.join, a node that joins an existing cluster. Ignored once the node has data."},

@@ -20,7 +20,9 @@ import (
 func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(error)) node.Options {
 	o := node.Options{
 		ID: c.NodeID, DataDir: c.DataDir, Version: version,
-		Listen:          node.Addresses{Client: c.ListenClient, Peer: c.ListenPeer, HTTPS: c.ListenHTTPS},
+		Listen: node.Addresses{Client: c.ListenClient, Peer: c.ListenPeer, HTTPS: c.ListenHTTPS,
+			Kafka: c.ListenKafka},
+		AdvertiseKafka:  c.AdvertiseKafka,
 		AdvertiseClient: c.AdvertiseClient,
 		Identity:        c.Identity(),
 		IssuingNodes:    c.IssuingNodes,
@@ -75,5 +77,6 @@ func readPolicy(file string) ([]byte, error) {
 
 // ReadyOf returns what the process announces once the node serves.
 func ReadyOf(n *node.Node, id string) launch.Ready {
-	return launch.Ready{PID: os.Getpid(), Node: id, Client: n.ClientAddr(), Peer: n.PeerAddr(), HTTPS: n.HTTPSAddr()}
+	return launch.Ready{PID: os.Getpid(), Node: id, Client: n.ClientAddr(), Peer: n.PeerAddr(), HTTPS: n.HTTPSAddr(),
+		Kafka: n.KafkaAddr()}
 }

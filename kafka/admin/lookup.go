@@ -1,0 +1,77 @@
+package admin
+
+import (
+	"cmp"
+
+	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/kafka/api"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/state"
+)
+
+// lookup finds the topics of one request. It never changes anything.
+type lookup struct {
+	caller  *session.Caller
+	current bool  // catchUp has run
+	behind  error // its result
+	byID    map[[16]byte]*state.Topic
+}
+
+// catchUp waits, once, until this node has every change that was acknowledged before the request.
+func (l *lookup) catchUp() error {
+	if !l.current {
+		l.current = true
+		if fail := l.caller.After(protocol.AfterLinearizable); fail != nil {
+			l.behind = fail
+		}
+	}
+	return l.behind
+}
+
+// all returns the topics that the caller may use.
+func (l *lookup) all() (list []*state.Topic) {
+	subject := l.caller.Subject()
+	l.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
+		if session.MayUse(subject, t.Name) {
+			list = append(list, t)
+		}
+		return true
+	})
+	return list
+}
+
+// named finds a topic that the caller may use. Only a node that has caught up says that there is none.
+func (l *lookup) named(text string) (*state.Topic, error) {
+	name, err := api.TopicName(text)
+	if err != nil {
+		return nil, err
+	}
+	if fail := l.caller.MayUse(name); fail != nil {
+		return nil, fail
+	}
+	err = l.catchUp()
+	if t, ok := l.caller.Node.Replica.View().Topic(name); ok {
+		return t, nil
+	}
+	return nil, cmp.Or(err, errUnknownTopic)
+}
+
+// withID is named for a topic id. The id of a topic that the caller may not use is unknown.
+func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
+	err := l.catchUp()
+	if l.byID == nil {
+		l.byID = map[[16]byte]*state.Topic{}
+		for _, t := range l.all() {
+			l.byID[api.TopicID(t.Incarnation)] = t
+		}
+	}
+	if t := l.byID[id]; t != nil {
+		return t, nil
+	}
+	return nil, cmp.Or(err, errUnknownID)
+}
+
+var (
+	errUnknownTopic = api.Errorf(api.UnknownTopicOrPartition, "the topic does not exist; create it first")
+	errUnknownID    = api.Errorf(api.UnknownTopicID, "no topic has this id")
+)

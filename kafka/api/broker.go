@@ -1,0 +1,42 @@
+package api
+
+import (
+	"net"
+	"strconv"
+)
+
+// Broker is a node as Kafka clients see it.
+type Broker struct {
+	ID   int32
+	Host string
+	Port int32
+	Node string
+}
+
+// Brokers lists the nodes that serve Kafka clients, by number.
+func (c *Conn) Brokers() (list []Broker) {
+	for _, b := range c.Caller().Node.Replica.View().KafkaBrokers() {
+		host, text, _ := net.SplitHostPort(b.Address)
+		port, _ := strconv.ParseUint(text, 10, 16)
+		list = append(list, Broker{ID: b.Number, Host: host, Port: int32(port), Node: b.Node})
+	}
+	return list
+}
+
+// Leader is LeaderOf all brokers.
+func (c *Conn) Leader() Broker { return c.LeaderOf(c.Brokers()) }
+
+// LeaderOf returns the raft leader if it is in the list, or else this node, which forwards requests.
+func (c *Conn) LeaderOf(list []Broker) Broker {
+	n, self := c.Caller().Node, Broker{ID: -1}
+	leader, _ := n.Replica.Leader()
+	for _, b := range list {
+		switch b.Node {
+		case leader:
+			return b
+		case n.ID:
+			self = b
+		}
+	}
+	return self
+}

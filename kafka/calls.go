@@ -1,0 +1,15 @@
+package kafka
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/kafka/admin"
+	"github.com/waxwing-mq/waxwing/kafka/api"
+)
+
+// Calls returns the one table of what Kafka clients may send: key -> versions -> handler.
+func Calls() []api.Call {
+	return withAPIVersions(slices.Concat(
+		admin.Calls(),
+	))
+}

@@ -1,0 +1,6 @@
+// Package kafka serves Kafka's protocol over mutual TLS. It accepts connections, checks the size and shape of each
+// request before it is decoded, and writes the answers in order. calls.go has the table of requests; their handlers
+// are in the packages below.
+//
+// It makes no decision about identities, rights or outcomes: each connection is a session of package broker.
+package kafka
