@@ -44,6 +44,8 @@ import (
 //	               before the first rotation
 //	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
 //	26 kafka       node id and Kafka address, by member number; not there if there are none
+//	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset; not there if there
+//	               are none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -72,6 +74,7 @@ const (
 	chunkLayout      chunkKind = 19
 	chunkIdempotency chunkKind = 24
 	chunkKafka       chunkKind = 26
+	chunkKafkaGroups chunkKind = 28
 )
 
 // Tags of items in a chunk of producers.
@@ -162,6 +165,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.layout(&w)
 		c.writeIdempotencyKeys(&w)
 		c.writeKafkaAddresses(&w)
+		c.kafkaGroups(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

@@ -57,6 +57,9 @@ const (
 	kindPlainPublish      kind = 48
 	kindDetachLeases      kind = 50
 	kindSetKafkaAddress   kind = 51
+	kindSetGeneration     kind = 54
+	kindCommitOffsets     kind = 55
+	kindDeleteKafkaGroup  kind = 56
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -99,6 +102,9 @@ var handlers = [...]handler{
 	kindDeleteGroup:       handle("delete a group", (*Machine).onDeleteGroup),
 	kindSettle:            handle("settle deliveries", (*Machine).onSettle),
 	kindDetachLeases:      handle("detach leases", (*Machine).onDetachLeases),
+	kindSetGeneration:     handle("store a generation of a Kafka group", (*Machine).onSetGeneration),
+	kindCommitOffsets:     handle("commit offsets", (*Machine).onCommitOffsets),
+	kindDeleteKafkaGroup:  handle("delete a Kafka group", (*Machine).onDeleteKafkaGroup),
 	kindReplayDead:        handle("replay dead records", (*Machine).onReplayDead),
 	kindPurgeDead:         handle("purge dead records", (*Machine).onPurgeDead),
 	kindSchedule:          {name: "schedule a record", checkInPlace: checkSchedule, applyInPlace: (*Machine).schedule},

@@ -18,6 +18,7 @@
 //   - One entry publishes a scheduled record and removes it from the schedule.
 //   - One entry appends all batches of an atomic publish, or none.
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.
+//   - A name belongs to a native group or to a Kafka group. While a Kafka group has members, only they commit offsets.
 //   - Every command except publishes is idempotent or carries a version to compare.
 //   - Everything that clients can make grow is counted per identity (usage.go) and has a limit.
 //   - Nothing keeps a reference to the bytes of an entry.

@@ -315,6 +315,7 @@ func FuzzApply(f *testing.F) {
 	for _, s := range seeds {
 		f.Add(s)
 	}
+	f.Add(entryOf(append(every()[1:2], kafkaGroupCommands()...)...))
 	f.Add(entryOf(append(every(), detach(1, 0, 1))...))
 	f.Add(entryOf(every()[1], state.AppendMarkClean(nil, &state.MarkClean{Below: []state.Position{{Partition: 1}}})))
 	f.Add(entryOf(sampleMerge(plan.Low{Partition: 1, Offset: 300})))

@@ -100,6 +100,10 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 		return Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
 	}
+	if _, ok := m.next.KafkaGroup(c.Name); ok {
+		return Result{Status: StatusExists,
+			Text: fmt.Sprintf("group %s is a Kafka group; choose another name, or remove it first", c.Name)}
+	}
 	all := tighter(m.limits.Groups, c.GroupsMax)
 	if r, ok := m.usage.groups.check(c.By, 1, all, half(all), LimitGroups, "groups"); !ok {
 		return r
@@ -231,6 +235,9 @@ func (m *Machine) forgetDeadLetters(g *Group) {
 // group finds the group that a command names. If ok is false, r is the answer.
 func (m *Machine) group(name topic.Name) (g *Group, r Result, ok bool) {
 	if g, ok = m.next.Group(name); !ok {
+		if _, ok := m.next.KafkaGroup(name); ok {
+			return nil, NotNative(name), false
+		}
 		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no group %q", name)}, false
 	}
 	return g, Result{Status: StatusOK}, true

@@ -146,6 +146,7 @@ func (m *Machine) flush() {
 func (m *Machine) publishView() {
 	m.next.topics.freeze()
 	m.next.parts.freeze()
+	m.next.kafkaGroups.freeze()
 	m.next.nextOffsets.pages.freeze()
 	v := m.next
 	m.view.Store(&v)

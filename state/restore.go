@@ -31,6 +31,7 @@ type restorer struct {
 	lastID      topic.PartitionID
 	lastKey     string
 	lastNode    string
+	lastKafka   *KafkaGroup
 	tickets     *restoredTickets // nil = none yet
 	groups      *restoredGroups  // nil = none yet
 	schedule    *restoredSchedule
@@ -134,6 +135,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkLayout, read: (*restorer).layout, optional: true},
 	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
 	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},
+	{kind: chunkKafkaGroups, read: (*restorer).kafkaItem, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

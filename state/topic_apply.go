@@ -120,6 +120,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	if !ok {
 		return r
 	}
+	m.dropCommittedOffsets(t)
 	m.next.topics.delete(t.Name)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))

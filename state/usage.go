@@ -8,6 +8,7 @@ package state
 //	topics, parts                 who may create topics, or publish under auto_create: Limits.Topics, Partitions
 //	groups                        who may manage groups: Limits.Groups
 //	cursors                       members of groups: Limits.GroupBytes and its neighbours, GroupParked
+//	kafkaGroups                   who may consume: the limits of groups and of cursors
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; the identity with most loses some
 //	policy, revocations           admins alone: Limits.PolicyBytes, Revocations
@@ -85,6 +86,9 @@ func (h *usage) count(v *View) {
 		h.addGroup(g)
 		return true
 	})
+	for g := range v.KafkaGroups("") {
+		h.kafkaGroup(g, 1)
+	}
 	v.cursors.Root().Walk(func(key []byte, c *Cursor) bool {
 		h.replace(readCursorKey(key), nil, c)
 		return false
@@ -93,6 +97,12 @@ func (h *usage) count(v *View) {
 		h.schedule(s, 1)
 		return true
 	})
+}
+
+// kafkaGroup counts a Kafka group: n is 1 when it is added, -1 when it is removed.
+func (h *usage) kafkaGroup(g *KafkaGroup, n int) {
+	h.groups.add(g.CreatedBy, n)
+	h.groupBytes.add(g.CreatedBy, n*g.bytes)
 }
 
 // schedule counts a scheduled record: n is 1 when it is added, -1 when it is removed.
@@ -115,7 +125,12 @@ func (m *Machine) newPositions(g *Group, starts []Position) (n int) {
 
 // positionRoom checks whether the groups of an identity may have n more cursors.
 func (m *Machine) positionRoom(by string, n int) (Result, bool) {
-	return m.usage.groupBytes.check(by, n*positionBytes, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
+	return m.groupBytesRoom(by, n*positionBytes)
+}
+
+// groupBytesRoom checks whether the groups of an identity may use more memory.
+func (m *Machine) groupBytesRoom(by string, bytes int) (Result, bool) {
+	return m.usage.groupBytes.check(by, bytes, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
 		LimitGroupBytes, "bytes for what groups know")
 }
 

@@ -36,6 +36,7 @@ type View struct {
 	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
 	ticketNumber    uint64
 	nextGroup       GroupID
+	kafkaGroups     btree[topic.Name, *KafkaGroup]
 	groups          *iradix.Tree[*Group]
 	cursors         *iradix.Tree[*Cursor] // by cursorKey; a group has none in partitions that it never touched
 	tickets         []TicketKey           // newest first; never changed in place
