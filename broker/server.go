@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/call"
 	"github.com/waxwing-mq/waxwing/broker/group"
 	"github.com/waxwing-mq/waxwing/broker/issuer"
+	"github.com/waxwing-mq/waxwing/broker/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/manage"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/broker/schedule"
@@ -88,6 +89,7 @@ func New(o Options) (*Server, error) {
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
 		Identity: o.Identity, Logger: o.Logger, Connected: n.WakeStreams,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
+	n.KafkaGroups = kafkagroup.New(o.Replica, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	s.calls = call.NewRouter(n)
 	n.Seen = s.calls.Seen
@@ -112,6 +114,7 @@ func (s *Server) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() { s.node.Groups.Run(ctx) })
+	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View) })
 	work.Go(func() { s.node.Authority.Run(ctx) })

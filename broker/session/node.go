@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/group"
 	"github.com/waxwing-mq/waxwing/broker/issuer"
+	"github.com/waxwing-mq/waxwing/broker/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/policy"
@@ -20,23 +21,24 @@ import (
 
 // Node is what the callers of one node share.
 type Node struct {
-	ID         string
-	Version    string // of the program
-	Replica    *cluster.Replica
-	Store      *storage.Log
-	Identity   *identity.Source
-	Issuer     *issuer.Issuer // nil = this node issues no certificates
-	Handshakes *HandshakeLimiter
-	Authority  *authority.Authority
-	Groups     *group.Coordinators
-	Limits     Limits
-	Snapshots  chan struct{} // one for each open snapshot; its capacity is their limit
-	Accounts   *Accounts
-	Activity   activity.Sampler
-	Metrics    *Metrics
-	Logger     *slog.Logger
-	LogLimiter *LogLimiter
-	Audit      *slog.Logger // who did what: package audit
+	ID          string
+	Version     string // of the program
+	Replica     *cluster.Replica
+	Store       *storage.Log
+	Identity    *identity.Source
+	Issuer      *issuer.Issuer // nil = this node issues no certificates
+	Handshakes  *HandshakeLimiter
+	Authority   *authority.Authority
+	Groups      *group.Coordinators
+	KafkaGroups *kafkagroup.Coordinator
+	Limits      Limits
+	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
+	Accounts    *Accounts
+	Activity    activity.Sampler
+	Metrics     *Metrics
+	Logger      *slog.Logger
+	LogLimiter  *LogLimiter
+	Audit       *slog.Logger // who did what: package audit
 
 	// Seen reports whether any node has seen the identity, key or certificate of a revocation, and which nodes do not
 	// answer.

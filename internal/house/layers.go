@@ -52,6 +52,7 @@ var components = []component{
 	{"broker/activity", 3.1},
 	{"broker/authority", 3.2},
 	{"broker/group", 3.3},
+	{"broker/kafkagroup", 3.3},
 	{"broker/issuer", 3.3},
 	{"broker/session", 3.5},
 	{"broker/manage", 3.6},
