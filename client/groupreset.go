@@ -21,6 +21,7 @@ type ResetMove = protocol.GroupMove
 type ResetPlan struct {
 	Group string
 	Moves []ResetMove
+	Kafka bool // a group of Kafka clients: Reset fails with ErrConflict while it has members
 
 	request protocol.GroupReset
 	planned time.Time
@@ -38,7 +39,7 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 		return nil, err
 	}
 	m.Dry, m.Resets = false, answer.Resets
-	return &ResetPlan{name, answer.Moves, m, time.Now()}, nil
+	return &ResetPlan{name, answer.Moves, answer.Kafka, m, time.Now()}, nil
 }
 
 // Reset carries out a plan and returns what it did, which can differ if new records have arrived. Members continue by

@@ -156,6 +156,10 @@ type GroupInfo struct {
 	Spec      GroupSpec
 	Paused    bool
 	Positions []GroupPosition // of GroupGet; by topic and partition
+
+	// Kafka says that the group belongs to Kafka clients. Spec then has only Topics, the first few in which the group
+	// has committed offsets. The AckFloor of a position is the committed offset.
+	Kafka bool
 }
 
 func (g *GroupInfo) fields(f *codec.Fields) {
@@ -165,6 +169,9 @@ func (g *GroupInfo) fields(f *codec.Fields) {
 	f.Struct(g.Spec.fields)
 	f.Bool(&g.Paused)
 	codec.Structs(f, &g.Positions, CursorsMax, (*GroupPosition).fields)
+	if !f.Missing() {
+		f.Bool(&g.Kafka)
+	}
 }
 
 // ConsumerGroup answers GroupCreate, GroupGet and GroupPause.
@@ -195,8 +202,8 @@ func (m *ConsumerGroups) fields(f *codec.Fields) {
 	f.Bool(&m.More)
 }
 
-// groupMembersMax is the most members of one answer.
-const groupMembersMax = 500
+// GroupMembersMax is the most members of one answer.
+const GroupMembersMax = 500
 
 // GroupLeases says which members hold records of a group. Only the leader knows.
 type GroupLeases struct {
@@ -210,7 +217,7 @@ func (l *GroupLeases) fields(f *codec.Fields) {
 	f.Bool(&l.Known)
 	codec.Uint(f, &l.InFlight)
 	codec.Uint(f, &l.Count)
-	codec.Structs(f, &l.Members, groupMembersMax, (*GroupMember).fields)
+	codec.Structs(f, &l.Members, GroupMembersMax, (*GroupMember).fields)
 }
 
 // GroupMember is a member of a group.
@@ -294,6 +301,7 @@ type GroupPlan struct {
 	Applied uint64
 	Resets  uint64 // how often the group was reset: to be sent back with the same request, without Dry
 	Moves   []GroupMove
+	Kafka   bool // as in GroupInfo
 }
 
 func (*GroupPlan) Kind() Kind { return KindGroupPlan }
@@ -301,4 +309,7 @@ func (m *GroupPlan) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
 	codec.Uint(f, &m.Resets)
 	codec.Structs(f, &m.Moves, CursorsMax, (*GroupMove).fields)
+	if !f.Missing() {
+		f.Bool(&m.Kafka)
+	}
 }

@@ -93,5 +93,9 @@ func totalLag(view *state.View) (total uint64) {
 		total += lag
 		return complete
 	})
+	for g := range view.KafkaGroups("") {
+		lag, _ := meter.KafkaLag(g)
+		total += lag
+	}
 	return total
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -63,6 +64,14 @@ func NotFound(name topic.Name) *request.Error {
 	return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
 		Text: fmt.Sprintf("group %s does not exist; to create it, run: waxwing group create %s --topic TOPIC", name,
 			name)}
+}
+
+// NotNative is NotFound, unless the view has a Kafka group of that name.
+func NotNative(view *state.View, name topic.Name) *request.Error {
+	if _, ok := view.KafkaGroup(name); ok {
+		return request.FromResult(new(state.NotNative(name)))
+	}
+	return NotFound(name)
 }
 
 // CheckSettlements checks the operations and the number of records.

@@ -8,7 +8,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/broker/activity"
 	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 const (
@@ -83,7 +85,20 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 			l.mu.Unlock()
 		}
 	}
+	addKafkaGroups(view, figures)
 	return figures
+}
+
+// addKafkaGroups adds the lag of Kafka groups. They get the series that native groups have left, by name.
+func addKafkaGroups(view *state.View, figures map[string]*groupFigures) {
+	meter := activity.LagMeter{View: view, Include: func(topic.Name) bool { return true }}
+	for g := range view.KafkaGroups("") {
+		if lag, _ := meter.KafkaLag(g); len(figures) <= groupSeries {
+			figures[string(g.Name)] = &groupFigures{pending: lag}
+		} else {
+			figures[otherGroups].pending += lag
+		}
+	}
 }
 
 // positions adds the positions from the state until the budget left is used up.

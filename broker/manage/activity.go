@@ -4,7 +4,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/activity"
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/policy"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -25,7 +25,7 @@ func Activity(c *session.Caller) activity.Report {
 
 // GroupLag is a group with its lag in the topics that the caller may use.
 type GroupLag struct {
-	*state.Group
+	protocol.GroupInfo
 	Lag      uint64
 	Complete bool // else there were too many partitions, and the lag may be higher
 }
@@ -35,11 +35,18 @@ type GroupLag struct {
 func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
 	view, subject := c.Node.Replica.View(), c.Subject()
 	meter := activity.LagMeter{View: view, Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
-	view.Groups(from, func(g *state.Group) bool {
-		if !match(g.Name) || !subject.DecideGroup(g.Name).Allow {
-			return true
+	for name, g := range allGroups(view, from) {
+		if !match(name) || !subject.DecideGroup(name).Allow {
+			continue
 		}
-		lag, complete := meter.Lag(g)
-		return yield(GroupLag{g, lag, complete})
-	})
+		row := GroupLag{GroupInfo: g.info(subject, view)}
+		if row.Kafka {
+			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
+		} else {
+			row.Lag, row.Complete = meter.Lag(g.native)
+		}
+		if !yield(row) {
+			return
+		}
+	}
 }

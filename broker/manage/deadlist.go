@@ -46,7 +46,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	view := c.Node.Replica.View()
 	g, ok := view.Group(name)
 	if !ok {
-		return nil, group.NotFound(name)
+		return nil, group.NotNative(c.Node.Replica.View(), name)
 	}
 	if fail := c.After(view.Applied()); fail != nil { // a record is known before it is readable
 		return nil, fail

@@ -22,7 +22,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 	g, ok := c.Node.Replica.View().Group(name)
 	switch {
 	case !ok:
-		return nil, group.NotFound(name)
+		return nil, group.NotNative(c.Node.Replica.View(), name)
 	case len(m.Items) == 0:
 		return nil, request.Invalid("the request names no dead records")
 	}

@@ -25,7 +25,7 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	}
 	g, ok := c.Node.Replica.View().Group(name)
 	if !ok {
-		return nil, group.NotFound(name)
+		return nil, group.NotNative(c.Node.Replica.View(), name)
 	}
 	if m.Mask&protocol.AlterDeadLetter != 0 && !g.Spec.Matches(spec.DeadLetterTopic()) { // else the state refuses it
 		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetterTopic()); fail != nil {

@@ -22,12 +22,19 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 			return nil, fail
 		}
 	}
-	g, ok := c.Node.Replica.View().Group(name)
+	view := c.Node.Replica.View()
+	if g, ok := view.KafkaGroup(name); ok {
+		return resetKafkaGroup(c, j, g, m)
+	}
+	g, ok := view.Group(name)
 	if !ok {
 		return nil, group.NotFound(name)
 	}
 	plan := &protocol.GroupPlan{Resets: g.Resets}
-	starts, fail := plannedMoves(c, g, m, plan)
+	starts, fail := plannedMoves(c, view, &g.Spec, m, plan, func(p state.Partition) topic.Offset {
+		cur, _ := view.Cursor(g.ID, p.ID)
+		return cur.AckFloor
+	})
 	if fail != nil || m.Dry {
 		return plan, fail
 	}
@@ -42,11 +49,11 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 }
 
 // plannedMoves adds the new position of each selected partition to the plan. It omits topics that the client may not
-// see.
-func plannedMoves(c *session.Caller, g *state.Group, m *protocol.GroupReset, plan *protocol.GroupPlan) (
-	starts []state.Position, fail *request.Error) {
-	view, subject := c.Node.Replica.View(), c.Subject()
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+// see. from returns the old position.
+func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m *protocol.GroupReset,
+	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *request.Error) {
+	subject := c.Subject()
+	view.TopicsOf(spec, func(t *state.Topic) bool {
 		if m.Topic != "" && m.Topic != string(t.Name) || !session.MayUse(subject, t.Name) {
 			return true
 		}
@@ -63,10 +70,9 @@ func plannedMoves(c *session.Caller, g *state.Group, m *protocol.GroupReset, pla
 				fail = tooManyPositions()
 				return false
 			}
-			cur, _ := view.Cursor(g.ID, id)
 			starts = append(starts, state.Position{Partition: id, Offset: to})
 			plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(t.Name), Partition: uint32(i),
-				From: int64(cur.AckFloor), To: int64(to), End: int64(part.Next)})
+				From: int64(from(part)), To: int64(to), End: int64(part.Next)})
 		}
 		return true
 	})
@@ -76,8 +82,7 @@ func plannedMoves(c *session.Caller, g *state.Group, m *protocol.GroupReset, pla
 	case len(starts) == 0:
 		return nil,
 			request.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",
-				g.Name,
-				g.Name)
+				m.Name, m.Name)
 	case m.Start == protocol.StartOffset && len(starts) != 1:
 		return nil,
 			request.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",

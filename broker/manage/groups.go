@@ -127,8 +127,11 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 	if fail != nil {
 		return nil, fail
 	}
-	m, fail := groupAnswer(c, 0, false, name)
 	view := c.Node.Replica.View()
+	if g, ok := view.KafkaGroup(name); ok {
+		return kafkaGroupAnswer(c, view, g), nil
+	}
+	m, fail := groupAnswer(c, 0, false, name)
 	if g, ok := view.Group(name); ok && fail == nil {
 		answer := m.(*protocol.ConsumerGroup)
 		addOldestTimes(c.Node, view, answer.Info.Positions)
@@ -140,18 +143,17 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 // ListGroups lists the groups that the client may consume, a page at a time.
 func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *request.Error) {
 	most := pageOf(m.Max, pageEntriesMax)
-	answer, subject := &protocol.ConsumerGroups{}, c.Subject()
-	c.Node.Replica.View().Groups(m.From, func(g *state.Group) bool {
-		if !subject.DecideGroup(g.Name).Allow {
-			return true
+	answer, subject, view := &protocol.ConsumerGroups{}, c.Subject(), c.Node.Replica.View()
+	for name, g := range allGroups(view, m.From) {
+		if !subject.DecideGroup(name).Allow {
+			continue
 		}
 		if len(answer.Groups) == most {
 			answer.More = true
-			return false
+			break
 		}
-		answer.Groups = append(answer.Groups, groupInfo(g))
-		return true
-	})
+		answer.Groups = append(answer.Groups, g.info(subject, view))
+	}
 	return answer, nil
 }
 
@@ -169,14 +171,17 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 	return groupAnswer(c, index, false, name)
 }
 
-// DeleteGroup removes a group.
+// DeleteGroup removes a group. A Kafka group must have no members.
 func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *request.Error) {
 	name, fail := c.GroupName(policy.Manage, m.Name)
 	if fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.AppendDeleteGroup(nil,
-		&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)}))
+	cmd := state.AppendDeleteGroup(nil, &state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
+	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
+		cmd = state.AppendDeleteKafkaGroup(nil, &state.DeleteKafkaGroup{Group: name})
+	}
+	_, index, fail := c.Do(j, cmd)
 	if fail != nil {
 		return nil, fail
 	}
@@ -226,7 +231,7 @@ func addOldestTimes(n *session.Node, view *state.View, list []protocol.GroupPosi
 	for i, reads := 0, 0; i < len(list) && reads < oldestReads; i++ {
 		p := &list[i]
 		t, ok := view.Topic(topic.Name(p.Topic))
-		if !ok || int(p.Partition) >= len(t.Partitions) || p.AckFloor >= p.End {
+		if !ok || int(p.Partition) >= len(t.Partitions) || p.AckFloor < 0 || p.AckFloor >= p.End {
 			continue
 		}
 		reads++

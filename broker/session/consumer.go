@@ -108,7 +108,7 @@ func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
 			return nil, fail
 		}
 		if g, ok = c.Node.Replica.View().Group(name); !ok {
-			return nil, group.NotFound(name)
+			return nil, group.NotNative(c.Node.Replica.View(), name)
 		}
 	}
 	return g, nil

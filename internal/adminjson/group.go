@@ -35,6 +35,14 @@ type GroupMember struct {
 	Held     uint64 `json:"held"`
 }
 
+// GroupKind says which clients a group belongs to.
+func GroupKind(i *protocol.GroupInfo) string {
+	if i.Kafka {
+		return "kafka"
+	}
+	return "native"
+}
+
 // LagOf sums up the positions of a group.
 func LagOf(i *protocol.GroupInfo) *Lag {
 	lag := &Lag{}

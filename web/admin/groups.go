@@ -35,6 +35,7 @@ func groupCalls() []api.Call {
 
 type group struct {
 	Name      string `json:"name"`
+	Kind      string `json:"kind" doc:"native or kafka. The ack floors of a Kafka group are its committed offsets."`
 	CreatedBy string `json:"created_by"`
 	Paused    bool   `json:"paused"`
 	groupSettings
@@ -44,8 +45,12 @@ type group struct {
 }
 
 func groupOf(i *protocol.GroupInfo) group {
-	return group{Name: i.Name, CreatedBy: i.CreatedBy, Paused: i.Paused, groupSettings: groupSettingsOf(&i.Spec),
-		Positions: adminjson.List(i.Positions, adminjson.PositionOf)}
+	g := group{Name: i.Name, CreatedBy: i.CreatedBy, Paused: i.Paused, groupSettings: groupSettingsOf(&i.Spec),
+		Kind: adminjson.GroupKind(i), Positions: adminjson.List(i.Positions, adminjson.PositionOf)}
+	if i.Kafka {
+		g.groupSettings = groupSettings{Topics: append([]string{}, i.Spec.Topics...)}
+	}
+	return g
 }
 
 func askGroup(r *api.Request, m protocol.Message) (group, error) {

@@ -37,6 +37,8 @@ func loadGroup(v *visit) (any, error) {
 	if p.Count, err = v.Int("count", 0, 0, math.MaxInt); err != nil {
 		return nil, err
 	}
-	p.Dead, err = listDead(v, protocol.DeadList{Group: p.Name, Max: recordRows}, v.Query("at"))
+	if !p.Kafka {
+		p.Dead, err = listDead(v, protocol.DeadList{Group: p.Name, Max: recordRows}, v.Query("at"))
+	}
 	return p, err
 }

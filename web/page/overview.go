@@ -64,7 +64,7 @@ func loadOverview(v *visit) (any, error) {
 		p.Topics.add(name, rate)
 	}
 	manage.GroupLags(v.caller, "", matcher(""), func(g manage.GroupLag) bool {
-		p.Groups.add(g.Name, float64(g.Lag))
+		p.Groups.add(topic.Name(g.Name), float64(g.Lag))
 		p.MoreGroups = !g.Complete
 		return g.Complete
 	})

@@ -64,13 +64,17 @@ func newGroupList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the groups that you may consume", Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			groups := []map[string]any{}
-			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED"}}
+			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND"}}
 			for info, err := range c.Groups().List(ctx) {
 				if err != nil {
 					return err
 				}
 				groups = append(groups, groupOf(&info))
-				t.Add(info.Name, strings.Join(info.Spec.Topics, " "), info.Spec.AckWait, info.Paused)
+				var ackWait, paused any = info.Spec.AckWait, info.Paused
+				if info.Kafka {
+					ackWait, paused = "-", "-"
+				}
+				t.Add(info.Name, strings.Join(info.Spec.Topics, " "), ackWait, paused, adminjson.GroupKind(&info.GroupInfo))
 			}
 			return a.Print(groups, t)
 		})}
@@ -120,9 +124,10 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 
 // groupOf returns a group as -o json prints it.
 func groupOf(i *client.GroupInfo) map[string]any {
-	g := map[string]any{"name": i.Name, "paused": i.Paused, "created_by": i.CreatedBy}
+	g := map[string]any{"name": i.Name, "paused": i.Paused, "created_by": i.CreatedBy,
+		"kind": adminjson.GroupKind(&i.GroupInfo)}
 	for _, s := range i.Spec.Settings() {
-		if v := setting(s).value(); v != nil {
+		if v := setting(s).value(); v != nil && (!i.Kafka || s.JSON == "topics") {
 			g[s.JSON] = v
 		}
 	}

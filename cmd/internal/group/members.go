@@ -19,12 +19,14 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	if a.Flags.Output == "json" {
 		return a.PrintJSON(g)
 	}
+	if i.Kafka {
+		return showKafkaGroup(a, i, lag)
+	}
 	if err := showGroup(a, i); err != nil {
 		return err
 	}
 	a.Infof("%s", describe(i))
-	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
-		time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond))
+	showLag(a, lag)
 	if !i.LeasesKnown {
 		a.Infof("members are unknown, because the leader did not answer")
 		return nil
@@ -34,6 +36,11 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 		a.Infof("%s on %s holds %d", m.Identity, m.Node, m.Held)
 	}
 	return nil
+}
+
+func showLag(a *cli.App, lag *adminjson.Lag) {
+	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
+		time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond))
 }
 
 // describe lists the settings that are set.

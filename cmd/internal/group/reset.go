@@ -21,6 +21,7 @@ func newGroupReset(a *cli.App) *cobra.Command {
 		Args: cli.Args(cobra.ExactArgs(1)),
 		Long: `Move a group back or forward to another position. The command prints how many records will be
 delivered again or skipped, and asks for confirmation. Members need not be restarted.
+A Kafka group must have no members: stop its consumers first.
 
 --to is earliest, latest, an OFFSET (with --topic and --partition), -1h for records of the last
 hour, or a time such as 2026-11-24T10:00:00Z.`,
@@ -59,6 +60,9 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	plan, err := c.Groups().PlanReset(ctx, name, to)
 	if err != nil {
 		return err
+	}
+	if plan.Kafka {
+		a.Infof("%s is a Kafka group: a reset sets its committed offsets, and its consumers must be stopped", name)
 	}
 	if dry {
 		return showMoves(a, plan.Moves)

@@ -18,7 +18,7 @@ func TestSettingsFromFlagsToJSON(t *testing.T) {
 	}
 	const want = `{"ack_wait":"1m30s","backoff":["1s","0s"],"created_by":"","dead_letter":"dead",` +
 		`"filter_headers":[{"name":"size","value":"l"}],` +
-		`"max_deliver":5,"max_in_flight":7,"name":"","order":"key","paused":false,` +
+		`"kind":"native","max_deliver":5,"max_in_flight":7,"name":"","order":"key","paused":false,` +
 		`"topics":["a.*"]}`
 	if got, err := json.Marshal(groupOf(&info)); err != nil || string(got) != want {
 		t.Errorf("got %s, %v\nwant %s", got, err, want)
