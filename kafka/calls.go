@@ -5,11 +5,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/kafka/admin"
 	"github.com/waxwing-mq/waxwing/kafka/api"
+	"github.com/waxwing-mq/waxwing/kafka/groups"
 )
 
 // Calls returns the one table of what Kafka clients may send: key -> versions -> handler.
 func Calls() []api.Call {
 	return withAPIVersions(slices.Concat(
 		admin.Calls(),
+		groups.Calls(),
 	))
 }

@@ -24,6 +24,7 @@ const (
 	UnknownMemberID                    = 25
 	InvalidSessionTimeout              = 26
 	RebalanceInProgress                = 27
+	InvalidCommitOffsetSize            = 28
 	TopicAuthorizationFailed           = 29
 	GroupAuthorizationFailed           = 30
 	ClusterAuthorizationFailed         = 31
