@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/kafka/admin"
 	"github.com/waxwing-mq/waxwing/kafka/api"
 	"github.com/waxwing-mq/waxwing/kafka/groups"
+	"github.com/waxwing-mq/waxwing/kafka/records"
 )
 
 // Calls returns the one table of what Kafka clients may send: key -> versions -> handler.
@@ -13,5 +14,6 @@ func Calls() []api.Call {
 	return withAPIVersions(slices.Concat(
 		admin.Calls(),
 		groups.Calls(),
+		records.Calls(),
 	))
 }

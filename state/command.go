@@ -60,6 +60,7 @@ const (
 	kindSetGeneration     kind = 54
 	kindCommitOffsets     kind = 55
 	kindDeleteKafkaGroup  kind = 56
+	kindProduce           kind = 52
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -83,6 +84,7 @@ type handler struct {
 var handlers = [...]handler{
 	kindInit:              handle("name the cluster", (*Machine).onInit),
 	kindPublish:           {name: "publish", checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
+	kindProduce:           {name: "produce", checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
 	kindCreateTopic:       handle("create a topic", (*Machine).onCreateTopic),
 	kindAlterTopic:        handle("alter a topic", (*Machine).onAlterTopic),
 	kindDeleteTopic:       handle("delete a topic", (*Machine).onDeleteTopic),
@@ -209,7 +211,7 @@ func CommandKind(cmd []byte) uint64 {
 // IsPublish reports whether a command is a publish of any kind.
 func IsPublish(cmd []byte) bool {
 	k := kind(CommandKind(cmd))
-	return k == kindPublish || k == kindSchedule || k == kindPlainPublish
+	return k == kindPublish || k == kindSchedule || k == kindPlainPublish || k == kindProduce
 }
 
 // command applies one command. A command that cannot be read changes nothing and gets StatusInvalid on every node: the

@@ -17,6 +17,8 @@ func Recode(cmd []byte) ([]byte, error) {
 		return recode(body, decodePublish, AppendPublish)
 	case kindPlainPublish:
 		return recode(body, decodePlainPublish, AppendPlainPublish)
+	case kindProduce:
+		return recode(body, decodeProduce, AppendProduce)
 	case kindSchedule:
 		return recode(body, publicSchedule, AppendSchedule)
 	}

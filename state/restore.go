@@ -266,7 +266,7 @@ func (r *restorer) window(c *codec.Cursor) error {
 	for range n / 3 {
 		w.batches = append(w.batches,
 			sent{offset: topic.Offset(c.UintMax(math.MaxInt64)), timeMs: int64(c.UintMax(timeMsMax)),
-				count: uint32(c.UintMax(countMax))})
+				count: uint32(c.UintMax(sequenceMask))})
 	}
 	if c.Err() != nil {
 		return nil

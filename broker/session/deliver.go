@@ -153,7 +153,7 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	}
 	*buffer, buf = buf, buf[start:]
 	if err == nil && records > 0 {
-		buf, records, err = s.deliverable(buf)
+		buf, records, err = deliverable(s.c, s.policy, buf)
 	}
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
 		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(log.NextOffset(cur.id)),
@@ -167,12 +167,10 @@ func (s *subscription) send(d *delivery) {
 		return
 	}
 	n := s.c.Node
-	if !n.Authority.CatchUp() && n.Authority.Policy() == s.policy {
+	if n.stillInForce(s.policy) {
 		s.c.Output.Deliver(&protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts})
 		s.spend(d.cost)
-		n.Metrics.Delivered.Add(float64(d.cost.records))
-		n.Metrics.DeliveredBytes.Add(float64(d.cost.bytes))
-		n.Activity.Delivered.Add(d.cost.records)
+		n.countDelivered(d.cost)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}
@@ -199,11 +197,7 @@ func (s *subscription) readError(cur *cursor, err error) *request.Error {
 		s.await(cur)
 		return nil
 	case errors.Is(err, storage.ErrCorrupt):
-		s.c.Node.Logger.Error("delivery stopped: stored data is damaged", "topic", cur.key.name, "partition",
-			cur.key.partition, "offset", cur.next, "error", err)
-		return &request.Error{Code: protocol.CodeCorrupt,
-			Text: "stored records of " + string(
-				cur.key.name) + " are damaged; no record was skipped; the broker's log has the location"}
+		return s.c.Node.corrupt(cur.key.name, cur.key.partition, cur.next, err)
 	}
 	return request.From(s.c.Node.Logger, err)
 }

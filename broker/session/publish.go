@@ -182,9 +182,7 @@ func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) 
 	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
 	size += len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, size); errors.Is(err, ErrBudget) {
-		text := fmt.Sprintf("publishes of %s without an answer take up limits.in_flight_bytes (%d) on node %s; "+
-			"try again later, or ask the operator to raise it", c.Peer.Principal, c.Account.publishes.max, c.Node.ID)
-		c.Answer(id, nil, &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected, Text: text})
+		c.Answer(id, nil, overBudget(c))
 		return nil
 	} else if err != nil {
 		return err
@@ -216,4 +214,11 @@ func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) 
 		c.Node.Replica.Submit(authVersion, cmd, done)
 	}
 	return nil
+}
+
+// overBudget is the answer to a publish that got ErrBudget.
+func overBudget(c *Caller) *request.Error {
+	text := fmt.Sprintf("publishes of %s without an answer take up limits.in_flight_bytes (%d) on node %s; "+
+		"try again later, or ask the operator to raise it", c.Peer.Principal, c.Account.publishes.max, c.Node.ID)
+	return &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected, Text: text}
 }

@@ -9,7 +9,9 @@ import (
 )
 
 // Options are the operator's settings for Kafka clients.
-type Options struct{}
+type Options struct {
+	PublisherHeader bool // fetched records get the header waxwing-publisher
+}
 
 // Conn is what the requests of a connection share.
 type Conn struct {
@@ -36,8 +38,8 @@ type Request struct {
 	*Conn
 	ClientID string // as the client calls itself
 
-	releaseFrame, releaseEntries func()
-	deferred                     []func()
+	releaseFrame, releaseEntries, releaseHeld func()
+	deferred                                  []func()
 }
 
 // freeBytes is what a request may use without a reservation, so that heartbeats never wait behind large requests.
@@ -67,6 +69,7 @@ func (r *Request) ReserveEntries(n int) (err error) {
 
 // Release gives the reservations back early. A handler must call it before Session.Reserve.
 func (r *Request) Release() {
+	release(&r.releaseHeld)
 	release(&r.releaseEntries)
 	release(&r.releaseFrame)
 }
@@ -77,6 +80,9 @@ func release(f *func()) {
 		*f = nil
 	}
 }
+
+// Hold makes Release call f. The connection calls Release once the answer is encoded, before it waits for the client.
+func (r *Request) Hold(f func()) { r.releaseHeld = f }
 
 // Defer calls f after the answer was written or dropped.
 func (r *Request) Defer(f func()) { r.deferred = append(r.deferred, f) }

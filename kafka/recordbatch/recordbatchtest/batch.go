@@ -1,0 +1,67 @@
+// Package recordbatchtest writes and reads record batches with kmsg, so that tests do not rely on package recordbatch.
+package recordbatchtest
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	lengthEnd = 12
+	crcEnd    = 21
+)
+
+func checksum(raw []byte) int32 {
+	return int32(crc32.Checksum(raw[crcEnd:], crc32.MakeTable(crc32.Castagnoli)))
+}
+
+// Encode adds records to a batch, and fills in lengths and checksum. compress may be nil.
+func Encode(b kmsg.RecordBatch, compress func([]byte) []byte, records ...kmsg.Record) []byte {
+	for _, r := range records {
+		r.OffsetDelta = b.NumRecords
+		r.Length = int32(len(r.AppendTo(nil)) - 1)
+		b.Records = r.AppendTo(b.Records)
+		b.NumRecords++
+	}
+	if compress != nil {
+		b.Records = compress(b.Records)
+	}
+	b.Magic, b.LastOffsetDelta = 2, b.NumRecords-1
+	raw := b.AppendTo(nil)
+	b.Length, b.CRC = int32(len(raw)-lengthEnd), checksum(raw)
+	return b.AppendTo(raw[:0])
+}
+
+// Record is a record as a client sees it.
+type Record struct {
+	Offset, TimeMs int64
+	AppendTime     bool
+	Key, Value     []byte
+	Headers        []kmsg.Header
+}
+
+// Decode reads uncompressed batches, and returns the offset at which a client continues.
+func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
+	t.Helper()
+	for len(raw) > 0 {
+		var b kmsg.RecordBatch
+		if err := b.ReadFrom(raw); err != nil || b.CRC != checksum(raw[:lengthEnd+b.Length]) || b.FirstOffset < next {
+			t.Fatalf("the batch at offset %d is invalid: %v", b.FirstOffset, err)
+		}
+		raw, next = raw[lengthEnd+b.Length:], b.FirstOffset+int64(b.LastOffsetDelta)+1
+		for range b.NumRecords {
+			var r kmsg.Record
+			size, n := binary.Varint(b.Records)
+			if err := r.ReadFrom(b.Records[:n+int(size)]); err != nil {
+				t.Fatal(err)
+			}
+			b.Records = b.Records[n+int(size):]
+			records = append(records, Record{b.FirstOffset + int64(r.OffsetDelta), b.FirstTimestamp + r.TimestampDelta64,
+				b.Attributes&0x08 != 0, r.Key, r.Value, r.Headers})
+		}
+	}
+	return records, next
+}

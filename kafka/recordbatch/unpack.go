@@ -1,0 +1,121 @@
+package recordbatch
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+)
+
+// Compressions.
+const (
+	codecNone = iota
+	codecGzip
+	codecSnappy
+	codecLZ4
+	codecZstd
+)
+
+// The framing of snappy-java: this magic, two version numbers, and then blocks with their lengths.
+const (
+	xerialMagic       = "\x82SNAPPY\x00"
+	xerialHeaderBytes = 16
+)
+
+var errTooLarge = errors.New("too large")
+
+// zstdDecoder uses the caller's buffer as its window, and starts no goroutines. Only invalid options are an error.
+var zstdDecoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true))
+
+// unpacker decompresses into a buffer that never grows beyond the limit.
+type unpacker struct {
+	buf    []byte
+	source bytes.Reader
+	gzip   gzip.Reader
+	lz4    *lz4.Reader
+}
+
+// unpack returns at most most bytes, which are valid until the next call.
+func (u *unpacker) unpack(codec uint16, packed []byte, most int) (plain []byte, err error) {
+	const slack = 16 // shows that there is too much, and lets zstd copy faster
+	if plain = packed; codec != codecNone {
+		u.buf = slices.Grow(u.buf[:0], most+slack)
+		plain, err = u.decompress(codec, packed, u.buf[:0:most+slack])
+	}
+	switch {
+	case len(plain) > most, errors.Is(err, errTooLarge), errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		return nil, tooLarge(max(len(plain), most+1), most)
+	case err != nil:
+		return nil, invalid("decompress: %w", err)
+	}
+	return plain, nil
+}
+
+// decompress appends to dst within its capacity.
+func (u *unpacker) decompress(codec uint16, packed, dst []byte) ([]byte, error) {
+	u.source.Reset(packed)
+	defer u.source.Reset(nil)
+	switch codec {
+	case codecGzip:
+		if err := u.gzip.Reset(&u.source); err != nil {
+			return nil, err
+		}
+		return appendAll(dst, &u.gzip)
+	case codecSnappy:
+		return appendSnappy(dst, packed)
+	case codecLZ4:
+		if u.lz4 == nil {
+			u.lz4 = lz4.NewReader(nil)
+		}
+		u.lz4.Reset(&u.source)
+		return appendAll(dst, u.lz4)
+	case codecZstd:
+		return zstdDecoder.DecodeAll(packed, dst)
+	}
+	return nil, fmt.Errorf("compression %d is unknown; use gzip, snappy, lz4 or zstd", codec)
+}
+
+func appendAll(dst []byte, r io.Reader) ([]byte, error) {
+	for len(dst) < cap(dst) {
+		n, err := r.Read(dst[len(dst):cap(dst)])
+		if dst = dst[:len(dst)+n]; err == io.EOF {
+			return dst, nil
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return nil, errTooLarge
+}
+
+func appendSnappy(dst, packed []byte) (_ []byte, err error) {
+	if len(packed) < xerialHeaderBytes || !bytes.HasPrefix(packed, []byte(xerialMagic)) {
+		return appendSnappyBlock(dst, packed)
+	}
+	for packed = packed[xerialHeaderBytes:]; len(packed) > 0 && err == nil; {
+		if len(packed) < 4 || int64(be.Uint32(packed)) > int64(len(packed)-4) {
+			return nil, io.ErrUnexpectedEOF
+		}
+		end := 4 + int(be.Uint32(packed))
+		dst, err = appendSnappyBlock(dst, packed[4:end])
+		packed = packed[end:]
+	}
+	return dst, err
+}
+
+func appendSnappyBlock(dst, block []byte) ([]byte, error) {
+	n, err := snappy.DecodedLen(block)
+	if err != nil {
+		return nil, err
+	}
+	if n > cap(dst)-len(dst) {
+		return nil, errTooLarge
+	}
+	_, err = snappy.Decode(dst[len(dst):len(dst)+n], block)
+	return dst[:len(dst)+n], err
+}
