@@ -92,7 +92,7 @@ func New(o Options) (*Server, error) {
 	n.KafkaGroups = kafkagroup.New(o.Replica, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	s.calls = call.NewRouter(n)
-	n.Seen = s.calls.Seen
+	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost
 	n.EnforceRequirements(n.Authority.Policy())
 	n.Authority.Sync()
 	o.Replica.ServeLinks(protocol.PeerGroup, n.Groups.ServeNode)

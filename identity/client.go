@@ -208,7 +208,7 @@ func (s *ClientSource) ConfigFor(serverName string, port Port) *tls.Config {
 // verifyBroker applies the rules to the broker, also on a resumed connection, for which Go does not verify the chain
 // again.
 func (f *clientFiles) verifyBroker(cs tls.ConnectionState, serverName string, port Port) error {
-	if want := port.protocols(); !slices.Contains(want, cs.NegotiatedProtocol) {
+	if want := port.protocols(); want != nil && !slices.Contains(want, cs.NegotiatedProtocol) {
 		return &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("the server does not speak %s on this port; check that it is a Waxwing %s port",
 				want[0], port)}

@@ -69,6 +69,9 @@ func (c *conn) logEnd() {
 	if fail == nil || fail == request.ErrShutdown {
 		return
 	}
+	if !api.Temporary(fail) {
+		caller.Node.NoteRefusal(&caller.Peer, fail.Text)
+	}
 	who := string(caller.Peer.Principal)
 	if skipped, ok := caller.Node.LogLimiter.Allow(who, "kafka "+fail.Code.String()); ok {
 		c.server.options.Logger.Warn("connection closed", "identity", who, "remote", caller.RemoteAddr,

@@ -76,6 +76,16 @@ func (c *conn) readFull(b []byte) error {
 	return err
 }
 
+// readBody allocates in steps, so that a client must send bytes to use memory.
+func (c *conn) readBody(size int) (body []byte, err error) {
+	const firstBytes, growth = 80 << 10, 16 // two steps for the usual request of 1 MiB
+	for step := firstBytes; len(body) < size && err == nil; step = growth * len(body) {
+		larger := make([]byte, min(step, size))
+		body, err = larger, c.readFull(larger[copy(larger, body):])
+	}
+	return body, err
+}
+
 // lookUp returns the call of a request, or why its body is not read.
 func (s *Server) lookUp(h header) (*api.Call, error) {
 	call := s.calls[h.key]
@@ -103,8 +113,8 @@ func (c *conn) read(h header, e *exchange) error {
 	if err := e.request.ReserveFrame(int(h.bodyBytes)); err != nil {
 		return err
 	}
-	body := make([]byte, h.bodyBytes)
-	if err := c.readFull(body); err != nil {
+	body, err := c.readBody(int(h.bodyBytes))
+	if err != nil {
 		return err
 	}
 	c.requests++

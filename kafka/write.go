@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
@@ -38,20 +39,31 @@ func (c *conn) write(e *exchange) {
 	if c.Session.Context().Err() != nil {
 		return
 	}
-	frame := frames.Get().(*[]byte)
-	*frame = appendAnswer((*frame)[:0], e.correlation, e.answer)
-	sent := c.Session.CountUnsent(cap(*frame))
+	frame, free := encode(e)
+	defer free()
+	sent := c.Session.CountUnsent(len(frame))
 	defer sent()
 	e.answer, e.finish = nil, nil
 	e.request.Release()
-	c.tls.SetWriteDeadline(deadline(len(*frame)))
-	n, err := c.tls.Write(*frame)
+	c.tls.SetWriteDeadline(deadline(len(frame)))
+	n, err := c.tls.Write(frame)
 	if c.sent += uint64(n); err != nil {
 		c.Session.End(nil)
 	}
-	if cap(*frame) <= pooledBytesMax {
-		frames.Put(frame)
+}
+
+// encode returns the frame of an answer, which is valid until free is called.
+func encode(e *exchange) (frame []byte, free func()) {
+	buffer := frames.Get().(*[]byte)
+	frame = appendAnswer((*buffer)[:0], e.correlation, e.answer)
+	if cap(frame) > pooledBytesMax {
+		return frame, func() {}
 	}
+	if *buffer = frame; len(frame) < cap(frame)/4 { // a slow reader of a small answer must not keep a large buffer
+		defer frames.Put(buffer)
+		return bytes.Clone(frame), func() {}
+	}
+	return frame, func() { frames.Put(buffer) }
 }
 
 // appendAnswer appends size, correlation id, tags and fields to an empty frame.

@@ -79,6 +79,23 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 	return low, nil
 }
 
+// PartitionBytes returns the size of a partition's batches. A segment counts in full until all its records are trimmed.
+func (l *Log) PartitionBytes(id topic.PartitionID) (bytes uint64) {
+	p := l.part(id)
+	if p == nil {
+		return 0
+	}
+	stored, _ := p.bounds()
+	for _, s := range l.set.segments() {
+		if e, ok := s.extent(id); ok && e.Next > stored {
+			bytes, stored = bytes+e.Bytes, e.Next
+		}
+	}
+	const all = 1 << 62
+	left, _ := p.newest(stored, all)
+	return bytes + all - left
+}
+
 // bounds returns the first readable offset and the next offset.
 func (p *part) bounds() (low, end topic.Offset) {
 	p.mu.Lock()

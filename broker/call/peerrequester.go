@@ -34,8 +34,9 @@ type peerRequester struct {
 	node      peer.Node
 	connector *peer.Reconnector
 
-	link    *peer.Link                        // Guarded by Router.mu. nil = none is open.
-	entries map[string]*Entry[*peerRequester] // Guarded by Router.mu. By pattern.
+	link     *peer.Link                        // Guarded by Router.mu. nil = none is open.
+	unlinked time.Time                         // Guarded by Router.mu. Since when none is open.
+	entries  map[string]*Entry[*peerRequester] // Guarded by Router.mu. By pattern.
 }
 
 // Run keeps links for requests to all other nodes until ctx ends.
@@ -64,7 +65,7 @@ func (rt *Router) Run(ctx context.Context) {
 
 // addPeer makes a requester for a node, or for its new address.
 func (rt *Router) addPeer(node peer.Node) *peerRequester {
-	a := &peerRequester{router: rt, node: node}
+	a := &peerRequester{router: rt, node: node, unlinked: time.Now()}
 	a.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: func() peer.Node { return node },
 		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
 			return rt.node.Replica.OpenLink(ctx, to, protocol.PeerRequest)
@@ -93,7 +94,7 @@ func (a *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 	for _, entry := range a.entries {
 		rt.peerResponders.Remove(entry)
 	}
-	a.link, a.entries = nil, nil
+	a.link, a.entries, a.unlinked = nil, nil, time.Now()
 	return err
 }
 

@@ -50,3 +50,14 @@ func (l *peerResponder) clients(m *protocol.ClientList) *protocol.Clients {
 	}
 	return l.router.node.Clients(m.From)
 }
+
+// lostAfter is longer than a node needs to open its links after a start.
+const lostAfter = 3 * time.Second
+
+// Lost reports whether this node has had no link to another one for lostAfter.
+func (rt *Router) Lost(node string) bool {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	a := rt.peers[node]
+	return a != nil && a.link == nil && time.Since(a.unlinked) >= lostAfter
+}

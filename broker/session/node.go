@@ -44,6 +44,10 @@ type Node struct {
 	// answer.
 	Seen func(ctx context.Context, r *protocol.Revocation) (seen bool, silent []string)
 
+	// Lost reports whether this node has had no link to another one for some seconds.
+	Lost func(node string) bool
+
+	refusals  recentRefusals
 	admission atomic.Pointer[policy.Policy] // whose requirements callers must fulfil
 	unpacked  batch.UnpackCache
 

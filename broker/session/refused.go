@@ -29,6 +29,7 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) {
 	n.Metrics.Refused(fail.Code.String())
 	n.Metrics.Failed(fail)
+	n.NoteRefusal(peer, fail.Text)
 	who := string(peer.Principal)
 	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
 		"code", fail.Code.String(), "reason", fail.Text)...)

@@ -131,8 +131,8 @@ func TestDev(t *testing.T) {
 	d.must("context", "add", "prod", "-s", "prod.example:7420", "--cert", "prod/me.crt", "--key", "prod/me.key", "--ca",
 		"prod/roots.crt")
 	p, lines := d.dev()
-	if len(lines) != 3 {
-		t.Fatalf("printed %q, want three lines to paste", lines)
+	if len(lines) != 5 {
+		t.Fatalf("printed %q, want five lines to paste", lines)
 	}
 	if names, server := d.contexts(); !slices.Equal(names, []string{"dev", "prod"}) || server != p.Ready.Client {
 		t.Errorf("contexts %q, dev at %s, want dev selected, at %s", names, server, p.Ready.Client)
@@ -224,13 +224,14 @@ func TestDevNodes(t *testing.T) {
 	lane.Slow(t)
 	d := newCommandLine(t)
 	p, lines := d.dev("--dir", "kept", "--nodes", "3")
-	if len(lines) != 3 {
-		t.Fatalf("printed %q, want three lines to paste", lines)
+	if len(lines) != 5 {
+		t.Fatalf("printed %q, want five lines to paste", lines)
 	}
 	names, servers := d.contexts()
 	if !slices.Equal(names, []string{"dev"}) || len(strings.Split(servers, ",")) != 3 {
 		t.Fatalf("contexts %q, dev at %s, want three servers", names, servers)
 	}
+	d.must("doctor", "--kafka", strings.Split(p.Ready.Kafka, ",")[2])
 	d.must("pub", "greetings.en", "hello")
 	leader := regexp.MustCompile(`node\s+(dev-\d)`).FindStringSubmatch(d.must("whoami"))
 	if leader == nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/kafka/api"
+	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -28,16 +29,20 @@ func (l *lookup) catchUp() error {
 	return l.behind
 }
 
-// all returns the topics that the caller may use.
-func (l *lookup) all() (list []*state.Topic) {
+// all yields the topics that the caller may use.
+func (l *lookup) all(yield func(*state.Topic) bool) {
 	subject := l.caller.Subject()
 	l.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
-		if session.MayUse(subject, t.Name) {
-			list = append(list, t)
-		}
-		return true
+		return !session.MayUse(subject, t.Name) || yield(t)
 	})
-	return list
+}
+
+// entries counts these topics and their partitions.
+func (l *lookup) entries() (n int) {
+	for t := range l.all {
+		n += 1 + len(t.Partitions)
+	}
+	return n
 }
 
 // named finds a topic that the caller may use. Only a node that has caught up says that there is none.
@@ -56,12 +61,27 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 	return nil, cmp.Or(err, errUnknownTopic)
 }
 
+// managed is named for a topic that the caller wants to change.
+func (l *lookup) managed(text string) (*state.Topic, error) {
+	name, err := api.TopicName(text)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.catchUp(); err != nil {
+		return nil, err
+	}
+	if fail := l.caller.Allowed(policy.Manage, name); fail != nil {
+		return nil, fail
+	}
+	return l.named(text)
+}
+
 // withID is named for a topic id. The id of a topic that the caller may not use is unknown.
 func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
 	err := l.catchUp()
 	if l.byID == nil {
 		l.byID = map[[16]byte]*state.Topic{}
-		for _, t := range l.all() {
+		for t := range l.all {
 			l.byID[api.TopicID(t.Incarnation)] = t
 		}
 	}

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,25 +27,24 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 	l.catchUp()
 	list := findAsked(ctx, r, l, q)
 	all := q.Topics == nil || q.Version == 0 && len(q.Topics) == 0
-	entries := len(list)
+	entries := 0
 	for _, f := range list {
 		if f.topic != nil {
 			entries += len(f.topic.Partitions)
 		}
 	}
-	view := r.Caller().Node.Replica.View()
 	if all {
-		entries = view.TopicCount() + view.PartitionCount()
+		entries = l.entries()
 	}
 	if r.ReserveEntries(entries) != nil {
 		return
 	}
 	if all {
-		for _, t := range l.all() {
+		for t := range l.all {
 			list = append(list, found{topic: t})
 		}
 	}
-	a.ClusterID = new(view.ClusterID())
+	a.ClusterID = new(r.Caller().Node.Replica.View().ClusterID())
 	partition := describeBrokers(r, a)
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
 	for i, f := range list {
@@ -94,9 +94,13 @@ func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResp
 	p := kmsg.MetadataResponseTopicPartition{Leader: a.ControllerID, LeaderEpoch: -1}
 	for _, b := range brokers {
 		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
-		p.Replicas = append(p.Replicas, b.ID)
+		p.ISR = append(p.ISR, b.ID)
 	}
-	p.ISR = p.Replicas
+	for _, b := range r.Caller().Node.Replica.View().KafkaBrokers() {
+		if p.Replicas = append(p.Replicas, b.Number); !slices.Contains(p.ISR, b.Number) {
+			p.OfflineReplicas = append(p.OfflineReplicas, b.Number)
+		}
+	}
 	return p
 }
 

@@ -13,9 +13,13 @@ type Broker struct {
 	Node string
 }
 
-// Brokers lists the nodes that serve Kafka clients, by number.
+// Brokers lists the nodes that serve Kafka clients, by number. It leaves out lost ones, because admin clients send
+// some requests to every broker.
 func (c *Conn) Brokers() (list []Broker) {
 	for _, b := range c.Caller().Node.Replica.View().KafkaBrokers() {
+		if c.Caller().Node.Lost(b.Node) {
+			continue
+		}
 		host, text, _ := net.SplitHostPort(b.Address)
 		port, _ := strconv.ParseUint(text, 10, 16)
 		list = append(list, Broker{ID: b.Number, Host: host, Port: int32(port), Node: b.Node})

@@ -40,6 +40,7 @@ type Request struct {
 
 	releaseFrame, releaseEntries, releaseHeld func()
 	deferred                                  []func()
+	entries                                   int
 }
 
 // freeBytes is what a request may use without a reservation, so that heartbeats never wait behind large requests.
@@ -54,12 +55,13 @@ func (r *Request) ReserveFrame(bytes int) (err error) {
 }
 
 // ReserveEntries waits until so many entries fit the identity's budget, and its clients have read enough of their
-// answers. It replaces an earlier call. A handler calls it if its answer has more entries than the request. After an
+// answers. Calls add up. A handler calls it if its answer has more entries than the request. After an
 // error the session has ended.
 func (r *Request) ReserveEntries(n int) (err error) {
 	release(&r.releaseEntries)
 	in := &r.Caller().Input
-	if bytes := n * EntryBytes; bytes > freeBytes {
+	r.entries += n
+	if bytes := r.entries * EntryBytes; bytes > freeBytes {
 		if r.releaseEntries, err = in.AcquireDecoded(r.Session.Context(), bytes); err != nil {
 			return err
 		}

@@ -3,15 +3,14 @@ package kafkatest
 
 import (
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/kafka/probe"
 	"github.com/waxwing-mq/waxwing/node/nodetest"
 )
 
@@ -74,31 +73,17 @@ func (k *Client) Send(q kmsg.Request) error {
 	return err
 }
 
-// ReadFrame returns the next answer, from its correlation id on.
-func (k *Client) ReadFrame() ([]byte, error) {
-	var size uint32
-	if err := binary.Read(k.Conn, binary.BigEndian, &size); err != nil {
-		return nil, err
-	}
-	frame := make([]byte, size)
-	_, err := io.ReadFull(k.Conn, frame)
-	return frame, err
-}
-
 // Receive reads the answer to q, which must be the oldest request that expects one.
 func (k *Client) Receive(q kmsg.Request) (kmsg.Response, error) {
-	frame, err := k.ReadFrame()
+	a := q.ResponseKind()
+	got, err := probe.ReadAnswer(k.Conn, a)
 	if err != nil {
 		return nil, err
 	}
-	if got, want := int32(binary.BigEndian.Uint32(frame)), <-k.expected; got != want {
+	if want := <-k.expected; got != want {
 		return nil, fmt.Errorf("got the answer to request %d, want %d", got, want)
 	}
-	a, fields := q.ResponseKind(), frame[4:]
-	if a.IsFlexible() && a.Key() != int16(kmsg.ApiVersions) {
-		fields = fields[1:]
-	}
-	return a, a.ReadFrom(fields)
+	return a, nil
 }
 
 // Do sends a request and returns its answer. It ends the test if there is none.

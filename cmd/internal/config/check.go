@@ -89,6 +89,19 @@ func (k *configChecker) addresses() {
 			k.problem(l.key, "%v", err)
 		}
 	}
+	k.kafkaHost()
+}
+
+// kafkaHost requires a host for Kafka clients, because they only use the addresses that brokers advertise.
+func (k *configChecker) kafkaHost() {
+	c := k.c
+	for _, address := range []string{c.ListenKafka, c.ListenClient} {
+		host, _, err := net.SplitHostPort(cmp.Or(c.AdvertiseKafka, c.AdvertiseClient, address))
+		if c.ListenKafka == "" || err != nil || host != "" && !net.ParseIP(host).IsUnspecified() {
+			return
+		}
+	}
+	k.problem("advertise.kafka", "Kafka clients need the host of this node; set it to HOST:PORT")
 }
 
 // cluster checks the settings about the other nodes.

@@ -101,6 +101,10 @@ func checkFiles(a *cli.App, c *Config) error {
 	if err := source.CheckHost(host); err != nil {
 		a.Infof("warning: advertise.client: %v", err)
 	}
+	host, _, _ = net.SplitHostPort(c.AdvertiseKafka)
+	if err := source.CheckHost(host); err != nil {
+		a.Infof("warning: advertise.kafka: %v", err)
+	}
 	return nil
 }
 

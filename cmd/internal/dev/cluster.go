@@ -35,6 +35,7 @@ type Member struct {
 	Client string `json:"client"`
 	Peer   string `json:"peer"`
 	HTTPS  string `json:"https,omitempty"` // "" = any free port
+	Kafka  string `json:"-"`               // chosen at each start; "" = none
 }
 
 // checkNodeCount checks the value of --nodes.
@@ -56,7 +57,8 @@ func runCluster(ctx context.Context, a *cli.App, dir, listen string, count int, 
 	}
 	running := make([]*launch.Process, 0, count)
 	defer func() { StopAll(running) }()
-	for _, n := range nodes.Nodes {
+	for i, n := range nodes.Nodes {
+		n.Kafka = kafkaAddress(nodes.Nodes[0].Client, i)
 		conf := filepath.Join(dir, n.ID+".yaml")
 		settings := files.Settings(filepath.Join(dir, n.ID), n, nodes.Nodes, a.Flags.Verbose)
 		if err := writeConfig(conf, settings); err != nil {
@@ -129,17 +131,18 @@ func StopAll(running []*launch.Process) {
 
 // introduceCluster selects the context and prints what to try next.
 func introduceCluster(a *cli.App, nodes *nodeList, running []*launch.Process, f *Files) error {
-	var servers []string
+	var servers, kafka []string
 	for i, n := range nodes.Nodes {
-		servers = append(servers, n.Client)
+		servers, kafka = append(servers, n.Client), append(kafka, running[i].Ready.Kafka)
 		a.Infof("node %s on %s, pid %d", n.ID, n.Client, running[i].PID())
 	}
 	text := fmt.Sprintf("%d brokers. The context \"dev\" is selected. ^C stops them all. If you kill one, the others "+
 		"continue.", len(running))
-	if err := f.introduce(a, servers, running[0].Ready.HTTPS, text); err != nil {
+	if err := f.introduce(a, servers, running[0].Ready.HTTPS, strings.Join(kafka, ","), text); err != nil {
 		return err
 	}
-	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(servers, ",")}, a.Env)
+	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(servers, ","),
+		Kafka: strings.Join(kafka, ",")}, a.Env)
 }
 
 // loadNodes reads the nodes of a folder, or chooses the first ones.

@@ -49,7 +49,8 @@ named "dev", so that other commands need no flags.
 
 The broker listens on localhost:7420 and keeps everything in the folder .waxwing-dev. Programs connect
 with me.crt, me.key and roots.crt in .waxwing-dev/pki. Delete the folder to start afresh.
-HTTPS is on port 7422; 'waxwing ui' opens the web page.
+HTTPS is on port 7422; 'waxwing ui' opens the web page. Kafka clients use port 9093, or another
+one if that is taken or --listen has another port; the kcat commands that are printed show it.
 
 With --nodes 3, three brokers run as a cluster on ports 7420, 7430 and 7440, each in its own process,
 in the folder .waxwing-dev-3. You can kill one of them, and the others continue. A broker that was
@@ -120,14 +121,15 @@ func explainPort(err error) error {
 
 // serveDev runs the broker.
 func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files) error {
-	self := Member{ID: NodeName, Client: listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(listen)}
+	self := Member{ID: NodeName, Client: listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(listen),
+		Kafka: kafkaAddress(listen, 0)}
 	noEnv := func(string) string { return "" }
 	c, err := config.Load("", noEnv, files.Settings(filepath.Join(dir, dataDir), self, nil, a.Flags.Verbose))
 	if err != nil {
 		return err
 	}
 	err = serve.Run(ctx, a, c, func() (*config.Config, error) { return c, nil }, func(n *node.Node) error {
-		return files.introduce(a, []string{n.ClientAddr()}, n.HTTPSAddr(),
+		return files.introduce(a, []string{n.ClientAddr()}, n.HTTPSAddr(), n.KafkaAddr(),
 			"Broker on "+n.ClientAddr()+`. The context "dev" is selected. ^C stops the broker.`)
 	})
 	if errors.Is(err, storage.ErrDiskTooSmall) {
@@ -140,9 +142,13 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 const GuardBytes = 1 << 30
 
 // introduce selects the context, and prints a text about the brokers and what to try next.
-func (f *Files) introduce(a *cli.App, servers []string, https, text string) error {
+func (f *Files) introduce(a *cli.App, servers []string, https, kafka, text string) error {
 	entry := cli.ContextEntry{Servers: servers, Cert: f.ClientCert, Key: f.ClientKey, CA: f.Roots}
 	if err := a.SaveContext(devContext, entry); err != nil {
+		return err
+	}
+	kcat, err := f.kcatCommands(kafka)
+	if err != nil {
 		return err
 	}
 	program := invocation()
@@ -150,7 +156,8 @@ func (f *Files) introduce(a *cli.App, servers []string, https, text string) erro
 	a.Infof("%s Try in other terminals:", text)
 	curl := fmt.Sprintf("curl --cert %s --key %s --cacert %s %s", quote(f.ClientCert), quote(f.ClientKey), quote(f.Roots),
 		quote("https://"+https+"/v1/topics/greetings.en/records"))
-	_, err := fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n%s\n", program, program, curl)
+	_, err = fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n%s\n%s", program, program,
+		curl, kcat)
 	return err
 }
 

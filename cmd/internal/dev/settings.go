@@ -20,6 +20,7 @@ func (f *Files) Settings(dataDir string, n Member, all []Member, verbose bool) m
 		"listen.client":          n.Client,
 		"listen.peer":            n.Peer,
 		"listen.https":           cmp.Or(n.HTTPS, "127.0.0.1:0"),
+		"listen.kafka":           n.Kafka,
 		"tls.cert":               f.Brokers[n.ID].Cert,
 		"tls.key":                f.Brokers[n.ID].Key,
 		"tls.ca":                 f.Roots,

@@ -22,6 +22,7 @@ type problem struct {
 type examination struct {
 	a                  *cli.App
 	publish, subscribe string // topics to ask the policy about; "" = none
+	kafka              string // HOST:PORT of a Kafka port; "" = none
 
 	options client.Options
 	source  *identity.ClientSource
@@ -43,6 +44,7 @@ var checks = []struct {
 	{"tls", (*examination).handshake},
 	{"broker", (*examination).dial},
 	{"rights", (*examination).rights},
+	{"kafka", (*examination).kafkaPort},
 }
 
 // result is the outcome of one check.
@@ -63,7 +65,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 and rights. The command stops at the first step that fails and prints what to do next. Like every
 other command, it uses the current context.`,
 		Example: `  waxwing doctor
-  waxwing doctor --publish orders.eu`,
+  waxwing doctor --publish orders.eu
+  waxwing doctor --kafka localhost:9093`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			results := e.run(c.Context())
@@ -77,6 +80,8 @@ other command, it uses the current context.`,
 		}}
 	c.Flags().StringVar(&e.publish, "publish", "", "also check the right to publish to this `topic`")
 	c.Flags().StringVar(&e.subscribe, "subscribe", "", "also check the right to subscribe to this `topic`")
+	c.Flags().StringVar(&e.kafka, "kafka", "",
+		"also check the Kafka port at `HOST:PORT`, and show why Kafka clients with your identity were refused")
 	return c
 }
 
@@ -90,6 +95,9 @@ func (e *examination) run(ctx context.Context) (results []result) {
 		}
 	}()
 	for _, c := range checks {
+		if c.name == "kafka" && e.kafka == "" {
+			continue
+		}
 		finding, p := c.run(e, ctx)
 		if p != nil {
 			return append(results, result{Check: c.name, Finding: p.what, Next: p.next})

@@ -88,7 +88,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	freeMemoryOnSignal(ctx)
 	r := ReadyOf(n, c.NodeID)
 	log.Info("serving", "version", a.Version, "node", r.Node, "client", r.Client, "peer", r.Peer, "https", r.HTTPS,
-		"policy", n.PolicyVersion())
+		"kafka", r.Kafka, "policy", n.PolicyVersion())
 	if started != nil {
 		err = started(n)
 	}

@@ -1,0 +1,61 @@
+package session
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// Limits of recentRefusals.
+const (
+	refusalAgeMax        = 10 * time.Minute
+	refusalsPerIdentity  = 4
+	refusedIdentitiesMax = 4096 // beyond it all are forgotten
+	refusalBytesMax      = 512
+)
+
+// recentRefusals remembers why Kafka clients were refused, because most of them do not show the reason.
+type recentRefusals struct {
+	mu          sync.Mutex
+	byPrincipal map[identity.Principal][]refusal // Guarded by mu. The oldest first.
+}
+
+type refusal struct {
+	at     time.Time
+	policy uint64
+	text   string
+}
+
+// NoteRefusal remembers a refusal for RecentRefusals, if the peer has finished a handshake on the Kafka port.
+func (n *Node) NoteRefusal(peer *identity.Peer, text string) {
+	if peer.Port() != identity.KafkaPort {
+		return
+	}
+	text = identity.Printable(text, refusalBytesMax)
+	r := &n.refusals
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byPrincipal == nil || len(r.byPrincipal) >= refusedIdentitiesMax {
+		r.byPrincipal = map[identity.Principal][]refusal{}
+	}
+	list := slices.DeleteFunc(r.byPrincipal[peer.Principal], func(old refusal) bool { return old.text == text })
+	if len(list) == refusalsPerIdentity {
+		list = slices.Delete(list, 0, 1)
+	}
+	r.byPrincipal[peer.Principal] = append(list, refusal{time.Now(), n.Authority.Policy().Version(), text})
+}
+
+// RecentRefusals returns the last refusals of an identity under the current policy, each with its age.
+func (n *Node) RecentRefusals(p identity.Principal) (lines []string) {
+	n.refusals.mu.Lock()
+	defer n.refusals.mu.Unlock()
+	for _, r := range n.refusals.byPrincipal[p] {
+		if age := time.Since(r.at); age < refusalAgeMax && r.policy == n.Authority.Policy().Version() {
+			lines = append(lines, fmt.Sprintf("%v ago: %s", age.Round(time.Second), r.text))
+		}
+	}
+	return lines
+}

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/kafka/kafkatest"
+	"github.com/waxwing-mq/waxwing/node"
+	"github.com/waxwing-mq/waxwing/node/nodetest"
+)
+
+// TestDevKcat runs the two kcat commands exactly as dev prints them.
+func TestDevKcat(t *testing.T) {
+	if _, err := exec.LookPath("kcat"); err != nil {
+		t.Skip("install kcat to run this test")
+	}
+	lane.Slow(t)
+	d := newCommandLine(t)
+	_, lines := d.dev("--dir", "with space")
+	for i, line := range lines[3:] {
+		out, code := d.finish(d.command("sh", "-c", line))
+		if code != 0 || i == 1 && !strings.Contains(out, "hello\n") {
+			t.Fatalf("%s: exit code %d: %s", line, code, out)
+		}
+	}
+}
+
+func TestDoctorKafka(t *testing.T) {
+	lane.Slow(t)
+	const rules = `
+roles:
+  app: {allow: [{verbs: [publish], topics: [orders]}, {verbs: [admin]}]}
+bindings:
+  - {identity: "spiffe://test.example/client/{name}", roles: [app]}
+`
+	d, c := newCommandLine(t), kafkatest.Start(t, kafkatest.Options{Policy: rules})
+	want := func(name, address string, wantCode int, text string) {
+		t.Helper()
+		f := c.PKI.ClientFiles(name)
+		out, code := d.run("doctor", "-s", c.Nodes[0].ClientAddr(), "--cert", f.Cert, "--key", f.Key, "--ca", f.CA,
+			"--kafka", address)
+		if code != wantCode || !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+			t.Errorf("exit code %d, want %d and %q: %s", code, wantCode, text, out)
+		}
+	}
+	kafkatest.Do[kmsg.Response](c.Client(0, "a"), &kmsg.DeleteTopicsRequest{TopicNames: []string{"orders"}})
+	want("a", c.Nodes[0].KafkaAddr(), 1, "manage orders was denied")
+	want("b", c.Nodes[0].KafkaAddr(), 0, "no recent refusals")
+	want("b", c.Nodes[0].ClientAddr(), 1, "listen.kafka")
+	c = kafkatest.Start(t, kafkatest.Options{Change: func(_ *nodetest.Cluster, o *node.Options) {
+		o.AdvertiseKafka = "127.0.0.1:1"
+	}})
+	want("b", c.Nodes[0].KafkaAddr(), 1, "advertises 127.0.0.1:1")
+}
