@@ -89,7 +89,7 @@ func New(o Options) (*Server, error) {
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
 		Identity: o.Identity, Logger: o.Logger, Connected: n.WakeStreams,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
-	n.KafkaGroups = kafkagroup.New(o.Replica, o.Logger)
+	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	s.calls = call.NewRouter(n)
 	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost

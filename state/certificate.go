@@ -174,8 +174,12 @@ const RevokedLineage = "this certificate, or an earlier or later renewal of it, 
 
 // Revoked reports whether the revocation list has a certificate's identity, its key, or a serial number of its lineage.
 func (v *View) Revoked(c *Certificate) bool {
-	return v.listed(Revocation{Kind: RevokeIdentity, Value: c.Principal}) ||
-		v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.lineageRevoked(c)
+	return v.IdentityRevoked(c.Principal) || v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.lineageRevoked(c)
+}
+
+// IdentityRevoked reports whether an identity is revoked with all its certificates.
+func (v *View) IdentityRevoked(principal string) bool {
+	return v.listed(Revocation{Kind: RevokeIdentity, Value: principal})
 }
 
 func (v *View) listed(r Revocation) bool {

@@ -20,9 +20,13 @@ type Replica interface {
 	ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 }
 
+// Allowed reports whether an identity may still be a member of a group.
+type Allowed func(principal string, group topic.Name) bool
+
 // Coordinator coordinates all Kafka groups while this node leads. Its methods may be called by many goroutines.
 type Coordinator struct {
 	replica Replica
+	allowed Allowed
 	logger  *slog.Logger
 	memory  memory
 
@@ -32,8 +36,8 @@ type Coordinator struct {
 }
 
 // New makes the coordinator of a node.
-func New(replica Replica, logger *slog.Logger) *Coordinator {
-	return &Coordinator{replica: replica, logger: logger, groups: map[topic.Name]*group{},
+func New(replica Replica, allowed Allowed, logger *slog.Logger) *Coordinator {
+	return &Coordinator{replica: replica, allowed: allowed, logger: logger, groups: map[topic.Name]*group{},
 		memory: memory{byIdentity: map[string]int{}}}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/kafkagroup"
 	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 const sessionTimeout, rebalanceTimeout = 10 * time.Second, time.Minute
@@ -49,7 +50,8 @@ type fixture struct {
 func inBubble(t *testing.T, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, replica: &replica{Machine: state.New(state.Limits{})}}
-		f.Coordinator = kafkagroup.New(f.replica, slog.New(slog.DiscardHandler))
+		f.Coordinator = kafkagroup.New(f.replica, func(string, topic.Name) bool { return true },
+			slog.New(slog.DiscardHandler))
 		f.lead()
 		test(f)
 	})
@@ -112,7 +114,7 @@ type consumer struct {
 var errWaiting = errors.New("no answer yet")
 
 func (f *fixture) consumer(instance string, protocols ...string) *consumer {
-	c := &consumer{f: f, Join: kafkagroup.Join{ProtocolType: "consumer", SameInput: bytes.Equal}}
+	c := &consumer{f: f, Join: kafkagroup.Join{ProtocolType: "consumer", SameInput: bytes.Equal, Created: func() {}}}
 	c.Principal, c.InstanceID = "p", instance
 	c.SessionTimeoutMs = uint32(sessionTimeout.Milliseconds())
 	c.RebalanceTimeoutMs = uint32(rebalanceTimeout.Milliseconds())

@@ -13,6 +13,9 @@ import (
 // retryDelay is the time between two tries to store that a group is empty.
 const retryDelay = time.Second
 
+// recheckEvery is how often the rights of members are checked between their requests.
+const recheckEvery = 5 * time.Second
+
 // group is a group that has members or is being asked.
 type group struct {
 	coordinator *Coordinator
@@ -34,6 +37,8 @@ type group struct {
 func (g *group) loop(ctx context.Context) {
 	defer g.end()
 	g.load()
+	recheck := time.NewTicker(recheckEvery)
+	defer recheck.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,6 +47,9 @@ func (g *group) loop(ctx context.Context) {
 			err := c.run(ctx, g)
 			g.advance(ctx)
 			c.done <- err
+		case <-recheck.C:
+			g.removeDenied()
+			g.advance(ctx)
 		case <-time.After(g.nextTimeout()):
 			g.expireMembers()
 			g.advance(ctx)
@@ -107,7 +115,7 @@ func (g *group) rebalancing() bool {
 
 // nextTimeout is the time until the next member or the phase expires.
 func (g *group) nextTimeout() time.Duration {
-	if len(g.members) == 0 {
+	if len(g.members) == 0 && g.rebalancing() {
 		return retryDelay
 	}
 	next := sessionTimeoutMax
@@ -128,5 +136,12 @@ func (g *group) expireMembers() {
 	late := g.rebalancing() && !now.Before(g.deadline)
 	if g.remove(ErrUnknownMember, func(m *member) bool { return m.waiting == nil && (late || !now.Before(m.expires)) }) {
 		g.rebalance("a member has timed out")
+	}
+}
+
+// removeDenied frees the partitions of members that have lost their right. A session timeout can take half an hour.
+func (g *group) removeDenied() {
+	if g.remove(ErrUnknownMember, func(m *member) bool { return !g.coordinator.allowed(m.Principal, g.name) }) {
+		g.rebalance("a member has lost its right")
 	}
 }

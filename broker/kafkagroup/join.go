@@ -27,6 +27,9 @@ type Join struct {
 
 	// SameInput reports whether a restarted static member, with new metadata, can keep its assignment.
 	SameInput func(before, now []byte) bool
+
+	// Created is called if the join creates the group. It must not block.
+	Created func()
 }
 
 // Join waits until all members have joined. With ErrMemberIDRequired, the result has the member id.
@@ -82,7 +85,11 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 	if _, exists := g.stored(); exists {
 		return nil
 	}
-	return g.store(ctx, state.KafkaGeneration{ProtocolType: j.ProtocolType}, j.Principal)
+	err := g.store(ctx, state.KafkaGeneration{ProtocolType: j.ProtocolType}, j.Principal)
+	if err == nil {
+		j.Created()
+	}
+	return err
 }
 
 func (g *group) add(j *Join, waiting chan answer) {

@@ -43,6 +43,17 @@ func (g *KafkaGroup) allowed() error {
 	return nil
 }
 
+// MayStayMember is kafkagroup.Allowed. A member need not be connected, so only its identity is known.
+func (n *Node) MayStayMember(principal string, group topic.Name) bool {
+	return n.Authority.Policy().For(principal).DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal)
+}
+
+func (g *KafkaGroup) auditCreation() {
+	d := g.caller.Subject().DecideGroup(g.name)
+	g.caller.Audit("change", "request", protocol.KindGroupCreate.String(), "resource", string(g.name),
+		"detail", "Kafka group", "decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", "ok")
+}
+
 func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 	ref.Principal = string(g.caller.Peer.Principal)
 	return ref
@@ -50,7 +61,7 @@ func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 
 // Join makes the caller a member; see kafkagroup.Coordinator.Join.
 func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
-	j.Principal = string(g.caller.Peer.Principal)
+	j.Principal, j.Created = string(g.caller.Peer.Principal), g.auditCreation
 	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
 	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
 }

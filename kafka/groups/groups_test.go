@@ -13,9 +13,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/audit"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/kafka/api"
 	"github.com/waxwing-mq/waxwing/kafka/kafkatest"
+	"github.com/waxwing-mq/waxwing/node"
+	"github.com/waxwing-mq/waxwing/node/nodetest"
 )
 
 const rights = `
@@ -29,11 +32,15 @@ bindings:
     allow:
       - {verbs: [subscribe], topics: [orders]}
       - {verbs: [consume], topics: [orders], groups: [billing]}
+  - identity: spiffe://test.example/client/stolen
+    allow:
+      - {verbs: [consume], topics: [orders], groups: [billing]}
 `
 
 // start makes the topics orders and secret, with three records each.
-func start(t *testing.T, nodes int) (*kafkatest.Cluster, *client.Client) {
-	c := kafkatest.Start(t, kafkatest.Options{Nodes: nodes, Policy: rights, Memory: true})
+func start(t *testing.T, nodes int, auditLog io.Writer) (*kafkatest.Cluster, *client.Client) {
+	c := kafkatest.Start(t, kafkatest.Options{Nodes: nodes, Policy: rights, Memory: true,
+		Change: func(_ *nodetest.Cluster, o *node.Options) { o.Audit = &audit.Options{Writer: auditLog} }})
 	ops := c.Native("ops")
 	for _, name := range slices.Repeat([]string{"orders", "secret"}, 3) {
 		_, err := ops.Topics().Create(t.Context(), name, client.TopicSpec{})
@@ -47,11 +54,20 @@ func start(t *testing.T, nodes int) (*kafkatest.Cluster, *client.Client) {
 // TestGroups runs its steps in order on one broker.
 func TestGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ops := start(t, 1)
+		var auditLog strings.Builder
+		c, ops := start(t, 1, &auditLog)
 		for _, step := range []func(*testing.T, *kafkatest.Cluster, *client.Client){
-			everyVersion, onlyOwnRights, refusals, bothKinds, overHTTPS, staticMember, rightLostWhileJoining,
+			everyVersion, onlyOwnRights, refusals, bothKinds, overHTTPS, staticMember, revokedMember,
+			rightLostWhileJoining,
 		} {
 			step(t, c, ops)
+		}
+		c.Stop(0)
+		for _, text := range []string{`"GROUP_CREATE","resource":"static"`, `"GROUP_CREATE","resource":"large"`,
+			`"GROUP_DELETE","resource":"g"`, `"consume","resource":"group:g","decision":"deny"`} {
+			if !strings.Contains(auditLog.String(), text) {
+				t.Errorf("the audit log lacks %s", text)
+			}
 		}
 	})
 }
@@ -184,6 +200,18 @@ func staticMember(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
 	want(t, m.generation, old.generation+1)
 }
 
+func revokedMember(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
+	m := connect(c, 0, "ops", "billing")
+	want(t, connect(c, 0, "stolen", "billing").join("orders"), 0)
+	time.Sleep(6 * time.Second)
+	want(t, m.describe().State, "Stable")
+	_, err := ops.Revocations().Add(t.Context(),
+		client.Revocation{Identity: "spiffe://test.example/client/stolen"}, false)
+	want(t, err, nil)
+	time.Sleep(6 * time.Second)
+	want(t, m.describe().State, "Empty")
+}
+
 func rightLostWhileJoining(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
 	m, app := connect(c, 0, "ops", "billing"), connect(c, 0, "app", "billing")
 	want(t, m.join("orders"), 0)
@@ -198,11 +226,14 @@ func rightLostWhileJoining(t *testing.T, c *kafkatest.Cluster, ops *client.Clien
 	a, err := app.Receive(q)
 	want(t, err, nil)
 	want(t, a.(*kmsg.JoinGroupResponse).ErrorCode, api.GroupAuthorizationFailed)
+	want(t, len(m.describe().Members), 2)
+	time.Sleep(6 * time.Second)
+	want(t, len(m.describe().Members), 1)
 }
 
 func TestFailoverDoesNotRebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, _ := start(t, 3)
+		c, _ := start(t, 3, io.Discard)
 		leader := c.Leader()
 		m, follower := connect(c, leader, "app", "billing"), connect(c, (leader+1)%3, "app", "billing")
 		want(t, follower.join("orders"), api.NotCoordinator)

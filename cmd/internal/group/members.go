@@ -25,6 +25,7 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	if err := showGroup(a, i); err != nil {
 		return err
 	}
+	a.Infof("kind native")
 	a.Infof("%s", describe(i))
 	showLag(a, lag)
 	if !i.LeasesKnown {
