@@ -26,6 +26,9 @@ type Converter struct {
 // Convert returns the records of b in blobs that have at most most bytes together. They are valid until the next call.
 // Each is within the limits of a blob unless a single record is not; batch.Scan checks the limits of records.
 func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) ([]protocol.PlainBatch, error) {
+	if len(b.records) > most {
+		return nil, tooLarge(len(b.records), most)
+	}
 	plain, err := c.unpacker.unpack(b.compression, b.records, most)
 	if err != nil {
 		return nil, err

@@ -33,7 +33,7 @@ var errTooLarge = errors.New("too large")
 // zstdDecoder uses the caller's buffer as its window, and starts no goroutines. Only invalid options are an error.
 var zstdDecoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true))
 
-// unpacker decompresses into a buffer that never grows beyond the limit.
+// unpacker decompresses into a buffer that it keeps.
 type unpacker struct {
 	buf    []byte
 	source bytes.Reader
@@ -41,20 +41,27 @@ type unpacker struct {
 	lz4    *lz4.Reader
 }
 
-// unpack returns at most most bytes, which are valid until the next call.
-func (u *unpacker) unpack(codec uint16, packed []byte, most int) (plain []byte, err error) {
-	const slack = 16 // shows that there is too much, and lets zstd copy faster
-	if plain = packed; codec != codecNone {
-		u.buf = slices.Grow(u.buf[:0], most+slack)
-		plain, err = u.decompress(codec, packed, u.buf[:0:most+slack])
+// unpack returns at most most bytes, which are valid until the next call. It tries with the buffer that it has, so that
+// a small batch does not allocate the limit.
+func (u *unpacker) unpack(codec uint16, packed []byte, most int) ([]byte, error) {
+	if codec == codecNone {
+		return packed, nil
 	}
-	switch {
-	case len(plain) > most, errors.Is(err, errTooLarge), errors.Is(err, zstd.ErrDecoderSizeExceeded):
-		return nil, tooLarge(max(len(plain), most+1), most)
-	case err != nil:
-		return nil, invalid("decompress: %w", err)
+	const slack = 129 << 10 // a block of zstd, which takes a full buffer for damaged input
+	for size := max(cap(u.buf)-slack, 4*len(packed), 1<<10); ; size *= 8 {
+		size = min(size, most)
+		u.buf = slices.Grow(u.buf[:0], size+slack)
+		plain, err := u.decompress(codec, packed, u.buf[:0:size+slack])
+		full := len(plain) > size || errors.Is(err, errTooLarge) || errors.Is(err, zstd.ErrDecoderSizeExceeded)
+		switch {
+		case full && size == most:
+			return nil, tooLarge(most+1, most)
+		case !full && err != nil:
+			return nil, invalid("decompress: %w", err)
+		case !full:
+			return plain, nil
+		}
 	}
-	return plain, nil
 }
 
 // decompress appends to dst within its capacity.

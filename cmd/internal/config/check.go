@@ -177,6 +177,9 @@ func (k *configChecker) identity() {
 	if v := k.c.KeyMode; v != cli.KeyModePrivate && v != cli.KeyModeAny {
 		k.problem("tls.key_mode", "%q: use %s or %s", v, cli.KeyModePrivate, cli.KeyModeAny)
 	}
+	if v := k.c.PublisherHeader; v != "true" && v != "false" {
+		k.problem("kafka.publisher_header", "%q: use true or false", v)
+	}
 	if v := k.c.CRLExpired; v != CRLAccept && v != CRLRefuse {
 		k.problem("tls.crl_expired", "%q: use %s or %s", v, CRLAccept, CRLRefuse)
 	}

@@ -22,6 +22,7 @@ type Config struct {
 	ListenPeer       string
 	ListenHTTPS      string
 	ListenKafka      string
+	PublisherHeader  string
 	AdvertiseKafka   string
 	AdvertiseClient  string
 	AdvertisePeer    string

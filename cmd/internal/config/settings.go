@@ -36,6 +36,9 @@ func (c *Config) nodeSettings() []setting {
 		{key: "advertise.kafka", text: &c.AdvertiseKafka, example: "node-1.example.org:9093",
 			doc: "HOST:PORT at which Kafka clients reach this node (default: listen.kafka, with the host of " +
 				"advertise.client)."},
+		{key: "kafka.publisher_header", text: &c.PublisherHeader, def: "false",
+			doc: "true: Kafka clients get each record with the header waxwing-publisher, the verified identity of its " +
+				"publisher. It must be the same on every node."},
 		{key: "cluster.bootstrap_expect", number: &c.BootstrapExpect,
 			doc: "Number of nodes that form a new cluster: as many as cluster.join lists. 0 = a single node or, with " +
 				"cluster.join, a node that joins an existing cluster. Ignored once the node has data."},

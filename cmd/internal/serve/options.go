@@ -33,6 +33,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 			StallEnd: config.Duration(c.StallEnd)},
 		Peers: peerOptions(c), Limits: c.Limits, Audit: auditOptions(c), Logger: log, OnFatal: fail,
 	}
+	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
 	if c.PolicyFile != "" {
 		o.FirstPolicy = func() ([]byte, error) { return readPolicy(c.PolicyFile) }
 	}
