@@ -77,11 +77,15 @@ func Unpack(blob []byte) ([]byte, error) {
 
 // Unpack makes b.Records plain, without removed records. Readers call it before they walk the records.
 // b.Raw stays as it was stored.
-func (b *Batch) Unpack() (err error) {
+func (b *Batch) Unpack() error { return b.UnpackInto(new([]byte)) }
+
+// UnpackInto is Unpack for readers that keep no records. It overwrites *buf, and replaces it if it is too small.
+func (b *Batch) UnpackInto(buf *[]byte) (err error) {
 	if !IsCompressed(b.Records) {
 		return nil
 	}
-	if b.Records, err = Unpack(b.Records); err != nil {
+	*buf = slices.Grow((*buf)[:0], UnpackedLen(b.Records)+decoderSlack)
+	if b.Records, err = unpackInto(*buf, b.Records); err != nil {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	b.Records, err = b.withoutRemoved(b.Records)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/request"
@@ -17,6 +18,8 @@ var (
 	errBehind     = &request.Error{Code: protocol.CodeNotCaughtUp,
 		Text: "this node does not have the offset, and may be behind; try again, or ask the leader"}
 )
+
+var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // attempt gives each part an outcome. It reads records only if the budget has room, and reports whether it had.
 func (f *fetching) attempt() (hadRoom bool) {
@@ -111,8 +114,18 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, err err
 // encodeBatch encodes the records of f.batch from p.next on that have not expired.
 func (f *fetching) encodeBatch(p *FetchPart, most int, nowMs int64) (fits bool, err error) {
 	b, r := &f.batch, &f.record
-	f.scanned += batch.UnpackedLen(b.Records) - len(b.Records)
-	if err := f.c.Node.unpacked.Unpack(b); err != nil {
+	size := batch.UnpackedLen(b.Records)
+	switch {
+	case f.Encoder.Len()+size <= most:
+		buf := unpackBuffers.Get().(*[]byte)
+		defer unpackBuffers.Put(buf)
+		err = b.UnpackInto(buf)
+	case p.next > p.Offset: // the next fetch takes it whole
+		return false, nil
+	default: // the next fetch needs it again
+		err = f.c.Node.unpacked.Unpack(b)
+	}
+	if f.scanned += max(size-len(b.Raw), 0); err != nil {
 		return false, err
 	}
 	records, offsets := batch.Records(b.Records), b.Offsets()
