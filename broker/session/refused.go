@@ -15,7 +15,11 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "tls",
 		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
 	host, _, _ := net.SplitHostPort(remote)
-	if skipped, ok := n.LogLimiter.Allow(host, port.String()+" "+reason); ok {
+	why := port.String() + " " + reason
+	if refused.Reason == identity.ReasonRevoked { // a client that keeps retrying must not hide the others of its host
+		why += " " + refused.Identity
+	}
+	if skipped, ok := n.LogLimiter.Allow(host, why); ok {
 		log := n.Logger
 		if port != identity.ClientPort {
 			log = log.With("listener", port.String())
