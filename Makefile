@@ -17,7 +17,7 @@ MODULES += web/page/browsertest kafka/clients
 ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards25519 nistec mlkem bigmod)
 RACE       := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
 
-.PHONY: build check lint background test race modules tidy nightly mutants fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
+.PHONY: build check lint background test race modules kafka-clients tidy nightly mutants fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
@@ -38,14 +38,18 @@ race: ## lanes 1 and 2, with the race detector; the longest packages start first
 	WAXWING_LANE=2 $(RACE) -p 3 -timeout 80m ./cmd/waxwing ./cluster ./...
 
 modules: ## vets and tests the nested modules, without the race detector
-	@set -e; for m in $(MODULES); do echo "== $$m"; $(GO) vet -C $$m ./...; WAXWING_LANE=2 $(GO) test -C $$m ./...; done
+	@set -e; for m in $(MODULES); do echo "== $$m"; $(GO) vet -C $$m ./...; \
+		WAXWING_LANE=2 $(GO) test -C $$m -timeout 30m ./...; done
+
+kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
+	WAXWING_LANE=3 $(GO) test -C kafka/clients -count=1 -v -timeout 1h .
 
 tidy: ## after a change of go.mod: the nested modules must follow it
 	@set -e; for m in . bench/peers $(MODULES); do $(GO) mod tidy -C $$m; done
 
 nightly: ## lanes 1 to 3
 	WAXWING_LANE=3 $(RACE) -timeout 6h ./...
-	$(MAKE) cross test-peers fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
+	$(MAKE) cross test-peers kafka-clients fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./internal/mutant

@@ -1,0 +1,114 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.ObjectNode;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Properties;
+import java.util.Scanner;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.AuthenticationException;
+import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+/** The driver for Apache Kafka's own client. ../driver.go describes jobs, records and events. */
+public class Driver {
+    static final ObjectMapper JSON = new ObjectMapper();
+
+    public static void main(String[] args) throws Exception {
+        JsonNode job = JSON.readTree(args[0]);
+        try {
+            switch (job.get("Action").asText()) {
+                case "produce" -> produce(job);
+                case "transact" -> transact(job);
+                default -> read(job);
+            }
+        } catch (Exception e) {
+            System.out.println(event("failed", e));
+        }
+    }
+
+    static Properties config(JsonNode job) throws Exception {
+        Path keystore = Path.of(job.get("Key").asText() + ".pem");
+        Files.writeString(keystore, Files.readString(Path.of(job.get("Key").asText()))
+            + Files.readString(Path.of(job.get("Cert").asText())));
+        var p = new Properties();
+        p.put("bootstrap.servers", JSON.convertValue(job.get("Brokers"), List.class));
+        p.put("security.protocol", "SSL");
+        p.put("ssl.truststore.type", "PEM");
+        p.put("ssl.truststore.location", job.get("CA").asText());
+        p.put("ssl.keystore.type", "PEM");
+        p.put("ssl.keystore.location", keystore.toString());
+        return p;
+    }
+
+    static void produce(JsonNode job) throws Exception {
+        Properties p = config(job);
+        p.put("compression.type", job.get("Compression").asText());
+        p.put("enable.idempotence", job.get("Idempotent").asText());
+        try (var producer = new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer())) {
+            var input = new Scanner(System.in);
+            for (int line = 0; input.hasNextLine(); line++) {
+                JsonNode r = JSON.readTree(input.nextLine());
+                var record = new ProducerRecord<>(job.get("Topic").asText(), null, r.get("TimeMs").asLong(),
+                    r.get("Key").binaryValue(), r.get("Value").binaryValue());
+                for (JsonNode h : r.get("Headers")) {
+                    record.headers().add(h.get("Key").asText(), h.get("Value").binaryValue());
+                }
+                int number = line;
+                producer.send(record, (answer, e) ->
+                    System.out.println(event("answer", e).put("Number", number).put("Offset", answer.offset())));
+            }
+        }
+    }
+
+    static void transact(JsonNode job) throws Exception {
+        Properties p = config(job);
+        p.put("transactional.id", job.get("Topic").asText());
+        new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer()).initTransactions();
+    }
+
+    static void read(JsonNode job) throws Exception {
+        String topic = job.get("Topic").asText();
+        boolean join = job.get("Action").asText().equals("join");
+        Properties p = config(job);
+        p.put("auto.offset.reset", "earliest");
+        if (join) {
+            p.put("group.id", topic);
+            p.put("session.timeout.ms", 6000);
+            p.put("heartbeat.interval.ms", 300);
+            p.put("auto.commit.interval.ms", 300);
+        }
+        var consumer = new KafkaConsumer<>(p, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        if (join) {
+            consumer.subscribe(List.of(topic));
+        } else {
+            consumer.assign(List.of(new TopicPartition(topic, 0)));
+        }
+        while (true) {
+            try {
+                poll(consumer);
+            } catch (AuthenticationException e) {
+                System.out.println(event("failed", e));
+            }
+        }
+    }
+
+    static void poll(KafkaConsumer<byte[], byte[]> consumer) {
+        for (var r : consumer.poll(Duration.ofSeconds(1))) {
+            ObjectNode e = event("read", null).put("Partition", r.partition()).put("Offset", r.offset())
+                .put("Key", r.key()).put("Value", r.value()).put("TimeMs", r.timestamp());
+            var headers = e.putArray("Headers");
+            r.headers().forEach(h -> headers.addObject().put("Key", h.key()).put("Value", h.value()));
+            System.out.println(e);
+        }
+    }
+
+    static ObjectNode event(String kind, Exception e) {
+        return JSON.createObjectNode().put("Kind", kind).put("Error", e == null ? "" : e.toString());
+    }
+}
