@@ -102,6 +102,15 @@ func TestLifeOfATopic(t *testing.T) {
 	spec.MaxAgeMs, described = 0, "compact -1"
 	want(c.alter("retention.ms"), 0)
 
+	// A console writes back what was described, maybe with one change.
+	want(c.alter("cleanup.policy=compact retention.ms=-1 min.compaction.lag.ms=0 delete.retention.ms=86400000"), 0)
+	want(c.alter("cleanup.policy=compact retention.ms=9"), api.InvalidConfig)
+	spec.Compact, spec.TombstoneAgeMs = true, 86400000
+	want(c.alter("cleanup.policy=compact,delete"), 0)
+	want(c.alter("cleanup.policy=compact"), 0)
+	spec.Compact, spec.TombstoneAgeMs = false, 0
+	want(c.alter("cleanup.policy=delete"), 0)
+
 	// In Kafka, retention deletes nothing from a topic that is only compacted.
 	spec.Compact, spec.TombstoneAgeMs = true, 7
 	want(c.alter("cleanup.policy=compact retention.ms=9 delete.retention.ms=7"), 0)

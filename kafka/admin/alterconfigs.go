@@ -55,5 +55,22 @@ func changeOf(l *lookup, asked *kmsg.IncrementalAlterConfigsRequestResource) (*c
 			return nil, err
 		}
 	}
+	if err := c.keepUncompacted(spec); err != nil {
+		return nil, err
+	}
 	return c, c.complete()
+}
+
+// keepUncompacted ignores "compact" if it only repeats how the topic was described, because consoles write back what
+// they have read. A request that also changes a setting of compaction means it.
+func (c *change) keepUncompacted(before protocol.TopicSpec) error {
+	if before.Compact || trimmed(before) || !c.compactOnly || c.spec.MinAgeMs > 0 || c.spec.TombstoneAgeMs > 0 {
+		return nil
+	}
+	if trimmed(c.spec) {
+		return api.Errorf(api.InvalidConfig,
+			"this topic keeps all records; for retention, also set %s to delete or to compact,delete", cleanupPolicy)
+	}
+	c.spec.Compact, c.compactOnly, c.mask = false, false, 0
+	return nil
 }
