@@ -12,8 +12,9 @@ import (
 // Cursor iterates over the records of a blob. It is safe on any bytes: an error ends the iteration and is returned by
 // Err.
 type Cursor struct {
-	c codec.Cursor
-	n int
+	c     codec.Cursor
+	n     int
+	names *Names // may be nil
 }
 
 // Records starts at the first record of a plain blob (see Unpack).
@@ -48,7 +49,11 @@ func (c *Cursor) headers(r *Record) {
 	n := beginHeaders(&c.c)
 	for i := 0; i < n && c.c.Err() == nil; i++ {
 		r.Headers = slices.Grow(r.Headers, 1)[:i+1]
-		c.c.StrInto(&r.Headers[i].Name, math.MaxInt32)
+		if name := &r.Headers[i].Name; c.names == nil {
+			c.c.StrInto(name, math.MaxInt32)
+		} else {
+			c.names.Set(name, c.c.Str(math.MaxInt32))
+		}
 		r.Headers[i].Value = binOrNil(&c.c)
 	}
 }

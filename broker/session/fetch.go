@@ -79,6 +79,7 @@ type fetching struct {
 	scanned int
 	batch   batch.Batch
 	record  batch.Record
+	names   batch.Names
 }
 
 // Signal implements Stream.

@@ -128,7 +128,7 @@ func (f *fetching) encodeBatch(p *FetchPart, most int, nowMs int64) (fits bool, 
 	if f.scanned += max(size-len(b.Raw), 0); err != nil {
 		return false, err
 	}
-	records, offsets := batch.Records(b.Records), b.Offsets()
+	records, offsets := f.names.Records(b.Records), b.Offsets()
 	for records.Next(r) {
 		at, limit := offsets.Next(), most
 		if at < p.next || b.Expired(r, nowMs) {

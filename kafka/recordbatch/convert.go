@@ -19,6 +19,7 @@ const (
 type Converter struct {
 	unpacker unpacker
 	record   batch.Record
+	names    batch.Names
 	out      []byte
 	blobs    []protocol.PlainBatch
 }
@@ -34,6 +35,7 @@ func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 		return nil, err
 	}
 	c.out, c.blobs = slices.Grow(c.out[:0], len(plain)+len(plain)/8), c.blobs[:0]
+	defer c.forgetRecord()
 	in, start, count := reader{rest: plain}, 0, uint32(0)
 	for i := range b.count {
 		if err := c.readRecord(in.bytes(), b, i, lim); err != nil {
@@ -56,6 +58,12 @@ func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 	return c.blobs, nil
 }
 
+// forgetRecord keeps a converter from holding on to requests and header names.
+func (c *Converter) forgetRecord() {
+	clear(c.record.Headers[:cap(c.record.Headers)])
+	c.record.Key, c.record.Body = nil, nil
+}
+
 // readRecord reads record i into c.record.
 func (c *Converter) readRecord(raw []byte, b *Batch, i int, lim *batch.Limits) error {
 	if len(raw) == 0 {
@@ -75,7 +83,7 @@ func (c *Converter) readRecord(raw []byte, b *Batch, i int, lim *batch.Limits) e
 	r.Headers = r.Headers[:0]
 	for n := range max(headers, 0) {
 		r.Headers = slices.Grow(r.Headers, 1)[:n+1]
-		if in.header(&r.Headers[n]); isReserved(r.Headers[n].Name) {
+		if in.header(&r.Headers[n], &c.names); isReserved(r.Headers[n].Name) {
 			return invalid("record %d: header names that begin with %q are reserved; remove it", i, reservedPrefix)
 		}
 	}
@@ -105,8 +113,10 @@ func (r *reader) varint() int64 {
 	return v
 }
 
-func (r *reader) bytes() (b []byte) {
-	n := r.varint()
+func (r *reader) bytes() []byte { return r.take(r.varint()) }
+
+// take reads n bytes; -1 = null.
+func (r *reader) take(n int64) (b []byte) {
 	if n < -1 || n > int64(len(r.rest)) {
 		r.failed = true
 	} else if n >= 0 {
@@ -115,12 +125,9 @@ func (r *reader) bytes() (b []byte) {
 	return b
 }
 
-// header keeps the name of h if it is equal.
-func (r *reader) header(h *batch.Header) {
+func (r *reader) header(h *batch.Header, names *batch.Names) {
 	name := r.bytes()
-	if h.Name != string(name) {
-		h.Name = string(name)
-	}
+	names.Set(&h.Name, name)
 	h.Value = r.bytes()
 	r.failed = r.failed || name == nil
 }

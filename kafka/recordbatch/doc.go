@@ -1,5 +1,5 @@
 // Package recordbatch converts between Kafka's record batches (magic 2) and the records of package batch. It is safe
-// on any bytes. It allocates for a record only if a header name differs from that of the record before.
+// on any bytes. It does not allocate per record.
 //
 // A record batch, all integers big-endian:
 //

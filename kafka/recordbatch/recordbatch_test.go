@@ -54,6 +54,13 @@ var compressions = map[string]struct {
 		w.Apply(lz4.BlockSizeOption(lz4.Block64Kb))
 		return w
 	})},
+	"lz4 with large blocks and all fields": {3, func(plain []byte) []byte {
+		return streamed(func(out io.Writer) *lz4.Writer {
+			w := lz4.NewWriter(out)
+			w.Apply(lz4.BlockChecksumOption(true), lz4.SizeOption(uint64(len(plain))))
+			return w
+		})(plain)
+	}},
 	"zstd": {4, streamed(func(out io.Writer) *zstd.Encoder {
 		w, _ := zstd.NewWriter(out, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2<<20))
 		return w
@@ -108,11 +115,62 @@ func TestCompressions(t *testing.T) {
 	}
 }
 
+// The reader of package lz4 calls itself for each magic number of the legacy format.
+func TestLegacyLZ4CostsNoMemory(t *testing.T) {
+	raw := recordbatchtest.Encode(kmsg.RecordBatch{Attributes: 3, NumRecords: 1,
+		Records: bytes.Repeat([]byte("\x02\x21\x4c\x18"), most/4)}, nil)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := convert(t, new(recordbatch.Converter), raw)
+	runtime.ReadMemStats(&after)
+	stack, heap := int64(after.StackInuse-before.StackInuse), int64(after.TotalAlloc-before.TotalAlloc)
+	if err == nil || stack+heap > 8*most {
+		t.Errorf("%v after %d bytes of stack and %d of heap", err, stack, heap)
+	}
+}
+
+// A converter is used again, so it must not keep a long name at each position of a header.
+func TestLongHeaderNamesAreNotKept(t *testing.T) {
+	var c recordbatch.Converter
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&before)
+	for n := 32; n >= 0; n-- {
+		headers := append(make([]kmsg.Header, n), kmsg.Header{Key: string(make([]byte, most-1000))})
+		convert(t, &c, recordbatchtest.Encode(kmsg.RecordBatch{}, nil, kmsg.Record{Headers: headers}))
+	}
+	runtime.GC()
+	runtime.ReadMemStats(&after)
+	if kept := int64(after.HeapAlloc - before.HeapAlloc); kept > 8*most {
+		t.Errorf("%d bytes are kept", kept)
+	}
+	runtime.KeepAlive(&c)
+}
+
+func TestLinkedLZ4Blocks(t *testing.T) {
+	const record = "\x0e\x00\x00\x00\x01\x02v\x00"
+	const frame = "\x04\x22\x4d\x18\x40\x40\xc0" +
+		"\x08\x00\x00\x80" + record + // not compressed
+		"\x0c\x00\x00\x00\x04\x08\x00\x80" + record + // a copy of the block before, and 8 literals
+		"\x00\x00\x00\x00"
+	var c recordbatch.Converter
+	want, _ := convert(t, &c, recordbatchtest.Encode(kmsg.RecordBatch{}, nil,
+		slices.Repeat([]kmsg.Record{{Value: []byte("v")}}, 3)...))
+	for n := range len(frame) + 1 {
+		got, err := convert(t, &c, recordbatchtest.Encode(
+			kmsg.RecordBatch{Attributes: 3, NumRecords: 3, Records: []byte(frame[:n])}, nil))
+		if bytes.Equal(got, want) != (n == len(frame)) {
+			t.Errorf("%d of %d bytes: %x, %v", n, len(frame), got, err)
+		}
+	}
+}
+
 // write gives the records of a blob every step-th offset, and returns how many it has.
 func write(w *recordbatch.Writer, blob []byte, step topic.Offset) (n topic.Offset) {
 	var r batch.Record
 	w.Reset()
-	for c := batch.Records(blob); c.Next(&r); n++ {
+	for c := new(batch.Names).Records(blob); c.Next(&r); n++ {
 		w.Add(n*step, &batch.Meta{TimeMs: -1}, &r, math.MaxInt)
 	}
 	w.EndPart(0, n*step, math.MaxInt)
@@ -122,7 +180,8 @@ func write(w *recordbatch.Writer, blob []byte, step topic.Offset) (n topic.Offse
 func TestNoAllocationPerRecord(t *testing.T) {
 	var c recordbatch.Converter
 	var w recordbatch.Writer
-	raw := recordbatchtest.Encode(kmsg.RecordBatch{}, nil, slices.Repeat([]kmsg.Record{sample}, 1000)...)
+	other := kmsg.Record{Headers: []kmsg.Header{{Key: "other"}}}
+	raw := recordbatchtest.Encode(kmsg.RecordBatch{}, nil, slices.Repeat([]kmsg.Record{sample, sample, other, {}}, 250)...)
 	if n := testing.AllocsPerRun(5, func() {
 		if blob, err := convert(t, &c, raw); write(&w, blob, 1) != 1000 {
 			t.Fatal(err)

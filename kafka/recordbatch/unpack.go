@@ -10,7 +10,6 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
-	"github.com/pierrec/lz4/v4"
 )
 
 // Compressions.
@@ -38,7 +37,6 @@ type unpacker struct {
 	buf    []byte
 	source bytes.Reader
 	gzip   gzip.Reader
-	lz4    *lz4.Reader
 }
 
 // unpack returns at most most bytes, which are valid until the next call. It tries with the buffer that it has, so that
@@ -77,11 +75,7 @@ func (u *unpacker) decompress(codec uint16, packed, dst []byte) ([]byte, error) 
 	case codecSnappy:
 		return appendSnappy(dst, packed)
 	case codecLZ4:
-		if u.lz4 == nil {
-			u.lz4 = lz4.NewReader(nil)
-		}
-		u.lz4.Reset(&u.source)
-		return appendAll(dst, u.lz4)
+		return appendLZ4(dst, packed)
 	case codecZstd:
 		return zstdDecoder.DecodeAll(packed, dst)
 	}
