@@ -13,16 +13,15 @@ type Options = nodetest.Options
 
 // Cluster is one node or several in this process.
 type Cluster struct {
-*nodetest.Cluster
-t testing.TB
+	*nodetest.Cluster
+	t testing.TB
 }
 
 // Start starts the nodes and waits until they serve clients. They stop when the test ends.
 func Start(t testing.TB, o Options) *Cluster {
-t.Helper()
-return &Cluster{nodetest.Start(t, o), t}
+	t.Helper()
+	return &Cluster{nodetest.Start(t, o), t}
 }
 
 // URL is where a node serves HTTPS.
 func (c *Cluster) URL(i int) string { return "https://" + c.Nodes[i].HTTPSAddr() }
-
