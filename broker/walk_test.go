@@ -227,6 +227,11 @@ func (w *walker) request(k protocol.Kind) {
 			code = protocol.CodeNoResponders
 		}
 		w.ask(askFor(name, ""), code, 0)
+	case protocol.KindTake, protocol.KindTakeSettle: // the walker may not consume
+		if code != protocol.CodeInvalid {
+			code = protocol.CodeDenied
+		}
+		w.ask(requestOf(w.t, k, name), code, 0)
 	case protocol.KindRespond:
 		if name != "a..x" {
 			code = protocol.CodeDenied
