@@ -5,6 +5,7 @@ BIN     := bin
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
 TOOLS   := honnef.co/go/tools/cmd/staticcheck golang.org/x/vuln/cmd/govulncheck golang.org/x/perf/cmd/benchstat
+STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 FUZZTIME ?= 2s
 
@@ -15,9 +16,11 @@ MODULES += web/page/browsertest kafka/clients
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
 # many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.
 ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards25519 nistec mlkem bigmod)
-RACE       := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
+RACE       := $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
+RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
-.PHONY: build check lint background test race modules kafka-clients tidy nightly mutants fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
+.PHONY: build check lint background test race modules kafka-clients tidy nightly mutants
+.PHONY: fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
@@ -35,7 +38,7 @@ test: ## what the README says
 	$(GO) test ./...
 
 race: ## lanes 1 and 2, with the race detector; the longest packages start first
-	WAXWING_LANE=2 $(RACE) -p 3 -timeout 80m ./cmd/waxwing ./cluster ./...
+	WAXWING_LANE=2 $(RACE_ENV) .ci/race './cmd/waxwing ./cluster ./...' $(RACE) -p 3 -timeout 80m
 
 modules: ## vets and tests the nested modules, without the race detector
 	@set -e; for m in $(MODULES); do echo "== $$m"; $(GO) vet -C $$m ./...; \
@@ -48,7 +51,7 @@ tidy: ## after a change of go.mod: the nested modules must follow it
 	@set -e; for m in . bench/peers $(MODULES); do $(GO) mod tidy -C $$m; done
 
 nightly: ## lanes 1 to 3
-	WAXWING_LANE=3 $(RACE) -timeout 6h ./...
+	WAXWING_LANE=3 $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
 	$(MAKE) cross test-peers kafka-clients fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
@@ -80,12 +83,12 @@ fuzz: ## every fuzz target for FUZZTIME
 	@.ci/fuzz $(FUZZTIME) $(FUZZFLAGS)
 
 static: ## the static binary for linux/amd64
-	CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
+	GOOS=linux GOARCH=amd64 $(STATIC) -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
 	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
 
 cross: static ## one static binary for each platform we serve
-	CGO_ENABLED=0 GOOS=linux GOARCH=arm64 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing-darwin-arm64 ./cmd/waxwing
+	GOOS=linux GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
+	GOOS=darwin GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-darwin-arm64 ./cmd/waxwing
 	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./client
 
 compose: ## the compose file, with the real binary, where there is a Docker engine

@@ -39,21 +39,24 @@ services:
 
   cert-1:
     <<: *image
-    command: [cert, issue, broker-1, --pki, /ca, --role, broker, --dns, broker-1, --dns, localhost, -o, /pki, --if-missing]
+    command: [cert, issue, broker-1, --pki, /ca, --role, broker, --dns, broker-1, --dns, localhost,
+              -o, /pki, --if-missing]
     volumes: ["ca:/ca:ro", "pki-1:/pki"]
     depends_on:
       ca: {condition: service_completed_successfully}
 
   cert-2:
     <<: *image
-    command: [cert, issue, broker-2, --pki, /ca, --role, broker, --dns, broker-2, --dns, localhost, -o, /pki, --if-missing]
+    command: [cert, issue, broker-2, --pki, /ca, --role, broker, --dns, broker-2, --dns, localhost,
+              -o, /pki, --if-missing]
     volumes: ["ca:/ca:ro", "pki-2:/pki"]
     depends_on:
       ca: {condition: service_completed_successfully}
 
   cert-3:
     <<: *image
-    command: [cert, issue, broker-3, --pki, /ca, --role, broker, --dns, broker-3, --dns, localhost, -o, /pki, --if-missing]
+    command: [cert, issue, broker-3, --pki, /ca, --role, broker, --dns, broker-3, --dns, localhost,
+              -o, /pki, --if-missing]
     volumes: ["ca:/ca:ro", "pki-3:/pki"]
     depends_on:
       ca: {condition: service_completed_successfully}

@@ -24,6 +24,9 @@
 //
 // Record i of a batch has offset base + i; its time to live counts from the append time.
 //
+// In segments and DELIVER frames, small batches are short: they share publisher, key hash, policy version and producer
+// id (Shortener, Publishers). Readers restore them, so all other code sees full batches.
+//
 // Compaction removes records but no offsets (Remover). The header then has one more field, which lists the removed
 // offsets (Runs). A plain blob lacks these records; a compressed one still has them, and Batch.Unpack leaves them out.
 package batch

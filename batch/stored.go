@@ -101,6 +101,8 @@ type Batch struct {
 	Meta
 	Records []byte // the blob; call Unpack, then walk it with Records
 	Raw     []byte // the whole stored batch
+
+	restored []byte // memory for Publishers.Parse
 }
 
 // Parse reads the first batch of b into out, checks its CRC and header, and returns what
@@ -116,8 +118,8 @@ func Parse(b []byte, out *Batch) (rest []byte, err error) {
 	}
 	c := codec.NewCursor(raw[headerAt:])
 	parseHeader(&c, &out.Meta)
-	if err := c.Err(); err != nil {
-		return nil, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
+	if err := headerError(&c); err != nil {
+		return nil, err
 	}
 	if out.Flags&^KnownFlags != 0 {
 		return nil, fmt.Errorf("stored batch with flags %#02x: %w", out.Flags, ErrVersion)
@@ -127,6 +129,13 @@ func Parse(b []byte, out *Batch) (rest []byte, err error) {
 	}
 	out.Raw = raw
 	return b[size:], nil
+}
+
+func headerError(c *codec.Cursor) error {
+	if c.Err() != nil {
+		return fmt.Errorf("%w: header: %w", ErrCorrupt, c.Err())
+	}
+	return nil
 }
 
 // sizeOf reads version and length.
@@ -216,8 +225,8 @@ func Peek(b []byte) (base topic.Offset, count uint32, size int, err error) {
 	c.Uint()
 	base = parseOffset(&c)
 	count = uint32(c.UintMax(math.MaxUint32))
-	if err := c.Err(); err != nil {
-		return 0, 0, 0, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
+	if err := headerError(&c); err != nil {
+		return 0, 0, 0, err
 	}
 	return base, count, size, nil
 }

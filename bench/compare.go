@@ -5,29 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"text/tabwriter"
 )
 
-// resultBytesMax limits a file of results.
-const resultBytesMax = 256 << 20
-
-// ReadResults reads the output of WriteJSON, or the raw results of a report.
-func ReadResults(file string) ([]*Result, error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, resultBytesMax+1))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("read %s: %w", file, err)
-	case len(text) > resultBytesMax:
-		return nil, fmt.Errorf("read %s: it has more than %d bytes", file, resultBytesMax)
-	}
-	var list []*Result
+// ParseResults parses a result in JSON, or the raw results of a report. file names the text in errors.
+func ParseResults(file string, text []byte) (list []*Result, err error) {
 	if text = bytes.TrimSpace(text); bytes.HasPrefix(text, []byte("[")) {
 		err = json.Unmarshal(text, &list)
 	} else {
@@ -73,9 +56,7 @@ type Spread struct {
 func Compare(a, b []*Result) (list []Comparison) {
 	rest := slices.Clone(b)
 	for _, ra := range a {
-		i := slices.IndexFunc(rest, func(r *Result) bool {
-			return r.Scenario == ra.Scenario && r.Conditions.Payload == ra.Conditions.Payload
-		})
+		i := slices.IndexFunc(rest, ra.comparableTo)
 		if i < 0 {
 			continue
 		}
@@ -96,21 +77,24 @@ func Compare(a, b []*Result) (list []Comparison) {
 	return list
 }
 
+// comparableTo reports whether two results have the same scenario and payload.
+func (r *Result) comparableTo(other *Result) bool {
+	return r.Scenario == other.Scenario && r.Conditions.Payload == other.Conditions.Payload
+}
+
 func compare(r *Result, row string, a, b *spread) Comparison {
 	c := Comparison{Scenario: r.title(), Payload: r.Conditions.Payload, Row: row, Figure: a.Name, Unit: a.Unit,
-		A: a.spread(), B: b.spread()}
-	c.Ratio, c.MinRatio, c.MaxRatio = ratio(b.median, a.median), ratio(b.low, a.high), ratio(b.high, a.low)
+		A: a.Spread, B: b.Spread}
+	c.Ratio, c.MinRatio, c.MaxRatio = ratio(b.Median, a.Median), ratio(b.Min, a.Max), ratio(b.Max, a.Min)
 	return c
 }
 
-func (s *spread) spread() Spread { return Spread{len(s.values), s.median, s.low, s.high} }
-
 // ratio returns b/a, or 0 if a is 0.
-func ratio(b, a float64) float64 {
+func ratio[T int | uint64 | float64](b, a T) float64 {
 	if a == 0 {
 		return 0
 	}
-	return b / a
+	return float64(b) / float64(a)
 }
 
 // WriteComparison prints ratios with their spread, below the conditions that differ.
@@ -138,11 +122,8 @@ func WriteComparison(w io.Writer, a, b []*Result, list []Comparison) error {
 // differences returns the conditions that differ in the first pair of results.
 func differences(a, b []*Result) (lines []string) {
 	for _, ra := range a {
-		for _, rb := range b {
-			if ra.Scenario != rb.Scenario || ra.Conditions.Payload != rb.Conditions.Payload {
-				continue
-			}
-			la, lb := ra.Conditions.lines(), rb.Conditions.lines()
+		if j := slices.IndexFunc(b, ra.comparableTo); j >= 0 {
+			la, lb := ra.Conditions.lines(), b[j].Conditions.lines()
 			for i := range min(len(la), len(lb)) {
 				if la[i] != lb[i] {
 					lines = append(lines, fmt.Sprintf("%s differs:\n  A: %s\n  B: %s", la[i][0], la[i][1], lb[i][1]))

@@ -40,12 +40,10 @@ func runCompression(ctx context.Context, j *job, interrupted context.Context) (*
 // compareModes returns, for each figure, its mean in both modes and their ratio.
 func compareModes(plain, compressed *spreadRow) (figures []Figure) {
 	for _, p := range plain.spreads {
-		for _, c := range compressed.spreads {
-			if before, after := median(p.values), median(c.values); c.Name == p.Name && before > 0 { // of two values
-				figures = append(figures, Figure{p.Name + ", uncompressed", p.Unit, before},
-					Figure{p.Name + ", compressed", p.Unit, after},
-					Figure{p.Name + ", compressed/uncompressed", "ratio", after / before})
-			}
+		if c := compressed.find(p.Name); c != nil && p.Median > 0 { // the median of two values is their mean
+			figures = append(figures, Figure{p.Name + ", uncompressed", p.Unit, p.Median},
+				Figure{p.Name + ", compressed", p.Unit, c.Median},
+				Figure{p.Name + ", compressed/uncompressed", "ratio", c.Median / p.Median})
 		}
 	}
 	return figures

@@ -53,9 +53,9 @@ const openAtOnce = 100
 const idleSteps = 5
 
 // runIdle opens the connections, measures their memory, and kills a node if it can.
-func runIdle(ctx context.Context, j *job, interrupted context.Context) (_ *RunResult, err error) {
+func runIdle(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
 	d := &idleClients{job: j, recorder: newRecorder()}
-	defer func() { err = errors.Join(err, d.closeAll(ctx)) }()
+	defer d.closeAll(ctx)
 	victim, err := d.nodeToKill(ctx)
 	if err != nil {
 		return nil, err
@@ -115,18 +115,14 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 func (d *idleClients) openTo(interrupted context.Context, count int, victim *Node) error {
 	d.o.progress("opening %d of %d connections", count, d.o.Conns)
 	began, first := time.Now(), len(d.clients)
-	list, errs := make([]*idleClient, count-first), make([]error, count-first)
-	var opening sync.WaitGroup
-	slots := make(chan struct{}, openAtOnce)
-	for i := range list {
-		opening.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			list[i], errs[i] = d.dialIdle(interrupted, d.serversFor(first+i, victim))
-			d.recorder.record(time.Since(began))
-		})
-	}
-	opening.Wait()
+	list, slots := make([]*idleClient, count-first), make(chan struct{}, openAtOnce)
+	errs := inParallel(list, func(i int, _ *idleClient) (err error) {
+		slots <- struct{}{}
+		defer func() { <-slots }()
+		list[i], err = d.dialIdle(interrupted, d.serversFor(first+i, victim))
+		d.recorder.record(time.Since(began))
+		return err
+	})
 	for _, c := range list {
 		if c != nil {
 			d.clients = append(d.clients, c)
@@ -227,8 +223,7 @@ func (d *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 	row := Row{Name: "storm", histograms: map[string]*hdrhistogram.Histogram{"storm": h}}
 	row.Figures = append(row.Figures, Figure{"clients of the killed node", "connections", float64(len(theirs))})
 	row.Figures = append(row.Figures, latencyFigures("back after", h)...)
-	row.Figures = append(row.Figures, Figure{"share resumed, client", "of 1", share(uint64(resumed),
-		uint64(len(theirs)))})
+	row.Figures = append(row.Figures, Figure{"share resumed, client", "of 1", ratio(resumed, len(theirs))})
 	row.Figures = append(append(row.Figures, quiet...), during...)
 	run.Rows = append(run.Rows, row)
 	return nil
@@ -290,13 +285,8 @@ func (d *idleClients) awaitReconnects(interrupted context.Context, list []*idleC
 }
 
 // closeAll closes all idle clients at once.
-func (d *idleClients) closeAll(ctx context.Context) error {
+func (d *idleClients) closeAll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	var closing sync.WaitGroup
-	for _, c := range d.clients {
-		closing.Go(func() { _ = c.conn.Close(ctx) }) // nothing is in flight
-	}
-	closing.Wait()
-	return nil
+	_ = inParallel(d.clients, func(_ int, c *idleClient) error { return c.conn.Close(ctx) }) // nothing is in flight
 }

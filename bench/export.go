@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"io"
@@ -78,7 +79,7 @@ func (r *Result) histograms() map[string]*hdrhistogram.Histogram {
 					continue
 				}
 				if all[name] == nil {
-					all[name] = merged(nil)
+					all[name] = newHistogram()
 				}
 				all[name].Merge(h)
 			}
@@ -105,10 +106,7 @@ func (r *Result) WriteHistograms(file string) (files []string, err error) {
 			return files, err
 		}
 		_, err = all[what].PercentilesPrint(f, hgrmTicks, 1e6)
-		if closeErr := f.Close(); err == nil {
-			err = closeErr
-		}
-		if err != nil {
+		if err = cmp.Or(err, f.Close()); err != nil {
 			return files, fmt.Errorf("write %s: %w", name, err)
 		}
 		files = append(files, name)

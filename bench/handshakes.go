@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench/handshake"
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -118,12 +119,7 @@ func (r *handshakeRun) servers(ctx context.Context) (leader, all []string, err e
 	if err != nil {
 		return nil, nil, err
 	}
-	all = slices.Clone(r.target.Client.Servers)
-	for i, s := range all {
-		if _, _, err := net.SplitHostPort(s); err != nil {
-			all[i] = net.JoinHostPort(s, "7420")
-		}
-	}
+	all = clientconfig.SplitServers(strings.Join(r.target.Client.Servers, ",")) // adds missing ports
 	l, err := d.Dial(ctx, all[0])
 	if err != nil {
 		return nil, nil, err

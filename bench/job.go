@@ -94,8 +94,8 @@ func (j *job) addPublishers(ctx context.Context, count int) error {
 		if err != nil {
 			return err
 		}
-		p := &publisher{number: n, conn: c, run: j.run, slots: make(chan struct{}, j.o.Window), recorder: newRecorder(),
-			filler: newFiller(j.o.Seed, uint64(n), j.o)}
+		p := &publisher{conn: c, run: j.run, slots: make(chan struct{}, j.o.Window), recorder: newRecorder(),
+			payloads: newPayloadSource(j.o.Seed, uint64(n), j.o)}
 		for partition := range j.o.Partitions {
 			for _, topic := range j.topics {
 				p.streams = append(p.streams, &stream{id: uint32(j.streams), topic: topic,
@@ -108,30 +108,37 @@ func (j *job) addPublishers(ctx context.Context, count int) error {
 	return nil
 }
 
-// publish runs a phase with all publishers and returns when everything is acknowledged. Then it publishes the markers.
-func (j *job) publish(ctx context.Context, ph *phase) (took time.Duration, err error) {
+// begin starts the clock of a phase, and divides the rate among its senders.
+func (j *job) begin(ph *phase, senders int) {
 	ph.epoch, ph.begin, ph.stop = j.epoch, time.Now(), j.stop
-	if j.o.Rate > 0 && ph.every == 0 {
-		ph.every = time.Duration(float64(time.Second) * float64(len(j.publishers)) / j.o.Rate)
+	if j.o.openLoop() {
+		ph.every = time.Duration(float64(time.Second) * float64(senders) / j.o.Rate)
 	}
-	err = j.each(func(p *publisher) error { return p.publish(ctx, ph.newPacer(p.number, len(j.publishers))) })
-	took = time.Since(ph.begin)
-	if err == nil {
-		err = j.each(func(p *publisher) error { return p.publishMarkers(ctx, j.epoch) })
-		j.phases++
-	}
-	return took, err
 }
 
-// each calls a function for all publishers at once and returns the first error.
-func (j *job) each(do func(*publisher) error) error {
+// publish runs a phase with all publishers and returns when everything is acknowledged. Then it publishes the markers.
+func (j *job) publish(ctx context.Context, ph *phase) (took time.Duration, err error) {
+	j.begin(ph, len(j.publishers))
+	errs := inParallel(j.publishers, func(i int, p *publisher) error {
+		return p.publish(ctx, ph.newPacer(i, len(j.publishers)))
+	})
+	took = time.Since(ph.begin)
+	if cmp.Or(errs...) == nil {
+		errs = inParallel(j.publishers, func(_ int, p *publisher) error { return p.publishMarkers(ctx, j.epoch) })
+		j.phases++
+	}
+	return took, cmp.Or(errs...)
+}
+
+// inParallel calls a function for all elements of a list at once, and returns the error of each call.
+func inParallel[T any](list []T, do func(i int, element T) error) []error {
 	var all sync.WaitGroup
-	errs := make([]error, len(j.publishers))
-	for i, p := range j.publishers {
-		all.Go(func() { errs[i] = do(p) })
+	errs := make([]error, len(list))
+	for i, element := range list {
+		all.Go(func() { errs[i] = do(i, element) })
 	}
 	all.Wait()
-	return cmp.Or(errs...)
+	return errs
 }
 
 // acknowledged returns the number of acknowledged records of each stream.

@@ -20,8 +20,10 @@ type recorder struct {
 	h  *hdrhistogram.Histogram // Guarded by mu.
 }
 
-func newRecorder() *recorder {
-	return &recorder{h: hdrhistogram.New(latencyMin, latencyMax, latencyDigits)}
+func newRecorder() *recorder { return &recorder{h: newHistogram()} }
+
+func newHistogram() *hdrhistogram.Histogram {
+	return hdrhistogram.New(latencyMin, latencyMax, latencyDigits)
 }
 
 // record adds a latency. Values outside the range count as its limit.
@@ -37,15 +39,15 @@ func (r *recorder) take() *hdrhistogram.Histogram {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	h := r.h
-	r.h = hdrhistogram.New(latencyMin, latencyMax, latencyDigits)
+	r.h = newHistogram()
 	return h
 }
 
-// merged adds up histograms.
-func merged(parts []*hdrhistogram.Histogram) *hdrhistogram.Histogram {
-	all := hdrhistogram.New(latencyMin, latencyMax, latencyDigits)
-	for _, p := range parts {
-		all.Merge(p)
+// takeHistograms takes the latencies out of all recorders and merges them.
+func takeHistograms(recorders []*recorder) *hdrhistogram.Histogram {
+	all := newHistogram()
+	for _, r := range recorders {
+		all.Merge(r.take())
 	}
 	return all
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,10 +25,10 @@ type handshakeWorker struct {
 	*handshakeRun
 	mode     reuseMode
 	dialer   *handshake.Dialer
-	link     *handshake.Connection // kept between messages with handshake.Conn
+	conn     *handshake.Connection // kept between messages with handshake.Conn
 	producer handshake.Producer
 	stream   uint32
-	filler   *payloadSource
+	payloads *payloadSource
 	turn     int
 }
 
@@ -70,8 +69,8 @@ func (r *handshakeRun) warmUp(ctx context.Context, w reuseMode) (*measurement, e
 
 func (l *measurement) close() {
 	for _, s := range l.workers {
-		if s.link != nil {
-			s.link.Close()
+		if s.conn != nil {
+			s.conn.Close()
 		}
 	}
 }
@@ -144,7 +143,7 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 	var list []*handshakeWorker
 	for n := range r.o.Conns {
 		s := &handshakeWorker{handshakeRun: r, mode: w, dialer: first.Clone(), stream: uint32(r.streams),
-			filler: newFiller(r.o.Seed, uint64(n), r.o), producer: handshake.Producer{Topic: r.topics[0]}}
+			payloads: newPayloadSource(r.o.Seed, uint64(n), r.o), producer: handshake.Producer{Topic: r.topics[0]}}
 		rand.Read(s.producer.ID[:]) // never fails
 		r.streams, r.acked = r.streams+1, append(r.acked, 0)
 		list = append(list, s)
@@ -155,44 +154,37 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 // runWorkers runs all workers for a phase.
 func (r *handshakeRun) runWorkers(ctx context.Context, workers []*handshakeWorker, got *handshakeCounts,
 	ph *phase) (time.Duration, error) {
-	ph.epoch, ph.begin, ph.stop = r.epoch, time.Now(), r.stop
-	if r.o.Rate > 0 {
-		ph.every = time.Duration(float64(time.Second) * float64(len(workers)) / r.o.Rate)
-	}
-	var all sync.WaitGroup
-	errs := make([]error, len(workers))
-	for i, s := range workers {
-		all.Go(func() {
-			t := ph.newPacer(i, len(workers))
-			for due, ok := t.next(ctx); ok; due, ok = t.next(ctx) {
-				if errs[i] = s.work(ctx, got, due); errs[i] != nil {
-					ph.failed.Store(true)
-					return
-				}
+	r.begin(ph, len(workers))
+	errs := inParallel(workers, func(i int, s *handshakeWorker) error {
+		t := ph.newPacer(i, len(workers))
+		for due, ok := t.next(ctx); ok; due, ok = t.next(ctx) {
+			if err := s.work(ctx, got, due); err != nil {
+				ph.failed.Store(true)
+				return err
 			}
-		})
-	}
-	all.Wait()
+		}
+		return nil
+	})
 	return time.Since(ph.begin), errors.Join(errs...)
 }
 
 // work connects if necessary and does the job of the mode once.
 func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due time.Time) error {
-	l := s.link
+	l := s.conn
 	if l == nil {
 		var err error
 		if l, err = s.connect(ctx, got); err != nil {
 			return err
 		}
 		if s.mode.reuse == handshake.Conn {
-			s.link = l
+			s.conn = l
 		} else {
 			defer l.Close()
 		}
 	}
 	if s.mode.job == jobPublish {
 		st := stamp{run: s.run, stream: s.stream, number: s.acked[s.stream], due: int64(due.Sub(s.epoch))}
-		if err := l.Publish(&s.producer, s.filler.next(&st)); err != nil {
+		if err := l.Publish(&s.producer, s.payloads.next(&st)); err != nil {
 			return err
 		}
 		s.acked[s.stream]++
@@ -275,13 +267,13 @@ const (
 
 // shares returns the share of resumed sessions, as reported by this side, by WELCOME and by the brokers' metrics.
 func (l *measurement) shares(n uint64) []Figure {
-	figures := []Figure{{"share resumed, client", "of 1", share(l.got.resumed.Load(), n)}}
+	figures := []Figure{{"share resumed, client", "of 1", ratio(l.got.resumed.Load(), n)}}
 	if l.mode.job == jobBaseline {
 		return figures
 	}
-	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", share(l.got.resumedThere.Load(), n)})
+	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", ratio(l.got.resumedThere.Load(), n)})
 	if l.full+l.resumed > 0 {
-		figures = append(figures, Figure{"share resumed, metrics", "of 1", share(l.resumed, l.full+l.resumed)},
+		figures = append(figures, Figure{"share resumed, metrics", "of 1", ratio(l.resumed, l.full+l.resumed)},
 			Figure{"full, metrics", "handshakes", float64(l.full)}, Figure{"resumed, metrics", "handshakes",
 				float64(l.resumed)})
 	}
@@ -294,11 +286,4 @@ func (l *measurement) rate() float64 { return float64(l.got.connections.Load()) 
 // micros returns d divided by per, in microseconds.
 func micros(d time.Duration, per uint64) float64 {
 	return float64(d.Nanoseconds()) / 1e3 / float64(per)
-}
-
-func share(part, of uint64) float64 {
-	if of == 0 {
-		return 0
-	}
-	return float64(part) / float64(of)
 }

@@ -58,9 +58,9 @@ func readStamp(body []byte) (stamp, bool) {
 	}, true
 }
 
-// fillerBytes is the size of the content that payloads are cut from, which costs the client little. They are cut one
+// contentBytes is the size of the content that payloads are cut from, which costs the client little. They are cut one
 // after the other, so no two records of a batch share any part of it.
-const fillerBytes = 1 << 20
+const contentBytes = 1 << 20
 
 // payloadSource creates payloads. One goroutine uses it.
 type payloadSource struct {
@@ -72,17 +72,17 @@ type payloadSource struct {
 	body    []byte
 }
 
-func newFiller(seed, stream uint64, o *Options) *payloadSource {
+func newPayloadSource(seed, stream uint64, o *Options) *payloadSource {
 	f := &payloadSource{rng: rand.New(rand.NewPCG(seed, stream)), sizes: o.SizeDist, size: o.Size}
 	f.body = make([]byte, f.sizes.max(o.Size))
-	f.content = o.Payload.generate(f.rng, fillerBytes+len(f.body))
+	f.content = o.Payload.generate(f.rng, contentBytes+len(f.body))
 	return f
 }
 
 // next returns the next payload. It is valid until the next call.
 func (f *payloadSource) next(s *stamp) []byte {
 	body := f.body[:f.sizes.draw(f.rng, f.size)]
-	f.from = (f.from + copy(body[stampBytes:], f.content[f.from:])) % fillerBytes
+	f.from = (f.from + copy(body[stampBytes:], f.content[f.from:])) % contentBytes
 	s.put(body)
 	return body
 }

@@ -1,22 +1,14 @@
 package bench
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"math"
 	"slices"
-	"strings"
 	"text/tabwriter"
-)
 
-// WriteJSON writes the complete result.
-func (r *Result) WriteJSON(w io.Writer) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	e.SetEscapeHTML(false)
-	return e.Encode(r)
-}
+	"github.com/waxwing-mq/waxwing/internal/units"
+)
 
 // WriteTable writes a result for people: the conditions and the figures of each row. For several runs it shows the
 // median, the minimum and the maximum.
@@ -43,7 +35,7 @@ func (r *Result) WriteTable(w io.Writer) error {
 	for _, row := range rows {
 		fmt.Fprintf(w, "\n%s\n", row.name)
 		for _, s := range row.spreads {
-			if _, err := fmt.Fprintf(w, "  %-*s  %12s %s%s\n", width, s.Name, number(s.median), s.Unit,
+			if _, err := fmt.Fprintf(w, "  %-*s  %12s %s%s\n", width, s.Name, number(s.Median), s.Unit,
 				s.bounds()); err != nil {
 				return err
 			}
@@ -72,12 +64,11 @@ func writeMatrix(w io.Writer, rows []*spreadRow, columns [][2]string) error {
 	for _, row := range rows {
 		fmt.Fprintf(t, "\n%s\t", row.name)
 		for _, c := range columns {
-			i := slices.IndexFunc(row.spreads, func(s *spread) bool { return s.Name == c[0] })
-			if i < 0 {
-				fmt.Fprint(t, "-\t")
-				continue
+			cell := "-"
+			if s := row.find(c[0]); s != nil {
+				cell = number(s.Median)
 			}
-			fmt.Fprintf(t, "%s\t", number(row.spreads[i].median))
+			fmt.Fprintf(t, "%s\t", cell)
 		}
 	}
 	fmt.Fprintln(t)
@@ -110,18 +101,25 @@ func (r *Result) verdict() string {
 	return text
 }
 
-// spread summarises one figure over several runs.
+// spread has the values of one figure in several runs.
 type spread struct {
 	Figure
-	values            []float64
-	median, low, high float64
+	Spread
+	values []float64 // sorted
+}
+
+func (s *spread) add(value float64) {
+	s.values = append(s.values, value)
+	slices.Sort(s.values)
+	n := len(s.values)
+	s.Spread = Spread{Runs: n, Median: (s.values[(n-1)/2] + s.values[n/2]) / 2, Min: s.values[0], Max: s.values[n-1]}
 }
 
 func (s *spread) bounds() string {
 	if len(s.values) < 2 {
 		return ""
 	}
-	return fmt.Sprintf(" [%s to %s]", number(s.low), number(s.high))
+	return fmt.Sprintf(" [%s to %s]", number(s.Min), number(s.Max))
 }
 
 // spreadRow holds the spreads of one row.
@@ -144,37 +142,32 @@ func (r *Result) spreads() []*spreadRow {
 			}
 		}
 	}
-	for _, row := range rows {
-		for _, s := range row.spreads {
-			sorted := slices.Sorted(slices.Values(s.values))
-			s.median, s.low, s.high = median(sorted), sorted[0], sorted[len(sorted)-1]
-		}
-	}
 	return rows
 }
 
 func (r *spreadRow) add(f Figure) {
-	i := slices.IndexFunc(r.spreads, func(s *spread) bool { return s.Name == f.Name })
-	if i < 0 {
-		i, r.spreads = len(r.spreads), append(r.spreads, &spread{Figure: f})
+	s := r.find(f.Name)
+	if s == nil {
+		s = &spread{Figure: f}
+		r.spreads = append(r.spreads, s)
 	}
-	r.spreads[i].values = append(r.spreads[i].values, f.Value)
+	s.add(f.Value)
 }
 
-// median returns the median of a sorted list.
-func median(sorted []float64) float64 {
-	n := len(sorted)
-	if n%2 == 1 {
-		return sorted[n/2]
+func (r *spreadRow) find(name string) *spread {
+	for _, s := range r.spreads {
+		if s.Name == name {
+			return s
+		}
 	}
-	return (sorted[n/2-1] + sorted[n/2]) / 2
+	return nil
 }
 
 // number formats a number with three to four significant digits and separated thousands.
 func number(v float64) string {
 	switch a := math.Abs(v); {
 	case a >= 1000:
-		return thousands(fmt.Sprintf("%.0f", v))
+		return units.Thousands(fmt.Sprintf("%.0f", v))
 	case a >= 100:
 		return fmt.Sprintf("%.0f", v)
 	case a >= 10:
@@ -183,15 +176,4 @@ func number(v float64) string {
 		return "0"
 	}
 	return fmt.Sprintf("%.3f", v)
-}
-
-func thousands(digits string) string {
-	var b strings.Builder
-	for i, d := range digits {
-		if i > 0 && (len(digits)-i)%3 == 0 && digits[i-1] != '-' {
-			b.WriteByte(',')
-		}
-		b.WriteRune(d)
-	}
-	return b.String()
 }

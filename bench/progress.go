@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -16,17 +15,11 @@ func (o *Options) every(say func()) (done func()) {
 	if o.Progress == nil {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var loop sync.WaitGroup
-	loop.Go(func() {
+	return tick.Start(context.Background(), func(ctx context.Context) {
 		for range tick.Every(ctx, progressEvery) {
 			say()
 		}
 	})
-	return func() {
-		cancel()
-		loop.Wait()
-	}
 }
 
 // count returns the number of recorded latencies.

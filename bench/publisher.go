@@ -13,11 +13,10 @@ import (
 // publisher is one publishing connection. In a phase only publishLoop publishes, and each stream has a collectLoop that
 // waits for the acknowledgements in order.
 type publisher struct {
-	number   int
 	conn     *client.Client
 	run      uint64
 	streams  []*stream
-	filler   *payloadSource
+	payloads *payloadSource
 	slots    chan struct{} // one for each record in flight
 	recorder *recorder     // from the due time, or the call, to the acknowledgement
 	gap      *ackGap       // nil = not measured
@@ -33,7 +32,6 @@ type stream struct {
 	next uint64 // Owned by publishLoop.
 
 	acked uint64 // Owned by collectLoop, while there is one.
-	err   error  // Owned by collectLoop, while there is one.
 }
 
 // inFlight is a record that is not acknowledged yet.
@@ -45,21 +43,23 @@ type inFlight struct {
 
 // publish publishes the records of a phase and returns once all are acknowledged. If ctx ends, it returns at once.
 func (p *publisher) publish(ctx context.Context, t *pacer) error {
+	return p.collectDuring(ctx, t, func() { p.publishLoop(ctx, t) })
+}
+
+// collectDuring collects the acknowledgements of the records that send sends, and returns once all have arrived.
+func (p *publisher) collectDuring(ctx context.Context, t *pacer, send func()) error {
 	var collecting sync.WaitGroup
 	room := max(1, cap(p.slots)/len(p.streams))
-	for _, s := range p.streams {
+	errs := make([]error, len(p.streams))
+	for i, s := range p.streams {
 		s.flying = make(chan inFlight, room)
-		collecting.Go(func() { p.collectLoop(ctx, t, s) })
+		collecting.Go(func() { errs[i] = p.collectLoop(ctx, t, s) })
 	}
-	p.publishLoop(ctx, t)
+	send()
 	for _, s := range p.streams {
 		close(s.flying)
 	}
 	collecting.Wait()
-	var errs []error
-	for _, s := range p.streams {
-		errs = append(errs, s.err)
-	}
 	return errors.Join(errs...)
 }
 
@@ -100,12 +100,12 @@ func (p *publisher) acquireSlot(ctx context.Context, t *pacer) bool {
 func (p *publisher) send(ctx context.Context, t *pacer, s *stream, due time.Time, kind uint8) {
 	st := stamp{run: p.run, stream: s.id, kind: kind, number: s.next, due: int64(due.Sub(t.epoch))}
 	s.next++
-	f := p.conn.PublishAsync(ctx, s.topic, client.Record{Body: p.filler.next(&st)}, client.ToPartition(s.partition))
+	f := p.conn.PublishAsync(ctx, s.topic, client.Record{Body: p.payloads.next(&st)}, client.ToPartition(s.partition))
 	s.flying <- inFlight{f, due, kind == kindMarker} // collectLoop receives until the channel is closed
 }
 
-// collectLoop waits for the acknowledgements of a stream.
-func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) {
+// collectLoop waits for the acknowledgements of a stream, and returns the first error.
+func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) (first error) {
 	for f := range s.flying {
 		_, err := f.future.Wait(ctx)
 		if err == nil {
@@ -116,30 +116,23 @@ func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) {
 			if !f.marker {
 				p.recorder.record(time.Since(f.due))
 			}
-		} else if s.err == nil {
-			s.err = fmt.Errorf("publish: %w", err)
+		} else if first == nil {
+			first = fmt.Errorf("publish: %w", err)
 			t.failed.Store(true)
 		}
 		if !f.marker {
 			<-p.slots
 		}
 	}
+	return first
 }
 
 // publishMarkers publishes a marker as the last record of each stream.
 func (p *publisher) publishMarkers(ctx context.Context, epoch time.Time) error {
 	t := (&phase{epoch: epoch, begin: time.Now()}).newPacer(0, 1)
-	var collecting sync.WaitGroup
-	for _, s := range p.streams {
-		s.flying = make(chan inFlight, 1)
-		collecting.Go(func() { p.collectLoop(ctx, t, s) })
-		p.send(ctx, t, s, time.Now(), kindMarker)
-		close(s.flying)
-	}
-	collecting.Wait()
-	var errs []error
-	for _, s := range p.streams {
-		errs = append(errs, s.err)
-	}
-	return errors.Join(errs...)
+	return p.collectDuring(ctx, t, func() {
+		for _, s := range p.streams {
+			p.send(ctx, t, s, time.Now(), kindMarker)
+		}
+	})
 }

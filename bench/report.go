@@ -118,21 +118,12 @@ func draw(results []*Result) (list []reportPlot, err error) {
 		}
 		list, err = append(list, reportPlot{title, template.HTML(svg)}), errors.Join(err, e)
 	}
-	p, e := plotSizes("throughput by payload", "MB/s", results, func(r *Result, size float64, row *spreadRow) (float64,
-		bool) {
-		for _, name := range []string{"publish rate", "read rate"} {
-			if s := row.find(name); s != nil {
-				return s.median * size / 1e6, true
-			}
-		}
-		return 0, false
+	p, e := plotSizes("throughput by payload", "MB/s", results, func(size float64, row *spreadRow) float64 {
+		return cmp.Or(row.median("publish rate"), row.median("read rate")) * size / 1e6
 	})
 	add("Throughput by payload", p, e)
 	p, e = plotSizes("server CPU by payload", "CPU-seconds per million records", results,
-		func(r *Result, _ float64, row *spreadRow) (float64, bool) {
-			s := row.find("server CPU")
-			return valueOf(s), s != nil && s.median > 0
-		})
+		func(_ float64, row *spreadRow) float64 { return row.median("server CPU") })
 	add("Server CPU by payload", p, e)
 	latencies := map[string]*hdrhistogram.Histogram{}
 	for _, r := range results {
@@ -155,24 +146,16 @@ func draw(results []*Result) (list []reportPlot, err error) {
 	return list, err
 }
 
-func valueOf(s *spread) float64 {
-	if s == nil {
-		return 0
+// median returns the median of a figure, or 0 if the row does not have it.
+func (r *spreadRow) median(name string) float64 {
+	if s := r.find(name); s != nil {
+		return s.Median
 	}
-	return s.median
-}
-
-func (r *spreadRow) find(name string) *spread {
-	for _, s := range r.spreads {
-		if s.Name == name {
-			return s
-		}
-	}
-	return nil
+	return 0
 }
 
 // plotSizes draws throughput over payload size, one line each for Pub and Sub; nil = no data.
-func plotSizes(title, unit string, results []*Result, value func(*Result, float64, *spreadRow) (float64, bool)) (
+func plotSizes(title, unit string, results []*Result, value func(size float64, row *spreadRow) float64) (
 	*plot.Plot, error) {
 	lines := map[Scenario]plotter.XYs{}
 	for _, r := range results {
@@ -182,7 +165,7 @@ func plotSizes(title, unit string, results []*Result, value func(*Result, float6
 			continue
 		}
 		for _, row := range r.spreads() {
-			if v, ok := value(r, size, row); ok && v > 0 {
+			if v := value(size, row); v > 0 {
 				lines[r.Scenario] = append(lines[r.Scenario], plotter.XY{X: size, Y: v})
 			}
 		}
@@ -210,8 +193,8 @@ func plotRows(r *Result, figure string) (*plot.Plot, error) {
 	var values []float64
 	unit := ""
 	for _, row := range r.spreads() {
-		if s := row.find(figure); s != nil && s.median > 0 && !strings.HasSuffix(row.name, " conn") {
-			names, values, unit = append(names, row.name), append(values, s.median), s.Unit
+		if s := row.find(figure); s != nil && s.Median > 0 && !strings.HasSuffix(row.name, " conn") {
+			names, values, unit = append(names, row.name), append(values, s.Median), s.Unit
 		}
 	}
 	if len(names) == 0 {

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -17,14 +18,10 @@ const (
 
 // runRetained fills the topics and then lets every connection read everything, again and again.
 func runRetained(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
-	if err := j.retain(ctx, interrupted); err != nil {
-		return nil, err
-	}
-	conns, err := j.dialMany(interrupted, j.o.Conns)
+	r, err := j.retain(ctx, interrupted, j.o.Conns)
 	if err != nil {
 		return nil, err
 	}
-	r := &retainedRun{job: j, conns: conns}
 	got, cost, err := j.measurePasses(ctx, interrupted, r.passes)
 	if err != nil {
 		return nil, err
@@ -33,26 +30,25 @@ func runRetained(ctx context.Context, j *job, interrupted context.Context) (*Run
 	return &RunResult{Rows: []Row{row}, Verified: r.verified}, nil
 }
 
-// retain publishes the records to read.
-func (j *job) retain(ctx, interrupted context.Context) error {
-	amount := j.o.Messages
-	if amount == 0 {
-		amount = min(retainedRecords, max(1, retainedBytes/uint64(j.o.Size)))
-	}
+// retain publishes the records to read, and connects the readers.
+func (j *job) retain(ctx, interrupted context.Context, readers int) (*retainedRun, error) {
+	amount := cmp.Or(j.o.Messages, min(retainedRecords, max(1, retainedBytes/uint64(j.o.Size))))
 	if err := j.addPublishers(interrupted, 1); err != nil {
-		return err
+		return nil, err
 	}
 	j.o.progress("publishing %d records to read", amount)
-	if _, err := j.publish(ctx, &phase{messages: amount}); err != nil {
-		return err
+	_, err := j.publish(ctx, &phase{messages: amount})
+	if err = cmp.Or(err, context.Cause(interrupted)); err != nil {
+		return nil, err
 	}
-	return context.Cause(interrupted)
+	conns, err := j.dialMany(interrupted, readers)
+	return &retainedRun{job: j, conns: conns}, err
 }
 
 // retainedRun reads records that were published before.
 type retainedRun struct {
 	*job
-	conns    []*client.Client
+	conns    []*client.Client // of the readers, or of the members of a group
 	verified Verification
 }
 
@@ -98,28 +94,20 @@ func (j *job) measurePasses(ctx, interrupted context.Context,
 func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) (sum passTotals, err error) {
 	began := time.Now()
 	acknowledged := r.acknowledged()
-	var (
-		reading sync.WaitGroup
-		mu      sync.Mutex // guards the results, errs and r.verified
-		errs    []error
-	)
-	for _, c := range r.conns {
-		reading.Go(func() {
-			for {
-				n, size, v, err := r.readAll(ctx, c, acknowledged)
-				mu.Lock()
-				sum.records, sum.bytes = sum.records+n, sum.bytes+size
-				r.verified.add(v)
-				errs = append(errs, err)
-				r.o.progress("reading, %d records", sum.records)
-				mu.Unlock()
-				if err != nil || interrupted.Err() != nil || time.Since(began) >= d {
-					return
-				}
+	var mu sync.Mutex // guards sum and r.verified
+	errs := inParallel(r.conns, func(_ int, c *client.Client) error {
+		for {
+			n, size, v, err := r.readAll(ctx, c, acknowledged)
+			mu.Lock()
+			sum.records, sum.bytes = sum.records+n, sum.bytes+size
+			r.verified.add(v)
+			r.o.progress("reading, %d records", sum.records)
+			mu.Unlock()
+			if err != nil || interrupted.Err() != nil || time.Since(began) >= d {
+				return err
 			}
-		})
-	}
-	reading.Wait()
+		}
+	})
 	sum.took = time.Since(began)
 	return sum, errors.Join(errs...)
 }

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // ErrNoResult means that a bench was interrupted before it had a result.
@@ -79,13 +77,4 @@ func runOnce(ctx, interrupted context.Context, t *Target, o *Options, r *Result,
 		return nil, err
 	}
 	return run, run.Verified.Err()
-}
-
-// takeHistograms takes the latencies out of all recorders and merges them.
-func takeHistograms(recorders []*recorder) *hdrhistogram.Histogram {
-	var parts []*hdrhistogram.Histogram
-	for _, r := range recorders {
-		parts = append(parts, r.take())
-	}
-	return merged(parts)
 }

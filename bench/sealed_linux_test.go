@@ -119,7 +119,7 @@ func fill(b *testing.B, dir string) {
 	}
 	f := filler{b: b, n: n, slots: make(chan struct{}, fillInFlight), records: fillBlob()}
 	for i := range fillTopics {
-		cmd := state.AppendCreateTopic(nil, &state.CreateTopic{Name: topic.Name(fillTopic(i)),
+		cmd := state.Encode(&state.CreateTopic{Name: topic.Name(fillTopic(i)),
 			Spec: state.Spec{Partitions: 1}, By: "bench"})
 		r, _, err := n.Replica.ProposeAndWait(b.Context(), cmd)
 		if err != nil || r.Status != state.StatusOK {

@@ -13,9 +13,13 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 )
 
+const manyTopics = 10_000
+
+// The warm-up creates the topics, and lets the heaps grow to their size under load, for which it fills a segment. The
+// runs with new topics are so short that sealing this segment would cover them all, so their warm-up ends before.
 const (
-	manyTopics    = 10_000
-	warmUpRecords = 400_000 // create the topics and fill the caches
+	warmUpRecords    = 1_000_000
+	warmUpRecordsNew = 400_000
 )
 
 var (
@@ -60,9 +64,10 @@ func measureTopics(b *testing.B, conns, topics, records int) float64 {
 	}
 	load := s.newTopicLoad(clients, topics)
 	if records == topics {
-		load = s.newTopicLoad(clients, 1)
+		s.newTopicLoad(clients, 1).publish(b, warmUpRecordsNew)
+	} else {
+		load.publish(b, warmUpRecords)
 	}
-	load.publish(b, warmUpRecords)
 	var rates, cpus []float64
 	for b.Loop() {
 		if records == topics {
@@ -81,19 +86,24 @@ func measureTopics(b *testing.B, conns, topics, records int) float64 {
 	return median(rates)
 }
 
+// randomBodies is made once, so that no measurement includes the collection of its garbage.
+var randomBodies = sync.OnceValue(func() []byte {
+	b := make([]byte, 8<<20)
+	rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+})
+
 // topicLoad publishes to a set of topics. A body begins with the number of its connection and its own number there.
 type topicLoad struct {
 	clients []*client.Client
 	prefix  string
 	names   [][]string // for each connection, in the order of its visits
-	random  []byte
-	sent    int // by each connection
+	sent    int        // by each connection
 }
 
 func (s *replicated) newTopicLoad(clients []*client.Client, topics int) *topicLoad {
 	s.topics++
-	l := &topicLoad{clients: clients, prefix: fmt.Sprintf("bench.%d.", s.topics), random: make([]byte, 8<<20)}
-	rand.NewChaCha8([32]byte{}).Read(l.random)
+	l := &topicLoad{clients: clients, prefix: fmt.Sprintf("bench.%d.", s.topics)}
 	for range clients {
 		var names []string
 		for _, i := range rand.Perm(topics) {
@@ -117,7 +127,7 @@ func (l *topicLoad) publish(b *testing.B, records int) {
 }
 
 func (l *topicLoad) publishOver(b *testing.B, conn, records int) {
-	ctx, names := b.Context(), l.names[conn]
+	ctx, names, random := b.Context(), l.names[conn], randomBodies()
 	flying, body := make([]*client.Future, *inFlight), make([]byte, recordBytes)
 	for i := range records + len(flying) {
 		f := &flying[i%len(flying)]
@@ -128,7 +138,7 @@ func (l *topicLoad) publishOver(b *testing.B, conn, records int) {
 			}
 		}
 		if n := l.sent + i; i < records {
-			copy(body, l.random[n%(len(l.random)/recordBytes)*recordBytes:])
+			copy(body, random[n%(len(random)/recordBytes)*recordBytes:])
 			body[0] = byte(conn)
 			binary.BigEndian.PutUint32(body[1:], uint32(n))
 			*f = l.clients[conn].PublishAsync(ctx, names[n%len(names)], client.Record{Body: body})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,35 +18,44 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// TestO05CreationsOfIdentity: while the disk is slow, an identity cannot fill the shared queue of commands with new
-// topics, not even by connecting again.
+// TestO05CreationsOfIdentity: while the disk is slow, an identity cannot fill the memory with new topics, nor with the
+// refused names beside them, not even by connecting again.
 func TestO05CreationsOfIdentity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, _ := inBubble(t, func(*session.Limits) {})
-		failpoint.Arm("raft.append", failpoint.Hang, 1)
-		defer failpoint.Disarm()
-		m := &protocol.TopicResolve{Create: true}
-		for i := range protocol.FramePartitionsMax {
-			m.Names = append(m.Names, fmt.Sprint("t.", i))
-		}
-		grown := grownBy(func() {
-			for range 4 {
-				c := n.Dial(t, "greedy")
-				for range 16 {
-					c.Send(m)
-				}
-				synctest.Wait()
-				c.Close()
-			}
+	var valid []string
+	for i := range protocol.FramePartitionsMax {
+		valid = append(valid, fmt.Sprintf("t.%050d.%050d", i, i))
+	}
+	oneValid := slices.Repeat([]string{strings.Repeat("*", topic.MaxBytes)}, protocol.FramePartitionsMax)
+	oneValid[0] = "valid"
+	for name, names := range map[string][]string{"all valid": valid, "one valid": oneValid} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { floodWithCreations(t, names) })
 		})
-		if grown > 8<<20 {
-			t.Errorf("less than 1 MiB of requests made the broker grow by %d MiB", grown>>20)
+	}
+}
+
+func floodWithCreations(t *testing.T, names []string) {
+	n, _ := inBubble(t, func(*session.Limits) {})
+	failpoint.Arm("raft.append", failpoint.Hang, 1)
+	defer failpoint.Disarm()
+	grown := grownBy(func() {
+		for range 4 {
+			c := n.Dial(t, "greedy")
+			for range 16 {
+				c.Send(&protocol.TopicResolve{Create: true, Names: names})
+			}
+			synctest.Wait()
+			c.Close()
 		}
-		failpoint.Disarm()
-		if a := n.Dial(t, "greedy").Publish("later", 0, "x"); a.Kind() != protocol.KindPublished {
-			t.Errorf("%+v", a)
-		}
+		synctest.Wait()
 	})
+	if grown > 8<<20 {
+		t.Errorf("64 requests of clients that have left made the broker grow by %d MiB", grown>>20)
+	}
+	failpoint.Disarm()
+	if a := n.Dial(t, "greedy").Publish("later", 0, "x"); a.Kind() != protocol.KindPublished {
+		t.Errorf("%+v", a)
+	}
 }
 
 // TestAutoCreateOfLeavingClient: a client cannot keep a new topic out of the audit log by leaving before the answer.
@@ -74,3 +84,37 @@ func TestAutoCreateOfLeavingClient(t *testing.T) {
 		}
 	})
 }
+
+// TestAutoCreateOfManyNames: each name of a request gets the settings of its rule, or an error of its own.
+func TestAutoCreateOfManyNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, limits := new(memnet.Network), session.DefaultLimits()
+		limits.Topics = 4
+		n := brokertest.Start(t, brokertest.Options{Dial: network.DialContext, Policy: manyNamesPolicy, Limits: limits,
+			Listen: func() (net.Listener, error) { return network.Listen(bubbleAddress) }})
+		c := n.Dial(t, "admin")
+		c.Request(&protocol.TopicCreate{Name: "two.old", Spec: protocol.TopicSpec{Partitions: 5}})
+		m := c.Request(&protocol.TopicResolve{Create: true,
+			Names: []string{"two.a", "three.a", "none.a", "two.old", "two.a", "three.b", "three.c", "three.a"},
+		}).(*protocol.TopicsResolved)
+		var got []string
+		for _, resolved := range m.Topics {
+			got = append(got, fmt.Sprint(resolved.Spec.Partitions))
+		}
+		for _, e := range m.Errors {
+			got[e.Part] = e.Code.String()
+		}
+		if want := []string{"2", "3", "not_found", "5", "2", "3", "limit", "3"}; !slices.Equal(got, want) {
+			t.Errorf("partitions or errors: %q, want %q", got, want)
+		}
+	})
+}
+
+const manyNamesPolicy = `
+bindings:
+  - identity: spiffe://test.example/client/admin
+    allow: [{verbs: [publish, manage], topics: [">"]}]
+auto_create:
+  - {topics: "two.*", partitions: 2}
+  - {topics: "three.*", partitions: 3}
+`

@@ -69,6 +69,22 @@ func TestBatchesHaveOwnOutcomes(t *testing.T) {
 	}
 }
 
+// TestIncarnationOfAnotherTopic: a batch cannot reach a topic by its incarnation, under the name of another one.
+func TestIncarnationOfAnotherTopic(t *testing.T) {
+	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("c", "publish", `"a.>"`)})
+	admin, c := n.Dial(t, "admin"), n.Dial(t, "c")
+	admin.Request(&protocol.TopicCreate{Name: "a.x"})
+	secret := admin.Request(&protocol.TopicCreate{Name: "secret"}).(*protocol.Topic).Info.Incarnation
+	batches := []protocol.PublishBatch{batchTo("a.x", 0), batchTo("a.missing", 0), batchTo("secret", 0)}
+	for i := range batches {
+		batches[i].Incarnation = secret
+	}
+	wantOutcomes(t, c, "recreated not_found denied", batches...)
+	if stored := nextSequence(n, "secret"); stored != 0 {
+		t.Errorf("secret has %d records", stored)
+	}
+}
+
 // TestBatchesAreForwarded: outcomes stay exact through a follower, and when a frame is repeated under the next leader.
 func TestBatchesAreForwarded(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {

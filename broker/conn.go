@@ -285,7 +285,7 @@ func (c *conn) finish(fail *request.Error) {
 	}
 	c.ended = true
 	if fail == nil {
-		c.cut()
+		c.closeSocket()
 		c.endBy = time.Now()
 		c.cancel(io.EOF)
 		return
@@ -301,5 +301,5 @@ func (c *conn) finish(fail *request.Error) {
 	c.endDeadlines()
 }
 
-// cut closes the socket without sending anything.
-func (c *conn) cut() { c.tls.NetConn().Close() }
+// closeSocket closes the socket without sending anything.
+func (c *conn) closeSocket() { c.tls.NetConn().Close() }

@@ -15,10 +15,10 @@ const (
 
 // leadership is what a node knows of the leader. Owned by Run.
 type leadership struct {
-	changed <-chan struct{}  // closed when the leader changes
-	lost    <-chan time.Time // fires after quorumWait without a leader; nil = there is one
-	told    string           // the leader last announced to clients
-	refuses bool             // this node serves nobody
+	changed   <-chan struct{}  // closed when the leader changes
+	lost      <-chan time.Time // fires after quorumWait without a leader; nil = there is one
+	announced string           // the leader last announced to clients
+	refuses   bool             // this node serves nobody
 }
 
 // leader is where clients reach the leader, "" if that is not known.
@@ -37,8 +37,8 @@ func (s *Server) followLeader(l *leadership) {
 	} else if l.lost == nil {
 		l.lost = time.After(quorumWait)
 	}
-	if now := s.leader(); now != "" && now != l.told {
-		l.told = now
+	if now := s.leader(); now != "" && now != l.announced {
+		l.announced = now
 		s.eachConn(func(c *conn) { c.out.Push(&protocol.Event{Type: protocol.EventLeader, Text: now}, 0) })
 	}
 }

@@ -81,7 +81,7 @@ func createMany(t *testing.T, node *brokertest.Node, n int) {
 	for i := range n {
 		window <- struct{}{}
 		wg.Add(1)
-		node.Replica.Propose(state.AppendCreateTopic(nil,
+		node.Replica.Propose(state.Encode(
 			&state.CreateTopic{Name: manyName(i), By: "spiffe://test.example/client/" + makers[i%len(makers)]}),
 			func(r state.Result, _ uint64, err error) {
 				defer wg.Done()

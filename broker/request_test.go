@@ -343,7 +343,7 @@ func TestA05AnswerMeetsPolicy(t *testing.T) {
 	respond(t, prices, ">", 10)
 	set := func(client string) <-chan uint64 {
 		version := make(chan uint64, 1)
-		n.Replica.Propose(state.AppendSetPolicy(nil, &state.SetPolicy{Expect: n.Replica.View().Policy().Version,
+		n.Replica.Propose(state.Encode(&state.SetPolicy{Expect: n.Replica.View().Policy().Version,
 			Document: fmt.Appendf(nil, denyPolicy, client, "consume", "secret")}),
 			func(r state.Result, _ uint64, _ error) { version <- r.Version })
 		return version

@@ -118,7 +118,7 @@ func (s *Server) Run(ctx context.Context) error {
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
-	l := leadership{told: s.leader()}
+	l := leadership{announced: s.leader()}
 	s.followLeader(&l)
 	s.node.Authority.Sync()
 	work.Go(func() { schedule.New(s.node).Run(ctx) })
@@ -216,7 +216,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		for _, c := range conns {
-			c.cut()
+			c.closeSocket()
 		}
 		<-done
 		return fmt.Errorf("shut down broker: %w", context.Cause(ctx))

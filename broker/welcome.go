@@ -111,6 +111,7 @@ func (c *conn) hello() *request.Error {
 				"supports it", format.Wire.Newest(), hello.Versions)}
 	}
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
+	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)
 	c.caller.BatchVersion = format.BatchFor(version)
 	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
@@ -134,6 +135,9 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 	}
 	if c.caller.ReadsZstd {
 		features = append(features, protocol.FeatureZstd)
+	}
+	if c.caller.ReadsShort {
+		features = append(features, protocol.FeatureShortBatches)
 	}
 	return &protocol.Welcome{
 		Features: features,

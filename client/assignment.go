@@ -73,7 +73,7 @@ func (s *Subscription) reassignLocked(as []protocol.Assignment) {
 		s.pushLocked(delivery{event: &AssignedEvent{Topic: a.Topic, Partition: a.Partition}})
 	}
 	for key, p := range s.parts {
-		if p.told && !served[key.topic] {
+		if p.listed && !served[key.topic] {
 			s.recreatedLocked(key.topic)
 		}
 	}

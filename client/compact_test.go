@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
 func createCompacted(t *testing.T, c *client.Client) {
@@ -91,6 +92,7 @@ func openTable(t *testing.T, c *client.Client, onChange func(*client.Message)) *
 
 // TestCompactedCluster: three nodes, one of them late, end with the same segments, also after a change of the leader.
 func TestCompactedCluster(t *testing.T) {
+	lane.Slow(t)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		createCompacted(t, c)

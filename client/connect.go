@@ -90,7 +90,7 @@ func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*s
 		return nil, err
 	}
 	hello := protocol.Hello{Versions: format.Wire.Offer(), Client: c.opts.Name,
-		Features: []string{protocol.FeatureZstd}}
+		Features: []string{protocol.FeatureZstd, protocol.FeatureShortBatches}}
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
 	}

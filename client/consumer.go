@@ -49,7 +49,7 @@ type Consumer struct {
 	// Guarded by mu.
 	sess       *session // where it is a member, or asks to be one; nil = nowhere
 	cluster    string   // id of the cluster that delivered the held records
-	granted    bool     // the broker accepted CONSUME on sess
+	accepted   bool     // the broker accepted CONSUME on sess
 	retry      backoff
 	queue      []*Delivery
 	renewed    time.Time         // when the leases of the queued records were last extended
@@ -122,7 +122,7 @@ func (k *Consumer) attach() {
 	if k.cluster != "" && k.cluster != s.welcome.Cluster { // the held offsets name other records there
 		defer k.reportForgotten(k.forgetLocked())
 	}
-	k.sess, k.granted, k.cluster = s, false, s.welcome.Cluster
+	k.sess, k.accepted, k.cluster = s, false, s.welcome.Cluster
 	m := &protocol.Consume{Sub: k.id, Group: k.group, Member: k.member, Window: uint32(k.window), Held: k.heldLocked(),
 		Resets: k.resets, After: k.client.after(true)}
 	s.watch(k.id, k)
@@ -142,7 +142,7 @@ func (k *Consumer) onConsume(s *session, m protocol.Message, err error) {
 	}
 	k.mu.Lock()
 	if err == nil && k.sess == s { // else it is attached again
-		k.granted = true
+		k.accepted = true
 		k.retry.reset()
 		closeOnce(k.opened)
 	}
@@ -158,7 +158,7 @@ func (k *Consumer) onRefused(s *session, e *protocol.Error) {
 		k.mu.Unlock()
 		return
 	}
-	k.sess, k.granted, k.refused = nil, false, err
+	k.sess, k.accepted, k.refused = nil, false, err
 	wait := k.retry.next()
 	k.mu.Unlock()
 	s.unwatch(k.id)
@@ -203,7 +203,7 @@ func (k *Consumer) reportStale(w *settling) {
 func (k *Consumer) lost(s *session) {
 	k.mu.Lock()
 	if k.sess == s {
-		k.sess, k.granted = nil, false
+		k.sess, k.accepted = nil, false
 	}
 	k.mu.Unlock()
 	k.attach()
@@ -497,7 +497,7 @@ func (k *Consumer) joinLocked(w *settling) bool {
 
 // readyLocked reports whether something can be sent.
 func (k *Consumer) readyLocked() bool {
-	return k.granted && len(k.waiting) > 0 && k.inFlight < settleFrames
+	return k.accepted && len(k.waiting) > 0 && k.inFlight < settleFrames
 }
 
 // send sends queued settlements, a few frames at a time.
@@ -580,7 +580,7 @@ func (k *Consumer) sendAgain(s *session, sent []settling) {
 		k.waiting = append(sent, k.waiting...)
 	}
 	if k.sess == s {
-		k.granted = false
+		k.accepted = false
 	}
 	k.wakeLocked()
 	k.mu.Unlock()
@@ -613,10 +613,7 @@ func (k *Consumer) forgetSettled(sent []settling) {
 // staleOf finds the records that did not count by their numbers in the frame.
 func (k *Consumer) staleOf(m protocol.Message) map[uint64]bool {
 	a, ok := m.(*protocol.Settled)
-	if !ok {
-		return nil
-	}
-	if len(a.Stale) == 0 {
+	if !ok || len(a.Stale) == 0 {
 		return nil
 	}
 	stale := map[uint64]bool{}

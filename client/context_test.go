@@ -22,6 +22,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
 // opened holds one of everything that a call can open. The context of those calls has ended.
@@ -160,6 +161,7 @@ func declaredCalls(t *testing.T) (names []string) {
 // TestContextOfEveryCall: while the broker is silent, every call returns when its context ends, with the same error.
 // The end of a context ends nothing that its call has opened.
 func TestContextOfEveryCall(t *testing.T) {
+	lane.Slow(t)
 	declared, cause := declaredCalls(t), errors.New("the cause")
 	for name, end := range map[string]struct {
 		after time.Duration

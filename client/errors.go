@@ -154,8 +154,8 @@ type OffsetError struct {
 
 // Error includes the partition's next offset.
 func (e *OffsetError) Error() string {
-	return fmt.Sprintf("publish %q: rejected (conflict): partition %d continues at offset %d, not at %d: read what was "+
-		"written since, then decide again", e.Topic, e.Partition, e.Next, e.Expected)
+	return fmt.Sprintf("publish %q: rejected (conflict): partition %d continues at offset %d, not at %d: read the newer "+
+		"records, then decide again", e.Topic, e.Partition, e.Next, e.Expected)
 }
 
 // Is makes errors.Is(err, ErrConflict) true.

@@ -45,12 +45,12 @@ func TestR03Group(t *testing.T) {
 			})
 		}
 		records, stop := 0, time.Now().Add(time.Duration(transfers)*3*time.Second)
-		for handOver := time.Now().Add(time.Second); time.Now().Before(stop); records++ {
+		for transferAt := time.Now().Add(time.Second); time.Now().Before(stop); records++ {
 			if _, err := admin.Publish(t.Context(), "orders", client.Record{Body: body(records)}); err != nil {
 				t.Fatal(err)
 			}
-			if time.Now().After(handOver) {
-				handOver = time.Now().Add(3 * time.Second)
+			if time.Now().After(transferAt) {
+				transferAt = time.Now().Add(3 * time.Second)
 				s.Leader().Replica.TransferLeadership(t.Context())
 			}
 			time.Sleep(20 * time.Millisecond)

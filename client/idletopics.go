@@ -27,6 +27,7 @@ func (p *producer) deactivateLocked() {
 
 // forgetIdleLocked forgets the topics that were not used since its last call.
 func (p *producer) forgetIdleLocked() {
+	p.deactivateLocked()
 	for _, t := range p.topics {
 		if !t.used && !t.active && !t.refreshing {
 			p.failTopicLocked(t, errIdleTopic)

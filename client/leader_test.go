@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
 // These tests run against three whole nodes, in a bubble.
@@ -212,6 +213,7 @@ func (s *testCluster) holds(c *client.Client, n int) {
 // TestMoveToLeader: a client that publishes through a follower moves publishing to the leader, and follows each leader
 // change once, even to its own node. Its first connection stays. Nothing is lost, duplicated or out of order.
 func TestMoveToLeader(t *testing.T) {
+	lane.Slow(t)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		home := s.follower()
 		c := s.dial(home)
@@ -273,6 +275,7 @@ func TestMoveUnreachable(t *testing.T) {
 // TestMoveCut: connections to the leader end again and again. Publishing goes on through the client's own node; it
 // comes back to the leader at a bounded rate, and nothing is lost, duplicated or out of order.
 func TestMoveCut(t *testing.T) {
+	lane.Slow(t)
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		leader := s.Leader().Addr
 		c := s.dial(s.follower())

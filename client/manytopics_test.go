@@ -16,9 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// publishInTurn publishes to the topics t.0, t.1 and so on, and calls between after each round. Every record must get
+// publishRounds publishes to the topics t.0, t.1 and so on, and calls between after each round. Every record must get
 // the offset of its round.
-func publishInTurn(t *testing.T, c *client.Client, topics, rounds int, between func(round int)) {
+func publishRounds(t *testing.T, c *client.Client, topics, rounds int, between func(round int)) {
 	t.Helper()
 	var futures []*client.Future
 	for round := range rounds {
@@ -55,7 +55,7 @@ func TestManyTopicsShareRequests(t *testing.T) {
 		w.broker.autoCreate = true
 		c := w.dial()
 		counts, began := w.answerSlowly(), time.Now()
-		publishInTurn(t, c, 3000, 2, func(int) {
+		publishRounds(t, c, 3000, 2, func(int) {
 			if waited := time.Since(began); waited > 0 {
 				t.Errorf("PublishAsync has waited for %v", waited)
 			}
@@ -95,7 +95,7 @@ func TestManyTopicsThroughFailures(t *testing.T) {
 			c.send(id, answer)
 			return true
 		})
-		publishInTurn(t, w.dial(func(o *client.Options) { o.BatchBytes, o.WindowBytes = 1, 4<<10 }), 50, 60, func(int) {})
+		publishRounds(t, w.dial(func(o *client.Options) { o.BatchBytes, o.WindowBytes = 1, 4<<10 }), 50, 60, func(int) {})
 		for i := range 50 {
 			w.wantRecords(fmt.Sprint("t.", i), 60)
 		}
@@ -110,7 +110,7 @@ func TestManyTopicsThroughFailover(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		follower := s.follower()
 		c := s.dial(follower, func(o *client.Options) { o.StayOnServer, o.WindowBytes = true, 4<<10 })
-		publishInTurn(t, c, 50, 30, func(round int) {
+		publishRounds(t, c, 50, 30, func(round int) {
 			switch round {
 			case 10:
 				s.Kill(s.IDs[slices.IndexFunc(s.IDs, func(id string) bool { return s.Nodes[id] == s.Leader() })])

@@ -88,6 +88,22 @@ func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 	return t.err
 }
 
+// unresolved yields the topic's batches that have no outcome.
+func (t *topicState) unresolved(yield func(*pubBatch) bool) {
+	for _, u := range t.unrouted {
+		if !yield(u.batch) {
+			return
+		}
+	}
+	for _, q := range t.parts {
+		for _, b := range q.batches {
+			if !yield(b) {
+				return
+			}
+		}
+	}
+}
+
 func (t *topicState) wakeWaiters() {
 	if t.known != nil {
 		close(t.known)

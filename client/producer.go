@@ -4,16 +4,17 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
 )
 
-// freeBlobs bounds the buffers kept for reuse, freeBlobBytes the size of each.
+// Limits of the buffers that are kept for reuse: of all together, and of each.
 const (
-	freeBlobs     = 32
-	freeBlobBytes = DefaultBatchBytes
+	freeBytesMax     = 32 * DefaultBatchBytes
+	freeBlobBytesMax = 2 * DefaultBatchBytes
 )
 
 // producer turns records into batches and batches into frames, and keeps each until its outcome is known. The program
@@ -43,8 +44,10 @@ type producer struct {
 	asking       []*topicState            // to be named in the next TOPIC_RESOLVE
 	unrouted     int                      // batches that wait for their topic to be resolved
 	floor        uint64                   // first epoch of a partition that is new to us
-	free         [][]byte
-	lookedAt     time.Time // when topics were last checked for new partitions
+	free         [][]byte                 // buffers for the records of new batches
+	freeBytes    int                      // their capacity
+	oldest       time.Time                // no unresolved batch was made before it
+	lookedAt     time.Time                // when topics were last checked for new partitions
 }
 
 func newProducer(c *Client) *producer {
@@ -157,7 +160,7 @@ func (p *producer) fitsLocked(b *pubBatch, records uint32, n int) bool {
 func (p *producer) blobLocked(n int) []byte {
 	if last := len(p.free) - 1; last >= 0 {
 		b := p.free[last]
-		p.free = p.free[:last]
+		p.free[last], p.free, p.freeBytes = nil, p.free[:last], p.freeBytes-cap(b)
 		return b
 	}
 	return make([]byte, 0, n)
@@ -172,8 +175,8 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 	p.used -= b.bytes()
 	for i := range b.parts {
 		blob := &b.parts[i].Records
-		if b.pins == 0 && len(p.free) < freeBlobs && cap(*blob) <= 2*freeBlobBytes {
-			p.free = append(p.free, (*blob)[:0])
+		if n := cap(*blob); b.pins == 0 && n > 0 && n <= freeBlobBytesMax && p.freeBytes+n <= freeBytesMax {
+			p.free, p.freeBytes = append(p.free, (*blob)[:0]), p.freeBytes+n
 		}
 		*blob = nil
 	}
@@ -328,31 +331,35 @@ func (p *producer) flush(ctx context.Context) error {
 func (p *producer) unresolved() []*pubBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.deactivateLocked()
 	var all []*pubBatch
 	for t := range p.active {
-		for _, u := range t.unrouted {
-			all = append(all, u.batch)
-		}
+		all = slices.AppendSeq(all, t.unresolved)
 		for _, q := range t.parts {
-			all = append(all, q.batches...)
 			q.open = nil // later records are not waited for
 		}
 	}
 	return all
 }
 
-// expire ends batches that are older than the request timeout.
+// expire ends batches that are older than the request timeout. It looks at the topics only when one may be that old.
 func (p *producer) expire(now time.Time, lastErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.deactivateLocked()
-	if p.client.opts.RequestTimeout < 0 {
+	if limit := p.client.opts.RequestTimeout; limit < 0 || now.Sub(p.oldest) <= limit {
 		return
 	}
+	p.deactivateLocked()
+	p.oldest = now
 	for t := range p.active {
 		p.expireUnroutedLocked(t, now, lastErr)
 		for _, q := range t.parts {
 			p.expireLocked(q, now, lastErr)
+		}
+		for b := range t.unresolved {
+			if b.born.Before(p.oldest) {
+				p.oldest = b.born
+			}
 		}
 	}
 }

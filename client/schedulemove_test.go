@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
 // TestPatientRecord: the leader moves a long-waiting record forward, so that those delivered since do not stay on the
 // disk. It is delivered as it was published.
 func TestPatientRecord(t *testing.T) {
+	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n, c := memoryNode(t)
 		patient, err := c.Schedule(t.Context(), "later", client.Record{Key: []byte("k"), Body: body(0)},

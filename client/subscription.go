@@ -3,11 +3,13 @@ package client
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -66,7 +68,7 @@ type subPartition struct {
 	stop  int64 // StopAtEnd: first offset that is not delivered, else noStop
 
 	received int64 // next offset to be received; guarded by Subscription.mu
-	told     bool  // the last SUBSCRIBE had a cursor for it; guarded by Subscription.mu
+	listed   bool  // the last SUBSCRIBE had a cursor for it; guarded by Subscription.mu
 
 	// Owned by the reading goroutine.
 	position int64 // next offset to be handed out
@@ -194,7 +196,7 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 	room := max(int(s.sess.welcome.Limits.FrameBytes), 1<<20) - cursorsSlack
 	for _, p := range s.parts {
 		room -= cursorBytes + len(p.topic)
-		if p.told = room >= 0 && len(m.Cursors) < cursorsMax; !p.told {
+		if p.listed = room >= 0 && len(m.Cursors) < cursorsMax; !p.listed {
 			continue
 		}
 		m.Cursors = append(m.Cursors,
@@ -247,20 +249,24 @@ func (s *Subscription) onDeliver(m *protocol.Deliver) error {
 	}
 	now := time.Now()
 	for i := range m.Parts {
-		if err := s.onPartLocked(&m.Parts[i], m.TimeMs, now); err != nil {
+		if err := s.onPartLocked(m, &m.Parts[i], now); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Subscription) onPartLocked(m *protocol.DeliverPart, sentMs int64, now time.Time) error {
+func (s *Subscription) onPartLocked(frame *protocol.Deliver, m *protocol.DeliverPart, now time.Time) error {
 	p := s.parts[partitionKey{m.Topic, m.Partition}]
 	if p == nil || p.inc != m.Incarnation {
 		return fmt.Errorf("deliver: %q partition %d is not part of subscription %d", m.Topic, m.Partition, s.id)
 	}
-	d := delivery{part: p, next: m.Next, sentMs: sentMs, at: now, credit: credit{len(m.Batches), int(m.Records)}}
-	d.batches = append(d.batches, m.Batches...)
+	batches, err := fullBatches(frame.Publishers, m.Batches, s.opts.WindowBytes+overshootBytes-s.held.bytes)
+	if err != nil {
+		return fmt.Errorf("deliver: %q partition %d: %w", m.Topic, m.Partition, err)
+	}
+	d := delivery{part: p, next: m.Next, sentMs: frame.TimeMs, at: now, batches: batches,
+		credit: credit{len(batches), int(m.Records)}}
 	p.received = max(p.received, m.Next)
 	s.held.bytes += d.credit.bytes
 	s.held.records += d.credit.records
@@ -269,6 +275,14 @@ func (s *Subscription) onPartLocked(m *protocol.DeliverPart, sentMs int64, now t
 	}
 	s.pushLocked(d)
 	return nil
+}
+
+// fullBatches returns a copy of delivered batches, with the short ones restored, up to most bytes.
+func fullBatches(publishers batch.Publishers, batches []byte, most int) ([]byte, error) {
+	if len(publishers) == 0 {
+		return slices.Clone(batches), nil
+	}
+	return publishers.Restore(make([]byte, 0, len(batches)+len(batches)/2), batches, most)
 }
 
 // onEvent queues an event in order with the deliveries.

@@ -5,7 +5,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // tablePosition says how far a table has read a partition.
@@ -24,12 +25,9 @@ func (t *Table) load(ctx context.Context) error {
 		t.incarnation, t.positions[p.num] = p.inc, tablePosition{next: p.position}
 	}
 	t.sub.mu.Unlock()
-	loading, pause := context.WithCancel(ctx)
-	var reading sync.WaitGroup
-	reading.Go(func() { t.followLoop(loading, nil) })
+	pause := tick.Start(ctx, func(ctx context.Context) { t.followLoop(ctx, nil) })
 	err := t.Sync(ctx)
 	pause()
-	reading.Wait()
 	return cmp.Or(err, t.Err())
 }
 

@@ -67,11 +67,15 @@ func TestLeaderWritesBeside(t *testing.T) {
 		}
 		leader := f.ready(threeIDs...)
 		p := createTopic(t, leader.Replica, "orders")
-		leader.fill(t, p, 0, 5)
 		f.settle()
+		leader.fill(t, p, 0, 5) // after settle, so that the last entry is a command and not a barrier
+		time.Sleep(time.Second) // the followers apply it
+		synctest.Wait()
 		before := leader.Replica.View().Applied()
 
-		release := logs[string(leader.id)].hold()
+		held := logs[string(leader.id)].hold()
+		release := sync.OnceFunc(func() { held(nil) })
+		defer release() // or a failure would keep the leader from stopping
 		answered := make(chan error, 1)
 		leader.Replica.Propose(publish(p, 1, 5, smallBody(5)),
 			func(_ state.Result, _ uint64, err error) { answered <- err })
@@ -98,7 +102,7 @@ func TestLeaderWritesBeside(t *testing.T) {
 			t.Errorf("a linearizable read needs entry %d, %v; acknowledged is everything up to %d", index, err, before)
 		}
 
-		release(nil)
+		release()
 		if err := <-answered; err != nil {
 			t.Error(err)
 		}

@@ -33,7 +33,7 @@ func (g *Replica) rotateNow(ctx context.Context) (uint64, error) {
 	// is.
 	if !g.SingleNode() {
 		auth, _ := g.fsm.authVersion()
-		_, index, err := g.SubmitAndWait(ctx, auth, state.AppendRotateSegment(nil, &state.RotateSegment{}))
+		_, index, err := g.SubmitAndWait(ctx, auth, state.Encode(&state.RotateSegment{}))
 		if err == nil {
 			err = g.WaitApplied(ctx, index)
 		}
@@ -45,7 +45,7 @@ func (g *Replica) rotateNow(ctx context.Context) (uint64, error) {
 		number := g.View().Segment()
 		auth, _ := g.fsm.authVersion()
 		r, index, err := g.SubmitAndWait(ctx, auth,
-			state.AppendRotateSegment(nil, &state.RotateSegment{Segment: number}))
+			state.Encode(&state.RotateSegment{Segment: number}))
 		if err != nil {
 			return number, err
 		}

@@ -102,10 +102,10 @@ func TestB01BackupUnderLoad(t *testing.T) {
 	}
 	gone := createTopic(t, n.Replica, "gone")
 	fillTopic(t, n, gone, 0, 10)
-	do(t, n.Replica, state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "gone", By: "test"}))
-	do(t, n.Replica, state.AppendSetPolicy(nil, &state.SetPolicy{Reset: true, Document: []byte("bindings: []\n"),
+	do(t, n.Replica, state.Encode(&state.DeleteTopic{Name: "gone", By: "test"}))
+	do(t, n.Replica, state.Encode(&state.SetPolicy{Reset: true, Document: []byte("bindings: []\n"),
 		By: "test"}))
-	do(t, n.Replica, state.AppendRevoke(nil,
+	do(t, n.Replica, state.Encode(
 		&state.Revoke{Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://td/client/lost",
 			By: "test"}}))
 
@@ -307,6 +307,7 @@ func listing(t testing.TB, dir string) (list []string) {
 // TestB02RefusesDamagedFiles: a restore refuses a file that has flipped bits or trailing bytes, is truncated, or is of
 // another kind or a newer version. It neither creates the folder nor writes to it.
 func TestB02RefusesDamagedFiles(t *testing.T) {
+	lane.Slow(t)
 	good, err := os.ReadFile(goodSnapshot(t))
 	if err != nil {
 		t.Fatal(err)
@@ -360,6 +361,7 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 // TestB02RefusesFolders: a restore refuses a folder that is not empty, and leaves it unchanged. Files of the file
 // system or of the lock do not count.
 func TestB02RefusesFolders(t *testing.T) {
+	lane.Slow(t)
 	file := goodSnapshot(t)
 	used, _, _ := sealedNode(t)
 	foreign := t.TempDir()

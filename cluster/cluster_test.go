@@ -120,9 +120,9 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 	g, err := cluster.Open(context.Background(), cluster.Options{WallClock: wall, Dir: f.dir(id), NodeID: id,
 		Lock: lock, Log: log, OnFatal: fail, Peers: p, Logger: f.log, NodeInfo: facts, Registerer: f.registry(id)})
 	if err != nil {
-		return nil, errors.Join(err, log.Close(), p.Listener.Close())
+		return nil, errors.Join(err, log.Close(), lock.Close(), p.Listener.Close())
 	}
-	m := &member{id: raft.ServerID(id), Replica: g, Log: log}
+	m := &member{id: raft.ServerID(id), Replica: g, Log: log, lock: lock}
 	m.stop = m.run()
 	f.nodes[id] = m
 	return m, nil
@@ -401,8 +401,8 @@ func TestSeveralLeaderLost(t *testing.T) {
 	})
 }
 
-// TestSeveralHandOver: a leader transfers leadership before it stops, so no node waits for a timeout.
-func TestSeveralHandOver(t *testing.T) {
+// TestSeveralTransfer: a leader transfers leadership before it stops, so no node waits for a timeout.
+func TestSeveralTransfer(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		n, p := f.startWithRecords()
 		f.stop(string(n.id))

@@ -170,10 +170,10 @@ func stableContract(t *testing.T, s raftStore) {
 // written after it.
 func TestR09Refused(t *testing.T) {
 	for name, step := range map[string]func(s cluster.Store) error{
-		"a hole":               func(s cluster.Store) error { return s.StoreLog(entryAt(12)) },
+		"a missing range":      func(s cluster.Store) error { return s.StoreLog(entryAt(12)) },
 		"the last entry again": func(s cluster.Store) error { return s.StoreLog(entryAt(10)) },
 		"an old entry again":   func(s cluster.Store) error { return s.StoreLog(entryAt(4)) },
-		"a hole in the batch": func(s cluster.Store) error {
+		"a missing range in the batch": func(s cluster.Store) error {
 			return s.StoreLogs([]*raft.Log{entryAt(11), entryAt(13)})
 		},
 		"backwards in the batch": func(s cluster.Store) error {

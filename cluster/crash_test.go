@@ -86,7 +86,7 @@ func (c *child) stop() error { return c.node.Stop() }
 // createTopics makes three topics: one keeps its records, one has a short retention, and one is for tiny records.
 func (c *child) createTopics() error {
 	for name, most := range map[topic.Name]uint64{"orders": 0, "brief": 4, "tiny": 0} {
-		create := state.AppendCreateTopic(nil,
+		create := state.Encode(
 			&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1, MaxRecords: most}, By: "test"})
 		if _, _, err := c.node.Replica.ProposeAndWait(context.Background(), create); err != nil {
 			return err

@@ -273,7 +273,7 @@ func resultText(err error) string {
 func TestForward(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
-		cmd := state.AppendCreateTopic(nil,
+		cmd := state.Encode(
 			&state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 4096, MaxAgeMs: 5}, By: "test"})
 		created := follower.ask(propose.AuthVersion{}, cmd)
 		want, _ := p.nodes[leader.id].Replica.View().Topic("orders")

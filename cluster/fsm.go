@@ -163,7 +163,7 @@ func (f *fsm) store(l *raft.Log) error {
 func (f *fsm) rotate(l *raft.Log) error {
 	c := f.machine.Checkpoint()
 	f.active.Reset()
-	return failpoint.Step("segment.cut", func() error {
+	return failpoint.Step("segment.rotate", func() error {
 		return f.log.Rotate(storage.Rotation{
 			Number:     c.Segment() - 1,
 			Point:      storage.LogPosition{Index: l.Index, Term: l.Term, Meta: f.members.Append(nil)},

@@ -99,9 +99,9 @@ func (g *goldenNode) fill(prefix string) {
 	for _, delay := range []time.Duration{0, 1000 * time.Hour} {
 		must(g.c.Schedule(ctx, prefix+".later", client.Record{Body: fmt.Append(nil, delay)}, client.Delay(delay)))
 	}
-	do(g.t, g.store.Replica, state.AppendRevoke(nil, &state.Revoke{By: "golden",
+	do(g.t, g.store.Replica, state.Encode(&state.Revoke{By: "golden",
 		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://td/client/" + prefix, Reason: "lost"}}))
-	do(g.t, g.store.Replica, state.AppendRemoveMember(nil, &state.RemoveMember{Node: prefix}))
+	do(g.t, g.store.Replica, state.Encode(&state.RemoveMember{Node: prefix}))
 	time.Sleep(2 * time.Second) // until the first scheduled record is published
 }
 

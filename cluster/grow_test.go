@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
 // TestSingleNodeGrows: a single node becomes one of three with the folder that it has, and so does a restored backup.
 // The others get its records, continue without it, and reach it again when it is back.
 func TestSingleNodeGrows(t *testing.T) {
+	lane.Slow(t)
 	for _, origin := range []string{"single node", "restored backup"} {
 		t.Run(origin, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {

@@ -75,7 +75,7 @@ func (c *replicaSet) failures() (failed chan error) {
 }
 
 // TestRule5Wipe: emptying the log after an install fails, or the node crashes just before or after that step, and the
-// old log remains. That is a fail-stop, and the next start repairs it (rule 8).
+// old log remains. That is a fail-stop, and the next start repairs it (docs/design.md section 8, rule 8).
 func TestRule5Wipe(t *testing.T) {
 	lane.Slow(t)
 	for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone} {
@@ -242,9 +242,9 @@ func TestRule8Installed(t *testing.T) {
 		edit func(*wal.WAL) error
 		want string // "" = it starts
 	}{
-		"as it was": {func(*wal.WAL) error { return nil }, ""},
-		"a hole":    {cut(first, first), "the ones between are lost"},
-		"all lost":  {cut(first, last), "were written and synced"},
+		"as it was":       {func(*wal.WAL) error { return nil }, ""},
+		"a missing range": {cut(first, first), "the ones between are lost"},
+		"all lost":        {cut(first, last), "were written and synced"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {

@@ -46,14 +46,9 @@ func (g *Replica) OpenLink(ctx context.Context, to Node, p protocol.PeerPurpose)
 }
 
 // OtherNodes are the other nodes that raft knows; a single node has none.
-func (g *Replica) OtherNodes() (nodes []Node) {
+func (g *Replica) OtherNodes() []Node {
 	if g.network.links == nil {
 		return nil
 	}
-	for _, s := range g.node.Servers() {
-		if id, address, err := raftnode.SplitAddress(s.Address); err == nil && id != g.options.NodeID {
-			nodes = append(nodes, Node{ID: id, Address: address})
-		}
-	}
-	return nodes
+	return raftnode.Nodes(raftnode.Without(g.node.Servers(), g.options.NodeID))
 }

@@ -229,7 +229,7 @@ func TestMembersStale(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, _ := f.startWithRecords()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.AppendSetPolicy(nil, &state.SetPolicy{Document: []byte("x"), By: "test"})); err != nil ||
+			state.Encode(&state.SetPolicy{Document: []byte("x"), By: "test"})); err != nil ||
 			!r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -298,6 +298,7 @@ func (m *member) gone(t *testing.T) {
 // TestR07Removed: a removed follower or leader notices it and stops, and no node starts on its folder. The others
 // continue in the same term, or in the next one if the leader was removed.
 func TestR07Removed(t *testing.T) {
+	lane.Slow(t)
 	for _, who := range []string{"follower", "leader"} {
 		t.Run(who, func(t *testing.T) {
 			inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -332,6 +333,7 @@ func TestR07Removed(t *testing.T) {
 // TestR07RemovedWhileDown: a node that was away when it was removed, and comes back with its old disk, is refused in
 // TLS, and disturbs nobody, not even when it asks for votes.
 func TestR07RemovedWhileDown(t *testing.T) {
+	lane.Slow(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		gone := string(f.follower(leader).id)
@@ -368,7 +370,7 @@ func TestR07RemovedUnheard(t *testing.T) {
 		gone := f.follower(leader)
 		hold := leader.Replica.HoldChanges()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.AppendRemoveMember(nil, &state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
+			state.Encode(&state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		time.Sleep(5 * time.Second)
@@ -432,7 +434,7 @@ func TestMembersRemoveHalf(t *testing.T) {
 		gone := f.follower(leader)
 		hold := leader.Replica.HoldChanges()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.AppendRemoveMember(nil, &state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
+			state.Encode(&state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 		time.Sleep(5 * time.Second)

@@ -45,7 +45,7 @@ func hasLayout(view *state.View, log *storage.Log) bool {
 
 func (c *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
 	c.t.Helper()
-	cmd := state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: low}}})
+	cmd := state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: low}}})
 	if _, _, err := c.leader().Replica.ProposeAndWait(c.t.Context(), cmd); err != nil {
 		c.t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestSortYields(t *testing.T) {
 				time.Sleep(pause)
 			}
 		}
-		load(8, 2*time.Second)
+		load(8, 4*time.Second) // the writer writes each round by itself
 		if err := n.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -57,7 +57,7 @@ func TestU04MixedCluster(t *testing.T) {
 		f.start("n3")
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Replica, "orders")
-		cmd := state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}})
+		cmd := state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}})
 		cmd[0] = format.Command.Newest() + 1
 		refused := func(why string, ids ...string) {
 			t.Helper()

@@ -27,7 +27,7 @@ const (
 type Options struct {
 	Dir        string       // data folder of the node; the raft log goes to Dir/raft
 	NodeID     string       // never changes for a data folder
-	Lock       *datadir.Dir // of Dir; nil = Open takes it. The replica owns it from then on, also when Open fails
+	Lock       *datadir.Dir // of Dir, which the caller releases; nil = the replica takes and releases it
 	Log        *storage.Log // where committed batches go
 	Limits     state.Limits
 	QueueBytes int // commands waiting to be proposed; then Propose waits (64 MiB)
@@ -56,8 +56,7 @@ type Options struct {
 	Election time.Duration   // election timeout of a single node (50 ms); PeerOptions has that of a cluster
 	NodeInfo func() NodeInfo // what others may know of the program; nil = nothing
 
-	// Recovering is for cluster/recovery: a pending recovery is no error, the replica only seals what is in its log,
-	// and Lock stays with the caller.
+	// Recovering is for cluster/recovery: a pending recovery is no error, and the replica only seals what is in its log.
 	Recovering bool
 
 	peers *peers // for tests: raft's transport and the first members
@@ -77,13 +76,9 @@ func (o *Options) setDefaults() error {
 			return err
 		}
 	}
-	if o.QueueBytes == 0 {
-		o.QueueBytes = 64 << 20
-	}
+	o.QueueBytes = cmp.Or(o.QueueBytes, 64<<20)
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, storage.SegmentBytesDefault)
-	if o.LogFileBytes == 0 {
-		o.LogFileBytes = int(storage.LogFileBytes(o.SegmentBytes))
-	}
+	o.LogFileBytes = cmp.Or(o.LogFileBytes, int(storage.LogFileBytes(o.SegmentBytes)))
 	o.SegmentAge = cmp.Or(o.SegmentAge, segmentAgeDefault)
 	o.RetainEvery = cmp.Or(o.RetainEvery, retainEveryDefault)
 	o.CompareEvery = cmp.Or(o.CompareEvery, compareEveryDefault)

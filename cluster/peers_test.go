@@ -120,6 +120,7 @@ type member struct {
 	id      raft.ServerID
 	Replica *cluster.Replica
 	Log     *storage.Log
+	lock    *datadir.Dir // nil = the replica has taken it
 	link    *link
 	stop    func() error
 }
@@ -206,7 +207,7 @@ func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &member{id: id}
+	m := &member{id: id, lock: lock}
 	m.Log, err = storage.Open(storage.Options{Dir: filepath.Join(c.dir(id), "storage"), Replicated: true,
 		GuardBytes: max(c.guard, storage.GuardMin(storage.SegmentBytesDefault)), OnFatal: fail})
 	if err != nil {
@@ -228,7 +229,7 @@ func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 	}
 	m.Replica, err = cluster.Open(context.Background(), o)
 	if err != nil {
-		return nil, errors.Join(err, m.Log.Close())
+		return nil, errors.Join(err, m.Log.Close(), lock.Close())
 	}
 	m.stop = m.run()
 	c.nodes[id] = m
@@ -245,7 +246,10 @@ func (m *member) run() (stop func() error) {
 		err := m.Replica.Shutdown(context.Background())
 		cancel()
 		wg.Wait()
-		return errors.Join(err, m.Log.Close())
+		if err = errors.Join(err, m.Log.Close()); m.lock != nil {
+			err = errors.Join(err, m.lock.Close())
+		}
+		return err
 	})
 }
 

@@ -17,7 +17,7 @@ func TestPoisonedLog(t *testing.T) {
 	part := createTopic(t, n.Replica, "orders")
 	retry := state.Settlement{Op: state.SettleRetry, Partition: part, Count: 1, Attempt: 1,
 		DelayMs: state.DelayMsMax + 1}
-	cmd := state.AppendSettle(nil, &state.Settle{Group: "billing", ID: 1, By: "w", Items: []state.Settlement{retry}})
+	cmd := state.Encode(&state.Settle{Group: "billing", ID: 1, By: "w", Items: []state.Settlement{retry}})
 	if _, _, err := n.Replica.ProposeAndWait(t.Context(), cmd); !errors.Is(err, state.ErrMalformed) ||
 		resultText(err) != "rejected: malformed" {
 		t.Errorf("a command that cannot be applied: %v", err)

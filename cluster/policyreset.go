@@ -24,7 +24,7 @@ func resetPolicy(ctx context.Context, g *Replica) (done bool, err error) {
 			return false, fmt.Errorf("reset the policy: %w", err)
 		}
 	}
-	r, index, err := g.SubmitAndWait(ctx, auth, state.AppendSetPolicy(nil,
+	r, index, err := g.SubmitAndWait(ctx, auth, state.Encode(
 		&state.SetPolicy{Expect: *reset.Replaces, Document: reset.Document, By: "waxwing policy reset"}))
 	switch {
 	case err != nil || g.WaitApplied(ctx, index) != nil:

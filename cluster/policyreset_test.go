@@ -20,7 +20,7 @@ func TestPolicyResetInCluster(t *testing.T) {
 		restart := func(meanwhile, want string) {
 			t.Helper()
 			set := state.SetPolicy{Expect: leader.Replica.View().Policy().Version, Document: []byte(meanwhile), By: "admin"}
-			if r, _, err := leader.Replica.ProposeAndWait(t.Context(), state.AppendSetPolicy(nil, &set)); err != nil ||
+			if r, _, err := leader.Replica.ProposeAndWait(t.Context(), state.Encode(&set)); err != nil ||
 				!r.Status.Done() {
 				t.Fatal(r, err)
 			}

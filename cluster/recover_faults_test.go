@@ -105,7 +105,7 @@ func runRecover(t *testing.T, dir, armed string) (met, killed bool) {
 }
 
 // faultsOfRecovery are tested in lane 2. Lane 1 tests the first with a crash, and lane 3 tests all failpoints.
-var faultsOfRecovery = []string{"raft.append@1", "raft.compact@1", "seal.rename@1", "raft.set@1", "segment.cut@1",
+var faultsOfRecovery = []string{"raft.append@1", "raft.compact@1", "seal.rename@1", "raft.set@1", "segment.rotate@1",
 	"seal.syncdir@1"}
 
 // TestB04RecoverFaults: injects each fault at each step of a recovery. The folder then belongs to the old cluster, or

@@ -325,7 +325,7 @@ func TestRepairUnderLoad(t *testing.T) {
 			if round%2 == 1 {
 				low += 15
 				if _, _, err := c.leader().Replica.ProposeAndWait(t.Context(),
-					state.AppendTrim(nil,
+					state.Encode(
 						&state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: topic.Offset(low)}}})); err != nil {
 					t.Fatal(err)
 				}

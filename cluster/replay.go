@@ -26,7 +26,7 @@ func RestoreState(limits state.Limits, chunks iter.Seq2[[]byte, error], index, s
 		return nil, err
 	}
 	if view := m.View(); view.Applied() != index || view.Segment() != segment+1 {
-		return nil, fmt.Errorf("%w: its checkpoint is of entry %d and segment %d, it was cut at entry %d",
+		return nil, fmt.Errorf("%w: its checkpoint is of entry %d and segment %d, it was rotated at entry %d",
 			storage.ErrCorrupt, view.Applied(), view.Segment(), index)
 	}
 	return m, nil

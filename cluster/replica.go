@@ -66,6 +66,7 @@ type Replica struct {
 	ready    chan struct{} // closed when the log was replayed and the replica can write
 	refused  chan error    // cap 1: why it never will
 	stopped  chan struct{} // closed when Shutdown begins
+	running  chan struct{} // cap 1: full while Run runs, and once the files are closed
 	stopOnce sync.Once
 	stopErr  error
 }
@@ -78,13 +79,13 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 	}
 	g := &Replica{options: o, metrics: newMetrics(o.Registerer), opened: time.Now(), ready: make(chan struct{}),
 		refused: make(chan error, 1), changes: leadership.NewLock(),
-		stopped: make(chan struct{})}
+		stopped: make(chan struct{}), running: make(chan struct{}, 1)}
 	var once sync.Once
 	g.fail = func(err error) { once.Do(func() { o.OnFatal(err) }) }
-	if err := g.open(); err != nil {
+	if err := cmp.Or(g.open(), ctx.Err()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open replica: %w", err), g.close())
 	}
-	return g, ctx.Err()
+	return g, nil
 }
 
 // open builds the chain folder -> log -> raft.
@@ -184,7 +185,8 @@ func (g *Replica) startRaft() (err error) {
 		Lister: g.lister, Stopped: g.stopped})
 
 	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
-		Applied: g.fsm.applied, Dial: p.segments, Logger: log})
+		Applied: g.fsm.applied, Dial: p.segments, Logger: log, CompareEvery: g.options.CompareEvery,
+		Divergent: g.metrics.divergent})
 	g.fsm.installer = g.installer
 	trimmer := &retention.LogTrimmer{Log: g.options.Log, RaftLog: g.log, Node: g.node, Pin: g.segments.Pin,
 		Progress: n.progress, SegmentBytes: g.options.SegmentBytes, Logger: log}
@@ -216,6 +218,13 @@ func raftConfig(node string) *raft.Config {
 
 // Run works until ctx ends or Shutdown is called: it proposes queued commands, replays the log and serves other nodes.
 func (g *Replica) Run(ctx context.Context) error {
+	select {
+	case g.running <- struct{}{}:
+		defer func() { <-g.running }()
+	default: // Shutdown came first
+		g.queue.RejectWaiting(ErrShutdown)
+		return nil
+	}
 	serving, stopServing := context.WithCancel(ctx)
 	g.runNetwork(serving)
 	ctx, stop := context.WithCancel(ctx)
@@ -265,9 +274,7 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run,
 		cleaning.Run}
 	if g.installer.CanFetch() {
-		repairer := segment.NewRepairer(g.installer, segment.RepairOptions{CompareEvery: g.options.CompareEvery,
-			Divergent: g.metrics.divergent})
-		loops = append(loops, repairer.Run)
+		loops = append(loops, segment.NewRepairer(g.installer).Run)
 	}
 	for _, loop := range loops {
 		wg.Go(func() { loop(ctx) })
@@ -368,8 +375,8 @@ func (g *Replica) WaitReady(ctx context.Context) error {
 	}
 }
 
-// Shutdown stops proposing, stops raft and closes the log. Commands in flight get an
-// answer first, until ctx ends. Run must be running or have returned.
+// Shutdown stops proposing, stops raft, waits until Run has returned and closes the log. Commands in flight get an
+// answer first. It gives up when ctx ends.
 func (g *Replica) Shutdown(ctx context.Context) error {
 	g.stopOnce.Do(func() {
 		close(g.stopped)
@@ -455,13 +462,14 @@ func (g *Replica) close() error {
 	if g.node != nil {
 		errs = append(errs, g.node.Shutdown())
 	}
+	g.running <- struct{}{} // the loops of Run write files, too; raft ended first, because some wait for it
 	if g.network.promises != nil {
 		errs = append(errs, g.network.promises.Save())
 	}
 	if g.log != nil {
 		errs = append(errs, g.log.Close())
 	}
-	if g.dir != nil && !g.options.Recovering {
+	if g.dir != nil && g.options.Lock == nil {
 		errs = append(errs, g.dir.Close())
 	}
 	return errors.Join(errs...)

@@ -18,7 +18,7 @@ import (
 // createTopic makes a topic and returns its first partition.
 func createTopic(t testing.TB, g *cluster.Replica, name topic.Name) topic.PartitionID {
 	t.Helper()
-	cmd := state.AppendCreateTopic(nil, &state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"})
+	cmd := state.Encode(&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"})
 	r, _, err := g.ProposeAndWait(t.Context(), cmd)
 	if err != nil || r.Status != state.StatusOK {
 		t.Fatalf("create topic: %+v, %v", r, err)

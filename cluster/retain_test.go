@@ -22,7 +22,7 @@ func createLimited(t testing.TB, g *cluster.Replica, name topic.Name, spec state
 	t.Helper()
 	spec.Partitions = 1
 	r, _, err := g.ProposeAndWait(t.Context(),
-		state.AppendCreateTopic(nil, &state.CreateTopic{Name: name, Spec: spec, By: "test"}))
+		state.Encode(&state.CreateTopic{Name: name, Spec: spec, By: "test"}))
 	if err != nil || r.Status != state.StatusOK {
 		t.Fatalf("create topic: %+v, %v", r, err)
 	}

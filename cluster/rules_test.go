@@ -28,7 +28,8 @@ import (
 
 var three = []raft.ServerID{"n1", "n2", "n3"}
 
-func smallBody(i int) []byte { return fmt.Append(nil, "body ", i) }
+// smallBody is just so long that ten batches go to the value log, which tests damage, and not to a table.
+func smallBody(i int) []byte { return fmt.Appendf(nil, "body %085d", i) }
 
 // holds reads records 0 to next-1 of a member and compares them with smallBody.
 func (m *member) holds(t *testing.T, p topic.PartitionID, next int) {

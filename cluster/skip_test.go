@@ -79,7 +79,7 @@ func TestSkipEntry(t *testing.T) {
 			t.Errorf("publish behind it: %+v, %v", r, err)
 		}
 		if _, _, err := n.Replica.ProposeAndWait(t.Context(),
-			state.AppendRotateSegment(nil, &state.RotateSegment{Segment: n.Replica.View().Segment()})); err != nil {
+			state.Encode(&state.RotateSegment{Segment: n.Replica.View().Segment()})); err != nil {
 			t.Error(err)
 		}
 		if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {

@@ -160,7 +160,7 @@ func TestDiskStallsLater(t *testing.T) {
 		n.Replica.Hang()
 		at := func(name topic.Name, after time.Duration) *pendingReply {
 			time.Sleep(after)
-			a := proposeNote(n.Replica, state.AppendCreateTopic(nil,
+			a := proposeNote(n.Replica, state.Encode(
 				&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"}))
 			time.Sleep(time.Second)
 			synctest.Wait()

@@ -3,16 +3,21 @@ package cluster_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
+	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -56,6 +61,37 @@ func TestStartSaysHowMuch(t *testing.T) {
 	}
 }
 
+// TestShutdownWaitsForRun: the files of a replica stay open while its background work may use them.
+func TestShutdownWaitsForRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, held, resume := t.TempDir(), make(chan struct{}), make(chan struct{})
+		holdRun := func(_ []string, a slog.Attr) slog.Attr {
+			if a.Value.String() == "log replayed" {
+				close(held)
+				<-resume
+			}
+			return a
+		}
+		logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: holdRun}))
+		fail := func(err error) { t.Errorf("fail-stop: %v", err) }
+		store, err := node.OpenStore(t.Context(), storage.Options{OnFatal: fail},
+			cluster.Options{Dir: dir, NodeID: "n1", Logger: logger, OnFatal: fail})
+		if err != nil {
+			t.Fatal(err)
+		}
+		stop, stopped := store.Start(), make(chan error, 1)
+		<-held
+		go func() { stopped <- store.Replica.Shutdown(t.Context()) }()
+		if synctest.Wait(); len(stopped) > 0 {
+			t.Error("the files were closed before Run returned")
+		}
+		close(resume)
+		if err := errors.Join(<-stopped, stop()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestCheckpointOfAnotherCut: if a segment has the checkpoint of another rotation, the node refuses to start and gives
 // advice.
 func TestCheckpointOfAnotherCut(t *testing.T) {
@@ -87,7 +123,7 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	refusedStart(t, dir, fmt.Sprintf("its checkpoint is of entry %d and segment 3, it was cut at entry %d",
+	refusedStart(t, dir, fmt.Sprintf("its checkpoint is of entry %d and segment 3, it was rotated at entry %d",
 		h.Point.Index, point.Index))
 	refusedStart(t, dir, "start again: the raft log should still have its entries")
 }
@@ -95,6 +131,7 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 // TestRefusalsSayWhatToDo: the error for an entry with a wrong CRC names the location and the remedy. TestSegmentLost
 // covers missing ranges.
 func TestRefusalsSayWhatToDo(t *testing.T) {
+	lane.Slow(t)
 	dir, _, _ := sealedNode(t)
 	flip(t, filepath.Join(dir, "raft"), crashBody(22))
 	refusedStart(t, dir, "CRC-32C of entry")

@@ -124,7 +124,7 @@ func (s *startup) named(ctx context.Context) (bool, error) {
 	}
 	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](state.ClusterNumberMax),
 		Version: s.directory.FirstVersion()}
-	_, _, err := s.propose(ctx, state.AppendInit(nil, &cmd))
+	_, _, err := s.propose(ctx, state.Encode(&cmd))
 	if err != nil && s.single {
 		return false, fmt.Errorf("name the cluster: %w", err)
 	}

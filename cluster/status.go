@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,8 +12,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// handleControl answers a request of another node (package control).
+// handleControl answers a request of another node (package control). Only members may ask for more than the status.
 func (g *Replica) handleControl(ctx context.Context, from string, m protocol.Message) protocol.Message {
+	if m.Kind() != protocol.KindNodeStatus && !raftnode.Contains(g.node.Servers(), from) {
+		return &protocol.Error{Code: protocol.CodeNotMember, Text: fmt.Sprintf("node %s is no member of the cluster", from)}
+	}
 	switch m := m.(type) {
 	case *protocol.NodeStatus:
 		g.timeSync.OnLeaderTime(from, m.TimeMs)
@@ -20,16 +24,14 @@ func (g *Replica) handleControl(ctx context.Context, from string, m protocol.Mes
 	case *protocol.NodeFull:
 		return g.network.health.OnNodeFull(from, m)
 	case *protocol.MemberChange:
-		return g.changer.OnMemberChange(ctx, from, m)
+		return g.changer.OnMemberChange(ctx, m)
 	}
 	return nil
 }
 
 func addresses(servers []raft.Server) (list []protocol.NodeAddress) {
-	for _, s := range servers {
-		if node, address, err := raftnode.SplitAddress(s.Address); err == nil {
-			list = append(list, protocol.NodeAddress{Node: node, Address: address})
-		}
+	for _, n := range raftnode.Nodes(servers) {
+		list = append(list, protocol.NodeAddress{Node: n.ID, Address: n.Address})
 	}
 	return list
 }

@@ -102,14 +102,14 @@ func TestLogContract(t *testing.T) {
 	}
 }
 
-// TestHoleRefused is R-09: an append that leaves a missing range fails, and ends all writing.
-func TestHoleRefused(t *testing.T) {
+// TestMissingRangeRefused is R-09: an append that leaves a missing range fails, and ends all writing.
+func TestMissingRangeRefused(t *testing.T) {
 	var failed error
 	s := openStore(t, t.TempDir(), func(err error) { failed = err })
 	defer s.Close()
 	storeEntries(t, s, 1, 3)
 	if err := s.StoreLog(entryAt(5)); err == nil || failed == nil {
-		t.Errorf("hole: %v, fail-stop %v", err, failed)
+		t.Errorf("missing range: %v, fail-stop %v", err, failed)
 	}
 	if err := s.StoreLog(entryAt(4)); err == nil {
 		t.Error("written after a failure")

@@ -31,7 +31,7 @@ func TestSeveralAnyNode(t *testing.T) {
 			m := f.nodes[id]
 			name := topic.Name("orders." + id)
 			r, index, err := m.ask(t, propose.AuthVersion{Policy: uint64(i)},
-				state.AppendCreateTopic(nil, &state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1},
+				state.Encode(&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1},
 					By: "test"}))
 			if err != nil || !r.Created {
 				t.Fatalf("%s: %+v, %v", id, r, err)
@@ -44,7 +44,7 @@ func TestSeveralAnyNode(t *testing.T) {
 				t.Errorf("%s: %s", id, d)
 			}
 			r, _, err = m.ask(t, propose.AuthVersion{Policy: uint64(i)},
-				state.AppendSetPolicy(nil, &state.SetPolicy{Expect: uint64(i), Document: fmt.Append(nil, i),
+				state.Encode(&state.SetPolicy{Expect: uint64(i), Document: fmt.Append(nil, i),
 					By: "test"}))
 			if err != nil || r.Version != uint64(i+1) {
 				t.Fatalf("%s: policy: %+v, %v", id, r, err)

@@ -90,7 +90,7 @@ func TestTicketKeysRemoved(t *testing.T) {
 			gone = f.nodes["n2"]
 		}
 		r, _, err := n.Replica.ProposeAndWait(t.Context(),
-			state.AppendRemoveMember(nil, &state.RemoveMember{Node: string(gone.id)}))
+			state.Encode(&state.RemoveMember{Node: string(gone.id)}))
 		if err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -197,7 +197,7 @@ func TestTicketKeysBadKey(t *testing.T) {
 		}
 		f.stop(down)
 		// a point of low order
-		bad := state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: down, Key: state.EncryptionKey{1}})
+		bad := state.Encode(&state.SetEncryptionKey{Node: down, Key: state.EncryptionKey{1}})
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(), bad); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}

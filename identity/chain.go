@@ -14,13 +14,13 @@ type verified []validChain
 
 // validChain is one chain, reduced to what is checked later.
 type validChain struct {
-	notBefore, notAfter time.Time // when the whole chain is valid
-	certs               []link    // the leaf first, the trusted root last
-	listsEnd            time.Time // earliest next update of the revocation lists of its issuers; zero = no list
+	notBefore, notAfter time.Time   // when the whole chain is valid
+	certs               []chainCert // the leaf first, the trusted root last
+	listsEnd            time.Time   // earliest next update of the revocation lists of its issuers; zero = no list
 }
 
-// link identifies a certificate of a chain in the ways in which it can be revoked.
-type link struct {
+// chainCert identifies a certificate of a chain in the ways in which it can be revoked.
+type chainCert struct {
 	serial SerialKey
 	spki   [32]byte
 	listed bool // on a revocation list of its issuer
@@ -160,7 +160,7 @@ func (t *trust) pathOf(chain []*x509.Certificate) validChain {
 			issuer = t.issuerOf(c)
 		}
 		listed, end := lookUp(t.lists, c, issuer)
-		p.certs = append(p.certs, link{SerialKey{c.Issuer.String(), SerialText(c.SerialNumber)}, SPKIHash(c), listed})
+		p.certs = append(p.certs, chainCert{SerialKey{c.Issuer.String(), SerialText(c.SerialNumber)}, SPKIHash(c), listed})
 		p.listsEnd = earlier(p.listsEnd, end)
 	}
 	return p
@@ -213,15 +213,13 @@ func checkLeaf(leaf *x509.Certificate, usages []x509.ExtKeyUsage) error {
 // untrusted translates errors of x509.
 func untrusted(presented []*x509.Certificate, err error) error {
 	leaf := presented[0]
-	var invalid x509.CertificateInvalidError
-	if errors.As(err, &invalid) && invalid.Reason == x509.Expired {
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 		return &RefusedError{Reason: ReasonExpired,
 			Detail: "valid from " + leaf.NotBefore.UTC().Format(time.RFC3339) + " to " + leaf.NotAfter.UTC().Format(
 				time.RFC3339) + ": " + err.Error(), Err: err}
 	}
 	detail := "issuer " + leaf.Issuer.String() + ": " + err.Error()
-	var unknown x509.UnknownAuthorityError
-	if errors.As(err, &unknown) && len(presented) == 1 {
+	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown && len(presented) == 1 {
 		detail += "; if that is an intermediate CA, append its certificate to the certificate file"
 	}
 	return &RefusedError{Reason: ReasonUntrusted, Detail: detail, Err: err}

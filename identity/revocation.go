@@ -21,15 +21,15 @@ type Revocations struct {
 }
 
 // of returns how a certificate is revoked, or "".
-func (r *Revocations) of(l link) string {
-	if _, ok := r.SPKI[l.spki]; ok {
+func (r *Revocations) of(c chainCert) string {
+	if _, ok := r.SPKI[c.spki]; ok {
 		return "the key is revoked"
 	}
-	if _, ok := r.Serials[SerialKey{l.serial.Issuer, lineage.ID(l.serial.Serial)}]; ok {
-		return fmt.Sprintf("the certificate with serial %s is revoked", l.serial.Serial)
+	if _, ok := r.Serials[SerialKey{c.serial.Issuer, lineage.ID(c.serial.Serial)}]; ok {
+		return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
 	}
-	if l.listed {
-		return fmt.Sprintf("the certificate with serial %s is on the revocation list of its issuer", l.serial.Serial)
+	if c.listed {
+		return fmt.Sprintf("the certificate with serial %s is on the revocation list of its issuer", c.serial.Serial)
 	}
 	return ""
 }

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/asn1"
 	"errors"
@@ -237,7 +238,7 @@ func rawURIs(c *x509.Certificate) ([]string, error) {
 func eachName(san []byte, found func(tag int, text []byte)) error {
 	var list asn1.RawValue
 	if rest, err := asn1.Unmarshal(san, &list); err != nil || len(rest) > 0 {
-		return orTrailing(err)
+		return cmp.Or[error](err, asn1.SyntaxError{Msg: "trailing bytes"})
 	}
 	if list.Class != asn1.ClassUniversal || list.Tag != asn1.TagSequence || !list.IsCompound {
 		return errors.New("it is not a sequence")
@@ -265,11 +266,4 @@ func eachName(san []byte, found func(tag int, text []byte)) error {
 func sameURI(raw string, read *url.URL) bool {
 	u, err := url.Parse(raw)
 	return err == nil && u.String() == read.String()
-}
-
-func orTrailing(err error) error {
-	if err == nil {
-		return asn1.SyntaxError{Msg: "trailing bytes"}
-	}
-	return err
 }

@@ -171,8 +171,7 @@ func (n *snapshot) allowed(port Port, id ID) error {
 
 // named adds the identity to a refusal of the chain, if it can be read.
 func named(err error, id ID) error {
-	var refused *RefusedError
-	if errors.As(err, &refused) && refused.Identity == "" {
+	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Identity == "" {
 		with := *refused
 		with.Identity = string(id.Principal)
 		return &with

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -19,13 +18,9 @@ func (n *Node) serveKafka(ctx, background context.Context) error {
 		return err
 	}
 	server := kafka.New(kafka.Options{Broker: n.broker, Identity: n.identity, Logger: n.log, API: n.options.Kafka})
-	serving, cancel := context.WithCancel(background)
-	var work sync.WaitGroup
-	work.Go(func() { logEnd(n.log, "kafka", server.Serve(serving, n.listeners.kafka)) })
-	n.stopKafka = func() {
-		cancel()
-		work.Wait()
-	}
+	n.stopKafka = tick.Start(background, func(ctx context.Context) {
+		logEnd(n.log, "kafka", server.Serve(ctx, n.listeners.kafka))
+	})
 	return nil
 }
 
@@ -57,11 +52,11 @@ const registerRetry = time.Second
 // registerKafka writes the Kafka address into the replicated state if it has changed. It tries until ctx ends.
 func (n *Node) registerKafka(ctx context.Context) error {
 	c, replica := &state.SetKafkaAddress{Node: n.options.ID, Address: n.advertisedKafka()}, n.store.Replica
-	if err := state.Check(state.AppendSetKafkaAddress(nil, c)); err != nil {
+	if err := state.Check(state.Encode(c)); err != nil {
 		return optionsError{fmt.Errorf("advertise.kafka: %w", err)}
 	}
 	for n.registeredKafka() != c.Address {
-		r, index, err := replica.SubmitAndWait(ctx, n.broker.Authority().Version(), state.AppendSetKafkaAddress(nil, c))
+		r, index, err := replica.SubmitAndWait(ctx, n.broker.Authority().Version(), state.Encode(c))
 		switch {
 		case err == nil && r.Status.Done():
 			return replica.WaitApplied(ctx, index)

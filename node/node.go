@@ -59,21 +59,23 @@ type Node struct {
 	stopKafka func() // ends its connections and waits for them; nil = it does not run
 	work      sync.WaitGroup
 	cancel    context.CancelFunc
-	closed    sync.Once
-	closeErr  error
+	stopping  sync.Once
+	stopped   chan struct{} // closed when stopErr is set
+	stopErr   error
 }
 
 // heapLive adds to Go's metrics the memory that the last collection found in use, without later garbage.
 var heapLive = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/gc/heap/live:bytes$`)}
 
 const (
-	stopTimeout   = 10 * time.Second
+	stopTimeout   = 10 * time.Second // for clients to leave
+	closeTimeout  = 10 * time.Second // after that, for the disk
 	replayTimeout = 10 * time.Minute // of a single node; the nodes of a cluster wait for each other without limit
 )
 
 // Start starts every part and returns once the node serves clients. If a part fails, it stops those before it.
 func Start(ctx context.Context, o Options) (_ *Node, err error) {
-	n := &Node{options: o, registry: prometheus.NewRegistry()}
+	n := &Node{options: o, registry: prometheus.NewRegistry(), stopped: make(chan struct{})}
 	n.log = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.NewListener == nil {
 		n.options.NewListener = net.Listen
@@ -192,13 +194,9 @@ func (n *Node) awaitReplay(ctx context.Context) error {
 		ctx, cancel = context.WithTimeoutCause(ctx, replayTimeout, errors.New("the log was not replayed in time"))
 		defer cancel()
 	}
-	waiting, ready := context.WithCancel(ctx)
-	var refusing sync.WaitGroup
-	refusing.Go(func() { n.refuseClients(waiting) })
-	err := n.store.Replica.WaitReady(ctx)
-	ready()
-	refusing.Wait()
-	return err
+	stopRefusing := tick.Start(ctx, n.refuseClients)
+	defer stopRefusing()
+	return n.store.Replica.WaitReady(ctx)
 }
 
 // refuseAfter is how long clients wait for a node that starts. Then they are told why it does not serve.
@@ -266,17 +264,34 @@ func (n *Node) newRefuser() *peer.Links {
 		Logger:  n.log, Audit: n.audit.logger, Registerer: n.registry})
 }
 
-// Stop transfers leadership and then stops every part, in reverse, within stopTimeout. It may be called more than once.
+// Stop transfers leadership and then stops every part, in reverse. It returns within 20 s, and may be called more
+// than once.
 func (n *Node) Stop() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	return n.Shutdown(ctx)
 }
 
-// Shutdown is Stop with the deadline of ctx.
+// Shutdown is Stop, but clients have time to leave until ctx ends. If the disk is still busy 10 s later, it returns an
+// error. The node then keeps its files and its lock until the disk answers or the process ends.
 func (n *Node) Shutdown(ctx context.Context) error {
-	n.closed.Do(func() { n.closeErr = n.stop(ctx) })
-	return n.closeErr
+	n.stopping.Do(func() {
+		go func() {
+			n.stopErr = n.stop(ctx)
+			close(n.stopped)
+		}()
+	})
+	select {
+	case <-n.stopped:
+		return n.stopErr
+	case <-ctx.Done():
+	}
+	select {
+	case <-n.stopped:
+		return n.stopErr
+	case <-time.After(closeTimeout):
+		return fmt.Errorf("the disk hangs or is full; the next start replays the raft log: %w", context.Cause(ctx))
+	}
 }
 
 func (n *Node) stop(ctx context.Context) error {
@@ -297,7 +312,7 @@ func (n *Node) stop(ctx context.Context) error {
 		errs = append(errs, n.refuser.Shutdown(ctx))
 	}
 	if n.store != nil {
-		errs = append(errs, n.store.Replica.Shutdown(ctx))
+		errs = append(errs, n.store.Replica.Shutdown(context.WithoutCancel(ctx)))
 	}
 	for _, l := range []net.Listener{n.listeners.client, n.listeners.peer, n.listeners.https, n.listeners.kafka} {
 		if l != nil {
@@ -309,7 +324,7 @@ func (n *Node) stop(ctx context.Context) error {
 	}
 	n.work.Wait()
 	if n.store != nil {
-		errs = append(errs, n.store.Log.Close())
+		errs = append(errs, n.store.close())
 	}
 	n.audit.stop()
 	return errors.Join(errs...)

@@ -52,7 +52,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 		return err
 	}
 	set := &state.SetPolicy{Document: doc, By: "policy.file of " + n.options.ID}
-	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.AppendSetPolicy(nil, set))
+	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.Encode(set))
 	if err == nil && !r.Status.Done() {
 		err = errors.New(r.Text)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -18,6 +19,7 @@ type Store struct {
 	Log     *storage.Log
 	Replica *cluster.Replica
 
+	lock   *datadir.Dir
 	logger *slog.Logger
 }
 
@@ -36,13 +38,13 @@ func OpenStore(ctx context.Context, s storage.Options, o cluster.Options) (*Stor
 	o.Lock, o.Log = lock, log
 	replica, err := cluster.Open(ctx, o)
 	if err != nil {
-		return nil, errors.Join(err, log.Close())
+		return nil, errors.Join(err, log.Close(), lock.Close())
 	}
 	logger := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	return &Store{Log: log, Replica: replica, logger: logger}, nil
+	return &Store{Log: log, Replica: replica, lock: lock, logger: logger}, nil
 }
 
-// Run does the background work until ctx ends. To stop a store: shut the replica down, end Run, close the log.
+// Run does the background work until ctx ends. To stop a store: shut the replica down, end Run, call close.
 func (s *Store) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { logEnd(s.logger, "storage", s.Log.Run(ctx)) })
@@ -50,18 +52,18 @@ func (s *Store) Run(ctx context.Context) {
 	loops.Wait()
 }
 
-// Start runs the background work on goroutines of its own. stop shuts everything down, at most until its ctx ends.
-func (s *Store) Start() (stop func(context.Context) error) {
-	background, cancel := context.WithCancel(context.Background())
-	var loops sync.WaitGroup
-	loops.Go(func() { s.Run(background) })
-	return func(ctx context.Context) error {
-		err := s.Replica.Shutdown(ctx)
-		cancel()
-		loops.Wait()
-		return errors.Join(err, s.Log.Close())
+// Start runs the background work on goroutines of its own. stop shuts everything down.
+func (s *Store) Start() (stop func() error) {
+	stopLoops := tick.Start(context.Background(), s.Run)
+	return func() error {
+		err := s.Replica.Shutdown(context.Background())
+		stopLoops()
+		return errors.Join(err, s.close())
 	}
 }
+
+// close closes the segments, and only then lets another process have the data folder.
+func (s *Store) close() error { return errors.Join(s.Log.Close(), s.lock.Close()) }
 
 // logEnd logs that a part of the node ended with an error, which none should.
 func logEnd(log *slog.Logger, part string, err error) {

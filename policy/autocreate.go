@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -9,6 +8,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/position"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -20,15 +20,6 @@ type Spec = protocol.TopicSpec
 type autoRule struct {
 	topics []topic.Pattern
 	spec   Spec
-}
-
-func (a *autoRule) matches(name topic.Name) bool {
-	for _, p := range a.topics {
-		if p.Match(name) {
-			return true
-		}
-	}
-	return false
 }
 
 func (p *parser) autoCreate(n *yaml.Node) {
@@ -99,24 +90,12 @@ func (p *parser) age(n *yaml.Node, what string) uint64 {
 	if !ok {
 		return 0
 	}
-	d, err := parseAge(s)
+	d, err := position.ParseAge(s)
 	if err != nil || d < time.Millisecond {
 		p.problem(n, "%s must be a duration like 90m, 168h or 7d, not %.32q", what, s)
 		return 0
 	}
 	return uint64(d.Milliseconds())
-}
-
-func parseAge(s string) (time.Duration, error) {
-	days, ok := strings.CutSuffix(s, "d")
-	if !ok {
-		return time.ParseDuration(s)
-	}
-	n, err := strconv.ParseUint(days, 10, 32)
-	if err != nil || n > 36_500 {
-		return 0, fmt.Errorf("%.32q is not a number of days", days)
-	}
-	return time.Duration(n) * 24 * time.Hour, nil
 }
 
 // sizeUnits are the units of max_bytes.

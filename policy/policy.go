@@ -3,6 +3,7 @@ package policy
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -131,9 +132,9 @@ func sharedKey(ms []match) string {
 // AutoCreate returns the settings that a missing topic of this name is created with,
 // by the first auto_create rule that matches. ok is false if none does.
 func (p *Policy) AutoCreate(name topic.Name) (spec Spec, ok bool) {
-	for i := range p.auto {
-		if p.auto[i].matches(name) {
-			return p.auto[i].spec, true
+	for _, a := range p.auto {
+		if slices.ContainsFunc(a.topics, func(pattern topic.Pattern) bool { return pattern.Match(name) }) {
+			return a.spec, true
 		}
 	}
 	return Spec{}, false

@@ -35,6 +35,9 @@ const Version = 1
 // FeatureZstd in HELLO says that the client reads compressed batches, and in WELCOME that it may send them.
 const FeatureZstd = "zstd"
 
+// FeatureShortBatches in HELLO says that the client reads short batches in DELIVER.
+const FeatureShortBatches = "short_batches"
+
 // Hello is the client's first frame.
 type Hello struct {
 	Versions []uint64 // protocol versions the client speaks, best first, at most 16

@@ -11,7 +11,7 @@ const (
 	KindLeaseLeave  Kind = 129
 	KindLeaseSettle Kind = 130 // (KindSettled)
 	KindLeaseReturn Kind = 131
-	KindLeaseGrant  Kind = 132 // the leader, request id 0
+	KindLeaseAssign Kind = 132 // the leader, request id 0
 	KindLeaseEnd    Kind = 133 // the leader, request id 0
 )
 
@@ -20,14 +20,14 @@ var leaseKinds = []kindInfo{
 	kindOf[LeaseLeave]("LEASE_LEAVE"),
 	kindOf[LeaseSettle]("LEASE_SETTLE"),
 	kindOf[LeaseReturn]("LEASE_RETURN"),
-	kindOf[LeaseGrant]("LEASE_GRANT"),
+	kindOf[LeaseAssign]("LEASE_ASSIGN"),
 	kindOf[LeaseEnd]("LEASE_END"),
 }
 
-// LeaseFrameBytesMax caps the frames on a link of purpose group, leaseGrantsMax the ranges of one LeaseGrant.
+// LeaseFrameBytesMax caps the frames on a link of purpose group, leaseRangesMax the ranges of one LeaseAssign.
 const (
 	LeaseFrameBytesMax = 2 << 20
-	leaseGrantsMax     = 10_000
+	leaseRangesMax     = 10_000
 )
 
 // LeaseJoin registers a client of the sender as a member of a group at the coordinator. Registration identifies the
@@ -116,18 +116,18 @@ func (r *LeasedRange) fields(f *codec.Fields) {
 	codec.Uint(f, &r.Attempt)
 }
 
-// LeaseGrant leases records to a member. The sender must have applied the index Applied before it reads them.
-type LeaseGrant struct {
+// LeaseAssign leases records to a member. The sender must have applied the index Applied before it reads them.
+type LeaseAssign struct {
 	Registration uint64
 	Applied      uint64
 	Ranges       []LeasedRange
 }
 
-func (*LeaseGrant) Kind() Kind { return KindLeaseGrant }
-func (m *LeaseGrant) fields(f *codec.Fields) {
+func (*LeaseAssign) Kind() Kind { return KindLeaseAssign }
+func (m *LeaseAssign) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
 	codec.Uint(f, &m.Applied)
-	codec.Structs(f, &m.Ranges, leaseGrantsMax, (*LeasedRange).fields)
+	codec.Structs(f, &m.Ranges, leaseRangesMax, (*LeasedRange).fields)
 }
 
 // LeaseEnd says that the coordinator does not know a member, or not yet.

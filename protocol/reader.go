@@ -41,10 +41,10 @@ type FrameReader struct {
 	large *[largeBytes]byte // borrowed, nil when not
 
 	onPartial func(bytes int) // nil = no callback
-	partial   bool            // onPartial was told of a frame that is not yet whole
+	partial   bool            // onPartial was called for a frame that is not yet whole
 
-	onLarge func(bytes int) error // nil = no callback
-	told    bool                  // onLarge was told of the frame that was returned last
+	onLarge  func(bytes int) error // nil = no callback
+	wasLarge bool                  // onLarge was called for the frame that was returned last
 }
 
 // NewFrameReader reads frames of at most max bytes from r.
@@ -139,7 +139,7 @@ func (r *FrameReader) body(n int) ([]byte, error) {
 		if err := r.onLarge(n); err != nil {
 			return nil, err
 		}
-		r.told = true
+		r.wasLarge = true
 	}
 	r.small = smallBodies.Get().(*[smallBytes]byte)
 	body := r.small[:]
@@ -177,8 +177,8 @@ func (r *FrameReader) giveBack() {
 		largeBodies.Put(r.large)
 		r.large = nil
 	}
-	if r.told {
-		r.told = false
+	if r.wasLarge {
+		r.wasLarge = false
 		_ = r.onLarge(0)
 	}
 }

@@ -115,11 +115,19 @@ func (m *Subscribed) fields(f *codec.Fields) {
 	codec.Structs(f, &m.Assignments, CursorsMax, (*Assignment).fields)
 }
 
+// Limits of Deliver.Publishers.
+const (
+	publishersMax     = 2048
+	publisherBytesMax = 4096
+)
+
 // Deliver carries stored batches for some partitions of a subscription.
 type Deliver struct {
 	Sub    uint64
 	TimeMs int64 // log time when it was sent, unix ms: what the time to live of records is compared with
 	Parts  []DeliverPart
+	// the table for short batches (batch.Publishers); only for clients with FeatureShortBatches
+	Publishers [][]byte
 }
 
 func (*Deliver) Kind() Kind { return KindDeliver }
@@ -127,6 +135,7 @@ func (m *Deliver) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Sub)
 	f.Int(&m.TimeMs)
 	codec.ReusedStructs(f, &m.Parts, FramePartitionsMax, (*DeliverPart).fields)
+	codec.List(f, &m.Publishers, publishersMax, func(f *codec.Fields, p *[]byte) { f.BinInPlace(p, publisherBytesMax) })
 }
 
 // DeliverPart has complete stored batches of one partition, in order. The client skips records below the offset that it

@@ -25,10 +25,12 @@ type Head struct {
 
 // Segment is a line of the list of segments.
 type Segment struct {
-	First, Last uint64 // segment numbers that it covers
-	From, Index uint64 // raft indexes that it covers
-	Records     uint64
-	Bytes       uint64 // of stored batches
+	First   uint64 `json:"first"` // First to Last are the segment numbers that it covers
+	Last    uint64 `json:"last"`
+	From    uint64 `json:"from_index"` // From to Index are the raft indexes that it covers
+	Index   uint64 `json:"index"`
+	Records uint64 `json:"records"`
+	Bytes   uint64 `json:"bytes"` // of stored batches
 }
 
 const textMax = 128

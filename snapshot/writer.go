@@ -26,41 +26,30 @@ func (w *Writer) Begin(dst []byte, h *Head) []byte {
 	return w.Chunk(dst, KindHead, codec.AppendStruct(format.Backup.AppendTrialField(nil, h.Version), h.fields))
 }
 
-// Chunk appends a chunk of at most ChunkBytesMax bytes.
-func (w *Writer) Chunk(dst []byte, k Kind, payload []byte) []byte {
+// Chunk appends a chunk whose payload is the parts, at most ChunkBytesMax bytes together.
+func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
 	start := len(dst)
-	dst = w.head(dst, k, len(payload))
-	dst = append(dst, payload...)
-	w.finish(dst[start:])
+	dst = append(dst, make([]byte, chunkHead)...)
+	for _, part := range parts {
+		dst = append(dst, part...)
+	}
+	head, payload := dst[start:start+chunkHead], dst[start+chunkHead:]
+	head[0] = byte(k)
+	binary.BigEndian.PutUint32(head[1:], uint32(len(payload)))
+	binary.BigEndian.PutUint32(head[5:], checksum(w.number, head[:5], payload))
+	w.sum.Write(dst[start:])
+	w.number++
 	return dst
 }
 
 // Value appends a chunk of whole stored batches.
 func (w *Writer) Value(dst []byte, id topic.PartitionID, base topic.Offset, value []byte) []byte {
-	start := len(dst)
-	dst = w.head(dst, KindValue, valueHead+len(value))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(id))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(base))
-	dst = append(dst, value...)
-	w.finish(dst[start:])
-	return dst
+	head := binary.BigEndian.AppendUint64(make([]byte, 0, valueHead), uint64(id))
+	return w.Chunk(dst, KindValue, binary.BigEndian.AppendUint64(head, uint64(base)), value)
 }
 
 // End appends the last chunk.
 func (w *Writer) End(dst []byte) []byte {
 	end := binary.BigEndian.AppendUint64(make([]byte, 0, endBytes), w.number)
 	return w.Chunk(dst, KindEnd, w.sum.Sum(end))
-}
-
-func (w *Writer) head(dst []byte, k Kind, size int) []byte {
-	dst = append(dst, byte(k))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(size))
-	return append(dst, 0, 0, 0, 0)
-}
-
-// finish fills the crc in and adds the chunk to the digest.
-func (w *Writer) finish(chunk []byte) {
-	binary.BigEndian.PutUint32(chunk[5:], checksum(w.number, chunk[:5], chunk[chunkHead:]))
-	w.sum.Write(chunk)
-	w.number++
 }

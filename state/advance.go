@@ -12,9 +12,6 @@ type AdvanceTime struct {
 	ToMs int64
 }
 
-// AppendAdvanceTime encodes c.
-func AppendAdvanceTime(dst []byte, c *AdvanceTime) []byte { return encode(dst, kindAdvanceTime, c) }
-
 func (c *AdvanceTime) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ToMs, timeMsMax)
 }
@@ -60,11 +57,11 @@ func (v *View) Advances() []Advance { return v.advances }
 // ExpiryMs returns the append time before which records are older than ageMs at the log time nowMs. It leaves out the
 // time that AdvanceTime skipped, so a wrong clock at a start does not make records old.
 func (v *View) ExpiryMs(nowMs int64, ageMs uint64) int64 {
-	cut := nowMs - int64(min(ageMs, math.MaxInt64/2))
-	for i := len(v.advances) - 1; i >= 0 && v.advances[i].AtMs > cut; i-- {
-		cut -= v.advances[i].ByMs
+	cutoff := nowMs - int64(min(ageMs, math.MaxInt64/2))
+	for i := len(v.advances) - 1; i >= 0 && v.advances[i].AtMs > cutoff; i-- {
+		cutoff -= v.advances[i].ByMs
 	}
-	return cut
+	return cutoff
 }
 
 // postpone moves the last use of every producer forward.

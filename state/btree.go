@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// btreeWidth is the most keys of a node.
+// btreeWidth is the number of keys at which a node is split.
 const btreeWidth = 32
 
 // btree is an ordered map whose copies share their nodes. It holds topics and partitions, of which one entry may change
@@ -76,9 +76,25 @@ func (n *btreeNode[K, V]) ascend(from K, yield func(V) bool) (more bool) {
 // own replaces a shared node by a copy that may change.
 func (t *btree[K, V]) own(at **btreeNode[K, V]) *btreeNode[K, V] {
 	if n := *at; n.generation != t.generation {
-		*at = &btreeNode[K, V]{t.generation, slices.Clip(n.keys), slices.Clone(n.values), slices.Clone(n.children)}
+		*at = &btreeNode[K, V]{t.generation, slices.Clip(n.keys), withRoom(n.values), withRoom(n.children)}
 	}
 	return *at
+}
+
+// withRoom copies a list of a node, so that it need not be copied again when it grows.
+func withRoom[T any](list []T) []T {
+	if list == nil {
+		return nil
+	}
+	return append(make([]T, 0, btreeWidth), list...)
+}
+
+// insertKey inserts a key before number i.
+func (n *btreeNode[K, V]) insertKey(i int, key K) {
+	if len(n.keys) == cap(n.keys) {
+		n.keys = withRoom(n.keys)
+	}
+	n.keys = slices.Insert(n.keys, i, key)
 }
 
 func (t *btree[K, V]) set(key K, value V) {
@@ -91,20 +107,22 @@ func (t *btree[K, V]) set(key K, value V) {
 	}
 }
 
-// setIn sets a key below n. If n becomes too wide, it returns a node with the upper half.
+// setIn sets a key below n. If n becomes full, it returns a node with the upper half.
 func (t *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V] {
 	if n.children != nil {
 		i := n.childFor(key)
 		if right := t.setIn(t.own(&n.children[i]), key, value); right != nil {
-			n.keys, n.children = slices.Insert(n.keys, i+1, right.keys[0]), slices.Insert(n.children, i+1, right)
+			n.insertKey(i+1, right.keys[0])
+			n.children = slices.Insert(n.children, i+1, right)
 		}
 	} else if i, found := slices.BinarySearch(n.keys, key); found {
 		n.values[i] = value
 	} else {
-		n.keys, n.values = slices.Insert(n.keys, i, key), slices.Insert(n.values, i, value)
+		n.insertKey(i, key)
+		n.values = slices.Insert(n.values, i, value)
 		t.len++
 	}
-	if len(n.keys) <= btreeWidth {
+	if len(n.keys) < btreeWidth {
 		return nil
 	}
 	return &btreeNode[K, V]{t.generation, cutHalf(&n.keys), cutHalf(&n.values), cutHalf(&n.children)}
@@ -113,8 +131,8 @@ func (t *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V]
 // cutHalf removes the upper half of a list and returns it.
 func cutHalf[T any](list *[]T) []T {
 	half := len(*list) / 2
-	upper := slices.Clone((*list)[half:])
-	*list = slices.Clone((*list)[:half])
+	upper := withRoom((*list)[half:])
+	*list = slices.Delete(*list, half, len(*list))
 	return upper
 }
 

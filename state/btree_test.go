@@ -23,13 +23,13 @@ func TestViewsOfManyTopics(t *testing.T) {
 				name := topic.Name(fmt.Sprint("t", i))
 				switch known, ok := l.m.View().Topic(name); {
 				case random.IntN(100) < deleted:
-					cmds = append(cmds, state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: name}))
+					cmds = append(cmds, state.Encode(&state.DeleteTopic{Name: name}))
 					delete(ends, name)
 				case ok:
 					cmds = append(cmds, publish(known.Partitions[0], "p", 1, 0, uint64(ends[name]), 1))
 					ends[name]++
 				default:
-					cmds = append(cmds, state.AppendCreateTopic(nil, &state.CreateTopic{Name: name}))
+					cmds = append(cmds, state.Encode(&state.CreateTopic{Name: name}))
 					ends[name] = 0
 				}
 			}
@@ -49,6 +49,18 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 		if found, _ := v.Partition(p.ID); found == *p {
 			got[p.Topic] = p.Next
 		}
+	}
+	byIncarnation := 0
+	for id := range topic.Incarnation(10_000) {
+		if found := v.TopicByIncarnation(id); found != nil {
+			if byName, _ := v.Topic(found.Name); byName != found || found.Incarnation != id {
+				t.Errorf("incarnation %d is %+v, but its name is that of %+v", id, found, byName)
+			}
+			byIncarnation++
+		}
+	}
+	if byIncarnation != len(ends) {
+		t.Errorf("%d of %d topics are found by incarnation", byIncarnation, len(ends))
 	}
 	var names []topic.Name
 	for from, more := "", true; more; { // in pages

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/waxwing-mq/waxwing/identity/lineage"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
@@ -56,7 +54,7 @@ func (l *Lineage) fields(f *codec.Fields) {
 func (l Lineage) valid() bool {
 	return len(l) > 0 && !slices.ContainsFunc(l, func(c Certificate) bool {
 		serial := c.bySerial()
-		return !lineage.Marked(c.Serial) || serial.fault() != "" || lineage.ID(c.Serial) != l.ID() ||
+		return !lineage.Marked(c.Serial) || serial.problem() != "" || lineage.ID(c.Serial) != l.ID() ||
 			c.Principal != l[0].Principal || c.Issuer != l[0].Issuer
 	})
 }
@@ -67,11 +65,6 @@ type IssueCertificate struct {
 	Certificate Certificate
 	Token       [32]byte    // hash of the token in an enrolment
 	Previous    Certificate // zero in an enrolment
-}
-
-// AppendIssueCertificate encodes c.
-func AppendIssueCertificate(dst []byte, c *IssueCertificate) []byte {
-	return encode(dst, kindIssueCertificate, c)
 }
 
 func (c *IssueCertificate) fields(f *codec.Fields) {
@@ -146,27 +139,8 @@ func (m *Machine) dropExpiredLineages() {
 	m.next.lineages = without(m.next.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) })
 }
 
-// without returns a tree without the values that drop selects.
-func without[T any](tree *iradix.Tree[T], drop func(T) bool) *iradix.Tree[T] {
-	txn := tree.Txn()
-	tree.Root().Walk(func(key []byte, value T) bool {
-		if drop(value) {
-			txn.Delete(key)
-		}
-		return false
-	})
-	return txn.CommitOnly()
-}
-
 // Lineages yields the lineages in the order of their IDs, beginning at from.
-func (v *View) Lineages(from string) iter.Seq[Lineage] {
-	return func(yield func(Lineage) bool) {
-		it := v.lineages.Root().Iterator()
-		it.SeekLowerBound([]byte(from))
-		for _, l, ok := it.Next(); ok && yield(l); _, l, ok = it.Next() {
-		}
-	}
-}
+func (v *View) Lineages(from string) iter.Seq[Lineage] { return ascend(v.lineages, []byte(from)) }
 
 // RevokedLineage is the answer to a certificate for which Revoked is true.
 const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +

@@ -19,16 +19,16 @@ func certificate(lineage, n int) state.Certificate {
 }
 
 func createToken(n byte) []byte {
-	return state.AppendCreateToken(nil, &state.CreateToken{Token: state.Token{Hash: [32]byte{n}, Principal: "orders",
+	return state.Encode(&state.CreateToken{Token: state.Token{Hash: [32]byte{n}, Principal: "orders",
 		Hosts: []string{"a"}, ExpiresMs: dayMs}})
 }
 
 func enrol(token byte, c state.Certificate) []byte {
-	return state.AppendIssueCertificate(nil, &state.IssueCertificate{Token: [32]byte{token}, Certificate: c})
+	return state.Encode(&state.IssueCertificate{Token: [32]byte{token}, Certificate: c})
 }
 
 func renewal(old, next state.Certificate) []byte {
-	return state.AppendIssueCertificate(nil, &state.IssueCertificate{Previous: old, Certificate: next})
+	return state.Encode(&state.IssueCertificate{Previous: old, Certificate: next})
 }
 
 // want applies a command, and continues with a machine that was restored from a checkpoint.
@@ -75,7 +75,7 @@ func TestLineages(t *testing.T) {
 	l.at = 2 * dayMs // expired certificates make room, but their serial numbers still revoke the lineage
 	last := certificate(1, 99)
 	l.want(state.StatusOK, renewal(certificate(1, 5), last))
-	l.want(state.StatusOK, state.AppendRevoke(nil, &state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial,
+	l.want(state.StatusOK, state.Encode(&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial,
 		Value: certificate(1, 0).Serial, Issuer: last.Issuer}}))
 	if !l.m.View().Revoked(&last) {
 		t.Error("the latest renewal is not revoked")
@@ -84,7 +84,7 @@ func TestLineages(t *testing.T) {
 	l.want(state.StatusOK, renewal(certificate(2, 1), certificate(2, 2)))
 
 	l.at = 33 * dayMs
-	l.want(state.StatusOK, state.AppendRotateSegment(nil, &state.RotateSegment{Segment: 1}))
+	l.want(state.StatusOK, state.Encode(&state.RotateSegment{Segment: 1}))
 	if left := slices.Collect(l.m.View().Lineages("")); len(left) > 0 {
 		t.Errorf("left: %v", left)
 	}
@@ -95,7 +95,7 @@ func TestCheckpointEndsAtChunkBoundary(t *testing.T) {
 	const itemBytes = 4000
 	l := newLog(t, state.Limits{})
 	for n := range state.CheckpointChunkBytes/itemBytes + 2 {
-		l.want(state.StatusOK, state.AppendCreateToken(nil, &state.CreateToken{Token: state.Token{
+		l.want(state.StatusOK, state.Encode(&state.CreateToken{Token: state.Token{
 			Hash: [32]byte{byte(n)}, Creator: state.Certificate{Issuer: strings.Repeat("x", itemBytes)}}}))
 	}
 }

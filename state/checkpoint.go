@@ -151,20 +151,19 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		v.allTopics(func(t *Topic) bool { return w.add(t.item) })
 		c.parts(&w)
 		w.begin(chunkRevocations)
-		for _, r := range c.view.Revocations() {
-			w.add(r.item)
-		}
+		addAll(&w, chunkRevocations, ascend(v.revocations, nil), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
-		c.members(&w)
+		addAll(&w, chunkMembers, ascend(v.members, nil), func(m Member) itemFields { return m.item })
 		c.tickets(&w)
 		c.groups(&w)
 		c.schedule(&w)
-		c.skipped(&w)
+		addAll(&w, chunkSkipped, slices.Values(v.skipped), func(s Skipped) itemFields { return s.item })
 		c.writeAdvances(&w)
-		c.certificates(&w)
+		addAll(&w, chunkTokens, ascend(v.tokens, nil), func(t *Token) itemFields { return t.fields })
+		addAll(&w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
 		c.layout(&w)
-		c.writeIdempotencyKeys(&w)
-		c.writeKafkaAddresses(&w)
+		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
+		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })
 		c.kafkaGroups(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
@@ -199,18 +198,6 @@ func (c *Checkpoint) writeProducers(w *chunkWriter) {
 		if !w.split() {
 			return
 		}
-	}
-}
-
-// members writes no chunk if there are no members.
-func (c *Checkpoint) members(w *chunkWriter) {
-	list := c.view.Members()
-	if len(list) == 0 {
-		return
-	}
-	w.begin(chunkMembers)
-	for i := range list {
-		w.add(list[i].item)
 	}
 }
 

@@ -31,7 +31,7 @@ func (c *Checkpoint) groups(w *chunkWriter) {
 	w.begin(chunkGroups)
 	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.Len())), new(uint64(v.cursors.Len()))))
 	w.items = 0
-	v.Groups("", func(g *Group) bool { return w.add(g.item) })
+	addAll(w, chunkGroups, v.Groups(""), func(g *Group) itemFields { return g.item })
 	it := v.cursors.Root().Iterator()
 	for key, cur, ok := it.Next(); ok && !w.ended; key, cur, ok = it.Next() {
 		cur.items(w, readCursorKey(key))
@@ -74,6 +74,7 @@ func (replayMark) fields(*codec.Fields) {}
 
 func (a *Attempt) fields(f *codec.Fields) {
 	codec.Uint(f, &a.Count)
+	f.Require(a.Count > 0, codec.ErrRange)
 	codec.UintMax(f, &a.DueMs, timeMsMax+DelayMsMax)
 }
 

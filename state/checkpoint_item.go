@@ -1,6 +1,7 @@
 package state
 
 import (
+	"iter"
 	"math"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
@@ -19,6 +20,18 @@ func (w *chunkWriter) put(it itemFields) {
 func (w *chunkWriter) add(it itemFields) bool {
 	w.put(it)
 	return w.split()
+}
+
+// addAll adds an item for each value to chunks of kind k. Without values it begins no chunk.
+func addAll[T any](w *chunkWriter, k chunkKind, values iter.Seq[T], item func(T) itemFields) {
+	for value := range values {
+		if w.kind != k {
+			w.begin(k)
+		}
+		if !w.add(item(value)) {
+			return
+		}
+	}
 }
 
 // read reads an item, which must have exactly these fields. If it returns false, c has the error.

@@ -110,14 +110,13 @@ func TestCheckpointGolden(t *testing.T) {
 	})
 	t.Run("time", func(t *testing.T) {
 		goldenCheckpoint(t, "testdata/checkpoint-time.hex",
-			append(alone, state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_060_000})))
+			append(alone, state.Encode(&state.AdvanceTime{ToMs: 1_700_000_060_000})))
 	})
 	t.Run("schedule", func(t *testing.T) {
 		goldenCheckpoint(t, "testdata/checkpoint-schedule.hex",
 			append(alone, later(2, "spiffe://x/client/a", 0, 1_700_000_060_000),
 				later(3, "spiffe://x/client/a", 1, 1_700_000_050_000),
-				state.AppendPostponeScheduled(nil,
-					&state.PostponeScheduled{ID: 1, NextMs: 1_700_000_090_000, Reason: "no right"})))
+				state.Encode(&state.PostponeScheduled{ID: 1, NextMs: 1_700_000_090_000, Reason: "no right"})))
 	})
 }
 
@@ -135,13 +134,13 @@ func goldenGroups(t *testing.T) [][]byte {
 	}}
 	return [][]byte{
 		publish(2, "w", 1, 0, 0, 400),
-		state.AppendCreateGroup(nil, &state.CreateGroup{Name: "billing", Spec: fullSpec(), By: "spiffe://x/client/a"}),
-		state.AppendCreateGroup(nil,
+		state.Encode(&state.CreateGroup{Name: "billing", Spec: fullSpec(), By: "spiffe://x/client/a"}),
+		state.Encode(
 			&state.CreateGroup{Name: "audit", Spec: all,
 				Starts: []state.Position{{Partition: 1, Offset: 2}, {Partition: 2, Offset: 350}},
 				By:     "spiffe://x/client/a"}),
-		state.AppendAlterGroup(nil, &state.AlterGroup{Name: "audit", Mask: state.AlterPaused, Paused: true, Spec: all}),
-		state.AppendSettle(nil, &settle),
+		state.Encode(&state.AlterGroup{Name: "audit", Mask: state.AlterPaused, Paused: true, Spec: all}),
+		state.Encode(&settle),
 	}
 }
 
@@ -194,16 +193,16 @@ func TestCheckpointOfCluster(t *testing.T) {
 		}
 	}
 	extra := state.AppendEntryHeader(nil, m.View().TimeMs())
-	extra = state.AppendCommand(extra, state.AppendInit(nil, &state.Init{ClusterID: "old"}))
+	extra = state.AppendCommand(extra, state.Encode(&state.Init{ClusterID: "old"}))
 	extra = state.AppendCommand(extra,
-		state.AppendSetMember(nil, &state.SetMember{Member: state.Member{Node: "n1", Disk: "d1"}}))
-	extra = state.AppendCommand(extra, state.AppendRemoveMember(nil, &state.RemoveMember{Node: "n9"}))
+		state.Encode(&state.SetMember{Member: state.Member{Node: "n1", Disk: "d1"}}))
+	extra = state.AppendCommand(extra, state.Encode(&state.RemoveMember{Node: "n9"}))
 	extra = state.AppendCommand(extra,
-		state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}}))
+		state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}}))
 	number := m.View().TicketNumber() + 1
 	for ; number <= m.View().TicketNumber()+2; number++ { // whether or not the removal took a number
 		extra = state.AppendCommand(extra,
-			state.AppendSetTicketKey(nil,
+			state.Encode(
 				&state.SetTicketKey{Number: number,
 					Copies: []state.TicketCopy{{Node: "n1", To: state.EncryptionKey{1}, Ciphertext: []byte("s")}}}))
 	}
@@ -233,7 +232,7 @@ func TestCheckpointOfCluster(t *testing.T) {
 func TestRotateOnce(t *testing.T) {
 	m := state.New(state.Limits{})
 	var e state.Effects
-	rotate := func(n uint64) []byte { return state.AppendRotateSegment(nil, &state.RotateSegment{Segment: n}) }
+	rotate := func(n uint64) []byte { return state.Encode(&state.RotateSegment{Segment: n}) }
 	if err := m.Apply(1, entryOf(rotate(1), rotate(1), rotate(2), rotate(7)), &e); err != nil {
 		t.Fatal(err)
 	}
@@ -354,7 +353,7 @@ func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 		}
 	}
 	for i := range topics {
-		apply(state.AppendCreateTopic(nil,
+		apply(state.Encode(
 			&state.CreateTopic{Name: topic.Name(fmt.Sprintf("topic.number.%d", i)),
 				By: fmt.Sprintf("spiffe://example.org/client/maker%d", i%4)}))
 		for p := range producersEach {

@@ -31,9 +31,6 @@ type MarkClean struct {
 // MarkCleanMax is the most partitions of one command.
 const MarkCleanMax = 10_000
 
-// AppendMarkClean encodes c.
-func AppendMarkClean(dst []byte, c *MarkClean) []byte { return encode(dst, kindMarkClean, c) }
-
 func (c *MarkClean) fields(f *codec.Fields) {
 	codec.Packed(f, &c.Below, MarkCleanMax, (*Position).fields)
 }

@@ -3,6 +3,8 @@ package state
 import (
 	"errors"
 	"fmt"
+	"reflect"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
@@ -61,6 +63,7 @@ const (
 	kindCommitOffsets     kind = 55
 	kindDeleteKafkaGroup  kind = 56
 	kindProduce           kind = 52
+	kindCreateTopics      kind = 57
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -71,6 +74,7 @@ type command interface {
 // handler says how the commands of one kind are read and applied.
 type handler struct {
 	name  string         // for people
+	is    reflect.Type   // of its commands
 	empty func() command // makes a command to read into
 	apply func(m *Machine, c command, e *Effects) Result
 
@@ -80,12 +84,13 @@ type handler struct {
 	applyInPlace func(m *Machine, body []byte, e *Effects) (Result, error)
 }
 
-// handlers is the one table of commands: kind -> decode -> apply.
+// handlers is the one table of commands: kind -> type -> apply.
 var handlers = [...]handler{
 	kindInit:              handle("name the cluster", (*Machine).onInit),
 	kindPublish:           {name: "publish", checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
 	kindProduce:           {name: "produce", checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
 	kindCreateTopic:       handle("create a topic", (*Machine).onCreateTopic),
+	kindCreateTopics:      handle("create topics", (*Machine).onCreateTopics),
 	kindAlterTopic:        handle("alter a topic", (*Machine).onAlterTopic),
 	kindDeleteTopic:       handle("delete a topic", (*Machine).onDeleteTopic),
 	kindSetPolicy:         handle("set the policy", (*Machine).onSetPolicy),
@@ -131,6 +136,7 @@ func handle[C any, P interface {
 }](name string, on func(*Machine, P, *Effects) Result) handler {
 	return handler{
 		name:  name,
+		is:    reflect.TypeFor[P](),
 		empty: func() command { return P(new(C)) },
 		apply: func(m *Machine, c command, e *Effects) Result { return on(m, c.(P), e) },
 	}
@@ -147,18 +153,22 @@ func handlerOf(k kind) (*handler, error) {
 	return &handlers[k], nil
 }
 
-// encode appends a command.
-func encode(dst []byte, k kind, c command) []byte {
-	return codec.AppendStruct(append(dst, commandVersion, byte(k)), c.fields)
+// Encode encodes a command that has a type in handlers. Publishes have their own functions, such as AppendPublish.
+func Encode(c command) []byte {
+	k := slices.IndexFunc(handlers[:], func(h handler) bool { return h.is == reflect.TypeOf(c) })
+	if k < 0 {
+		panic(fmt.Sprintf("%T is not a command", c))
+	}
+	return encode(kind(k), c)
+}
+
+func encode(k kind, c command) []byte {
+	return codec.AppendStruct([]byte{commandVersion, byte(k)}, c.fields)
 }
 
 // decode reads the fields of a command, which must be exactly those that c has.
 func decode(body []byte, k kind, c command) error {
-	err := codec.Scan(body, 2)
-	if err == nil {
-		err = codec.ReadStruct(body, c.fields)
-	}
-	if err != nil {
+	if err := codec.ReadStruct(body, c.fields); err != nil {
 		return fmt.Errorf("%w: command kind %d: %w", ErrMalformed, k, err)
 	}
 	return checkClusterVersion(c)

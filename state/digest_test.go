@@ -80,37 +80,37 @@ func (r *randomLog) command() []byte {
 	}
 	if !r.old && r.IntN(100) == 0 {
 		r.nowMs += r.Int64N(48 * 3600 * 1000)
-		return state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: max(r.nowMs, 0)})
+		return state.Encode(&state.AdvanceTime{ToMs: max(r.nowMs, 0)})
 	}
 	switch r.IntN(24) {
 	case 22:
 		node := r.IntN(6)
-		return state.AppendSetMember(nil,
+		return state.Encode(
 			&state.SetMember{Member: state.Member{Node: fmt.Sprintf("n%d", node), Disk: fmt.Sprintf("d%d", r.IntN(2)),
 				Peer: by, Software: fmt.Sprint(r.Uint64N(3))}})
 	case 23:
-		return state.AppendRemoveMember(nil, &state.RemoveMember{Node: fmt.Sprintf("n%d", 4+r.IntN(2))})
+		return state.Encode(&state.RemoveMember{Node: fmt.Sprintf("n%d", 4+r.IntN(2))})
 	case 20:
-		return state.AppendRotateSegment(nil, &state.RotateSegment{Segment: r.Uint64N(40)})
+		return state.Encode(&state.RotateSegment{Segment: r.Uint64N(40)})
 	case 21:
-		return state.AppendTrim(nil,
+		return state.Encode(
 			&state.Trim{Offsets: []state.LowOffset{{Partition: topic.PartitionID(r.Uint64N(80)),
 				Low: topic.Offset(r.IntN(60))}, {Partition: 1, Low: 2}}})
 	case 0:
-		return state.AppendInit(nil, &state.Init{ClusterID: fmt.Sprintf("c%d", r.IntN(2))})
+		return state.Encode(&state.Init{ClusterID: fmt.Sprintf("c%d", r.IntN(2))})
 	case 1, 2:
-		return state.AppendCreateTopic(nil,
+		return state.Encode(
 			&state.CreateTopic{Name: name, Spec: spec, IfNotExists: r.IntN(2) == 0, By: by})
 	case 3:
-		return state.AppendAlterTopic(nil, &state.AlterTopic{Name: name, Mask: uint8(r.IntN(16)), Spec: spec, By: by})
+		return state.Encode(&state.AlterTopic{Name: name, Mask: uint8(r.IntN(16)), Spec: spec, By: by})
 	case 4:
 		if r.IntN(3) == 0 {
-			return state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: name, By: by})
+			return state.Encode(&state.DeleteTopic{Name: name, By: by})
 		}
-		return state.AppendSetPolicy(nil,
+		return state.Encode(
 			&state.SetPolicy{Expect: r.Uint64N(20), Reset: r.IntN(9) == 0, Document: []byte(name), By: by})
 	case 5:
-		return state.AppendRevoke(nil,
+		return state.Encode(
 			&state.Revoke{Remove: r.IntN(3) == 0,
 				Entry: state.Revocation{Kind: state.RevokeIdentity, Value: string(name)}, By: by})
 	}
@@ -132,16 +132,16 @@ func (r *randomLog) group() []byte {
 	g, ok := r.view.Group(name)
 	switch n := r.IntN(40); {
 	case !ok || n == 0:
-		return state.AppendCreateGroup(nil, &state.CreateGroup{Name: name, Spec: spec, Starts: starts, By: "x"})
+		return state.Encode(&state.CreateGroup{Name: name, Spec: spec, Starts: starts, By: "x"})
 	case n == 1:
-		return state.AppendAlterGroup(nil,
+		return state.Encode(
 			&state.AlterGroup{Name: name, Mask: uint8(r.IntN(64)),
 				Spec:   state.GroupSpec{AckWait: codec.DurationOf(r.Uint64N(3))},
 				Paused: r.IntN(2) == 0})
 	case n == 2:
-		return state.AppendResetGroup(nil, &state.ResetGroup{Name: name, ID: g.ID, Resets: g.Resets, Starts: starts})
+		return state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: g.Resets, Starts: starts})
 	case n == 3 && r.IntN(3) == 0:
-		return state.AppendDeleteGroup(nil, &state.DeleteGroup{Name: name})
+		return state.Encode(&state.DeleteGroup{Name: name})
 	}
 	if r.IntN(5) == 0 {
 		return r.dead(g)
@@ -159,7 +159,7 @@ func (r *randomLog) dead(g *state.Group) []byte {
 		if r.IntN(2) == 0 {
 			c.DeadLetter = g.Spec.DeadLetterTopic()
 		}
-		return state.AppendPurgeDead(nil, &c)
+		return state.Encode(&c)
 	}
 	c := state.ReplayDead{Group: g.Name, ID: g.ID}
 	for range 5 {
@@ -169,7 +169,7 @@ func (r *randomLog) dead(g *state.Group) []byte {
 		}
 		c.Items = append(c.Items, item)
 	}
-	return state.AppendReplayDead(nil, &c)
+	return state.Encode(&c)
 }
 
 func (r *randomLog) settle(g *state.Group) []byte {
@@ -192,13 +192,13 @@ func (r *randomLog) settle(g *state.Group) []byte {
 		}
 		c.Items = append(c.Items, s)
 	}
-	return state.AppendSettle(nil, &c)
+	return state.Encode(&c)
 }
 
 // ticket sets a node's encryption key, or adds a ticket key that is usually encrypted with the nodes' current keys.
 func (r *randomLog) ticket() []byte {
 	if r.IntN(3) == 0 {
-		return state.AppendSetEncryptionKey(nil,
+		return state.Encode(
 			&state.SetEncryptionKey{Node: fmt.Sprintf("n%d", r.IntN(6)), Key: state.EncryptionKey{byte(r.IntN(3))}})
 	}
 	c := state.SetTicketKey{Number: r.view.TicketNumber() + uint64(r.IntN(3))}
@@ -208,7 +208,7 @@ func (r *randomLog) ticket() []byte {
 				state.TicketCopy{Node: m.Node, To: m.EncryptionKey, Ciphertext: []byte{byte(r.IntN(256))}})
 		}
 	}
-	return state.AppendSetTicketKey(nil, &c)
+	return state.Encode(&c)
 }
 
 // publish is mostly the next batch of its producer, sometimes a repeat or nonsense.
@@ -260,20 +260,19 @@ func (r *randomLog) atomic(by string) []byte {
 // schedule schedules a record, or acts on a scheduled one.
 func (r *randomLog) schedule(by string) []byte {
 	id := topic.Offset(r.IntN(30))
-	r.view.Schedule(id, func(s *state.Scheduled) bool {
+	for s := range r.view.Schedule(id) {
 		id = s.ID
-		return false
-	})
+		break
+	}
 	switch r.IntN(7) {
 	case 0:
 		return release(id)
 	case 6:
 		return move(id)
 	case 1:
-		return state.AppendCancelScheduled(nil, &state.CancelScheduled{ID: id, By: by})
+		return state.Encode(&state.CancelScheduled{ID: id, By: by})
 	case 2:
-		return state.AppendPostponeScheduled(nil,
-			&state.PostponeScheduled{ID: id, NextMs: r.Int64N(1 << 40), Reason: "no right"})
+		return state.Encode(&state.PostponeScheduled{ID: id, NextMs: r.Int64N(1 << 40), Reason: "no right"})
 	}
 	key := [3]uint64{0, uint64(by[len(by)-1]), 1}
 	r.seq[key]++
@@ -444,7 +443,7 @@ func TestDigestSeesEverything(t *testing.T) {
 		spec := groupSpec("orders.eu")
 		spec.Filters = []protocol.HeaderFilter{{Name: "region", Value: []byte(value)}}
 		add("group with a filter on "+value, base[1],
-			state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: spec}))
+			state.Encode(&state.CreateGroup{Name: "g", Spec: spec}))
 	}
 	add("paused group", base[1], base[14], base[15])
 	add("group that was reset", base[1], base[14], base[16])
@@ -457,13 +456,13 @@ func TestDigestSeesEverything(t *testing.T) {
 	} {
 		s.Partition, s.Count = 1, 1
 		add(fmt.Sprintf("settlement %d", i), base[1], publish(1, "w", 1, 0, 0, 2),
-			state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("orders.eu")}),
-			state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}}))
+			state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("orders.eu")}),
+			state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}}))
 	}
 	add("ticket key", base[9], base[11], base[12])
-	add("time that was moved", state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_000_002}))
-	add("time that was moved twice", state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_000_001}),
-		state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_000_002}))
+	add("time that was moved", state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_002}))
+	add("time that was moved twice", state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_001}),
+		state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_002}))
 	records, _ := blob(2, "body")
 	for i, c := range []struct {
 		Partition topic.PartitionID

@@ -16,7 +16,7 @@ type Result struct {
 	Text    string         // why not, when Status is not done
 	Limit   string         // StatusLimit: which one, as docs/limits.md names it
 	Topic   *Topic         // create and alter: the topic as it is now; read-only
-	Offsets []topic.Offset // settle: numbers of the items that a limit left out
+	Offsets []topic.Offset // positions in the command: of the items that Settle left out, or the topics created
 	Batches []BatchResult  // publish: one for each batch
 }
 

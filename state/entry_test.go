@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // every is one command of each kind, with every field set.
@@ -25,45 +26,45 @@ func every() [][]byte {
 	one, _ := blob(1, "body")
 	spec := state.Spec{Partitions: 2, MaxAgeMs: 1 << 40, MaxBytes: 1 << 33, MaxRecords: 70_000}
 	return [][]byte{
-		state.AppendInit(nil, &state.Init{ClusterID: "cluster-1"}),
-		state.AppendCreateTopic(nil,
+		state.Encode(&state.Init{ClusterID: "cluster-1"}),
+		state.Encode(
 			&state.CreateTopic{Name: "orders.eu", Spec: spec, IfNotExists: true, By: "spiffe://x/client/a",
 				TopicsMax: 10, PartitionsMax: 1000}),
 		state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1, 2}, Principal: "spiffe://x/client/a",
 			SPKI: [32]byte{4}, PolicyVersion: 300, Batches: []state.PublishBatch{{Partition: 1, Incarnation: 1,
 				Epoch: 3, Sequence: 0, Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000},
 				Records: records}}}),
-		state.AppendAlterTopic(nil,
+		state.Encode(
 			&state.AlterTopic{Name: "orders.eu", Incarnation: 1, Mask: 15, Spec: state.Spec{Partitions: 3, MaxAgeMs: 5},
 				By: "spiffe://x/client/a", PartitionsMax: 9}),
-		state.AppendSetPolicy(nil, &state.SetPolicy{Expect: 0, Reset: true, Document: []byte("roles: {}"), By: "tool"}),
-		state.AppendRevoke(nil,
+		state.Encode(&state.SetPolicy{Expect: 0, Reset: true, Document: []byte("roles: {}"), By: "tool"}),
+		state.Encode(
 			&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial, Value: "0a", Issuer: "CN=x",
 				Reason: "lost"}, By: "spiffe://x/client/a"}),
-		state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "orders.eu", Incarnation: 1, By: "spiffe://x/client/a"}),
-		state.AppendRotateSegment(nil, &state.RotateSegment{Segment: 1}),
-		state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: 1},
+		state.Encode(&state.DeleteTopic{Name: "orders.eu", Incarnation: 1, By: "spiffe://x/client/a"}),
+		state.Encode(&state.RotateSegment{Segment: 1}),
+		state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: 1},
 			{Partition: 300, Low: 70_000}}}),
-		state.AppendSetMember(nil,
+		state.Encode(
 			&state.SetMember{Member: state.Member{Node: "n2", Disk: "d2", Peer: "n2:7421", Client: "n2:7420",
 				Software: "1.0"}}),
-		state.AppendRemoveMember(nil, &state.RemoveMember{Node: "n3"}),
-		state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n2", Key: state.EncryptionKey{5, 6}}),
-		state.AppendSetTicketKey(nil,
+		state.Encode(&state.RemoveMember{Node: "n3"}),
+		state.Encode(&state.SetEncryptionKey{Node: "n2", Key: state.EncryptionKey{5, 6}}),
+		state.Encode(
 			&state.SetTicketKey{Number: 1,
 				Copies: []state.TicketCopy{{Node: "n2", To: state.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}),
-		state.AppendRecover(nil,
+		state.Encode(
 			&state.Recover{From: "cluster-1", Cluster: "cluster-2", Node: "n2", Lost: []string{"n1", "n4"}}),
-		state.AppendCreateGroup(nil,
+		state.Encode(
 			&state.CreateGroup{Name: "billing", Spec: fullSpec(),
 				Starts: []state.Position{{Partition: 1, Offset: 70_000}}, By: "spiffe://x/client/a", GroupsMax: 300}),
-		state.AppendAlterGroup(nil,
+		state.Encode(
 			&state.AlterGroup{Name: "billing", Mask: 63, Spec: fullSpec(), Paused: true, By: "spiffe://x/client/a"}),
-		state.AppendResetGroup(nil,
+		state.Encode(
 			&state.ResetGroup{Name: "billing", ID: 1, Resets: 0, Starts: []state.Position{{Partition: 1, Offset: 0}},
 				By: "spiffe://x/client/a"}),
-		state.AppendDeleteGroup(nil, &state.DeleteGroup{Name: "unpaid", By: "spiffe://x/client/a"}),
-		state.AppendSettle(nil,
+		state.Encode(&state.DeleteGroup{Name: "unpaid", By: "spiffe://x/client/a"}),
+		state.Encode(
 			&state.Settle{Group: "billing", ID: 1, Resets: 1, By: "spiffe://x/client/a", SPKI: [32]byte{3},
 				PolicyVersion: 300, Items: []state.Settlement{
 					{Op: state.SettleAck, Partition: 1, Offset: 70_000, Count: 300},
@@ -76,12 +77,12 @@ func every() [][]byte {
 							Origin: batch.Origin{Topic: "orders.eu", Partition: 1, Offset: 3, TimeMs: 1 << 40,
 								Publisher: "spiffe://x/client/b", SPKI: [32]byte{8}}, Records: records}},
 				}}),
-		state.AppendReplayDead(nil,
+		state.Encode(
 			&state.ReplayDead{Group: "billing", ID: 1, By: "spiffe://x/client/a", Items: []state.ReplayItem{
 				{Record: state.Position{Partition: 1, Offset: 2}},
 				{Record: state.Position{Partition: 1, Offset: 70_000},
 					DeadLetter: state.Position{Partition: 2, Offset: 300}}}}),
-		state.AppendPurgeDead(nil,
+		state.Encode(
 			&state.PurgeDead{Group: "billing", ID: 1,
 				Items:      []state.Span{{Position: state.Position{Partition: 1, Offset: 2}, Count: 300}},
 				DeadLetter: "dead.billing", By: "spiffe://x/client/a"}),
@@ -98,17 +99,19 @@ func every() [][]byte {
 					PolicyVersion: 300, Batches: []state.PublishBatch{{Partition: 1, Incarnation: 1, Epoch: 3,
 						Sequence: 300, Info: batch.Info{Count: 1, Flags: batch.HasTTL, MinTTLMs: 60_000},
 						Records: one}}}}),
-		state.AppendPublishScheduled(nil,
+		state.Encode(
 			&state.PublishScheduled{ID: 70_000, PolicyVersion: 300,
 				Info: batch.Info{Flags: batch.HasTTL, MinTTLMs: 60_000}, SPKI: [32]byte{4}, Records: one}),
-		state.AppendCancelScheduled(nil, &state.CancelScheduled{ID: 300, By: "spiffe://x/client/a"}),
-		state.AppendRequeueScheduled(nil,
+		state.Encode(&state.CancelScheduled{ID: 300, By: "spiffe://x/client/a"}),
+		state.Encode(
 			&state.RequeueScheduled{ID: 70_000, PolicyVersion: 300,
 				Info: batch.Info{Flags: batch.HasTTL, MinTTLMs: 60_000}, SPKI: [32]byte{4}, Records: one}),
-		state.AppendFinalizeUpgrade(nil, &state.FinalizeUpgrade{Version: 1}),
-		state.AppendPostponeScheduled(nil,
+		state.Encode(&state.FinalizeUpgrade{Version: 1}),
+		state.Encode(
 			&state.PostponeScheduled{ID: 300, NextMs: 1_700_000_090_000, Reason: "no right"}),
-		state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: 1_700_000_000_001}),
+		state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_001}),
+		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Spec: spec,
+			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
 	}
 }
 
@@ -234,9 +237,9 @@ func TestMalformed(t *testing.T) {
 		{"time negative", flip(whole, 1, 0x80), state.ErrMalformed},
 		{"time far away", flip(whole, 2, 0x01), state.ErrMalformed},
 		{"command version 2", entryOf(flip(publish, 0, 2)), state.ErrVersion},
-		{"upgrade to a newer program", entryOf(state.AppendFinalizeUpgrade(nil, &state.FinalizeUpgrade{Version: 200})),
+		{"upgrade to a newer program", entryOf(state.Encode(&state.FinalizeUpgrade{Version: 200})),
 			state.ErrVersion},
-		{"cluster of a newer program", entryOf(state.AppendInit(nil, &state.Init{ClusterID: "c", Version: 200})),
+		{"cluster of a newer program", entryOf(state.Encode(&state.Init{ClusterID: "c", Version: 200})),
 			state.ErrVersion},
 		{"kind of a newer program", entryOf(flip(publish, 1, 200)), state.ErrVersion},
 		{"length lies", append(state.AppendEntryHeader(nil, 1), 0xff, 0xff, 0xff, 0xff, 1), state.ErrMalformed},
@@ -317,7 +320,7 @@ func FuzzApply(f *testing.F) {
 	}
 	f.Add(entryOf(append(every()[1:2], kafkaGroupCommands()...)...))
 	f.Add(entryOf(append(every(), detach(1, 0, 1))...))
-	f.Add(entryOf(every()[1], state.AppendMarkClean(nil, &state.MarkClean{Below: []state.Position{{Partition: 1}}})))
+	f.Add(entryOf(every()[1], state.Encode(&state.MarkClean{Below: []state.Position{{Partition: 1}}})))
 	f.Add(entryOf(sampleMerge(plan.Low{Partition: 1, Offset: 300})))
 	f.Add([]byte("\x01\x00\x00000000\x00\x00\x00\r\x01!00000000000")) // Check refuses its only command
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -30,7 +30,7 @@ func Recode(cmd []byte) ([]byte, error) {
 	if err := decode(body, k, c); err != nil {
 		return nil, err
 	}
-	return encode(nil, k, c), nil
+	return encode(k, c), nil
 }
 
 func recode[C any](body []byte, decode func([]byte) (C, error), encode func([]byte, *C) []byte) ([]byte, error) {

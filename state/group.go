@@ -104,9 +104,6 @@ type CreateGroup struct {
 	GroupsMax uint64 // the proposing node's limit; 0 = only the machine's
 }
 
-// AppendCreateGroup encodes c.
-func AppendCreateGroup(dst []byte, c *CreateGroup) []byte { return encode(dst, kindCreateGroup, c) }
-
 func (c *CreateGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	c.Spec.StoredFields(f)
@@ -128,9 +125,6 @@ type AlterGroup struct {
 	By     string
 }
 
-// AppendAlterGroup encodes c.
-func AppendAlterGroup(dst []byte, c *AlterGroup) []byte { return encode(dst, kindAlterGroup, c) }
-
 func (c *AlterGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.UintMax(f, &c.Mask, uint64(protocol.AlterGroupAll|AlterPaused))
@@ -148,9 +142,6 @@ type ResetGroup struct {
 	By     string
 }
 
-// AppendResetGroup encodes c.
-func AppendResetGroup(dst []byte, c *ResetGroup) []byte { return encode(dst, kindResetGroup, c) }
-
 func (c *ResetGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.Uint(f, &c.ID)
@@ -164,9 +155,6 @@ type DeleteGroup struct {
 	Name topic.Name
 	By   string
 }
-
-// AppendDeleteGroup encodes c.
-func AppendDeleteGroup(dst []byte, c *DeleteGroup) []byte { return encode(dst, kindDeleteGroup, c) }
 
 func (c *DeleteGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -34,16 +35,9 @@ func (k cursorKey) before(o cursorKey) bool {
 // Group looks a group up by name.
 func (v *View) Group(name topic.Name) (*Group, bool) { return v.groups.Get([]byte(name)) }
 
-// Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names, until yield returns
-// false.
-func (v *View) Groups(from string, yield func(*Group) bool) {
-	it := v.groups.Root().Iterator()
-	it.SeekLowerBound([]byte(from))
-	for key, g, ok := it.Next(); ok; key, g, ok = it.Next() {
-		if string(key) != from && !yield(g) {
-			return
-		}
-	}
+// Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
+func (v *View) Groups(from string) iter.Seq[*Group] {
+	return ascend(v.groups, append([]byte(from), 0)) // the lowest key after from
 }
 
 // Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
@@ -90,8 +84,8 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
-	if fault := GroupProblem(&c.Spec); fault != "" {
-		return Result{Status: StatusInvalid, Text: fault}
+	if problem := GroupProblem(&c.Spec); problem != "" {
+		return Result{Status: StatusInvalid, Text: problem}
 	}
 	if g, ok := m.next.Group(c.Name); ok {
 		if g.Spec.Same(&c.Spec) {
@@ -152,8 +146,8 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 	if c.Mask&AlterPaused != 0 {
 		g.Paused = c.Paused
 	}
-	if fault := GroupProblem(&g.Spec); fault != "" {
-		return Result{Status: StatusInvalid, Text: fault}
+	if problem := GroupProblem(&g.Spec); problem != "" {
+		return Result{Status: StatusInvalid, Text: problem}
 	}
 	if c.Mask&protocol.AlterDeadLetter != 0 {
 		g.DeadLetterBy = c.By
@@ -284,15 +278,8 @@ func (m *Machine) cursor(g *Group, part *partition) *Cursor {
 	if c := m.changedCursors[key]; c != nil {
 		return c
 	}
-	c, ok := m.next.cursors.Get(key.bytes())
-	if !ok {
-		c = &Cursor{}
-	}
-	if lifted := c.above(part.low); lifted != c {
-		c = lifted // a copy already
-	} else {
-		c = c.copy()
-	}
+	c, _ := m.peek(g, part)
+	c = c.copy()
 	m.changedCursors[key] = c
 	return c
 }

@@ -57,7 +57,7 @@ func (s *scenarioRun) group(name string, a args) []byte {
 	}
 	switch name {
 	case "group":
-		return state.AppendCreateGroup(nil,
+		return state.Encode(
 			&state.CreateGroup{Name: topic.Name(a.pos[0]), Spec: spec, Starts: s.positions(a), By: "test"})
 	case "altergroup":
 		mask := state.AlterPaused
@@ -67,30 +67,30 @@ func (s *scenarioRun) group(name string, a args) []byte {
 		if _, ok := a.vals["dead"]; ok {
 			mask |= protocol.AlterDeadLetter
 		}
-		return state.AppendAlterGroup(nil,
+		return state.Encode(
 			&state.AlterGroup{Name: topic.Name(a.pos[0]), Mask: mask, Spec: spec, Paused: a.text("paused", "") == "yes",
 				By: "test"})
 	case "reset":
-		return state.AppendResetGroup(nil,
+		return state.Encode(
 			&state.ResetGroup{Name: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
 				Starts: s.positions(a), By: "test"})
 	case "replay":
-		return state.AppendReplayDead(nil,
+		return state.Encode(
 			&state.ReplayDead{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), By: "test",
 				Items: []state.ReplayItem{
 					{Record: s.place(a, a.pos[1]), DeadLetter: s.place(a, a.text("letter", ""))}}})
 	case "purge":
-		return state.AppendPurgeDead(nil,
+		return state.Encode(
 			&state.PurgeDead{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)),
 				DeadLetter: topic.Name(a.text("letters", "")), By: "test",
 				Items: []state.Span{{Position: s.place(a, a.pos[1]), Count: a.num("count", 1)}}})
 	case "rmgroup":
-		return state.AppendDeleteGroup(nil, &state.DeleteGroup{Name: topic.Name(a.pos[0]), By: "test"})
+		return state.Encode(&state.DeleteGroup{Name: topic.Name(a.pos[0]), By: "test"})
 	}
 	c := state.Settle{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
 		By: "member", SPKI: [32]byte{9}, PolicyVersion: 5}
 	c.Items = append(c.Items, s.settlement(a))
-	return state.AppendSettle(nil, &c)
+	return state.Encode(&c)
 }
 
 // positions reads "at=orders/0:5,orders/1:7".
@@ -156,10 +156,10 @@ func TestDeadLetter(t *testing.T) {
 	l.apply(publish(from, "w", 1, 0, 0, 3))
 	spec := groupSpec("orders")
 	spec.DeadLetter = "dead"
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: spec, By: "test"}))
+	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: spec, By: "test"}))
 	records, info := blob(1, "poison")
 	origin := batch.Origin{Topic: "orders", Partition: 0, Offset: 1, TimeMs: 900, Publisher: "w", SPKI: [32]byte{7}}
-	cmd := state.AppendSettle(nil,
+	cmd := state.Encode(
 		&state.Settle{Group: "g", ID: 1, By: "member", SPKI: [32]byte{9}, PolicyVersion: 5, Items: []state.Settlement{
 			{Op: state.SettleDead, Partition: from, Offset: 1, Count: 1, Attempt: 4,
 				DeadLetter: &state.DeadLetter{Reason: "bad total", Target: to, Info: info, Origin: origin,
@@ -192,7 +192,7 @@ func TestGroupsWhileApplying(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	part := l.create("t", 1)[0]
 	rounds := uint64(lane.Pick(300, 1_000, 30_000))
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	l.apply(publish(part, "p", 1, 0, 0, 1))
 	done := make(chan error, 1)
 	go func() {
@@ -212,7 +212,7 @@ func TestGroupsWhileApplying(t *testing.T) {
 	for i := range rounds {
 		ack := state.Settlement{Op: state.SettleAck, Partition: part, Offset: topic.Offset(2*i + 1), Count: 1}
 		l.apply(publish(part, "p", 1, 0, 2*i+1, 2),
-			state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
+			state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
 	}
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -229,10 +229,10 @@ func TestFloorAtBlocks(t *testing.T) {
 		for seq := range uint64(5) {
 			l.apply(publish(part, "p", 1, 0, seq*30_000, 30_000))
 		}
-		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+		l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 		for _, ack := range []state.Settlement{{Offset: 1, Count: uint32(end - 1)}, {Offset: 0, Count: 1}} {
 			ack.Op, ack.Partition = state.SettleAck, part
-			l.apply(state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
+			l.apply(state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
 		}
 		if c, _ := l.m.View().Cursor(1, part); c.AckFloor != end || c.SettledCount() != 0 {
 			t.Errorf("the first %d records are settled: %s", end, describeCursor(c))
@@ -252,9 +252,9 @@ func manyGroups(t testing.TB, n int) *log {
 				state.Settlement{Op: state.SettleAck, Partition: part, Offset: topic.Offset(at), Count: 1})
 		}
 		name := topic.Name(fmt.Sprintf("group.number.%d", i))
-		for _, r := range l.apply(state.AppendCreateGroup(nil,
+		for _, r := range l.apply(state.Encode(
 			&state.CreateGroup{Name: name, Spec: groupSpec("t"), By: "spiffe://example.org/client/maker"}),
-			state.AppendSettle(nil, &state.Settle{Group: name, ID: state.GroupID(i + 1), Items: items})) {
+			state.Encode(&state.Settle{Group: name, ID: state.GroupID(i + 1), Items: items})) {
 			if r.Status != state.StatusOK {
 				t.Fatal(r)
 			}
@@ -272,8 +272,8 @@ func TestManyGroups(t *testing.T) {
 		seq, at := uint64(10), topic.Offset(0)
 		return testing.AllocsPerRun(20, func() {
 			l.apply(publish(1, "p", 1, 0, seq, 1),
-				state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: at}}}),
-				state.AppendSettle(nil,
+				state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: at}}}),
+				state.Encode(
 					&state.Settle{Group: "group.number.5", ID: 6,
 						Items: []state.Settlement{{Op: state.SettleAck, Partition: 1, Offset: at, Count: 1}}}))
 			seq++
@@ -304,17 +304,17 @@ func TestManyGroups(t *testing.T) {
 func TestGroupsOutliveTopics(t *testing.T) {
 	for n := range uint32(16) {
 		l := newLog(t, state.Limits{})
-		l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
+		l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
 		for _, id := range append(l.create("gone", 1+n%4), l.create("stays", 1+n/4)...) {
 			if n < 4 && id > topic.PartitionID(1+n%4) {
 				break // nothing was settled in the remaining topic
 			}
 			l.apply(publish(id, "p", 1, 0, 0, 3),
-				state.AppendSettle(nil,
+				state.Encode(
 					&state.Settle{Group: "g", ID: 1,
 						Items: []state.Settlement{{Op: state.SettleAck, Partition: id, Offset: 1, Count: 1}}}))
 		}
-		l.apply(state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "gone"}))
+		l.apply(state.Encode(&state.DeleteTopic{Name: "gone"}))
 		m, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
 		if err != nil || m.Digest() != l.m.Digest() {
 			t.Errorf("%d partitions went, %d stay: %v", 1+n%4, 1+n/4, err)
@@ -328,12 +328,12 @@ func TestGroupStart(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	parts := l.create("t", 2)
 	l.apply(publish(parts[0], "p", 1, 0, 0, 5),
-		state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: parts[0], Low: 2}}}))
+		state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: parts[0], Low: 2}}}))
 	for i, c := range []struct {
 		start state.GroupStart
 		floor topic.Offset
 	}{{state.StartAtEnd, 5}, {state.StartAtEarliest, 2}} {
-		l.apply(state.AppendCreateGroup(nil,
+		l.apply(state.Encode(
 			&state.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: groupSpec(">"), Start: c.start}))
 		for n, want := range []topic.Offset{c.floor, 0} {
 			if cur, _ := l.m.View().Cursor(state.GroupID(i+1), parts[n]); cur.AckFloor != want || cur.Lost != 0 {

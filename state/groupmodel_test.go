@@ -56,8 +56,7 @@ func TestGroupModel(t *testing.T) {
 			g := &naiveGroup{log: newLog(t, state.Limits{GroupParked: 3}), now: 1_000, id: 1,
 				records: map[topic.Offset]*naiveRecord{}}
 			g.part = g.log.create("t", 1)[0]
-			g.log.apply(state.AppendCreateGroup(nil,
-				&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+			g.log.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 			floor := topic.Offset(0)
 			rt.Repeat(map[string]func(*rapid.T){
 				"publish": g.publish,
@@ -144,7 +143,7 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 	if len(left) > 0 {
 		status = state.StatusLimit
 	}
-	if r := g.log.apply(state.AppendSettle(nil, &c))[0]; r.Status != status || !slices.Equal(r.Offsets, left) {
+	if r := g.log.apply(state.Encode(&c))[0]; r.Status != status || !slices.Equal(r.Offsets, left) {
 		rt.Fatalf("%+v: %+v, model %v without %v", c, r, status, left)
 	}
 }
@@ -213,7 +212,7 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 			g.replays++
 		}
 	}
-	if r := g.log.apply(state.AppendReplayDead(nil, &c))[0]; (r.Status == state.StatusOK) != fits ||
+	if r := g.log.apply(state.Encode(&c))[0]; (r.Status == state.StatusOK) != fits ||
 		r.Version != count {
 		rt.Fatalf("%+v: %+v, model %d", c, r, count)
 	}
@@ -230,7 +229,7 @@ func (g *naiveGroup) purge(rt *rapid.T) {
 			count++
 		}
 	}
-	if r := g.log.apply(state.AppendPurgeDead(nil,
+	if r := g.log.apply(state.Encode(
 		&state.PurgeDead{Group: "g", ID: g.id, Items: []state.Span{s}}))[0]; r.Status != state.StatusOK ||
 		r.Version != count {
 		rt.Fatalf("%+v: %+v, model %d", s, r, count)
@@ -239,7 +238,7 @@ func (g *naiveGroup) purge(rt *rapid.T) {
 
 func (g *naiveGroup) trim(rt *rapid.T) {
 	low := topic.Offset(rapid.Int64Range(0, int64(g.next)).Draw(rt, "low"))
-	g.log.apply(state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: g.part, Low: low}}}))
+	g.log.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: g.part, Low: low}}}))
 	for ; g.low < low; g.low++ {
 		if r := g.record(g.low); !r.settled || r.parked != nil {
 			*r = naiveRecord{settled: true}
@@ -250,7 +249,7 @@ func (g *naiveGroup) trim(rt *rapid.T) {
 
 func (g *naiveGroup) reset(rt *rapid.T) {
 	to := topic.Offset(rapid.Int64Range(0, int64(g.next)+2).Draw(rt, "to"))
-	if r := g.log.apply(state.AppendResetGroup(nil,
+	if r := g.log.apply(state.Encode(
 		&state.ResetGroup{Name: "g", ID: g.id, Resets: g.resets,
 			Starts: []state.Position{{Partition: g.part, Offset: to}}}))[0]; r.Status != state.StatusOK {
 		rt.Fatalf("%+v", r)

@@ -10,7 +10,7 @@ import (
 // numbered returns the log of a new cluster with number n.
 func numbered(t *testing.T, n uint16) *log {
 	l := newLog(t, state.Limits{})
-	l.apply(state.AppendInit(nil, &state.Init{ClusterID: "first", Number: n}))
+	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: n}))
 	return l
 }
 
@@ -19,7 +19,7 @@ func numbered(t *testing.T, n uint16) *log {
 func (l *log) newIDs(name string) [4]uint64 {
 	part := l.create(name, 1)[0]
 	r := l.apply(later(part, name, 0, l.at+1), later(part, name, 0, l.at+1),
-		state.AppendCreateGroup(nil, &state.CreateGroup{Name: topic.Name(name), Spec: groupSpec(name), By: "test"}))
+		state.Encode(&state.CreateGroup{Name: topic.Name(name), Spec: groupSpec(name), By: "test"}))
 	if r[1].Status != state.StatusDuplicate || r[1].Offset != r[0].Offset || r[1].Version != r[0].Version {
 		l.t.Errorf("scheduled as %+v, repeated as %+v", r[0], r[1])
 	}
@@ -47,15 +47,15 @@ func TestIDsStartAtTheClusterNumber(t *testing.T) {
 				t.Errorf("%s: ids %#x, want %#x", name, got, want)
 			}
 		}
-		l.apply(state.AppendInit(nil, &state.Init{ClusterID: "first", Number: 7})) // only the first one counts
+		l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 7})) // only the first one counts
 		l.continueFrom(l.m.Checkpoint())
 		expect("new", 0, 0)
 		l.continueFrom(l.m.Checkpoint().OfCluster("second"))
 		expect("restored", 2, 1) // the schedule is a topic, too
-		l.apply(state.AppendRecover(nil, &state.Recover{From: "second", Cluster: "third", Node: "n1"}))
+		l.apply(state.Encode(&state.Recover{From: "second", Cluster: "third", Node: "n1"}))
 		expect("recovered", 3, 2)
 	}
-	if state.Check(state.AppendInit(nil, &state.Init{ClusterID: "x", Number: state.ClusterNumberMax + 1})) == nil {
+	if state.Check(state.Encode(&state.Init{ClusterID: "x", Number: state.ClusterNumberMax + 1})) == nil {
 		t.Error("a number of 13 bits is accepted")
 	}
 }
@@ -76,7 +76,7 @@ func TestForeignIDs(t *testing.T) {
 		l.continueFrom(l.m.Checkpoint())
 		part := topic.PartitionID(foreign[0])
 		for i, r := range l.apply(publish(part, "a", 1, 0, 0, 1), release(topic.Offset(foreign[3])),
-			state.AppendSettle(nil, &state.Settle{Group: "foreign", ID: state.GroupID(foreign[2]), By: "a",
+			state.Encode(&state.Settle{Group: "foreign", ID: state.GroupID(foreign[2]), By: "a",
 				Items: []state.Settlement{{Op: state.SettleAck, Partition: part, Count: 2}}})) {
 			if r.Status != state.StatusOK {
 				t.Errorf("command %d: %+v", i, r)

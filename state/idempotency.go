@@ -104,18 +104,6 @@ func (k *idempotencyKey) item(f *codec.Fields) {
 		func(f *codec.Fields, at *topic.Offset) { codec.UintMax(f, at, math.MaxInt64) })
 }
 
-// writeIdempotencyKeys writes no chunk if there are no keys.
-func (c *Checkpoint) writeIdempotencyKeys(w *chunkWriter) {
-	if len(c.keys) > 0 {
-		w.begin(chunkIdempotency)
-	}
-	for _, k := range c.keys {
-		if !w.add(k.item) {
-			return
-		}
-	}
-}
-
 func (r *restorer) idempotencyKey(c *codec.Cursor) error {
 	k, ks := new(idempotencyKey), r.m.keys
 	if !read(c, k.item) {

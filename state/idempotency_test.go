@@ -46,7 +46,7 @@ func TestIdempotencyKeys(t *testing.T) {
 		{"no key has no limit", 0, plainPublish("p", 0, 0, a), state.StatusOK, offsets{6}},
 		{"another identity", 0, plainPublish("q", 1, 1, a), state.StatusOK, offsets{7}},
 		{"the producer is remembered", 0, publish(a, "p", 9, 0, 0, 1), state.StatusDuplicate, offsets{0}},
-		{"the cluster was stopped", 0, state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: l.at + 5*ttl}), 0, nil},
+		{"the cluster was stopped", 0, state.Encode(&state.AdvanceTime{ToMs: l.at + 5*ttl}), 0, nil},
 		{"the last moment", 6 * ttl, plainPublish("p", 1, 1, a, a), state.StatusDuplicate, offsets{3, 4}},
 		{"expired", 1, plainPublish("p", 1, 2, a, a, a), state.StatusOK, offsets{8, 9, 10}},
 	} {

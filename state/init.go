@@ -13,9 +13,6 @@ type Init struct {
 	Version   format.ClusterVersion // that the cluster begins with
 }
 
-// AppendInit encodes c.
-func AppendInit(dst []byte, c *Init) []byte { return encode(dst, kindInit, c) }
-
 func (c *Init) fields(f *codec.Fields) {
 	codec.Str(f, &c.ClusterID, clusterIDBytesMax)
 	codec.UintMax(f, &c.Number, ClusterNumberMax)

@@ -14,11 +14,6 @@ type SetKafkaAddress struct {
 	Address string // HOST:PORT; "" = nowhere
 }
 
-// AppendSetKafkaAddress encodes c.
-func AppendSetKafkaAddress(dst []byte, c *SetKafkaAddress) []byte {
-	return encode(dst, kindSetKafkaAddress, c)
-}
-
 func (c *SetKafkaAddress) fields(f *codec.Fields) {
 	codec.Str(f, &c.Node, nodeBytesMax)
 	codec.Str(f, &c.Address, addressBytesMax)
@@ -59,16 +54,6 @@ func (v *View) KafkaBrokers() (list []KafkaBroker) {
 		}
 	}
 	return list
-}
-
-// writeKafkaAddresses writes no chunk if there are none.
-func (c *Checkpoint) writeKafkaAddresses(w *chunkWriter) {
-	if len(c.view.kafkaAddresses) > 0 {
-		w.begin(chunkKafka)
-	}
-	for _, a := range c.view.kafkaAddresses {
-		w.add(a.fields)
-	}
 }
 
 func (r *restorer) kafkaAddress(c *codec.Cursor) error {

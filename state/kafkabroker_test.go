@@ -9,13 +9,13 @@ import (
 
 func TestKafkaBrokersKeepTheirNumbers(t *testing.T) {
 	set := func(node, address string) []byte {
-		return state.AppendSetKafkaAddress(nil, &state.SetKafkaAddress{Node: node, Address: address})
+		return state.Encode(&state.SetKafkaAddress{Node: node, Address: address})
 	}
 	l := newLog(t, state.Limits{})
-	l.apply(state.AppendInit(nil, &state.Init{ClusterID: "c", Number: 1, Version: 1}))
+	l.apply(state.Encode(&state.Init{ClusterID: "c", Number: 1, Version: 1}))
 	l.apply(set("gone", "g:1"), set("off", "o:1"), set("moved", "m:1"), set("", "x:1"))
 	old := l.m.View()
-	l.apply(state.AppendRemoveMember(nil, &state.RemoveMember{Node: "gone"}), set("off", ""), set("moved", "m:2"),
+	l.apply(state.Encode(&state.RemoveMember{Node: "gone"}), set("off", ""), set("moved", "m:2"),
 		set("added", "a:1"))
 	restored, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
 	if err != nil {

@@ -17,11 +17,6 @@ type SetGeneration struct {
 	By string
 }
 
-// AppendSetGeneration encodes c.
-func AppendSetGeneration(dst []byte, c *SetGeneration) []byte {
-	return encode(dst, kindSetGeneration, c)
-}
-
 func (c *SetGeneration) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	c.headFields(f)
@@ -51,11 +46,6 @@ type CommitOffsets struct {
 	Member     string
 	Offsets    []CommittedOffset
 	By         string
-}
-
-// AppendCommitOffsets encodes c.
-func AppendCommitOffsets(dst []byte, c *CommitOffsets) []byte {
-	return encode(dst, kindCommitOffsets, c)
 }
 
 func (c *CommitOffsets) fields(f *codec.Fields) {
@@ -90,11 +80,6 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 type DeleteKafkaGroup struct {
 	Group       topic.Name
 	OnlyExpired bool // remove only what View.Expired returns
-}
-
-// AppendDeleteKafkaGroup encodes c.
-func AppendDeleteKafkaGroup(dst []byte, c *DeleteKafkaGroup) []byte {
-	return encode(dst, kindDeleteKafkaGroup, c)
 }
 
 func (c *DeleteKafkaGroup) fields(f *codec.Fields) {

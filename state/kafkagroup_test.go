@@ -20,16 +20,16 @@ func setGeneration(group topic.Name, generation int, members ...string) []byte {
 		c.Members = append(c.Members, state.KafkaMember{ID: id, Principal: "p", Assignment: []byte{1},
 			Protocols: []state.KafkaProtocol{{Name: "range", Metadata: []byte{2}}}})
 	}
-	return state.AppendSetGeneration(nil, &c)
+	return state.Encode(&c)
 }
 
 func commitOffsets(by, member string, generation int, offsets ...state.CommittedOffset) []byte {
-	return state.AppendCommitOffsets(nil,
+	return state.Encode(
 		&state.CommitOffsets{Group: "g", Generation: generation, Member: member, Offsets: offsets, By: by})
 }
 
 func deleteKafkaGroup(group topic.Name, onlyExpired bool) []byte {
-	return state.AppendDeleteKafkaGroup(nil, &state.DeleteKafkaGroup{Group: group, OnlyExpired: onlyExpired})
+	return state.Encode(&state.DeleteKafkaGroup{Group: group, OnlyExpired: onlyExpired})
 }
 
 func committed(v *state.View) string {
@@ -57,7 +57,7 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 	a, b, ttl := l.create("a", 2), l.create("b", 1)[0], state.KafkaOffsetTTL.Milliseconds()
 	type at = state.CommittedOffset
 	native := func(name topic.Name) []byte {
-		return state.AppendCreateGroup(nil, &state.CreateGroup{Name: name, By: "p",
+		return state.Encode(&state.CreateGroup{Name: name, By: "p",
 			Spec: state.GroupSpec{Topics: []string{"a"}, AckWait: time.Second}})
 	}
 	nine, expire := at{Partition: a[0], Offset: 9}, deleteKafkaGroup("g", true)
@@ -86,7 +86,7 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 		{"bytes of an identity", 0, setGeneration("h", 1, "x", "y", "z"), state.StatusLimit, "1 2 3"},
 		{"the last group", 0, setGeneration("h", 0), 0, "1 2 3"},
 		{"too many groups", 0, setGeneration("i", 0), state.StatusLimit, "1 2 3"},
-		{"a topic is deleted", 0, state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "b"}), 0, "1 2"},
+		{"a topic is deleted", 0, state.Encode(&state.DeleteTopic{Name: "b"}), 0, "1 2"},
 		{"members prevent deleting", 0, deleteKafkaGroup("g", false), state.StatusConflict, "1 2"},
 		{"members prevent expiry", 2 * ttl, expire, state.StatusConflict, "1 2"},
 		{"all have left", 0, setGeneration("g", 3), 0, "1 2"},

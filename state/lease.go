@@ -38,9 +38,6 @@ type Lease struct {
 	Attempt   uint64 // from 1
 }
 
-// AppendDetachLeases encodes c.
-func AppendDetachLeases(dst []byte, c *DetachLeases) []byte { return encode(dst, kindDetachLeases, c) }
-
 func (c *DetachLeases) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	codec.Uint(f, &c.ID)

@@ -14,7 +14,7 @@ func detach(attempt uint64, offsets ...topic.Offset) []byte {
 	for _, at := range offsets {
 		c.Items = append(c.Items, state.Lease{Partition: 1, Offset: at, Attempt: attempt})
 	}
-	return state.AppendDetachLeases(nil, &c)
+	return state.Encode(&c)
 }
 
 func TestDetachedLeases(t *testing.T) {
@@ -22,10 +22,10 @@ func TestDetachedLeases(t *testing.T) {
 	l := newLog(t, limits)
 	part := l.create("t", 1)[0]
 	l.apply(publish(part, "p", 1, 0, 0, 10),
-		state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test",
+		state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test",
 			Starts: []state.Position{{Partition: part}}}))
 	settle := func(op state.SettleOp, at topic.Offset) []byte {
-		return state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1,
+		return state.Encode(&state.Settle{Group: "g", ID: 1,
 			Items: []state.Settlement{{Op: op, Partition: part, Offset: at, Count: 1, Attempt: 1}}})
 	}
 	type offsets = []topic.Offset
@@ -41,9 +41,9 @@ func TestDetachedLeases(t *testing.T) {
 		{"limit", detach(1, 4, 5, 6, 7), offsets{1, 4, 5}, offsets{2}},
 		{"the ack floor of a full group", detach(1, 0), offsets{0, 1, 4, 5}, nil},
 		{"a redelivery in a full group", detach(2, 3), offsets{0, 1, 3, 4, 5}, nil},
-		{"retention", state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: part, Low: 4}}}),
+		{"retention", state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: part, Low: 4}}}),
 			offsets{4, 5}, nil},
-		{"reset", state.AppendResetGroup(nil,
+		{"reset", state.Encode(
 			&state.ResetGroup{Name: "g", ID: 1, Starts: []state.Position{{Partition: part}}}), nil, nil},
 		{"from before the reset", detach(1, 4), nil, nil},
 	} {
@@ -70,10 +70,9 @@ func TestResetEndsTheLeasesOfAllPartitions(t *testing.T) {
 	l := newLog(t, state.Limits{})
 	parts := l.create("t", 2)
 	l.apply(publish(parts[0], "p", 1, 0, 0, 10),
-		state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test",
+		state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test",
 			Starts: []state.Position{{Partition: parts[0]}}}), detach(1, 0))
-	l.apply(state.AppendResetGroup(nil,
-		&state.ResetGroup{Name: "g", ID: 1, Starts: []state.Position{{Partition: parts[1]}}}))
+	l.apply(state.Encode(&state.ResetGroup{Name: "g", ID: 1, Starts: []state.Position{{Partition: parts[1]}}}))
 	cur, _ := l.m.View().Cursor(1, parts[0])
 	for at := range cur.DetachedLeases() {
 		t.Errorf("record %d is still leased", at)

@@ -34,12 +34,12 @@ type Machine struct {
 type partition struct {
 	id          topic.PartitionID
 	incarnation topic.Incarnation
+	low, next   topic.Offset
 	name        topic.Name
 	index       uint32
-	low, next   topic.Offset
 	cleaning    Cleaning
 	dirty       bool
-	producers   map[*producer]struct{} // those with a window here
+	producers   []*producer // those with a window here, in no order
 }
 
 // New makes an empty machine. Limits must be equal on every node; the zero value is
@@ -145,9 +145,10 @@ func (m *Machine) flush() {
 // publishView makes the built view the current one.
 func (m *Machine) publishView() {
 	m.next.topics.freeze()
+	m.next.incarnations.freeze()
 	m.next.parts.freeze()
 	m.next.kafkaGroups.freeze()
-	m.next.nextOffsets.pages.freeze()
+	m.next.nextOffsets.freeze()
 	v := m.next
 	m.view.Store(&v)
 }

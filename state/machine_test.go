@@ -48,7 +48,7 @@ func (l *log) apply(cmds ...[]byte) []state.Result {
 // create makes a topic and returns its partitions.
 func (l *log) create(name string, partitions uint32) []topic.PartitionID {
 	l.t.Helper()
-	r := l.apply(state.AppendCreateTopic(nil,
+	r := l.apply(state.Encode(
 		&state.CreateTopic{Name: topic.Name(name), Spec: state.Spec{Partitions: partitions}, By: "test"}))[0]
 	if r.Status != state.StatusOK || !r.Created {
 		l.t.Fatalf("create %s: %+v", name, r)

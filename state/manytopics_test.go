@@ -78,7 +78,7 @@ func growAll(t *testing.T, m *state.Machine, n int) {
 	for i := range n {
 		at++
 		e.Reset()
-		cmd := state.AppendAlterTopic(nil,
+		cmd := state.Encode(
 			&state.AlterTopic{Name: manyName(i), Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: 2},
 				By: "spiffe://example.org/client/maker"})
 		if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
@@ -150,8 +150,8 @@ func TestO06Checkpoint(t *testing.T) {
 	growAll(t, restored, 10)
 	var e state.Effects
 	cmds := [][]byte{
-		state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: manyName(n / 2), By: "x"}),
-		state.AppendCreateTopic(nil, &state.CreateTopic{Name: manyName(n / 2), By: "x"}),
+		state.Encode(&state.DeleteTopic{Name: manyName(n / 2), By: "x"}),
+		state.Encode(&state.CreateTopic{Name: manyName(n / 2), By: "x"}),
 	}
 	if err := restored.Apply(restored.View().Applied()+1, entryOf(cmds...), &e); err != nil ||
 		!e.Results[0].Status.Done() || !e.Results[1].Created {

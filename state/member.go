@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -34,9 +35,6 @@ type SetMember struct {
 	Member Member // AtMs, Removed and EncryptionKey are set by the machine
 }
 
-// AppendSetMember encodes c.
-func AppendSetMember(dst []byte, c *SetMember) []byte { return encode(dst, kindSetMember, c) }
-
 func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
 
 // RemoveMember leaves a tombstone for a node, even an unknown one. It deletes all ticket keys, because the node knows
@@ -44,9 +42,6 @@ func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
 type RemoveMember struct {
 	Node string
 }
-
-// AppendRemoveMember encodes c.
-func AppendRemoveMember(dst []byte, c *RemoveMember) []byte { return encode(dst, kindRemoveMember, c) }
 
 func (c *RemoveMember) fields(f *codec.Fields) {
 	codec.Str(f, &c.Node, nodeBytesMax)
@@ -110,11 +105,4 @@ func (m *Machine) putMember(next Member, e *Effects) {
 func (v *View) Member(node string) (Member, bool) { return v.members.Get([]byte(node)) }
 
 // Members lists all nodes by id, removed ones included. The caller owns the slice.
-func (v *View) Members() []Member {
-	list := make([]Member, 0, v.members.Len())
-	it := v.members.Root().Iterator()
-	for _, m, ok := it.Next(); ok; _, m, ok = it.Next() {
-		list = append(list, m)
-	}
-	return list
-}
+func (v *View) Members() []Member { return slices.Collect(ascend(v.members, nil)) }

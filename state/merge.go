@@ -13,9 +13,6 @@ import (
 // in the background.
 type Merge plan.Merge
 
-// AppendMerge encodes c.
-func AppendMerge(dst []byte, c *plan.Merge) []byte { return encode(dst, kindMerge, (*Merge)(c)) }
-
 func (c *Merge) fields(f *codec.Fields) {
 	segmentFields(&c.Output, f)
 	codec.Packed(f, &c.Inputs, plan.InputsMax, segmentFields)

@@ -9,7 +9,7 @@ import (
 
 // sampleMerge merges the segments 1 and 2.
 func sampleMerge(lows ...plan.Low) []byte {
-	return state.AppendMerge(nil, &plan.Merge{Output: plan.ID{First: 1, Last: 2, Generation: 1},
+	return state.Encode(&state.Merge{Output: plan.ID{First: 1, Last: 2, Generation: 1},
 		Inputs: []plan.ID{{First: 1, Last: 1}, {First: 2, Last: 2}}, Lows: lows,
 		Removals: plan.Removals{{Partition: 2, Base: 5, End: 9, Offsets: "\x01\x02"}}, Tombstones: true})
 }
@@ -24,10 +24,10 @@ func TestMerge(t *testing.T) {
 			t.Fatalf("%+v, %v; want %v", e.Results, err, want)
 		}
 	}
-	apply(state.StatusOK, state.AppendCreateTopic(nil, &state.CreateTopic{Name: "t", Spec: state.Spec{Partitions: 1}}))
+	apply(state.StatusOK, state.Encode(&state.CreateTopic{Name: "t", Spec: state.Spec{Partitions: 1}}))
 	for n := range uint64(4) {
 		apply(state.StatusConflict, sampleMerge())
-		apply(state.StatusOK, state.AppendRotateSegment(nil, &state.RotateSegment{Segment: n + 1}))
+		apply(state.StatusOK, state.Encode(&state.RotateSegment{Segment: n + 1}))
 	}
 	before := m.View()
 	apply(state.StatusConflict, sampleMerge(plan.Low{Partition: 1, Offset: 1}))

@@ -252,7 +252,7 @@ func (r *modelRun) tick(rt *rapid.T) {
 func (r *modelRun) createTopic(rt *rapid.T) {
 	r.tick(rt)
 	m, n, parts := r.model, r.name(rt), rapid.Uint32Range(1, 3).Draw(rt, "partitions")
-	res := r.apply(state.AppendCreateTopic(nil,
+	res := r.apply(state.Encode(
 		&state.CreateTopic{Name: n, Spec: state.Spec{Partitions: parts}, IfNotExists: true}))[0]
 	if res.Created == (m.topics[n] != nil) || res.Status != state.StatusOK {
 		rt.Fatalf("create %s: %+v", n, res)
@@ -272,7 +272,7 @@ func (r *modelRun) growTopic(rt *rapid.T) {
 	}
 	r.tick(rt)
 	parts := uint32(len(t.parts)) + rapid.Uint32Range(0, 2).Draw(rt, "more")
-	res := r.apply(state.AppendAlterTopic(nil,
+	res := r.apply(state.Encode(
 		&state.AlterTopic{Name: n, Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: parts}}))[0]
 	if res.Status != state.StatusOK {
 		rt.Fatalf("grow %s: %+v", n, res)
@@ -284,7 +284,7 @@ func (r *modelRun) deleteTopic(rt *rapid.T) {
 	r.tick(rt)
 	n := r.name(rt)
 	t := r.model.topics[n]
-	res := r.apply(state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: n}))[0]
+	res := r.apply(state.Encode(&state.DeleteTopic{Name: n}))[0]
 	if (res.Status == state.StatusOK) != (t != nil) {
 		rt.Fatalf("delete %s: %+v", n, res)
 	}

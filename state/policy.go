@@ -25,9 +25,6 @@ type SetPolicy struct {
 	By       string
 }
 
-// AppendSetPolicy encodes c.
-func AppendSetPolicy(dst []byte, c *SetPolicy) []byte { return encode(dst, kindSetPolicy, c) }
-
 func (c *SetPolicy) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Expect)
 	f.Bool(&c.Reset)

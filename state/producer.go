@@ -130,10 +130,17 @@ func (ps *producers) addWindow(p *producer, part *partition) *window {
 		ps.forget(v)
 	}
 	w := &window{generation: ps.generation}
-	p.windows[part] = w
-	part.producers[p] = struct{}{}
-	ps.windows.add(p.owner.name, 1)
+	w.batches = w.few[:0]
+	ps.linkWindow(p, part, w)
 	return w
+}
+
+// linkWindow makes w the window of p on part.
+func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
+	p.windows[part], w.at = w, len(part.producers)
+	part.producers = append(part.producers, p)
+	ps.windows.add(p.owner.name, 1)
+	ps.batches.add(p.owner.name, len(w.batches))
 }
 
 // dropWindows forgets the windows of p.
@@ -146,7 +153,10 @@ func (ps *producers) dropWindows(p *producer) {
 func (ps *producers) dropWindow(p *producer, part *partition, w *window) {
 	ps.windows.add(p.owner.name, -1)
 	ps.batches.add(p.owner.name, -len(w.batches))
-	delete(part.producers, p)
+	last := len(part.producers) - 1
+	moved := part.producers[last]
+	part.producers[w.at], moved.windows[part].at = moved, w.at
+	part.producers[last], part.producers = nil, part.producers[:last]
 	delete(p.windows, part)
 }
 
@@ -184,7 +194,8 @@ func (ps *producers) forget(p *producer) {
 
 // dropPartition removes the windows on a deleted partition.
 func (ps *producers) dropPartition(part *partition) {
-	for p := range part.producers {
+	for len(part.producers) > 0 {
+		p := part.producers[0]
 		ps.dropWindow(p, part, p.windows[part])
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -116,6 +117,9 @@ func (p *Publish) decode(body []byte) error {
 		most = protocol.AtomicBatchesMax
 	}
 	n := c.Array(most)
+	if n > prefetchBatches { // each batch says where the next one is
+		prefetch.Bytes(body)
+	}
 	p.Batches = slices.Grow(p.Batches[:0], n)[:n]
 	for i := range p.Batches {
 		p.Batches[i].read(&c)

@@ -46,6 +46,9 @@ func (m *Machine) newResults(n int) []BatchResult {
 func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 	results := m.newResults(len(c.Batches))
 	for i := range c.Batches {
+		if i%prefetchBatches == 0 {
+			m.prefetch(c.producer, c.Batches[i:min(i+prefetchBatches, len(c.Batches))])
+		}
 		b := &c.Batches[i]
 		part, r := m.checkBatch(c, b)
 		switch r.Status {

@@ -17,9 +17,6 @@ type Recover struct {
 	Lost    []string // nodes of raft's configuration; the state may not know them
 }
 
-// AppendRecover encodes c.
-func AppendRecover(dst []byte, c *Recover) []byte { return encode(dst, kindRecover, c) }
-
 func (c *Recover) fields(f *codec.Fields) {
 	codec.Str(f, &c.From, clusterIDBytesMax)
 	codec.Str(f, &c.Cluster, clusterIDBytesMax)
@@ -48,8 +45,8 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("node %s was removed; its id cannot be used again", c.Node)}
 	}
-	lost, strangers := m.lost(c)
-	if m.next.members.Len()+strangers > membersMax {
+	lost, unknown := m.lost(c)
+	if m.next.members.Len()+unknown > membersMax {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -64,7 +61,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 }
 
 // lost returns the nodes that a recovery removes, and how many of them were not known before.
-func (m *Machine) lost(c *Recover) (list []Member, strangers int) {
+func (m *Machine) lost(c *Recover) (list []Member, unknown int) {
 	for _, old := range m.next.Members() {
 		if old.Node != c.Node && !old.Removed {
 			list = append(list, old)
@@ -77,7 +74,7 @@ func (m *Machine) lost(c *Recover) (list []Member, strangers int) {
 			continue
 		}
 		list = append(list, Member{Node: node})
-		strangers++
+		unknown++
 	}
-	return list, strangers
+	return list, unknown
 }

@@ -28,9 +28,6 @@ type ReplayDead struct {
 	By    string
 }
 
-// AppendReplayDead encodes c.
-func AppendReplayDead(dst []byte, c *ReplayDead) []byte { return encode(dst, kindReplayDead, c) }
-
 func (c *ReplayDead) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	codec.Uint(f, &c.ID)
@@ -58,9 +55,6 @@ type PurgeDead struct {
 	DeadLetter topic.Name // the dead-letter topic that By may delete from; "" = none
 	By         string
 }
-
-// AppendPurgeDead encodes c.
-func AppendPurgeDead(dst []byte, c *PurgeDead) []byte { return encode(dst, kindPurgeDead, c) }
 
 func (c *PurgeDead) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
@@ -132,9 +126,9 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 	if item.DeadLetter.Partition == 0 {
 		return cur.replayParked(at)
 	}
-	letters := m.parts[item.DeadLetter.Partition]
-	if letters == nil || letters.name != g.Spec.DeadLetterTopic() ||
-		m.settleDeadLetters(g, letters, item.DeadLetter.Offset, 1) == 0 {
+	deadLetters := m.parts[item.DeadLetter.Partition]
+	if deadLetters == nil || deadLetters.name != g.Spec.DeadLetterTopic() ||
+		m.settleDeadLetters(g, deadLetters, item.DeadLetter.Offset, 1) == 0 {
 		return false
 	}
 	cur.replaySettled(at)
@@ -142,9 +136,9 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 }
 
 // settleDeadLetters settles dead letters and returns how many were not settled before.
-func (m *Machine) settleDeadLetters(g *Group, letters *partition, from topic.Offset, count uint64) uint64 {
-	cur := m.cursor(g, letters)
-	end := min(from+topic.Offset(count), letters.next)
+func (m *Machine) settleDeadLetters(g *Group, deadLetters *partition, from topic.Offset, count uint64) uint64 {
+	cur := m.cursor(g, deadLetters)
+	end := min(from+topic.Offset(count), deadLetters.next)
 	if from >= end || end-cur.AckFloor > settledAheadMax {
 		return 0
 	}

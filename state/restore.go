@@ -19,32 +19,30 @@ var ErrCheckpoint = errors.New("the checkpoint is damaged")
 
 // restorer builds a machine from chunks.
 type restorer struct {
-	m     *Machine
-	want  itemCounts
-	kind  chunkKind // of the last chunk
-	count uint64    // chunks so far
+	m            *Machine
+	want         itemCounts
+	wantOptional optionalCounts
+	kind         chunkKind // of the last chunk
+	count        uint64    // chunks so far
 
-	revocations *iradix.Txn[Revocation]
-	members     *iradix.Txn[Member]
 	homes       map[topic.PartitionID]*partition // of partitions that a topic lists and that were not described yet
 	lastName    string
 	lastID      topic.PartitionID
-	lastKey     string
-	lastNode    string
 	lastKafka   *KafkaGroup
-	tickets     *restoredTickets // nil = none yet
-	groups      *restoredGroups  // nil = none yet
-	schedule    *restoredSchedule
-	home        *partition // partition of the schedule; nil = none
+	lastKeyNode string          // of the last encryption key
+	groups      *restoredGroups // nil = none yet
+	home        *partition      // partition of the schedule; nil = none
 	cursors     *iradix.Txn[*Cursor]
 	producer    *producer
 }
+
+// optionalCounts are the numbers of items that the first items of optional kinds announce.
+type optionalCounts struct{ nodeKeys, ticketKeys, groups, cursors, scheduled uint64 }
 
 // Restore makes a machine from the chunks of a checkpoint. It checks everything: malformed, missing, misplaced or
 // inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them.
 func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	r := &restorer{m: New(l), homes: map[topic.PartitionID]*partition{}}
-	r.revocations, r.members = r.m.next.revocations.Txn(), r.m.next.members.Txn()
 	r.cursors = r.m.next.cursors.Txn()
 	var newer error
 	for b, err := range chunks {
@@ -94,7 +92,11 @@ func (r *restorer) chunk(b []byte) error {
 	c := codec.NewCursor(b[1:])
 	items := 0
 	for c.More() {
-		if err := spec.read(r, &c); err != nil {
+		readItem := spec.read
+		if spec.first != nil && !continued && items == 0 {
+			readItem = spec.first
+		}
+		if err := readItem(r, &c); err != nil {
 			return err
 		}
 		if err := c.Err(); err != nil {
@@ -112,6 +114,7 @@ func (r *restorer) chunk(b []byte) error {
 type chunkSpec struct {
 	kind     chunkKind
 	read     func(*restorer, *codec.Cursor) error // one item
+	first    func(*restorer, *codec.Cursor) error // the first item, if it is different
 	optional bool                                 // the kind is left out if it has no items
 	once     bool                                 // there is only one chunk; if it is not optional, it has one item
 }
@@ -125,9 +128,9 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkRevocations, read: (*restorer).revocation},
 	{kind: chunkProducers, read: (*restorer).producerItem},
 	{kind: chunkMembers, read: (*restorer).member, optional: true},
-	{kind: chunkTickets, read: (*restorer).ticket, optional: true, once: true},
-	{kind: chunkGroups, read: (*restorer).group, optional: true},
-	{kind: chunkSchedule, read: (*restorer).scheduled, optional: true},
+	{kind: chunkTickets, first: (*restorer).ticketsHead, read: (*restorer).ticket, optional: true, once: true},
+	{kind: chunkGroups, first: (*restorer).groupsHead, read: (*restorer).group, optional: true},
+	{kind: chunkSchedule, first: (*restorer).scheduleHead, read: (*restorer).scheduled, optional: true},
 	{kind: chunkSkipped, read: (*restorer).skipped, optional: true},
 	{kind: chunkTime, read: (*restorer).advances, optional: true, once: true},
 	{kind: chunkTokens, read: (*restorer).token, optional: true},
@@ -191,15 +194,16 @@ func (r *restorer) topic(c *codec.Cursor) error {
 	case !validID(t.Incarnation, r.m.next.nextIncarnation):
 		return checkpointError("topic %q has incarnation %d, the next is %d", t.Name, t.Incarnation,
 			r.m.next.nextIncarnation)
+	case r.m.next.TopicByIncarnation(t.Incarnation) != nil:
+		return checkpointError("topic %q has incarnation %d, which is another's", t.Name, t.Incarnation)
 	}
 	r.lastName = string(t.Name)
-	r.m.next.topics.set(t.Name, t)
+	r.m.next.putTopic(t)
 	for i, id := range t.Partitions {
 		if !validID(id, r.m.next.nextPartition) || r.homes[id] != nil {
 			return checkpointError("topic %q lists partition %d, which is another's or was never made", t.Name, id)
 		}
-		r.homes[id] = &partition{id: id, incarnation: t.Incarnation, name: t.Name, index: uint32(i),
-			producers: map[*producer]struct{}{}}
+		r.homes[id] = &partition{id: id, incarnation: t.Incarnation, name: t.Name, index: uint32(i)}
 	}
 	return nil
 }
@@ -229,12 +233,9 @@ func (r *restorer) revocation(c *codec.Cursor) error {
 	if !read(c, v.item) {
 		return nil
 	}
-	key := v.key()
-	if reason := v.fault(); reason != "" || string(key) <= r.lastKey {
+	if reason := v.problem(); reason != "" || !appendTo(&r.m.next.revocations, v.key(), v) {
 		return checkpointError("revocation of %q: %s; or it is out of order", v.Value, reason)
 	}
-	r.lastKey = string(key)
-	r.revocations.Insert(key, v)
 	return nil
 }
 
@@ -275,23 +276,15 @@ func (r *restorer) window(c *codec.Cursor) error {
 	if part == nil || r.producer == nil || r.producer.windows[part] != nil || n%3 != 0 || n == 0 {
 		return checkpointError("a window on partition %d has no partition, no producer, or appears twice", id)
 	}
-	r.producer.windows[part] = w
-	part.producers[r.producer] = struct{}{}
-	r.m.producers.windows.add(r.producer.owner.name, 1)
-	r.m.producers.batches.add(r.producer.owner.name, len(w.batches))
+	r.m.producers.linkWindow(r.producer, part, w)
 	return nil
 }
 
 func (r *restorer) member(c *codec.Cursor) error {
 	var m Member
-	if !read(c, m.item) {
-		return nil
+	if read(c, m.item) && !appendTo(&r.m.next.members, []byte(m.Node), m) {
+		return checkpointError("node %q is out of order", m.Node)
 	}
-	if m.Node <= r.lastNode {
-		return checkpointError("node %q after %q", m.Node, r.lastNode)
-	}
-	r.lastNode = m.Node
-	r.members.Insert([]byte(m.Node), m)
 	return nil
 }
 
@@ -308,20 +301,24 @@ func (r *restorer) end() error {
 	if r.kind != chunkEnd {
 		return checkpointError("it ends after %d chunks, in kind %d", r.count, r.kind)
 	}
-	if err := r.tickets.end(); err != nil {
-		return err
+	if r.groups != nil && !r.groups.counted {
+		return checkpointError("the last item of groups is missing")
 	}
-	if err := errors.Join(r.groups.end(), r.schedule.end(), r.m.next.checkLayout()); err != nil {
+	if err := r.m.next.checkLayout(); err != nil {
 		return err
 	}
 	v := &r.m.next
 	v.cursors = r.cursors.CommitOnly()
-	v.revocations, v.members = r.revocations.CommitOnly(), r.members.CommitOnly()
 	for id, part := range r.m.parts {
 		v.parts.set(id, part.snapshot())
 		v.nextOffsets.set(id, part.next)
 	}
 	r.m.usage.count(v)
+	return r.checkCounts(v)
+}
+
+// checkCounts compares the numbers of items with those that were announced.
+func (r *restorer) checkCounts(v *View) error {
 	ps := r.m.producers
 	for _, count := range []struct {
 		what      string
@@ -332,6 +329,11 @@ func (r *restorer) end() error {
 		{"revocations", uint64(v.revocations.Len()), r.want.revocations},
 		{"producers", uint64(len(ps.byKey)), r.want.producers}, {"windows", uint64(ps.windows.all), r.want.windows},
 		{"nodes", uint64(v.members.Len()), r.want.members},
+		{"keys of nodes", uint64(len(v.membersWithKeys())), r.wantOptional.nodeKeys},
+		{"ticket keys", uint64(len(v.tickets)), r.wantOptional.ticketKeys},
+		{"groups", uint64(v.groups.Len()), r.wantOptional.groups},
+		{"cursors", uint64(v.cursors.Len()), r.wantOptional.cursors},
+		{"scheduled records", uint64(v.ScheduleCount()), r.wantOptional.scheduled},
 	} {
 		if count.got != count.want {
 			return checkpointError("%d %s, should be %d", count.got, count.what, count.want)

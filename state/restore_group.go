@@ -5,23 +5,18 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// restoredGroups counts what is still missing of the groups.
+// restoredGroups is the progress of reading the groups.
 type restoredGroups struct {
-	groups, cursors uint64
-	lastName        string
-	ids             map[GroupID]*Group
-	lastKey         cursorKey
-	cursor          *Cursor // of the last item; nil = none yet
-	settled         topic.Offset
-	items           uint64
-	counted         bool
+	ids     map[GroupID]*Group
+	lastKey cursorKey
+	cursor  *Cursor // of the last item; nil = none yet
+	settled topic.Offset
+	items   uint64
+	counted bool
 }
 
 // group reads an item of the chunks of groups.
 func (r *restorer) group(c *codec.Cursor) error {
-	if r.groups == nil {
-		return r.groupsHead(c)
-	}
 	tag := tagOf(*c)
 	switch {
 	case r.groups.counted:
@@ -48,23 +43,14 @@ func (r *restorer) ofGroup(c *codec.Cursor, tag uint64) error {
 		return checkpointError("item %d of a cursor without a cursor", tag)
 	case tag == settledTag:
 		return r.settled(c)
-	case tag == attemptTag:
-		return r.attempt(c)
-	case tag == parkedTag:
-		return r.parked(c)
-	case tag == replayTag:
-		return r.replay(c)
-	case tag == holderTag:
-		return r.holder(c)
 	}
-	c.Fail(codec.ErrCount)
-	return nil
+	return r.record(c, tag)
 }
 
 func (r *restorer) groupsHead(c *codec.Cursor) error {
 	r.groups = &restoredGroups{ids: map[GroupID]*Group{}}
 	next := (*uint64)(&r.m.next.nextGroup)
-	if read(c, numbers(next, &r.groups.groups, &r.groups.cursors)) && *next < 2 {
+	if read(c, numbers(next, &r.wantOptional.groups, &r.wantOptional.cursors)) && *next < 2 {
 		return checkpointError("a chunk of groups, and there never was one")
 	}
 	return nil
@@ -78,17 +64,15 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 	if _, err := topic.ParseName(string(g.Name)); err != nil {
 		return checkpointError("%w", err)
 	}
-	if fault := GroupProblem(&g.Spec); fault != "" {
-		return checkpointError("group %q: %s", g.Name, fault)
+	if problem := GroupProblem(&g.Spec); problem != "" {
+		return checkpointError("group %q: %s", g.Name, problem)
 	}
 	at := r.groups
-	if string(g.Name) <= at.lastName || !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil ||
-		at.groups == 0 || at.cursor != nil {
+	if !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil || at.cursor != nil ||
+		!appendTo(&r.m.next.groups, []byte(g.Name), g) {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
-	at.groups--
-	at.lastName, at.ids[g.ID] = string(g.Name), g
-	r.m.next.groups, _, _ = r.m.next.groups.Insert([]byte(g.Name), g)
+	at.ids[g.ID] = g
 	return nil
 }
 
@@ -100,11 +84,10 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 	at, part := r.groups, r.m.parts[key.partition]
 	g := at.ids[key.group]
 	if part == nil || g == nil || !g.Spec.Matches(part.name) && part.name != g.Spec.DeadLetterTopic() ||
-		cur.AckFloor > part.next || at.cursors == 0 || !at.lastKey.before(key) {
+		cur.AckFloor > part.next || !at.lastKey.before(key) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
-	at.cursors--
 	at.lastKey, at.cursor, at.settled = key, cur, cur.AckFloor
 	r.cursors.Insert(key.bytes(), cur)
 	return nil
@@ -135,66 +118,35 @@ func (r *restorer) settled(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) replay(c *codec.Cursor) error {
+// record reads what the last cursor knows about a single record.
+func (r *restorer) record(c *codec.Cursor, tag uint64) error {
+	cur, next := r.groups.cursor, r.m.parts[r.groups.lastKey.partition].next
+	unsettled := func(at topic.Offset) bool { return !cur.Settled(at) && at < next }
+	switch tag {
+	case replayTag:
+		return readRecord(c, tag, (*replayMark).fields, cur.settledOnce, &cur.replays, cur.edit)
+	case attemptTag:
+		return readRecord(c, tag, (*Attempt).fields, unsettled, &cur.attempts, cur.edit)
+	case parkedTag:
+		return readRecord(c, tag, (*ParkedRecord).fields, cur.Settled, &cur.parked, cur.edit)
+	case holderTag:
+		return readRecord(c, tag, (*Holder).fields, unsettled, &cur.holders, cur.edit)
+	}
+	c.Fail(codec.ErrCount)
+	return nil
+}
+
+// readRecord reads an item about a record and appends it to a list. allowed says which records may have such an item.
+func readRecord[T sized](c *codec.Cursor, tag uint64, fields func(*T, *codec.Fields), allowed func(topic.Offset) bool,
+	list **sparse[T], e *edit) error {
 	var at topic.Offset
-	if !read(c, recordItem(replayTag, &at, replayMark{}.fields)) {
+	var value T
+	if !read(c, recordItem(tag, &at, func(f *codec.Fields) { fields(&value, f) })) {
 		return nil
 	}
-	cur := r.groups.cursor
-	if !cur.settledOnce(at) || !isAbove(cur.replays, at) {
-		return checkpointError("record %d was not settled, or it is out of order", at)
+	if !allowed(at) || (*list).len() > 0 && at <= (*list).last() {
+		return checkpointError("record %d cannot have an item with tag %d, or it is out of order", at, tag)
 	}
-	cur.replays = cur.replays.with(cur.edit, at, replayMark{})
+	*list = (*list).with(e, at, value)
 	return nil
 }
-
-func (r *restorer) attempt(c *codec.Cursor) error {
-	at, a := topic.Offset(0), Attempt{}
-	if !read(c, recordItem(attemptTag, &at, a.fields)) {
-		return nil
-	}
-	cur := r.groups.cursor
-	if a.Count == 0 || cur.Settled(at) || at >= r.m.parts[r.groups.lastKey.partition].next ||
-		!isAbove(cur.attempts, at) {
-		return checkpointError("record %d was not delivered, or it is out of order", at)
-	}
-	cur.attempts = cur.attempts.with(cur.edit, at, a)
-	return nil
-}
-
-func (r *restorer) parked(c *codec.Cursor) error {
-	at, p := topic.Offset(0), ParkedRecord{}
-	if !read(c, recordItem(parkedTag, &at, p.fields)) {
-		return nil
-	}
-	cur := r.groups.cursor
-	if !cur.Settled(at) || !isAbove(cur.parked, at) {
-		return checkpointError("record %d was not parked, or is out of order", at)
-	}
-	cur.parked = cur.parked.with(cur.edit, at, p)
-	return nil
-}
-
-func (r *restorer) holder(c *codec.Cursor) error {
-	at, h := topic.Offset(0), Holder{}
-	if !read(c, recordItem(holderTag, &at, h.fields)) {
-		return nil
-	}
-	cur := r.groups.cursor
-	if cur.Settled(at) || at >= r.m.parts[r.groups.lastKey.partition].next || !isAbove(cur.holders, at) {
-		return checkpointError("record %d cannot be leased, or it is out of order", at)
-	}
-	cur.holders = cur.holders.with(cur.edit, at, h)
-	return nil
-}
-
-// end reports missing items.
-func (g *restoredGroups) end() error {
-	if g != nil && (g.groups > 0 || g.cursors > 0 || !g.counted) {
-		return checkpointError("%d groups and %d of their positions are missing, or the last item", g.groups, g.cursors)
-	}
-	return nil
-}
-
-// isAbove reports whether at is above everything in s.
-func isAbove[T sized](s *sparse[T], at topic.Offset) bool { return s.len() == 0 || s.last() < at }

@@ -36,9 +36,6 @@ type Revoke struct {
 	By     string
 }
 
-// AppendRevoke encodes c.
-func AppendRevoke(dst []byte, c *Revoke) []byte { return encode(dst, kindRevoke, c) }
-
 func (c *Revoke) fields(f *codec.Fields) {
 	f.Bool(&c.Remove)
 	codec.Uint(f, &c.Entry.Kind)
@@ -49,7 +46,7 @@ func (c *Revoke) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
-	if reason := c.Entry.fault(); reason != "" {
+	if reason := c.Entry.problem(); reason != "" {
 		return Result{Status: StatusInvalid, Version: m.next.revVersion, Text: reason}
 	}
 	key := c.Entry.key()
@@ -74,8 +71,8 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	return Result{Status: StatusOK, Version: m.next.revVersion}
 }
 
-// fault says why the entry is invalid, or returns "".
-func (r *Revocation) fault() string {
+// problem says why the entry is invalid, or returns "".
+func (r *Revocation) problem() string {
 	switch r.Kind {
 	case RevokeIdentity:
 		if r.Value == "" || r.Issuer != "" {
@@ -95,7 +92,7 @@ func (r *Revocation) fault() string {
 	return ""
 }
 
-// key orders the list by kind, issuer and value. An issuer has no byte 0 (fault), so two
+// key orders the list by kind, issuer and value. An issuer has no byte 0 (see problem), so two
 // entries never share a key.
 func (r *Revocation) key() []byte {
 	key := make([]byte, 0, 2+len(r.Issuer)+len(r.Value))
@@ -106,11 +103,4 @@ func (r *Revocation) key() []byte {
 }
 
 // isHex reports whether s is a non-empty run of lower-case hexadecimal digits.
-func isHex(s string) bool {
-	for i := range len(s) {
-		if c := s[i]; (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
-	}
-	return s != ""
-}
+func isHex(s string) bool { return s != "" && strings.Trim(s, "0123456789abcdef") == "" }

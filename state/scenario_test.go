@@ -168,37 +168,42 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		return state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: d.Milliseconds()})
+		return state.Encode(&state.AdvanceTime{ToMs: d.Milliseconds()})
 	case "init":
-		return state.AppendInit(nil, &state.Init{ClusterID: a.pos[0]})
+		return state.Encode(&state.Init{ClusterID: a.pos[0]})
 	case "create":
-		return state.AppendCreateTopic(nil, &state.CreateTopic{
+		return state.Encode(&state.CreateTopic{
 			Name: topic.Name(a.pos[0]), Spec: spec, IfNotExists: last == "if_not_exists", By: a.text("by", "test"),
 			TopicsMax: a.num("topics_max", 0), PartitionsMax: a.num("partitions_max", 0),
 		})
+	case "createall":
+		c := state.CreateTopics{Spec: spec, By: a.text("by", "test"), TopicsMax: a.num("topics_max", 0)}
+		for _, name := range a.pos {
+			c.Names = append(c.Names, topic.Name(name))
+		}
+		return state.Encode(&c)
 	case "alter":
-		return state.AppendAlterTopic(nil,
+		return state.Encode(
 			&state.AlterTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, Mask: mask(a), Spec: spec, By: "test",
 				PartitionsMax: a.num("partitions_max", 0)})
 	case "delete":
-		return state.AppendDeleteTopic(nil,
-			&state.DeleteTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, By: "test"})
+		return state.Encode(&state.DeleteTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, By: "test"})
 	case "policy":
-		return state.AppendSetPolicy(nil,
+		return state.Encode(
 			&state.SetPolicy{Document: []byte(a.pos[0]), Expect: a.num("expect", 0), Reset: last == "reset",
 				By: a.text("by", "test")})
 	case "member":
-		return state.AppendSetMember(nil,
+		return state.Encode(
 			&state.SetMember{Member: state.Member{Node: a.text("node", a.pos[0]), Disk: a.text("disk", ""),
 				Peer:   a.text("peer", ""),
 				Client: a.text("client", ""), Software: a.text("software", "")}})
 	case "remove":
-		return state.AppendRemoveMember(nil, &state.RemoveMember{Node: a.text("node", a.pos[0])})
+		return state.Encode(&state.RemoveMember{Node: a.text("node", a.pos[0])})
 	case "recover":
-		return state.AppendRecover(nil,
+		return state.Encode(
 			&state.Recover{From: a.text("from", ""), Cluster: a.text("cluster", ""), Node: a.pos[0], Lost: a.pos[1:]})
 	case "encryptionkey":
-		return state.AppendSetEncryptionKey(nil,
+		return state.Encode(
 			&state.SetEncryptionKey{Node: a.text("node", a.pos[0]), Key: state.EncryptionKey{byte(a.num("key", 0))}})
 	case "ticket":
 		return ticketCommand(s.t, a.pos)
@@ -207,7 +212,7 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		return state.AppendRevoke(nil, &state.Revoke{
+		return state.Encode(&state.Revoke{
 			Remove: last == "remove", By: a.text("by", "test"),
 			Entry: state.Revocation{Kind: state.RevocationKind(kind), Value: a.pos[1], Issuer: a.text("issuer", "")},
 		})
@@ -232,7 +237,7 @@ func ticketCommand(t testing.TB, words []string) []byte {
 		c.Copies = append(c.Copies,
 			state.TicketCopy{Node: node, To: state.EncryptionKey{byte(n)}, Ciphertext: []byte("sealed for " + node)})
 	}
-	return state.AppendSetTicketKey(nil, &c)
+	return state.Encode(&c)
 }
 
 func mask(a args) (m uint8) {
@@ -276,6 +281,9 @@ func (s *scenarioRun) describe(r state.Result) string {
 	w := []string{r.Status.String()}
 	if r.Created {
 		w = append(w, "created")
+	}
+	if len(r.Offsets) > 0 {
+		w = append(w, fmt.Sprintf("items=%v", r.Offsets))
 	}
 	if r.Incarnation != 0 {
 		w = append(w, fmt.Sprintf("inc=%d", r.Incarnation))
@@ -346,10 +354,9 @@ func (s *scenarioRun) look(what string, a args) string {
 		}
 		w = append(w, fmt.Sprintf("number=%d", v.TicketNumber()))
 	case "groups":
-		v.Groups("", func(g *state.Group) bool {
+		for g := range v.Groups("") {
 			w = append(w, fmt.Sprintf("%s#%d%v", g.Name, g.ID, g.Spec.Topics))
-			return true
-		})
+		}
 	case "cluster":
 		return v.ClusterID()
 	case "cut":

@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"math"
 
 	"github.com/waxwing-mq/waxwing/batch"
@@ -48,11 +49,6 @@ type PublishScheduled struct {
 	Records       []byte
 }
 
-// AppendPublishScheduled encodes c.
-func AppendPublishScheduled(dst []byte, c *PublishScheduled) []byte {
-	return encode(dst, kindPublishScheduled, c)
-}
-
 func (c *PublishScheduled) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ID, math.MaxInt64)
 	codec.Uint(f, &c.PolicyVersion)
@@ -72,11 +68,6 @@ type CancelScheduled struct {
 	By string // its publisher; "" = any publisher
 }
 
-// AppendCancelScheduled encodes c.
-func AppendCancelScheduled(dst []byte, c *CancelScheduled) []byte {
-	return encode(dst, kindCancelScheduled, c)
-}
-
 func (c *CancelScheduled) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ID, math.MaxInt64)
 	codec.Str(f, &c.By, principalBytesMax)
@@ -89,11 +80,6 @@ type PostponeScheduled struct {
 	Reason string
 }
 
-// AppendPostponeScheduled encodes c.
-func AppendPostponeScheduled(dst []byte, c *PostponeScheduled) []byte {
-	return encode(dst, kindPostponeScheduled, c)
-}
-
 func (c *PostponeScheduled) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ID, math.MaxInt64)
 	codec.UintMax(f, &c.NextMs, timeMsMax)
@@ -104,16 +90,9 @@ func (c *PostponeScheduled) fields(f *codec.Fields) {
 // published long ago, can be deleted.
 type RequeueScheduled PublishScheduled
 
-// AppendRequeueScheduled encodes c.
-func AppendRequeueScheduled(dst []byte, c *RequeueScheduled) []byte {
-	return encode(dst, kindRequeueScheduled, c)
-}
-
 func (c *RequeueScheduled) fields(f *codec.Fields) { (*PublishScheduled)(c).fields(f) }
 
-const (
-	scheduleFields = 3
-)
+const scheduleFields = 3
 
 // ScheduleOverheadBytes is the most that AppendSchedule adds to principal and records.
 const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 5
@@ -166,19 +145,20 @@ func (v *View) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
 	return v.scheduled.Get(idKey(id))
 }
 
-// Schedule yields the scheduled records from an id on, until yield returns false.
-func (v *View) Schedule(from topic.Offset, yield func(*Scheduled) bool) {
-	it := v.scheduled.Root().Iterator()
-	it.SeekLowerBound(idKey(from))
-	for _, s, ok := it.Next(); ok && yield(s); _, s, ok = it.Next() {
-	}
+// Schedule yields the scheduled records from an id on.
+func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
+	return ascend(v.scheduled, idKey(from))
 }
 
-// Due yields the records to publish at a time, the earliest first, until yield returns false.
-func (v *View) Due(nowMs int64, yield func(*Scheduled) bool) {
-	it := v.due.Root().Iterator()
-	for _, s, ok := it.Next(); ok && s.NextMs <= nowMs && yield(s); _, s, ok = it.Next() {
+// Due returns up to most records to publish at a time, the earliest first.
+func (v *View) Due(nowMs int64, most int) (list []*Scheduled) {
+	for s := range ascend(v.due, nil) {
+		if s.NextMs > nowMs || len(list) == most {
+			break
+		}
+		list = append(list, s)
 	}
+	return list
 }
 
 // SchedulePartition is the partition that holds the scheduled records, or 0 if there never was one.
@@ -199,8 +179,7 @@ func (s *Scheduled) dueKey() []byte {
 // putScheduled adds or replaces a scheduled record.
 func (v *View) putScheduled(s *Scheduled) {
 	if old, there := v.scheduled.Get(idKey(s.ID)); there {
-		v.due, _, _ = v.due.Delete(old.dueKey())
-		v.scheduledByOffset, _, _ = v.scheduledByOffset.Delete(idKey(old.At))
+		v.removeScheduled(old)
 	}
 	v.scheduledByOffset, _, _ = v.scheduledByOffset.Insert(idKey(s.At), s)
 	v.scheduled, _, _ = v.scheduled.Insert(idKey(s.ID), s)
@@ -225,13 +204,16 @@ func (v *View) oldestScheduled() topic.Offset {
 // scheduleSlack is how many published records may stay in the schedule, besides as many as are still scheduled.
 const scheduleSlack = 1_000
 
-// StaleScheduled yields the records to requeue, the oldest first: a record that is due in a year keeps everything that
-// was scheduled after it on the disk.
-func (v *View) StaleScheduled(yield func(*Scheduled) bool) {
+// StaleScheduled returns up to most records to requeue, the oldest first: a record that is due in a year keeps
+// everything that was scheduled after it on the disk.
+func (v *View) StaleScheduled(most int) (list []*Scheduled) {
 	home, _ := v.Partition(v.SchedulePartition())
-	more := int64(home.Next-home.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
-	it := v.scheduledByOffset.Root().Iterator()
-	for _, s, ok := it.Next(); ok && more > 0 && yield(s); _, s, ok = it.Next() {
-		more--
+	stale := int64(home.Next-home.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
+	for s := range ascend(v.scheduledByOffset, nil) {
+		if int64(len(list)) >= min(stale, int64(most)) {
+			break
+		}
+		list = append(list, s)
 	}
+	return list
 }

@@ -64,7 +64,7 @@ func (m *Machine) createSchedulePartition() *partition {
 		Spec: Spec{Partitions: 1}}
 	m.next.nextIncarnation++
 	m.grow(t)
-	m.next.topics.set(t.Name, t)
+	m.next.putTopic(t)
 	return m.parts[t.Partitions[0]]
 }
 
@@ -137,10 +137,5 @@ func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
 
 // trimSchedule raises the low offset of the schedule to the oldest record that is still scheduled.
 func (m *Machine) trimSchedule(e *Effects) {
-	home := m.parts[m.next.SchedulePartition()]
-	if low := min(m.next.oldestScheduled(), home.next); low > home.low {
-		home.low = low
-		m.markDirty(home)
-		e.Trimmed = append(e.Trimmed, LowOffset{home.id, low})
-	}
+	m.trim(m.parts[m.next.SchedulePartition()], m.next.oldestScheduled(), e)
 }

@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"math"
 	"strings"
 	"testing"
 
@@ -21,21 +22,18 @@ func later(part topic.PartitionID, principal string, sequence uint64, dueMs int6
 
 func release(id topic.Offset) []byte {
 	records, _ := blob(1, "body")
-	return state.AppendPublishScheduled(nil,
-		&state.PublishScheduled{ID: id, PolicyVersion: 5, SPKI: [32]byte{7}, Records: records})
+	return state.Encode(&state.PublishScheduled{ID: id, PolicyVersion: 5, SPKI: [32]byte{7}, Records: records})
 }
 
 func move(id topic.Offset) []byte {
 	records, _ := blob(1, "body")
-	return state.AppendRequeueScheduled(nil,
-		&state.RequeueScheduled{ID: id, PolicyVersion: 5, SPKI: [32]byte{7}, Records: records})
+	return state.Encode(&state.RequeueScheduled{ID: id, PolicyVersion: 5, SPKI: [32]byte{7}, Records: records})
 }
 
 func due(v *state.View, ms int64) (ids []topic.Offset) {
-	v.Due(ms, func(s *state.Scheduled) bool {
+	for _, s := range v.Due(ms, math.MaxInt) {
 		ids = append(ids, s.ID)
-		return true
-	})
+	}
 	return ids
 }
 
@@ -74,9 +72,9 @@ func TestScheduled(t *testing.T) {
 		}
 		return true
 	})
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
+	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
 	expect("a group reads what waits",
-		state.AppendSettle(nil,
+		state.Encode(
 			&state.Settle{Group: "g", ID: 1,
 				Items: []state.Settlement{{Op: state.SettleAck, Partition: home, Count: 1}}}), state.StatusInvalid, 0,
 		"does not consume")
@@ -93,13 +91,13 @@ func TestScheduled(t *testing.T) {
 	}
 	expect("delivered again", release(1), state.StatusNotFound, 0, "there is no scheduled record 1")
 	expect("repeated after it was delivered", later(target, "a", 1, at), state.StatusDuplicate, 1, "")
-	expect("not one's own", state.AppendCancelScheduled(nil, &state.CancelScheduled{ID: 0, By: "b"}),
+	expect("not one's own", state.Encode(&state.CancelScheduled{ID: 0, By: "b"}),
 		state.StatusNotFound, 0, "")
-	expect("cancelled", state.AppendCancelScheduled(nil, &state.CancelScheduled{ID: 0, By: "a"}), state.StatusOK, 0, "")
+	expect("cancelled", state.Encode(&state.CancelScheduled{ID: 0, By: "a"}), state.StatusOK, 0, "")
 	if len(l.e.Trimmed) != 1 || l.e.Trimmed[0] != (state.LowOffset{Partition: home, Low: 2}) {
 		t.Errorf("trimmed to %v, record 2 is the oldest", l.e.Trimmed)
 	}
-	expect("held", state.AppendPostponeScheduled(nil,
+	expect("held", state.Encode(
 		&state.PostponeScheduled{ID: 2, NextMs: at + 8_000, Reason: "no right"}), state.StatusOK, 0, "")
 	if got := due(l.m.View(), at+7_000); len(got) != 1 || got[0] != 3 {
 		t.Errorf("due are %v", got)
@@ -115,7 +113,7 @@ func TestScheduled(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	expect("the count outlives a restart", later(target, "a", 3, at), state.StatusOK, 4, "")
-	l.apply(state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: "orders"}))
+	l.apply(state.Encode(&state.DeleteTopic{Name: "orders"}))
 	for _, id := range []topic.Offset{2, 3, 4} {
 		expect("its topic is gone", release(id), state.StatusNotFound, 0, "the topic was deleted")
 	}
@@ -152,10 +150,9 @@ func TestScheduleMoves(t *testing.T) {
 	target := l.create("orders", 1)[0]
 	l.apply(later(target, "patient", 0, l.at+1_000_000))
 	stuck := func() (ids []topic.Offset) {
-		l.m.View().StaleScheduled(func(s *state.Scheduled) bool {
+		for _, s := range l.m.View().StaleScheduled(math.MaxInt) {
 			ids = append(ids, s.ID)
-			return true
-		})
+		}
 		return ids
 	}
 	n := uint64(0)

@@ -14,11 +14,6 @@ type RotateSegment struct {
 	Segment uint64
 }
 
-// AppendRotateSegment encodes c.
-func AppendRotateSegment(dst []byte, c *RotateSegment) []byte {
-	return encode(dst, kindRotateSegment, c)
-}
-
 func (c *RotateSegment) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Segment)
 }
@@ -61,9 +56,6 @@ type Trim struct {
 	Offsets []LowOffset
 }
 
-// AppendTrim encodes c.
-func AppendTrim(dst []byte, c *Trim) []byte { return encode(dst, kindTrim, c) }
-
 func (c *Trim) fields(f *codec.Fields) {
 	codec.Packed(f, &c.Offsets, TrimOffsetsMax, (*LowOffset).fields)
 }
@@ -72,9 +64,9 @@ func (c *Trim) fields(f *codec.Fields) {
 const TrimOffsetsMax = 10_000
 
 func (m *Machine) onTrim(c *Trim, e *Effects) Result {
-	for _, cut := range c.Offsets {
-		if part := m.parts[cut.Partition]; part != nil {
-			m.trim(part, cut.Low, e)
+	for _, low := range c.Offsets {
+		if part := m.parts[low.Partition]; part != nil {
+			m.trim(part, low.Low, e)
 		}
 	}
 	return Result{}

@@ -95,9 +95,6 @@ type Settle struct {
 	Items         []Settlement
 }
 
-// AppendSettle encodes c.
-func AppendSettle(dst []byte, c *Settle) []byte { return encode(dst, kindSettle, c) }
-
 func (c *Settle) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	codec.Uint(f, &c.ID)

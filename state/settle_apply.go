@@ -15,8 +15,8 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 		return r
 	}
 	for i := range c.Items {
-		if fault, ok := m.settleable(g, &c.Items[i]); !ok {
-			return fault
+		if refusal, ok := m.settleable(g, &c.Items[i]); !ok {
+			return refusal
 		}
 	}
 	for i := range c.Items {

@@ -12,7 +12,7 @@ func BenchmarkSettle(b *testing.B) {
 	const run = 100
 	l := newLog(b, state.Limits{})
 	part := l.create("t", 1)[0]
-	l.apply(state.AppendCreateGroup(nil, &state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	published, at := uint64(0), topic.Offset(0)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -22,7 +22,7 @@ func BenchmarkSettle(b *testing.B) {
 			published += 60_000
 			b.StartTimer()
 		}
-		l.apply(state.AppendSettle(nil, &state.Settle{Group: "g", ID: 1, Items: []state.Settlement{
+		l.apply(state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{
 			{Op: state.SettleAck, Partition: part, Offset: at + run/2, Count: run / 2},
 			{Op: state.SettleAck, Partition: part, Offset: at, Count: run / 2}}}))
 		at += run

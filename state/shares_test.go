@@ -69,18 +69,18 @@ func TestCreatorsAreLimited(t *testing.T) {
 	}{
 		state.LimitTopics: {state.Limits{Topics: 60}, func(by string) func(topic.Name) []byte {
 			return func(name topic.Name) []byte {
-				return state.AppendCreateTopic(nil, &state.CreateTopic{Name: name, By: by})
+				return state.Encode(&state.CreateTopic{Name: name, By: by})
 			}
 		}},
 		state.LimitPartitions: {state.Limits{Partitions: 120}, func(by string) func(topic.Name) []byte {
 			return func(name topic.Name) []byte {
-				return state.AppendCreateTopic(nil,
+				return state.Encode(
 					&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 2}, By: by})
 			}
 		}},
 		state.LimitGroups: {state.Limits{Groups: 60}, func(by string) func(topic.Name) []byte {
 			return func(name topic.Name) []byte {
-				return state.AppendCreateGroup(nil, &state.CreateGroup{Name: name, Spec: groupSpec("t"), By: by})
+				return state.Encode(&state.CreateGroup{Name: name, Spec: groupSpec("t"), By: by})
 			}
 		}},
 	} {
@@ -131,14 +131,14 @@ func TestGroupsAreLimited(t *testing.T) {
 			part := l.create("t", 1)[0]
 			l.apply(publish(part, "p", 1, 0, 0, 1000))
 			for i, by := range []string{"a", "b"} {
-				if r := l.apply(state.AppendCreateGroup(nil,
+				if r := l.apply(state.Encode(
 					&state.CreateGroup{Name: topic.Name(by), Spec: groupSpec("t"),
 						By: by}))[0]; r.Status != state.StatusOK {
 					t.Fatal(i, r)
 				}
 			}
 			settle := func(group topic.Name, id state.GroupID, items ...state.Settlement) state.Result {
-				return l.apply(state.AppendSettle(nil, &state.Settle{Group: group, ID: id, By: "m", Items: items}))[0]
+				return l.apply(state.Encode(&state.Settle{Group: group, ID: id, By: "m", Items: items}))[0]
 			}
 			for i := range topic.Offset(most) {
 				if r := settle("a", 1, c.one(2+2*i)); r.Status != state.StatusOK {

@@ -34,17 +34,6 @@ func (s *Skipped) item(f *codec.Fields) {
 	f.Fixed(s.Sum[:])
 }
 
-// skipped writes no chunk if there are no skipped entries.
-func (c *Checkpoint) skipped(w *chunkWriter) {
-	if len(c.view.skipped) == 0 {
-		return
-	}
-	w.begin(chunkSkipped)
-	for i := range c.view.skipped {
-		w.add(c.view.skipped[i].item)
-	}
-}
-
 func (r *restorer) skipped(c *codec.Cursor) error {
 	var s Skipped
 	v := &r.m.next

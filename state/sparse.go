@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"sort"
@@ -52,8 +53,7 @@ func (s *sparse[T]) chunk(at topic.Offset) int {
 
 // place finds where an offset is in a chunk, or would be.
 func place[T any](chunk []item[T], at topic.Offset) (int, bool) {
-	return slices.BinarySearchFunc(chunk, at,
-		func(i item[T], at topic.Offset) int { return int(min(max(i.at-at, -1), 1)) })
+	return slices.BinarySearchFunc(chunk, at, func(i item[T], at topic.Offset) int { return cmp.Compare(i.at, at) })
 }
 
 func (s *sparse[T]) get(at topic.Offset) (v T, ok bool) {

@@ -2,8 +2,8 @@ package state
 
 import "strconv"
 
-// Status says how a command ended. Every status but StatusOK and StatusDuplicate
-// means that nothing was changed.
+// Status says how a command ended. Every status but StatusOK and StatusDuplicate means that nothing was changed, except
+// for Settle and CreateTopics, which can be applied in part.
 type Status uint8
 
 // Statuses.

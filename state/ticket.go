@@ -60,11 +60,6 @@ type SetEncryptionKey struct {
 	Key  EncryptionKey
 }
 
-// AppendSetEncryptionKey encodes c.
-func AppendSetEncryptionKey(dst []byte, c *SetEncryptionKey) []byte {
-	return encode(dst, kindSetEncryptionKey, c)
-}
-
 func (c *SetEncryptionKey) fields(f *codec.Fields) {
 	codec.Str(f, &c.Node, nodeBytesMax)
 	f.Fixed(c.Key[:])
@@ -76,9 +71,6 @@ type SetTicketKey struct {
 	Number uint64
 	Copies []TicketCopy
 }
-
-// AppendSetTicketKey encodes c.
-func AppendSetTicketKey(dst []byte, c *SetTicketKey) []byte { return encode(dst, kindSetTicketKey, c) }
 
 func (c *SetTicketKey) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Number)
@@ -113,10 +105,10 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 		return r
 	}
 	for i := range c.Copies {
-		sealed := &c.Copies[i]
-		if member, _ := m.next.members.Get([]byte(sealed.Node)); member.Removed ||
-			member.EncryptionKey == (EncryptionKey{}) || member.EncryptionKey != sealed.To {
-			r.Status, r.Text = StatusConflict, fmt.Sprintf("node %q has no such key", sealed.Node)
+		encrypted := &c.Copies[i]
+		if member, _ := m.next.members.Get([]byte(encrypted.Node)); member.Removed ||
+			member.EncryptionKey == (EncryptionKey{}) || member.EncryptionKey != encrypted.To {
+			r.Status, r.Text = StatusConflict, fmt.Sprintf("node %q has no such key", encrypted.Node)
 			return r
 		}
 	}

@@ -40,9 +40,6 @@ func (t *Token) fields(f *codec.Fields) {
 // the token expires.
 type CreateToken struct{ Token Token }
 
-// AppendCreateToken encodes c.
-func AppendCreateToken(dst []byte, c *CreateToken) []byte { return encode(dst, kindCreateToken, c) }
-
 func (c *CreateToken) fields(f *codec.Fields) { c.Token.fields(f) }
 
 func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {

@@ -50,13 +50,30 @@ type CreateTopic struct {
 	PartitionsMax uint64 // the same for partitions of all topics
 }
 
-// AppendCreateTopic encodes c.
-func AppendCreateTopic(dst []byte, c *CreateTopic) []byte { return encode(dst, kindCreateTopic, c) }
-
 func (c *CreateTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	c.Spec.fields(f)
 	f.Bool(&c.IfNotExists)
+	codec.Str(f, &c.By, principalBytesMax)
+	codec.Uint(f, &c.TopicsMax)
+	codec.Uint(f, &c.PartitionsMax)
+}
+
+// CreateTopics creates the named topics that do not exist, in order, until a limit or an invalid name stops it. The
+// Result then says why. In any case, its Offsets are the positions in Names of the topics that were created.
+type CreateTopics struct {
+	Names         []topic.Name // at most protocol.FramePartitionsMax
+	Spec          Spec
+	By            string
+	TopicsMax     uint64 // as in CreateTopic
+	PartitionsMax uint64
+}
+
+func (c *CreateTopics) fields(f *codec.Fields) {
+	codec.List(f, &c.Names, protocol.FramePartitionsMax, func(f *codec.Fields, name *topic.Name) {
+		codec.Str(f, name, topic.MaxBytes)
+	})
+	c.Spec.fields(f)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.TopicsMax)
 	codec.Uint(f, &c.PartitionsMax)
@@ -73,9 +90,6 @@ type AlterTopic struct {
 	PartitionsMax uint64 // as in CreateTopic
 }
 
-// AppendAlterTopic encodes c.
-func AppendAlterTopic(dst []byte, c *AlterTopic) []byte { return encode(dst, kindAlterTopic, c) }
-
 func (c *AlterTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.Uint(f, &c.Incarnation)
@@ -91,9 +105,6 @@ type DeleteTopic struct {
 	Incarnation topic.Incarnation // 0 = any
 	By          string
 }
-
-// AppendDeleteTopic encodes c.
-func AppendDeleteTopic(dst []byte, c *DeleteTopic) []byte { return encode(dst, kindDeleteTopic, c) }
 
 func (c *DeleteTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)

@@ -37,6 +37,22 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	return Result{Status: StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
 }
 
+func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
+	one := CreateTopic{Spec: c.Spec, IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax, PartitionsMax: c.PartitionsMax}
+	created := make([]topic.Offset, 0, len(c.Names))
+	for i := range c.Names {
+		one.Name = c.Names[i]
+		switch r := m.onCreateTopic(&one, e); {
+		case r.Status != StatusOK:
+			r.Offsets = created
+			return r
+		case r.Created:
+			created = append(created, topic.Offset(i))
+		}
+	}
+	return Result{Offsets: created}
+}
+
 // existing answers a command that creates a topic which exists.
 func existing(t *Topic, want Spec, ifNotExists bool) Result {
 	r := Result{Status: StatusOK, Incarnation: t.Incarnation, Topic: t}
@@ -122,6 +138,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	}
 	m.dropCommittedOffsets(t)
 	m.next.topics.delete(t.Name)
+	m.next.incarnations.set(t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
 	m.flushCursors()
@@ -198,7 +215,6 @@ func (m *Machine) grow(t *Topic) {
 			incarnation: t.Incarnation,
 			name:        t.Name,
 			index:       uint32(len(ids)),
-			producers:   map[*producer]struct{}{},
 		}
 		m.next.nextPartition++
 		m.parts[part.id] = part
@@ -210,6 +226,6 @@ func (m *Machine) grow(t *Topic) {
 
 // setTopic stores t in the catalog.
 func (m *Machine) setTopic(t *Topic, e *Effects) {
-	m.next.topics.set(t.Name, t)
+	m.next.putTopic(t)
 	e.Change |= ChangedTopics
 }

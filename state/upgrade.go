@@ -15,11 +15,6 @@ type FinalizeUpgrade struct {
 	Version format.ClusterVersion
 }
 
-// AppendFinalizeUpgrade encodes c.
-func AppendFinalizeUpgrade(dst []byte, c *FinalizeUpgrade) []byte {
-	return encode(dst, kindFinalizeUpgrade, c)
-}
-
 func (c *FinalizeUpgrade) fields(f *codec.Fields) { codec.Uint(f, &c.Version) }
 
 func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {

@@ -82,10 +82,9 @@ func (h *usage) count(v *View) {
 		h.partitions.add(t.CreatedBy, len(t.Partitions))
 		return true
 	})
-	v.Groups("", func(g *Group) bool {
+	for g := range v.Groups("") {
 		h.addGroup(g)
-		return true
-	})
+	}
 	for g := range v.KafkaGroups("") {
 		h.kafkaGroup(g, 1)
 	}
@@ -93,10 +92,9 @@ func (h *usage) count(v *View) {
 		h.replace(readCursorKey(key), nil, c)
 		return false
 	})
-	v.Schedule(0, func(s *Scheduled) bool {
+	for s := range v.Schedule(0) {
 		h.schedule(s, 1)
-		return true
-	})
+	}
 }
 
 // kafkaGroup counts a Kafka group: n is 1 when it is added, -1 when it is removed.
@@ -131,7 +129,7 @@ func (m *Machine) positionRoom(by string, n int) (Result, bool) {
 // groupBytesRoom checks whether the groups of an identity may use more memory.
 func (m *Machine) groupBytesRoom(by string, bytes int) (Result, bool) {
 	return m.usage.groupBytes.check(by, bytes, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
-		LimitGroupBytes, "bytes for what groups know")
+		LimitGroupBytes, "bytes of group state")
 }
 
 // recordRoom checks whether a group may keep more about single records, and cursors in new partitions. If so, the room
@@ -146,8 +144,7 @@ func (m *Machine) recordRoom(g *Group, records, positions int) (Result, bool) {
 			"at most %d bytes for records of group %s that failed, are parked, or were settled out of order; settle "+
 				"older ones first", m.limits.OneGroupBytes, g.Name), false
 	default:
-		if r, ok := m.usage.groupBytes.check(u.owner, n+positions, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
-			LimitGroupBytes, "bytes for what groups know"); !ok {
+		if r, ok := m.groupBytesRoom(u.owner, n+positions); !ok {
 			return r, false
 		}
 	}

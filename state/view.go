@@ -25,8 +25,9 @@ type View struct {
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree[topic.Name, *Topic]
-	parts           btree[topic.PartitionID, *Partition] // without Next
-	nextOffsets     nextOffsets
+	incarnations    idTable[topic.Incarnation, *Topic]
+	parts           btree[topic.PartitionID, *Partition]     // without Next
+	nextOffsets     idTable[topic.PartitionID, topic.Offset] // apart, because every publish changes them
 	policy          PolicyDoc
 	revocations     *iradix.Tree[Revocation]
 	revVersion      uint64
@@ -75,6 +76,15 @@ func (v *View) Segment() uint64 { return v.segment }
 
 // Topic finds a topic by name.
 func (v *View) Topic(name topic.Name) (*Topic, bool) { return v.topics.get(name) }
+
+// TopicByIncarnation finds a topic by its incarnation, or returns nil. Among many topics it is faster than Topic.
+func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }
+
+// putTopic adds a topic, or replaces it.
+func (v *View) putTopic(t *Topic) {
+	v.topics.set(t.Name, t)
+	v.incarnations.set(t.Incarnation, t)
+}
 
 // TopicCount is the number of topics.
 func (v *View) TopicCount() int { return v.topics.len }

@@ -17,12 +17,15 @@ type window struct {
 
 	// generation of checkpoints in which it was made; a window of an older one is shared with a checkpoint
 	generation uint64
+
+	at  int     // of its producer in partition.producers; no checkpoint reads it
+	few [2]sent // memory for batches, while they fit
 }
 
 // clone returns a copy that may change.
 func (w *window) clone(generation uint64) *window {
 	c := *w
-	c.batches, c.generation = slices.Clone(w.batches), generation
+	c.batches, c.generation = append(c.few[:0], w.batches...), generation
 	return &c
 }
 
@@ -74,7 +77,7 @@ func (w *window) forgetAcked(b *PublishBatch) {
 	}
 	w.batches = slices.Delete(w.batches, 0, n)
 	if cap(w.batches) > 2*len(w.batches)+4 { // Limits.Batches counts only the length
-		w.batches = append([]sent(nil), w.batches...)
+		w.batches = append(w.few[:0], w.batches...)
 	}
 }
 

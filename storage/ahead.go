@@ -1,18 +1,13 @@
 package storage
 
-import "path/filepath"
-
 // wantedPart is the fraction of a segment (1/wantedPart) after whose reading the whole segment is read ahead: reading
 // all of it in sequence takes about as long as reading this fraction in pieces.
 const wantedPart = 32
 
 // opened prepares a sealed segment's files for reads in random order.
 func (s *segment) opened(m *Summary) error {
-	for _, f := range m.Files {
-		if !isValueLog(f.Name) {
-			continue
-		}
-		if err := readNothingAhead(filepath.Join(s.dir, f.Name)); err != nil {
+	for _, path := range m.valueLogs(s.dir) {
+		if err := readNothingAhead(path); err != nil {
 			return err
 		}
 	}
@@ -36,9 +31,7 @@ func (s *segment) readSome(n int) {
 
 // readWhole reads the values of a sealed segment ahead.
 func (s *segment) readWhole(m *Summary) {
-	for _, f := range m.Files {
-		if isValueLog(f.Name) {
-			readFileAhead(filepath.Join(s.dir, f.Name))
-		}
+	for _, path := range m.valueLogs(s.dir) {
+		readFileAhead(path)
 	}
 }

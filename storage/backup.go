@@ -25,58 +25,42 @@ func WriteBackup(name string, replace bool, fill func(io.Writer) error, prove fu
 	if _, err := os.Lstat(name); err == nil && !replace {
 		return fmt.Errorf("%s: %w", name, ErrExists)
 	}
-	w := backupFile{name: name, temporary: name + temporarySuffix}
-	err := w.write(fill)
-	if err == nil {
-		err = failpoint.Step("snapshot.prove", func() error { return w.prove(prove) })
-	}
-	if err == nil {
-		err = failpoint.Step("snapshot.rename", func() error { return os.Rename(w.temporary, name) })
-	}
-	if err == nil {
-		err = failpoint.Step("snapshot.syncdir", func() error { return durable.SyncDir(filepath.Dir(name)) })
-	}
-	if err != nil {
-		_ = os.Remove(w.temporary)
-		return fmt.Errorf("write %s: %w", name, err)
+	temporary := name + temporarySuffix
+	steps := failpoint.Sequence{Err: writeBackupFile(temporary, fill)}
+	steps.Step("snapshot.prove", func() error {
+		f, err := os.Open(temporary)
+		if err != nil {
+			return err
+		}
+		return errors.Join(prove(f), f.Close())
+	})
+	steps.Step("snapshot.rename", func() error { return os.Rename(temporary, name) })
+	steps.Step("snapshot.syncdir", func() error { return durable.SyncDir(filepath.Dir(name)) })
+	if steps.Err != nil {
+		_ = os.Remove(temporary)
+		return fmt.Errorf("write %s: %w", name, steps.Err)
 	}
 	return nil
 }
 
-type backupFile struct {
-	name, temporary string
-}
-
-// write fills the temporary file and fsyncs it.
-func (w *backupFile) write(fill func(io.Writer) error) error {
+// writeBackupFile fills a new file and fsyncs it.
+func writeBackupFile(name string, fill func(io.Writer) error) error {
 	var f *os.File
-	err := failpoint.Step("snapshot.create", func() (err error) {
-		if err := os.Remove(w.temporary); err != nil && !errors.Is(err, os.ErrNotExist) {
+	var steps failpoint.Sequence
+	steps.Step("snapshot.create", func() (err error) {
+		if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
-		f, err = os.OpenFile(w.temporary, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		f, err = os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		return err
 	})
 	if f == nil {
-		return err
+		return steps.Err
 	}
-	if err == nil {
-		err = failpoint.Step("snapshot.write", func() error { return fill(f) })
+	steps.Step("snapshot.write", func() error { return fill(f) })
+	steps.Step("snapshot.sync", f.Sync)
+	if steps.Err == nil {
+		steps.Err = forgetCache(f)
 	}
-	if err == nil {
-		err = failpoint.Step("snapshot.sync", f.Sync)
-	}
-	if err == nil {
-		err = forgetCache(f)
-	}
-	return errors.Join(err, f.Close())
-}
-
-// prove reads the file back.
-func (w *backupFile) prove(prove func(io.Reader) error) error {
-	f, err := os.Open(w.temporary)
-	if err != nil {
-		return err
-	}
-	return errors.Join(prove(f), f.Close())
+	return errors.Join(steps.Err, f.Close())
 }

@@ -19,7 +19,8 @@ import (
 //	| partition id | base offset  |
 //	+--------------+--------------+
 //
-// The value is one or more whole stored batches of that partition, the first at that offset.
+// The value is one or more whole stored batches of that partition, the first at that offset. Small batches
+// are short (batch.Publishers); their table is in SEALED. The value's user byte says how much that saved.
 const keyBytes = 16
 
 // timestamp is the Badger version of all entries.

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -21,23 +22,24 @@ import (
 // builder writes one segment: the active one, the next one, or the result of a merge. Only one goroutine uses it at a
 // time.
 type builder struct {
-	seg      *segment
-	db       *badger.DB
-	contents Contents
-	room     room
-	trouble  *trouble
-	written  int    // how many of the batches passed to write are written
-	values   []byte // buffer for values, reused by the next write
+	seg       *segment
+	db        *badger.DB
+	contents  Contents
+	room      room
+	shortener batch.Shortener
+	logged    *firstError
+	written   int    // how many of the batches passed to write are written
+	values    values // of the current write; the next one reuses their memory
 }
 
-// trouble keeps the first error that Badger has logged, because Badger does not return the errors of its background
+// firstError keeps the first error that Badger has logged, because Badger does not return the errors of its background
 // work.
-type trouble struct {
+type firstError struct {
 	mu    sync.Mutex
 	first error // Guarded by mu.
 }
 
-func (t *trouble) note(err error) {
+func (t *firstError) note(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.first == nil {
@@ -45,7 +47,7 @@ func (t *trouble) note(err error) {
 	}
 }
 
-func (t *trouble) err() error {
+func (t *firstError) err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.first
@@ -58,7 +60,7 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 	defer l.space.Unlock()
 	d := freeFolder(l.options.Dir, id)
 	dir := d.path(l.options.Dir)
-	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, trouble: &trouble{}}
+	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, logged: &firstError{}}
 	err := roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
 	if err == nil {
 		err = os.Mkdir(dir, 0o700)
@@ -78,7 +80,7 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 }
 
 func (b *builder) create(l *Log) error {
-	log := badgerLog{l.options.Logger.With("segment", filepath.Base(b.seg.dir)), b.trouble.note}
+	log := badgerLog{l.options.Logger.With("segment", filepath.Base(b.seg.dir)), b.logged.note}
 	o := segmentOptions(b.seg.dir, l.options.SegmentBytes, log)
 	if err := makeDiscard(b.seg.dir); err != nil {
 		return err
@@ -123,84 +125,50 @@ func (b *builder) discard() error {
 // the same batches, and it continues where it stopped.
 func (b *builder) write(sorted []Batch, m *metrics) error {
 	for b.written < len(sorted) {
-		part := b.room.part(sorted[b.written:])
-		if err := b.writePart(part, m); err != nil {
+		b.values.fill(sorted[b.written:], &b.shortener, b.room.table/2)
+		if err := b.writeValues(m); err != nil {
 			return err
 		}
-		b.written += len(part.batches)
+		b.written += int(b.values.contents.Batches)
 	}
 	b.written = 0
+	b.values.release()
 	return nil
 }
 
-// writePart writes batches that fit into one memtable. If the disk is full, it changes nothing.
-func (b *builder) writePart(part memtablePart, m *metrics) error {
-	sorted, size := part.batches, part.bytes
-	if b.room.isMemtableFull(part.tableBytes) {
+// writeValues writes b.values, which fit into one memtable. If the disk is full, it changes nothing.
+func (b *builder) writeValues(m *metrics) error {
+	vs := &b.values
+	if b.room.isMemtableFull(vs.tableBytes) {
 		if err := b.rotateMemtable(); err != nil {
 			return err
 		}
 	}
-	if err := b.room.need(size, part.values, part.tableBytes); err != nil {
+	if err := b.room.need(len(vs.bytes), len(vs.list), vs.tableBytes); err != nil {
 		return err
 	}
-	values := b.memory(size)
-	for i := range sorted {
-		values = append(values, sorted[i].Raw...)
-	}
-	if err := failpoint.Step("storage.write", func() error { return b.writeValues(sorted, values, m) }); err != nil {
+	if err := failpoint.Step("storage.write", func() error { return vs.writeTo(b.db, m) }); err != nil {
 		return err
 	}
-	if err := b.trouble.err(); err != nil {
+	if err := b.logged.err(); err != nil {
 		return err
 	}
 	startWriting(b.room.vlog)
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
-	var e *Extent
-	for i := range sorted {
-		if e == nil || e.Partition != sorted[i].Partition {
-			e = b.seg.extents[sorted[i].Partition]
-		}
+	b.contents.join(vs.contents)
+	b.seg.table = b.shortener.Publishers
+	for _, v := range vs.list {
+		e := b.seg.extents[v.batches[0].Partition]
 		if e == nil {
 			e = &Extent{}
-			b.seg.extents[sorted[i].Partition] = e
+			b.seg.extents[v.batches[0].Partition] = e
 		}
-		e.grow(&sorted[i])
-		n := len(sorted[i].Raw)
-		b.contents.add(values[:n], sorted[i].Count-sorted[i].removed) // the copy is contiguous, and faster to read
-		values = values[n:]
+		for i := range v.batches {
+			e.grow(&v.batches[i])
+		}
 	}
 	return nil
-}
-
-// writeValues groups batches into values and writes them. values has the bytes of all batches.
-func (b *builder) writeValues(sorted []Batch, values []byte, m *metrics) error {
-	wb := b.db.NewWriteBatchAt(timestamp)
-	defer wb.Cancel()
-	for len(sorted) > 0 {
-		n, size := valueOf(sorted)
-		if err := wb.Set(key(sorted[0].Partition, sorted[0].Base), values[:size:size]); err != nil {
-			return err
-		}
-		b.contents.Values++
-		m.written(size)
-		sorted, values = sorted[n:], values[size:]
-	}
-	return wb.Flush()
-}
-
-// memory returns an empty slice with the given capacity. It reuses the previous buffer, whose content Badger has
-// copied, and frees it when only little is written.
-func (b *builder) memory(bytes int) []byte {
-	switch {
-	case bytes < valueBytesMax:
-		b.values = nil
-		return make([]byte, 0, bytes)
-	case bytes > cap(b.values):
-		b.values = make([]byte, 0, bytes+valueBytesMax)
-	}
-	return b.values[:0]
 }
 
 // writeCheckpoint writes the owner's state at the end of the segment. until runs the steps that need disk space.
@@ -245,15 +213,15 @@ const checkpointID = topic.PartitionID(1<<64 - 1)
 
 // room manages the disk space that is reserved for a segment's files.
 type room struct {
-	dir     string
-	vlog    *os.File // open since the file was created, so that our fsync sees every write error
-	step    int64    // how much of the value log is reserved at a time
-	granted int64    // reserved bytes of the value log
-	used    int64
-	limit   int64 // size at which Badger starts another value log
-	table   int64 // size of a memtable
-	tables  int64 // upper bound of the bytes in memtables
-	ballast int64 // reserved bytes that are freed before Close; 0 = freed
+	dir      string
+	vlog     *os.File // open since the file was created, so that our fsync sees every write error
+	step     int64    // how much of the value log is reserved at a time
+	reserved int64    // reserved bytes of the value log
+	used     int64
+	limit    int64 // size at which Badger starts another value log
+	table    int64 // size of a memtable
+	tables   int64 // upper bound of the bytes in memtables
+	ballast  int64 // reserved bytes that are freed before Close; 0 = freed
 }
 
 const (
@@ -288,7 +256,7 @@ func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
 	if r.vlog, err = os.OpenFile(filepath.Join(dir, firstValueLog), os.O_RDWR, 0); err != nil {
 		return err
 	}
-	if err := r.grant(); err != nil {
+	if err := r.reserve(); err != nil {
 		return err
 	}
 	mem, err := os.OpenFile(filepath.Join(dir, memtableName(1)), os.O_RDWR, 0)
@@ -307,12 +275,12 @@ func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
 	return Preallocate(ballast, 0, r.ballast)
 }
 
-// grant reserves the next part of the value log.
-func (r *room) grant() error {
-	if err := Preallocate(r.vlog, r.granted, r.step); err != nil {
+// reserve reserves the next part of the value log.
+func (r *room) reserve() error {
+	if err := Preallocate(r.vlog, r.reserved, r.step); err != nil {
 		return fmt.Errorf("reserve disk space: %w", err)
 	}
-	r.granted += r.step
+	r.reserved += r.step
 	return nil
 }
 
@@ -320,32 +288,13 @@ func (r *room) grant() error {
 // would do that a little later.
 func (r *room) isMemtableFull(bytes int64) bool { return r.tables > 0 && r.tables+bytes > r.table/4*3 }
 
-// memtablePart is what the builder writes in one step.
-type memtablePart struct {
-	batches       []Batch
-	bytes, values int
-	tableBytes    int64 // the most that the values take in a memtable
-}
-
-// part returns the first batches, as many as fit into an empty memtable, and about chunkBytesMin at most.
-func (r *room) part(sorted []Batch) (p memtablePart) {
-	for len(p.batches) < len(sorted) && p.bytes < chunkBytesMin {
-		n, size := valueOf(sorted[len(p.batches):])
-		if p.values > 0 && p.tableBytes+tableBytes(size) > r.table/2 {
-			break
-		}
-		p = memtablePart{sorted[:len(p.batches)+n], p.bytes + size, p.values + 1, p.tableBytes + tableBytes(size)}
-	}
-	return p
-}
-
 // need reserves space for size bytes in a number of entries, which take table bytes in the memtable. No space can be
 // reserved for a second value log, which starts far beyond the size of a segment; then need checks that enough is free.
 // An error changes nothing.
 func (r *room) need(size, entries int, table int64) error {
 	used := r.used + int64(size+entries*entryOverhead)
-	for r.granted < min(used, r.limit) {
-		if err := r.grant(); err != nil {
+	for r.reserved < min(used, r.limit) {
+		if err := r.reserve(); err != nil {
 			return err
 		}
 	}

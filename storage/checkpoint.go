@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"path/filepath"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
@@ -40,17 +39,28 @@ func (l *Log) Checkpoint() iter.Seq2[[]byte, error] {
 	}
 }
 
-// readChunks yields the checkpoint of a sealed segment.
-func readChunks(db *badger.DB, s *segment, yield func([]byte, error) bool) {
-	name := filepath.Base(s.dir)
-	txn := db.NewTransactionAt(timestamp, false)
-	defer txn.Discard()
-	var buf []byte
-	for n := range s.summary.Load().Chunks {
-		err := guarded(s.markCorrupt, func() error {
+// checkpointOf yields the chunks of a sealed segment's checkpoint. It opens the segment separately from other readers.
+// If the checksum of all chunks is wrong, it yields an error after the last chunk. A chunk is valid until the next one.
+func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		err := l.openSeparately(s.dir, s.summary.Load(), func(own *segment, db *badger.DB) error {
+			return own.readChunks(db, func(chunk []byte) bool { return yield(chunk, nil) })
+		})
+		if err != nil {
+			yield(nil, fmt.Errorf("checkpoint of segment %s: %w", s.name(), err))
+		}
+	}
+}
+
+// readChunks yields the chunks until yield returns false. After the last one, it compares their checksum.
+func (s *segment) readChunks(db *badger.DB, yield func([]byte) bool) error {
+	m, sum := s.summary.Load(), xxhash.New()
+	var chunk []byte
+	for n := range m.Chunks {
+		err := s.view(db, func(txn *badger.Txn) error {
 			item, err := txn.Get(key(checkpointID, topic.Offset(n)))
 			if err == nil {
-				buf, err = item.ValueCopy(buf)
+				chunk, err = item.ValueCopy(chunk)
 			}
 			if errors.Is(err, badger.ErrKeyNotFound) {
 				err = ErrCorrupt
@@ -58,38 +68,15 @@ func readChunks(db *badger.DB, s *segment, yield func([]byte, error) bool) {
 			return err
 		})
 		if err != nil {
-			yield(nil, fmt.Errorf("checkpoint of segment %s, chunk %d: %w", name, n, err))
-			return
+			return fmt.Errorf("chunk %d: %w", n, err)
 		}
-		if !yield(buf, nil) {
-			return
-		}
-	}
-}
-
-// checkpointOf yields the chunks of a sealed segment's checkpoint. It opens the segment separately from other readers.
-// If the checksum of all chunks is wrong, it yields an error after the last chunk. A chunk is valid until the next one.
-func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
-	return func(yield func([]byte, error) bool) {
-		m, corrupt := s.summary.Load(), false
-		own := newSealed(s.dir, m)
-		db, err := l.opener(own, m, func(error) { corrupt = true })()
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		sum, more := xxhash.New(), true
-		readChunks(db, own, func(chunk []byte, err error) bool {
-			_, _ = sum.Write(chunk)
-			more = yield(chunk, err) && err == nil
-			return more
-		})
-		if more && m.Chunks > 0 && sum.Sum64() != m.ChunkSum {
-			yield(nil, fmt.Errorf("checkpoint of segment %s: %w: it is not the one that was sealed", s.name(),
-				ErrCorrupt))
-		}
-		if !corrupt && !own.isCorrupt() { // otherwise Badger would hang in Close
-			_ = db.Close()
+		_, _ = sum.Write(chunk)
+		if !yield(chunk) {
+			return nil
 		}
 	}
+	if m.Chunks > 0 && sum.Sum64() != m.ChunkSum {
+		return fmt.Errorf("%w: it is not the one that was sealed", ErrCorrupt)
+	}
+	return nil
 }

@@ -7,40 +7,35 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// chunk is what the writer takes at a time: either batches in append order, or one rotation.
+// chunk is what the writer takes at a time: either the batches that were appended during some time, or one rotation.
+// The batches stay in the tails of their partitions, marked with the chunk's number.
 type chunk struct {
-	batches  []Batch
-	shareOf  []int32      // for each batch, its index in shares
+	number   uint64
 	shares   []chunkShare // one for each partition
-	sorted   []Batch      // memory for byPartition
 	bytes    int64
 	rotation *queuedRotation
 }
 
-// chunkShare describes the batches of one partition in a chunk.
+// chunkShare describes the batches of one partition in a chunk. The writer fills in end and bytes.
 type chunkShare struct {
-	part    *part
-	id      topic.PartitionID
-	end     topic.Offset
-	batches int
-	bytes   int64
+	part  *part
+	id    topic.PartitionID
+	end   topic.Offset
+	bytes int64
 }
 
-// add appends a batch of partition p.
-func (c *chunk) add(p *part, b *Batch) {
-	if p.share >= len(c.shares) || c.shares[p.share].part != p {
-		p.share = len(c.shares)
+// add appends a batch to partition p and to the chunk, and returns the waiters to wake.
+func (c *chunk) add(p *part, b *Batch) ([]*Waiter, error) {
+	waiters, err := p.append(b, c.number)
+	if err != nil {
+		return nil, err
+	}
+	if p.chunk != c.number {
+		p.chunk = c.number
 		c.shares = append(c.shares, chunkShare{part: p, id: p.id})
 	}
-	s := &c.shares[p.share]
-	s.end = b.End()
-	s.batches++
-	s.bytes += int64(len(b.Raw))
 	c.bytes += int64(len(b.Raw))
-	if len(c.batches) == cap(c.batches) {
-		c.batches = slices.Grow(c.batches, len(c.batches)) // append would copy them five times
-	}
-	c.batches, c.shareOf = append(c.batches, *b), append(c.shareOf, int32(p.share))
+	return waiters, nil
 }
 
 // isFull reports whether the chunk takes no more batches. The more partitions it has, the larger it gets, up to most
@@ -49,32 +44,23 @@ func (c *chunk) isFull(most int64) bool {
 	return c.rotation != nil || c.bytes >= min(max(chunkBytesMin, int64(len(c.shares))*valueBytesWanted), most)
 }
 
-// byPartition returns the batches sorted by partition, and keeps the order within each. It sorts only the partitions,
-// because comparing tens of thousands of small batches would be more expensive than writing them.
-func (c *chunk) byPartition() []Batch {
-	if len(c.shares) == 1 {
-		return c.batches
-	}
-	order := make([]int, len(c.shares))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(c.shares[a].id, c.shares[b].id) })
-	places, at := make([]int, len(c.shares)), 0 // for the next batch of each share
-	for _, i := range order {
-		places[i], at = at, at+c.shares[i].batches
-	}
-	c.sorted = slices.Grow(c.sorted[:0], cap(c.batches))[:len(c.batches)]
-	for i, share := range c.shareOf {
-		c.sorted[places[share]] = c.batches[i]
-		places[share]++
-	}
-	return c.sorted
+// sort puts the partitions into the order of their keys in Badger.
+func (c *chunk) sort() {
+	slices.SortFunc(c.shares, func(a, b chunkShare) int { return cmp.Compare(a.id, b.id) })
 }
 
-// emptied returns an empty chunk with the memory of c.
-func (c *chunk) emptied() chunk {
-	clear(c.batches)
-	clear(c.sorted)
-	return chunk{batches: c.batches[:0], shareOf: c.shareOf[:0], shares: c.shares[:0], sorted: c.sorted[:0]}
+// next removes the first partitions from the chunk, as many as have about chunkBytesMin, and appends their batches to
+// dst.
+func (c *chunk) next(dst []Batch) (batches []Batch, shares []chunkShare, bytes int64) {
+	n := 0
+	for ; n < len(c.shares) && bytes < chunkBytesMin; n++ {
+		s, first := &c.shares[n], len(dst)
+		dst = s.part.inChunk(c.number, dst)
+		for i := first; i < len(dst); i++ {
+			s.end, s.bytes = dst[i].End(), s.bytes+int64(len(dst[i].Raw))
+		}
+		bytes += s.bytes
+	}
+	shares, c.shares = c.shares[:n], c.shares[n:]
+	return dst, shares, bytes
 }

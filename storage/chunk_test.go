@@ -3,8 +3,13 @@ package storage_test
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -18,9 +23,11 @@ func TestManyPartitionsInChunks(t *testing.T) {
 	for round := range 4 {
 		dropped := topic.PartitionID(1000 + round)
 		fill(t, l, dropped, 10, 100)
-		for range 1000 {
+		for i := range 1000 {
 			p := topic.PartitionID(1 + random.IntN(partitions))
-			want[p] = append(want[p], fill(t, l, p, 1, 100)[0]...)
+			if want[p] = append(want[p], fill(t, l, p, 1, 100)[0]...); i%200 == 0 {
+				flush(t, l)
+			}
 		}
 		l.DropPartition(dropped)
 		if flush(t, l); l.TailBytes() > tail || l.TailBytes() < tail-4<<10 {
@@ -36,5 +43,123 @@ func TestManyPartitionsInChunks(t *testing.T) {
 		if err != nil || !bytes.Equal(got, want[p]) {
 			t.Fatalf("partition %d: %d bytes, want %d: %v", p, len(got), len(want[p]), err)
 		}
+	}
+}
+
+// TestLargeChunkIsNotCached: the batches of its partitions share allocations, so keeping some would keep them all.
+func TestLargeChunkIsNotCached(t *testing.T) {
+	l := open(t, storage.Options{TailBytes: 10 << 10})
+	var last [][]byte
+	for p := range topic.PartitionID(100) {
+		last = fill(t, l, p+1, 1, 100)
+	}
+	if flush(t, l); l.TailBytes() != 0 {
+		t.Errorf("%d bytes in the tails", l.TailBytes())
+	}
+	if got, err := readAll(l, 100, 0); err != nil || !bytes.Equal(got, last[0]) {
+		t.Errorf("%d bytes, want %d: %v", len(got), len(last[0]), err)
+	}
+}
+
+// TestQueueOfFewPartitions: their chunks are small, so Append waits at about half of the queue's size.
+func TestQueueOfFewPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, storage.Options{})
+		var appendedMiB atomic.Int64
+		go func() {
+			for b := (storage.Batch{Partition: 1, Count: 1, Raw: make([]byte, 1<<20)}); ; b.Base++ {
+				if l.Append([]storage.Batch{b}) != nil { // when the log is closed
+					return
+				}
+				appendedMiB.Add(1)
+			}
+		}()
+		if synctest.Wait(); appendedMiB.Load() < 60 || appendedMiB.Load() > 64 {
+			t.Errorf("Append waits after %d MiB", appendedMiB.Load())
+		}
+	})
+}
+
+// TestDroppedPartitionIsWritten: whether the writer runs before or after a partition is dropped, the segment has the
+// same batches. Otherwise replicas would differ.
+func TestDroppedPartitionIsWritten(t *testing.T) {
+	var contents [2]storage.Contents
+	for late := range contents {
+		l := open(t, storage.Options{})
+		fill(t, l, 1, 3, 100)
+		if fill(t, l, 2, 3, 100); late == 0 {
+			flush(t, l)
+		}
+		l.DropPartition(2)
+		rotate(t, l, 1, 10)
+		flush(t, l)
+		contents[late] = l.Status()[0].Contents
+	}
+	if contents[0] != contents[1] || contents[0].Batches != 6 {
+		t.Errorf("written before the drop: %+v, after it: %+v", contents[0], contents[1])
+	}
+}
+
+// TestSmallBatchesShareTheirPublisher: they take less space in a segment, but come back in full, also after a restart,
+// and retention counts them in full.
+func TestSmallBatchesShareTheirPublisher(t *testing.T) {
+	o := storage.Options{Dir: t.TempDir(), TailBytes: 1}
+	l := open(t, o)
+	var want []byte
+	for range 50 {
+		want = append(want, slices.Concat(fill(t, l, 1, 20, 10)...)...)
+		flush(t, l)
+	}
+	if _, sizes := l.Values(1); len(sizes) != 50 || sizes[0] > len(want)/50/2 {
+		t.Errorf("values of %d bytes for batches of %d bytes", sizes, len(want)/50)
+	}
+	check := func(when string) {
+		if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: %d bytes, want %d: %v", when, len(got), len(want), err)
+		}
+		if low, err := l.LowOffsetBySize(1, uint64(len(want)/2)); err != nil || low < 960 || low > 1040 {
+			t.Errorf("%s: half of the bytes begin at offset %d of 2000: %v", when, low, err)
+		}
+	}
+	check("active")
+	rotate(t, l, 1, 10)
+	flush(t, l)
+	check("sealed")
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	l = open(t, o)
+	if err := l.RestorePartition(1, 0, 2000); err != nil {
+		t.Fatal(err)
+	}
+	check("after a restart")
+}
+
+// TestRetentionWithLongPublishers: the limit holds even if nearly all of each batch is its publisher.
+func TestRetentionWithLongPublishers(t *testing.T) {
+	const count, keep = 3000, 1 << 20
+	l := open(t, storage.Options{TailBytes: 1})
+	m := batch.Meta{Partition: 1, Count: 1, Publisher: strings.Repeat("a", 2000)}
+	var raw []byte
+	for ; m.BaseOffset < count; m.BaseOffset++ {
+		raw = batch.Append(nil, &m, batch.AppendRecord(nil, &batch.Record{}))
+		if err := l.Append([]storage.Batch{{Partition: 1, Base: m.BaseOffset, Count: 1, Raw: raw}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	flush(t, l)
+	low, err := l.LowOffsetBySize(1, keep)
+	if kept := int(count-low) * len(raw); err != nil || kept < keep-300<<10 || kept > keep+50<<10 {
+		t.Errorf("%d bytes are kept, the limit is %d: %v", kept, keep, err)
+	}
+}
+
+// TestTailAfterBurst: a partition that had many batches does not get memory for as many again.
+func TestTailAfterBurst(t *testing.T) {
+	l := open(t, storage.Options{TailBytes: 1})
+	fill(t, l, 1, 100, 1)
+	flush(t, l)
+	if fill(t, l, 1, 1, 1); l.TailCapacity(1) > 24 {
+		t.Errorf("room for %d batches", l.TailCapacity(1))
 	}
 }

@@ -30,6 +30,13 @@ type edits struct {
 	unsaved   atomic.Bool // the MANIFEST is not up to date
 }
 
+// lastInstalled returns the number of the last segment of the last install, or 0.
+func (e *edits) lastInstalled() uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.installed
+}
+
 func (e *edit) applyTo(list []*segment) []*segment {
 	list = slices.DeleteFunc(slices.Concat(list, e.add), func(s *segment) bool { return slices.Contains(e.remove, s) })
 	slices.SortFunc(list, func(a, b *segment) int { return cmp.Compare(a.First, b.First) })
@@ -64,9 +71,6 @@ func (l *Log) commitLocked(e edit) error {
 			return fmt.Errorf("move segment %s: %w: %w", s.name(), ErrFailed, err)
 		}
 	}
-	for _, s := range e.remove {
-		s.wasDamaged.Store(l.scrub.finding(s).fault != "")
-	}
 	l.edits.installed = m.installed
 	l.pins.retire(e.remove, func() { l.set.change(e.applyTo) })
 	l.head.Store(headOf(sealed, m.installed))
@@ -100,6 +104,10 @@ func (l *Log) replace(inputs []*segment, add ...*segment) error {
 	if slices.ContainsFunc(inputs, func(s *segment) bool { return !l.set.has(s) }) {
 		return errGone
 	}
+	return l.replaceLocked(add)
+}
+
+func (l *Log) replaceLocked(add []*segment) error {
 	old := l.overlapped(add)
 	if err := l.checkReplacement(old, add); err != nil {
 		return err

@@ -1,204 +1,151 @@
 package storage
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
+	"slices"
+	"sync"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/snapshot"
 )
 
+// exportPartBytes is how much an export encodes before it waits for its reader.
+const exportPartBytes = 256 << 10
+
+// ErrInstalled means that an install has replaced the segments of an export. The other node may have merged them
+// later, without records that the checkpoint of the export still needs.
+var ErrInstalled = errors.New("this node has taken newer segments from the leader meanwhile; try again")
+
 // Export streams the log up to the end of a sealed segment in the format of package snapshot: all segments up to there,
 // and the checkpoint of the last one. While it reads a segment, it compares it with its summary, and ends the stream
-// with an error if they differ. It needs memory for one read and for the largest list of partitions. Only one goroutine
-// may use it at a time.
+// with an error if they differ. It needs memory for one part and for the largest list of partitions.
 type Export struct {
-	pin      *Pin
-	head     snapshot.Head
-	segments []*segment
-	w        snapshot.Writer
-	buf      []byte // encoded and not yet read
-	off      int
-	begun    bool
-	next     int // index of the next segment
-	open     *exporting
-	err      error
-}
+	io.Reader
+	pipe *io.PipeWriter
+	pin  *Pin
+	head snapshot.Head
+	work sync.WaitGroup
 
-// exporting is the segment being read.
-type exporting struct {
-	seg   *segment
-	last  bool // its checkpoint is part of the stream
-	txn   *badger.Txn
-	it    *badger.Iterator
-	check verifier
+	// Owned by write.
+	encoder snapshot.Writer
+	buf     []byte // encoded and not yet in the pipe
+	full    []byte // memory for a value
 }
 
 // Export streams the segments up to the given number, which must be sealed. The caller sets Cluster, Node, Program and
 // the time in head. The export takes over the pin, even if it returns an error. Call Close when it is no longer needed.
 func (h *Pin) Export(number uint64, head snapshot.Head) (*Export, error) {
-	e := &Export{pin: h, head: head}
-	for _, s := range h.segments {
-		m := s.summary.Load()
-		if s.Last > number {
-			break
-		}
-		e.segments = append(e.segments, s)
-		e.head.Segments = append(e.head.Segments, snapshot.Segment{First: m.First, Last: m.Last, From: m.From,
-			Index: m.End.Index, Records: m.Contents.Records, Bytes: m.Contents.Bytes})
-		e.head.Index, e.head.Term = m.End.Index, m.End.Term
+	last := slices.IndexFunc(h.segments, func(s *segment) bool { return s.Last == number })
+	if h.log.edits.lastInstalled() >= number {
+		h.Release()
+		return nil, fmt.Errorf("export up to segment %d: %w", number, ErrInstalled)
 	}
-	if n := len(e.segments); n == 0 || e.segments[n-1].Last != number {
+	if last < 0 {
 		h.Release()
 		return nil, fmt.Errorf("export up to segment %d: it is not sealed", number)
 	}
+	for _, s := range h.segments[:last+1] {
+		m := s.summary.Load()
+		head.Segments, head.Index, head.Term = append(head.Segments, m.inSnapshot()), m.End.Index, m.End.Term
+	}
+	e := &Export{pin: h, head: head}
+	e.Reader, e.pipe = io.Pipe()
+	e.work.Go(func() { e.pipe.CloseWithError(e.write(h.segments[:last+1])) })
 	return e, nil
+}
+
+// inSnapshot describes a segment for the header of a snapshot.
+func (m *Summary) inSnapshot() snapshot.Segment {
+	return snapshot.Segment{First: m.First, Last: m.Last, From: m.From, Index: m.End.Index, Records: m.Contents.Records,
+		Bytes: m.Contents.Bytes}
 }
 
 // Head returns the header of the stream.
 func (e *Export) Head() *snapshot.Head { return &e.head }
 
-// Read implements io.Reader.
-func (e *Export) Read(p []byte) (n int, err error) {
-	for n < len(p) {
-		if e.off == len(e.buf) {
-			if e.err != nil {
-				break
-			}
-			e.buf, e.off = e.buf[:0], 0
-			e.err = failpoint.Step("export.read", func() error { return e.fill(len(p) - n) })
-			continue
-		}
-		m := copy(p[n:], e.buf[e.off:])
-		n, e.off = n+m, e.off+m
-	}
-	if n > 0 {
-		return n, nil
-	}
-	return 0, e.err
-}
-
-// fill encodes about want more bytes, or the rest of the segment if that is less.
-func (e *Export) fill(want int) error {
-	switch {
-	case !e.begun:
-		e.begun = true
-		e.buf = e.w.Begin(e.buf, &e.head)
-		return nil
-	case e.open != nil:
-		return e.values(want)
-	case e.next < len(e.segments):
-		return e.begin()
-	}
-	e.buf = e.w.End(e.buf)
-	e.pin.Release()
-	return io.EOF
-}
-
-// begin opens the next segment and encodes its description. Only the checkpoint of the last segment is exported.
-func (e *Export) begin() error {
-	s := e.pin.log.forCopy(e.segments[e.next].name()) // it may have been repaired
-	m := s.summary.Load()
-	db, err := s.enter()
-	if err != nil {
-		return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.noteDamage(s, err))
-	}
-	x := &exporting{seg: s, last: e.next == len(e.segments)-1, check: verifier{want: m, sum: xxhash.New()}}
-	e.open = x
-	e.next++
-	if err := warm(s.dir, m, nil); err != nil {
-		return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.noteDamage(s, err))
-	}
-	err = guarded(s.markCorrupt, func() error {
-		x.txn = db.NewTransactionAt(timestamp, false)
-		x.it = x.txn.NewIterator(badger.IteratorOptions{}) // no prefetch: it would fault beyond recover
-		x.it.Rewind()
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("export segment %s: %w", s.name(), err)
-	}
-	e.buf = e.w.Chunk(e.buf, snapshot.KindSegment, x.describe(m))
-	return nil
-}
-
-// describe encodes the summary of a segment for the stream, without the files and without the members of the cluster.
-func (x *exporting) describe(m *Summary) []byte {
-	d := *m
-	d.Files, d.End.Meta = nil, nil
-	if !x.last {
-		d.Chunks, d.ChunkSum = 0, 0
-	}
-	return d.append(nil)
-}
-
-// values encodes values. After the last one, it compares the segment with its summary.
-func (e *Export) values(want int) error {
-	x, whole := e.open, false
-	err := guarded(x.seg.markCorrupt, func() error {
-		for ; len(e.buf) < want && x.it.Valid(); x.it.Next() {
-			if err := e.value(x.it.Item()); err != nil {
-				return err
-			}
-		}
-		if whole = !x.it.Valid(); whole {
-			return x.check.end()
-		}
-		return nil
-	})
-	if err != nil {
-		e.buf = e.buf[:0] // these values were not checked
-		return fmt.Errorf("export segment %s: %w", x.seg.name(), e.pin.log.noteDamage(x.seg, err))
-	}
-	if whole {
-		e.leave()
-	}
-	return nil
-}
-
-func (e *Export) value(item *badger.Item) error {
-	if err := e.open.check.item(item); err != nil {
-		return err
-	}
-	id, base := partitionOf(item.Key()), baseOf(item.Key())
-	return item.Value(func(value []byte) error {
-		switch {
-		case id != checkpointID:
-			e.buf = e.w.Value(e.buf, id, base, value)
-		case e.open.last:
-			e.buf = e.w.Chunk(e.buf, snapshot.KindState, value)
-		}
-		return nil
-	})
-}
-
-// leave releases the open segment.
-func (e *Export) leave() {
-	x := e.open
-	if x == nil {
-		return
-	}
-	e.open = nil
-	_ = guarded(x.seg.markCorrupt, func() error {
-		if x.it != nil {
-			x.it.Close()
-		}
-		if x.txn != nil {
-			x.txn.Discard()
-		}
-		return nil
-	})
-	x.seg.leave()
-}
-
 // Close ends the export and releases its pin. It can be called more than once.
 func (e *Export) Close() {
-	e.leave()
+	e.pipe.CloseWithError(fmt.Errorf("export: %w", ErrClosed))
+	e.work.Wait()
 	e.pin.Release()
-	if e.err == nil {
-		e.err = fmt.Errorf("export: %w", ErrClosed)
+}
+
+// write writes the whole stream.
+func (e *Export) write(segments []*segment) error {
+	if err := e.flush(e.encoder.Begin(e.buf, &e.head)); err != nil {
+		return err
 	}
+	for i, s := range segments {
+		s = e.pin.log.forCopy(s.name()) // it may have been repaired
+		if err := e.writeSegment(s, i == len(segments)-1); err != nil {
+			return fmt.Errorf("export segment %s: %w", s.name(), e.pin.log.noteDamage(s, err))
+		}
+	}
+	e.pin.Release()
+	return e.flush(e.encoder.End(e.buf))
+}
+
+// flush waits until the reader has taken a part, and keeps its memory.
+func (e *Export) flush(part []byte) error {
+	e.buf = part[:0]
+	return failpoint.Step("export.read", func() error {
+		_, err := e.pipe.Write(part)
+		return err
+	})
+}
+
+// writeSegment writes the description and the values of a segment. Only the last one gets its checkpoint.
+func (e *Export) writeSegment(s *segment, last bool) error {
+	m := s.summary.Load()
+	if err := e.flush(e.encoder.Chunk(e.buf, snapshot.KindSegment, describe(*m, last))); err != nil {
+		return err
+	}
+	db, err := s.enter()
+	if err != nil {
+		return err
+	}
+	defer s.leave()
+	if err := warm(s.dir, m, nil); err != nil {
+		return err
+	}
+	write := func(item *badger.Item) error { return e.writeValue(item, m.Publishers, last) }
+	if err := guarded(s.markCorrupt, func() error { return compare(context.Background(), m, db, write) }); err != nil {
+		return err
+	}
+	return e.flush(e.buf)
+}
+
+// describe encodes the summary of a segment for the stream, without its files, publishers and cluster members.
+func describe(m Summary, checkpoint bool) []byte {
+	m.Files, m.Publishers, m.End.Meta = nil, nil, nil
+	if !checkpoint {
+		m.Chunks, m.ChunkSum = 0, 0
+	}
+	return m.append(nil)
+}
+
+// writeValue writes a value with its batches in full.
+func (e *Export) writeValue(item *badger.Item, publishers batch.Publishers, checkpoint bool) error {
+	id, base := partitionOf(item.Key()), baseOf(item.Key())
+	err := item.Value(func(value []byte) (err error) {
+		switch {
+		case id != checkpointID:
+			e.full, err = publishers.Restore(e.full[:0], value, math.MaxInt)
+			e.buf = e.encoder.Value(e.buf, id, base, e.full)
+		case checkpoint:
+			e.buf = e.encoder.Chunk(e.buf, snapshot.KindState, value)
+		}
+		return err
+	})
+	if err != nil || len(e.buf) < exportPartBytes {
+		return err
+	}
+	return e.flush(e.buf)
 }

@@ -65,7 +65,7 @@ func (l *Log) Values(p topic.PartitionID) (bases []topic.Offset, sizes []int) {
 }
 
 // TailBytes is the memory of all tails.
-func (l *Log) TailBytes() int64 { return l.cache.size() }
+func (l *Log) TailBytes() int64 { return l.queue.tailBytes() }
 
 // SegmentOptions are the options of a segment's database.
 func SegmentOptions(dir string) badger.Options { return segmentOptions(dir, SegmentBytesDefault, nil) }
@@ -182,3 +182,6 @@ func ReencodeManifest(b []byte) ([]byte, error) {
 	err := manifestFormat.parse(b, m.fields)
 	return manifestFormat.append(nil, m.version, m.fields), err
 }
+
+// TailCapacity is how many batches fit into the memory of a partition's tail.
+func (l *Log) TailCapacity(id topic.PartitionID) int { return cap(l.part(id).tail) }

@@ -66,3 +66,12 @@ func (c *Contents) add(raw []byte, records uint32) {
 	c.Bytes += uint64(len(raw))
 	c.Digest.add(raw)
 }
+
+func (c *Contents) join(other Contents) {
+	c.Values += other.Values
+	c.Batches += other.Batches
+	c.Records += other.Records
+	c.Bytes += other.Bytes
+	c.Digest[0] += other.Digest[0]
+	c.Digest[1] += other.Digest[1]
+}

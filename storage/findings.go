@@ -16,12 +16,12 @@ import (
 // file because sealed segments never change. Segments that are not in it count as checked when they were sealed.
 //
 //	+---------+--------------------------------------------------------+----------+
-//	| version | msgpack array: [name, checked (unix ms), fault, held]  | CRC-32C  |
+//	| version | msgpack array: [name, checked (unix ms), damage, held] | CRC-32C  |
 //	| 0x01    | for each segment                                       | 4 B, BE  |
 //	+---------+--------------------------------------------------------+----------+
 const (
-	scrubFile     = "SCRUB"
-	faultBytesMax = 1024
+	scrubFile      = "SCRUB"
+	damageBytesMax = 1024
 )
 
 var scrubFormat = checksummed{format.DataFolder, errors.New("the file SCRUB is damaged")}
@@ -37,7 +37,7 @@ func (rows *scrubRows) fields(f *codec.Fields) {
 	codec.Structs(f, (*[]scrubRow)(rows), math.MaxUint16, func(r *scrubRow, f *codec.Fields) {
 		codec.Str(f, &r.segment, nameBytesMax)
 		f.Time(&r.checked)
-		f.Text(&r.fault, faultBytesMax)
+		f.Text(&r.damage, damageBytesMax)
 		f.Bool(&r.held)
 	})
 }
@@ -47,35 +47,17 @@ func (l *Log) saveScrub() {
 	name := filepath.Join(l.options.Dir, scrubFile)
 	l.saving.Lock()
 	defer l.saving.Unlock()
-	err := os.WriteFile(name+".tmp", l.appendFindings(nil), 0o600)
+	var rows scrubRows
+	for _, s := range l.sealedSegments() {
+		rows = append(rows, scrubRow{s.base(), l.scrub.finding(s)})
+	}
+	err := os.WriteFile(name+".tmp", scrubFormat.append(nil, format.First, rows.fields), 0o600)
 	if err == nil {
 		err = os.Rename(name+".tmp", name)
 	}
 	if err != nil {
 		l.options.Logger.Warn("the times of segment checks cannot be saved", "error", err)
 	}
-}
-
-// appendFindings encodes the file, and forgets segments that are no longer in the log.
-func (l *Log) appendFindings(dst []byte) []byte {
-	var sealed []*segment
-	for _, s := range l.set.segments() {
-		if s.summary.Load() != nil {
-			sealed = append(sealed, s)
-		}
-	}
-	c := &l.scrub
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	known := make(map[string]finding, len(sealed))
-	var rows scrubRows
-	for _, s := range sealed {
-		f := c.known[s.base()]
-		known[s.base()] = f
-		rows = append(rows, scrubRow{s.base(), f})
-	}
-	c.known = known
-	return scrubFormat.append(dst, format.First, rows.fields)
 }
 
 // checkScrubVersion fails if the file is newer than this program. Any other fault only costs a check of the segments.
@@ -109,10 +91,10 @@ func (l *Log) loadScrub(sealed []*segment) {
 			f.checked = now
 		}
 		l.scrub.note(s, func(now *finding) { *now = f })
-		if f.fault != "" {
+		if f.damage != "" {
 			l.repairs.wake()
 			l.options.Logger.Error("a segment was found damaged before: records in it are refused, not skipped",
-				"segment", s.name(), "dir", s.dir, "error", f.fault, "do", l.advice(f.held))
+				"segment", s.name(), "dir", s.dir, "error", f.damage, "do", l.advice(f.held))
 		}
 	}
 }

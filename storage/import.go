@@ -150,10 +150,10 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", snapshot.ErrCorrupt, err)
 	}
-	got := snapshot.Segment{First: m.First, Last: m.Last, From: m.From, Index: m.End.Index, Records: m.Contents.Records,
-		Bytes: m.Contents.Bytes}
+	m.Publishers = nil // a snapshot has no short batches
+	got := m.inSnapshot()
 	if got != *listed || last != (m.Chunks > 0) || last && m.End.Term != s.in.Head().Term {
-		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, is not what the list says",
+		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, does not match the list",
 			snapshot.ErrCorrupt, got, m.Chunks)
 	}
 	for _, e := range m.Extents {

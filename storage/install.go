@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -38,7 +37,7 @@ func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) (
 	defer l.repairs.swapping.Unlock()
 	defer l.PauseCompaction()() // nor must a merge
 	l.compactor.mu.Lock()       // waits for a running one
-	list, err := l.segmentsFor(li)
+	list, err := segmentsFor(li.Segments, l.segmentFor)
 	l.compactor.mu.Unlock()
 	var ranges []PartitionRange
 	if err == nil {
@@ -64,16 +63,17 @@ func (l *Log) MissingSegments(li *Listing) (list []ListedSegment) {
 // segmentFor returns a listed segment: the log's own if it is intact, else a received one, else nil.
 func (l *Log) segmentFor(e *ListedSegment) *segment {
 	for _, s := range l.sealedSegments() {
-		if s.ID == e.ID && e.is(s.summary.Load()) && l.scrub.finding(s).fault == "" {
+		if s.ID == e.ID && e.is(s.summary.Load()) && l.scrub.finding(s).damage == "" {
 			return s
 		}
 	}
 	return l.received(installDir, e)
 }
 
-func (l *Log) segmentsFor(li *Listing) (list []*segment, err error) {
-	for _, e := range li.Segments {
-		s := l.segmentFor(&e)
+// segmentsFor finds all listed segments.
+func segmentsFor(listed []ListedSegment, find func(*ListedSegment) *segment) (list []*segment, err error) {
+	for _, e := range listed {
+		s := find(&e)
 		if s == nil {
 			return nil, fmt.Errorf("segment %s: %w", e.ID, ErrSegmentMissing)
 		}
@@ -122,7 +122,6 @@ func (l *Log) install(list []*segment, ranges []PartitionRange) error {
 
 // placePartitions moves the partitions to their new ranges, and drops all others.
 func (l *Log) placePartitions(ranges []PartitionRange) {
-	l.cache.empty()
 	placed := map[topic.PartitionID]bool{}
 	for _, p := range ranges {
 		placed[p.Partition] = true
@@ -130,12 +129,11 @@ func (l *Log) placePartitions(ranges []PartitionRange) {
 			w.Wake()
 		}
 	}
-	l.parts.Range(func(id, p any) bool {
-		if !placed[id.(topic.PartitionID)] && p != any(&l.gone) {
-			l.DropPartition(id.(topic.PartitionID))
+	for p := range l.parts.all {
+		if !placed[p.id] && p != &l.gone {
+			l.DropPartition(p.id)
 		}
-		return true
-	})
+	}
 }
 
 // place sets the range of a partition, removes its batches from memory, and returns the waiters to wake.
@@ -155,12 +153,10 @@ type swap struct {
 // whilePaused runs do while the loops of Run are paused. If do returns an error, the log has failed.
 func (l *Log) whilePaused(do func() error) error {
 	s := &swap{do, make(chan error, 1)}
-	patience, cancel := context.WithTimeout(context.Background(), installTimeout)
-	defer cancel()
 	select {
 	case l.swaps <- s:
 		return <-s.done
-	case <-patience.Done():
+	case <-time.After(installTimeout):
 		return errors.New("the log is not running")
 	}
 }

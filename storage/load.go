@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/dgraph-io/badger/v4"
+
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -68,8 +70,9 @@ func (l *Log) load() error {
 		return l.newBuilder(plan.ID{First: number, Last: number}, ballastBytes, openSpareBytes)
 	}
 	l.next.wanted, l.next.log, l.next.fail = make(chan struct{}, 1), l.options.Logger, l.fail
-	if err := l.forgetBelow(); err != nil {
-		return fmt.Errorf("delete what was received from another node: %w", err)
+	h, _ := l.Head()
+	if err := l.keepReceived(func(id plan.ID) bool { return id.Last > h.Number }); err != nil {
+		return fmt.Errorf("delete the files received from another node: %w", err)
 	}
 	return l.beginActive()
 }
@@ -106,6 +109,19 @@ func (l *Log) take(f *found) error {
 // makeReadable lets readers open a sealed segment.
 func (l *Log) makeReadable(s *segment) {
 	s.open = l.opener(s, s.summary.Load(), func(error) { s.markCorrupt() })
+}
+
+// openSeparately opens the database of a sealed segment for one reader, and closes it after read.
+func (l *Log) openSeparately(dir string, m *Summary, read func(*segment, *badger.DB) error) error {
+	s := newSealed(dir, m)
+	l.makeReadable(s)
+	db, err := s.enter()
+	if err != nil {
+		return err
+	}
+	defer s.closeIdle()
+	defer s.leave()
+	return read(s, db)
 }
 
 // checkHead leaves out the newest segment of a replicated log if its checkpoint is damaged: the previous segment also
@@ -178,6 +194,6 @@ func (l *Log) RestorePartition(id topic.PartitionID, low, next topic.Offset) err
 		return fmt.Errorf("partition %d: %w: the checkpoint ends at offset %d, but the segments end at %d: they do not "+
 			"belong together", id, ErrCorrupt, next, end)
 	}
-	l.parts.Store(id, &part{id: id, low: low, end: next, stored: next})
+	l.parts.slot(id).Store(&part{id: id, low: low, end: next, stored: next})
 	return nil
 }

@@ -38,6 +38,7 @@ type Batch struct {
 	removed   uint32 // of Count, by compaction
 	TimeMs    int64
 	Raw       []byte // owned by the log after Append; must not change
+	chunk     uint64 // the number of its chunk, while it is in a tail
 }
 
 // End returns the offset after the last record.
@@ -46,7 +47,7 @@ func (b *Batch) End() topic.Offset { return b.Base + topic.Offset(b.Count) }
 // Defaults of Options.
 const (
 	TailBytesDefault    = 32 << 20
-	QueueBytesDefault   = 64 << 20
+	QueueBytesDefault   = 128 << 20
 	SegmentBytesDefault = 256 << 20
 )
 
@@ -100,12 +101,11 @@ func (o *Options) setDefaults() {
 // RestorePartition, Trim and DropPartition: only one goroutine at a time may call any of these.
 type Log struct {
 	options Options
-	parts   sync.Map // topic.PartitionID -> *part
-	gone    part     // used for all dropped partitions
+	parts   partTable
+	gone    part // used for all dropped partitions
 	set     set
 	head    atomic.Pointer[Head]
 	queue   queue
-	cache   cache
 	metrics metrics
 	failed  sync.Once
 	space   sync.Mutex // held while a database is opened or closed, since each needs free disk space
@@ -113,7 +113,7 @@ type Log struct {
 	// Owned by the goroutine that appends.
 	number    uint64  // of the segment for new batches
 	from      uint64  // raft index of the first entry in it
-	appending []*part // memory for appendToTails
+	appending []*part // memory for Append
 
 	// Owned by the writer.
 	active *builder
@@ -156,10 +156,9 @@ func Open(o Options) (*Log, error) {
 	l.set.most = openMax
 	l.metrics = newMetrics(o.Registerer, l)
 	l.gone.dropped = true
-	l.queue.init(o.QueueBytes)
+	l.queue.init(o.QueueBytes, o.TailBytes)
 	l.compactor.signal, l.compactor.idle = make(chan struct{}, 1), make(chan struct{}, 1)
 	l.disk.guard = o.GuardBytes
-	l.cache.max = o.TailBytes
 	if o.ScrubBytesPerSecond < ScrubBytesPerSecondMin {
 		return nil, fmt.Errorf("open storage: a scrub rate of %d bytes per second is too low; the minimum is %d",
 			o.ScrubBytesPerSecond, ScrubBytesPerSecondMin)
@@ -196,31 +195,16 @@ func (l *Log) Append(bs []Batch) error {
 	if err := l.queue.wait(); err != nil {
 		return err
 	}
-	parts, bytes, err := l.appendToTails(bs)
-	l.cache.added(bytes)
-	l.disk.taken.Add(bytes)
-	l.queue.put(parts, bs)
-	return err
-}
-
-// appendToTails returns the partition of each batch that it has appended, and their size.
-func (l *Log) appendToTails(bs []Batch) (parts []*part, bytes int64, err error) {
-	parts = l.appending[:0]
+	l.appending = l.appending[:0]
 	for i := range bs { // in a loop of their own, the cache misses of the lookups overlap
-		parts = append(parts, l.partOrNew(bs[i].Partition))
+		l.appending = append(l.appending, l.partOrNew(bs[i].Partition))
 	}
-	l.appending = parts
-	for i, p := range parts {
-		waiters, err := p.append(&bs[i])
-		if err != nil {
-			return parts[:i], bytes, err
-		}
-		bytes += int64(len(bs[i].Raw))
-		for _, w := range waiters {
-			w.Wake()
-		}
+	waiters, bytes, err := l.queue.put(l.appending, bs)
+	l.disk.taken.Add(bytes)
+	for _, w := range waiters {
+		w.Wake()
 	}
-	return parts, bytes, nil
+	return err
 }
 
 // Rotate ends the active segment after the batches appended so far, and starts the next one. The old segment is sealed
@@ -245,17 +229,13 @@ func (l *Log) partOrNew(id topic.PartitionID) *part {
 	if p := l.part(id); p != nil {
 		return p
 	}
-	p, _ := l.parts.LoadOrStore(id, &part{id: id})
-	return p.(*part)
+	slot := l.parts.slot(id)
+	slot.CompareAndSwap(nil, &part{id: id})
+	return slot.Load()
 }
 
 // part returns a partition, or nil if it never had a record.
-func (l *Log) part(id topic.PartitionID) *part {
-	if p, ok := l.parts.Load(id); ok {
-		return p.(*part)
-	}
-	return nil
-}
+func (l *Log) part(id topic.PartitionID) *part { return l.parts.get(id) }
 
 // NextOffset returns the offset of the next record of a partition.
 func (l *Log) NextOffset(id topic.PartitionID) topic.Offset {
@@ -280,11 +260,11 @@ func (l *Log) LowOffset(id topic.PartitionID) (low topic.Offset) {
 // partition ID is never used again, and the log remembers it, so that late readers do not wait forever. The disk space
 // is freed when the segments are deleted or merged.
 func (l *Log) DropPartition(id topic.PartitionID) {
-	old, _ := l.parts.Swap(id, &l.gone)
+	old := l.parts.slot(id).Swap(&l.gone)
 	if old == nil {
 		return
 	}
-	for _, w := range old.(*part).drop() {
+	for _, w := range old.drop() {
 		w.Wake()
 	}
 	l.compactor.wake()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -133,7 +134,7 @@ func TestValues(t *testing.T) {
 		t.Fatalf("values at %v of %v bytes; want four full ones, the large batch, the small one", bases, sizes)
 	}
 	for i, size := range sizes[:3] {
-		if size > 256<<10 || size < 250<<10 {
+		if size > 256<<10 || size < 240<<10 { // 256 KiB before the batches are shortened
 			t.Errorf("value %d has %d bytes", i, size)
 		}
 	}
@@ -145,6 +146,7 @@ func TestValues(t *testing.T) {
 // TestValueMemory writes more than the writer keeps memory for, with other bytes each time: what Badger has must not
 // change when that memory is used again.
 func TestValueMemory(t *testing.T) {
+	lane.Slow(t)
 	l := open(t, storage.Options{TailBytes: 1})
 	var want []byte
 	for range 3 {

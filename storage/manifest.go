@@ -58,14 +58,10 @@ func readManifest(root string) (m manifest, err error) {
 // write replaces the MANIFEST of a log atomically.
 func (m *manifest) write(root string) error {
 	name := filepath.Join(root, ManifestFile)
-	err := failpoint.Step("manifest.write", func() error {
-		return durable.WriteFile(name+temporarySuffix, manifestFormat.append(nil, m.version, m.fields))
-	})
-	if err == nil {
-		err = failpoint.Step("manifest.rename", func() error { return os.Rename(name+temporarySuffix, name) })
-	}
-	if err == nil {
-		err = failpoint.Step("manifest.syncdir", func() error { return durable.SyncDir(root) })
-	}
-	return err
+	text := manifestFormat.append(nil, m.version, m.fields)
+	var steps failpoint.Sequence
+	steps.Step("manifest.write", func() error { return durable.WriteFile(name+temporarySuffix, text) })
+	steps.Step("manifest.rename", func() error { return os.Rename(name+temporarySuffix, name) })
+	steps.Step("manifest.syncdir", func() error { return durable.SyncDir(root) })
+	return steps.Err
 }

@@ -33,7 +33,7 @@ func (l *Log) merge(ctx context.Context, m *plan.Merge, inputs []*segment) error
 		return errors.Join(err, b.seg.close()) // the MANIFEST may list it
 	}
 	l.options.Logger.Warn("segments were not merged", "error", err)
-	if !slices.ContainsFunc(inputs, func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).fault != "" }) {
+	if !slices.ContainsFunc(inputs, func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).damage != "" }) {
 		inputs[0].mergeFailed.Store(true) // the inputs are intact, so another attempt would end in the same way
 	}
 	return b.abandon()
@@ -145,7 +145,8 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 	}
 	defer s.leave()
 	for at := max(low, e.Base); at < e.Next; {
-		r := coldRead{part: e.Partition, from: at, next: at, end: e.Next, maxBytes: valueBytesMax}
+		r := coldRead{part: e.Partition, from: at, next: at, end: e.Next, maxBytes: valueBytesMax,
+			publishers: s.publishers()}
 		err := guarded(s.markCorrupt, func() error {
 			txn := db.NewTransactionAt(timestamp, false)
 			defer txn.Discard()

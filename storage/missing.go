@@ -46,12 +46,12 @@ func (r *repairs) isUnavailable(id plan.ID) bool {
 // whether there are any. Readers of these records get ErrCorrupt. Call it after the replay of the raft log.
 func (l *Log) FindMissingRanges() bool {
 	var missing error
-	l.parts.Range(func(_, value any) bool {
-		p := value.(*part)
+	for p := range l.parts.all {
 		low, end := p.bounds()
-		missing = l.CheckCoverage(p.id, low, end)
-		return missing == nil
-	})
+		if missing = l.CheckCoverage(p.id, low, end); missing != nil {
+			break
+		}
+	}
 	l.repairs.mu.Lock()
 	defer l.repairs.mu.Unlock()
 	l.repairs.checked, l.repairs.missing = true, missing

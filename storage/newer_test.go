@@ -30,8 +30,8 @@ func TestNewerBatch(t *testing.T) {
 			break
 		}
 	}
-	b.Raw[0] ^= 0x80
-	flipIn(t, dir, first, "000001.vlog", at, 0x80)
+	b.Raw[0] ^= 0x40
+	flipIn(t, dir, first, "000001.vlog", at, 0x40)
 	table := crc32.MakeTable(crc32.Castagnoli)
 	sum := crc32.Update(crc32.Checksum(b.Raw[:5], table), table, b.Raw[9:])
 	for _, newer := range []bool{true, false} { // the second round puts the old checksum back

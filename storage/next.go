@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // nextBuilder opens the next segment in advance, so that a rotation does not wait for Badger to open a database.
@@ -23,10 +25,7 @@ func (n *nextBuilder) prepare(number uint64) {
 	n.mu.Lock()
 	n.number, n.ready = number, nil
 	n.mu.Unlock()
-	select {
-	case n.wanted <- struct{}{}:
-	default:
-	}
+	tick.Wake(n.wanted)
 }
 
 // loop opens requested segments until ctx ends. After a shortage, for example of disk space, take tries again. Any
@@ -59,19 +58,16 @@ func (n *nextBuilder) ahead() (err error) {
 }
 
 // take returns the next segment, and opens it if necessary.
-func (n *nextBuilder) take() (*builder, error) {
+func (n *nextBuilder) take() (b *builder, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.ready == nil {
-		b, err := n.open(n.number)
-		if err != nil {
-			return nil, err
-		}
-		n.ready = b
+	if b = n.ready; b == nil {
+		b, err = n.open(n.number)
 	}
-	b := n.ready
-	n.ready, n.number = nil, 0
-	return b, nil
+	if err == nil {
+		n.ready, n.number = nil, 0
+	}
+	return b, err
 }
 
 // close discards the next segment if it is open.

@@ -12,21 +12,26 @@ import (
 
 // part is the state of one partition.
 type part struct {
-	id    topic.PartitionID
-	share int // Guarded by queue.mu. Its index in chunk.shares of the last chunk that it was in.
+	chunk uint64 // Guarded by queue.mu. The number of the last chunk that it was in.
 
 	mu      sync.Mutex
-	low     topic.Offset // Guarded by mu. First readable offset.
 	end     topic.Offset // Guarded by mu. Next offset.
+	tail    []Batch      // Guarded by mu; eviction also holds queue.mu. The newest batches, without gaps, up to end.
+	dropped bool         // Guarded by mu.
+	usual   int32        // Guarded by mu. How many batches the tail had before it became empty.
+	waiters []*Waiter    // Guarded by mu.
+	low     topic.Offset // Guarded by mu. First readable offset.
 	stored  topic.Offset // Guarded by mu. Badger has all records below it.
 	removed topic.Offset // Guarded by mu. Below it, the tail may have records that a merge removes.
-	tail    []Batch      // Guarded by mu. The newest batches, without gaps, up to end.
-	waiters []*Waiter    // Guarded by mu.
-	dropped bool         // Guarded by mu.
+
+	id topic.PartitionID
 }
 
-// append adds a batch and returns the waiters to wake.
-func (p *part) append(b *Batch) ([]*Waiter, error) {
+// usualBatchesMax limits the memory that an empty tail gets for its first batch.
+const usualBatchesMax = 16
+
+// append adds a batch of a chunk and returns the waiters to wake.
+func (p *part) append(b *Batch, chunk uint64) ([]*Waiter, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.dropped {
@@ -36,9 +41,23 @@ func (p *part) append(b *Batch) ([]*Waiter, error) {
 		return nil, fmt.Errorf("append to partition %d: batch at offset %d with %d records, expected offset %d: %w",
 			p.id, b.Base, b.Count, p.end, ErrCorrupt)
 	}
+	if p.tail == nil {
+		p.tail = make([]Batch, 0, p.usual+p.usual/4+1)
+	}
 	p.tail = append(p.tail, *b)
+	p.tail[len(p.tail)-1].chunk = chunk
 	p.end = b.End()
 	return p.takeWaitersLocked(), nil
+}
+
+// inChunk appends the batches that belong to a chunk to dst.
+func (p *part) inChunk(chunk uint64, dst []Batch) []Batch {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	from := func(chunk uint64) int {
+		return sort.Search(len(p.tail), func(i int) bool { return p.tail[i].chunk >= chunk })
+	}
+	return append(dst, p.tail[from(chunk):from(chunk+1)]...)
 }
 
 // takeWaitersLocked removes and returns the waiters, because each is woken only once.
@@ -48,11 +67,12 @@ func (p *part) takeWaitersLocked() []*Waiter {
 	return ws
 }
 
-// drop marks the partition as dropped and returns the waiters to wake.
+// drop marks the partition as dropped and returns the waiters to wake. The tail stays for the writer, because all
+// replicas must have the same batches in a segment.
 func (p *part) drop() []*Waiter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.dropped, p.tail, p.end = true, nil, 0
+	p.dropped, p.end = true, 0
 	return p.takeWaitersLocked()
 }
 
@@ -96,10 +116,14 @@ func (p *part) evict(end topic.Offset, wanted int64) (freed int64, all bool) {
 	for ; n < len(p.tail) && p.tail[n].Base < end && freed < wanted; n++ {
 		freed += int64(len(p.tail[n].Raw))
 	}
-	if p.tail = slices.Delete(p.tail, 0, n); cap(p.tail) > 16*len(p.tail) {
-		p.tail = append([]Batch(nil), p.tail...)
+	if n == len(p.tail) {
+		p.tail, p.usual = nil, int32(min(n, usualBatchesMax))
+		return freed, true
 	}
-	return freed, len(p.tail) == 0 || p.tail[0].Base >= end
+	if p.tail = slices.Delete(p.tail, 0, n); cap(p.tail) > 16*len(p.tail) {
+		p.tail = slices.Clone(p.tail)
+	}
+	return freed, p.tail[0].Base >= end
 }
 
 // inMemory returns the range of the records in the tail.

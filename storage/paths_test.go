@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -82,6 +83,7 @@ func TestReadsAcrossTheLog(t *testing.T) {
 // TestOpenSegmentsAreBounded reads more segments than may stay open, in turn and at once: the bytes are right, and no
 // more are open than that.
 func TestOpenSegmentsAreBounded(t *testing.T) {
+	lane.Slow(t)
 	const most, n = 3, 10
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})

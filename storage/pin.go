@@ -54,8 +54,8 @@ func (h *Pin) Release() {
 // Repaired reports whether the log has replaced damaged or missing segments since it was pinned. A new pin is then
 // better to copy from.
 func (h *Pin) Repaired() bool {
-	return !h.complete && h.log.repairs.isComplete() ||
-		slices.ContainsFunc(h.segments, func(s *segment) bool { return s.wasDamaged.Load() })
+	replaced := func(s *segment) bool { return h.log.scrub.finding(s).damage != "" && !h.log.set.has(s) }
+	return !h.complete && h.log.repairs.isComplete() || slices.ContainsFunc(h.segments, replaced)
 }
 
 // retire notes the segments that remove takes out of the log.

@@ -30,7 +30,7 @@ func (l *Log) replica() *replica {
 		if f.held {
 			r.Old = min(r.Old, plan.Old(s.Last))
 		}
-		if f.fault != "" {
+		if f.damage != "" {
 			r.Damaged = append(r.Damaged, s.ID)
 		} else if s.mergeFailed.Load() {
 			r.Failed = append(r.Failed, s.ID)

@@ -2,7 +2,9 @@ package storage
 
 import (
 	"sync"
+	"sync/atomic"
 
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -12,22 +14,25 @@ type queuedRotation struct {
 	from uint64 // raft index of the first entry in the segment that ends
 }
 
-// queue has the batches that are not written to Badger yet, in append order.
+// queue has the chunks that are not written to Badger yet, in append order.
 type queue struct {
-	max int64
+	max   int64
+	bytes atomic.Int64 // of the batches that Badger does not have yet; changed with mu held
 
-	mu      sync.Mutex
-	room    *sync.Cond
-	chunks  []chunk       // Guarded by mu. The last one grows.
-	spare   chunk         // Guarded by mu. Memory for the next chunk.
-	bytes   int64         // Guarded by mu. Size of the batches in chunks.
-	writing int64         // Guarded by mu. Size of the batches that the writer has taken, but not written yet.
-	closed  error         // Guarded by mu. Why the queue is closed; nil = open.
-	full    chan struct{} // cap 1. Enough is queued for a write.
+	mu     sync.Mutex
+	room   *sync.Cond
+	chunks []chunk       // Guarded by mu. The last one grows.
+	number uint64        // Guarded by mu. Of the newest chunk.
+	cache  cache         // Guarded by mu.
+	closed error         // Guarded by mu. Why the queue is closed; nil = open.
+	full   chan struct{} // cap 1. Enough is queued for a write.
 }
 
-func (q *queue) init(max int64) {
-	q.max = max
+// queuedChunksMax limits the queue to about 64 MiB while few partitions are written, because their chunks are small.
+const queuedChunksMax = 16
+
+func (q *queue) init(max, tailBytes int64) {
+	q.max, q.cache.max = max, tailBytes
 	q.room = sync.NewCond(&q.mu)
 	q.full = make(chan struct{}, 1)
 }
@@ -36,31 +41,61 @@ func (q *queue) init(max int64) {
 func (q *queue) wait() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.bytes+q.writing >= q.max && q.closed == nil {
+	for (q.bytes.Load() >= q.max || len(q.chunks) >= queuedChunksMax) && q.closed == nil {
 		q.room.Wait()
 	}
 	return q.closed
 }
 
-// put adds batches; parts has the partition of each. The caller has called wait.
-func (q *queue) put(parts []*part, bs []Batch) {
+// put appends batches to their partitions, which are in parts, until one fails. It returns the waiters to wake, and the
+// size of the appended batches. The caller has called wait.
+func (q *queue) put(parts []*part, bs []Batch) (waiters []*Waiter, bytes int64, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	prefetchLocked(parts)
 	for i, p := range parts {
-		if len(q.chunks) == 0 || q.chunks[len(q.chunks)-1].isFull(q.max/2) {
-			q.chunks, q.spare = append(q.chunks, q.spare), chunk{}
+		var more []*Waiter
+		if more, err = q.growingLocked().add(p, &bs[i]); err != nil {
+			break
 		}
-		q.chunks[len(q.chunks)-1].add(p, &bs[i])
-		q.bytes += int64(len(bs[i].Raw))
+		waiters, bytes = append(waiters, more...), bytes+int64(len(bs[i].Raw))
 	}
+	q.bytes.Add(bytes)
+	q.cache.bytes += bytes
 	if q.isDueLocked() {
 		tick.Wake(q.full)
 	}
+	return waiters, bytes, err
 }
+
+// prefetchLocked loads the first and the last field of each partition, and of the place for its next batch.
+func prefetchLocked(parts []*part) {
+	for _, p := range parts {
+		prefetch.Word(p.chunk + uint64(p.id))
+	}
+	for _, p := range parts {
+		if n := len(p.tail); n < cap(p.tail) {
+			next := &p.tail[:n+1][n]
+			prefetch.Word(uint64(next.Partition) + next.chunk)
+		}
+	}
+}
+
+// growingLocked returns the chunk for the next batch.
+func (q *queue) growingLocked() *chunk {
+	if len(q.chunks) == 0 || q.chunks[len(q.chunks)-1].isFull(q.chunkBytesMax()) {
+		q.number++
+		q.chunks = append(q.chunks, chunk{number: q.number})
+	}
+	return &q.chunks[len(q.chunks)-1]
+}
+
+// chunkBytesMax leaves room for the batches that arrive while the writer begins a chunk.
+func (q *queue) chunkBytesMax() int64 { return q.max / 8 * 7 }
 
 // isDueLocked reports whether the oldest chunk is complete.
 func (q *queue) isDueLocked() bool {
-	return len(q.chunks) > 1 || len(q.chunks) == 1 && q.chunks[0].isFull(q.max/2)
+	return len(q.chunks) > 1 || len(q.chunks) == 1 && q.chunks[0].isFull(q.chunkBytesMax())
 }
 
 // putRotation adds a rotation. The caller has called wait.
@@ -76,9 +111,6 @@ func (q *queue) putRotation(c *queuedRotation) {
 func (q *queue) take(early bool) (c chunk) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.chunks) == 0 && early {
-		q.spare = chunk{} // the log is idle
-	}
 	if len(q.chunks) == 0 || !early && !q.isDueLocked() {
 		return chunk{}
 	}
@@ -86,24 +118,25 @@ func (q *queue) take(early bool) (c chunk) {
 	if q.chunks = q.chunks[1:]; len(q.chunks) == 0 {
 		q.chunks = nil
 	}
-	q.bytes -= c.bytes
-	q.writing += c.bytes
+	q.room.Broadcast()
 	return c
 }
 
-// wrote frees the space of the chunk that was taken, and keeps its memory.
-func (q *queue) wrote(spare chunk) {
+// wrote frees the space of batches that Badger has now. If cached is set, they stay in the tails while there is room.
+func (q *queue) wrote(shares []chunkShare, bytes int64, cached bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.writing, q.spare = 0, spare
+	q.cache.wrote(shares, cached)
+	q.bytes.Add(-bytes)
 	q.room.Broadcast()
 }
 
-// empty removes everything from the queue.
+// empty removes everything from the queue and the cache. The caller also empties the tails.
 func (q *queue) empty() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.chunks, q.bytes, q.writing = nil, 0, 0
+	q.chunks, q.cache.order, q.cache.bytes = nil, nil, 0
+	q.bytes.Store(0)
 	q.room.Broadcast()
 }
 
@@ -118,8 +151,11 @@ func (q *queue) close(why error) {
 }
 
 // size returns the size of the batches that Badger does not have yet.
-func (q *queue) size() int64 {
+func (q *queue) size() int64 { return q.bytes.Load() }
+
+// tailBytes returns the total size of all tails.
+func (q *queue) tailBytes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bytes + q.writing
+	return q.cache.bytes
 }

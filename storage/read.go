@@ -46,7 +46,8 @@ func (l *Log) readCold(p *part, from topic.Offset, maxBytes int, dst []byte) (ou
 		return dst, from, 0, err
 	}
 	defer s.leave()
-	r := coldRead{part: p.id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst)}
+	r := coldRead{part: p.id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst),
+		publishers: s.publishers()}
 	err = guarded(s.markCorrupt, func() error {
 		txn := db.NewTransactionAt(timestamp, false)
 		defer txn.Discard()
@@ -104,6 +105,9 @@ type coldRead struct {
 	next     topic.Offset
 	records  uint32
 	full     bool
+
+	publishers batch.Publishers // of the segment
+	batch      batch.Batch
 }
 
 // run reads the value that contains the offset from, and the values after it.
@@ -137,9 +141,8 @@ func (r *coldRead) collect(value []byte) error {
 		return fmt.Errorf("%w: empty value", ErrCorrupt)
 	}
 	readAhead(value)
-	var b batch.Batch
-	for len(value) > 0 {
-		rest, err := batch.Parse(value, &b)
+	for b := &r.batch; len(value) > 0; {
+		rest, err := r.publishers.Parse(value, b)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}

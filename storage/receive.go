@@ -8,12 +8,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // Segments that are received from another node are stored in a separate folder until the install or repair is complete.
@@ -61,35 +63,20 @@ func (l *Log) withFolders(received []*segment, commit func() error) error {
 	return commit()
 }
 
-// DeleteReceived deletes received segments that are not in the listing, or all if li is nil.
+// DeleteReceived deletes received segments that are not in the listing.
 func (l *Log) DeleteReceived(li *Listing) error {
-	wanted := map[string]bool{}
-	if li != nil {
-		for i := range li.Segments {
-			wanted[li.Segments[i].Name()] = true
-		}
-	}
-	return l.forget(func(name string) bool { return !wanted[name] })
+	return l.keepReceived(func(id plan.ID) bool { return li.find(id) != nil })
 }
 
-// forgetBelow deletes received segments that the log has passed.
-func (l *Log) forgetBelow() error {
-	h, _ := l.Head()
-	return l.forget(func(name string) bool {
-		id, ok := parseFolder(name)
-		return !ok || id.Last <= h.Number
-	})
-}
-
-// forget deletes received segments by name.
-func (l *Log) forget(name func(string) bool) error {
+// keepReceived deletes all that was received for an install, except the segments that keep selects.
+func (l *Log) keepReceived(keep func(plan.ID) bool) error {
 	dir := filepath.Join(l.options.Dir, installDir)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	for _, e := range entries {
-		if err == nil && name(e.Name()) {
+		if d, ok := parseFolder(e.Name()); err == nil && (!ok || !keep(d.ID)) {
 			err = remove(filepath.Join(dir, e.Name()))
 		}
 	}
@@ -265,7 +252,7 @@ func (r *Receiver) Close() error { return r.endFile() }
 func (r *Receiver) Finish(ctx context.Context) error {
 	err := failpoint.Step("install.sync", r.sync)
 	if err == nil {
-		err = r.readBack(ctx)
+		err = r.log.verifyFolder(ctx, r.dir, r.m, func(n int) error { return r.limit.WaitN(ctx, min(n, receiveBurst)) })
 	}
 	if err == nil {
 		err = failpoint.Step("install.seal", r.seal)
@@ -291,22 +278,6 @@ func (r *Receiver) sync() error {
 	return durable.SyncDir(r.dir)
 }
 
-// readBack compares the whole segment with its summary.
-func (r *Receiver) readBack(ctx context.Context) error {
-	s := newSealed(r.dir, r.m)
-	corrupt := false
-	db, err := r.log.opener(s, r.m, func(error) { corrupt = true })()
-	if err != nil {
-		return err
-	}
-	err = verify(ctx, s, r.m, db, func() { corrupt = true },
-		func(n int) error { return r.limit.WaitN(ctx, min(n, receiveBurst)) })
-	if !corrupt { // otherwise Badger would hang in Close
-		_ = db.Close()
-	}
-	return err
-}
-
 // seal renames SOURCE to SEALED. It has the same content and is durable.
 func (r *Receiver) seal() error {
 	if err := os.Rename(filepath.Join(r.dir, sourceFile), filepath.Join(r.dir, summaryFile)); err != nil {
@@ -329,14 +300,11 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 	if s == nil {
 		return 0, 0, fmt.Errorf("segment %s: %w", segment, ErrNoSegment)
 	}
-	if f := l.scrub.finding(s); f.fault != "" {
-		return 0, 0, fmt.Errorf("segment %s: %w: %s", segment, ErrKnownCorrupt, f.fault)
+	if f := l.scrub.finding(s); f.damage != "" {
+		return 0, 0, fmt.Errorf("segment %s: %w: %s", segment, ErrKnownCorrupt, f.damage)
 	}
-	known := name == summaryFile
-	for _, f := range s.summary.Load().Files {
-		known = known || f.Name == name
-	}
-	if !known || offset < 0 {
+	known := slices.ContainsFunc(s.summary.Load().Files, func(f File) bool { return f.Name == name })
+	if !known && name != summaryFile || offset < 0 {
 		return 0, 0, fmt.Errorf("segment %s, file %q at %d: %w", segment, name, offset, ErrNoFile)
 	}
 	f, err := os.Open(filepath.Join(s.dir, name))

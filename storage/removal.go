@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,15 +18,7 @@ type Sealed struct {
 }
 
 // Extent returns the records of a partition in the segment.
-func (s *Sealed) Extent(id topic.PartitionID) (Extent, bool) {
-	i, ok := slices.BinarySearchFunc(s.Extents, id, func(e Extent, id topic.PartitionID) int {
-		return cmp.Compare(e.Partition, id)
-	})
-	if !ok {
-		return Extent{}, false
-	}
-	return s.Extents[i], true
-}
+func (s *Sealed) Extent(id topic.PartitionID) (Extent, bool) { return findExtent(s.Extents, id) }
 
 // Sealed returns the sealed segments, oldest first. complete is false if the node must fetch segments of the layout.
 func (l *Log) Sealed() (list []Sealed, complete bool) {

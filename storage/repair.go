@@ -16,15 +16,16 @@ var (
 	// ErrSegmentsDiffer means that two nodes have different batches for the same part of the raft log. One of them is
 	// wrong, but it is unknown which.
 	ErrSegmentsDiffer = errors.New("the other node's segments do not belong to the same log")
-	// ErrTryLater means that an install is running, or that a backup is starting.
+	// ErrTryLater means that an install is running, a backup is starting, or the segments to replace have changed.
 	ErrTryLater = errors.New("the segments cannot be replaced now; try again")
 )
 
 // Repair fetches a segment of the layout from another node: it is damaged or missing here, or this node cannot carry
 // out the merge that makes it. If the other node has not merged yet, it fetches the inputs instead.
 type Repair struct {
-	log  *Log
-	want []ListedSegment
+	log     *Log
+	want    []ListedSegment
+	planned []*segment // the sealed segments when the repair was planned
 }
 
 // RepairSignal returns a channel that gets a signal when there may be something new to repair.
@@ -39,12 +40,13 @@ func (l *Log) NeedsRepair() bool {
 // Repairs returns the repairs that are possible with another node's segments. With inputs, it returns those with
 // segments that the other node has yet to merge.
 func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
+	planned := l.sealedSegments()
 	var other []plan.ID
 	for _, e := range li.Segments {
 		other = append(other, e.ID)
 	}
 	for _, ids := range l.replica().Repairs(other, inputs) {
-		r := &Repair{log: l}
+		r := &Repair{log: l, planned: planned}
 		for _, id := range ids {
 			r.want = append(r.want, *li.find(id))
 		}
@@ -70,7 +72,7 @@ func (r *Repair) Want() []ListedSegment { return r.want }
 func (r *Repair) SetRepairing(now bool) {
 	for _, s := range r.log.sealedSegments() {
 		if slices.ContainsFunc(r.want, func(e ListedSegment) bool { return s.Overlaps(e.ID) }) {
-			r.log.scrub.note(s, func(f *finding) { f.repairing = now && f.fault != "" })
+			r.log.scrub.note(s, func(f *finding) { f.repairing = now && f.damage != "" })
 		}
 	}
 }
@@ -122,23 +124,31 @@ func (r *Repair) Swap() error {
 		return ErrTryLater
 	}
 	defer l.repairs.swapping.Unlock()
-	var add []*segment
-	for _, e := range r.want {
-		s := l.received(repairDir, &e)
-		if s == nil {
-			return fmt.Errorf("segment %s: %w", e.ID, ErrSegmentMissing)
-		}
-		add = append(add, s)
+	add, err := segmentsFor(r.want, func(e *ListedSegment) *segment { return l.received(repairDir, e) })
+	if err != nil {
+		return err
 	}
-	err := l.withFolders(add, func() error { return l.replace(nil, add...) })
+	err = l.withFolders(add, func() error { return r.replace(add) })
 	if err == nil {
 		l.metrics.repaired.Add(float64(len(add)))
 		l.FindMissingRanges()
-	} else if !isShort(err) && !errors.Is(err, ErrIncomplete) {
+	} else if !isShort(err) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, ErrTryLater) {
 		err = fmt.Errorf("%w: repair of segment %s: %w", ErrFailed, add[0].ID, err)
 		l.fail(err)
 	}
 	return err
+}
+
+// replace commits the received segments, unless an install or a merge has put newer ones in their place. An older
+// generation would bring back records that compaction has removed.
+func (r *Repair) replace(add []*segment) error {
+	l := r.log
+	l.edits.mu.Lock()
+	defer l.edits.mu.Unlock()
+	if slices.ContainsFunc(l.overlapped(add), func(s *segment) bool { return !slices.Contains(r.planned, s) }) {
+		return ErrTryLater
+	}
+	return l.replaceLocked(add)
 }
 
 // DeleteUnusedRepairs deletes segments that were received for repairs. Call it when no repair is needed any more.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -221,6 +222,7 @@ func (r *replicas) right(segments string) {
 
 // TestRepairSame: a damaged segment is exchanged for the same one of the other log, also the newest.
 func TestRepairSame(t *testing.T) {
+	lane.Slow(t)
 	r := newReplicas(t)
 	r.damage("0000000002-0000000002", "0000000006-0000000006")
 	reader := readersOf(t, r.own)
@@ -314,6 +316,7 @@ func TestRepairMerged(t *testing.T) {
 
 // TestRepairMissing: folders are gone, or unreadable at the start. The gaps are found, and filled.
 func TestRepairMissing(t *testing.T) {
+	lane.Slow(t)
 	for name, harm := range map[string]func(dir string) error{
 		"no folder": os.RemoveAll,
 		"no SEALED": func(dir string) error { return os.Remove(filepath.Join(dir, "SEALED")) },
@@ -416,6 +419,7 @@ func TestRepairRefused(t *testing.T) {
 
 // TestRepairHeld: an open export does not lose whole segments to a repair. It takes the repaired ones.
 func TestRepairHeld(t *testing.T) {
+	lane.Slow(t)
 	r := newReplicas(t)
 	r.merge(1, 2, r.other)
 	r.damage(second, "0000000005-0000000005")
@@ -446,6 +450,7 @@ func TestRepairHeld(t *testing.T) {
 // TestC03RepairSteps: an error or a crash at each persistent step of a repair. The next start has everything that was
 // not damaged or missing, and the next repair works normally.
 func TestC03RepairSteps(t *testing.T) {
+	lane.Slow(t)
 	steps := []string{"install.begin", "install.write", "install.sync", "install.seal", "manifest.write",
 		"manifest.rename", "manifest.syncdir", "segment.move", "segment.unseal", "segment.delete"}
 	for i, merged := range []string{"no merge", "own is merged", "the other merged"} {
@@ -561,5 +566,59 @@ func TestInstallKeepsExport(t *testing.T) {
 	}
 	if got, err := readAll(r.own, 1, 120); err != nil || len(got) < 10*1000 {
 		t.Errorf("%d bytes, %v", len(got), err)
+	}
+}
+
+// installMerged lets the other log seal a seventh segment and rewrite the second, and installs its segments.
+func (r *replicas) installMerged() {
+	t := r.t
+	t.Helper()
+	fill(t, r.other, 1, 10, 500)
+	rotate(t, r.other, 7, 700)
+	flush(t, r.other)
+	r.other.FindMissingRanges()
+	check(t, r.other.ApplyMerge(r.other.PlanRun(2, 2)), r.other.Compact(t.Context()))
+	li, _ := r.other.Listing()
+	for _, w := range r.own.MissingSegments(li) {
+		sealed, err := fileOf(r.other, w.Name(), storage.SealedFile)
+		check(t, err, receive(t, r.own.Receive(w), r.other, w.Name(), sealed))
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() { done <- r.own.Run(ctx) }()
+	err := r.own.Install(li, func(iter.Seq2[[]byte, error]) ([]storage.PartitionRange, error) {
+		return []storage.PartitionRange{{Partition: 1, Next: 140}}, nil
+	})
+	stop()
+	check(t, err, <-done)
+}
+
+// TestRepairAfterInstall: a repair that was planned before an install does not bring an older generation back.
+func TestRepairAfterInstall(t *testing.T) {
+	r := newReplicas(t)
+	r.damage("0000000002-0000000002")
+	li, _ := r.other.Listing()
+	repair := r.own.Repairs(li, false)[0]
+	want := repair.Want()[0]
+	sealed, err := fileOf(r.other, want.Name(), storage.SealedFile)
+	check(t, err, receive(t, repair.Receive(want), r.other, want.Name(), sealed))
+	r.installMerged()
+	if err := repair.Swap(); !errors.Is(err, storage.ErrTryLater) {
+		t.Errorf("swap: %v", err)
+	}
+	if got := strings.Join(sealedNames(r.own), " "); got != "1-1 2-2.1 3-3 4-4 5-5 6-6 7-7" {
+		t.Errorf("segments %s", got)
+	}
+}
+
+// TestExportAfterInstall: installed segments may lack records that the state of an earlier rotation still needs.
+func TestExportAfterInstall(t *testing.T) {
+	r := newReplicas(t)
+	r.installMerged()
+	if e, err := r.own.Pin().Export(6, snapshot.Head{}); !errors.Is(err, storage.ErrInstalled) {
+		t.Errorf("export: %v", err)
+		if err == nil {
+			e.Close()
+		}
 	}
 }

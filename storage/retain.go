@@ -44,7 +44,7 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset
 }
 
 // LowOffsetBySize returns the low offset that keeps at most keep bytes of the newest batches. It always keeps the
-// newest value, so the limit is exact to one value of 256 KiB.
+// newest value, so the limit is exact to about one value of 256 KiB. Short batches count in full.
 func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, error) {
 	p := l.part(id)
 	if p == nil {
@@ -130,13 +130,11 @@ func (l *Log) boundary(s *segment, e Extent, keep uint64, end topic.Offset) (at 
 	}
 	defer s.leave()
 	at = e.Next
-	err = guarded(s.markCorrupt, func() error {
-		txn := db.NewTransactionAt(timestamp, false)
-		defer txn.Discard()
+	err = s.view(db, func(txn *badger.Txn) error {
 		it := txn.NewIterator(badger.IteratorOptions{Reverse: true, Prefix: key(e.Partition, 0)[:8]})
 		defer it.Close()
 		for it.Seek(key(e.Partition, e.Next)); it.Valid(); it.Next() {
-			size := uint64(it.Item().ValueSize())
+			size := fullBytes(it.Item())
 			newest := at == e.Next && e.Next == end
 			if size > keep && !newest {
 				return nil

@@ -28,99 +28,73 @@ type scrub struct {
 	signal chan struct{} // cap 1. A pass was requested, or a segment was sealed.
 
 	mu    sync.Mutex
-	known map[string]finding // Guarded by mu. By folder name.
-	asked time.Time          // Guarded by mu. When a pass was last requested.
-	now   string             // Guarded by mu. The segment being checked; "" = none.
+	asked time.Time // Guarded by mu. When a pass was last requested.
+	now   string    // Guarded by mu. The segment being checked; "" = none.
 }
 
 // finding is the result of the last check of a segment.
 type finding struct {
 	checked   time.Time
 	due       bool   // a pass was requested since
-	fault     string // "" = no damage
+	damage    string // "" = none
 	held      bool   // the raft log still has its entries, and must keep them
 	repairing bool   // its records are being fetched from another node
 }
 
-func (c *scrub) init() {
-	c.signal, c.known = make(chan struct{}, 1), map[string]finding{}
-}
+func (c *scrub) init() { c.signal = make(chan struct{}, 1) }
 
 func (c *scrub) wake() { tick.Wake(c.signal) }
 
 func (c *scrub) finding(s *segment) finding {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.known[s.base()]
+	return s.finding
 }
 
 // note changes a finding and returns the previous one.
 func (c *scrub) note(s *segment, change func(*finding)) (before finding) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before = c.known[s.base()]
-	after := before
-	change(&after)
-	c.known[s.base()] = after
+	before = s.finding
+	change(&s.finding)
 	return before
 }
 
-// begin records which segment is being checked, until end.
-func (c *scrub) begin(s *segment) {
+// setCurrent records the name of the segment that is being checked.
+func (c *scrub) setCurrent(name string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.now = s.name()
-}
-
-func (c *scrub) end() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.now = ""
+	c.now = name
 }
 
 // scrubLoop checks segments that are due until ctx ends.
 func (l *Log) scrubLoop(ctx context.Context) {
 	limit := rate.NewLimiter(rate.Limit(l.options.ScrubBytesPerSecond), ScrubBytesPerSecondMin)
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	for ctx.Err() == nil {
 		s, in := l.due(time.Now())
-		if s != nil {
-			l.scrub.begin(s)
-			err := l.check(ctx, s, limit)
-			l.scrub.end()
-			if err == nil || errors.Is(err, ErrCorrupt) || ctx.Err() != nil {
-				continue
+		if s == nil {
+			select {
+			case <-ctx.Done():
+			case <-time.After(in):
+			case <-l.scrub.signal:
 			}
-			l.options.Logger.Warn("a segment was not checked; it is tried again", "segment", s.name(), "error", err)
-			in = scrubAgain
+			continue
 		}
-		timer.Reset(in)
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
-		case <-l.scrub.signal:
-			if s != nil { // the failed check is not repeated immediately
-				select {
-				case <-timer.C:
-				case <-ctx.Done():
-				}
-			}
+		l.scrub.setCurrent(s.name())
+		err := l.check(ctx, s, limit)
+		l.scrub.setCurrent("")
+		if err != nil && !errors.Is(err, ErrCorrupt) && ctx.Err() == nil {
+			l.options.Logger.Warn("a segment was not checked; it is tried again", "segment", s.name(), "error", err)
+			tick.Pause(ctx, scrubAgain)
 		}
 	}
 }
 
 // due returns the segment to check now, or nil and the time until the next check.
 func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
-	c := &l.scrub
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	var last finding
-	for _, s := range l.set.segments() {
-		if s.summary.Load() == nil {
-			continue
-		}
-		f := c.known[s.base()]
+	for _, s := range l.sealedSegments() {
+		f := l.scrub.finding(s)
 		if oldest == nil || f.due && !last.due || f.due == last.due && f.checked.Before(last.checked) {
 			oldest, last = s, f
 		}
@@ -173,7 +147,7 @@ func (l *Log) markIntact(s *segment, began time.Time) {
 	before := l.scrub.note(s, func(f *finding) {
 		*f = finding{checked: time.Now(), due: f.due && l.scrub.asked.After(began)}
 	})
-	if before.fault != "" {
+	if before.damage != "" {
 		l.options.Logger.Info("a segment that was damaged is whole again: the disk gave other bytes this time",
 			"segment", s.name())
 	}
@@ -190,10 +164,10 @@ func (l *Log) markDamaged(s *segment, err error) {
 	}
 	held := l.isHead(s)
 	before := l.scrub.note(s, func(f *finding) {
-		f.held = f.held || f.fault == "" && held
-		f.fault = fmt.Sprint(err)
+		f.held = f.held || f.damage == "" && held
+		f.damage = fmt.Sprint(err)
 	})
-	if before.fault != "" {
+	if before.damage != "" {
 		return
 	}
 	l.repairs.wake()
@@ -244,8 +218,8 @@ func (l *Log) RepairLogStart() (from uint64, ok bool) {
 func (l *Log) CheckSegments() error {
 	var errs []error
 	for _, s := range l.set.segments() {
-		if f := l.scrub.finding(s); f.fault != "" {
-			errs = append(errs, fmt.Errorf("segment %s is damaged; %s: %s", s.name(), l.advice(f.held), f.fault))
+		if f := l.scrub.finding(s); f.damage != "" {
+			errs = append(errs, fmt.Errorf("segment %s is damaged; %s: %s", s.name(), l.advice(f.held), f.damage))
 		}
 	}
 	return errors.Join(append(errs, l.repairs.missingRecords())...)
@@ -284,14 +258,10 @@ func (l *Log) ScrubStatus() ScrubStatus {
 	defer c.mu.Unlock()
 	st.Segment, st.Asked = c.now, c.asked
 	since := time.Now().Add(-l.options.ScrubInterval)
-	for _, s := range l.set.segments() {
-		m := s.summary.Load()
-		if m == nil {
-			continue
-		}
+	for _, s := range l.sealedSegments() {
 		st.Sealed++
-		f := c.known[s.base()]
-		if f.fault != "" {
+		f := s.finding
+		if f.damage != "" {
 			st.Damaged++
 		}
 		if st.Oldest.IsZero() || f.checked.Before(st.Oldest) {
@@ -299,7 +269,7 @@ func (l *Log) ScrubStatus() ScrubStatus {
 		}
 		if f.due || f.checked.Before(since) {
 			st.Due++
-			st.DueBytes += m.diskBytes()
+			st.DueBytes += s.summary.Load().diskBytes()
 		}
 	}
 	return st

@@ -91,7 +91,7 @@ func (s *segment) becomeSealed(m *Summary) {
 
 // describe fills in the contents and extents of a summary.
 func (b *builder) describe(m *Summary) {
-	m.Contents = b.contents
+	m.Contents, m.Publishers = b.contents, b.shortener.Publishers
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 	for _, e := range b.seg.extents {
@@ -108,7 +108,7 @@ func (l *Log) closeBuilder(b *builder, until untilRoom) error {
 	}
 	l.space.Lock()
 	defer l.space.Unlock()
-	if err := b.trouble.err(); err != nil {
+	if err := b.logged.err(); err != nil {
 		return err
 	}
 	b.seg.blockReaders()
@@ -118,7 +118,7 @@ func (l *Log) closeBuilder(b *builder, until untilRoom) error {
 	if err := failpoint.Step("seal.table", func() error { return until(b.writeTable) }); err != nil {
 		return err
 	}
-	return errors.Join(closeInTime(b.db), b.trouble.err())
+	return errors.Join(closeInTime(b.db), b.logged.err())
 }
 
 // closeInTime closes a database, and returns ErrStuck if that takes too long. The content of its memtable is lost.
@@ -218,14 +218,14 @@ func (l *Log) readBack(s *segment, m *Summary) (err error) {
 	return verify(context.Background(), s, m, db, s.markCorrupt, nil)
 }
 
-// opener returns a function that checks the small files of a sealed segment and opens it for reading. trouble is called
+// opener returns a function that checks the small files of a sealed segment and opens it for reading. onError is called
 // with everything that Badger logs as an error.
-func (l *Log) opener(s *segment, m *Summary, trouble func(error)) func() (*badger.DB, error) {
+func (l *Log) opener(s *segment, m *Summary, onError func(error)) func() (*badger.DB, error) {
 	return func() (*badger.DB, error) {
 		if err := checkFiles(s.dir, m); err != nil {
 			return nil, err
 		}
-		log := badgerLog{l.options.Logger.With("segment", filepath.Base(s.dir)), trouble}
+		log := badgerLog{l.options.Logger.With("segment", filepath.Base(s.dir)), onError}
 		o := segmentOptions(s.dir, l.options.SegmentBytes, log)
 		o.ReadOnly = true
 		db, err := openSealed(o)

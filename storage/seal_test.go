@@ -193,6 +193,7 @@ func TestSealFaults(t *testing.T) {
 
 // TestDamagedFiles (D-03, D-04, small form) damages a sealed segment: whatever is read is right, or is an error.
 func TestDamagedFiles(t *testing.T) {
+	lane.Slow(t)
 	base := t.TempDir()
 	want := sealedDir(t, base)
 	var names []string
@@ -397,5 +398,17 @@ func TestVerifyFolder(t *testing.T) {
 	}
 	if got := look(); !strings.Contains(got[1], "damaged") {
 		t.Errorf("a flipped bit was not found: %q", got)
+	}
+}
+
+// TestOpenFailsInBadger: Badger logs an error when it cannot open a segment. The reader must not hang.
+func TestOpenFailsInBadger(t *testing.T) {
+	dir := t.TempDir()
+	sealedDir(t, dir)
+	flipIn(t, dir, "0000000001-0000000001", "000001.vlog", 7, 1) // the header names an encryption key now
+	l := open(t, storage.Options{Dir: dir})
+	place(t, l)
+	if _, err := readAll(l, 1, 0); !errors.Is(err, storage.ErrCorrupt) {
+		t.Errorf("read: %v", err)
 	}
 }

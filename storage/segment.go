@@ -11,6 +11,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -28,17 +29,18 @@ type segment struct {
 	used        atomic.Int64               // when it was last entered, by set.clock
 	pieces      atomic.Int64               // bytes read since the whole segment was last read ahead
 	mergeFailed atomic.Bool                // a merge of it has failed; not merged until the next start
-	wasDamaged  atomic.Bool                // when it left the log
 	fresh       atomic.Bool                // opened since the last check whether too many segments are open
+	damaged     atomic.Bool                // a read found a bad block, so Badger would hang in Close
+	finding     finding                    // Guarded by scrub.mu.
 
 	mu      sync.Mutex
 	free    *sync.Cond                    // signals that users is 0 or blocked is false
 	extents map[topic.PartitionID]*Extent // Guarded by mu. nil once the segment is sealed.
+	table   batch.Publishers              // Guarded by mu. Until the segment is sealed.
 	db      *badger.DB                    // Guarded by mu. nil = closed.
 	users   int                           // Guarded by mu. Number of readers.
 	blocked bool                          // Guarded by mu. New readers must wait, because db is being replaced.
 	gone    bool                          // Guarded by mu. The segment was deleted, or the log is closed.
-	damaged bool                          // Guarded by mu. A read found a bad block, so Badger would hang in Close.
 }
 
 func newSegment(dir string, d folder) *segment {
@@ -57,20 +59,27 @@ func newSealed(dir string, m *Summary) *segment {
 	return s
 }
 
+// publishers returns the table for the short batches of the extents that the segment has now.
+func (s *segment) publishers() batch.Publishers {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m := s.summary.Load(); m != nil {
+		return m.Publishers
+	}
+	return s.table
+}
+
 // extent returns the records of a partition in the segment.
 func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
-	if m := s.summary.Load(); m != nil {
-		return m.extent(id)
-	}
-	s.mu.Lock()
-	e := s.extents[id]
-	if e != nil {
+	if s.summary.Load() == nil {
+		s.mu.Lock()
 		defer s.mu.Unlock()
-		return *e, true
+		if e := s.extents[id]; e != nil {
+			return *e, true
+		}
 	}
-	s.mu.Unlock()
-	if m := s.summary.Load(); m != nil { // it was sealed in the meantime
-		return m.extent(id)
+	if m := s.summary.Load(); m != nil { // also if it was sealed in the meantime
+		return findExtent(m.Extents, id)
 	}
 	return Extent{}, false
 }
@@ -107,6 +116,7 @@ func (s *segment) enter() (*badger.DB, error) {
 	if s.db == nil {
 		db, err := s.open()
 		if err != nil {
+			s.damaged.Store(false) // no database is open
 			return nil, fmt.Errorf("open segment %s: %w", filepath.Base(s.dir), err)
 		}
 		s.db = db
@@ -124,6 +134,15 @@ func (s *segment) leave() {
 	}
 }
 
+// view runs read in a guarded transaction. The caller has db from enter.
+func (s *segment) view(db *badger.DB, read func(*badger.Txn) error) error {
+	return guarded(s.markCorrupt, func() error {
+		txn := db.NewTransactionAt(timestamp, false)
+		defer txn.Discard()
+		return read(txn)
+	})
+}
+
 // isOpen reports whether the database is open.
 func (s *segment) isOpen() bool {
 	s.mu.Lock()
@@ -135,7 +154,7 @@ func (s *segment) isOpen() bool {
 func (s *segment) closeIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.db == nil || s.users > 0 || s.blocked || s.damaged || s.summary.Load() == nil {
+	if s.db == nil || s.users > 0 || s.blocked || s.isCorrupt() || s.summary.Load() == nil {
 		return false
 	}
 	_ = s.db.Close() // read-only, so an error does not matter
@@ -163,28 +182,19 @@ func (s *segment) admitReaders(db *badger.DB) {
 }
 
 // markCorrupt records that a read found a bad block. The database then stays open until the process ends, because
-// Badger would hang in Close.
-func (s *segment) markCorrupt() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.damaged = true
-}
+// Badger would hang in Close. It takes no lock, because Badger's logger may call it during enter.
+func (s *segment) markCorrupt() { s.damaged.Store(true) }
 
-func (s *segment) isCorrupt() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.damaged
-}
+func (s *segment) isCorrupt() bool { return s.damaged.Load() }
 
 // close closes the segment permanently. It waits for its readers.
 func (s *segment) close() error {
 	db := s.blockReaders()
 	s.mu.Lock()
 	s.gone = true
-	leak := s.damaged
 	s.mu.Unlock()
 	s.admitReaders(nil)
-	if db == nil || leak {
+	if db == nil || s.isCorrupt() {
 		return nil
 	}
 	return closeInTime(db)

@@ -55,7 +55,7 @@ func (l *Log) statusOf(s *segment) SegmentStatus {
 	}
 	if st.State == StateSealed {
 		f := l.scrub.finding(s)
-		st.Checked, st.Error, st.Repairing = f.checked, f.fault, f.repairing
+		st.Checked, st.Error, st.Repairing = f.checked, f.damage, f.repairing
 	}
 	return st
 }

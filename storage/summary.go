@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -45,6 +47,8 @@ type Summary struct {
 	Extents  []Extent // by partition id
 	Files    []File
 
+	Publishers batch.Publishers // of its short batches; like the files, they may differ between replicas
+
 	Version format.ClusterVersion // at End; it decides the format
 }
 
@@ -62,14 +66,25 @@ type File struct {
 	Sum  uint32
 }
 
-// extent looks a partition up.
-func (m *Summary) extent(id topic.PartitionID) (Extent, bool) {
-	i, ok := slices.BinarySearchFunc(m.Extents, id,
-		func(e Extent, id topic.PartitionID) int { return cmp.Compare(e.Partition, id) })
+// findExtent looks a partition up in a sorted list.
+func findExtent(list []Extent, id topic.PartitionID) (Extent, bool) {
+	i, ok := slices.BinarySearchFunc(list, id, func(e Extent, id topic.PartitionID) int {
+		return cmp.Compare(e.Partition, id)
+	})
 	if !ok {
 		return Extent{}, false
 	}
-	return m.Extents[i], true
+	return list[i], true
+}
+
+// valueLogs returns the paths of the segment's value logs in a folder.
+func (m *Summary) valueLogs(dir string) (paths []string) {
+	for _, f := range m.Files {
+		if isValueLog(f.Name) {
+			paths = append(paths, filepath.Join(dir, f.Name))
+		}
+	}
+	return paths
 }
 
 // fields packs the extents into one bin, because there can be more than the 65,535 elements of an array.
@@ -81,6 +96,7 @@ func (m *Summary) fields(f *codec.Fields) {
 		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
 		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
 		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
+		codec.List(f, (*[][]byte)(&m.Publishers), math.MaxInt16, func(f *codec.Fields, p *[]byte) { f.Bin(p, math.MaxInt16) })
 		codec.Uint(f, &m.Version)
 	})
 }

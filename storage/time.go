@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sort"
 
+	"github.com/dgraph-io/badger/v4"
+
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -59,14 +61,12 @@ func (l *Log) batchAt(id topic.PartitionID, offset topic.Offset) (m batch.Meta, 
 		return m, err
 	}
 	defer s.leave()
-	err = guarded(s.markCorrupt, func() error {
-		txn := db.NewTransactionAt(timestamp, false)
-		defer txn.Discard()
+	err = s.view(db, func(txn *badger.Txn) error {
 		item, err := find(txn, id, offset)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
-		return item.Value(func(value []byte) (err error) { m, err = batchIn(value, id, offset); return err })
+		return item.Value(func(value []byte) (err error) { m, err = s.batchIn(value, id, offset); return err })
 	})
 	if err != nil {
 		return m, fmt.Errorf("read partition %d at %d, in segment %s: %w", id, offset, s.name(), l.noteDamage(s, err))
@@ -75,10 +75,10 @@ func (l *Log) batchAt(id topic.PartitionID, offset topic.Offset) (m batch.Meta, 
 }
 
 // batchIn returns the batch in a value that contains offset.
-func batchIn(value []byte, id topic.PartitionID, offset topic.Offset) (batch.Meta, error) {
+func (s *segment) batchIn(value []byte, id topic.PartitionID, offset topic.Offset) (batch.Meta, error) {
 	var b batch.Batch
-	for {
-		rest, err := batch.Parse(value, &b)
+	for publishers := s.publishers(); ; {
+		rest, err := publishers.Parse(value, &b)
 		if err != nil {
 			return batch.Meta{}, fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}

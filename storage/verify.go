@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -25,7 +26,7 @@ type pacer func(bytes int) error
 func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrupt func(), pace pacer) (err error) {
 	err = warm(s.dir, m, pace)
 	if err == nil {
-		err = guarded(onCorrupt, func() error { return compare(ctx, m, db) })
+		err = guarded(onCorrupt, func() error { return compare(ctx, m, db, nil) })
 	}
 	if err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
@@ -33,8 +34,8 @@ func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrup
 	return nil
 }
 
-// compare reads every value in key order.
-func compare(ctx context.Context, m *Summary, db *badger.DB) error {
+// compare reads every value in key order. checked gets the values that pass their own checks; it may be nil.
+func compare(ctx context.Context, m *Summary, db *badger.DB, checked func(*badger.Item) error) error {
 	v := verifier{want: m, sum: xxhash.New()}
 	txn := db.NewTransactionAt(timestamp, false)
 	defer txn.Discard()
@@ -44,7 +45,11 @@ func compare(ctx context.Context, m *Summary, db *badger.DB) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := v.item(it.Item()); err != nil {
+		err := v.item(it.Item())
+		if err == nil && checked != nil {
+			err = checked(it.Item())
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -55,11 +60,8 @@ func compare(ctx context.Context, m *Summary, db *badger.DB) error {
 // be slow from disk.
 func warm(dir string, m *Summary, pace pacer) error {
 	buf := make([]byte, 1<<20)
-	for _, file := range m.Files {
-		if !isValueLog(file.Name) {
-			continue
-		}
-		if err := warmFile(filepath.Join(dir, file.Name), buf, pace); err != nil {
+	for _, path := range m.valueLogs(dir) {
+		if err := warmFile(path, buf, pace); err != nil {
 			return err
 		}
 	}
@@ -96,6 +98,7 @@ type verifier struct {
 	next   int    // index of the next extent in want.Extents
 	chunks uint64
 	sum    *xxhash.Digest
+	batch  batch.Batch
 }
 
 // item checks one value of a database.
@@ -131,9 +134,9 @@ func (v *verifier) value(id topic.PartitionID, base topic.Offset, value []byte) 
 }
 
 func (v *verifier) batches(value []byte, id topic.PartitionID, base topic.Offset) error {
-	var b batch.Batch
-	for len(value) > 0 {
-		rest, err := batch.Parse(value, &b)
+	prefetch.Bytes(value[:min(len(value), valueBytesWanted)])
+	for b := &v.batch; len(value) > 0; {
+		rest, err := v.want.Publishers.Parse(value, b)
 		if err != nil {
 			return fmt.Errorf("partition %d at %d: %w: %w", id, base, ErrCorrupt, err)
 		}
@@ -210,9 +213,9 @@ func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 	return nil
 }
 
-// verifyOnce opens a sealed segment separately from other readers, verifies it, and closes it. It drops the files from
-// the page cache before, so that it reads the disk, and after that, so that the cache keeps what readers need. Pages
-// that readers have mapped stay in the cache.
+// verifyOnce verifies a sealed segment and its file SEALED. It drops the files from the page cache before, so that it
+// reads the disk, and after that, so that the cache keeps what readers need. Pages that readers have mapped stay in the
+// cache.
 func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer) error {
 	m := s.summary.Load()
 	if err := checkSummary(s.dir, m); err != nil {
@@ -220,16 +223,14 @@ func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer) error {
 	}
 	forget(s.dir, m)
 	defer forget(s.dir, m)
-	corrupt := false
-	db, err := l.opener(s, m, func(error) { corrupt = true })()
-	if err != nil {
-		return fmt.Errorf("open segment %s: %w", s.name(), err)
-	}
-	err = verify(ctx, s, m, db, func() { corrupt = true }, pace)
-	if !corrupt { // otherwise Badger would hang in Close
-		_ = db.Close()
-	}
-	return err
+	return l.verifyFolder(ctx, s.dir, m, pace)
+}
+
+// verifyFolder compares the database in a folder with a summary.
+func (l *Log) verifyFolder(ctx context.Context, dir string, m *Summary, pace pacer) error {
+	return l.openSeparately(dir, m, func(s *segment, db *badger.DB) error {
+		return verify(ctx, s, m, db, s.markCorrupt, pace)
+	})
 }
 
 // checkSummary compares the file SEALED with the summary in memory, because the next start needs the file.

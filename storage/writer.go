@@ -14,10 +14,10 @@ import (
 // so it collects batches and groups those of one partition into larger values.
 const (
 	chunkBytesMin    = 4 << 20         // size at which the batches of few partitions are written
-	valueBytesWanted = 4 << 10         // what the writer tries to collect for each partition
+	valueBytesWanted = 16 << 10        // what the writer tries to collect for each partition
 	chunkBytesMax    = 16 << 20        // maximum size of one write of a checkpoint
 	valueBytesMax    = 256 << 10       // maximum size of a value, unless it is a single larger batch
-	writeAtLatest    = 1 * time.Second // maximum delay of a write, so that an idle node frees its memory
+	writeAtLatest    = 4 * time.Second // maximum delay of a write, so that an idle node frees its memory
 )
 
 // Run writes queued batches to Badger, and seals segments, until ctx ends. It does not write the batches that are still
@@ -100,7 +100,7 @@ func (l *Log) writeLoop(ctx context.Context) error {
 func (l *Log) writeQueued(ctx context.Context, all bool) error {
 	for ctx.Err() == nil {
 		c := l.queue.take(false)
-		if all && c.rotation == nil && len(c.batches) == 0 {
+		if all && c.rotation == nil && len(c.shares) == 0 {
 			c, all = l.queue.take(true), false
 		}
 		switch {
@@ -108,7 +108,7 @@ func (l *Log) writeQueued(ctx context.Context, all bool) error {
 			if err := l.rotate(ctx, c.rotation); err != nil {
 				return err
 			}
-		case len(c.batches) == 0:
+		case len(c.shares) == 0:
 			return nil
 		default:
 			if err := l.write(ctx, &c); err != nil {
@@ -119,18 +119,21 @@ func (l *Log) writeQueued(ctx context.Context, all bool) error {
 	return nil
 }
 
-// write writes the batches of a chunk to the active segment and frees their memory.
+// write writes the batches of a chunk to the active segment, some partitions at a time, and frees their memory.
 func (l *Log) write(ctx context.Context, c *chunk) error {
-	batches := c.byPartition()
-	err := l.until(ctx)(func() error { return l.active.write(batches, &l.metrics) })
-	if err != nil {
-		return err
+	var memory []Batch
+	cached := c.bytes <= l.options.TailBytes // its batches share allocations, so a part would keep all in memory
+	for c.sort(); len(c.shares) > 0; {
+		batches, shares, bytes := c.next(memory[:0])
+		if err := l.until(ctx)(func() error { return l.active.write(batches, &l.metrics) }); err != nil {
+			return err
+		}
+		for _, s := range shares {
+			s.part.wrote(s.end)
+		}
+		l.queue.wrote(shares, bytes, cached)
+		memory = batches
 	}
-	for _, s := range c.shares {
-		s.part.wrote(s.end)
-	}
-	l.cache.wrote(c.shares)
-	l.queue.wrote(c.emptied())
 	return nil
 }
 
@@ -145,7 +148,7 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 		return err
 	}
 	old := l.active
-	next.values, old.values = old.values, nil
+	next.values, old.values = old.values, values{}
 	l.activate(next)
 	if err := failpoint.After("segment.turn"); err != nil {
 		return err
@@ -237,17 +240,4 @@ func (l *Log) sealOne(ctx context.Context, s sealing) error {
 	l.onSeal(h)
 	l.sealed.broadcast()
 	return nil
-}
-
-// valueOf returns how many batches, all of one partition, form the next value, and their size.
-func valueOf(sorted []Batch) (n, size int) {
-	for n < len(sorted) && sorted[n].Partition == sorted[0].Partition {
-		next := size + len(sorted[n].Raw)
-		if n > 0 && next > valueBytesMax {
-			break
-		}
-		size = next
-		n++
-	}
-	return n, size
 }

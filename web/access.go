@@ -47,14 +47,7 @@ func (s *Server) denied(need access, peer identity.Peer) string {
 		}
 		return "a node's own certificate may ask for /livez and /readyz only"
 	}
-	subject := s.options.Policy().For(string(peer.Principal))
-	if err := subject.Requirements().Check(session.Connection(&peer)); err != nil {
-		return err.Error()
-	}
-	if subject.Has(policy.Observe).Allow || subject.Has(policy.Admin).Allow {
-		return ""
-	}
-	return "the policy grants neither observe nor admin; ask an admin for one of them"
+	return session.MonitoringDenied(s.options.Policy(), &peer)
 }
 
 // refuse answers 403 and logs it.

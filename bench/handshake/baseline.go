@@ -5,11 +5,13 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // alpn is the protocol of the broker's client port, so that the handshake has the same size.
@@ -19,30 +21,20 @@ const alpn = "waxwing/1"
 // issues session tickets and echoes each byte. It serves until ctx ends.
 func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFile string) error {
 	defer l.Close()
-	pair, err := identity.LoadPair(certFile, keyFile)
+	conf, err := launch.Files{Cert: certFile, Key: keyFile, CA: caFile}.PlainTLS()
 	if err != nil {
 		return err
 	}
-	roots, err := identity.ReadCertificates(caFile)
-	if err != nil {
-		return err
-	}
-	conf := &tls.Config{Certificates: []tls.Certificate{*pair}, ClientAuth: tls.RequireAndVerifyClientCert,
-		ClientCAs: identity.CertPool(roots...), MinVersion: tls.VersionTLS13, NextProtos: []string{alpn}}
+	conf.NextProtos = []string{alpn}
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 	var all sync.WaitGroup
 	defer all.Wait()
-	for {
-		raw, err := l.Accept()
-		if ctx.Err() != nil {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		all.Go(func() { echo(raw, conf) })
+	err = accept.Loop(ctx, l, slog.Default(), func(raw net.Conn) { all.Go(func() { echo(raw, conf) }) })
+	if ctx.Err() != nil {
+		return nil
 	}
+	return err
 }
 
 // echo serves one connection.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -11,12 +12,15 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // job is what every system is asked to do.
 type job struct {
-	name string
-	run  func(ctx context.Context, s *settings, sys system) (result, error)
+	name  string
+	conns int
+	run   func(ctx context.Context, s *settings, clients []conn) (result, error)
 }
 
 // result is the result of one run of a job.
@@ -28,39 +32,35 @@ type result struct {
 }
 
 var allJobs = []job{
-	{"publish, 1 connection", with(pipelined, 1)},
-	{"publish, 8 connections", with(pipelined, 8)},
-	{"one at a time", oneAtATime},
-	{"read", readBack},
-	{"share and acknowledge, 1 member", with(shared, 1)},
-	{"share and acknowledge, 8 members", with(shared, 8)},
-	{"8 publish while 8 members share and acknowledge", with(both, 8)},
-	{"publish to subscriber, 1,000/s", steady},
+	{"publish, 1 connection", 1, pipelined},
+	{"publish, 8 connections", 8, pipelined},
+	{"one at a time", 1, oneAtATime},
+	{"read", 2, readBack},
+	{"share and acknowledge, 1 member", 1 + 1, shared},
+	{"share and acknowledge, 8 members", 1 + 8, shared},
+	{"8 publish while 8 members share and acknowledge", 8 + 8, both},
+	{"publish to subscriber, 1,000/s", 2, steady},
 }
 
-// with returns the job for a given number of clients.
-func with(run func(context.Context, *settings, system, int) (result, error), clients int) func(context.Context,
-	*settings, system) (result, error) {
-	return func(ctx context.Context, s *settings, sys system) (result, error) { return run(ctx, s, sys, clients) }
-}
-
-func jobNames() (list []string) {
-	for _, j := range allJobs {
-		list = append(list, strings.ReplaceAll(j.name, ",", ""))
+// runOn makes the topic, connects to its leader and runs the job.
+func (j job) runOn(ctx context.Context, s *settings, sys system) (result, error) {
+	if err := sys.topic(ctx, topicName); err != nil {
+		return result{}, fmt.Errorf("create the topic: %w", err)
 	}
-	return list
-}
-
-func chooseJobs(text string) (chosen []job, err error) {
-	for name := range strings.SplitSeq(text, ",") {
-		i := slices.Index(jobNames(), name)
-		if i < 0 {
-			return nil, fmt.Errorf("-jobs: %q is none of %s", name, strings.Join(jobNames(), "; "))
+	var clients []conn
+	for range j.conns {
+		c, err := sys.dial(ctx, topicName)
+		if err != nil {
+			return result{}, fmt.Errorf("connect: %w", err)
 		}
-		chosen = append(chosen, allJobs[i])
+		defer c.close()
+		clients = append(clients, c)
 	}
-	return chosen, nil
+	return j.run(ctx, s, clients)
 }
+
+// String is the name of the job in the flag -jobs, where commas separate the names.
+func (j job) String() string { return strings.ReplaceAll(j.name, ",", "") }
 
 // topicName is the one log of a run: its servers are fresh.
 const topicName = "peers"
@@ -87,13 +87,8 @@ func number(b []byte) (uint64, error) {
 func random() *rand.Rand { return rand.New(rand.NewPCG(1, 2)) }
 
 // pipelined publishes over several connections with as much in flight as the client allows.
-func pipelined(ctx context.Context, s *settings, sys system, conns int) (result, error) {
-	clients, err := connect(ctx, sys, conns)
-	if err != nil {
-		return result{}, err
-	}
-	defer closeAll(clients)
-	n := s.records / conns * conns
+func pipelined(ctx context.Context, s *settings, clients []conn) (result, error) {
+	n := s.records / len(clients) * len(clients)
 	begin := time.Now()
 	if err := streams(ctx, clients, s.size, n); err != nil {
 		return result{}, err
@@ -124,34 +119,7 @@ func stream(ctx context.Context, c conn, size, first, n int) error {
 	return c.flush(ctx)
 }
 
-// connect makes the topic and connects to its leader.
-func connect(ctx context.Context, sys system, n int) (list []conn, err error) {
-	if err := sys.topic(ctx, topicName); err != nil {
-		return nil, fmt.Errorf("create the topic: %w", err)
-	}
-	for range n {
-		c, err := sys.dial(ctx, topicName)
-		if err != nil {
-			closeAll(list)
-			return nil, fmt.Errorf("connect: %w", err)
-		}
-		list = append(list, c)
-	}
-	return list, nil
-}
-
-func closeAll(list []conn) {
-	for _, c := range list {
-		c.close()
-	}
-}
-
-func oneAtATime(ctx context.Context, s *settings, sys system) (result, error) {
-	clients, err := connect(ctx, sys, 1)
-	if err != nil {
-		return result{}, err
-	}
-	defer closeAll(clients)
+func oneAtATime(ctx context.Context, s *settings, clients []conn) (result, error) {
 	r, waits := random(), make([]time.Duration, s.slow)
 	begin := time.Now()
 	for i := range waits {
@@ -169,12 +137,7 @@ func oneAtATime(ctx context.Context, s *settings, sys system) (result, error) {
 
 // readBack reads what was published before, from the beginning; only the reading is timed, and every record is checked.
 // CPU is that of publishing and reading.
-func readBack(ctx context.Context, s *settings, sys system) (result, error) {
-	clients, err := connect(ctx, sys, 2)
-	if err != nil {
-		return result{}, err
-	}
-	defer closeAll(clients)
+func readBack(ctx context.Context, s *settings, clients []conn) (result, error) {
 	if err := stream(ctx, clients[0], s.size, 0, s.records); err != nil {
 		return result{}, err
 	}
@@ -194,26 +157,16 @@ func inOrder(ctx context.Context, c conn, n int, ready chan<- struct{}, each fun
 		if err == nil && got != next {
 			err = fmt.Errorf("record %d came in the place of %d", got, next)
 		}
-		if err != nil && bad == nil {
-			bad = err
-		}
+		bad = cmp.Or(bad, err)
 		each(next)
 		next++
 	})
-	if err == nil {
-		err = bad
-	}
-	return err
+	return cmp.Or(err, bad)
 }
 
 // steady publishes 1,000 records a second at even intervals, and times each from when it was due until a subscriber has
 // it, so a blocked publisher hides no latency.
-func steady(ctx context.Context, s *settings, sys system) (result, error) {
-	clients, err := connect(ctx, sys, 2)
-	if err != nil {
-		return result{}, err
-	}
-	defer closeAll(clients)
+func steady(ctx context.Context, s *settings, clients []conn) (result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	n := int(s.steady / time.Millisecond)
@@ -249,21 +202,18 @@ func steady(ctx context.Context, s *settings, sys system) (result, error) {
 // pace sends record i at begin + i ms.
 func pace(ctx context.Context, c conn, size, n int, begin time.Time) error {
 	r := random()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for i := 0; i < n; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	i := 0
+	for range tick.Every(ctx, time.Millisecond) {
 		for ; i < n && time.Since(begin) >= time.Duration(i)*time.Millisecond; i++ {
 			if err := c.send(ctx, body(r, size, uint64(i))); err != nil {
 				return err
 			}
 		}
+		if i == n {
+			return c.flush(ctx)
+		}
 	}
-	return c.flush(ctx)
+	return context.Cause(ctx)
 }
 
 // at is a percentile of sorted durations.

@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -60,9 +61,9 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.DurationVar(&s.steady, "steady", 5*time.Second, "how long 1,000 records a second are published and read")
 	f.IntVar(&s.size, "size", 256, "bytes of a record's body, at least 16; random")
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
-		"which of "+strings.Join(names(), ", ")+"; separated by commas")
-	f.StringVar(&s.jobs, "jobs", strings.Join(jobNames(), ","), "which jobs")
-	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is what is measured")
+		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
+	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
+	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -74,13 +75,32 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	return nil
 }
 
+func names[T fmt.Stringer](all []T) (list []string) {
+	for _, one := range all {
+		list = append(list, one.String())
+	}
+	return list
+}
+
+// choose returns the systems or jobs that a flag names.
+func choose[T fmt.Stringer](flagName, text string, all []T) (chosen []T, _ error) {
+	for name := range strings.SplitSeq(text, ",") {
+		i := slices.Index(names(all), name)
+		if i < 0 {
+			return nil, fmt.Errorf("%s: %q is none of %s", flagName, name, strings.Join(names(all), ", "))
+		}
+		chosen = append(chosen, all[i])
+	}
+	return chosen, nil
+}
+
 // run starts every system once, lets them do the jobs in turn, and prints the table.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
 	var s settings
 	if err := s.parse(args, stderr); err != nil {
 		return err
 	}
-	chosen, err := choose(s.systems)
+	chosen, err := choose("-systems", s.systems, kinds)
 	if err != nil {
 		return err
 	}
@@ -91,7 +111,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if len(chosen) == 0 {
 		return errors.New("this machine can run none of the systems that -systems names")
 	}
-	jobs, err := chooseJobs(s.jobs)
+	jobs, err := choose("-jobs", s.jobs, allJobs)
 	if err != nil {
 		return err
 	}
@@ -129,13 +149,19 @@ func (s *settings) once(ctx context.Context, dir string, k kind, j job) (r resul
 		return result{}, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(at)) }()
-	sys, err := k.start(ctx, s, at)
+	var running servers
+	defer running.stop()
+	if err := running.prepare(at, k.nodes); err != nil {
+		return result{}, err
+	}
+	starting, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	sys, err := k.start(starting, s, &running)
 	if err != nil {
 		return result{}, err
 	}
-	defer sys.stop()
-	before := cpuSeconds(sys.pids())
-	r, err = j.run(ctx, s, sys)
-	r.cpu = cpuSeconds(sys.pids()) - before
+	before := running.cpu()
+	r, err = j.runOn(ctx, s, sys)
+	r.cpu = (running.cpu() - before).Seconds()
 	return r, err
 }

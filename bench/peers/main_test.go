@@ -41,7 +41,7 @@ func TestEveryJob(t *testing.T) {
 	}
 	for _, j := range allJobs {
 		for _, name := range systems {
-			chosen, err := choose(name)
+			chosen, err := choose("-systems", name, kinds)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -4,17 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/jetstreamext"
 
-	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // asyncPending is how many records a connection of NATS keeps in flight: as many of 256 bytes as Waxwing's client does
@@ -23,78 +21,39 @@ const asyncPending = 16384
 
 // natsServers is one nats-server process, or three: this program again, which embeds it.
 type natsServers struct {
-	nodes    int
-	fast     bool
-	files    files
-	urls     []string
-	children []*exec.Cmd
+	*servers
+	fast bool
 }
 
-func natsKind(nodes int, always, fast bool) func(context.Context, *settings, string) (system, error) {
-	return func(ctx context.Context, _ *settings, dir string) (system, error) {
-		ctx, cancel := context.WithTimeout(ctx, startWait)
-		defer cancel()
-		n := &natsServers{nodes: nodes, fast: fast}
-		if err := n.start(ctx, dir, always); err != nil {
-			n.stop()
-			return nil, err
+func natsKind(always, fast bool) func(context.Context, *settings, *servers) (system, error) {
+	return func(ctx context.Context, _ *settings, s *servers) (system, error) {
+		n := &natsServers{s, fast}
+		for _, node := range s.nodes {
+			if err := n.start(node, always); err != nil {
+				return nil, err
+			}
 		}
-		return n, nil
+		return n, n.await(ctx)
 	}
 }
 
-func (n *natsServers) start(ctx context.Context, dir string, always bool) error {
-	p, err := newPKI(dir)
+func (n *natsServers) start(node launch.Node, always bool) error {
+	if err := n.site.IssueNode(node); err != nil {
+		return err
+	}
+	text, err := json.Marshal(natsConfig{Node: node, All: n.nodes, Dir: n.site.File(node.ID),
+		Files: n.site.FilesOf(node.ID), Always: always})
 	if err != nil {
 		return err
 	}
-	if n.files, err = p.issue("bench", identity.RoleClient); err != nil {
-		return err
-	}
-	free, err := ports(2 * n.nodes)
-	if err != nil {
-		return err
-	}
-	var routes []string
-	for i := range n.nodes {
-		routes = append(routes, fmt.Sprintf("nats://127.0.0.1:%d", free[n.nodes+i]))
-	}
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	for i := range n.nodes {
-		f, err := p.issue(fmt.Sprint("n", i+1), identity.RoleBroker)
-		if err != nil {
-			return err
-		}
-		c := natsConfig{Name: fmt.Sprint("n", i+1), Dir: filepath.Join(dir, fmt.Sprint("n", i+1)), Port: free[i],
-			Cert: f.cert, Key: f.key, CA: f.ca, Always: always}
-		if n.nodes > 1 {
-			c.ClusterPort, c.Routes = free[n.nodes+i], routes
-		}
-		text, err := json.Marshal(c)
-		if err != nil {
-			return err
-		}
-		child := exec.Command(self)
-		child.Env = append(os.Environ(), serverEnv+"="+string(text))
-		child.Stderr = os.Stderr
-		child.SysProcAttr = withParent()
-		if err := child.Start(); err != nil {
-			return err
-		}
-		n.children = append(n.children, child)
-		n.urls = append(n.urls, fmt.Sprintf("tls://127.0.0.1:%d", free[i]))
-	}
-	return n.await(ctx)
+	return n.spawn(launch.Options{Env: []string{serverEnv + "=" + string(text)}, Stderr: os.Stderr})
 }
 
 // await waits until every server answers.
 func (n *natsServers) await(ctx context.Context) error {
-	for _, url := range n.urls {
+	for _, node := range n.nodes {
 		err := retry(ctx, func() error {
-			c, err := n.connect(url)
+			c, err := n.connect(node)
 			if err == nil {
 				c.Close()
 			}
@@ -108,55 +67,30 @@ func (n *natsServers) await(ctx context.Context) error {
 }
 
 // retry tries a step until it works or ctx ends.
-func retry(ctx context.Context, step func() error) error {
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := step()
-		if err == nil {
+func retry(ctx context.Context, step func() error) (err error) {
+	for range tick.NowAndEvery(ctx, 50*time.Millisecond) {
+		if err = step(); err == nil {
 			return nil
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
-		}
 	}
+	return errors.Join(context.Cause(ctx), err)
 }
 
-func (n *natsServers) connect(url string) (*nats.Conn, error) {
-	return nats.Connect(url, nats.ClientCert(n.files.cert, n.files.key), nats.RootCAs(n.files.ca), nats.DontRandomize(),
-		nats.IgnoreDiscoveredServers(), nats.TLSHandshakeFirst())
-}
-
-func (n *natsServers) pids() (list []int) {
-	for _, c := range n.children {
-		list = append(list, c.Process.Pid)
-	}
-	return list
-}
-
-func (n *natsServers) stop() {
-	for _, c := range n.children {
-		_ = c.Process.Kill()
-		_ = c.Wait()
-	}
+func (n *natsServers) connect(node launch.Node) (*nats.Conn, error) {
+	return nats.Connect("tls://"+node.Client, nats.ClientCert(n.client.Cert, n.client.Key), nats.RootCAs(n.client.CA),
+		nats.DontRandomize(), nats.IgnoreDiscoveredServers(), nats.TLSHandshakeFirst())
 }
 
 // topic makes a stream of one subject.
 func (n *natsServers) topic(ctx context.Context, name string) error {
 	return retry(ctx, func() error { // a cluster needs its meta leader first
-		c, err := n.connect(n.urls[0])
+		c, err := n.dialAt(n.nodes[0], name)
 		if err != nil {
 			return err
 		}
-		defer c.Close()
-		js, err := jetstream.New(c)
-		if err != nil {
-			return err
-		}
-		_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name},
-			Storage: jetstream.FileStorage, Replicas: n.nodes, AllowBatchPublish: n.fast})
+		defer c.close()
+		_, err = c.js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name},
+			Storage: jetstream.FileStorage, Replicas: len(n.nodes), AllowBatchPublish: n.fast})
 		return err
 	})
 }
@@ -164,43 +98,39 @@ func (n *natsServers) topic(ctx context.Context, name string) error {
 // dial connects to the server that leads the stream.
 func (n *natsServers) dial(ctx context.Context, topic string) (c conn, err error) {
 	err = retry(ctx, func() error {
-		url, err := n.leader(ctx, topic)
+		leader, err := n.leader(ctx, topic)
 		if err != nil {
 			return err
 		}
-		c, err = n.dialAt(url, topic)
+		c, err = n.dialAt(leader, topic)
 		return err
 	})
 	return c, err
 }
 
-func (n *natsServers) leader(ctx context.Context, topic string) (string, error) {
-	if n.nodes == 1 {
-		return n.urls[0], nil
+func (n *natsServers) leader(ctx context.Context, topic string) (none launch.Node, _ error) {
+	if len(n.nodes) == 1 {
+		return n.nodes[0], nil
 	}
-	c, err := n.connect(n.urls[0])
+	c, err := n.dialAt(n.nodes[0], topic)
 	if err != nil {
-		return "", err
+		return none, err
 	}
-	defer c.Close()
-	js, err := jetstream.New(c)
+	defer c.close()
+	stream, err := c.js.Stream(ctx, topic)
 	if err != nil {
-		return "", err
+		return none, err
 	}
-	stream, err := js.Stream(ctx, topic)
-	if err != nil {
-		return "", err
-	}
-	for i, url := range n.urls {
-		if at := stream.CachedInfo().Cluster; at != nil && at.Leader == fmt.Sprint("n", i+1) {
-			return url, nil
+	for _, node := range n.nodes {
+		if at := stream.CachedInfo().Cluster; at != nil && at.Leader == node.ID {
+			return node, nil
 		}
 	}
-	return "", errors.New("the stream has no leader yet")
+	return none, errors.New("the stream has no leader yet")
 }
 
-func (n *natsServers) dialAt(url, topic string) (*natsConn, error) {
-	c, err := n.connect(url)
+func (n *natsServers) dialAt(node launch.Node, topic string) (*natsConn, error) {
+	c, err := n.connect(node)
 	if err != nil {
 		return nil, err
 	}

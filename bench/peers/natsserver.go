@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // serverEnv makes this program a nats-server with the configuration that is its value.
@@ -18,12 +20,11 @@ const serverEnv = "WAXWING_PEERS_NATS"
 
 // natsConfig is the configuration of a child process.
 type natsConfig struct {
-	Name, Dir     string
-	Port          int
-	ClusterPort   int // 0 = alone
-	Routes        []string
-	Cert, Key, CA string
-	Always        bool // sync_interval: always
+	Node   launch.Node
+	All    []launch.Node // of its cluster
+	Dir    string
+	Files  launch.Files
+	Always bool // sync_interval: always
 }
 
 // serveNATS is one server, until it is killed.
@@ -32,22 +33,18 @@ func serveNATS(text string) error {
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
 		return fmt.Errorf("%s: %w", serverEnv, err)
 	}
-	tlsConfig, err := files{c.Cert, c.Key, c.CA}.load()
+	tlsConfig, err := c.Files.PlainTLS()
 	if err != nil {
 		return err
 	}
-	o := &server.Options{ServerName: c.Name, Host: "127.0.0.1", Port: c.Port, NoSigs: true, NoLog: true,
+	o := &server.Options{ServerName: c.Node.ID, Host: "127.0.0.1", Port: port(c.Node.Client), NoSigs: true, NoLog: true,
 		JetStream: true, StoreDir: c.Dir, SyncAlways: c.Always,
 		TLS: true, TLSVerify: true, TLSConfig: tlsConfig, TLSTimeout: 10, TLSHandshakeFirst: true}
-	if c.ClusterPort > 0 {
-		o.Cluster = server.ClusterOpts{Name: "peers", Host: "127.0.0.1", Port: c.ClusterPort, TLSConfig: tlsConfig,
+	if len(c.All) > 1 {
+		o.Cluster = server.ClusterOpts{Name: "peers", Host: "127.0.0.1", Port: port(c.Node.Peer), TLSConfig: tlsConfig,
 			TLSTimeout: 10}
-		for _, text := range c.Routes {
-			u, err := url.Parse(text)
-			if err != nil {
-				return err
-			}
-			o.Routes = append(o.Routes, u)
+		for _, n := range c.All {
+			o.Routes = append(o.Routes, &url.URL{Scheme: "nats", Host: n.Peer})
 		}
 	}
 	s, err := server.NewServer(o)
@@ -64,6 +61,3 @@ func serveNATS(text string) error {
 	s.Shutdown()
 	return nil
 }
-
-// withParent lets the kernel end a child with this process.
-func withParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // redisPipeline is how many XADDs a connection sends at once, and how many may wait meanwhile: together as many as NATS
@@ -18,11 +18,7 @@ import (
 const redisPipeline = asyncPending / 2
 
 // redisServer is one redis-server of this machine, with a stream for each topic.
-type redisServer struct {
-	files   files
-	address string
-	child   *exec.Cmd
-}
+type redisServer struct{ *servers }
 
 // needRedis says whether there is a redis-server.
 func needRedis() error {
@@ -33,44 +29,22 @@ func needRedis() error {
 }
 
 // startRedis needs redis-server in PATH, with TLS.
-func startRedis(ctx context.Context, _ *settings, dir string) (system, error) {
-	ctx, cancel := context.WithTimeout(ctx, startWait)
-	defer cancel()
-	r := &redisServer{}
-	if err := r.start(ctx, dir); err != nil {
-		r.stop()
+func startRedis(ctx context.Context, _ *settings, s *servers) (system, error) {
+	node := s.nodes[0]
+	if err := s.site.IssueNode(node); err != nil {
 		return nil, err
 	}
-	return r, nil
-}
-
-func (r *redisServer) start(ctx context.Context, dir string) error {
-	p, err := newPKI(dir)
-	if err != nil {
-		return err
-	}
-	if r.files, err = p.issue("bench", identity.RoleClient); err != nil {
-		return err
-	}
-	f, err := p.issue("n1", identity.RoleBroker)
-	if err != nil {
-		return err
-	}
-	free, err := ports(1)
-	if err != nil {
-		return err
-	}
-	r.address = fmt.Sprintf("127.0.0.1:%d", free[0])
-	r.child = exec.Command("redis-server", "--bind", "127.0.0.1", "--port", "0", "--tls-port", fmt.Sprint(free[0]),
-		"--dir", dir,
-		"--tls-cert-file", f.cert, "--tls-key-file", f.key, "--tls-ca-cert-file", f.ca, "--tls-auth-clients", "yes",
+	f := s.site.FilesOf(node.ID)
+	args := []string{"--bind", "127.0.0.1", "--port", "0", "--tls-port", fmt.Sprint(port(node.Client)),
+		"--dir", s.site.Dir,
+		"--tls-cert-file", f.Cert, "--tls-key-file", f.Key, "--tls-ca-cert-file", f.CA, "--tls-auth-clients", "yes",
 		"--tls-protocols", "TLSv1.3",
-		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0")
-	r.child.SysProcAttr = withParent()
-	if err := r.child.Start(); err != nil {
-		return err
+		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"}
+	if err := s.spawn(launch.Options{Binary: "redis-server", Args: args}); err != nil {
+		return nil, err
 	}
-	return retry(ctx, func() error {
+	r := &redisServer{s}
+	return r, retry(ctx, func() error {
 		c, err := r.connect()
 		if err != nil {
 			return err
@@ -81,21 +55,12 @@ func (r *redisServer) start(ctx context.Context, dir string) error {
 }
 
 func (r *redisServer) connect() (*redis.Client, error) {
-	t, err := r.files.load()
+	t, err := r.client.PlainTLS()
 	if err != nil {
 		return nil, err
 	}
-	return redis.NewClient(&redis.Options{Addr: r.address, TLSConfig: t, PoolSize: 1, MaxRetries: -1,
+	return redis.NewClient(&redis.Options{Addr: r.nodes[0].Client, TLSConfig: t, PoolSize: 1, MaxRetries: -1,
 		ReadTimeout: startWait}), nil
-}
-
-func (r *redisServer) pids() []int { return []int{r.child.Process.Pid} }
-
-func (r *redisServer) stop() {
-	if r.child != nil && r.child.Process != nil {
-		_ = r.child.Process.Kill()
-		_ = r.child.Wait()
-	}
 }
 
 // topic does nothing: the first XADD creates the stream.

@@ -103,12 +103,7 @@ func (g *group) settled(ctx context.Context) error {
 
 // shared publishes records, and then has a group share and acknowledge them. Time counts from before the members join
 // until the last acknowledgement has arrived; CPU is that of publishing, too.
-func shared(ctx context.Context, s *settings, sys system, members int) (result, error) {
-	clients, err := connect(ctx, sys, members+1)
-	if err != nil {
-		return result{}, err
-	}
-	defer closeAll(clients)
+func shared(ctx context.Context, s *settings, clients []conn) (result, error) {
 	if err := stream(ctx, clients[0], s.size, 0, s.records); err != nil {
 		return result{}, err
 	}
@@ -125,15 +120,11 @@ func shared(ctx context.Context, s *settings, sys system, members int) (result, 
 
 // both publishes over several connections, while as many members of a group share and acknowledge. Time counts until
 // the last is acknowledged.
-func both(ctx context.Context, s *settings, sys system, each int) (result, error) {
-	clients, err := connect(ctx, sys, 2*each)
-	if err != nil {
-		return result{}, err
-	}
-	defer closeAll(clients)
+func both(ctx context.Context, s *settings, clients []conn) (result, error) {
 	if err := clients[0].group(ctx); err != nil {
 		return result{}, fmt.Errorf("make the group: %w", err)
 	}
+	each := len(clients) / 2
 	g := &group{members: clients[each:], asks: clients[0]}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -147,7 +138,7 @@ func both(ctx context.Context, s *settings, sys system, each int) (result, error
 		}
 		published <- err
 	}()
-	err = g.consume(ctx, n)
+	err := g.consume(ctx, n)
 	took := time.Since(begin)
 	if err != nil {
 		cancel(err)

@@ -1,14 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
-	"slices"
-	"strconv"
-	"strings"
 )
 
 // system is a running broker or cluster.
@@ -18,9 +13,6 @@ type system interface {
 
 	// dial connects to the node that leads a topic.
 	dial(ctx context.Context, topic string) (conn, error)
-
-	pids() []int
-	stop()
 }
 
 // conn is one client connection. One goroutine uses it.
@@ -54,40 +46,27 @@ type conn interface {
 type kind struct {
 	name       string
 	durability string
-	start      func(ctx context.Context, s *settings, dir string) (system, error)
+	nodes      int
+	start      func(context.Context, *settings, *servers) (system, error)
 	need       func() error // says what this machine lacks; nil = no requirements
 }
 
 var kinds = []kind{
-	{name: "waxwing-3", durability: "fsynced by a majority of 3", start: waxwingKind(3)},
-	{name: "waxwing-1", durability: "fsynced on 1 node", start: waxwingKind(1)},
+	{name: "waxwing-3", durability: "fsynced by a majority of 3", nodes: 3, start: startWaxwing},
+	{name: "waxwing-1", durability: "fsynced on 1 node", nodes: 1, start: startWaxwing},
 	{name: "nats-3", durability: "raft log fsynced by a majority of 3 (sync_interval: always)",
-		start: natsKind(3, true, false)},
-	{name: "nats-3-fast", durability: "the same, fast batch publish", start: natsKind(3, true, true)},
+		nodes: 3, start: natsKind(true, false)},
+	{name: "nats-3-fast", durability: "the same, fast batch publish", nodes: 3, start: natsKind(true, true)},
 	{name: "nats-3-default", durability: "page cache of a majority of 3, fsynced every 2 min",
-		start: natsKind(3, false, false)},
-	{name: "nats-1", durability: "fsynced on 1 node (sync_interval: always)", start: natsKind(1, true, false)},
-	{name: "redis-1", durability: "AOF fsynced on 1 node (appendfsync always)", start: startRedis, need: needRedis},
-	{name: "nats-1-default", durability: "page cache of 1 node, fsynced every 2 min", start: natsKind(1, false, false)},
+		nodes: 3, start: natsKind(false, false)},
+	{name: "nats-1", durability: "fsynced on 1 node (sync_interval: always)", nodes: 1, start: natsKind(true, false)},
+	{name: "redis-1", durability: "AOF fsynced on 1 node (appendfsync always)", nodes: 1, start: startRedis,
+		need: needRedis},
+	{name: "nats-1-default", durability: "page cache of 1 node, fsynced every 2 min", nodes: 1,
+		start: natsKind(false, false)},
 }
 
-func names() (list []string) {
-	for _, k := range kinds {
-		list = append(list, k.name)
-	}
-	return list
-}
-
-func choose(text string) (chosen []kind, err error) {
-	for name := range strings.SplitSeq(text, ",") {
-		i := slices.IndexFunc(kinds, func(k kind) bool { return k.name == name })
-		if i < 0 {
-			return nil, fmt.Errorf("-systems: %q is none of %s", name, strings.Join(names(), ", "))
-		}
-		chosen = append(chosen, kinds[i])
-	}
-	return chosen, nil
-}
+func (k kind) String() string { return k.name }
 
 // present leaves out the systems that this machine cannot run, and says which and why.
 func present(chosen []kind) (here []kind, missing []string) {
@@ -112,20 +91,4 @@ func build(ctx context.Context, out string) error {
 			err, text)
 	}
 	return nil
-}
-
-// cpuSeconds is the processor time that processes have used, as the kernel counts it (proc(5), in ticks of 10 ms).
-func cpuSeconds(pids []int) (sum float64) {
-	for _, pid := range pids {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
-			continue
-		}
-		f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-		for _, i := range []int{11, 12} {
-			ticks, _ := strconv.ParseFloat(f[i], 64)
-			sum += ticks / 100
-		}
-	}
-	return sum
 }

@@ -88,11 +88,13 @@ func rates(before, after *state.View, seconds float64) map[topic.Name]float64 {
 
 func totalLag(view *state.View) (total uint64) {
 	meter := LagMeter{View: view, Include: func(topic.Name) bool { return true }}
-	view.Groups("", func(g *state.Group) bool {
+	for g := range view.Groups("") {
 		lag, complete := meter.Lag(g)
 		total += lag
-		return complete
-	})
+		if !complete {
+			break
+		}
+	}
 	for g := range view.KafkaGroups("") {
 		lag, _ := meter.KafkaLag(g)
 		total += lag

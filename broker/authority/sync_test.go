@@ -22,7 +22,7 @@ func TestA06LostAdmin(t *testing.T) {
 		}
 	}()
 	r, _, err := n.Replica.ProposeAndWait(t.Context(),
-		state.AppendSetPolicy(nil, &state.SetPolicy{Expect: 1,
+		state.Encode(&state.SetPolicy{Expect: 1,
 			Document: []byte(brokertest.PolicyFor("c", "publish", `">"`)), By: "test"}))
 	if err != nil || !r.Status.Done() {
 		t.Fatal(r, err)

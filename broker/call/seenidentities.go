@@ -69,9 +69,9 @@ func (rt *Router) Seen(ctx context.Context, e *protocol.Revocation) (seen bool, 
 		return true, nil
 	}
 	var mu sync.Mutex
-	var questions sync.WaitGroup
+	var queries sync.WaitGroup
 	for _, node := range rt.node.Replica.OtherNodes() {
-		questions.Go(func() {
+		queries.Go(func() {
 			answer, ok := rt.query(ctx, node.ID, &protocol.PeerSeen{Entry: *e}).(*protocol.Revoked)
 			mu.Lock()
 			defer mu.Unlock()
@@ -80,7 +80,7 @@ func (rt *Router) Seen(ctx context.Context, e *protocol.Revocation) (seen bool, 
 			}
 		})
 	}
-	questions.Wait()
+	queries.Wait()
 	slices.Sort(silent)
 	return seen, silent
 }

@@ -25,7 +25,7 @@ type coordinator struct {
 	id         state.GroupID
 	resets     uint64
 	secret     [16]byte      // random; see nameOf
-	grantsFrom time.Time     // no records are leased before this time
+	leasesFrom time.Time     // no records are leased before this time
 	wake       chan struct{} // cap 1
 
 	mu      sync.Mutex
@@ -45,11 +45,16 @@ var ErrReset = &request.Error{Code: protocol.CodeNotLeader, Text: "the group was
 
 // group returns the current state of the group, or why it can have no coordinator here.
 func (l *coordinator) group(view *state.View) (*state.Group, *request.Error) {
-	g, ok := view.Group(l.name)
+	return Current(view, l.name, l.id, l.resets)
+}
+
+// Current returns a group, unless it was deleted or reset since it had this ID and number of resets.
+func Current(view *state.View, name topic.Name, id state.GroupID, resets uint64) (*state.Group, *request.Error) {
+	g, ok := view.Group(name)
 	switch {
-	case !ok || g.ID != l.id:
-		return nil, NotFound(l.name)
-	case g.Resets != l.resets:
+	case !ok || g.ID != id:
+		return nil, NotFound(name)
+	case g.Resets != resets:
 		return nil, ErrReset
 	}
 	return g, nil
@@ -163,7 +168,7 @@ func releaseUnclaimed(table *lease.Table, now time.Time, name lease.Member, reco
 }
 
 // GiveBack implements Registration.
-func (m *member) GiveBack(g lease.Grant, after time.Duration) {
+func (m *member) GiveBack(g lease.Range, after time.Duration) {
 	l := m.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -240,8 +245,8 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 	var blind lease.Record
 	var look bool
 	switch {
-	case now.Before(l.grantsFrom):
-		again = l.grantsFrom
+	case now.Before(l.leasesFrom):
+		again = l.leasesFrom
 	case !g.Paused:
 		l.leaseLocked(now, view)
 		if needsLookahead(&g.Spec) || l.table.AwaitsMarks() {
@@ -265,8 +270,8 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 // reportIdleLocked tells each member without leases, once, that there are no records for it.
 func (l *coordinator) reportIdleLocked() {
 	for _, m := range l.members {
-		if !m.toldIdle && l.table.Held(m.Name) == 0 {
-			m.toldIdle = true
+		if !m.idleSent && l.table.Held(m.Name) == 0 {
+			m.idleSent = true
 			m.Receiver.Leased(nil, 0)
 		}
 	}
@@ -336,8 +341,8 @@ func (l *coordinator) leaseLocked(now time.Time, view *state.View) {
 		if may == nil {
 			continue // the node that it is connected to ends it
 		}
-		if grants := l.table.Take(now, m.Name, m.Window-l.table.Held(m.Name), source, may); len(grants) > 0 {
-			m.Receiver.Leased(grants, view.Applied())
+		if ranges := l.table.Take(now, m.Name, m.Window-l.table.Held(m.Name), source, may); len(ranges) > 0 {
+			m.Receiver.Leased(ranges, view.Applied())
 		}
 	}
 }

@@ -63,11 +63,12 @@ type Coordinators struct {
 	since   time.Time                      // Guarded by mu. When that was noticed.
 	sinceMs int64                          // Guarded by mu. The same, in log time.
 	byGroup map[state.GroupID]*coordinator // Guarded by mu.
+	reached chan struct{}                  // Guarded by mu. Closed and replaced by onConnected.
 }
 
 // New makes the coordinators of a node.
 func New(o Options) *Coordinators {
-	c := &Coordinators{options: o, stopped: make(chan struct{})}
+	c := &Coordinators{options: o, stopped: make(chan struct{}), reached: make(chan struct{})}
 	c.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: c.linkTarget, Serve: c.serveLeaderLink,
 		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
 			return o.Replica.OpenLink(ctx, to, protocol.PeerGroup)
@@ -88,7 +89,40 @@ func (c *Coordinators) Run(ctx context.Context) {
 	for l := range source.Changes(ctx) {
 		c.followTerm(l)
 		if l.Ready {
-			c.options.Connected()
+			c.onConnected()
+		}
+	}
+}
+
+// onConnected announces that this node has begun to coordinate, or has opened a link to the leader.
+func (c *Coordinators) onConnected() {
+	c.mu.Lock()
+	close(c.reached)
+	c.reached = make(chan struct{})
+	c.mu.Unlock()
+	c.options.Connected()
+}
+
+// awaitLeader waits for a link to the leader, or until this node coordinates: then the link is nil. ok is false if ctx
+// ends first.
+func (c *Coordinators) awaitLeader(ctx context.Context) (_ *leaderLink, ok bool) {
+	for {
+		now, changed := c.options.Replica.Leadership().Watch()
+		c.mu.Lock()
+		term, reached := c.term, c.reached
+		c.mu.Unlock()
+		if !now.Self {
+			if l := c.leaderLink(); l != nil {
+				return l, true
+			}
+		} else if term == now.Term {
+			return nil, true
+		}
+		select {
+		case <-changed:
+		case <-reached:
+		case <-ctx.Done():
+			return nil, false
 		}
 	}
 }
@@ -100,50 +134,42 @@ func (c *Coordinators) followTerm(l leader.Info) {
 		term = l.Term
 	}
 	c.mu.Lock()
-	var old map[state.GroupID]*coordinator
+	defer c.mu.Unlock()
 	if term != c.term && !c.closed {
-		old = c.byGroup
-		c.term, c.since, c.sinceMs, c.byGroup = term, time.Now(), c.options.Replica.LogTimeMs(),
-			map[state.GroupID]*coordinator{}
+		c.endAllLocked(errNotCoordinator)
+		c.term, c.since, c.sinceMs = term, time.Now(), c.options.Replica.LogTimeMs()
 	}
-	c.mu.Unlock()
-	for _, l := range old {
-		l.close(errNotCoordinator)
+}
+
+// endAllLocked ends and forgets all coordinators.
+func (c *Coordinators) endAllLocked(why *request.Error) {
+	for _, l := range c.byGroup {
+		l.close(why)
 	}
+	c.term, c.byGroup = 0, map[state.GroupID]*coordinator{}
 }
 
 // Close ends all coordinators and waits for their loops.
 func (c *Coordinators) Close() {
 	c.mu.Lock()
-	old := c.byGroup
 	if !c.closed {
+		c.closed = true
 		close(c.stopped)
+		c.endAllLocked(request.ErrShutdown)
 	}
-	c.closed, c.term, c.byGroup = true, 0, nil
 	c.mu.Unlock()
-	for _, l := range old {
-		l.close(request.ErrShutdown)
-	}
 	c.work.Wait()
 }
 
 // Refresh ends the coordinators of deleted groups, and lets the others check rights and settings again.
 func (c *Coordinators) Refresh(view *state.View) {
 	c.mu.Lock()
-	gone, left := map[*coordinator]*request.Error{}, []*coordinator{}
+	defer c.mu.Unlock()
 	for id, l := range c.byGroup {
 		if _, fail := l.group(view); fail != nil {
-			gone[l] = fail
+			l.close(fail)
 			delete(c.byGroup, id)
-		} else {
-			left = append(left, l)
 		}
-	}
-	c.mu.Unlock()
-	for l, fail := range gone {
-		l.close(fail)
-	}
-	for _, l := range left {
 		l.signal()
 	}
 }
@@ -190,7 +216,7 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	l = &coordinator{options: &c.options, work: &c.work, name: g.Name, id: g.ID, resets: g.Resets,
 		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{}}
 	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it
-		l.grantsFrom = c.since.Add(registerWait)
+		l.leasesFrom = c.since.Add(registerWait)
 	}
 	rand.Read(l.secret[:])
 	l.restoreDetached(g)

@@ -45,8 +45,7 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *request.Erro
 		done(0, fail)
 		return
 	}
-	cmd := state.AppendDetachLeases(nil,
-		&state.DetachLeases{Group: l.name, ID: l.id, Resets: l.resets, Holder: holder, Items: items})
+	cmd := state.Encode(&state.DetachLeases{Group: l.name, ID: l.id, Resets: l.resets, Holder: holder, Items: items})
 	l.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
 		count, fail := 0, l.proposalError(&r, err)
 		switch {

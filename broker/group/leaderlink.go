@@ -60,7 +60,7 @@ func (c *Coordinators) serveLeaderLink(ctx context.Context, conn *peer.Conn) err
 	l := &leaderLink{authority: c.options.Authority, registrations: map[uint64]*remoteRegistration{}}
 	l.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax, OnMessage: l.onMessage})
 	c.link.Store(l)
-	c.options.Connected()
+	c.onConnected()
 	err := l.link.Run(ctx)
 	c.link.Store(nil)
 	l.end()
@@ -143,8 +143,8 @@ func ask[A protocol.Message](l *leaderLink, m protocol.Message, done func(A, *re
 }
 
 // GiveBack implements Registration.
-func (r *remoteRegistration) GiveBack(g lease.Grant, after time.Duration) {
-	r.leader.link.Notify(&protocol.LeaseReturn{Registration: r.number, Range: rangeOf(g),
+func (r *remoteRegistration) GiveBack(g lease.Range, after time.Duration) {
+	r.leader.link.Notify(&protocol.LeaseReturn{Registration: r.number, Range: toWireRange(g),
 		DelayMs: uint64(after.Milliseconds())})
 }
 
@@ -154,30 +154,30 @@ func (r *remoteRegistration) Leave(delivered []protocol.HeldRecord) {
 	r.leader.link.Notify(&protocol.LeaseLeave{Registration: r.number, HasHeld: true, Held: delivered})
 }
 
-func rangeOf(g lease.Grant) protocol.LeasedRange {
+func toWireRange(g lease.Range) protocol.LeasedRange {
 	return protocol.LeasedRange{ID: uint64(g.Partition), Offset: int64(g.Offset), Count: g.Count, Attempt: g.Attempt}
 }
 
-func grantOf(r *protocol.LeasedRange) lease.Grant {
-	return lease.Grant{Record: lease.Record{Partition: topic.PartitionID(r.ID), Offset: topic.Offset(r.Offset)},
+func fromWireRange(r *protocol.LeasedRange) lease.Range {
+	return lease.Range{Record: lease.Record{Partition: topic.PartitionID(r.ID), Offset: topic.Offset(r.Offset)},
 		Count: r.Count, Attempt: r.Attempt}
 }
 
 // onMessage handles messages from the leader that are not answers.
 func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 	switch m := m.(type) {
-	case *protocol.LeaseGrant:
+	case *protocol.LeaseAssign:
 		l.mu.Lock()
 		r := l.registrations[m.Registration]
 		l.mu.Unlock()
 		if r == nil {
 			return nil
 		}
-		grants := make([]lease.Grant, len(m.Ranges))
+		ranges := make([]lease.Range, len(m.Ranges))
 		for i := range m.Ranges {
-			grants[i] = grantOf(&m.Ranges[i])
+			ranges[i] = fromWireRange(&m.Ranges[i])
 		}
-		r.receiver.Leased(grants, m.Applied)
+		r.receiver.Leased(ranges, m.Applied)
 	case *protocol.LeaseEnd:
 		if r := l.take(m.Registration); r != nil {
 			r.Leave(nil) // the leader forgets its number

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
 )
@@ -20,27 +19,22 @@ const (
 func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupLeases {
 	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
 	defer cancel()
-	for range tick.NowAndEvery(ctx, RetryDelay) {
-		if l, ok := c.localLeases(g); ok {
-			return l
-		}
-		if l := c.leaderLink(); l != nil {
-			return l.leases(ctx, g)
-		}
+	if link, _ := c.awaitLeader(ctx); link != nil {
+		return link.leases(ctx, g)
 	}
-	return protocol.GroupLeases{}
+	return c.localLeases(g)
 }
 
-// localLeases returns the leases that this node knows as the leader.
-func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupLeases, ok bool) {
+// localLeases returns the leases that this node knows as the leader. On another node they are not Known.
+func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupLeases) {
 	if !c.options.Replica.IsLeader() {
-		return m, false
+		return m
 	}
 	c.mu.Lock()
 	l, leads := c.byGroup[g.ID], c.term != 0
 	c.mu.Unlock()
 	if m.Known = leads; l == nil {
-		return m, leads
+		return m
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -53,5 +47,5 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupLeases, ok b
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Node, b.Node))
 	})
 	m.Members = m.Members[:min(len(m.Members), membersShown)]
-	return m, true
+	return m
 }

@@ -27,8 +27,8 @@ type Member struct {
 // Receiver receives the leases of a member. Its methods must not block: the coordinator calls them with its lock held.
 type Receiver interface {
 	// Leased adds records that the member holds from now on. They are readable on nodes that have applied index.
-	// A call without grants says that there are no records for the member now.
-	Leased(grants []lease.Grant, index uint64)
+	// A call without ranges says that there are no records for the member now.
+	Leased(ranges []lease.Range, index uint64)
 
 	// Ended says that the registration has ended, and why. If Moved(fail), the member should register again.
 	Ended(fail *request.Error)
@@ -45,7 +45,7 @@ type Registration interface {
 	Detach(held []protocol.HeldRecord, done func(int, *request.Error))
 
 	// GiveBack returns records that were never sent. They can be leased again after the given time.
-	GiveBack(g lease.Grant, after time.Duration)
+	GiveBack(g lease.Range, after time.Duration)
 
 	// Leave ends the registration and frees the records that the member holds. Only those in delivered count as
 	// deliveries.
@@ -95,5 +95,5 @@ type member struct {
 	Member
 	coordinator *coordinator
 	node        string // that it is connected to
-	toldIdle    bool   // Guarded by coordinator.mu.
+	idleSent    bool   // Guarded by coordinator.mu.
 }

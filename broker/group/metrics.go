@@ -64,9 +64,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 // figures returns the values of all groups, by label.
 func (m *groupMetrics) figures() map[string]*groupFigures {
 	view := m.c.options.Replica.View()
-	var groups []*state.Group
-	view.Groups("", func(g *state.Group) bool { groups = append(groups, g); return true })
-	slices.SortFunc(groups, func(a, b *state.Group) int { return cmp.Compare(a.ID, b.ID) })
+	groups := slices.SortedFunc(view.Groups(""), func(a, b *state.Group) int { return cmp.Compare(a.ID, b.ID) })
 	m.c.mu.Lock()
 	tables := maps.Clone(m.c.byGroup)
 	m.c.mu.Unlock()

@@ -32,10 +32,10 @@ type remoteReceiver struct {
 }
 
 // Leased implements Receiver. The members' windows bound what waits here.
-func (r remoteReceiver) Leased(grants []lease.Grant, index uint64) {
-	m := &protocol.LeaseGrant{Registration: r.number, Applied: index}
-	for _, g := range grants {
-		m.Ranges = append(m.Ranges, rangeOf(g))
+func (r remoteReceiver) Leased(ranges []lease.Range, index uint64) {
+	m := &protocol.LeaseAssign{Registration: r.number, Applied: index}
+	for _, g := range ranges {
+		m.Ranges = append(m.Ranges, toWireRange(g))
 	}
 	r.link.Notify(m)
 }
@@ -87,7 +87,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 		r.coordinators.settleDetached(m, func(a *protocol.TakeSettled, fail *request.Error) { r.reply(id, a, fail) })
 	case *protocol.LeaseReturn:
 		if member := r.members[m.Registration]; member != nil {
-			member.GiveBack(grantOf(&m.Range), time.Duration(min(m.DelayMs, state.DelayMsMax))*time.Millisecond)
+			member.GiveBack(fromWireRange(&m.Range), time.Duration(min(m.DelayMs, state.DelayMsMax))*time.Millisecond)
 		}
 	case *protocol.LeaseLeave:
 		if member := r.members[m.Registration]; member != nil {
@@ -101,7 +101,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	case *protocol.GroupGet:
 		answer := &protocol.ConsumerGroup{}
 		if group, ok := r.coordinators.options.Replica.View().Group(topic.Name(m.Name)); ok {
-			answer.Leases, _ = r.coordinators.localLeases(group)
+			answer.Leases = r.coordinators.localLeases(group)
 		}
 		r.link.Reply(id, answer)
 	default:
@@ -125,12 +125,9 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {
 	if !options.Replica.IsLeader() {
 		return errNotCoordinator
 	}
-	group, ok := options.Replica.View().Group(topic.Name(m.Group))
-	switch {
-	case !ok || group.ID != state.GroupID(m.ID):
-		return NotFound(topic.Name(m.Group))
-	case group.Resets != m.Resets:
-		return ErrReset
+	group, fail := Current(options.Replica.View(), topic.Name(m.Group), state.GroupID(m.ID), m.Resets)
+	if fail != nil {
+		return fail
 	}
 	l := r.coordinators.coordinatorOf(group)
 	if l == nil {

@@ -74,7 +74,7 @@ func (m *member) check(list []protocol.Settlement) (items []state.Settlement, an
 func (m *member) checkRecord(now time.Time, r lease.Record, s *protocol.Settlement, cur *state.Cursor,
 	spec *state.GroupSpec, items *[]state.Settlement) bool {
 	table := m.coordinator.table
-	if now.Before(m.coordinator.grantsFrom) && !cur.Settled(r.Offset) && s.Attempt <= cur.Attempt(r.Offset).Count {
+	if now.Before(m.coordinator.leasesFrom) && !cur.Settled(r.Offset) && s.Attempt <= cur.Attempt(r.Offset).Count {
 		return false // that delivery is over; the current holder may not have registered yet
 	}
 	if s.Op == protocol.SettleExtend {
@@ -178,7 +178,7 @@ func (l *coordinator) propose(by identity.Principal, spki [32]byte, items []stat
 // proposeOne proposes settlements as one command.
 func (l *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*request.Error, uint64)) {
-	cmd := state.AppendSettle(nil, &state.Settle{Group: l.name, ID: l.id, Resets: l.resets, By: string(by), SPKI: spki,
+	cmd := state.Encode(&state.Settle{Group: l.name, ID: l.id, Resets: l.resets, By: string(by), SPKI: spki,
 		PolicyVersion: l.options.Authority.Policy().Version(), Items: items})
 	began := time.Now()
 	l.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {

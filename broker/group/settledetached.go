@@ -33,19 +33,21 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 	m *protocol.TakeSettle) (*protocol.TakeSettled, *request.Error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
-	for range tick.NowAndEvery(ctx, RetryDelay) {
+	for range tick.NowAndEvery(ctx, RetryDelay) { // the pause after a refused attempt
+		link, ok := c.awaitLeader(ctx)
+		if !ok {
+			break
+		}
 		forward := &protocol.PeerTakeSettle{RevocationVer: c.options.Authority.Version().Revocations,
 			Principal: string(client.Principal), SPKI: client.SPKI, Group: m.Group, Items: m.Items}
 		if err := c.options.Identity.Recheck(client); err != nil {
 			return nil, request.FromIdentity(err)
 		}
 		answer, fail := Await(ctx, func(done func(*protocol.TakeSettled, *request.Error)) {
-			if c.options.Replica.IsLeader() {
-				c.settleDetached(forward, done)
-			} else if l := c.leaderLink(); l != nil {
-				l.settleDetached(forward, done)
+			if link != nil {
+				link.settleDetached(forward, done)
 			} else {
-				done(nil, errNotCoordinator)
+				c.settleDetached(forward, done)
 			}
 		})
 		if fail == nil || fail == ErrNoAnswer || !Moved(fail) {

@@ -68,13 +68,13 @@ func (i *Issuer) recordLate(ctx context.Context, c *state.IssueCertificate) bool
 	if fail != nil {
 		return false
 	}
-	r, _, err := i.options.Replica.SubmitAndWait(ctx, a.Version(), state.AppendIssueCertificate(nil, c))
+	r, _, err := i.options.Replica.SubmitAndWait(ctx, a.Version(), state.Encode(c))
 	if err == nil && !r.Status.Done() {
 		i.options.Logger.Warn("a certificate that was renewed without a quorum cannot be recorded",
 			"identity", c.Certificate.Principal, "serial", c.Certificate.Serial, "reason", r.Text)
 	}
 	if err == nil && r.Status == state.StatusRevoked { // the old key may be revoked, which does not cover the new one
-		_, _, err = i.options.Replica.SubmitAndWait(ctx, a.Version(), state.AppendRevoke(nil, &state.Revoke{
+		_, _, err = i.options.Replica.SubmitAndWait(ctx, a.Version(), state.Encode(&state.Revoke{
 			By: string(i.options.Identity.Self().Principal),
 			Entry: state.Revocation{Kind: state.RevokeSerial, Value: c.Certificate.Serial, Issuer: c.Certificate.Issuer,
 				Reason: "renewal of a revoked certificate"}}))

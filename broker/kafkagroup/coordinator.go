@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -52,13 +53,8 @@ func (c *Coordinator) Lead(ctx context.Context) {
 			c.group(g.Name) // its members may never come back
 		}
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(expireEvery):
-			c.expireOffsets(ctx)
-		}
+	for tick.Pause(ctx, expireEvery) {
+		c.expireOffsets(ctx)
 	}
 }
 
@@ -74,7 +70,7 @@ func (c *Coordinator) expireOffsets(ctx context.Context) {
 		if offsets, whole := view.Expired(g, c.replica.LogTimeMs()); !whole && len(offsets) == 0 {
 			continue
 		}
-		cmd := state.AppendDeleteKafkaGroup(nil, &state.DeleteKafkaGroup{Group: g.Name, OnlyExpired: true})
+		cmd := state.Encode(&state.DeleteKafkaGroup{Group: g.Name, OnlyExpired: true})
 		if _, _, err := c.replica.ProposeAndWait(ctx, cmd); err != nil {
 			return // the next round tries again
 		}

@@ -172,7 +172,7 @@ func (c *consumer) commit() error {
 	if err != nil {
 		return err
 	}
-	r, _, err := c.f.replica.ProposeAndWait(c.f.Context(), state.AppendCommitOffsets(nil,
+	r, _, err := c.f.replica.ProposeAndWait(c.f.Context(), state.Encode(
 		&state.CommitOffsets{Group: "g", Generation: generation, Member: c.ID, By: c.Principal}))
 	if !r.Status.Done() {
 		return errors.New(r.Text)

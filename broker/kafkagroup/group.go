@@ -96,7 +96,7 @@ func (g *group) snapshot() state.KafkaGeneration {
 func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) error {
 	began := time.Now()
 	r, _, err := g.coordinator.replica.ProposeAndWait(ctx,
-		state.AppendSetGeneration(nil, &state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}))
+		state.Encode(&state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}))
 	for _, m := range g.members {
 		m.expires = m.expires.Add(time.Since(began))
 	}

@@ -28,7 +28,7 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 	if !ok {
 		return nil, request.Invalid("the certificate of this node has expired; connect to another node")
 	}
-	r, _, fail := c.Do(j, state.AppendCreateToken(nil, &state.CreateToken{Token: state.Token{
+	r, _, fail := c.Do(j, state.Encode(&state.CreateToken{Token: state.Token{
 		Hash: m.Hash, Principal: id, Hosts: m.Hosts, LifetimeMs: int64(m.LifetimeMs),
 		Creator:   issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		ExpiresMs: c.Node.Replica.LogTimeMs() + int64(m.TTLMs)}}))

@@ -53,10 +53,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	}
 	p := &deadLetterPage{node: c.Node, view: view, group: g, subject: c.Subject(),
 		records: group.RecordReader{Log: c.Node.Store},
-		answer:  &protocol.DeadRecords{}, most: int(m.Max), bodies: m.Bodies}
-	if p.most == 0 || p.most > deadPageMax {
-		p.most = deadPageMax
-	}
+		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies}
 	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
 		if pattern, err := topic.ParsePattern(text); err != nil || !p.subject.DecidePattern(policy.Consume, pattern).Allow {
 			p.answer.Hidden = true

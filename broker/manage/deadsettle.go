@@ -29,7 +29,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 	var cmd []byte
 	switch m.Op {
 	case protocol.DeadReplay:
-		cmd = state.AppendReplayDead(nil, &state.ReplayDead{Group: name, ID: g.ID, Items: redeliveries(m.Items),
+		cmd = state.Encode(&state.ReplayDead{Group: name, ID: g.ID, Items: redeliveries(m.Items),
 			By: string(c.Peer.Principal)})
 	case protocol.DeadPurge:
 		spans, deadLetters := spansOf(m.Items)
@@ -40,7 +40,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 			}
 			purge.DeadLetter = g.Spec.DeadLetterTopic()
 		}
-		cmd = state.AppendPurgeDead(nil, &purge)
+		cmd = state.Encode(&purge)
 	default:
 		return nil, request.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
 	}

@@ -32,7 +32,7 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 			return nil, fail
 		}
 	}
-	_, index, fail := c.Do(j, state.AppendAlterGroup(nil, &state.AlterGroup{Name: name, Mask: m.Mask, Spec: spec,
+	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Mask: m.Mask, Spec: spec,
 		By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

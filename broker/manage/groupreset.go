@@ -38,7 +38,7 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 	if fail != nil || m.Dry {
 		return plan, fail
 	}
-	r, index, fail := c.Do(j, state.AppendResetGroup(nil, &state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
+	r, index, fail := c.Do(j, state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
 		Starts: starts, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

@@ -37,7 +37,7 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 			return nil, fail
 		}
 	}
-	r, index, fail := c.Do(j, state.AppendCreateGroup(nil, &cmd))
+	r, index, fail := c.Do(j, state.Encode(&cmd))
 	if fail != nil {
 		return nil, fail
 	}
@@ -163,7 +163,7 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 	if fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.AppendAlterGroup(nil, &state.AlterGroup{Name: name, Mask: state.AlterPaused,
+	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Mask: state.AlterPaused,
 		Paused: m.Paused, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
@@ -177,9 +177,9 @@ func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDele
 	if fail != nil {
 		return nil, fail
 	}
-	cmd := state.AppendDeleteGroup(nil, &state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
+	cmd := state.Encode(&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
-		cmd = state.AppendDeleteKafkaGroup(nil, &state.DeleteKafkaGroup{Group: name})
+		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name})
 	}
 	_, index, fail := c.Do(j, cmd)
 	if fail != nil {

@@ -31,13 +31,14 @@ func allGroups(view *state.View, from string) iter.Seq2[topic.Name, anyGroup] {
 		defer stop()
 		k, _ := next()
 		more := true
-		view.Groups(from, func(g *state.Group) bool {
+		for g := range view.Groups(from) {
 			for ; more && k != nil && k.Name < g.Name; k, _ = next() {
 				more = yield(k.Name, anyGroup{kafka: k})
 			}
-			more = more && yield(g.Name, anyGroup{native: g})
-			return more
-		})
+			if !more || !yield(g.Name, anyGroup{native: g}) {
+				return
+			}
+		}
 		for ; more && k != nil; k, _ = next() {
 			more = yield(k.Name, anyGroup{kafka: k})
 		}
@@ -110,7 +111,7 @@ func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGro
 	for _, s := range starts {
 		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
 	}
-	if _, plan.Applied, fail = c.Do(j, state.AppendCommitOffsets(nil, &cmd)); fail != nil {
+	if _, plan.Applied, fail = c.Do(j, state.Encode(&cmd)); fail != nil {
 		return nil, fail
 	}
 	c.Node.Logger.Info("group reset", "group", g.Name, "by", c.Peer.Principal)

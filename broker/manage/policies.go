@@ -33,7 +33,7 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
 			Text: err.Error() + "; use force to apply it nevertheless"}
 	}
-	r, index, fail := c.Do(j, state.AppendSetPolicy(nil, &state.SetPolicy{Expect: m.Expect, Document: m.Document,
+	r, index, fail := c.Do(j, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
 		By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

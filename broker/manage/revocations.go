@@ -21,7 +21,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
 			Text: "this would revoke the certificate of this connection; use force to do it nevertheless"}
 	}
-	cmd := state.AppendRevoke(nil, &state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry})
+	cmd := state.Encode(&state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry})
 	before := c.Node.Replica.View().RevocationVersion()
 	r, index, fail := c.Do(j, cmd)
 	if fail != nil {

@@ -20,13 +20,13 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 	}
 	most := pageOf(m.Max, pageEntriesMax)
 	answer, bytes, view := &protocol.Schedules{}, 0, c.Node.Replica.View()
-	view.Schedule(topic.Offset(min(m.From, 1<<62)), func(s *state.Scheduled) bool {
+	for s := range view.Schedule(topic.Offset(min(m.From, 1<<62))) {
 		if !m.All && s.By != string(c.Peer.Principal) {
-			return true
+			continue
 		}
 		if len(answer.Records) == most || bytes > pageBytesMax {
 			answer.More = true
-			return false
+			break
 		}
 		target, _ := view.Partition(s.Target)
 		bytes += 128 + len(target.Topic) + len(s.By) + len(s.Postponed)
@@ -34,8 +34,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 			Partition: target.Index,
 			Due:       codec.TimeOf(s.DueMs), Created: codec.TimeOf(s.CreatedMs),
 			Publisher: s.By, Postponed: s.Postponed, Next: codec.TimeOf(s.NextMs)})
-		return true
-	})
+	}
 	return answer, nil
 }
 
@@ -46,7 +45,7 @@ func CancelScheduled(c *session.Caller, j cluster.AuthVersion, m *protocol.Sched
 	if c.Subject().Has(policy.Admin).Allow {
 		cmd.By = ""
 	}
-	_, index, fail := c.Do(j, state.AppendCancelScheduled(nil, &cmd))
+	_, index, fail := c.Do(j, state.Encode(&cmd))
 	if fail != nil {
 		return nil, fail
 	}

@@ -201,6 +201,8 @@ func snapshotError(c *session.Caller, err error) *request.Error {
 		c.Node.Logger.Error("snapshot met damaged data", "error", err)
 		return &request.Error{Code: protocol.CodeCorrupt,
 			Text: "stored data is damaged, so the snapshot is incomplete; the broker's log has the location"}
+	case errors.Is(err, storage.ErrInstalled):
+		return &request.Error{Code: protocol.CodeNotCaughtUp, Text: storage.ErrInstalled.Error()}
 	case errors.Is(err, storage.ErrClosed), c.Context().Err() != nil:
 		return request.ErrShutdown
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown:

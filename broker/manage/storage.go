@@ -15,9 +15,9 @@ const extentEntriesMax = 5_000
 
 // StorageStatus lists the segments of this node, one page at a time.
 func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Message, *request.Error) {
-	log, group := c.Node.Store, c.Node.Replica.Status()
+	log, replica := c.Node.Store, c.Node.Replica.Status()
 	space := log.Space()
-	answer := &protocol.Storage{Node: c.Node.ID, LogFirst: group.First, LogLast: group.Last,
+	answer := &protocol.Storage{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
 		Scrub: scrubInfo(log.ScrubStatus()),
 		Space: protocol.StorageSpace{Free: space.Free, Total: space.Total, Guard: space.Guard}}
 	most, bytes := pageOf(m.Max, pageEntriesMax), 0

@@ -39,11 +39,11 @@ func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Na
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return topicAnswer(c, 0, false, t), nil
 	}
-	r, index, fail := c.AutoCreate(j, name)
+	t, created, fail := c.AutoCreate(j, name)
 	if fail != nil {
 		return nil, fail
 	}
-	return topicAnswer(c, index, r.Created, r.Topic), nil
+	return topicAnswer(c, c.Node.Replica.View().Applied(), created, t), nil
 }
 
 // GetTopic returns one topic.
@@ -101,9 +101,8 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 	if m.Mask == 0 || m.Mask&^protocol.AlterTopicAll != 0 {
 		return nil, request.Invalid("the mask of changes %#02x is empty or has unknown bits", m.Mask)
 	}
-	r, index, fail := c.Do(j, state.AppendAlterTopic(nil,
-		&state.AlterTopic{Name: name, Mask: m.Mask, Spec: state.Spec(m.Spec), By: string(c.Peer.Principal),
-			PartitionsMax: uint64(c.Node.Limits.Partitions)}))
+	r, index, fail := c.Do(j, state.Encode(&state.AlterTopic{Name: name, Mask: m.Mask, Spec: state.Spec(m.Spec),
+		By: string(c.Peer.Principal), PartitionsMax: uint64(c.Node.Limits.Partitions)}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -119,7 +118,7 @@ func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDele
 	if fail := c.Allowed(policy.Manage, name); fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.AppendDeleteTopic(nil,
+	_, index, fail := c.Do(j, state.Encode(
 		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

@@ -1,10 +1,10 @@
-// Package schedule delivers scheduled records when they are due, while this node is the leader.
 package schedule
 
 import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/batch"
@@ -46,12 +46,8 @@ func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 		return false
 	}
 	d.node.Authority.CatchUp()
-	var list []*state.Scheduled
 	view := d.node.Replica.View()
-	view.Due(nowMs, func(r *state.Scheduled) bool {
-		list = append(list, r)
-		return len(list) < dueAtOnce
-	})
+	list := view.Due(nowMs, dueAtOnce)
 	answers := make(chan bool, dueAtOnce)
 	for _, r := range list {
 		authVersion := d.node.Authority.Version()
@@ -71,22 +67,19 @@ const movedAtOnce = 16
 
 // moveStuck copies long-waiting records forward, away from records that were already delivered.
 func (d *Deliverer) moveStuck() {
-	view, moving := d.node.Replica.View(), 0
-	answers := make(chan struct{}, movedAtOnce)
-	view.StaleScheduled(func(r *state.Scheduled) bool {
+	view := d.node.Replica.View()
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	for _, r := range view.StaleScheduled(movedAtOnce) {
 		b, err := d.storedRecord(view.SchedulePartition(), r.At)
 		if err != nil {
-			return false // its delivery will report the error
+			return // its delivery will report the error
 		}
 		c := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
 		c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
-		d.node.Replica.Submit(d.node.Authority.Version(), state.AppendRequeueScheduled(nil, &c),
-			func(state.Result, uint64, error) { answers <- struct{}{} })
-		moving++
-		return moving < movedAtOnce
-	})
-	for range moving {
-		<-answers
+		moving.Add(1)
+		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&c),
+			func(state.Result, uint64, error) { moving.Done() })
 	}
 }
 
@@ -97,7 +90,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	if !ok {
 		d.node.Metrics.Scheduled.WithLabelValues("dropped").Inc()
 		d.node.Logger.Warn("scheduled record dropped: its topic was deleted", "id", r.ID, "publisher", r.By)
-		return state.AppendCancelScheduled(nil, &state.CancelScheduled{ID: r.ID})
+		return state.Encode(&state.CancelScheduled{ID: r.ID})
 	}
 	hold := func(reason string) []byte {
 		d.node.Metrics.Scheduled.WithLabelValues("held").Inc()
@@ -105,8 +98,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 			d.node.Logger.Warn("scheduled record held", "id", r.ID, "topic", target.Topic, "publisher", r.By, "reason", reason,
 				"suppressed", skipped)
 		}
-		return state.AppendPostponeScheduled(nil,
-			&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + heldFor.Milliseconds(), Reason: reason})
+		return state.Encode(&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + heldFor.Milliseconds(), Reason: reason})
 	}
 	decision := d.node.Authority.Policy().For(r.By).Decide(policy.Publish, target.Topic)
 	if !decision.Allow {
@@ -122,7 +114,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
 	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
 	c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
-	return state.AppendPublishScheduled(nil, &c)
+	return state.Encode(&c)
 }
 
 // storedRecord reads a scheduled record.

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// TestBudgetInTurn: publishes of an identity wait for its budget in the order in which they came, a small one behind a
+// TestBudgetOrder: publishes of an identity wait for its budget in the order in which they came, a small one behind a
 // large one too.
-func TestBudgetInTurn(t *testing.T) {
+func TestBudgetOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &Budget{max: 100, wait: budgetWait}
 		if !b.TryAcquire(90) || b.TryAcquire(11) {

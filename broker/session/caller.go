@@ -20,6 +20,7 @@ type Caller struct {
 	Output     Output
 	Lifetime   *Lifetime
 	ReadsZstd  bool // else its subscriptions get batches unpacked; set before its first request
+	ReadsShort bool // else its subscriptions get every batch in full; set before its first request
 
 	BatchVersion uint8 // the newest format of stored batches that it reads; 0 = any. Set before the first request.
 

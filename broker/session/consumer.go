@@ -60,7 +60,7 @@ type consumer struct {
 
 // pendingLease is a range of leased records that were not sent. They are readable once this node has applied index.
 type pendingLease struct {
-	lease.Grant
+	lease.Range
 	index uint64
 }
 
@@ -82,7 +82,7 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 	}
 	k := newConsumer(c, m.Sub, name, m.Window)
 	k.id, k.resets, k.name, k.emit = g.ID, g.Resets, m.Member, k.push
-	until := time.Now().Add(ackWaitOf(g))
+	until := time.Now().Add(g.Spec.AckWait)
 	for _, h := range m.Held {
 		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
 	}
@@ -168,7 +168,7 @@ func (k *consumer) runOnce() *request.Error {
 			return fail
 		}
 		if err := k.c.Node.Replica.WaitApplied(k.ctx, g.index); err != nil {
-			registration.GiveBack(g.Grant, 0)
+			registration.GiveBack(g.Range, 0)
 			return nil
 		}
 		k.c.Node.Authority.CatchUp()
@@ -177,7 +177,7 @@ func (k *consumer) runOnce() *request.Error {
 			k.putBack(g, registration)
 			return nil
 		}
-		fail = k.deliver(&g.Grant, registration, buf)
+		fail = k.deliver(&g.Range, registration, buf)
 		k.c.releaseBuffer(buf)
 		if fail != nil {
 			return fail
@@ -211,21 +211,17 @@ func (k *consumer) putBack(g pendingLease, from group.Registration) {
 	}
 }
 
-func ackWaitOf(g *state.Group) time.Duration {
-	return g.Spec.AckWait
-}
-
 // ackWait is how long the client may hold a record, according to this node's state.
 func (k *consumer) ackWait() time.Duration {
 	g, ok := k.c.Node.Replica.View().Group(k.group)
 	if !ok {
 		return 0
 	}
-	return ackWaitOf(g)
+	return g.Spec.AckWait
 }
 
 // deliver sends the first records of a lease, as many as one read returns, and removes them from it.
-func (k *consumer) deliver(g *lease.Grant, registration group.Registration, buffer *[]byte) *request.Error {
+func (k *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *request.Error {
 	giveBack := func(after time.Duration) {
 		registration.GiveBack(*g, after)
 		g.Count = 0
@@ -270,7 +266,7 @@ func (k *consumer) deliver(g *lease.Grant, registration group.Registration, buff
 }
 
 // leaveOut gives back the leased records of a batch that this member may not read. Another member may.
-func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Grant) {
+func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Range) {
 	hidden := *g
 	hidden.Count = min(g.Count, uint32(b.End()-g.Offset))
 	g.Offset += topic.Offset(hidden.Count)
@@ -280,7 +276,7 @@ func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Grant) {
 
 // send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
 // compaction has removed, are settled instead.
-func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Grant) {
+func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	var expired []protocol.Settlement
 	m := protocol.Leased{Sub: k.sub, Topic: string(part.Topic), Partition: part.Index,
 		Incarnation: uint64(part.Incarnation), ID: uint64(part.ID),
@@ -340,9 +336,7 @@ func (k *consumer) push(m *protocol.Leased) {
 }
 
 func (k *consumer) countDelivered(m *protocol.Leased) {
-	k.c.Node.Metrics.Delivered.Add(float64(m.Count))
-	k.c.Node.Activity.Delivered.Add(int64(m.Count))
-	k.c.Node.Metrics.DeliveredBytes.Add(float64(len(m.Records)))
+	k.c.Node.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
 }
 
 // Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first

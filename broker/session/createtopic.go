@@ -1,7 +1,9 @@
 package session
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -14,67 +16,102 @@ import (
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
-// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check a right on the topic first.
-func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (state.Result, uint64, *request.Error) {
-	current := c.Node.Authority.Policy()
-	if _, ok := current.AutoCreate(name); !ok {
-		return state.Result{}, 0, topicNotFound(name)
-	}
-	byName, fail := createAll(c, j, current, name)
-	if fail != nil {
-		return state.Result{}, 0, fail
-	}
-	cr := byName[name]
-	return cr.result, cr.index, request.FromResult(&cr.result)
+// CreateTopic creates a topic. Check the right first.
+func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
+	uint64, *request.Error) {
+	lim := &c.Node.Limits
+	return c.Do(j, state.Encode(&state.CreateTopic{Name: name, Spec: spec, IfNotExists: ifNotExists,
+		By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)}))
 }
 
-// creationsMax is how many topics auto_create rules make for one identity at a time. Each name of a request becomes a
-// command in the queue that all identities share.
+// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check a right on the topic first.
+func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *request.Error) {
+	ts := targets{{name: name}}
+	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
+		return nil, false, fail
+	}
+	return ts[0].topic, ts[0].created, nil
+}
+
+// creationsMax is how many topics auto_create rules make for one identity at a time. Their commands wait in the queue
+// that all identities share.
 const creationsMax = 4 * protocol.FramePartitionsMax
 
-// creation is the answer to the command that creates a topic.
+// creation is a command that creates topics with the same settings, and its answer.
 type creation struct {
-	name   topic.Name
+	spec      state.Spec
+	names     []topic.Name
+	positions []int // of the names among the targets; pointers would keep all targets in memory until the answer
+
 	result state.Result
 	index  uint64
 	err    error
 }
 
-// createAll creates topics that auto_create rules of p cover, and waits until this node has them. Names may repeat.
-func createAll(c *Caller, j cluster.AuthVersion, p *policy.Policy, names ...topic.Name) (map[topic.Name]*creation,
-	*request.Error) {
-	ended := &request.Error{Code: protocol.CodeShutdown, Text: "the session has ended"}
-	if c.Account.creations.Acquire(c.ctx, len(names)) != nil {
-		return nil, ended
+// createMissing creates the missing topics that an auto_create rule covers, and waits until this node has them.
+// Afterwards none is missing, unless it returns an error, which applies to the whole request.
+func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
+	current := c.Node.Authority.Policy()
+	list, topics := ts.creations(current)
+	if topics == 0 {
+		return nil
 	}
-	var list []*creation
-	byName := map[topic.Name]*creation{}
-	for _, name := range names {
-		if byName[name] == nil {
-			byName[name] = &creation{name: name}
-			list = append(list, byName[name])
-		}
+	ended := &request.Error{Code: protocol.CodeShutdown, Text: "the session has ended"}
+	if c.Account.creations.Acquire(c.ctx, topics) != nil {
+		return ended
 	}
 	answered := make(chan struct{})
-	submitCreations(c, j, p, list, func() { // also if the client has left
-		auditAutoCreate(c, p, list)
-		c.Account.creations.Release(len(names))
+	submitCreations(c, j, list, func() { // also if the client has left
+		auditAutoCreate(c, current, list)
+		c.Account.creations.Release(topics)
 		close(answered)
 	})
 	select {
 	case <-answered:
-		return byName, awaitCreations(c, list)
 	case <-c.ctx.Done():
-		return nil, ended
+		return ended
 	}
+	if fail := awaitCreations(c, list); fail != nil {
+		return fail
+	}
+	for _, cr := range list {
+		cr.fillTargets(ts, c.Node.Replica.View())
+	}
+	return nil
+}
+
+// creations groups the missing targets by the settings that auto_create gives them. Those without a rule get an error.
+func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
+	for i := range ts {
+		t := &ts[i]
+		if !t.missing() {
+			continue
+		}
+		spec, ok := p.AutoCreate(t.name)
+		if !ok {
+			t.fail = topicNotFound(t.name)
+			continue
+		}
+		at := slices.IndexFunc(list, func(cr *creation) bool {
+			return cr.spec == state.Spec(spec) && len(cr.names) < protocol.FramePartitionsMax
+		})
+		if at < 0 {
+			at, list = len(list), append(list, &creation{spec: state.Spec(spec)})
+		}
+		cr := list[at]
+		cr.names, cr.positions = append(cr.names, t.name), append(cr.positions, i)
+		topics++
+	}
+	return list, topics
 }
 
 // submitCreations submits the commands together, so that they share raft entries. It calls done after the last answer.
-func submitCreations(c *Caller, j cluster.AuthVersion, p *policy.Policy, list []*creation, done func()) {
+func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done func()) {
 	var answers atomic.Int64
+	lim := &c.Node.Limits
 	for _, cr := range list {
-		spec, _ := p.AutoCreate(cr.name)
-		cmd := createTopicCommand(c, cr.name, state.Spec(spec), true)
+		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Spec: cr.spec, By: string(c.Peer.Principal),
+			TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
 		c.Node.Replica.Submit(j, cmd, func(r state.Result, index uint64, err error) {
 			cr.result, cr.index, cr.err = r, index, err
 			if answers.Add(1) == int64(len(list)) {
@@ -102,12 +139,30 @@ func awaitCreations(c *Caller, list []*creation) (fail *request.Error) {
 	return fail
 }
 
+// fillTargets gives each target its topic or an error. The view has the command applied.
+func (cr *creation) fillTargets(ts targets, view *state.View) {
+	for _, i := range cr.result.Offsets {
+		ts[cr.positions[i]].created = true
+	}
+	for _, i := range cr.positions {
+		t := &ts[i]
+		switch t.topic, _ = view.Topic(t.name); {
+		case t.topic != nil:
+		case t.created || cr.result.Status.Done():
+			t.fail = &request.Error{Code: protocol.CodeStale,
+				Text: "topic " + string(t.name) + " was deleted just now; try again"}
+		default:
+			t.fail = request.FromResult(&cr.result)
+		}
+	}
+}
+
 // auditAutoCreate names many topics in each line, so that a burst does not overflow the audit log's queue.
 func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 	var names []string
 	for _, cr := range list {
-		if cr.result.Created {
-			names = append(names, string(cr.name))
+		for _, i := range cr.result.Offsets {
+			names = append(names, string(cr.names[i]))
 		}
 	}
 	for len(names) > 0 {
@@ -119,19 +174,6 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 			"rule", "auto_create", "policy", p.Version(), "outcome", "ok")
 		names = names[n:]
 	}
-}
-
-// CreateTopic creates a topic. Check the right first.
-func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
-	uint64, *request.Error) {
-	return c.Do(j, createTopicCommand(c, name, spec, ifNotExists))
-}
-
-func createTopicCommand(c *Caller, name topic.Name, spec state.Spec, ifNotExists bool) []byte {
-	lim := &c.Node.Limits
-	return state.AppendCreateTopic(make([]byte, 0, 128), &state.CreateTopic{Name: name, Spec: spec,
-		IfNotExists: ifNotExists, By: string(c.Peer.Principal),
-		TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
 }
 
 func topicNotFound(name topic.Name) *request.Error {

@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 
+	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -168,7 +169,11 @@ func (s *subscription) send(d *delivery) {
 	}
 	n := s.c.Node
 	if n.stillInForce(s.policy) {
-		s.c.Output.Deliver(&protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts})
+		m := &protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts}
+		if s.c.ReadsShort && d.cost.records > 1 {
+			shorten(m)
+		}
+		s.c.Output.Deliver(m)
 		s.spend(d.cost)
 		n.countDelivered(d.cost)
 		for i, cur := range d.cursors {
@@ -178,6 +183,16 @@ func (s *subscription) send(d *delivery) {
 	for _, cur := range d.cursors {
 		s.await(cur)
 	}
+}
+
+// shorten makes the batches of a frame share their publishers. Credit still counts them in full.
+func shorten(m *protocol.Deliver) {
+	var s batch.Shortener
+	for i := range m.Parts {
+		p := &m.Parts[i]
+		p.Batches = s.Append(p.Batches[:0], p.Batches)
+	}
+	m.Publishers = s.Publishers
 }
 
 // readError decides what a failed read means for the subscription.

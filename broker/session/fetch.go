@@ -165,10 +165,7 @@ func (f *fetching) await(ctx context.Context, hasRoom bool) {
 	n, scanned := f.c.Node, f.scanned
 	f.discard()
 	if scanned > 0 {
-		select {
-		case <-time.After(fetchPause):
-		case <-ctx.Done():
-		}
+		tick.Pause(ctx, fetchPause)
 	}
 	if hasRoom {
 		defer n.Replica.WatchCommits()()

@@ -63,7 +63,7 @@ func (g *KafkaGroup) submit(cmd *state.CommitOffsets) *request.Error {
 		return &request.Error{Code: protocol.CodeLimit, Limit: "group_partitions",
 			Text: fmt.Sprintf("one commit can have %d offsets; commit fewer at a time", state.PositionsMax)}
 	}
-	r, _, fail := g.caller.Do(g.version, state.AppendCommitOffsets(nil, cmd))
+	r, _, fail := g.caller.Do(g.version, state.Encode(cmd))
 	if r.Created {
 		g.auditCreation()
 	}

@@ -17,14 +17,14 @@ type membership struct {
 }
 
 // Leased implements group.Receiver.
-func (p *membership) Leased(grants []lease.Grant, index uint64) {
+func (p *membership) Leased(ranges []lease.Range, index uint64) {
 	p.k.mu.Lock()
 	defer p.k.mu.Unlock()
 	if p.k.membership != p {
 		return
 	}
-	p.idle = p.idle || len(grants) == 0
-	for _, g := range grants {
+	p.idle = p.idle || len(ranges) == 0
+	for _, g := range ranges {
 		p.k.leases = append(p.k.leases, pendingLease{g, index})
 	}
 	p.k.Signal()
@@ -57,12 +57,9 @@ func (k *consumer) register() *request.Error {
 		return nil
 	}
 	k.registerAfter = time.Now().Add(group.RetryDelay)
-	g, ok := k.c.Node.Replica.View().Group(k.group)
-	if !ok || g.ID != k.id {
-		return group.NotFound(k.group)
-	}
-	if g.Resets != k.resets { // the client must learn that its leases have ended
-		return group.ErrReset
+	g, fail := group.Current(k.c.Node.Replica.View(), k.group, k.id, k.resets)
+	if fail != nil { // the client must learn that its leases have ended
+		return fail
 	}
 	p := &membership{k: k}
 	held := k.startMembership(p)

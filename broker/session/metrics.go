@@ -55,8 +55,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 		DeliveredBytes: counter("waxwing_delivered_bytes_total", "Bytes of batches sent to subscribers."),
 		Denied:         vector("waxwing_denied_total", "Requests denied by policy, by verb.", "verb"),
 		Scheduled: vector("waxwing_scheduled_total",
-			"Records that were due, by what was tried with them: delivered, held, dropped. One counts again when it is "+
-				"tried again.", "outcome"),
+			"Attempts to deliver due records, by outcome: delivered, held, dropped.", "outcome"),
 		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
 		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
 			Help: "Responders that are connected to this node."}),
@@ -70,7 +69,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 		Help: "Records that wait to be delivered."},
 		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
-		Help: "Open snapshots: what is in them keeps its disk space."},
+		Help: "Open snapshots. Their records keep their disk space."},
 		func() float64 { return float64(len(n.Snapshots)) })
 	for _, outcome := range []string{"delivered", "held", "dropped"} {
 		m.Scheduled.WithLabelValues(outcome)

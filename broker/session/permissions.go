@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -52,6 +53,18 @@ func (c *Caller) MayUse(name topic.Name) *request.Error {
 func MayUse(subject *policy.Subject, name topic.Name) bool {
 	return subject.Decide(policy.Subscribe, name).Allow || subject.Decide(policy.Publish, name).Allow ||
 		subject.Decide(policy.Manage, name).Allow || subject.Decide(policy.Consume, name).Allow
+}
+
+// MonitoringDenied says why a client may not read metrics and health, or returns "". It needs no Caller, because a node
+// answers these requests even while it serves no sessions.
+func MonitoringDenied(p *policy.Policy, peer *identity.Peer) string {
+	if _, fail := ValidUntil(p, peer); fail != nil {
+		return fail.Text
+	}
+	if subject := p.For(string(peer.Principal)); subject.Has(policy.Observe).Allow || subject.Has(policy.Admin).Allow {
+		return ""
+	}
+	return "the policy grants neither observe nor admin; ask an admin for one of them"
 }
 
 // GroupName parses the name of a group and checks the right to a verb on it.

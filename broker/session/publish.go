@@ -58,10 +58,7 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
 	}
-	p.targets, p.counts = make(targets, len(m.Batches)), make([]recordCount, 0, len(m.Batches))
-	for i := range m.Batches {
-		p.targets[i].name = topic.Name(m.Batches[i].Topic)
-	}
+	p.targets, p.counts = targetsOf(c.Node.Replica.View(), m.Batches), make([]recordCount, 0, len(m.Batches))
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
 	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c)
 	if err := c.Node.Replica.CheckSpace(); err != nil {

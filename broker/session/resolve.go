@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/state"
@@ -14,6 +15,8 @@ type target struct {
 	name  topic.Name // as the caller sent it
 	topic *state.Topic
 	fail  *request.Error
+
+	created bool // by this request
 }
 
 func (t *target) missing() bool { return t.topic == nil && t.fail == nil }
@@ -51,7 +54,29 @@ func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) 
 	return answer, nil
 }
 
-// find checks the right to publish to each topic, and looks it up. It returns the version of the policy that decided.
+// targetsOf returns the targets of batches. It finds their topics by incarnation where it can, which is much faster
+// among thousands of topics than by name.
+func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {
+	ts := make(targets, len(batches))
+	for i := range batches {
+		ts[i] = target{name: topic.Name(batches[i].Topic),
+			topic: view.TopicByIncarnation(topic.Incarnation(batches[i].Incarnation))}
+	}
+	for i := range ts {
+		if t := ts[i].topic; t != nil {
+			prefetch.Word(uint64(t.Name[0]) + uint64(t.Partitions[0]))
+		}
+	}
+	for i := range ts {
+		if t := &ts[i]; t.topic != nil && t.topic.Name != t.name {
+			t.topic = nil
+		}
+	}
+	return ts
+}
+
+// find checks the right to publish to each topic, and looks it up by name unless it is known. It returns the version of
+// the policy that decided.
 func (ts targets) find(c *Caller) (policyVersion uint64) {
 	current, view := c.Node.Authority.Policy(), c.Node.Replica.View()
 	subject := current.For(string(c.Peer.Principal))
@@ -61,7 +86,7 @@ func (ts targets) find(c *Caller) (policyVersion uint64) {
 			t.fail = request.From(c.Node.Logger, err)
 		} else if d := subject.Decide(policy.Publish, t.name); !d.Allow {
 			t.fail = c.Denied(policy.Publish, string(t.name), d)
-		} else {
+		} else if t.topic == nil {
 			t.topic, _ = view.Topic(t.name)
 		}
 	}
@@ -89,36 +114,6 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *req
 		if t.topic, _ = c.Node.Replica.View().Topic(t.name); t.topic == nil {
 			t.fail = &request.Error{Code: protocol.CodeRecreated,
 				Text: "topic " + string(t.name) + " was deleted; request its description again"}
-		}
-	}
-	return nil
-}
-
-// createMissing creates the missing topics that an auto_create rule covers. Afterwards none is missing, unless it
-// returns an error, which applies to the whole request.
-func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
-	var names []topic.Name
-	current := c.Node.Authority.Policy()
-	for i := range ts {
-		if t := &ts[i]; t.missing() {
-			if _, ok := current.AutoCreate(t.name); ok {
-				names = append(names, t.name)
-			} else {
-				t.fail = topicNotFound(t.name)
-			}
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	byName, fail := createAll(c, j, current, names...)
-	if fail != nil {
-		return fail
-	}
-	for i := range ts {
-		if t := &ts[i]; t.missing() {
-			r := &byName[t.name].result
-			t.topic, t.fail = r.Topic, request.FromResult(r)
 		}
 	}
 	return nil

@@ -110,7 +110,7 @@ func (c *Cleaner) markClean(ctx context.Context, parts []*partition) error {
 
 func (c *Cleaner) mark(ctx context.Context, marks ...state.Position) error {
 	for some := range slices.Chunk(marks, state.MarkCleanMax) {
-		if err := c.Propose(ctx, state.AppendMarkClean(nil, &state.MarkClean{Below: some})); err != nil {
+		if err := c.Propose(ctx, state.Encode(&state.MarkClean{Below: some})); err != nil {
 			return err
 		}
 	}

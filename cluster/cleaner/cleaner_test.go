@@ -85,6 +85,24 @@ func (w *world) settle() {
 	}
 }
 
+// TestReplacedTombstoneWaitsForItsMerge: a tombstone is old enough to go, but its merge fails, and then a later
+// tombstone replaces it. The age of the later one counts only from the merge.
+func TestReplacedTombstoneWaitsForItsMerge(t *testing.T) {
+	w := newWorld(t, 1)
+	for range 2 {
+		w.publish(tombstone("a"))
+		w.rotate()
+	}
+	w.step(minAgeMs)
+	w.refuse = true
+	w.step(hourMs)
+	w.step(1)
+	w.refuse = false
+	w.step(1)
+	w.step(tombstoneAgeMs - 1)
+	w.settle()
+}
+
 func TestModel(t *testing.T) {
 	records := rapid.SliceOfN(rapid.SampledFrom([]batch.Record{value("a"), tombstone("a"), value("b"), tombstone("b"),
 		value(""), tombstone(""), value("c"), value("d"), {}}), 1, 5)
@@ -103,7 +121,7 @@ func TestModel(t *testing.T) {
 			"merges fail":    func(t *rapid.T) { w.refuse = true; step(t); w.refuse = false },
 			"new leader":     func(*rapid.T) { w.cleaner.Reset() },
 			"trim": func(*rapid.T) {
-				w.apply(state.AppendTrim(nil,
+				w.apply(state.Encode(
 					&state.Trim{Offsets: []state.LowOffset{{Partition: partitionID, Low: w.part().Low + 1}}}))
 			},
 		})
@@ -175,7 +193,7 @@ func TestRemovalsAreChecked(t *testing.T) {
 	refused(plan.Removal{Partition: partitionID, End: 1, Offsets: "\x00\x02"})
 	refused(plan.Removal{Partition: partitionID, End: 4, Offsets: "\x00\x04"})
 	w.apply(w.mergeCommand(1, plan.Removals{first}, false))
-	w.apply(state.AppendAlterTopic(nil, &state.AlterTopic{Name: "prices", Mask: protocol.AlterCompact}))
+	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Mask: protocol.AlterCompact}))
 	refused(first)
 }
 

@@ -112,10 +112,13 @@ func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
 	err := b.Each(func(at topic.Offset, r *batch.Record, raw []byte) bool {
 		why, gone := s.foundEarlier(at)
 		if latest, ok := s.latest[hashOf(r.Key)]; ok && r.Key != nil && at >= s.part.Low {
-			if s.cause.tombstones && at < latest {
+			switch {
+			case s.cause.tombstones && at < latest:
 				failed = errNotClean
-			} else if !gone {
+			case !gone:
 				why, gone = s.cause, at < latest || s.cause.tombstones && at == latest
+			case at < latest: // an expired tombstone that waits for its merge keeps this window from being clean
+				why = why.and(s.cause)
 			}
 		}
 		if gone {

@@ -46,7 +46,7 @@ func newWorld(t rapid.TB, keysMax int) *world {
 	w := &world{t: t, machine: state.New(state.Limits{}), nowMs: 1_000_000}
 	w.cleaner = &cleaner.Cleaner{Log: w, View: w.machine.View, NowMs: func() int64 { return w.nowMs }, Merge: w.merge,
 		Propose: func(_ context.Context, cmd []byte) error { w.apply(cmd); return nil }, KeysMax: keysMax}
-	w.apply(state.AppendCreateTopic(nil, &state.CreateTopic{Name: "prices", By: "test",
+	w.apply(state.Encode(&state.CreateTopic{Name: "prices", By: "test",
 		Spec: state.Spec{Compact: true, MinAgeMs: minAgeMs, TombstoneAgeMs: tombstoneAgeMs}}))
 	return w
 }
@@ -83,7 +83,7 @@ func (w *world) publish(records ...batch.Record) {
 }
 
 func (w *world) rotate() {
-	w.apply(state.AppendRotateSegment(nil, &state.RotateSegment{Segment: w.machine.View().Segment()}))
+	w.apply(state.Encode(&state.RotateSegment{Segment: w.machine.View().Segment()}))
 	w.sealed, w.active = append(w.sealed, w.active), nil
 }
 
@@ -99,7 +99,7 @@ func (w *world) step(afterMs int64) {
 
 func (w *world) mergeCommand(segment uint64, list plan.Removals, tombstones bool) []byte {
 	layout := w.machine.View().Layout()
-	return state.AppendMerge(nil, &plan.Merge{Inputs: layout.Segments[segment-1 : segment], Checkpoint: true,
+	return state.Encode(&state.Merge{Inputs: layout.Segments[segment-1 : segment], Checkpoint: true,
 		Output: plan.ID{First: segment, Last: segment, Generation: layout.Generation + 1}, Removals: list,
 		Tombstones: tombstones})
 }

@@ -68,9 +68,7 @@ func OpenOptions(ctx context.Context, s storage.Options, o cluster.Options) (*No
 	if err != nil {
 		return nil, err
 	}
-	stop := store.Start()
-	n := &Node{Replica: store.Replica, Log: store.Log,
-		stop: sync.OnceValue(func() error { return stop(context.Background()) })}
+	n := &Node{Replica: store.Replica, Log: store.Log, stop: sync.OnceValue(store.Start())}
 	if err := n.Replica.WaitReady(ctx); err != nil {
 		return nil, errors.Join(err, n.Stop())
 	}

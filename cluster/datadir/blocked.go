@@ -25,7 +25,7 @@ var (
 	ErrOutdated error = corruptError("this node came back with less than it had promised, and must not vote: its data " +
 		"folder is an older copy, or has lost the end of its raft log")
 
-	errRestoring = errors.New("a restore into this folder did not finish, and what is in it is not whole; restore " +
+	errRestoring = errors.New("a restore into this folder did not finish, and its data is incomplete; restore " +
 		"again, or delete the folder")
 )
 

@@ -96,50 +96,36 @@ func CheckVersion(path string) error {
 
 // LockOnly locks a folder and checks nothing but its version.
 func LockOnly(path string) (*Dir, error) {
-	if err := CheckVersion(path); err != nil {
-		return nil, err
-	}
-	lock, err := os.OpenFile(filepath.Join(path, LockFile), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
-	}
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("data folder %s: another process uses it; stop that one first: %w", path,
-			err), lock.Close())
-	}
-	return &Dir{path: path, lock: lock}, nil
+	return lock(path, os.O_CREATE|os.O_RDWR, unix.LOCK_EX, "another process uses it; stop that one first")
 }
 
 // LockStopped locks the folder of a stopped node in order to change it. Call Load before using the other methods.
 func LockStopped(path string) (*Dir, error) {
-	if _, err := os.Lstat(filepath.Join(path, LockFile)); errors.Is(err, os.ErrNotExist) {
-		return nil, errNoFolder(path)
-	}
-	return LockOnly(path)
+	return lock(path, os.O_RDWR, unix.LOCK_EX, "another process uses it; stop that one first")
 }
 
 // LockReadOnly locks the folder of a stopped node in order to read it: no node can start on it meanwhile. Nothing is
 // written.
 func LockReadOnly(path string) (*Dir, error) {
+	return lock(path, os.O_RDONLY, unix.LOCK_SH, "a broker uses it; ask that one instead, or stop it first")
+}
+
+// lock opens the file LOCK with flag, and takes a lock of a kind. inUse is the message if another process has one.
+func lock(path string, flag, kind int, inUse string) (*Dir, error) {
 	if err := CheckVersion(path); err != nil {
 		return nil, err
 	}
-	lock, err := os.Open(filepath.Join(path, LockFile))
+	f, err := os.OpenFile(filepath.Join(path, LockFile), flag, 0o600)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, errNoFolder(path)
+		return nil, fmt.Errorf("%s is no data folder of a node: it has no file %s", path, LockFile)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_SH|unix.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf(
-			"data folder %s: a broker uses it (%w); ask that one instead, or stop it first", path, err), lock.Close())
+	if err := unix.Flock(int(f.Fd()), kind|unix.LOCK_NB); err != nil {
+		return nil, errors.Join(fmt.Errorf("data folder %s: %s: %w", path, inUse, err), f.Close())
 	}
-	return &Dir{path: path, lock: lock}, nil
-}
-
-func errNoFolder(path string) error {
-	return fmt.Errorf("%s is no data folder of a node: it has no file %s", path, LockFile)
+	return &Dir{path: path, lock: f}, nil
 }
 
 // Load reads whose folder it is, and checks that all of its parts are there.
@@ -266,18 +252,12 @@ func writeNode(name string, m nodeInfo) error {
 	if err != nil {
 		return err
 	}
-	temporary := name + ".tmp"
-	if err := failpoint.Step("node.write",
-		func() error { return durable.WriteFile(temporary, append(text, '\n')) }); err != nil {
-		return err
-	}
-	if err := failpoint.Step("node.rename", func() error { return os.Rename(temporary, name) }); err != nil {
-		return err
-	}
-	return failpoint.Step("node.syncdir", func() error {
-		dir := filepath.Dir(name)
-		return errors.Join(SyncParent(dir), durable.SyncDir(dir))
-	})
+	temporary, dir := name+".tmp", filepath.Dir(name)
+	var steps failpoint.Sequence
+	steps.Step("node.write", func() error { return durable.WriteFile(temporary, append(text, '\n')) })
+	steps.Step("node.rename", func() error { return os.Rename(temporary, name) })
+	steps.Step("node.syncdir", func() error { return errors.Join(SyncParent(dir), durable.SyncDir(dir)) })
+	return steps.Err
 }
 
 // SyncParent makes the name of a folder durable, if this process may open the folder above. If not, whoever created the

@@ -3,11 +3,9 @@ package leadership
 import (
 	"context"
 	"log/slog"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
@@ -100,30 +98,22 @@ func (e *EarlyElection) awaitSilence(ctx context.Context, leader string, d time.
 // its first attempt. Rank waits for answers no longer than wait.
 func (e *EarlyElection) Rank(leader string, wait time.Duration) (rank int) {
 	own := e.Node.Raft().LastIndex()
-	type position struct {
-		node string
-		last uint64
-	}
-	servers := e.Node.Servers()
-	answers := make(chan position, len(servers))
-	sent := 0
-	for _, s := range servers {
-		if id := string(s.ID); s.Suffrage == raft.Voter && id != leader && id != e.Node.ID() {
-			sent++
-			e.requests.Go(func() {
-				last, err := e.Transport.LastIndex(s)
-				if err != nil {
-					last = own
-				}
-				answers <- position{id, last}
-			})
-		}
+	others := raftnode.Without(raftnode.Without(e.Node.Voters(), leader), e.Node.ID())
+	comesFirst := make(chan bool, len(others))
+	for _, s := range others {
+		e.requests.Go(func() {
+			last, err := e.Transport.LastIndex(s)
+			if err != nil {
+				last = own
+			}
+			comesFirst <- last < own || last == own && string(s.ID) < e.Node.ID()
+		})
 	}
 	late := time.After(wait)
-	for range sent {
+	for range others {
 		select {
-		case p := <-answers:
-			if p.last < own || p.last == own && strings.Compare(p.node, e.Node.ID()) < 0 {
+		case first := <-comesFirst:
+			if first {
 				rank++
 			}
 		case <-late:

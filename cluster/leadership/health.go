@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/waxwing-mq/waxwing/cluster/control"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
@@ -39,7 +37,7 @@ type HealthOptions struct {
 
 // HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full, or it
 // applies nothing. Each node tells the leader when its disk gets full, so that the leader takes no publishes for which
-// only a minority has room (docs/decisions/0212).
+// only a minority has room (docs/decisions/0078).
 type HealthMonitor struct {
 	options HealthOptions
 	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil
@@ -115,27 +113,21 @@ func (h *HealthMonitor) transfer(ctx context.Context, stuck bool) {
 
 // countFullDisks checks whether a majority has room for publishes.
 func (h *HealthMonitor) countFullDisks(own bool) {
-	voters, full := 0, []string(nil)
-	for _, s := range h.options.Node.Servers() {
-		node := string(s.ID)
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		if voters++; node == h.options.Node.ID() && own || node != h.options.Node.ID() && h.isFull(node) {
-			full = append(full, node)
+	voters := h.options.Node.Voters()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.disks[h.options.Node.ID()] = own
+	var full []string
+	for _, s := range voters {
+		if h.disks[string(s.ID)] {
+			full = append(full, string(s.ID))
 		}
 	}
-	if voters-len(full) > voters/2 {
+	if len(voters)-len(full) > len(voters)/2 {
 		h.full.Store(nil)
 		return
 	}
 	h.full.Store(new(strings.Join(full, " and ")))
-}
-
-func (h *HealthMonitor) isFull(node string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.disks[node]
 }
 
 // diskReport is what this node last told a leader.
@@ -159,12 +151,8 @@ func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, full b
 	}
 }
 
-// OnNodeFull receives the report of another node.
+// OnNodeFull receives the report of another member.
 func (h *HealthMonitor) OnNodeFull(from string, m *protocol.NodeFull) protocol.Message {
-	if !raftnode.Contains(h.options.Node.Servers(), from) {
-		return &protocol.Error{Code: protocol.CodeNotMember, Text: fmt.Sprintf("node %s is no member of the cluster",
-			from)}
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disks[from] = m.Full

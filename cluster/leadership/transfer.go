@@ -60,7 +60,7 @@ func (l Lock) Release() { <-l }
 //
 // raft stops taking writes when a transfer begins, and may take 10 s to notice that the other node does not answer. So
 // a candidate is checked first, while everything goes on: it must answer, follow this node, and have got entries just
-// now (docs/decisions/0210).
+// now (docs/decisions/0078).
 type Transferer struct {
 	Node     *raftnode.Node
 	Control  *control.Client     // nil = raft chooses the node (tests)
@@ -85,7 +85,7 @@ func (t *Transferer) Transfer(ctx context.Context, node string, which Choice) er
 // ends, or when no other voter answers any more: all are being stopped together. Meanwhile this node continues to
 // serve.
 func (t *Transferer) StepDown(ctx context.Context) {
-	if !t.Node.IsLeader() || !t.hasOtherVoter() {
+	if !t.Node.IsLeader() || len(t.otherVoters()) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
@@ -105,11 +105,8 @@ func (t *Transferer) StepDown(ctx context.Context) {
 	t.Logger.Warn("leadership was not transferred in time")
 }
 
-// hasOtherVoter says whether there is another node that may lead.
-func (t *Transferer) hasOtherVoter() bool {
-	return slices.ContainsFunc(t.Node.Servers(), func(s raft.Server) bool {
-		return s.Suffrage == raft.Voter && string(s.ID) != t.Node.ID()
-	})
+func (t *Transferer) otherVoters() []raft.Server {
+	return raftnode.Without(t.Node.Voters(), t.Node.ID())
 }
 
 // try makes one attempt, and pauses if it failed.
@@ -137,17 +134,13 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 	ctx, cancel := context.WithTimeoutCause(ctx, candidateTimeout,
 		errors.New("it did not get the newest entries in time"))
 	defer cancel()
-	servers := t.Node.Servers()
-	answers, sent := make(chan candidate, len(servers)), 0
-	for _, s := range servers {
-		if s.Suffrage != raft.Voter || string(s.ID) == t.Node.ID() || node != "" && string(s.ID) != node {
-			continue
-		}
-		sent++
+	voters := slices.DeleteFunc(t.otherVoters(), func(s raft.Server) bool { return node != "" && string(s.ID) != node })
+	answers := make(chan candidate, len(voters))
+	for _, s := range voters {
 		requests.Go(func() { answers <- t.check(ctx, s) })
 	}
 	answered, full, errs := false, (*raft.Server)(nil), []error(nil)
-	for range sent {
+	for range voters {
 		c := <-answers
 		if c.err == nil {
 			return c.Server, nil

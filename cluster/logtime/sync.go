@@ -92,7 +92,7 @@ func (s *Synchronizer) Synchronize(ctx context.Context) error {
 func (s *Synchronizer) step(ctx context.Context, byMs int64) (index uint64, err error) {
 	from := s.options.Clock.NowMs()
 	if _, index, err = s.options.Propose(ctx,
-		state.AppendAdvanceTime(nil, &state.AdvanceTime{ToMs: from + byMs})); err == nil {
+		state.Encode(&state.AdvanceTime{ToMs: from + byMs})); err == nil {
 		s.options.Logger.Info("log time was moved to the time of the clocks: nobody had counted it", "from",
 			time.UnixMilli(from).UTC(), "by", time.Duration(byMs)*time.Millisecond)
 	}
@@ -151,7 +151,7 @@ func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 	}
 	requests.Wait()
 	if len(answers) <= voters/2 {
-		return 0, fmt.Errorf("%d of %d voters told their time", len(answers), voters)
+		return 0, fmt.Errorf("%d of %d voters reported their time", len(answers), voters)
 	}
 	return agreed(answers, voters), nil
 }

@@ -121,12 +121,8 @@ func changeError(leader string, e *protocol.Error) error {
 	return errors.Join(err, bad)
 }
 
-// OnMemberChange makes a change that another node has forwarded to this one, as leader.
-func (c *Changer) OnMemberChange(ctx context.Context, from string, m *protocol.MemberChange) protocol.Message {
-	if !raftnode.Contains(c.options.Node.Servers(), from) {
-		return &protocol.Error{Code: protocol.CodeNotMember, Text: fmt.Sprintf("node %s is no member of the cluster",
-			from)}
-	}
+// OnMemberChange makes a change that another member has forwarded to this one, as leader.
+func (c *Changer) OnMemberChange(ctx context.Context, m *protocol.MemberChange) protocol.Message {
 	index, err := c.change(ctx, m)
 	if err == nil {
 		return &protocol.OK{Applied: index}
@@ -197,7 +193,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	}
 	next, _ := c.options.View().Member(m.Node)
 	next.Node, next.Peer = m.Node, m.Address
-	index, err := c.propose(ctx, state.AppendSetMember(nil, &state.SetMember{Member: next}))
+	index, err := c.propose(ctx, state.Encode(&state.SetMember{Member: next}))
 	if err == nil {
 		c.options.Logger.Info("a node may join", "joining", m.Node, "address", m.Address)
 		c.options.Reconciler.Wake()
@@ -207,8 +203,8 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 
 // checkMove refuses a new address of a voter that answers only at its old one: the other nodes would lose it.
 func (c *Changer) checkMove(ctx context.Context, m *protocol.MemberChange) error {
-	server, found := raftnode.Find(c.options.Node.Servers(), m.Node)
-	if !found || server.Suffrage != raft.Voter || m.Node == c.options.Node.ID() {
+	server, found := raftnode.Find(c.options.Node.Voters(), m.Node)
+	if !found || m.Node == c.options.Node.ID() {
 		return nil
 	}
 	node, address, err := raftnode.SplitAddress(server.Address)
@@ -252,7 +248,7 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 	case known && old.Removed && !raftnode.Contains(servers, m.Node):
 		return c.options.View().Applied(), nil
 	}
-	if err := c.checkRemove(ctx, servers, m); err != nil {
+	if err := c.checkRemove(ctx, m); err != nil {
 		return 0, err
 	}
 	if m.Node == c.options.Node.ID() {
@@ -261,7 +257,7 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 		}
 		return 0, propose.RejectedBy(propose.ErrNotLeader) // the next leader does it
 	}
-	index, err := c.propose(ctx, state.AppendRemoveMember(nil, &state.RemoveMember{Node: m.Node}))
+	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: m.Node}))
 	if err != nil {
 		return 0, err
 	}
@@ -277,20 +273,12 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 }
 
 // checkRemove refuses a removal that would stop the cluster, unless it is forced, and always one that would end it.
-func (c *Changer) checkRemove(ctx context.Context, servers []raft.Server, m *protocol.MemberChange) error {
-	var left []raft.Server
-	voter := false
-	for _, s := range servers {
-		switch {
-		case s.Suffrage == raft.Voter && string(s.ID) != m.Node:
-			left = append(left, s)
-		case string(s.ID) == m.Node:
-			voter = s.Suffrage == raft.Voter
-		}
-	}
-	if !voter {
+func (c *Changer) checkRemove(ctx context.Context, m *protocol.MemberChange) error {
+	voters := c.options.Node.Voters()
+	if !raftnode.Contains(voters, m.Node) {
 		return nil
 	}
+	left := raftnode.Without(voters, m.Node)
 	here := c.countFollowing(ctx, left)
 	switch {
 	case here == 0:

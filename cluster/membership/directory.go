@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,7 +31,7 @@ type Directory struct {
 
 	mu         sync.Mutex
 	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
-	discovered map[string]string       // Guarded by mu. Members that another member named: addresses by ID.
+	discovered []peer.Node             // Guarded by mu. Members that another member named.
 
 	versions map[string]format.ClusterVersion // Guarded by mu. The highest that each node can work in.
 }
@@ -102,41 +103,28 @@ func (d *Directory) latest(node string) (state.Member, bool) {
 func (d *Directory) isDiscovered(node string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	_, ok := d.discovered[node]
-	return ok
+	return slices.ContainsFunc(d.discovered, func(n peer.Node) bool { return n.ID == node })
 }
 
 // setDiscovered stores the members that another member has named.
 func (d *Directory) setDiscovered(list []protocol.NodeAddress) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.discovered = map[string]string{}
+	d.discovered = nil
 	for _, n := range list {
-		d.discovered[n.Node] = n.Address
+		d.discovered = append(d.discovered, peer.Node{ID: n.Node, Address: n.Address})
 	}
 }
 
 // candidates returns the other nodes that this one has heard of.
 func (d *Directory) candidates() (list []peer.Node) {
-	seen := map[peer.Node]bool{}
-	add := func(n peer.Node) {
-		if n.ID != d.self.Node && !seen[n] {
-			seen[n] = true
-			list = append(list, n)
-		}
-	}
-	for _, s := range d.options.Node.Servers() {
-		if node, address, err := raftnode.SplitAddress(s.Address); err == nil {
-			add(peer.Node{ID: node, Address: address})
-		}
-	}
+	servers := raftnode.Nodes(d.options.Node.Servers())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for id, address := range d.discovered {
-		add(peer.Node{ID: id, Address: address})
-	}
-	for _, n := range d.join.Nodes {
-		add(n)
+	for _, n := range slices.Concat(servers, d.discovered, d.join.Nodes) {
+		if n.ID != d.self.Node && !slices.Contains(list, n) {
+			list = append(list, n)
+		}
 	}
 	return list
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/state"
 )
 
 // reconcileInterval is how often the leader compares raft's configuration with the replicated state.
@@ -66,20 +65,27 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		return propose.ErrNotLeader
 	}
 	servers := r.options.Node.Servers()
-	step := nextStep(servers, r.options.View().Members())
-	switch {
-	case step.do == noChange:
-		return r.promote(ctx, servers)
-	case step.do == removeServer && step.node == r.options.Node.ID():
-		return r.transferer.Transfer(ctx, "", leadership.AnyVoter)
-	case step.do == removeServer:
-		r.notifyRemoved(ctx, servers, step.node)
-		return r.awaitChange(ctx, "removed", step.node, r.options.Node.Raft().RemoveServer(raft.ServerID(step.node), anyIndex,
-			configureTimeout))
+	for _, m := range r.options.View().Members() { // nodes that the state does not know yet are left alone
+		server, found := raftnode.Find(servers, m.Node)
+		switch address := raftnode.Address(m.Node, m.Peer); {
+		case m.Removed && found:
+			return r.remove(ctx, server)
+		case !m.Removed && m.Peer != "" && server.Address != address: // a member keeps its vote
+			return r.awaitChange(ctx, "added, or moved", m.Node,
+				r.options.Node.Raft().AddNonvoter(raft.ServerID(m.Node), address, anyIndex, configureTimeout))
+		}
 	}
-	return r.awaitChange(ctx, "added, or moved", step.node,
-		r.options.Node.Raft().AddNonvoter(raft.ServerID(step.node), raftnode.Address(step.node, step.address), anyIndex,
-			configureTimeout))
+	return r.promote(ctx, servers)
+}
+
+// remove removes a server from raft's configuration. If that is this node, the next leader does it.
+func (r *Reconciler) remove(ctx context.Context, s raft.Server) error {
+	if string(s.ID) == r.options.Node.ID() {
+		return r.transferer.Transfer(ctx, "", leadership.AnyVoter)
+	}
+	r.notifyRemoved(ctx, s)
+	return r.awaitChange(ctx, "removed", string(s.ID),
+		r.options.Node.Raft().RemoveServer(s.ID, anyIndex, configureTimeout))
 }
 
 // awaitChange waits for a change of raft's configuration.
@@ -91,49 +97,14 @@ func (r *Reconciler) awaitChange(ctx context.Context, what, node string, f raft.
 	return nil
 }
 
-// Kinds of steps.
-const (
-	noChange     = iota
-	removeServer // of raft's configuration
-	addServer    // without a vote; of a member it is a change of its address
-)
-
-// step is one change that raft's configuration lacks.
-type step struct {
-	do      int
-	node    string
-	address string
-}
-
-// nextStep compares raft's configuration with what the state says of members. Nodes of which the state says nothing yet
-// are left alone.
-func nextStep(servers []raft.Server, members []state.Member) step {
-	for _, m := range members {
-		server, found := raftnode.Find(servers, m.Node)
-		switch {
-		case m.Removed && found:
-			return step{removeServer, m.Node, ""}
-		case m.Removed || m.Peer == "":
-			continue
-		case !found, server.Address != raftnode.Address(m.Node, m.Peer):
-			return step{addServer, m.Node, m.Peer}
-		}
-	}
-	return step{}
-}
-
 // notifyRemoved waits until a node knows that it is removed, if it answers. Then it can log that, and end.
-func (r *Reconciler) notifyRemoved(ctx context.Context, servers []raft.Server, gone string) {
+func (r *Reconciler) notifyRemoved(ctx context.Context, server raft.Server) {
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
 	applied := r.options.Node.Raft().AppliedIndex()
-	server, _ := raftnode.Find(servers, gone)
 	for {
 		s, err := r.options.Control.State(ctx, server.Address)
-		if err != nil || s.Figures.Applied >= applied {
-			return
-		}
-		if !tick.Pause(ctx, notifyPause) {
+		if err != nil || s.Figures.Applied >= applied || !tick.Pause(ctx, notifyPause) {
 			return
 		}
 	}
@@ -156,11 +127,11 @@ func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 			delete(r.caughtUp.since, string(s.ID))
 			continue
 		}
-		close, err := r.isCaughtUp(ctx, s)
+		caughtUp, err := r.isCaughtUp(ctx, s)
 		errs = append(errs, err)
 		since, before := r.caughtUp.since[string(s.ID)]
 		switch {
-		case !close:
+		case !caughtUp:
 			delete(r.caughtUp.since, string(s.ID))
 		case !before:
 			r.caughtUp.since[string(s.ID)] = time.Now()
@@ -179,9 +150,9 @@ func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error
 		return false, nil
 	}
 	last := r.options.Node.Raft().LastIndex()
-	told, err := r.options.Control.State(ctx, s.Address)
+	answer, err := r.options.Control.State(ctx, s.Address)
 	if err != nil {
 		return false, fmt.Errorf("node %s does not vote yet: %w", s.ID, err)
 	}
-	return told.Figures.Leader == r.options.Node.ID() && told.Figures.Applied+promoteLag >= last, nil
+	return answer.Figures.Leader == r.options.Node.ID() && answer.Figures.Applied+promoteLag >= last, nil
 }

@@ -63,10 +63,10 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	next.AtMs, next.EncryptionKey = old.AtMs, old.EncryptionKey
 	var cmds [][]byte
 	if next != old {
-		cmds = append(cmds, state.AppendSetMember(nil, &state.SetMember{Member: next}))
+		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))
 	}
 	if key != (state.EncryptionKey{}) && key != old.EncryptionKey {
-		cmds = append(cmds, state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: next.Node, Key: key}))
+		cmds = append(cmds, state.Encode(&state.SetEncryptionKey{Node: next.Node, Key: key}))
 	}
 	for _, cmd := range cmds {
 		r, _, err := r.options.Propose(ctx, cmd)

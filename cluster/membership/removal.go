@@ -54,16 +54,11 @@ func (r *Removal) isRemoved(ctx context.Context) bool {
 
 // isRefusedByMajority says whether a majority of the other nodes refuses this one in TLS.
 func (r *Removal) isRefusedByMajority(ctx context.Context, servers []raft.Server) bool {
-	others, refused := 0, 0
-	for _, s := range servers {
-		node, _, err := raftnode.SplitAddress(s.Address)
-		if err != nil || node == r.options.Node.ID() {
-			continue
-		}
-		others++
+	others, refused := raftnode.Without(servers, r.options.Node.ID()), 0
+	for _, s := range others {
 		if _, err := r.options.Control.State(ctx, s.Address); errors.Is(err, peer.ErrRefusedInTLS) {
 			refused++
 		}
 	}
-	return refused > others/2
+	return refused > len(others)/2
 }

@@ -21,7 +21,7 @@ func (c *Changer) finalize(ctx context.Context, version format.ClusterVersion) (
 				strings.Join(reasons, "; "))
 		}
 	}
-	return c.propose(ctx, state.AppendFinalizeUpgrade(nil, &state.FinalizeUpgrade{Version: version}))
+	return c.propose(ctx, state.Encode(&state.FinalizeUpgrade{Version: version}))
 }
 
 // notReadyFor says which members keep the cluster from a version, and why.

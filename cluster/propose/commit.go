@@ -23,8 +23,8 @@ func (q *Queue) commit(ctx context.Context, l leader.Info) {
 	q.takeTurn()
 	defer q.endTurn()
 	pending := make(chan func() []Reply, fullInFlightMax)
-	var answering sync.WaitGroup
-	answering.Go(func() {
+	var replies sync.WaitGroup
+	replies.Go(func() {
 		for wait := range pending {
 			q.answer(wait())
 		}
@@ -33,7 +33,7 @@ func (q *Queue) commit(ctx context.Context, l leader.Info) {
 		pending <- q.append(batch)
 	}
 	close(pending)
-	answering.Wait()
+	replies.Wait()
 }
 
 // append makes one entry of the commands that pass the checks. wait returns the replies to all commands.

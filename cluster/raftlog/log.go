@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,6 +51,9 @@ type Log struct {
 	readOnly bool  // the log of a stopped node: nothing may be written
 
 	Writes PendingWrites
+
+	// held by DeleteBefore and Close: storage calls the first at any time, and raft-wal must not be used while it closes
+	closing sync.Mutex
 
 	failed atomic.Pointer[error] // the first failure; nothing is written after it
 	// an install replaced the entries up to here, and raft is about to empty the log; 0 = none
@@ -136,7 +140,7 @@ func (s *Log) checkSealed(first, last uint64) error {
 	case err != nil:
 		return err
 	case fit == plan.NoSegment:
-		return fmt.Errorf("%w: it begins at entry %d, and no sealed segment holds what was before", ErrCorrupt, first)
+		return fmt.Errorf("%w: it begins at entry %d, and no sealed segment has the earlier entries", ErrCorrupt, first)
 	case fit == plan.EndsEarly:
 		return fmt.Errorf("%w: it ends at entry %d, but the segments are sealed up to entry %d: acknowledged "+
 			"entries are lost", ErrCorrupt, last, h.Point.Index)
@@ -227,6 +231,8 @@ func (s *Log) Contains(index uint64) bool {
 // DeleteBefore deletes the entries below index. A log that was closed, because the node stops, stays as it is: the next
 // seal deletes them.
 func (s *Log) DeleteBefore(index uint64) error {
+	s.closing.Lock()
+	defer s.closing.Unlock()
 	first, _, err := s.Bounds()
 	if err != nil {
 		return s.fail("bounds", err)
@@ -350,4 +356,8 @@ func (s *Log) GetUint64(key []byte) (uint64, error) {
 }
 
 // Close closes the log.
-func (s *Log) Close() error { return errors.Join(s.wal.Close(), s.mark.close()) }
+func (s *Log) Close() error {
+	s.closing.Lock()
+	defer s.closing.Unlock()
+	return errors.Join(s.wal.Close(), s.mark.close())
+}

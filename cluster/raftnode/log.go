@@ -1,6 +1,10 @@
 package raftnode
 
-import "github.com/hashicorp/raft"
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
 
 // Servers returns raft's newest configuration, committed or not. It is empty while there is no log.
 func (n *Node) Servers() []raft.Server {
@@ -9,6 +13,11 @@ func (n *Node) Servers() []raft.Server {
 		return nil
 	}
 	return r.GetConfiguration().Configuration().Servers
+}
+
+// Voters returns the servers that vote.
+func (n *Node) Voters() []raft.Server {
+	return slices.DeleteFunc(slices.Clone(n.Servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
 // CommitIndex returns how far the log is committed and on this node's disk. This node has acknowledged nothing beyond.

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -173,15 +172,11 @@ func (f *Finder) confirmed(term, round uint64) bool {
 	if f.options.Progress == nil { // single node
 		return true
 	}
-	voters, following := 0, 0
-	for _, s := range f.options.Node.Servers() {
-		if s.Suffrage != raft.Voter {
-			continue
-		}
-		voters++
+	voters, following := f.options.Node.Voters(), 0
+	for _, s := range voters {
 		if string(s.ID) == f.options.Node.ID() || f.options.Progress.Of(string(s.ID)).Follows(term, round) {
 			following++
 		}
 	}
-	return following > voters/2
+	return following > len(voters)/2
 }

@@ -27,7 +27,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 			}
 		}
 		for _, e := range st.Extents {
-			spans[e.Partition] = addSpan(spans[e.Partition], plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
+			spans[e.Partition] = append(spans[e.Partition], plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
 		}
 	})
 	switch {
@@ -47,13 +47,4 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 		}
 	}
 	return nil
-}
-
-// addSpan adds the records of the next segment. Adjacent ranges become one.
-func addSpan(list []plan.Span, next plan.Span) []plan.Span {
-	if n := len(list); n > 0 && list[n-1].Next >= next.Base {
-		list[n-1].Next = max(list[n-1].Next, next.Next)
-		return list
-	}
-	return append(list, next)
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -23,7 +24,7 @@ import (
 //	1 term       a term above all that the node knows
 //	2 decision   two entries in one append: raft's configuration with this node alone, and a Recover with a Rotate
 //	3 seal       the replica runs alone, without any port: it applies the log, and seals the segment that ends there
-//	4 cut        the raft log up to there is deleted, so that no node ever gets the entries of the old cluster
+//	4 trim       the raft log up to there is deleted, so that no node ever gets the entries of the old cluster
 //
 // The append is atomic: before it the folder belongs to the old cluster, after it to the new one. Between 2 and 4 no
 // node starts on the folder (cluster.RecoveryPending), and another Recover continues where this one stopped. After step
@@ -46,9 +47,8 @@ type RecoverOptions struct {
 // the node's log counts as committed from now on. After an error of the disk, repeat it with a new Survivor: the
 // decision may have been written or not.
 func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, storage.SegmentBytesDefault)
 	switch s.Report.State {
 	case RecoveryNotNeeded:
 		return nil
@@ -58,17 +58,16 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 		}
 		s.Report.State, s.Report.Missing = RecoveryNotNeeded, ""
 		return nil
-	}
-	if s.Report.State == MajorityLost {
+	case MajorityLost:
 		if err := s.decide(o); err != nil {
 			return fmt.Errorf("recover: %w", err)
 		}
 		s.Report.State = RecoveryUnfinished
 	}
 	if err := s.seal(ctx, o); err != nil {
-		return fmt.Errorf("recover: seal what was recovered: %w; run it again", err)
+		return fmt.Errorf("recover: seal the recovered segment: %w; run it again", err)
 	}
-	if err := s.cut(o); err != nil {
+	if err := s.trimLog(o); err != nil {
 		return fmt.Errorf("recover: drop the log of the old cluster: %w; run it again", err)
 	}
 	s.Report.State = RecoveryNotNeeded
@@ -81,9 +80,9 @@ func (s *Survivor) decide(o RecoverOptions) error {
 	id, at := rand.Text(), f.Last+1
 	command := state.AppendEntryHeader(nil, s.machine.View().TimeMs())
 	command = state.AppendCommand(command,
-		state.AppendRecover(nil, &state.Recover{From: f.Cluster, Cluster: id, Node: f.Node, Lost: f.Removed}))
+		state.Encode(&state.Recover{From: f.Cluster, Cluster: id, Node: f.Node, Lost: f.Removed}))
 	command = state.AppendCommand(command,
-		state.AppendRotateSegment(nil, &state.RotateSegment{Segment: s.machine.View().Segment()}))
+		state.Encode(&state.RotateSegment{Segment: s.machine.View().Segment()}))
 	var e state.Effects
 	if err := s.machine.Apply(at+1, command, &e); err != nil {
 		return err
@@ -125,7 +124,7 @@ func (s *Survivor) own() (list []raft.Server) {
 func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) error {
 	dir := s.dir.Raft()
 	var failed error
-	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: int(storage.LogFileBytes(o.segmentBytes())),
+	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: int(storage.LogFileBytes(o.SegmentBytes)),
 		Sealed: s.sealed, Logger: o.Logger, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err
@@ -143,13 +142,6 @@ func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) erro
 		s.Report.Missing = ""
 	}
 	return errors.Join(err, log.Close(), failed)
-}
-
-func (o *RecoverOptions) segmentBytes() int64 {
-	if o.SegmentBytes == 0 {
-		return storage.SegmentBytesDefault
-	}
-	return o.SegmentBytes
 }
 
 // seal runs the replica alone until the recovered records are sealed.
@@ -173,7 +165,7 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 		return err
 	}
 	replica, err := cluster.Open(ctx, cluster.Options{Dir: s.dir.Path(), NodeID: s.Report.Node, Lock: s.dir, Log: log,
-		SegmentBytes: o.segmentBytes(), Logger: o.Logger, OnFatal: fail, Recovering: true})
+		SegmentBytes: o.SegmentBytes, Logger: o.Logger, OnFatal: fail, Recovering: true})
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
@@ -194,14 +186,13 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	return errors.Join(err, failed)
 }
 
-// cut deletes the log before the sealed point. The entry at that point, with the command, stays. Then nodes can start
-// on the folder.
-func (s *Survivor) cut(o RecoverOptions) error {
+// trimLog deletes the log before the sealed point. The entry at that point, with the command, stays. Then nodes can
+// start on the folder.
+func (s *Survivor) trimLog(o RecoverOptions) error {
 	if s.head.Point.Index <= s.members.Index {
 		return fmt.Errorf("%w: it is sealed up to entry %d, the recovery is behind", raftlog.ErrCorrupt,
 			s.head.Point.Index)
 	}
-	s.sealed = func() (storage.Head, bool) { return s.head, true }
 	if err := s.dir.AcceptOutdated(); err != nil {
 		return err
 	}

@@ -135,24 +135,20 @@ func (r *restorer) write(dir *datadir.Dir) error {
 		return err
 	}
 	mark := filepath.Join(r.Dir, datadir.RestoreFile)
-	step := func(name string, do func() error) {
-		if err == nil {
-			err = failpoint.Step(name, do)
-		}
-	}
-	step("restore.mark", func() error {
+	var steps failpoint.Sequence
+	steps.Step("restore.mark", func() error {
 		return errors.Join(durable.WriteFile(mark, []byte(r.out.Digest+"\n")), durable.SyncDir(r.Dir))
 	})
-	if again && err == nil {
-		err = r.clean() // a crash here is harmless: the marker file remains
+	if again && steps.Err == nil {
+		steps.Err = r.clean() // a crash here is harmless: the marker file remains
 	}
 	var head storage.Head
-	step("restore.segments", func() (err error) { head, err = r.segments(); return err })
-	step("restore.log", func() error { return r.log(head) })
-	step("restore.node", func() error { return dir.CreateRestored(r.NodeID, r.version) })
-	step("restore.unmark", func() error { return os.Remove(mark) })
-	step("restore.syncdir", func() error { return durable.SyncDir(r.Dir) })
-	return err
+	steps.Step("restore.segments", func() (err error) { head, err = r.segments(); return err })
+	steps.Step("restore.log", func() error { return r.log(head) })
+	steps.Step("restore.node", func() error { return dir.CreateRestored(r.NodeID, r.version) })
+	steps.Step("restore.unmark", func() error { return os.Remove(mark) })
+	steps.Step("restore.syncdir", func() error { return durable.SyncDir(r.Dir) })
+	return steps.Err
 }
 
 // clean deletes what an unfinished restore left.
@@ -210,10 +206,8 @@ func (r *restorer) log(head storage.Head) error {
 		return err
 	}
 	var failed error
-	log, err := raftlog.Open(raftlog.Options{Dir: dir, Sealed: func() (storage.Head, bool) {
-		return storage.Head{},
-			false
-	}, Logger: r.Logger, OnFatal: func(err error) { failed = err }})
+	log, err := raftlog.Open(raftlog.Options{Dir: dir, Logger: r.Logger,
+		Sealed: func() (storage.Head, bool) { return storage.Head{}, false }, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err
 	}

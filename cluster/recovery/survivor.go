@@ -25,7 +25,6 @@ type Survivor struct {
 	Report SurvivorReport
 
 	dir     *datadir.Dir
-	sealed  func() (storage.Head, bool)
 	head    storage.Head // zero: nothing is sealed
 	machine *state.Machine
 	skipped datadir.SkippedEntries
@@ -98,6 +97,9 @@ func OpenSurvivor(ctx context.Context, path string, report func(storage.SegmentS
 // Close unlocks the folder.
 func (s *Survivor) Close() error { return s.dir.Close() }
 
+// sealed returns the newest sealed segment, if there is one.
+func (s *Survivor) sealed() (storage.Head, bool) { return s.head, s.head.Number > 0 }
+
 // load finds out whose folder it is.
 func (s *Survivor) load() error {
 	if err := errors.Join(s.dir.CheckRestored(), s.dir.CheckRemoved()); err != nil {
@@ -113,9 +115,7 @@ func (s *Survivor) load() error {
 
 // check reads everything.
 func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)) (err error) {
-	var has bool
-	if s.head, has, err = storage.ReadHead(s.dir.Store()); err == nil {
-		s.sealed = func() (storage.Head, bool) { return s.head, has }
+	if s.head, _, err = storage.ReadHead(s.dir.Store()); err == nil {
 		err = s.restore()
 	}
 	if err == nil {

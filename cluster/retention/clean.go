@@ -62,7 +62,7 @@ func (g *Cleaning) merge(ctx context.Context, segment uint64, list plan.Removals
 	var m *plan.Merge
 	err := g.await(ctx, func() (_ bool, err error) {
 		if m, err = g.Merger.Log.PlanRemoval(segment, list, tombstones); m != nil {
-			err = g.propose(ctx, state.AppendMerge(nil, m))
+			err = g.propose(ctx, state.Encode((*state.Merge)(m)))
 		}
 		return m != nil, err
 	})

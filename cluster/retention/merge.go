@@ -82,7 +82,7 @@ func (g *Merger) propose(ctx context.Context, m *plan.Merge) (bool, error) {
 	if m == nil {
 		return false, nil
 	}
-	r, _, err := g.Propose(ctx, state.AppendMerge(nil, m))
+	r, _, err := g.Propose(ctx, state.Encode((*state.Merge)(m)))
 	if err == nil && !r.Status.Done() {
 		g.Logger.Info("a merge was refused; it is planned again", "reason", r.Text)
 	}

@@ -50,15 +50,15 @@ func (r *Retention) Apply(ctx context.Context) error {
 		return nil
 	}
 	var errs []error
-	var cuts []state.LowOffset
+	var lows []state.LowOffset
 	propose := func() {
-		if len(cuts) == 0 {
+		if len(lows) == 0 {
 			return
 		}
-		if _, _, err := r.Propose(ctx, state.AppendTrim(nil, &state.Trim{Offsets: cuts})); err != nil {
+		if _, _, err := r.Propose(ctx, state.Encode(&state.Trim{Offsets: lows})); err != nil {
 			errs = append(errs, err)
 		}
-		cuts = cuts[:0]
+		lows = lows[:0]
 	}
 	view := r.View()
 	nowMs := r.Clock.NowMs()
@@ -74,9 +74,9 @@ func (r *Retention) Apply(ctx context.Context) error {
 				continue
 			}
 			if low > p.Low {
-				cuts = append(cuts, state.LowOffset{Partition: id, Low: low})
+				lows = append(lows, state.LowOffset{Partition: id, Low: low})
 			}
-			if len(cuts) == state.TrimOffsetsMax {
+			if len(lows) == state.TrimOffsetsMax {
 				propose()
 			}
 		}
@@ -95,8 +95,8 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 	if spec.MaxRecords > 0 && uint64(p.Next-p.Low) > spec.MaxRecords {
 		low = p.Next - topic.Offset(spec.MaxRecords)
 	}
-	if cut := view.ExpiryMs(nowMs, spec.MaxAgeMs); spec.MaxAgeMs > 0 && cut > 0 {
-		at, err := r.Log.LowOffsetByAge(p.ID, cut)
+	if beforeMs := view.ExpiryMs(nowMs, spec.MaxAgeMs); spec.MaxAgeMs > 0 && beforeMs > 0 {
+		at, err := r.Log.LowOffsetByAge(p.ID, beforeMs)
 		if err != nil {
 			return 0, err
 		}

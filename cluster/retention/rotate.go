@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/state"
 )
 
@@ -38,10 +39,7 @@ func (s *ActiveSegment) Add(bytes int) {
 		s.since = time.Now()
 	}
 	if s.bytes += int64(bytes); first || s.bytes >= s.full {
-		select {
-		case s.signal <- struct{}{}:
-		default:
-		}
+		tick.Wake(s.signal)
 	}
 }
 
@@ -107,6 +105,6 @@ func (r *Rotator) Rotate(ctx context.Context) error {
 	if !r.Node.Leader().AwaitReady(ctx) {
 		return nil
 	}
-	_, _, err := r.Propose(ctx, state.AppendRotateSegment(nil, &state.RotateSegment{Segment: r.View().Segment()}))
+	_, _, err := r.Propose(ctx, state.Encode(&state.RotateSegment{Segment: r.View().Segment()}))
 	return err
 }

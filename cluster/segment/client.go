@@ -24,10 +24,6 @@ type client struct {
 	out  []byte
 }
 
-func newClient(conn net.Conn) *client {
-	return &client{conn: conn, in: protocol.NewFrameReader(conn, protocol.SegmentFrameBytesMax)}
-}
-
 // errDamaged says that a part arrived damaged; errMissing that the other node has no such segment.
 var (
 	errDamaged = errors.New("a piece of a segment arrived damaged")
@@ -117,8 +113,6 @@ func (c *client) readFile(segment, file string, maxBytes uint64) (text []byte, e
 // of the segment, fetch returns storage.ErrOtherSource, or with restart begins again.
 func (c *client) fetch(ctx context.Context, r *storage.Receiver, want storage.ListedSegment,
 	restart bool) (err error) {
-	stop := context.AfterFunc(ctx, func() { c.conn.Close() })
-	defer stop()
 	defer func() { err = errors.Join(err, r.Close()) }()
 	text, err := c.sealedFile(want.Name())
 	if err != nil {
@@ -151,14 +145,27 @@ var LinkKey = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerSegments}
 // Dialer returns a function that opens links to the Server of another node.
 func Dialer(links *peer.Links) func(ctx context.Context, to raft.Server) (net.Conn, error) {
 	return func(ctx context.Context, to raft.Server) (net.Conn, error) {
-		node, hostPort, err := raftnode.SplitAddress(to.Address)
-		if err != nil {
-			return nil, err
-		}
-		c, err := links.Dial(ctx, node, hostPort, LinkKey)
-		if err != nil {
-			return nil, err
-		}
-		return c, nil
+		return raftnode.Dial(ctx, links, to.Address, LinkKey)
 	}
+}
+
+// sources returns the nodes to copy from: the leader first, then the other members.
+func (o *Options) sources(members []raft.Server) []raft.Server {
+	members = raftnode.Without(members, o.Node.ID())
+	if l := o.Node.Leader().Get().Remote(); l.ID != "" {
+		leader := raft.Server{ID: raft.ServerID(l.ID), Address: raftnode.Address(l.ID, l.Address)}
+		return append([]raft.Server{leader}, raftnode.Without(members, l.ID)...)
+	}
+	return members
+}
+
+// connect calls do with a link to a node. The link ends with ctx.
+func (o *Options) connect(ctx context.Context, to raft.Server, do func(*client) error) error {
+	conn, err := o.Dial(ctx, to)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	return do(&client{conn: conn, in: protocol.NewFrameReader(conn, protocol.SegmentFrameBytesMax)})
 }

@@ -7,8 +7,10 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
@@ -16,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Options of an Installer.
+// Options of an Installer and its Repairer.
 type Options struct {
 	Log     *storage.Log
 	RaftLog *raftlog.Log
@@ -26,6 +28,9 @@ type Options struct {
 	// Dial opens a link to another node's Server; nil = this node neither installs nor repairs segments.
 	Dial   func(ctx context.Context, to raft.Server) (net.Conn, error)
 	Logger *slog.Logger
+
+	CompareEvery time.Duration    // between two comparisons of sealed segments with those of other nodes
+	Divergent    prometheus.Gauge // segments that differ
 }
 
 // Installer brings this node up to date when it is too far behind the leader's raft log. raft sends a list of sealed
@@ -44,7 +49,6 @@ type Installer struct {
 	fetching bool                    // Guarded by mu. fetchLoop runs.
 	missing  []storage.ListedSegment // Guarded by mu. Segments of the list that are not here.
 	ready    *storage.Listing        // Guarded by mu. All of it is here, and raft is about to restore from it.
-	closed   bool                    // Guarded by mu.
 }
 
 // NewInstaller makes an installer.
@@ -60,20 +64,19 @@ func (in *Installer) CanFetch() bool { return in.options.Dial != nil }
 // Close stops the fetch.
 func (in *Installer) Close() {
 	in.mu.Lock()
-	in.closed = true
+	in.stop(propose.ErrShutdown) // under mu, so that offer starts no fetch after it
 	in.mu.Unlock()
-	in.stop(propose.ErrShutdown)
 	in.work.Wait()
 }
 
 // Refusals of an install; the leader tries again.
 var (
-	errBehind   = errors.New("the snapshot is not ahead of what this node has")
+	errBehind   = errors.New("the snapshot is not ahead of this node")
 	errFetching = errors.New("segments are being fetched")
 )
 
 // create begins to receive a snapshot of the leader, if it is ahead of everything that is known here to be committed
-// (reference rule 6). raft itself does not check that.
+// (docs/design.md section 8, rule 6). raft itself does not check that.
 func (in *Installer) create(index, term uint64, c raft.Configuration, configured uint64) (*sink, error) {
 	if err := in.checkAhead(index); err != nil {
 		return nil, err
@@ -114,7 +117,7 @@ func (in *Installer) offer(li *storage.Listing) error {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.closed {
+	if in.ctx.Err() != nil {
 		return propose.ErrShutdown
 	}
 	in.missing = missing
@@ -203,17 +206,19 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 // fetch copies a segment from the leader or, if that fails, from any other member. The first round continues the part
 // that is here, the second round begins again.
 func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) error {
-	sources, err := in.sources(li)
+	_, members, err := raftnode.ParseMembers(li.Point.Meta)
 	if err != nil {
 		return err
 	}
 	errs := []error{fmt.Errorf("fetch segment %s", want.Name())}
 	for _, restart := range []bool{false, true} {
-		for _, from := range sources {
+		for _, from := range in.options.sources(members.Servers) {
 			if err := in.ctx.Err(); err != nil {
 				return context.Cause(in.ctx)
 			}
-			err := in.fetchFrom(want, from, restart)
+			err := in.options.connect(in.ctx, from, func(c *client) error {
+				return c.fetch(in.ctx, in.options.Log.Receive(want), want, restart)
+			})
 			if err == nil {
 				return nil
 			}
@@ -223,32 +228,4 @@ func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) erro
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func (in *Installer) fetchFrom(want storage.ListedSegment, from raft.Server, restart bool) error {
-	c, err := in.options.Dial(in.ctx, from)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return newClient(c).fetch(in.ctx, in.options.Log.Receive(want), want, restart)
-}
-
-// sources returns the members as of the end of a list, without this node, the leader first.
-func (in *Installer) sources(li *storage.Listing) (list []raft.Server, err error) {
-	_, c, err := raftnode.ParseMembers(li.Point.Meta)
-	if err != nil {
-		return nil, err
-	}
-	l := in.options.Node.Leader().Get().Remote()
-	leader := raft.ServerID(l.ID)
-	if leader != "" {
-		list = append(list, raft.Server{ID: leader, Address: raftnode.Address(l.ID, l.Address)})
-	}
-	for _, s := range c.Servers {
-		if s.ID != leader && s.ID != raft.ServerID(in.options.Node.ID()) {
-			list = append(list, s)
-		}
-	}
-	return list, nil
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -23,24 +22,17 @@ const (
 // Repairer fetches damaged and missing segments from other members, one at a time, and compares the sealed segments of
 // this node with theirs.
 type Repairer struct {
-	options RepairOptions
+	options Options
 	install *Installer
-	in      Options // of install
 	log     *storage.Log
 
 	reported bool            // that no node can help now
 	differ   map[string]bool // segment and node that were reported to differ
 }
 
-// RepairOptions of a Repairer.
-type RepairOptions struct {
-	CompareEvery time.Duration    // between two comparisons
-	Divergent    prometheus.Gauge // segments that differ
-}
-
-// NewRepairer makes a repairer that uses the links of an installer. The installer must be able to fetch.
-func NewRepairer(in *Installer, o RepairOptions) *Repairer {
-	return &Repairer{options: o, install: in, in: in.options, log: in.options.Log}
+// NewRepairer makes a repairer that has the options of an installer. The installer must be able to fetch.
+func NewRepairer(in *Installer) *Repairer {
+	return &Repairer{options: in.options, install: in, log: in.options.Log}
 }
 
 // Run repairs and compares until ctx ends or the installer closes.
@@ -86,7 +78,7 @@ func (r *Repairer) needed() bool {
 		}
 	}
 	if err := r.log.DeleteUnusedRepairs(); err != nil {
-		r.in.Logger.Warn("what was fetched for a repair is not deleted", "error", err)
+		r.options.Logger.Warn("cannot delete the files fetched for a repair", "error", err)
 	}
 	return false
 }
@@ -96,8 +88,9 @@ func (r *Repairer) round(ctx context.Context) {
 	var sources []source
 	var listings []*storage.Listing
 	var errs []error
-	for _, s := range r.members() {
-		li, err := r.listing(ctx, s)
+	for _, s := range r.options.sources(r.options.Node.Servers()) {
+		var li *storage.Listing
+		err := r.options.connect(ctx, s, func(c *client) (err error) { li, err = c.listing(); return err })
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
 			continue
@@ -120,42 +113,9 @@ func (r *Repairer) round(ctx context.Context) {
 	}
 	if r.needed() && r.log.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
 		r.reported = true
-		r.in.Logger.Error("nobody can repair what is damaged now; it is tried again", "every", repairPauseMax,
+		r.options.Logger.Error("no node can repair the damage now; it is tried again", "every", repairPauseMax,
 			"damage", r.log.CheckSegments(), "error", errors.Join(errs...))
 	}
-}
-
-// members returns the other members, the leader first.
-func (r *Repairer) members() (list []raft.Server) {
-	leader := r.in.Node.Leader().Get().ID
-	for _, s := range r.in.Node.Servers() {
-		switch {
-		case string(s.ID) == r.in.Node.ID():
-		case string(s.ID) == leader:
-			list = slices.Insert(list, 0, s)
-		default:
-			list = append(list, s)
-		}
-	}
-	return list
-}
-
-// connect calls do with a link to a member.
-func (r *Repairer) connect(ctx context.Context, to raft.Server, do func(*client) error) error {
-	c, err := r.in.Dial(ctx, to)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	stop := context.AfterFunc(ctx, func() { c.Close() })
-	defer stop()
-	return do(newClient(c))
-}
-
-// listing returns the list of a member's sealed segments.
-func (r *Repairer) listing(ctx context.Context, to raft.Server) (li *storage.Listing, err error) {
-	err = r.connect(ctx, to, func(c *client) error { li, err = c.listing(); return err })
-	return li, err
 }
 
 // repairAllFrom tries each repair that a member allows once, including those that another repair makes possible.
@@ -194,20 +154,20 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 	}
 	if err != nil {
 		if !r.reported {
-			r.in.Logger.Warn("segments were not repaired from a node", "segments", names, "from", s.ID, "error", err)
+			r.options.Logger.Warn("segments were not repaired from a node", "segments", names, "from", s.ID, "error", err)
 		}
 		return err
 	}
 	r.reported = false
-	r.in.Logger.Info("damaged or missing segments repaired: their records were fetched from another node, compared, and "+
-		"can be read again", "segments", strings.Join(names, " "), "from", s.ID,
+	r.options.Logger.Info("damaged or missing segments repaired: their records were fetched from another node, "+
+		"compared, and can be read again", "segments", strings.Join(names, " "), "from", s.ID,
 		"took", time.Since(begin).Round(time.Millisecond))
 	return nil
 }
 
 // fetch copies the segments that a repair needs and that are not here yet.
 func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.Repair) error {
-	return r.connect(ctx, from, func(c *client) error {
+	return r.options.connect(ctx, from, func(c *client) error {
 		var sealed [][]byte
 		for _, want := range repair.Want() {
 			text, err := c.sealedFile(want.Name())
@@ -245,7 +205,7 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 			}
 			agree := agreeing(own, sources, &d)
 			st, err := r.log.VerifySegment(ctx, d.Segment, storage.ScrubBytesPerSecondDefault)
-			r.in.Logger.Error("a segment differs from that of another node: one of them is wrong", "segment",
+			r.options.Logger.Error("a segment differs from that of another node: one of them is wrong", "segment",
 				d.Segment, "state_differs", d.States, "digest", d.Own.String(), "node", s.ID, "its_digest",
 				d.Other.String(),
 				"nodes_as_that_one", agree, "damaged_here", st.Error, "error", err, "do",

@@ -13,9 +13,9 @@ func Due(now, made, seen time.Time) bool {
 	entry := state.AppendEntryHeader(nil, made.UnixMilli())
 	key := state.EncryptionKey{1}
 	for _, cmd := range [][]byte{
-		state.AppendSetMember(nil, &state.SetMember{Member: state.Member{Node: "n1"}}),
-		state.AppendSetEncryptionKey(nil, &state.SetEncryptionKey{Node: "n1", Key: key}),
-		state.AppendSetTicketKey(nil, &state.SetTicketKey{Number: 1,
+		state.Encode(&state.SetMember{Member: state.Member{Node: "n1"}}),
+		state.Encode(&state.SetEncryptionKey{Node: "n1", Key: key}),
+		state.Encode(&state.SetTicketKey{Number: 1,
 			Copies: []state.TicketCopy{{Node: "n1", To: key}}}),
 	} {
 		entry = state.AppendCommand(entry, cmd)

@@ -1,9 +1,3 @@
-// Package ticketkey shares the keys of TLS session tickets among the nodes of a cluster, so that a client can resume
-// its session on any of them (docs/design.md section 2, rule 6).
-//
-// The leader makes a secret and proposes a copy for each node, encrypted with that node's key. Each node decrypts its
-// copy and derives its ticket keys from it. So the secret exists only in the memory of nodes. A node that can decrypt
-// none uses secrets of its own, and clients that come from another node do a full handshake.
 package ticketkey
 
 import (
@@ -138,15 +132,15 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	c := state.SetTicketKey{Number: v.TicketNumber() + 1}
 	secret := identity.NewTicketSecret()
 	for _, r := range readers {
-		sealed, err := identity.Encrypt(r.EncryptionKey, ticketInfo(v.ClusterID(), c.Number, r.Node), secret)
+		ciphertext, err := identity.Encrypt(r.EncryptionKey, ticketInfo(v.ClusterID(), c.Number, r.Node), secret)
 		if err != nil {
-			m.options.Logger.Warn("a node has told a key to which nothing can be sealed; it gets no ticket key", "node",
+			m.options.Logger.Warn("the encryption key of a node is unusable; it gets no ticket key", "node",
 				r.Node, "error", err)
 			continue
 		}
-		c.Copies = append(c.Copies, state.TicketCopy{Node: r.Node, To: r.EncryptionKey, Ciphertext: sealed})
+		c.Copies = append(c.Copies, state.TicketCopy{Node: r.Node, To: r.EncryptionKey, Ciphertext: ciphertext})
 	}
-	r, _, err := m.options.Propose(ctx, state.AppendSetTicketKey(nil, &c))
+	r, _, err := m.options.Propose(ctx, state.Encode(&c))
 	if err == nil && r.Status.Done() {
 		m.options.Logger.Info("a new ticket key", "number", c.Number, "nodes", len(c.Copies))
 	}

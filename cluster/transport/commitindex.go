@@ -45,7 +45,7 @@ type followerCommit struct {
 
 // began notes a request that raft is about to send.
 func (s *commitIndexSender) began(id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest) {
-	if s == nil || r.Term == 0 { // of LastIndex
+	if r.Term == 0 { // of LastIndex
 		return
 	}
 	s.mu.Lock()
@@ -63,7 +63,7 @@ func (s *commitIndexSender) began(id raft.ServerID, to raft.ServerAddress, r *ra
 
 // ended notes the answer to a request of raft.
 func (s *commitIndexSender) ended(id raft.ServerID, r *raft.AppendEntriesRequest, acknowledged bool) {
-	if s == nil || len(r.Entries) == 0 {
+	if len(r.Entries) == 0 {
 		return
 	}
 	s.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -23,12 +22,12 @@ func (t *Transport) Handle(c *peer.Conn) {
 	defer t.count(in, -1)
 	select {
 	case in.accept <- l:
-	case <-t.done:
+	case <-t.ctx.Done():
 		return
 	}
 	select {
 	case <-l.ended:
-	case <-t.done:
+	case <-t.ctx.Done():
 	}
 }
 
@@ -77,14 +76,14 @@ type inbound struct {
 func (t *Transport) from(node string) *inbound {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.closed {
+	if t.ctx.Err() != nil {
 		return nil
 	}
 	if in := t.inbound[node]; in != nil {
 		return in
 	}
 	in := &inbound{node: node, accept: make(chan net.Conn)}
-	in.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: &accepter{in.accept, t.done},
+	in.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t, in.accept},
 		Timeout: rpcTimeout, Logger: t.options.Logger})
 	in.net.SetHeartbeatHandler(func(r raft.RPC) {
 		t.mu.Lock()
@@ -109,10 +108,10 @@ func (t *Transport) receiveLoop(in *inbound) {
 			}
 			select {
 			case t.consumer <- r:
-			case <-t.done:
+			case <-t.ctx.Done():
 				return
 			}
-		case <-t.done:
+		case <-t.ctx.Done():
 			return
 		}
 	}
@@ -141,26 +140,4 @@ type served struct {
 func (s *served) Close() error {
 	s.once.Do(func() { close(s.ended) })
 	return s.Conn.Close()
-}
-
-// accepter is a raft.StreamLayer that accepts the links of one node.
-type accepter struct {
-	conns chan net.Conn
-	done  chan struct{}
-}
-
-func (a *accepter) Accept() (net.Conn, error) {
-	select {
-	case c := <-a.conns:
-		return c, nil
-	case <-a.done:
-		return nil, net.ErrClosed
-	}
-}
-
-func (a *accepter) Close() error   { return nil }
-func (a *accepter) Addr() net.Addr { return address("accepted") }
-
-func (a *accepter) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
-	return nil, errors.New("this side only accepts")
 }

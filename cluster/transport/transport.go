@@ -49,15 +49,15 @@ type Transport struct {
 	progress               *Progress
 	commits                *commitIndexSender // nil without Options.Node
 	consumer               chan raft.RPC
-	ended                  chan struct{} // cap 1: an inbound link has ended
-	done                   chan struct{}
+	ended                  chan struct{}   // cap 1: an inbound link has ended
+	ctx                    context.Context // ends with Close
+	stop                   context.CancelFunc
 	once                   sync.Once
 	work                   sync.WaitGroup
 
 	mu        sync.Mutex
 	heartbeat func(raft.RPC)      // Guarded by mu.
-	inbound   map[string]*inbound // Guarded by mu. By node.
-	closed    bool                // Guarded by mu. Then inbound does not grow any more.
+	inbound   map[string]*inbound // Guarded by mu. By node. It does not grow once ctx has ended.
 }
 
 var (
@@ -72,11 +72,11 @@ func New(o Options) *Transport {
 		o.Metrics = NewMetrics(nil)
 	}
 	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
-		ended: make(chan struct{}, 1), done: make(chan struct{}), inbound: map[string]*inbound{}}
+		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
+	t.ctx, t.stop = context.WithCancel(context.Background())
 	outbound := func(pool int, timeout time.Duration) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &dialer{links: o.Links, self: o.Address, done: t.done}, MaxPool: pool,
-			MaxRPCsInFlight: rpcInFlightNo, Timeout: timeout, Logger: o.Logger})
+			Stream: streamLayer{t: t}, MaxPool: pool, MaxRPCsInFlight: rpcInFlightNo, Timeout: timeout, Logger: o.Logger})
 	}
 	t.NetworkTransport, t.brief = outbound(rpcPool, rpcTimeout), outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
@@ -136,13 +136,12 @@ func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, request 
 // Close closes all links of the transport and waits for its goroutines.
 func (t *Transport) Close() (err error) {
 	t.once.Do(func() {
-		close(t.done)
+		t.stop()
 		err = errors.Join(t.NetworkTransport.Close(), t.brief.Close())
 		t.NetworkTransport.CloseStreams()
 		t.brief.CloseStreams()
 		t.mu.Lock()
 		list := t.inbound
-		t.closed = true
 		t.mu.Unlock()
 		for _, in := range list {
 			err = errors.Join(err, in.net.Close())
@@ -155,40 +154,28 @@ func (t *Transport) Close() (err error) {
 	return err
 }
 
-// dialer opens raft's links to others. It accepts none.
-type dialer struct {
-	links *peer.Links
-	self  raft.ServerAddress
-	done  chan struct{}
+// streamLayer is raft's access to links. An outbound one only dials, an inbound one only accepts the links of one node.
+type streamLayer struct {
+	t        *Transport
+	accepted chan net.Conn // nil = outbound
 }
 
-func (d *dialer) Accept() (net.Conn, error) {
-	<-d.done
-	return nil, net.ErrClosed
-}
-
-func (d *dialer) Close() error   { return nil }
-func (d *dialer) Addr() net.Addr { return address(d.self) }
-
-func (d *dialer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	node, hostPort, err := raftnode.SplitAddress(to)
-	if err != nil {
-		return nil, err
+func (s streamLayer) Accept() (net.Conn, error) {
+	select {
+	case c := <-s.accepted:
+		return c, nil
+	case <-s.t.ctx.Done():
+		return nil, net.ErrClosed
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+}
+
+func (s streamLayer) Close() error   { return nil }
+func (s streamLayer) Addr() net.Addr { return address(s.t.options.Address) }
+
+func (s streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
 	defer cancel()
-	go func() {
-		select {
-		case <-d.done:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	c, err := d.links.Dial(ctx, node, hostPort, RaftLink)
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
+	return raftnode.Dial(ctx, s.t.options.Links, to, RaftLink)
 }
 
 // address is a net.Addr.

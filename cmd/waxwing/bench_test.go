@@ -154,6 +154,7 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 
 // TestBenchContext measures an existing broker through its metrics, and checks that impossible requests are refused.
 func TestBenchContext(t *testing.T) {
+	lane.Slow(t)
 	d := newCommandLine(t)
 	p, _ := d.dev()
 	r := d.result("pub", "--against", "dev", "--msgs", "100", "--warmup", "0s", "--metrics", p.Ready.HTTPS, "--runs",
@@ -187,6 +188,7 @@ func TestBenchContext(t *testing.T) {
 
 // TestBenchInterrupt interrupts a bench and checks that it prints the results so far.
 func TestBenchInterrupt(t *testing.T) {
+	lane.Slow(t)
 	d := newCommandLine(t)
 	d.dev()
 	cmd := d.command(d.program, "bench", "pub", "--against", "dev", "--duration", "1h", "--warmup", "0s", "--window",
@@ -317,7 +319,11 @@ func (d *commandLine) report(target string, list ...string) []*bench.Result {
 	d.must(append([]string{"bench", "all", "--against", target, "--report", "out", "--duration", "50ms", "--warmup",
 		"0s", "--runs", "1", "--msgs", "1000", "--conns", "20", "--kex", "x25519"}, list...)...)
 	d.leavesNothing(d.t)
-	results, err := bench.ReadResults(d.path("out/raw.json"))
+	raw, err := os.ReadFile(d.path("out/raw.json"))
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	results, err := bench.ParseResults("raw.json", raw)
 	if err != nil {
 		d.t.Fatal(err)
 	}

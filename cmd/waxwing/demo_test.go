@@ -43,31 +43,30 @@ func TestDemo(t *testing.T) {
 // TestDemoSeesFaults injects a fault into each step. The demo must fail in exactly that step.
 func TestDemoSeesFaults(t *testing.T) {
 	lane.Slow(t)
-	replace := func(d *dev.Demo, name string, from *ca.Authority, request ca.Request) {
-		if err := d.Issue(from, request, ""); err != nil {
+	replace := func(d *dev.Demo, request ca.Request) {
+		if err := d.Issue(request); err != nil {
 			t.Error(err)
 		}
 	}
 	faults := map[string]func(*dev.Demo){
 		"certificates": func(d *dev.Demo) {
-			replace(d, "billing", d.Authority, ca.Request{Name: "billing",
+			replace(d, ca.Request{Name: "billing",
 				ID: "spiffe://demo.waxwing.local/client/other"})
 		},
 		"start": func(d *dev.Demo) { os.Remove(d.File("policy.yaml")) },
 		"handshake": func(d *dev.Demo) {
-			replace(d, "orders", d.Authority, ca.Request{Name: "orders",
+			replace(d, ca.Request{Name: "orders",
 				ID: "spiffe://demo.waxwing.local/client/other"})
 		},
 		"publish":  func(d *dev.Demo) { d.Orders.LastOffset-- },
 		"read":     func(d *dev.Demo) { d.Billing.Checksum = "of other bytes" },
 		"intruder": func(d *dev.Demo) { d.Intruder = "orders" },
 		"stranger": func(d *dev.Demo) {
-			replace(d, "orders", d.Authority, ca.Request{Name: "orders"})
-			moveStranger(d,
-				t)
+			replace(d, ca.Request{Name: "orders"})
+			moveStranger(d, t)
 		},
 		"resume": func(d *dev.Demo) { d.NoResume = true },
-		"kill":   func(d *dev.Demo) { os.RemoveAll(d.File("data")) },
+		"kill":   func(d *dev.Demo) { os.RemoveAll(d.File("demo-1")) },
 	}
 	if len(faults) != len(dev.Steps) {
 		t.Fatalf("%d faults for %d steps", len(faults), len(dev.Steps))
@@ -90,7 +89,7 @@ func moveStranger(d *dev.Demo, t *testing.T) {
 	for _, ext := range []string{".crt", ".key"} {
 		text, err := os.ReadFile(d.File("orders" + ext))
 		if err == nil {
-			err = os.WriteFile(filepath.Join(d.Dir, d.Stranger, "orders"+ext), text, 0o600)
+			err = os.WriteFile(d.Stranger.File("orders"+ext), text, 0o600)
 		}
 		if err != nil {
 			t.Error(err)

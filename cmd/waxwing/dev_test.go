@@ -125,6 +125,7 @@ func (d *commandLine) contexts() (names []string, dev string) {
 
 // TestDev runs the example commands and checks what is left after dev has stopped.
 func TestDev(t *testing.T) {
+	lane.Slow(t)
 	d := newCommandLine(t)
 	d.must("pki", "init", "prod", "--trust-domain", "prod.example")
 	d.must("cert", "issue", "me", "--pki", "prod", "-o", "prod")
@@ -176,6 +177,7 @@ func TestDev(t *testing.T) {
 
 // TestDevKeepsItsFolder kills dev --dir, starts it again, and starts a second one at the same time.
 func TestDevKeepsItsFolder(t *testing.T) {
+	lane.Slow(t)
 	d := newCommandLine(t)
 	p, _ := d.dev("--dir", "kept")
 	d.must("pub", "greetings.en", "hello")

@@ -326,6 +326,7 @@ func (d *fullDisk) crash() {
 // TestD07TooSmall: a broker does not start on a disk that could not take a record, and names the setting to change.
 // With that setting it takes records.
 func TestD07TooSmall(t *testing.T) {
+	lane.Slow(t)
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 64<<20)
 	code, words := s.startFails()

@@ -113,6 +113,7 @@ func TestDocumentedCommands(t *testing.T) {
 // TestCertificatePage follows docs/certificates.md: a company CA with an intermediate, certificates with DNS names only
 // and with a common name only, and a message from one to the other.
 func TestCertificatePage(t *testing.T) {
+	lane.Slow(t)
 	const page = "docs/certificates.md"
 	w := withCompanyCA(t, "n1", "")
 	w.write("waxwing.yaml", w.filled(blockWith(t, page, "trust_domain:").text))

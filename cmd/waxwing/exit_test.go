@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -89,6 +90,7 @@ func TestExitCodesAreDocumented(t *testing.T) {
 // TestInterrupted interrupts pub while it waits for input, and sub while it waits for records. The results so far are
 // printed, and the exit code is that of an interrupt.
 func TestInterrupted(t *testing.T) {
+	lane.Slow(t)
 	d := newCommandLine(t)
 	d.dev()
 	for name, list := range map[string][]string{

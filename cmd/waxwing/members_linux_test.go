@@ -183,7 +183,7 @@ func exitCodeOf(err error) int {
 // TestStatusWithoutQuorum: the last node shows what it knows and reports the missing quorum with exit code 7. It
 // refuses linearizable reads, which a node with a majority answers.
 func TestStatusWithoutQuorum(t *testing.T) {
-	lane.Need(t, 2, "issue 4.7")
+	lane.Slow(t)
 	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {

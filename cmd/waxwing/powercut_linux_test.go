@@ -26,7 +26,7 @@ var (
 	cutPoints = []cutPoint{
 		// with hits in the replay of the start
 		{"raft.append", 60}, {"raft.set", 2}, {"fsm.apply", 200},
-		{"segment.cut", 4}, {"segment.turn", 4}, {"segment.open", 4}, {"storage.write", 3}, {"storage.empty", 1},
+		{"segment.rotate", 4}, {"segment.turn", 4}, {"segment.open", 4}, {"storage.write", 3}, {"storage.empty", 1},
 		{"seal.checkpoint", 3}, {"seal.close", 3}, {"seal.table", 3}, {"seal.sync", 3}, {"seal.verify", 3},
 		{"seal.summary", 3}, {"file.sync", 3}, {"seal.rename", 3}, {"seal.syncdir", 3},
 		{"segment.unseal", 3}, {"segment.delete", 3}, {"seal.rename", 8}, {"seal.syncdir", 8},
@@ -35,7 +35,7 @@ var (
 	}
 	firstStartPoints = []cutPoint{{"node.write", 1}, {"node.rename", 1}, {"node.syncdir", 1}, {"part.write", 4},
 		{"raft.set", 3}, {"raft.append", 1}, {"segment.open", 1}, {"segment.open", 2}, {"fsm.apply", 1},
-		{"segment.cut", 1}, {"seal.rename", 1}, {"manifest.rename", 1}}
+		{"segment.rotate", 1}, {"seal.rename", 1}, {"manifest.rename", 1}}
 )
 
 // cutTimeMax limits the time of all cuts in a test.

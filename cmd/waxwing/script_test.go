@@ -13,14 +13,19 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/lane"
 )
 
 // TestScripts runs the scripts in testdata/script. They have these additional commands: "broker [POLICY]" starts a
 // broker process and sets the environment for it; "broker-on DIR" starts it on another data folder; "certificate NAME"
 // issues a certificate; "as NAME" uses it; "kill-broker"; "code" checks an exit code; "mode" checks permissions.
 func TestScripts(t *testing.T) {
+	files, err := filepath.Glob(filepath.Join("testdata", "script", lane.Pick("pub_sub", "*", "*")+".txtar"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no scripts: %v", err)
+	}
 	testscript.Run(t, testscript.Params{
-		Dir: filepath.Join("testdata", "script"),
+		Files: files,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("WAXWING_CONFIG_DIR", filepath.Join(e.WorkDir, "config"))
 			e.Setenv("TMPDIR", e.WorkDir)

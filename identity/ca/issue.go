@@ -97,7 +97,7 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	now := time.Now()
 	return &x509.Certificate{
 		SerialNumber:          lineage.NextSerial(r.renews),
-		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: cut(r.Name, 64)},
+		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]},
 		URIs:                  []*url.URL{uri},
 		DNSNames:              r.DNS,
 		IPAddresses:           r.IPs,
@@ -167,11 +167,4 @@ func (a *Authority) checkRenewal(old *x509.Certificate) error {
 		return fmt.Errorf("it has %d URI SANs, expected one", len(old.URIs))
 	}
 	return a.checkRevoked(old)
-}
-
-func cut(s string, n int) string {
-	if len(s) > n {
-		return s[:n]
-	}
-	return s
 }

@@ -1,12 +1,3 @@
-// Package lineage ties a certificate to its renewals by their serial numbers. Revoking one of them revokes all, so a
-// thief cannot escape a revocation by renewing first (docs/decisions/0290). A serial number of Waxwing's CA is
-//
-//	+---------+-----------------------+----------------+
-//	| "wxl1"  | the same in a lineage | new each time  |
-//	| 4 bytes | 8 random bytes        | 8 random bytes |
-//	+---------+-----------------------+----------------+
-//
-// Any other serial number is a lineage by itself.
 package lineage
 
 import (

@@ -44,8 +44,11 @@ type Message struct {
 	Proves     string  // what it proves to the other side
 }
 
-// Field is one value in a message.
-type Field struct{ Name, Value string }
+// Field is one value in a message. A certificate chain has several fields of one name.
+type Field struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+}
 
 // Bytes is the size of all messages of one side.
 func (t *Trace) Bytes(fromClient bool) (n int) {

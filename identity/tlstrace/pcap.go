@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -48,10 +49,8 @@ func (c *Capture) WritePcap(w io.Writer) error {
 	p.packet(began, true, tcpACK, nil)
 	for i := range c.Segments {
 		segment := &c.Segments[i]
-		for data := segment.Data; len(data) > 0; {
-			n := min(len(data), packetBytesMax)
-			p.packet(segment.At, segment.FromClient, tcpPSH|tcpACK, data[:n])
-			data = data[n:]
+		for data := range slices.Chunk(segment.Data, packetBytesMax) {
+			p.packet(segment.At, segment.FromClient, tcpPSH|tcpACK, data)
 		}
 	}
 	p.packet(ended, true, tcpFIN|tcpACK, nil)

@@ -1,4 +1,3 @@
-// Package accept has the accept loop of every port.
 package accept
 
 import (

@@ -1,6 +1,10 @@
 package adminjson
 
-import "github.com/waxwing-mq/waxwing/protocol"
+import (
+	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
 
 // Position is where a group is in one partition.
 type Position struct {
@@ -81,4 +85,15 @@ func PositionOf(p *protocol.GroupPosition) Position {
 // GroupMembersOf converts the members of a group.
 func GroupMembersOf(inFlight, count uint64, list []protocol.GroupMember) *GroupMembers {
 	return &GroupMembers{inFlight, count, List(list, func(m *protocol.GroupMember) GroupMember { return GroupMember(*m) })}
+}
+
+// HeadersOf returns the JSON form of a group's filters.
+func HeadersOf(filters []protocol.HeaderFilter) (headers []recordjson.Header) {
+	for _, f := range filters {
+		if f.Nil {
+			f.Value = nil
+		}
+		headers = append(headers, recordjson.HeaderOf(batch.Header{Name: f.Name, Value: f.Value}))
+	}
+	return headers
 }

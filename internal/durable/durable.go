@@ -1,4 +1,3 @@
-// Package durable writes small files so that they survive a crash: old or new, never half.
 package durable
 
 import (

@@ -109,16 +109,12 @@ func ArmFromEnv() error {
 				return fmt.Errorf("%s: %q: hit %q is no number", EnvVar, item, count)
 			}
 		}
-		if !ok || !known(Action(action)) {
+		if !ok || !slices.Contains(Actions(), Action(action)) {
 			return fmt.Errorf("%s: %q: want point=action[@n], with an action of %v", EnvVar, item, Actions())
 		}
 		Arm(point, Action(action), n)
 	}
 	return nil
-}
-
-func known(a Action) bool {
-	return slices.Contains(Actions(), a)
 }
 
 // Before is called before a step. After an error the step must not run.
@@ -179,22 +175,29 @@ func Step(point string, step func() error) error {
 	return After(point)
 }
 
+// Sequence runs steps until one fails. The zero value is ready.
+type Sequence struct {
+	Err error // of the step that failed
+}
+
+// Step runs a step between its two points, unless an earlier one has failed.
+func (s *Sequence) Step(point string, step func() error) {
+	if s.Err == nil {
+		s.Err = Step(point, step)
+	}
+}
+
 // hit counts and returns the action if it is due and one of wanted, else "".
 func hit(point string, wanted ...Action) Action {
 	mu.Lock()
 	defer mu.Unlock()
 	p := plans[point]
-	if p == nil {
+	if p == nil || !slices.Contains(wanted, p.action) {
 		return ""
 	}
-	for _, w := range wanted {
-		if p.action != w {
-			continue
-		}
-		if p.left--; p.left == 0 {
-			delete(plans, point)
-			return p.action
-		}
+	if p.left--; p.left == 0 {
+		delete(plans, point)
+		return p.action
 	}
 	return ""
 }

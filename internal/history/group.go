@@ -169,10 +169,7 @@ func (c *groupCheck) counted(at int64, e *GroupEvent, events []*GroupEvent) {
 
 // settledBefore says whether any member had begun to settle the delivery d, or a later one, before a time.
 func settledBefore(d *GroupEvent, before int64, events []*GroupEvent) bool {
-	for _, e := range events {
-		if (e.Kind == Acked || e.Kind == Returned) && e.Attempt >= d.Attempt && e.Call < before {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(events, func(e *GroupEvent) bool {
+		return (e.Kind == Acked || e.Kind == Returned) && e.Attempt >= d.Attempt && e.Call < before
+	})
 }

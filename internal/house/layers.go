@@ -1,6 +1,9 @@
 package house
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // Module is the module path of the project.
 const Module = "github.com/waxwing-mq/waxwing"
@@ -79,6 +82,7 @@ var components = []component{
 	{"internal/lane", -1},
 	{"internal/memnet", -1},
 	{"internal/mutant", -1},
+	{"internal/prefetch", -1},
 	{"internal/rows", -1},
 	{"internal/tick", -1},
 	{"internal/units", -1},
@@ -167,10 +171,5 @@ func mayImport(from, to component) bool {
 
 // allowed reports whether component is named in components, itself or by a parent.
 func allowed(path string, components []string) bool {
-	for _, r := range components {
-		if within(path, r) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(components, func(root string) bool { return within(path, root) })
 }

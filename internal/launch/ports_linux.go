@@ -11,7 +11,7 @@ import (
 // Ports reserves TCP ports for children whose addresses must be known before they start. The zero value is ready to
 // use, by one goroutine.
 type Ports struct {
-	held []*os.File // sockets
+	reserved []*os.File // sockets
 }
 
 // Reserve finds a free port of host and reserves it until Close. A child may listen on it, end, and listen again;
@@ -28,7 +28,7 @@ func (p *Ports) Reserve(host string) (address string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("hold a port of %s: %w", host, err)
 	}
-	p.held = append(p.held, os.NewFile(uintptr(fd), "port"))
+	p.reserved = append(p.reserved, os.NewFile(uintptr(fd), "port"))
 	bound, err := syscall.Getsockname(fd)
 	if err != nil {
 		return "", os.NewSyscallError("getsockname", err)
@@ -44,10 +44,10 @@ func (p *Ports) Reserve(host string) (address string, err error) {
 
 // Close releases the ports. Children that listen on them continue.
 func (p *Ports) Close() {
-	for _, f := range p.held {
+	for _, f := range p.reserved {
 		f.Close()
 	}
-	p.held = nil
+	p.reserved = nil
 }
 
 // bind binds a socket to any free port.

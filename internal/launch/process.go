@@ -2,6 +2,7 @@ package launch
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -20,6 +22,7 @@ import (
 type Options struct {
 	Binary string   // program; "" = the running executable
 	Args   []string // arguments after the program's name
+	Under  []string // a command that runs the program, such as strace with its flags
 	Env    []string // added to the caller's environment
 	Dir    string   // working directory; "" = the caller's
 	Stdout io.Writer
@@ -82,7 +85,8 @@ func spawn(o Options, ready *os.File) (*Process, error) {
 		}
 		binary = self
 	}
-	p := &Process{cmd: exec.Command(binary, o.Args...), ready: make(chan []byte, 1), done: make(chan struct{}),
+	line := slices.Concat(o.Under, []string{binary}, o.Args)
+	p := &Process{cmd: exec.Command(line[0], line[1:]...), ready: make(chan []byte, 1), done: make(chan struct{}),
 		tail: &tail{also: o.Stderr, written: make(chan struct{}, 1)}}
 	p.cmd.Env = append(append(os.Environ(), o.Env...), ReadyFD+"=3")
 	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr = o.Dir, o.Stdout, p.tail
@@ -111,21 +115,12 @@ func (p *Process) awaitReady(ctx context.Context) error {
 	select {
 	case text := <-p.ready:
 		if len(text) == 0 {
-			<-p.done
-			return fmt.Errorf("it ended before it was ready: %w", orExit(p.err))
+			return fmt.Errorf("it ended before it was ready: %w", p.WhyEnded())
 		}
 		return json.Unmarshal(text, &p.Ready)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-}
-
-// orExit returns an error even for a clean exit.
-func orExit(err error) error {
-	if err == nil {
-		return errors.New("exit status 0")
-	}
-	return err
 }
 
 // PID is the process id of the child.
@@ -139,6 +134,9 @@ func (p *Process) Wait() error {
 	<-p.done
 	return p.err
 }
+
+// WhyEnded is Wait for a child that should not end: it returns an error even for a clean exit.
+func (p *Process) WhyEnded() error { return cmp.Or(p.Wait(), errors.New("exit status 0")) }
 
 // Kill ends the child with SIGKILL, as kill -9 does, and waits for its end.
 func (p *Process) Kill() {

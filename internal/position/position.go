@@ -1,4 +1,3 @@
-// Package position reads where a reader starts, as the command line and the HTTPS API write it.
 package position
 
 import (

@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -24,6 +23,7 @@ const outage = 50 * time.Millisecond
 // Cluster is three brokers, each on a disk of its own, and a client that publishes to them. All three lose power at
 // nearly the same time, and continue with what is left on their disks. One goroutine uses it.
 type Cluster struct {
+	*load   // its gate is closed during a power cut and the check after it
 	options Options
 	site    *site
 	random  *rand.Rand
@@ -32,58 +32,43 @@ type Cluster struct {
 	nodes   [clusterNodes]*node // nil = not running
 	ended   chan int            // the nodes that have ended
 	cuts    int
-
-	journal journal
-	client  *client.Client
-	gate    gate // to all nodes; closed during a power cut and the check after it
-	ctx     context.Context
-	cancel  context.CancelFunc
-	failed  chan error // the first failure of a publisher
-	wg      sync.WaitGroup
 }
 
 // OpenCluster starts three brokers and begins to publish. CutsMax of the options is not used, and Under runs the
 // brokers until the first cut. The nodes listen on random addresses in 127.0.0.0/8, since each must know those of the
 // others before it starts.
 func OpenCluster(ctx context.Context, o Options) (c *Cluster, err error) {
-	s, err := o.open()
+	members := clusterMembers()
+	s, err := o.open(members...)
 	if err != nil {
 		return nil, err
 	}
-	c = &Cluster{options: o, site: s, random: rand.New(rand.NewPCG(o.Seed, 0)), failed: make(chan error, partitions)}
-	c.ctx, c.cancel = context.WithCancel(ctx)
-	if err := errors.Join(c.configure(), c.begin(ctx)); err != nil {
+	c = &Cluster{load: newLoad(ctx), options: o, site: s, random: rand.New(rand.NewPCG(o.Seed, 0))}
+	for _, m := range members {
+		c.servers = append(c.servers, m.Client)
+	}
+	if err := c.begin(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
-// configure writes what the nodes need.
-func (c *Cluster) configure() error {
+// clusterMembers chooses the addresses of the nodes.
+func clusterMembers() (members []launch.Node) {
 	network := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256))
-	var join []string
-	for i := range c.nodes {
+	for i := range clusterNodes {
 		ip := fmt.Sprint(network, i+1)
-		join = append(join, fmt.Sprintf("%s@%s:17421", c.id(i), ip))
-		c.servers = append(c.servers, ip+":17420")
+		members = append(members, launch.Node{ID: nodeID(i), Client: ip + ":17420", Peer: ip + ":17421"})
 	}
-	for i := range c.nodes {
-		ip := fmt.Sprint(network, i+1)
-		listen := fmt.Sprintf("client: %q, peer: %q", ip+":17420", ip+":17421")
-		more := fmt.Sprintf("cluster: {bootstrap_expect: %d, join: [%s]}\n", clusterNodes, strings.Join(join, ", "))
-		if err := c.site.configure(c.id(i), net.ParseIP(ip), listen, more); err != nil {
-			return err
-		}
-	}
-	return nil
+	return members
 }
 
-func (c *Cluster) id(i int) string { return fmt.Sprintf("n%d", i+1) }
+func nodeID(i int) string { return fmt.Sprintf("n%d", i+1) }
 
 // begin makes the disks, starts the nodes and the publishers.
 func (c *Cluster) begin(ctx context.Context) (err error) {
 	for i := range c.disks {
-		name := c.site.path(c.id(i) + "-disk")
+		name := c.site.File(nodeID(i) + "-disk")
 		if c.disks[i], err = NewDisk(name+".img", name, c.options.ImageBytes); err != nil {
 			return err
 		}
@@ -91,28 +76,11 @@ func (c *Cluster) begin(ctx context.Context) (err error) {
 	if err := c.start(ctx); err != nil {
 		return err
 	}
-	c.gate.open("all")
-	c.client, err = c.site.connect(ctx, publisherName, c.servers,
-		func(ctx context.Context, network, address string) (net.Conn, error) {
-			if _, err := c.gate.await(ctx); err != nil {
-				return nil, err
-			}
-			return new(net.Dialer).DialContext(ctx, network, address)
-		})
-	if err != nil {
-		return fmt.Errorf("dial: %w", err)
+	c.gate.open(anyAddress)
+	if err := c.connect(ctx, c.site, c.servers...); err != nil {
+		return err
 	}
-	if _, err := c.client.Topics().Create(ctx, topicName, client.TopicSpec{Partitions: partitions}); err != nil {
-		return fmt.Errorf("create topic: %w", err)
-	}
-	c.journal.created()
-	for p := range uint32(partitions) {
-		c.wg.Go(func() {
-			if err := publish(c.ctx, c.client, &c.journal, p, c.options.BodyMax); err != nil {
-				c.failed <- err
-			}
-		})
-	}
+	c.startPublishers(c.options.BodyMax)
 	return nil
 }
 
@@ -125,7 +93,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 	ended := make(chan int, clusterNodes)
 	c.ended = ended
 	for i, d := range c.disks {
-		if c.nodes[i], err = spawnNode(c.ctx, c.site, c.id(i), d, under); err != nil {
+		if c.nodes[i], err = spawnNode(c.ctx, c.site, nodeID(i), d, under); err != nil {
 			return err
 		}
 		p := c.nodes[i].p
@@ -135,11 +103,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 		}()
 	}
 	for _, n := range c.nodes { // no node serves without a majority
-		stopped, err := n.awaitReady(ctx)
-		if stopped && err == nil {
-			err = n.explain(errors.New("it stopped by itself"))
-		}
-		if err != nil {
+		if err := n.awaitServing(ctx); err != nil {
 			return err
 		}
 	}
@@ -165,7 +129,7 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 	case err := <-c.failed:
 		return err
 	case i := <-c.ended:
-		return c.nodes[i].explain(fmt.Errorf("node %s ended: %w", c.id(i), c.nodes[i].p.Wait()))
+		return c.nodes[i].explain(fmt.Errorf("node %s ended: %w", nodeID(i), c.nodes[i].p.WhyEnded()))
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -182,7 +146,7 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 	c.cuts++
 	var images []string
 	for i, d := range c.disks {
-		images = append(images, c.site.path(fmt.Sprintf("%s-cut%d.img", c.id(i), c.cuts)))
+		images = append(images, c.site.File(fmt.Sprintf("%s-cut%d.img", nodeID(i), c.cuts)))
 		if err := d.Cut(images[i]); err != nil {
 			return err
 		}
@@ -204,7 +168,7 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 	if err := kept(c.recover(ctx, cut)); err != nil {
 		return err
 	}
-	c.gate.open("all")
+	c.gate.open(anyAddress)
 	return nil
 }
 
@@ -212,9 +176,7 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 // count.
 func (c *Cluster) recover(ctx context.Context, cut *Cut) error {
 	e := c.journal.expect()
-	for _, acked := range e.acked {
-		cut.Acked += acked
-	}
+	cut.Acked = sum(e.acked)
 	ctx, cancel := context.WithTimeoutCause(ctx, recoverMax, fmt.Errorf("the recovered nodes took longer than %v",
 		recoverMax))
 	defer cancel()
@@ -224,10 +186,10 @@ func (c *Cluster) recover(ctx context.Context, cut *Cut) error {
 	for i, server := range c.servers {
 		own := *e // each node begins from the first record
 		if err := c.compare(ctx, server, &own); err != nil {
-			return fmt.Errorf("node %s: %w", c.id(i), c.nodes[i].explain(err))
+			return fmt.Errorf("node %s: %w", nodeID(i), c.nodes[i].explain(err))
 		}
-		if cut.Found == 0 || own.found() < cut.Found {
-			cut.Found = own.found()
+		if cut.Found == 0 || sum(own.next) < cut.Found {
+			cut.Found = sum(own.next)
 		}
 	}
 	return nil
@@ -273,7 +235,7 @@ func (c *Cluster) keep(images []string) (failed func(error) error, err error) {
 	}
 	var copies []string
 	for i, image := range images {
-		name := fmt.Sprintf("%s/%s-cut%d.img", c.options.Keep, c.id(i), c.cuts)
+		name := fmt.Sprintf("%s/%s-cut%d.img", c.options.Keep, nodeID(i), c.cuts)
 		if err := copySparse(image, name); err != nil {
 			return nil, fmt.Errorf("keep the images: %w", err)
 		}
@@ -305,14 +267,9 @@ func (c *Cluster) discard() error {
 
 // Close ends the nodes and removes what was made.
 func (c *Cluster) Close() error {
-	c.cancel()
-	err := c.discard()
-	c.wg.Wait()
-	if c.client != nil {
-		c.client.Close(c.ctx) // unanswered publishes are not an error here
-	}
-	if err != nil {
+	c.stopPublishers()
+	if err := c.discard(); err != nil {
 		return err // the folder may still be mounted, so its contents must not be removed
 	}
-	return os.RemoveAll(c.site.dir)
+	return os.RemoveAll(c.site.Dir)
 }

@@ -2,6 +2,7 @@ package powercut
 
 import (
 	"context"
+	"net"
 	"sync"
 )
 
@@ -11,6 +12,9 @@ type gate struct {
 	address string        // Guarded by mu. "" = closed.
 	opened  chan struct{} // Guarded by mu. Made by the first waiter, closed by open.
 }
+
+// anyAddress opens a gate for the address that each dialer asks for.
+const anyAddress = "any"
 
 // open lets dialers connect to address; "" closes the gate.
 func (g *gate) open(address string) {
@@ -23,17 +27,20 @@ func (g *gate) open(address string) {
 	}
 }
 
-// await returns the address once there is one.
-func (g *gate) await(ctx context.Context) (string, error) {
+// dial waits until the gate is open, and connects to where it leads.
+func (g *gate) dial(ctx context.Context, network, asked string) (net.Conn, error) {
 	for {
 		address, opened := g.look()
+		if address == anyAddress {
+			address = asked
+		}
 		if address != "" {
-			return address, nil
+			return new(net.Dialer).DialContext(ctx, network, address)
 		}
 		select {
 		case <-opened:
 		case <-ctx.Done():
-			return "", context.Cause(ctx)
+			return nil, context.Cause(ctx)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"time"
@@ -40,8 +39,8 @@ type Harness struct {
 	copies  int // of disks
 }
 
-// open sets defaults and makes the folder of a harness.
-func (o *Options) open() (*site, error) {
+// open sets defaults and makes the folder of a harness, with the files of its nodes.
+func (o *Options) open(nodes ...launch.Node) (*site, error) {
 	o.ImageBytes = cmp.Or(o.ImageBytes, imageBytesDefault)
 	o.CutsMax = cmp.Or(o.CutsMax, 10)
 	o.BodyMax = cmp.Or(o.BodyMax, bodyMaxDefault)
@@ -49,16 +48,17 @@ func (o *Options) open() (*site, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open harness: %w", err)
 	}
-	return newSite(dir, o.Start)
+	s, err := launch.NewSite(dir, trustDomain)
+	if err != nil {
+		return nil, fmt.Errorf("open harness: %w", err)
+	}
+	return &site{s, o.Start}, s.Configure(nodes, settings)
 }
 
 // Open prepares for cuts; Missing says whether this machine can do them.
 func Open(o Options) (*Harness, error) {
-	s, err := o.open()
+	s, err := o.open(launch.Node{ID: nodeName, Client: "127.0.0.1:0"})
 	if err != nil {
-		return nil, err
-	}
-	if err := s.configure(nodeName, net.IPv4(127, 0, 0, 1), `client: "127.0.0.1:0", peer: ""`, ""); err != nil {
 		return nil, err
 	}
 	return &Harness{options: o, site: s, random: rand.New(rand.NewPCG(o.Seed, 0))}, nil
@@ -71,7 +71,7 @@ func (h *Harness) Close() error {
 	if err != nil {
 		return err // the folder may still be mounted, so its contents must not be removed
 	}
-	return os.RemoveAll(h.site.dir)
+	return os.RemoveAll(h.site.Dir)
 }
 
 const (
@@ -119,7 +119,7 @@ func (h *Harness) cut(ctx context.Context, c *Cut) error {
 		return err
 	}
 	h.copies++
-	image := h.site.path(fmt.Sprintf("cut%d.img", h.copies))
+	image := h.site.File(fmt.Sprintf("cut%d.img", h.copies))
 	begin := time.Now()
 	if err := h.machine.disk.Cut(image); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (h *Harness) cut(ctx context.Context, c *Cut) error {
 	if c.Adopted {
 		return nil
 	}
-	return h.goOn(ctx)
+	return h.resumeOrKill(ctx)
 }
 
 // prepare provides a machine that publishes or, for a first start, one that never ran.
@@ -200,8 +200,8 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 	return m.node.stop()
 }
 
-// goOn resumes the stopped broker, or kills it.
-func (h *Harness) goOn(ctx context.Context) error {
+// resumeOrKill resumes the stopped broker, or kills it.
+func (h *Harness) resumeOrKill(ctx context.Context) error {
 	m := h.machine
 	if h.random.IntN(2) == 0 {
 		m.kill()

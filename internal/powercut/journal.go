@@ -141,11 +141,10 @@ func (e *expectation) done() error {
 	return nil
 }
 
-// found is the number of records that were seen.
-func (e *expectation) found() int64 {
-	n := int64(0)
-	for _, next := range e.next {
-		n += next
+// sum adds up the records of all partitions.
+func sum(records [partitions]int64) (n int64) {
+	for _, count := range records {
+		n += count
 	}
 	return n
 }

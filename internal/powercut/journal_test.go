@@ -25,7 +25,7 @@ func TestExpectation(t *testing.T) {
 		{name: "what was acknowledged", got: []record{{1, 0, "a", "p"}, {1, 1, "b", "p"}}, fine: true},
 		{name: "nothing", lost: 2},
 		{name: "the last acknowledged is lost", got: []record{{1, 0, "a", "p"}}, lost: 1},
-		{name: "a hole", got: []record{{1, 0, "a", "p"}, {1, 2, "c", "p"}}},
+		{name: "a missing range", got: []record{{1, 0, "a", "p"}, {1, 2, "c", "p"}}},
 		{name: "begins late", got: []record{{1, 1, "b", "p"}}},
 		{name: "reordered", got: []record{{1, 0, "b", "p"}, {1, 1, "a", "p"}}},
 		{name: "twice", got: []record{{1, 0, "a", "p"}, {1, 1, "a", "p"}, {1, 2, "b", "p"}}},

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
@@ -13,29 +12,20 @@ import (
 // machine is one disk with the broker that runs on it, and the client that publishes to it as long
 // as the disk lives, whatever happens to the broker's process.
 type machine struct {
+	*load
 	site *site
 	disk *Disk
 	node *node // nil = not running
 	cuts int
-
-	journal journal
-	client  *client.Client
-	gate    gate // to the broker, while it runs
-	ctx     context.Context
-	cancel  context.CancelFunc
-	failed  chan error // the first failure of a publisher
-	wg      sync.WaitGroup
 }
 
 // newMachine makes a machine that was never started.
 func newMachine(ctx context.Context, s *site, name string, bytes int64) (*machine, error) {
-	disk, err := NewDisk(s.path(name+".img"), s.path(name), bytes)
+	disk, err := NewDisk(s.File(name+".img"), s.File(name), bytes)
 	if err != nil {
 		return nil, err
 	}
-	m := &machine{site: s, disk: disk, failed: make(chan error, partitions)}
-	m.ctx, m.cancel = context.WithCancel(ctx)
-	return m, nil
+	return &machine{load: newLoad(ctx), site: s, disk: disk}, nil
 }
 
 // start starts the broker with a failpoint armed ("" = none), and waits until it serves or, if
@@ -58,18 +48,13 @@ func (m *machine) awaitReady(ctx context.Context) (stopped bool, err error) {
 }
 
 // publish starts the publisher, unless it is running. The broker must be ready.
-func (m *machine) publish(ctx context.Context, bodyMax, entries int) (err error) {
+func (m *machine) publish(ctx context.Context, bodyMax, entries int) error {
 	if m.client != nil {
 		return nil
 	}
-	m.client, err = m.site.dial(ctx, publisherName, &m.gate)
-	if err != nil {
-		return fmt.Errorf("dial: %w", err)
+	if err := m.connect(ctx, m.site, "localhost"); err != nil {
+		return err
 	}
-	if _, err := m.client.Topics().Create(ctx, topicName, client.TopicSpec{Partitions: partitions}); err != nil {
-		return fmt.Errorf("create topic: %w", err)
-	}
-	m.journal.created()
 	if _, err := m.client.Topics().Create(ctx, churnName, client.TopicSpec{MaxBytes: churnKeeps}); err != nil {
 		return fmt.Errorf("create topic: %w", err)
 	}
@@ -78,14 +63,8 @@ func (m *machine) publish(ctx context.Context, bodyMax, entries int) (err error)
 			return fmt.Errorf("fill the raft log: %w", err)
 		}
 	}
-	m.wg.Go(func() { churn(m.ctx, m.client, bodyMax) })
-	for p := range uint32(partitions) {
-		m.wg.Go(func() {
-			if err := publish(m.ctx, m.client, &m.journal, p, bodyMax); err != nil {
-				m.failed <- err
-			}
-		})
-	}
+	m.publishers.Go(func() { churn(m.ctx, m.client, bodyMax) })
+	m.startPublishers(bodyMax)
 	return nil
 }
 
@@ -125,13 +104,9 @@ func (m *machine) discard() error {
 	if m == nil {
 		return nil
 	}
-	m.cancel()
+	m.stopPublishers()
 	m.kill()
-	m.wg.Wait()
 	var err error
-	if m.client != nil {
-		m.client.Close(m.ctx) // unanswered publishes are not an error here
-	}
 	select {
 	case err = <-m.failed:
 	default:

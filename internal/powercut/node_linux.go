@@ -52,6 +52,15 @@ func (n *node) awaitReady(ctx context.Context) (stopped bool, err error) {
 	}
 }
 
+// awaitServing is awaitReady for a broker that must not stop.
+func (n *node) awaitServing(ctx context.Context) error {
+	stopped, err := n.awaitReady(ctx)
+	if stopped && err == nil {
+		return n.explain(errors.New("it stopped by itself"))
+	}
+	return err
+}
+
 // stop suspends the process, unless it is suspended already.
 func (n *node) stop() error {
 	if err := n.p.Signal(syscall.SIGSTOP); err != nil {
@@ -98,11 +107,7 @@ func serve(ctx context.Context, s *site, d *Disk) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	stopped, err := n.awaitReady(ctx)
-	if stopped && err == nil {
-		err = errors.New("it stopped by itself")
-	}
-	if err != nil {
+	if err := n.awaitServing(ctx); err != nil {
 		n.kill()
 		return nil, err
 	}

@@ -105,20 +105,20 @@ func verify(ctx context.Context, c *client.Client, e *expectation) error {
 	return e.done()
 }
 
-// goOnRecords is the number of records that a recovered broker must accept in each partition.
-const goOnRecords = 20
+// recordsAfterCut is the number of records that a recovered broker must accept in each partition.
+const recordsAfterCut = 20
 
-// goOn publishes on the recovered broker and reads that back.
-func goOn(ctx context.Context, c *client.Client, e *expectation) error {
+// publishAfterCut publishes on the recovered broker and reads that back.
+func publishAfterCut(ctx context.Context, c *client.Client, e *expectation) error {
 	for p := range uint32(partitions) {
 		from := e.next[p]
-		for i := range int64(goOnRecords) {
+		for i := range int64(recordsAfterCut) {
 			c.PublishAsync(ctx, topicName, client.Record{Body: successorBody(from + i)}, client.ToPartition(p))
 		}
 		if err := c.Flush(ctx); err != nil {
 			return fmt.Errorf("publish after the cut: %w", err)
 		}
-		if err := readOn(ctx, c, p, from); err != nil {
+		if err := readAfterCut(ctx, c, p, from); err != nil {
 			return err
 		}
 	}
@@ -127,8 +127,8 @@ func goOn(ctx context.Context, c *client.Client, e *expectation) error {
 
 func successorBody(n int64) []byte { return fmt.Appendf(nil, "after the cut %d", n) }
 
-// readOn expects what goOn published.
-func readOn(ctx context.Context, c *client.Client, partition uint32, from int64) error {
+// readAfterCut expects what publishAfterCut published.
+func readAfterCut(ctx context.Context, c *client.Client, partition uint32, from int64) error {
 	next := from
 	err := c.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{topicName}, Partition: &partition,
 		From: client.AtOffset(from), StopAtEnd: true}, func(m *client.Message) error {
@@ -144,8 +144,8 @@ func readOn(ctx context.Context, c *client.Client, partition uint32, from int64)
 	if err != nil {
 		return fmt.Errorf("read after the cut: %w", err)
 	}
-	if next != from+goOnRecords {
-		return &LossError{Partition: partition, Offset: next, Lost: from + goOnRecords - next,
+	if next != from+recordsAfterCut {
+		return &LossError{Partition: partition, Offset: next, Lost: from + recordsAfterCut - next,
 			Text: "records published after the cut are missing"}
 	}
 	return nil

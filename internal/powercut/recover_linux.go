@@ -22,9 +22,7 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 		recoverMax))
 	defer cancel()
 	e := h.machine.journal.expect()
-	for _, acked := range e.acked {
-		c.Acked += acked
-	}
+	c.Acked = sum(e.acked)
 	disk, err := Mount(image, strings.TrimSuffix(image, filepath.Ext(image)))
 	if err != nil {
 		return err
@@ -43,7 +41,7 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 	}
 	adopt := h.machine.client != nil && h.options.Under == nil && h.random.IntN(2) == 0
 	err = h.compare(ctx, n, e, !adopt)
-	c.Found = e.found()
+	c.Found = sum(e.next)
 	if err == nil && adopt {
 		c.Adopted = true
 		return h.machine.adopt(disk, n)
@@ -55,17 +53,15 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 	return n.shutdown(ctx)
 }
 
-// compare reads everything, and may write and read on.
-func (h *Harness) compare(ctx context.Context, n *node, e *expectation, on bool) error {
-	var g gate
-	g.open(n.p.Ready.Client)
-	client, err := h.site.dial(ctx, successorName, &g)
+// compare reads everything. With write, it then publishes new records and reads them back.
+func (h *Harness) compare(ctx context.Context, n *node, e *expectation, write bool) error {
+	client, err := h.site.connect(ctx, successorName, []string{n.p.Ready.Client}, nil)
 	if err != nil {
 		return fmt.Errorf("dial the recovered broker: %w", err)
 	}
 	defer client.Close(ctx)
-	if err := verify(ctx, client, e); err != nil || !on {
+	if err := verify(ctx, client, e); err != nil || !write {
 		return err
 	}
-	return goOn(ctx, client, e)
+	return publishAfterCut(ctx, client, e)
 }

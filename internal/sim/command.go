@@ -32,14 +32,13 @@ func (m *model) draw(r *rand.Rand) command {
 	case n < 4 || view.TopicCount() == 0:
 		c := state.CreateTopic{Name: topicName(r.IntN(topics)), Spec: state.Spec{Partitions: 1 + uint32(r.IntN(3))},
 			IfNotExists: true, By: "sim"}
-		return command{what: "create " + string(c.Name), bytes: state.AppendCreateTopic(nil, &c)}
+		return command{what: "create " + string(c.Name), bytes: state.Encode(&c)}
 	case n < 5:
 		return m.drawDelete(r)
 	case n < 12:
 		return m.drawTrim(r)
 	case n < 18:
-		return command{what: "rotate", bytes: state.AppendRotateSegment(nil,
-			&state.RotateSegment{Segment: view.Segment()})}
+		return command{what: "rotate", bytes: state.Encode(&state.RotateSegment{Segment: view.Segment()})}
 	}
 	return m.drawPublish(r)
 }
@@ -47,7 +46,7 @@ func (m *model) draw(r *rand.Rand) command {
 func (m *model) drawDelete(r *rand.Rand) command {
 	name := topicName(r.IntN(topics))
 	c := command{what: "delete " + string(name),
-		bytes: state.AppendDeleteTopic(nil, &state.DeleteTopic{Name: name, By: "sim"})}
+		bytes: state.Encode(&state.DeleteTopic{Name: name, By: "sim"})}
 	if t, ok := m.truth.View().Topic(name); ok {
 		c.deletes = t.Partitions
 	}
@@ -76,7 +75,7 @@ func (m *model) drawTrim(r *rand.Rand) command {
 		}
 		t.Offsets = append(t.Offsets, rotation)
 	}
-	return command{what: fmt.Sprintf("trim %v", t.Offsets), bytes: state.AppendTrim(nil, &t), trim: &t}
+	return command{what: fmt.Sprintf("trim %v", t.Offsets), bytes: state.Encode(&t), trim: &t}
 }
 
 // drawPublish continues a producer's sequence, repeats a batch, or leaves a gap.

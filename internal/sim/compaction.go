@@ -81,7 +81,8 @@ func (w *world) proposeMerge() error {
 			m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: w.leader.low(id)})
 		}
 	}
-	return w.commit(command{what: fmt.Sprintf("merge %v into %v", m.Inputs, m.Output), bytes: state.AppendMerge(nil, m)})
+	return w.commit(command{what: fmt.Sprintf("merge %v into %v", m.Inputs, m.Output),
+		bytes: state.Encode((*state.Merge)(m))})
 }
 
 // compactionStep continues the running deletion, merge or repair, or starts one.

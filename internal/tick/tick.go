@@ -1,11 +1,23 @@
-// Package tick paces loops: it repeats, pauses and wakes them.
 package tick
 
 import (
 	"context"
 	"iter"
+	"sync"
 	"time"
 )
+
+// Start runs a loop on a goroutine of its own. stop ends the loop's context and waits until it has returned. It may be
+// called more than once.
+func Start(ctx context.Context, loop func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { loop(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
 
 // Every yields the time after each interval until ctx ends. When the loop's body takes longer than the interval, it
 // misses ticks: they are not made up for.

@@ -49,3 +49,16 @@ func TestEveryEnded(t *testing.T) {
 		}
 	})
 }
+
+func TestStopEndsTheLoopAndWaitsForIt(t *testing.T) {
+	ended := false
+	stop := tick.Start(t.Context(), func(ctx context.Context) {
+		<-ctx.Done()
+		ended = true
+	})
+	stop()
+	if !ended {
+		t.Error("stop returned before the loop")
+	}
+	stop()
+}

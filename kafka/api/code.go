@@ -7,11 +7,9 @@ const (
 	CorruptMessage                     = 2
 	UnknownTopicOrPartition            = 3
 	LeaderNotAvailable                 = 5
-	NotLeaderOrFollower                = 6
 	RequestTimedOut                    = 7
 	MessageTooLarge                    = 10
 	OffsetMetadataTooLarge             = 12
-	CoordinatorLoadInProgress          = 14
 	CoordinatorNotAvailable            = 15
 	NotCoordinator                     = 16
 	InvalidTopic                       = 17
@@ -27,7 +25,6 @@ const (
 	InvalidCommitOffsetSize            = 28
 	TopicAuthorizationFailed           = 29
 	GroupAuthorizationFailed           = 30
-	ClusterAuthorizationFailed         = 31
 	UnsupportedVersion                 = 35
 	TopicAlreadyExists                 = 36
 	InvalidPartitions                  = 37
@@ -43,7 +40,6 @@ const (
 	NonEmptyGroup                      = 68
 	GroupIDNotFound                    = 69
 	FetchSessionIDNotFound             = 70
-	UnsupportedCompressionType         = 76
 	OffsetNotAvailable                 = 78
 	MemberIDRequired                   = 79
 	GroupMaxSizeReached                = 81

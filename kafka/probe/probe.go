@@ -1,4 +1,3 @@
-// Package probe asks the Kafka port of a node what the command doctor needs to know.
 package probe
 
 import (

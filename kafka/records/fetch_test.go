@@ -293,7 +293,7 @@ func TestOffsetsOfATrimmedPartition(t *testing.T) {
 		store, _, _ := s.Nodes[0].Parts()
 		topic, _ := store.Replica.View().Topic("t")
 		_, _, err := store.Replica.ProposeAndWait(t.Context(),
-			state.AppendTrim(nil, &state.Trim{Offsets: []state.LowOffset{{Partition: topic.Partitions[0], Low: 1}}}))
+			state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: topic.Partitions[0], Low: 1}}}))
 		must(t, err)
 		for asked, want := range map[int64][]int64{-1: {4, -1}, -2: {1, -1}, -3: {3, ms[3]}, 0: {1, ms[1]},
 			ms[1] + 1: {2, ms[2]}, ms[3] + 1: {-1, -1}} {

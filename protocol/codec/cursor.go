@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
 	"unicode/utf8"
@@ -74,9 +75,8 @@ func (c *Cursor) count(want class, most, valuesEach int) int {
 
 // Uint reads an integer that is not negative.
 func (c *Cursor) Uint() uint64 {
-	if c.err == nil && c.off < len(c.b) && c.b[c.off] < fixMap { // most are small
-		c.off++
-		return uint64(c.b[c.off-1])
+	if v, ok := c.plainUint(); ok {
+		return v
 	}
 	h, ok := c.head(classInt)
 	if !ok {
@@ -88,6 +88,27 @@ func (c *Cursor) Uint() uint64 {
 	}
 	c.off = h.next
 	return h.arg
+}
+
+// plainUint is the fast path for integers. It reads nothing unless a valid one from 0 to MaxInt64 comes next.
+func (c *Cursor) plainUint() (v uint64, ok bool) {
+	if c.err != nil || len(c.b)-c.off < 9 {
+		return 0, false
+	}
+	first := c.b[c.off]
+	if first < fixMap {
+		c.off++
+		return uint64(first), true
+	}
+	if first < tagU8 || first > tagU64 {
+		return 0, false
+	}
+	t := &tags[first-tagNil]
+	if v = binary.BigEndian.Uint64(c.b[c.off+1:]) >> (64 - 8*t.size); v < t.least || v > math.MaxInt64 {
+		return 0, false
+	}
+	c.off += 1 + int(t.size)
+	return v, true
 }
 
 // UintMax reads an integer from 0 to most.
@@ -104,6 +125,9 @@ func (c *Cursor) UintMax(most uint64) uint64 {
 
 // Int reads an integer that fits int64.
 func (c *Cursor) Int() int64 {
+	if v, ok := c.plainUint(); ok {
+		return int64(v)
+	}
 	h, ok := c.head(classInt)
 	if !ok {
 		return 0
@@ -114,6 +138,21 @@ func (c *Cursor) Int() int64 {
 	}
 	c.off = h.next
 	return int64(h.arg)
+}
+
+// SkipInts reads n integers without their values. It does not check that they have the shortest form.
+func (c *Cursor) SkipInts(n int) {
+	for range n {
+		if c.err != nil || len(c.b)-c.off < 9 {
+			c.Int()
+		} else if first := c.b[c.off]; first < fixMap {
+			c.off++
+		} else if first >= tagU8 && first <= tagU64 {
+			c.off += 1 + 1<<(first-tagU8)
+		} else {
+			c.Int()
+		}
+	}
 }
 
 // Bool reads a bool.

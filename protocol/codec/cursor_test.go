@@ -50,6 +50,24 @@ func TestFieldLimits(t *testing.T) {
 	}
 }
 
+// TestSkipInts: it passes integers of every width, also at the end of the input, and nothing else.
+func TestSkipInts(t *testing.T) {
+	values := []int64{0, 127, 128, 256, 1 << 16, 1 << 32, -1, -1 << 40, math.MaxInt64, 300, 1}
+	var b []byte
+	for i, v := range values {
+		b = codec.AppendInt(b, v)
+		for _, after := range []string{"", "longer than any integer"} {
+			c := codec.NewCursor(codec.AppendStr(b, after))
+			if c.SkipInts(i + 1); c.Err() != nil || c.Off() != len(b) {
+				t.Errorf("after %d: at byte %d of %d: %v", v, c.Off(), len(b), c.Err())
+			}
+			if c.SkipInts(1); !errors.Is(c.Err(), codec.ErrType) {
+				t.Errorf("a str after %d: %v", v, c.Err())
+			}
+		}
+	}
+}
+
 // TestFaultSticks checks that reads after an error return nothing.
 func TestFaultSticks(t *testing.T) {
 	b := raw(t, "c0 05 a161 c40162 c3 91 01 81a161 02")

@@ -29,17 +29,19 @@ type Usage struct {
 	Fixed       bool
 }
 
+func (u Usage) isMostlyDead() bool { return !u.Fixed && u.Live*100 < u.Bytes*mergeLivePercent }
+
 // Run finds adjacent old segments, from..to-1, that are worth rewriting and fit into one segment of most bytes. It
 // prefers the first run that is mostly dead, then a run of small segments. The range is empty if there is none.
 func Run(old []Usage, most int64) (from, to int) {
-	var dead run
-	for i, u := range old {
-		if !dead.add(i, u, most, u.Live*100 < u.Bytes*mergeLivePercent) && dead.count > 0 {
-			return dead.bounds()
+	for from := range old {
+		to, live := from, uint64(0)
+		for ; to < len(old) && old[to].isMostlyDead() && live+old[to].Live <= uint64(most); to++ {
+			live += old[to].Live
 		}
-	}
-	if dead.count > 0 {
-		return dead.bounds()
+		if to > from {
+			return from, to
+		}
 	}
 	return small(old, uint64(most))
 }
@@ -60,24 +62,4 @@ func small(old []Usage, most uint64) (from, to int) {
 		}
 	}
 	return 0, 0
-}
-
-// run is a sequence of adjacent segments that may become one segment.
-type run struct {
-	from, count int
-	live        uint64
-}
-
-func (r *run) bounds() (from, to int) { return r.from, r.from + r.count }
-
-// add takes the next neighbour, if it is worth it and fits; false = the run ends before it.
-func (r *run) add(i int, u Usage, most int64, worth bool) bool {
-	if u.Fixed || !worth || r.live+u.Live > uint64(most) {
-		return false
-	}
-	if r.count == 0 {
-		r.from = i
-	}
-	r.count, r.live = r.count+1, r.live+u.Live
-	return true
 }

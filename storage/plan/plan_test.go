@@ -32,8 +32,8 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-// TestHole finds what is missing between segments, at the end and at the beginning.
-func TestHole(t *testing.T) {
+// TestMissingRange finds what is missing between segments, at the end and at the beginning.
+func TestMissingRange(t *testing.T) {
 	for name, c := range map[string]struct {
 		low, next int64
 		spans     []plan.Span

@@ -18,8 +18,8 @@ func Calls() []api.Call {
 // bodyBytesMax limits a JSON body. The largest has the ids of 1,000 dead records.
 const bodyBytesMax = 160 << 10
 
-// answering completes a call whose handler returns its answer.
-func answering[A any](handle func(*api.Request) (A, error), c api.Call) api.Call {
+// jsonCall completes a call whose handler returns its answer.
+func jsonCall[A any](handle func(*api.Request) (A, error), c api.Call) api.Call {
 	c.Answer = api.JSON(*new(A))
 	c.Handle = func(w http.ResponseWriter, r *api.Request) error {
 		answer, err := handle(r)
@@ -31,10 +31,10 @@ func answering[A any](handle func(*api.Request) (A, error), c api.Call) api.Call
 	return c
 }
 
-// accepting is answering for a handler that takes a JSON body.
-func accepting[B, A any](handle func(*api.Request, *B) (A, error), c api.Call) api.Call {
+// jsonBodyCall is jsonCall for a handler that takes a JSON body.
+func jsonBodyCall[B, A any](handle func(*api.Request, *B) (A, error), c api.Call) api.Call {
 	c.Body = api.JSON(*new(B))
-	return answering(func(r *api.Request) (answer A, err error) {
+	return jsonCall(func(r *api.Request) (answer A, err error) {
 		body := new(B)
 		if err := r.ReadJSONUpTo(bodyBytesMax, body); err != nil {
 			return answer, err
@@ -52,7 +52,7 @@ func ask[M protocol.Message, A any](r *api.Request, m protocol.Message, convert 
 	return convert(answer), nil
 }
 
-// done is the answer of a call that has nothing to tell.
+// done is the answer of a call that has no result.
 type done struct{}
 
 // change sends a request whose answer is not needed.

@@ -12,10 +12,10 @@ import (
 
 func certificateCalls() []api.Call {
 	return []api.Call{
-		accepting(createToken, api.Call{Name: "createToken", Method: "POST", Path: "/v1/tokens", Right: "admin",
+		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Path: "/v1/tokens", Right: "admin",
 			Summary: "Create a token with which one service or node gets its certificate",
 			Example: api.Example{Body: `{"identity":"shop"}`}}),
-		answering(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Path: "/v1/certificates",
+		jsonCall(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Path: "/v1/certificates",
 			Right: "admin", Summary: "List the certificates that the brokers issued", Params: []api.Param{pageParam}}),
 	}
 }

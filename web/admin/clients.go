@@ -12,7 +12,7 @@ import (
 
 func clientCalls() []api.Call {
 	return []api.Call{
-		answering(listClients, api.Call{Name: "listClients", Method: "GET", Path: "/v1/clients", Right: "observe",
+		jsonCall(listClients, api.Call{Name: "listClients", Method: "GET", Path: "/v1/clients", Right: "observe",
 			Summary: "List the client connections of all nodes", Params: []api.Param{pageParam}}),
 	}
 }

@@ -9,19 +9,19 @@ import (
 func clusterCalls() []api.Call {
 	const path = "/v1/cluster"
 	return []api.Call{
-		answering(getCluster, api.Call{Name: "getCluster", Method: "GET", Path: path, Right: "observe", NoQuorum: true,
+		jsonCall(getCluster, api.Call{Name: "getCluster", Method: "GET", Path: path, Right: "observe", NoQuorum: true,
 			Summary: "Show the state of each node, even without a quorum"}),
-		accepting(addMember, api.Call{Name: "addMember", Method: "PUT", Path: path + "/members/{node}", Right: "admin",
+		jsonBodyCall(addMember, api.Call{Name: "addMember", Method: "PUT", Path: path + "/members/{node}", Right: "admin",
 			Summary: "Add a node, or change its address",
 			Example: api.Example{Path: path + "/members/n4", Body: `{"address":"127.0.0.1:7451"}`}}),
-		answering(removeMember, api.Call{Name: "removeMember", Method: "DELETE", Path: path + "/members/{node}",
+		jsonCall(removeMember, api.Call{Name: "removeMember", Method: "DELETE", Path: path + "/members/{node}",
 			Right: "admin", Summary: "Remove a node permanently", Example: api.Example{Path: path + "/members/n4"},
 			Params: []api.Param{{Name: "force", Doc: "Even if the cluster then stops until other nodes are back."}}}),
-		accepting(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Path: path + "/transfer-leader",
+		jsonBodyCall(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Path: path + "/transfer-leader",
 			Right: "admin", Summary: "Transfer leadership", Example: api.Example{Body: `{"node":"n2"}`}}),
-		answering(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Path: path + "/accept-clock",
+		jsonCall(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Path: path + "/accept-clock",
 			Right: "admin", Summary: "Set log time to the nodes' clocks after a stop of more than 7 days"}),
-		accepting(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Path: path + "/finalize-upgrade",
+		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Path: path + "/finalize-upgrade",
 			Right: "admin", Summary: "Raise the cluster version", Example: api.Example{Body: `{"version":1}`}}),
 	}
 }

@@ -12,13 +12,13 @@ func deadLetterCalls() []api.Call {
 	const path = groupPath + "/dead-letters"
 	example := api.Example{Body: `{"ids":[]}`}
 	return []api.Call{
-		answering(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Path: path, Right: "consume",
+		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Path: path, Right: "consume",
 			Summary: "List the parked records and dead letters of a group",
 			Params:  []api.Param{{Name: "bodies", Doc: "With keys, headers and bodies."}, pageParam, limitParam}}),
-		accepting(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
+		jsonBodyCall(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
 			Path: path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
 			Example: example}),
-		accepting(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
+		jsonBodyCall(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
 			Path: path + "/purge", Right: "manage", Summary: "Forget dead records, and delete their dead letters",
 			Example: example}),
 	}

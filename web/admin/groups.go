@@ -13,22 +13,22 @@ const groupPath = "/v1/groups/{group}"
 
 func groupCalls() []api.Call {
 	return []api.Call{
-		answering(listGroups, api.Call{Name: "listGroups", Method: "GET", Path: "/v1/groups", Right: api.Filtered,
+		jsonCall(listGroups, api.Call{Name: "listGroups", Method: "GET", Path: "/v1/groups", Right: api.Filtered,
 			Summary: "List the groups that you may consume", Params: []api.Param{pageParam, limitParam}}),
-		answering(getGroup, api.Call{Name: "getGroup", Method: "GET", Path: groupPath, Right: "consume",
+		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Path: groupPath, Right: "consume",
 			Summary: "Show a group with its positions, lag and members"}),
-		accepting(createGroup, api.Call{Name: "createGroup", Method: "PUT", Path: groupPath, Right: "manage",
+		jsonBodyCall(createGroup, api.Call{Name: "createGroup", Method: "PUT", Path: groupPath, Right: "manage",
 			Summary: "Create a group; repeating with the same settings succeeds",
 			Example: api.Example{Path: "/v1/groups/shipping", Body: `{"topics":["orders"],"max_deliver":5}`}}),
-		accepting(alterGroup, api.Call{Name: "alterGroup", Method: "PATCH", Path: groupPath, Right: "manage",
+		jsonBodyCall(alterGroup, api.Call{Name: "alterGroup", Method: "PATCH", Path: groupPath, Right: "manage",
 			Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`}}),
-		answering(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Path: groupPath + "/pause", Right: "manage",
+		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Path: groupPath + "/pause", Right: "manage",
 			Summary: "Stop deliveries to a group"}),
-		answering(resumeGroup, api.Call{Name: "resumeGroup", Method: "POST", Path: groupPath + "/resume",
+		jsonCall(resumeGroup, api.Call{Name: "resumeGroup", Method: "POST", Path: groupPath + "/resume",
 			Right: "manage", Summary: "Resume deliveries to a group"}),
-		accepting(resetGroup, api.Call{Name: "resetGroup", Method: "POST", Path: groupPath + "/reset", Right: "manage",
+		jsonBodyCall(resetGroup, api.Call{Name: "resetGroup", Method: "POST", Path: groupPath + "/reset", Right: "manage",
 			Summary: "Move a group to another position", Example: api.Example{Body: `{"to":"-1h","dry_run":true}`}}),
-		answering(deleteGroup, api.Call{Name: "deleteGroup", Method: "DELETE", Path: groupPath, Right: "manage",
+		jsonCall(deleteGroup, api.Call{Name: "deleteGroup", Method: "DELETE", Path: groupPath, Right: "manage",
 			Summary: "Delete a group and its positions", Example: api.Example{Path: "/v1/groups/shipping"}}),
 	}
 }

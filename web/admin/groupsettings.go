@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
@@ -20,7 +19,7 @@ type groupChange struct {
 	DeadLetter  *string     `json:"dead_letter,omitempty" doc:"Topic for copies of dead records; empty parks them."`
 }
 
-// groupSettings has all settings of a group.
+// groupSettings is protocol.GroupSpec as a type from which the OpenAPI document is made. A test keeps the two alike.
 type groupSettings struct {
 	Topics []string `json:"topics" doc:"Names or patterns."`
 	groupChange
@@ -69,11 +68,6 @@ func groupSettingsOf(spec *protocol.GroupSpec) groupSettings {
 	if spec.Order == protocol.OrderKey {
 		s.Order = "key"
 	}
-	for _, f := range spec.Filters {
-		if f.Nil {
-			f.Value = nil
-		}
-		s.Filters = append(s.Filters, recordjson.HeaderOf(batch.Header{Name: f.Name, Value: f.Value}))
-	}
+	s.Filters = adminjson.HeadersOf(spec.Filters)
 	return s
 }

@@ -16,16 +16,16 @@ const (
 
 func policyCalls() []api.Call {
 	return []api.Call{
-		answering(whoAmI, api.Call{Name: "whoAmI", Method: "GET", Path: "/v1/whoami", Right: api.Anybody,
+		jsonCall(whoAmI, api.Call{Name: "whoAmI", Method: "GET", Path: "/v1/whoami", Right: api.Anybody,
 			Summary: "Show your identity as the broker sees it, and your rights"}),
-		answering(getPolicy, api.Call{Name: "getPolicy", Method: "GET", Path: "/v1/policy", Right: "admin",
+		jsonCall(getPolicy, api.Call{Name: "getPolicy", Method: "GET", Path: "/v1/policy", Right: "admin",
 			Summary: "Get the policy in force"}),
-		answering(applyPolicy, api.Call{Name: "applyPolicy", Method: "PUT", Path: "/v1/policy", Right: "admin",
+		jsonCall(applyPolicy, api.Call{Name: "applyPolicy", Method: "PUT", Path: "/v1/policy", Right: "admin",
 			Summary: "Compile a policy, run its tests and put it in force", Body: api.Content{mediaYAML: nil},
 			Params: []api.Param{{Name: "expect", Doc: "The version that it replaces. It is required."},
 				{Name: "force", Doc: "Apply it even if it locks you or the last admin out."}},
 			Example: api.Example{Path: "/v1/policy?expect=1", ContentType: mediaYAML, Body: "bindings: []"}}),
-		answering(explainPolicy, api.Call{Name: "explainPolicy", Method: "GET", Path: "/v1/policy/explain",
+		jsonCall(explainPolicy, api.Call{Name: "explainPolicy", Method: "GET", Path: "/v1/policy/explain",
 			Right: api.Anybody, Summary: "Show what the policy decides, and which line does",
 			Params: []api.Param{{Name: "action", Doc: "publish, subscribe, consume, manage, observe or admin."},
 				{Name: "resource", Doc: "A topic, a pattern, or group:NAME."},

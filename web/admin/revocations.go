@@ -13,11 +13,11 @@ func revocationCalls() []api.Call {
 	const path = "/v1/revocations"
 	example := api.Example{Body: `{"identity":"spiffe://example.org/client/laptop"}`}
 	return []api.Call{
-		accepting(addRevocation, api.Call{Name: "addRevocation", Method: "POST", Path: path, Right: "admin",
+		jsonBodyCall(addRevocation, api.Call{Name: "addRevocation", Method: "POST", Path: path, Right: "admin",
 			Summary: "Revoke an identity, a key or a certificate, and end its connections", Example: example}),
-		answering(listRevocations, api.Call{Name: "listRevocations", Method: "GET", Path: path, Right: "admin",
+		jsonCall(listRevocations, api.Call{Name: "listRevocations", Method: "GET", Path: path, Right: "admin",
 			Summary: "List the revocations", Params: []api.Param{pageParam}}),
-		accepting(removeRevocation, api.Call{Name: "removeRevocation", Method: "POST", Path: path + "/remove",
+		jsonBodyCall(removeRevocation, api.Call{Name: "removeRevocation", Method: "POST", Path: path + "/remove",
 			Right: "admin", Summary: "Remove a revocation, if it exists", Example: example}),
 	}
 }

@@ -21,14 +21,14 @@ import (
 func scheduleCalls() []api.Call {
 	pool := make(producerPool, producersKept)
 	return []api.Call{
-		answering(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
+		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
 			Right: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
 			Params:  []api.Param{{Name: "due", Doc: "A delay such as 10m or 7d, or a time. It is required."}},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
-		answering(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",
+		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",
 			Right: api.Filtered, Summary: "List your scheduled records",
 			Params: []api.Param{{Name: "all", Doc: "Of all publishers; it needs admin."}, pageParam, limitParam}}),
-		answering(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Path: "/v1/scheduled/{id}",
+		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Path: "/v1/scheduled/{id}",
 			Right: api.Filtered, Summary: "Cancel a scheduled record; that of another publisher needs admin",
 			Example: api.Example{Path: "/v1/scheduled/0"}}),
 	}

@@ -11,16 +11,16 @@ import (
 func storageCalls() []api.Call {
 	const path, segment, example = "/v1/storage", "/v1/storage/segments/{segment}", "/v1/storage/segments/1"
 	return []api.Call{
-		answering(getStorage, api.Call{Name: "getStorage", Method: "GET", Path: path, Right: "observe",
+		jsonCall(getStorage, api.Call{Name: "getStorage", Method: "GET", Path: path, Right: "observe",
 			Summary: "Show the disk, the scrub and the segments of this node", Params: []api.Param{pageParam, limitParam}}),
-		answering(listExtents, api.Call{Name: "listExtents", Method: "GET", Path: segment + "/extents", Right: "observe",
+		jsonCall(listExtents, api.Call{Name: "listExtents", Method: "GET", Path: segment + "/extents", Right: "observe",
 			Summary: "List what a segment holds of each partition", Params: []api.Param{pageParam, limitParam},
 			Example: api.Example{Path: example + "/extents"}}),
-		answering(verifySegment, api.Call{Name: "verifySegment", Method: "POST", Path: segment + "/verify",
+		jsonCall(verifySegment, api.Call{Name: "verifySegment", Method: "POST", Path: segment + "/verify",
 			Right: "admin", Summary: "Read and check a sealed segment now; the field error names any damage",
 			Params:  []api.Param{{Name: "bytes_per_second", Doc: "Default: no limit."}},
 			Example: api.Example{Path: example + "/verify"}}),
-		answering(startScrub, api.Call{Name: "startScrub", Method: "POST", Path: path + "/scrub", Right: "admin",
+		jsonCall(startScrub, api.Call{Name: "startScrub", Method: "POST", Path: path + "/scrub", Right: "admin",
 			Summary: "Check all sealed segments in the background"}),
 	}
 }

@@ -9,18 +9,18 @@ import (
 func topicCalls() []api.Call {
 	const path = "/v1/topics/{topic}"
 	return []api.Call{
-		answering(listTopics, api.Call{Name: "listTopics", Method: "GET", Path: "/v1/topics", Right: api.Filtered,
+		jsonCall(listTopics, api.Call{Name: "listTopics", Method: "GET", Path: "/v1/topics", Right: api.Filtered,
 			Summary: "List the topics that you may use",
 			Params:  []api.Param{{Name: "pattern", Doc: "Only topics that match."}, pageParam, limitParam}}),
-		answering(getTopic, api.Call{Name: "getTopic", Method: "GET", Path: path, Right: api.Filtered,
+		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Path: path, Right: api.Filtered,
 			Summary: "Show a topic on which you have any right"}),
-		accepting(createTopic, api.Call{Name: "createTopic", Method: "PUT", Path: path, Right: "manage",
+		jsonBodyCall(createTopic, api.Call{Name: "createTopic", Method: "PUT", Path: path, Right: "manage",
 			Summary: "Create a topic",
 			Params:  []api.Param{{Name: "if_not_exists", Doc: "Succeed if it exists, even with other settings."}},
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
-		accepting(alterTopic, api.Call{Name: "alterTopic", Method: "PATCH", Path: path, Right: "manage",
+		jsonBodyCall(alterTopic, api.Call{Name: "alterTopic", Method: "PATCH", Path: path, Right: "manage",
 			Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
-		answering(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Path: path, Right: "manage",
+		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Path: path, Right: "manage",
 			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
 	}
 }

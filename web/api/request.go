@@ -87,15 +87,20 @@ func (r *Request) Bool(name string) (bool, error) {
 	return b, nil
 }
 
-// WriteJSON answers with v. The bytes count against the identity until the client has read them.
+// WriteJSON answers with v; see WriteBody.
 func (r *Request) WriteJSON(w http.ResponseWriter, v any) error {
 	var text bytes.Buffer
 	if err := encodeJSON(&text, v); err != nil {
 		return fmt.Errorf("encode the answer to %s: %w", r.call.Name, err)
 	}
-	defer r.Session.CountUnsent(text.Len())()
-	w.Header().Set("Content-Type", MediaJSON)
-	w.WriteHeader(r.call.status())
-	_, err := w.Write(text.Bytes())
+	return r.WriteBody(w, r.call.status(), MediaJSON, text.Bytes())
+}
+
+// WriteBody answers with a whole body. The bytes count against the identity until the client has read them.
+func (r *Request) WriteBody(w http.ResponseWriter, status int, contentType string, body []byte) error {
+	defer r.Session.CountUnsent(len(body))()
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(status)
+	_, err := w.Write(body)
 	return err
 }

@@ -25,14 +25,8 @@ var functions = template.FuncMap{
 	"line":  func(s string) string { return oneLine([]byte(s), 300) },
 }
 
-// number formats an integer that is not negative: 12,345.
-func number(n any) string {
-	digits := fmt.Sprint(n)
-	if len(digits) <= 3 {
-		return digits
-	}
-	return number(digits[:len(digits)-3]) + "," + digits[len(digits)-3:]
-}
+// number formats an integer: 12,345.
+func number(n any) string { return units.Thousands(fmt.Sprint(n)) }
 
 func plural(n any, noun string) string {
 	if text := number(n); text != "1" {

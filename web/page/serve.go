@@ -78,7 +78,7 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 		return nil
 	case download:
 		w.Header().Set("Content-Disposition", `attachment; filename="record.bin"`)
-		return v.write(w, http.StatusOK, "application/octet-stream", data)
+		return v.WriteBody(w, http.StatusOK, "application/octet-stream", data)
 	}
 	return v.render(w, http.StatusOK, r.template, data)
 }
@@ -96,15 +96,7 @@ func (v *visit) render(w http.ResponseWriter, status int, name string, data any)
 	if err := templates().ExecuteTemplate(&html, name+".html", &v.frame); err != nil {
 		return fmt.Errorf("render page: %w", err)
 	}
-	return v.write(w, status, "text/html; charset=utf-8", html.Bytes())
-}
-
-func (v *visit) write(w http.ResponseWriter, status int, contentType string, body []byte) error {
-	defer v.Session.CountUnsent(len(body))()
-	w.Header().Set("Content-Type", contentType)
-	w.WriteHeader(status)
-	_, err := w.Write(body)
-	return err
+	return v.WriteBody(w, status, "text/html; charset=utf-8", html.Bytes())
 }
 
 func serveFile(w http.ResponseWriter, r *api.Request) error {

@@ -13,11 +13,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Options say where a proxy listens and forwards to.
@@ -59,11 +59,8 @@ func (p *Proxy) OneTimeURL() string { return p.origin() + "/" + p.oneTime }
 
 // Run serves until ctx ends. New connections to a broker use a certificate that was renewed meanwhile.
 func (p *Proxy) Run(ctx context.Context) error {
-	var reloading sync.WaitGroup
-	defer reloading.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	reloading.Go(func() { _ = p.upstream.options.Identity.Run(ctx, nil) })
+	stopReloading := tick.Start(ctx, func(ctx context.Context) { _ = p.upstream.options.Identity.Run(ctx, nil) })
+	defer stopReloading()
 	defer p.upstream.transport.CloseIdleConnections()
 	forward := &httputil.ReverseProxy{Transport: p.upstream.transport, Rewrite: p.upstream.rewrite,
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),

@@ -64,21 +64,18 @@ func (t *Table) markedBelow(p *part, end topic.Offset) topic.Offset {
 // Skip is Learn for count records with the mark Skipped.
 func (t *Table) Skip(r Record, count uint32) {
 	end := r.Offset + topic.Offset(count)
-	for _, p := range t.parts {
-		if p.id == r.Partition && p.next >= r.Offset {
-			p.again = slices.DeleteFunc(p.again, func(at topic.Offset) bool { return at >= r.Offset && at < end })
-			p.pass(end)
-		}
+	if p := t.part(r.Partition); p != nil && p.next >= r.Offset {
+		p.again = slices.DeleteFunc(p.again, func(at topic.Offset) bool { return at >= r.Offset && at < end })
+		p.pass(end)
 	}
 }
 
 // Learn sets the marks of the records from r on. It ignores marks that are known or no longer needed.
 func (t *Table) Learn(r Record, marks []Mark) {
-	i := slices.IndexFunc(t.parts, func(p *part) bool { return p.id == r.Partition })
-	if i < 0 {
+	p := t.part(r.Partition)
+	if p == nil {
 		return
 	}
-	p := t.parts[i]
 	for len(p.again) > 0 && p.again[0] >= r.Offset && p.again[0] < r.Offset+topic.Offset(len(marks)) {
 		at := p.again[0]
 		p.again = p.again[1:]

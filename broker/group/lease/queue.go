@@ -2,7 +2,6 @@ package lease
 
 import (
 	"container/heap"
-	"slices"
 
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -51,8 +50,8 @@ func (t *Table) settled(r Record, mark Mark) {
 		return
 	}
 	t.queues[key] = q[1:]
-	if i := slices.IndexFunc(t.parts, func(p *part) bool { return p.id == r.Partition }); i >= 0 {
-		t.parts[i].queued--
+	if p := t.part(r.Partition); p != nil {
+		p.queued--
 	}
 	heap.Push(&t.waiting, retry{Record{r.Partition, q[1]}, t.now, mark})
 }

@@ -22,8 +22,8 @@ type Record struct {
 	Offset    topic.Offset
 }
 
-// Grant is a range of records that are leased to a member.
-type Grant struct {
+// Range is a range of records that are leased to a member.
+type Range struct {
 	Record
 	Count   uint32
 	Attempt uint64 // number of the delivery, from 1
@@ -119,18 +119,18 @@ func (t *Table) SetParts(ids []topic.PartitionID, src Source) {
 	maps.DeleteFunc(t.queues, func(key queueKey, _ []topic.Offset) bool { return gone(key.id) })
 }
 
-// Next returns the first offset of a partition that was never leased or checked.
-func (t *Table) Next(id topic.PartitionID) topic.Offset {
+// part returns a partition of the group, or nil.
+func (t *Table) part(id topic.PartitionID) *part {
 	for _, p := range t.parts {
 		if p.id == id {
-			return p.next
+			return p
 		}
 	}
-	return 0
+	return nil
 }
 
 // Take leases up to n records to a member. may reports whether the member can get records of a partition.
-func (t *Table) Take(now time.Time, m Member, n int, src Source, may func(topic.PartitionID) bool) (grants []Grant) {
+func (t *Table) Take(now time.Time, m Member, n int, src Source, may func(topic.PartitionID) bool) (ranges []Range) {
 	t.now = now
 	if t.maxInFlight > 0 {
 		n = min(n, t.maxInFlight-t.held.Len())
@@ -138,16 +138,16 @@ func (t *Table) Take(now time.Time, m Member, n int, src Source, may func(topic.
 	give := func(r Record, attempt uint64, mark Mark) {
 		t.hold(r, held{member: m, attempt: attempt, until: now.Add(t.ackWait), mark: mark})
 		n--
-		if last := len(grants) - 1; last >= 0 && grants[last].follows(r, attempt) {
-			grants[last].Count++
+		if last := len(ranges) - 1; last >= 0 && ranges[last].follows(r, attempt) {
+			ranges[last].Count++
 			return
 		}
-		grants = append(grants, Grant{r, 1, attempt})
+		ranges = append(ranges, Range{r, 1, attempt})
 	}
 	t.takeWaiting(now, &n, src, may, give)
 	for range t.parts {
 		if n <= 0 || t.mustWait() {
-			return grants
+			return ranges
 		}
 		p := t.parts[t.turn%len(t.parts)]
 		t.turn++
@@ -155,10 +155,10 @@ func (t *Table) Take(now time.Time, m Member, n int, src Source, may func(topic.
 			t.takeNew(now, p, &n, src, give)
 		}
 	}
-	return grants
+	return ranges
 }
 
-func (g *Grant) follows(r Record, attempt uint64) bool {
+func (g *Range) follows(r Record, attempt uint64) bool {
 	return g.Partition == r.Partition && g.Attempt == attempt && r.Offset == g.Offset+topic.Offset(g.Count)
 }
 

@@ -77,7 +77,7 @@ func (w *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uin
 	if op == state.SettleDead {
 		s.DeadLetter = &state.DeadLetter{Reason: "dead"}
 	}
-	if res := w.apply(state.AppendSettle(nil,
+	if res := w.apply(state.Encode(
 		&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}})); res.Status != state.StatusOK {
 		w.t.Fatalf("%+v", res)
 	}
@@ -120,9 +120,8 @@ func checkLeases(t *testing.T, rules rules) {
 
 func newFixture(rt *rapid.T, rules rules) *fixture {
 	w := &fixture{t: rt, rules: rules, m: state.New(state.Limits{}), now: time.UnixMilli(1_000_000), part: 1}
-	w.apply(state.AppendCreateTopic(nil, &state.CreateTopic{Name: "t"}))
-	w.apply(state.AppendCreateGroup(nil,
-		&state.CreateGroup{Name: "g", Spec: state.GroupSpec{Topics: []string{"t"}, AckWait: ackWait}}))
+	w.apply(state.Encode(&state.CreateTopic{Name: "t"}))
+	w.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: state.GroupSpec{Topics: []string{"t"}, AckWait: ackWait}}))
 	w.failover(rt)
 	return w
 }
@@ -252,7 +251,7 @@ func (w *fixture) replay(rt *rapid.T) {
 		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: w.part, Offset: at}})
 		delete(w.has, lease.Record{Partition: w.part, Offset: at}) // earlier deliveries no longer count
 	}
-	if res := w.apply(state.AppendReplayDead(nil, &c)); res.Status != state.StatusOK ||
+	if res := w.apply(state.Encode(&c)); res.Status != state.StatusOK ||
 		res.Version != uint64(len(c.Items)) {
 		rt.Fatalf("replay %d records: %+v", len(c.Items), res)
 	}

@@ -174,27 +174,21 @@ func (f *runFlags) parse(o *bench.Options) (err error) {
 	case len(f.reuse) == 0:
 		f.reuse = []string{"conn"}
 	}
-	if o.Kex, err = f.parseKex(); err != nil {
+	if o.Kex, err = parseAll("--kex", f.kex, handshake.ParseKex); err != nil {
 		return err
 	}
-	o.Reuse = nil
-	for _, text := range f.reuse {
-		r, err := handshake.ParseReuse(text)
-		if err != nil {
-			return cli.UsageError("--reuse: %w", err)
-		}
-		o.Reuse = append(o.Reuse, r)
-	}
-	return nil
+	o.Reuse, err = parseAll("--reuse", f.reuse, handshake.ParseReuse)
+	return err
 }
 
-func (f *runFlags) parseKex() (list []handshake.Kex, err error) {
-	for _, text := range f.kex {
-		k, err := handshake.ParseKex(text)
+// parseAll parses each value of a flag.
+func parseAll[T any](flag string, texts []string, parse func(string) (T, error)) (list []T, _ error) {
+	for _, text := range texts {
+		value, err := parse(text)
 		if err != nil {
-			return nil, cli.UsageError("--kex: %w", err)
+			return nil, cli.UsageError("%s: %w", flag, err)
 		}
-		list = append(list, k)
+		list = append(list, value)
 	}
 	return list, nil
 }
@@ -234,8 +228,8 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 	if err == nil && ctx.Err() != nil {
 		err = &cli.ExitError{Code: cli.ExitInterrupt, Err: nil}
 	}
-	if fault, ok := errors.AsType[*bench.VerificationError](err); ok {
-		return &cli.ExitError{Code: cli.ExitFailure, Err: fault}
+	if failed, ok := errors.AsType[*bench.VerificationError](err); ok {
+		return &cli.ExitError{Code: cli.ExitFailure, Err: failed}
 	}
 	return err
 }
@@ -255,7 +249,7 @@ func progress(a *cli.App) func(string) {
 func writeResult(a *cli.App, r *bench.Result) error {
 	switch a.Flags.Output {
 	case "json":
-		return r.WriteJSON(a.Stdout)
+		return a.PrintJSON(r)
 	case "gobench":
 		return r.WriteGobench(a.Stdout)
 	case "csv":

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -70,7 +71,7 @@ func plan(base bench.Options, nodes int, only []string) ([]bench.Options, error)
 // runAll measures everything on one set of brokers. After an error or ^C it still writes the results so far.
 func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, report string,
 	only []string) (err error) {
-	if base.Kex, err = f.parseKex(); err != nil {
+	if base.Kex, err = parseAll("--kex", f.kex, handshake.ParseKex); err != nil {
 		return err
 	}
 	if err := base.Check(); err != nil {
@@ -117,6 +118,9 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 	return err
 }
 
+// resultBytesMax limits a file of results.
+const resultBytesMax = 256 << 20
+
 func newBenchCompareCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "compare A.json B.json",
 		Short: "Compare two results from -o json, or the raw.json files of two reports",
@@ -124,8 +128,11 @@ func newBenchCompareCommand(a *cli.App) *cobra.Command {
 		RunE: func(_ *cobra.Command, list []string) error {
 			var both [2][]*bench.Result
 			for i, file := range list {
-				var err error
-				if both[i], err = bench.ReadResults(file); err != nil {
+				text, err := cli.ReadBounded(file, resultBytesMax)
+				if err == nil {
+					both[i], err = bench.ParseResults(file, text)
+				}
+				if err != nil {
 					return cli.UsageError("%w", err)
 				}
 			}

@@ -11,8 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
@@ -170,12 +168,12 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		return nil, nil, err
 	}
 	var nodes []*brokerNode
-	var held launch.Ports // also reserved while a node is down
+	var ports launch.Ports // also reserved while a node is down
 	stop := func() error {
-		defer held.Close()
+		defer ports.Close()
 		var running []*launch.Process
 		for _, n := range nodes {
-			running = append(running, n.current())
+			running = append(running, n.process)
 		}
 		dev.StopAll(running)
 		return os.RemoveAll(dir)
@@ -189,7 +187,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 	if err != nil {
 		return nil, nil, fmt.Errorf("prepare %s: %w", dir, err)
 	}
-	members, err := dev.ReservePorts("127.0.0.1:0", count, &held)
+	members, err := dev.ReservePorts("127.0.0.1:0", count, &ports)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -214,84 +212,54 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		error) {
 		return startProbe(ctx, t.Client, every)
 	}
-	for i, n := range nodes { // a node is ready only when a majority runs
-		p := n.current()
-		if err := p.AwaitReady(ctx); err != nil {
+	for _, n := range nodes { // a node is ready only when a majority runs
+		if err := n.awaitReady(ctx, t.Client); err != nil {
 			return nil, nil, err
 		}
-		t.Client.Servers = append(t.Client.Servers, p.Ready.Client)
-		if n.metrics, err = newMetrics(t.Client, p.Ready.HTTPS); err != nil {
-			return nil, nil, err
-		}
-		t.Nodes = append(t.Nodes, bench.Node{ID: members[i].ID, Addr: p.Ready.Client, Usage: n.usage,
-			TrimMemory: n.trimMemory, Handshakes: n.handshakes, Kill: func() { n.current().Kill() },
-			Restart: n.restart})
+		t.Client.Servers = append(t.Client.Servers, n.process.Ready.Client)
+		t.Nodes = append(t.Nodes, n.describe(t.Client))
 	}
 	return t, stop, nil
 }
 
-// brokerNode is a broker that a bench started and may kill and restart.
+// brokerNode is a broker that a bench started and may kill and restart. One goroutine at a time uses it.
 type brokerNode struct {
 	options launch.Options
-
-	mu      sync.Mutex
-	process *launch.Process // Guarded by mu.
-	metrics *metrics        // Guarded by mu once it serves.
-}
-
-func (n *brokerNode) current() *launch.Process {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.process
+	process *launch.Process
+	metrics *metrics
 }
 
 // spawn starts the process without waiting.
 func (n *brokerNode) spawn() error {
 	p, err := launch.Spawn(n.options)
-	if err != nil {
-		return err
+	if err == nil {
+		n.process = p
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.process = p
-	return nil
+	return err
 }
 
-// restart starts a killed broker again. Its HTTPS port changes.
-func (n *brokerNode) restart(ctx context.Context) error {
-	if err := n.spawn(); err != nil {
-		return err
+// awaitReady waits until the broker serves. Its HTTPS port changes with each start.
+func (n *brokerNode) awaitReady(ctx context.Context, o client.Options) (err error) {
+	if err = n.process.AwaitReady(ctx); err == nil {
+		n.metrics, err = newMetrics(o, n.process.Ready.HTTPS)
 	}
-	p := n.current()
-	if err := p.AwaitReady(ctx); err != nil {
-		return err
+	return err
+}
+
+// describe returns the functions with which a bench measures the broker, kills it and starts it again.
+func (n *brokerNode) describe(o client.Options) bench.Node {
+	return bench.Node{ID: n.process.Ready.Node, Addr: n.process.Ready.Client,
+		Usage:      func(ctx context.Context) (bench.Usage, error) { return usageOf(n.process.PID(), n.metrics)(ctx) },
+		TrimMemory: func(ctx context.Context) (uint64, error) { return n.metrics.trimMemory(ctx, n.process) },
+		Handshakes: func(ctx context.Context) (full, resumed uint64, err error) { return n.metrics.handshakes(ctx) },
+		Kill:       func() { n.process.Kill() },
+		Restart: func(ctx context.Context) error {
+			if err := n.spawn(); err != nil {
+				return err
+			}
+			return n.awaitReady(ctx, o)
+		},
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.metrics = &metrics{p.Ready.HTTPS, n.metrics.client}
-	return nil
-}
-
-func (n *brokerNode) usage(ctx context.Context) (bench.Usage, error) {
-	n.mu.Lock()
-	p, m := n.process, n.metrics
-	n.mu.Unlock()
-	return usageOf(p.PID(), m)(ctx)
-}
-
-// trimMemory makes the broker collect garbage and returns the memory in use.
-func (n *brokerNode) trimMemory(ctx context.Context) (inUse uint64, err error) {
-	n.mu.Lock()
-	p, m := n.process, n.metrics
-	n.mu.Unlock()
-	return m.trimMemory(ctx, func() error { return p.Signal(syscall.SIGUSR1) })
-}
-
-func (n *brokerNode) handshakes(ctx context.Context) (full, resumed uint64, err error) {
-	n.mu.Lock()
-	m := n.metrics
-	n.mu.Unlock()
-	return m.handshakes(ctx)
 }
 
 // devClientOptions returns the developer's client options, without servers.
@@ -301,7 +269,7 @@ func devClientOptions(f *dev.Files) client.Options {
 }
 
 // settings returns the configuration of one broker.
-func settings(dir string, n dev.Member, all []dev.Member, f *dev.Files) map[string]string {
+func settings(dir string, n launch.Node, all []launch.Node, f *dev.Files) map[string]string {
 	s := f.Settings(filepath.Join(dir, n.ID), n, all, false)
 	maps.Copy(s, limits)
 	return s
@@ -318,7 +286,7 @@ func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Targ
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("prepare %s: %w", dir, err), remove())
 	}
-	member := dev.Member{ID: dev.NodeName, Client: "127.0.0.1:0", Peer: "127.0.0.1:0"}
+	member := launch.Node{ID: dev.NodeName, Client: "127.0.0.1:0", Peer: "127.0.0.1:0"}
 	c, err := config.Load("", a.Env, settings(dir, member, nil, files))
 	if err != nil {
 		return nil, nil, errors.Join(err, remove())

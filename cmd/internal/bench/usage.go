@@ -3,7 +3,6 @@ package bench
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,12 +11,14 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -97,7 +98,7 @@ func (m *metrics) handshakes(ctx context.Context) (full, resumed uint64, err err
 const trimPause = 20 * time.Millisecond
 
 // trimMemory makes the broker return unused memory and reads what is still in use.
-func (m *metrics) trimMemory(ctx context.Context, ask func() error) (inUse uint64, err error) {
+func (m *metrics) trimMemory(ctx context.Context, broker *launch.Process) (inUse uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
 	s, err := m.read(ctx)
@@ -106,7 +107,7 @@ func (m *metrics) trimMemory(ctx context.Context, ask func() error) (inUse uint6
 	}
 	const collections = "go_gc_duration_seconds_count"
 	until := s[collections] + 2
-	if err := ask(); err != nil {
+	if err := broker.Signal(syscall.SIGUSR1); err != nil {
 		return 0, err
 	}
 	for {
@@ -130,26 +131,10 @@ func usageOf(pid int, m *metrics) func(context.Context) (bench.Usage, error) {
 	return func(context.Context) (bench.Usage, error) { return processUsage(pid) }
 }
 
-// clockTick is the unit of times in /proc: USER_HZ is 100 on every platform of Go.
-const clockTick = 10 * time.Millisecond
-
 // processUsage reads /proc.
 func processUsage(pid int) (u bench.Usage, err error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
+	if u.CPU, err = launch.CPUTime(pid); err != nil {
 		return u, err
-	}
-	_, rest, _ := strings.Cut(string(stat), ") ") // the name before it may contain spaces
-	f := strings.Fields(rest)
-	if len(f) < 13 {
-		return u, errors.New("/proc/PID/stat is too short")
-	}
-	for _, ticks := range f[11:13] { // proc_pid_stat(5): utime, stime
-		n, err := strconv.ParseInt(ticks, 10, 64)
-		if err != nil {
-			return u, err
-		}
-		u.CPU += time.Duration(n) * clockTick
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

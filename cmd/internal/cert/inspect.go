@@ -60,16 +60,10 @@ func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options
 			return o, err
 		}
 		o.KeyFile, o.AnyKeyMode = a.Flags.Key, target.KeyMode.Value == cli.KeyModeAny
-	} else if !sameFile(certFile, o.CertFile) {
+	} else if !cli.SameFile(certFile, o.CertFile) {
 		o.KeyFile = ""
 	}
 	return o, nil
-}
-
-func sameFile(a, b string) bool {
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
-	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 // inspect reports on a certificate. Without a trust domain it takes the one in the certificate.

@@ -87,10 +87,8 @@ func newRevokeRemove(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.Confirm("Remove the revocation of " + e.Identity + e.SPKI + e.Serial + "?"); err != nil {
-				return err
-			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+			question := "Remove the revocation of " + e.Identity + e.SPKI + e.Serial + "?"
+			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				return removeRevocation(ctx, c, e)
 			})
 		}}

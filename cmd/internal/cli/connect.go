@@ -116,6 +116,15 @@ func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Cl
 	return a.WithClientOptions(ctx, func(*client.Options) {}, f)
 }
 
+// WithConfirmation is WithClient for a change that the user must confirm first.
+func (a *App) WithConfirmation(ctx context.Context, question string,
+	f func(context.Context, *client.Client) error) error {
+	if err := a.Confirm(question); err != nil {
+		return err
+	}
+	return a.WithClient(ctx, f)
+}
+
 // Connected returns the RunE of a command that has nothing to do before it connects.
 func (a *App) Connected(f func(context.Context, *client.Client, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {

@@ -48,8 +48,16 @@ func contextError(err error) error {
 	return UsageError("%w", err)
 }
 
-// SaveContexts replaces the file atomically. Only its owner can read it.
-func (a *App) SaveContexts(c *Contexts) error {
+// changeContexts reads the file, changes its content and replaces it atomically, unless change fails.
+// Only its owner can read it.
+func (a *App) changeContexts(change func(*Contexts) error) error {
+	c, err := a.LoadContexts()
+	if err != nil {
+		return err
+	}
+	if err := change(c); err != nil {
+		return contextError(err)
+	}
 	name, err := clientconfig.File(a.Env)
 	if err != nil {
 		return err
@@ -69,12 +77,10 @@ func (a *App) SaveContexts(c *Contexts) error {
 
 // SaveContext adds or replaces one context and selects it.
 func (a *App) SaveContext(name string, e ContextEntry) error {
-	c, err := a.LoadContexts()
-	if err != nil {
-		return err
-	}
-	c.Named[name], c.Current = e, name
-	return a.SaveContexts(c)
+	return a.changeContexts(func(c *Contexts) error {
+		c.Named[name], c.Current = e, name
+		return nil
+	})
 }
 
 func NewContextCommand(a *App) *cobra.Command {
@@ -156,12 +162,10 @@ func (a *App) contextList() error {
 		ContextEntry
 	}
 	rows := []row{}
-	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
-		rows = append(rows, row{name, name == c.Current, c.Named[name]})
-	}
 	t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
-	for _, r := range rows {
-		mark := ""
+	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
+		r, mark := row{name, name == c.Current, c.Named[name]}, ""
+		rows = append(rows, r)
 		if r.Current {
 			mark = "*"
 		}
@@ -171,30 +175,22 @@ func (a *App) contextList() error {
 }
 
 func (a *App) contextUse(name string) error {
-	c, err := a.LoadContexts()
-	if err != nil {
+	return a.changeContexts(func(c *Contexts) error {
+		_, err := c.Get(name)
+		c.Current = name
 		return err
-	}
-	if _, err := c.Get(name); err != nil {
-		return contextError(err)
-	}
-	c.Current = name
-	return a.SaveContexts(c)
+	})
 }
 
 func (a *App) contextRemove(name string) error {
-	c, err := a.LoadContexts()
-	if err != nil {
+	return a.changeContexts(func(c *Contexts) error {
+		_, err := c.Get(name)
+		delete(c.Named, name)
+		if c.Current == name {
+			c.Current = ""
+		}
 		return err
-	}
-	if _, err := c.Get(name); err != nil {
-		return contextError(err)
-	}
-	delete(c.Named, name)
-	if c.Current == name {
-		c.Current = ""
-	}
-	return a.SaveContexts(c)
+	})
 }
 
 // ResolveTarget chooses each value: flag before environment before context.

@@ -53,8 +53,7 @@ func (a *App) Report(ctx context.Context, err error) int {
 	if errors.Is(err, syscall.EPIPE) { // the reader closed the pipe
 		return ExitOK
 	}
-	var silent *ExitError
-	if err == nil || errors.As(err, &silent) && silent.Err == nil {
+	if exit, ok := errors.AsType[*ExitError](err); err == nil || ok && exit.Err == nil {
 		return code
 	}
 	if code == ExitInterrupt {

@@ -45,3 +45,10 @@ func ReadBounded(file string, limit int64) ([]byte, error) {
 	}
 	return text, err
 }
+
+// SameFile reports whether two names lead to one file that exists.
+func SameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}

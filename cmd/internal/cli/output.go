@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -209,16 +208,16 @@ func (a *App) Confirm(question string) error {
 // FormatTime prints a time.
 func FormatTime(t time.Time) string { return adminjson.FormatTime(t) }
 
-// OrDash shows that a field is empty.
-func OrDash(s string) string { return cmp.Or(s, "-") }
-
-// OrDashInt shows that there is no number.
-func OrDashInt(n uint64) string {
-	if n == 0 {
-		return "-"
+// Or returns a cell with a value, or with a text if the value is zero.
+func Or[T comparable](value T, text string) any {
+	if value == *new(T) {
+		return text
 	}
-	return strconv.FormatUint(n, 10)
+	return value
 }
+
+// OrDash shows that a cell is empty.
+func OrDash[T comparable](value T) any { return Or(value, "-") }
 
 func YesNo(b bool) string {
 	if b {

@@ -19,9 +19,8 @@ const progressInterval = 250 * time.Millisecond
 // Progress shows in one line of a terminal what a long operation does, and for how long it has run. It is safe for
 // concurrent use.
 type Progress struct {
-	a       *App
-	cancel  context.CancelFunc
-	drawing sync.WaitGroup
+	a           *App
+	stopDrawing func()
 
 	mu    sync.Mutex
 	text  string // Guarded by mu.
@@ -31,15 +30,14 @@ type Progress struct {
 // StartProgress shows progress on standard error, if that is a terminal and -q is not set. Call Stop before printing.
 func (a *App) StartProgress(text string) *Progress {
 	if a.Flags.Quiet || !IsTerminal(a.Stderr) {
-		return &Progress{a: a, cancel: func() {}}
+		return &Progress{a: a, stopDrawing: func() {}}
 	}
 	return a.startProgress(text, cmp.Or(width(a.Stderr), 80))
 }
 
 func (a *App) startProgress(text string, columns int) *Progress {
-	ctx, cancel := context.WithCancel(context.Background())
-	p, began := &Progress{a: a, cancel: cancel, text: text}, time.Now()
-	p.drawing.Go(func() {
+	p, began := &Progress{a: a, text: text}, time.Now()
+	p.stopDrawing = tick.Start(context.Background(), func(ctx context.Context) {
 		for now := range tick.Every(ctx, progressInterval) {
 			p.mu.Lock()
 			line := fmt.Sprintf("[%v] %s", now.Sub(began).Truncate(time.Second), Printable(p.text))
@@ -84,8 +82,7 @@ func (p *Progress) Infof(format string, values ...any) {
 
 // Stop removes the line. It may be called more than once.
 func (p *Progress) Stop() {
-	p.cancel()
-	p.drawing.Wait()
+	p.stopDrawing()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.showLocked("")

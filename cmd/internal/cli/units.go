@@ -5,14 +5,9 @@ import (
 	"math"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/position"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
-
-// ParseAge reads a duration like 90m, 168h, or a number of days like 7d.
-func ParseAge(s string) (time.Duration, error) { return position.ParseAge(s) }
 
 // sizeUnits are the units that may follow a number of bytes.
 var sizeUnits = []struct {

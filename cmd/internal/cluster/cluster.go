@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -182,10 +183,8 @@ without losing anything, once enough of the other nodes are back. The last node 
 removed.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
-			if err := a.Confirm(fmt.Sprintf("Remove node %s permanently?", list[0])); err != nil {
-				return err
-			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+			question := fmt.Sprintf("Remove node %s permanently?", list[0])
+			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				if err := c.Cluster().Remove(ctx, list[0], force); err != nil {
 					return err
 				}
@@ -213,10 +212,8 @@ Records do not age while the cluster is stopped, so retention by age does not de
 of the stop.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := a.Confirm("Set log time to the time of the nodes' clocks? This cannot be undone."); err != nil {
-				return err
-			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+			question := "Set log time to the time of the nodes' clocks? This cannot be undone."
+			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				if err := c.Cluster().AcceptClock(ctx); err != nil {
 					return err
 				}
@@ -232,18 +229,12 @@ func newClusterTransfer(a *cli.App) *cobra.Command {
 		Use:   "transfer-leader [NODE]",
 		Short: "Transfer leadership to NODE, or to the node with the newest log",
 		Args:  cli.Args(cobra.MaximumNArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			node := ""
-			if len(list) > 0 {
-				node = list[0]
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			err := c.Cluster().TransferLeader(ctx, cmp.Or(list...))
+			if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
+				return fmt.Errorf("%w; 'waxwing cluster status' shows the leader", err)
 			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				err := c.Cluster().TransferLeader(ctx, node)
-				if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
-					return fmt.Errorf("%w; 'waxwing cluster status' shows the leader", err)
-				}
-				return err
-			})
-		},
+			return err
+		}),
 	}
 }

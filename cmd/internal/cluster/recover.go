@@ -49,7 +49,7 @@ it again. It can be repeated.`,
 	f := c.Flags()
 	f.StringVarP(&file, "config", "c", "", "configuration file of the node")
 	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir), if there is no configuration file")
-	f.BoolVar(&dry, "dry-run", false, "print what was found and change nothing")
+	f.BoolVar(&dry, "dry-run", false, "print the findings and change nothing")
 	return c
 }
 
@@ -80,7 +80,7 @@ func survivorOf(a *cli.App, file, dir string) (survivorAt, error) {
 	return survivorAt{c.DataDir, c.NodeID, o}, nil
 }
 
-// SurvivorJSON is what recover found and did, as -o json prints it.
+// SurvivorJSON is the result of recover, as -o json prints it.
 type SurvivorJSON struct {
 	Dir        string            `json:"dir"`
 	Node       string            `json:"node"`

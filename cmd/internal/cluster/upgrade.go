@@ -14,9 +14,8 @@ import (
 
 func newClusterFinalize(a *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "finalize-upgrade VERSION",
-		Aliases: []string{"finalize-upgrade"},
-		Short:   "Switch to the formats of a new program, once every node runs it",
+		Use:   "finalize-upgrade VERSION",
+		Short: "Switch to the formats of a new program, once every node runs it",
 		Long: `Raise the cluster version to VERSION. Until then a new program writes the formats of the old one, so
 that every node can go back. Afterwards all nodes write the new formats, and the old program refuses
 their data folders and new backups. This cannot be undone, so save a backup first.
@@ -29,10 +28,8 @@ ready for. The command fails unless every member answers and is ready. It can be
 			if err != nil || version == 0 {
 				return cli.UsageError("%q is no cluster version; see CLUSTER_VERSION in: waxwing cluster status", list[0])
 			}
-			if err := a.Confirm(fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)); err != nil {
-				return err
-			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+			question := fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)
+			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				if err := c.Cluster().FinalizeUpgrade(ctx, uint8(version)); err != nil {
 					return err
 				}

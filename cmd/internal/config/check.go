@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"slices"
 	"strconv"
@@ -46,6 +45,13 @@ func (k *configChecker) problem(key, format string, values ...any) {
 
 func (k *configChecker) problemAt(at cli.Origin, key, format string, values ...any) {
 	k.errs = append(k.errs, &cli.ValueError{At: at, Text: key + ": " + fmt.Sprintf(format, values...)})
+}
+
+// oneOf checks a setting that has a few fixed values.
+func (k *configChecker) oneOf(key, value string, allowed ...string) {
+	if last := len(allowed) - 1; !slices.Contains(allowed, value) {
+		k.problem(key, "%q: use %s or %s", value, strings.Join(allowed[:last], ", "), allowed[last])
+	}
 }
 
 func (k *configChecker) required(misread map[string]bool) {
@@ -124,7 +130,7 @@ func (k *configChecker) cluster(misread map[string]bool) {
 			err = fmt.Errorf("%q: advertise.peer is %q", item, c.AdvertisePeer)
 		}
 		if err != nil {
-			k.problemAt(c.joinOrigins[i], "cluster.join", "%v", err)
+			k.problemAt(c.itemOrigins["cluster.join"][i], "cluster.join", "%v", err)
 			continue
 		}
 		ids[n.ID] = true
@@ -168,38 +174,28 @@ func ParseNode(s string) (cluster.Node, error) {
 func (k *configChecker) identity() {
 	for i, r := range k.c.Rules {
 		if err := r.Check(); err != nil {
-			k.problemAt(k.c.ruleOrigins[i], rulesKey, "rule %d: %v", i+1, err)
+			k.problemAt(k.c.itemOrigins[rulesKey][i], rulesKey, "rule %d: %v", i+1, err)
 		}
 	}
 	if err := workload.CheckAddress(k.c.WorkloadAPI); k.c.WorkloadAPI != "" && err != nil {
 		k.problem("tls.workload_api", "%v", err)
 	}
-	if v := k.c.KeyMode; v != cli.KeyModePrivate && v != cli.KeyModeAny {
-		k.problem("tls.key_mode", "%q: use %s or %s", v, cli.KeyModePrivate, cli.KeyModeAny)
-	}
-	if v := k.c.PublisherHeader; v != "true" && v != "false" {
-		k.problem("kafka.publisher_header", "%q: use true or false", v)
-	}
-	if v := k.c.CRLExpired; v != CRLAccept && v != CRLRefuse {
-		k.problem("tls.crl_expired", "%q: use %s or %s", v, CRLAccept, CRLRefuse)
-	}
+	k.oneOf("tls.key_mode", k.c.KeyMode, cli.KeyModePrivate, cli.KeyModeAny)
+	k.oneOf("kafka.publisher_header", k.c.PublisherHeader, "true", "false")
+	k.oneOf("tls.crl_expired", k.c.CRLExpired, CRLAccept, CRLRefuse)
 	if identity.CheckTrustDomain(k.c.TrustDomain) != nil {
 		return // already reported, and every identity would be wrong
 	}
 	for i, v := range k.c.Issuers {
 		if err := v.Check(k.c.TrustDomain); err != nil {
-			k.problemAt(k.c.issuerOrigins[i], issuersKey, "issuer %d: %v", i+1, err)
+			k.problemAt(k.c.itemOrigins[issuersKey][i], issuersKey, "issuer %d: %v", i+1, err)
 		}
 	}
 }
 
 func (k *configChecker) log() {
-	if _, err := ParseLevel(k.c.LogLevel); err != nil {
-		k.problem("log.level", "%v", err)
-	}
-	if f := k.c.LogFormat; f != "auto" && f != "text" && f != "json" {
-		k.problem("log.format", "%q: use auto, text or json", f)
-	}
+	k.oneOf("log.level", k.c.LogLevel, "debug", "info", "warn", "error")
+	k.oneOf("log.format", k.c.LogFormat, "auto", "text", "json")
 	if n := k.c.AuditBytes; n != 0 && n < cli.AuditBytesMin {
 		k.problem("audit.file_bytes", "%d: it must be at least %d, or 0", n, cli.AuditBytesMin)
 	}
@@ -259,14 +255,4 @@ func checkAddress(s string) error {
 		return fmt.Errorf("%q: port %q is not a number from 0 to 65535", s, port)
 	}
 	return nil
-}
-
-// ParseLevel reads log.level.
-func ParseLevel(s string) (slog.Level, error) {
-	var l slog.Level
-	switch s {
-	case "debug", "info", "warn", "error":
-		return l, l.UnmarshalText([]byte(s))
-	}
-	return l, fmt.Errorf("%q: use debug, info, warn or error", s)
 }

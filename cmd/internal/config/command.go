@@ -137,14 +137,14 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 		if r.Node != "" {
 			text += " is node " + r.Node
 		}
-		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", rulesKey, i), text, c.ruleOrigins[i].String()})
+		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", rulesKey, i), text, c.itemOrigins[rulesKey][i].String()})
 	}
 	if len(c.Issuers) == 0 {
 		rows = append(rows, settingJSON{issuersKey, "", c.origins[issuersKey].String()})
 	}
 	for n, i := range c.Issuers {
 		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", issuersKey, n), i.SPKI + " " +
-			strings.Join(i.Identities, " "), c.issuerOrigins[n].String()})
+			strings.Join(i.Identities, " "), c.itemOrigins[issuersKey][n].String()})
 	}
 	t := &cli.Table{Head: []string{"KEY", "VALUE"}}
 	if origins {

@@ -56,11 +56,8 @@ type Config struct {
 	AuditFile        string
 	AuditBytes       int
 
-	origins        map[string]cli.Origin // by key
-	ruleOrigins    []cli.Origin          // one for each element of Rules
-	issuerOrigins  []cli.Origin          // one for each element of Issuers
-	issuingOrigins []cli.Origin          // one for each element of IssuingNodes
-	joinOrigins    []cli.Origin          // one for each element of Join
+	origins     map[string]cli.Origin   // by key
+	itemOrigins map[string][]cli.Origin // of a list, by key: one for each item
 }
 
 // setting is one key. Either text, number or list points to its field in a Config.
@@ -73,7 +70,6 @@ type setting struct {
 	text     *string
 	number   *int
 	list     *[]string
-	origins  *[]cli.Origin // of the items of list
 }
 
 // segmentBytesMax keeps Badger's value log below its limit of 2 GiB.
@@ -124,10 +120,10 @@ func (s *setting) set(c *Config, text string, from cli.Origin) error {
 		}
 		*s.number = n
 	case s.list != nil:
-		*s.list, *s.origins = nil, nil
+		*s.list, c.itemOrigins[s.key] = nil, nil
 		for item := range strings.SplitSeq(text, ",") {
 			if item = strings.TrimSpace(item); item != "" {
-				s.add(item, from)
+				s.add(c, item, from)
 			}
 		}
 	default:
@@ -138,16 +134,16 @@ func (s *setting) set(c *Config, text string, from cli.Origin) error {
 }
 
 // add appends an item to a list.
-func (s *setting) add(item string, from cli.Origin) {
-	*s.list, *s.origins = append(*s.list, item), append(*s.origins, from)
+func (s *setting) add(c *Config, item string, from cli.Origin) {
+	*s.list, c.itemOrigins[s.key] = append(*s.list, item), append(c.itemOrigins[s.key], from)
 }
 
 // Default returns the default configuration.
 func Default() *Config {
 	c := &Config{Limits: session.DefaultLimits(), SegmentBytes: storage.SegmentBytesDefault,
 		ScrubRate: storage.ScrubBytesPerSecondDefault, AuditBytes: cli.AuditBytesDefault,
-		origins: map[string]cli.Origin{rulesKey: {Text: "default"},
-			issuersKey: {Text: "default"}}}
+		origins:     map[string]cli.Origin{rulesKey: {Text: "default"}, issuersKey: {Text: "default"}},
+		itemOrigins: map[string][]cli.Origin{}}
 	for _, s := range c.settings() {
 		c.origins[s.key] = cli.Origin{Text: "default"}
 		if s.text != nil {

@@ -82,9 +82,10 @@ type configReader struct {
 	misread map[string]bool // keys whose value could not be read
 }
 
+func (r *configReader) origin(n *yaml.Node) cli.Origin { return cli.Origin{Text: r.file, Line: n.Line} }
+
 func (r *configReader) problem(n *yaml.Node, format string, values ...any) {
-	r.errs = append(r.errs, &cli.ValueError{At: cli.Origin{Text: r.file, Line: n.Line}, Text: fmt.Sprintf(format,
-		values...)})
+	r.errs = append(r.errs, &cli.ValueError{At: r.origin(n), Text: fmt.Sprintf(format, values...)})
 }
 
 // section reads a mapping. prefix is its key followed by a dot, or "".
@@ -158,39 +159,38 @@ func (r *configReader) setting(s *setting, v *yaml.Node) {
 		r.problem(v, "%s: expected a number", s.key)
 		return
 	}
-	if err := s.set(r.c, text, cli.Origin{Text: r.file, Line: v.Line}); err != nil {
+	if err := s.set(r.c, text, r.origin(v)); err != nil {
 		r.errs = append(r.errs, err)
 	}
 }
 
 // list reads a sequence of scalars.
 func (r *configReader) list(s *setting, v *yaml.Node) {
-	*s.list, *s.origins = nil, nil
-	r.c.origins[s.key] = cli.Origin{Text: r.file, Line: v.Line}
+	*s.list, r.c.itemOrigins[s.key] = nil, nil
+	r.c.origins[s.key] = r.origin(v)
 	for _, item := range v.Content {
 		if item.Kind != yaml.ScalarNode || item.Value == "" {
 			r.misread[s.key] = true
 			r.problem(item, "%s: expected a list of values", s.key)
 			continue
 		}
-		s.add(item.Value, cli.Origin{Text: r.file, Line: item.Line})
+		s.add(r.c, item.Value, r.origin(item))
 	}
 }
 
 // rules reads identity.rules.
 func (r *configReader) rules(v *yaml.Node) {
 	r.entries(rulesKey, "{from: dns|email|cn, match: NAME, node: ID}", v,
-		func(item *yaml.Node, fields map[string]*yaml.Node) {
+		func(fields map[string]*yaml.Node) {
 			r.c.Rules = append(r.c.Rules, identity.Rule{From: r.text(fields["from"]), Match: r.text(fields["match"]),
 				Node: r.text(fields["node"])})
-			r.c.ruleOrigins = append(r.c.ruleOrigins, cli.Origin{Text: r.file, Line: item.Line})
 		}, "from", "match", "node")
 }
 
 // issuers reads identity.issuers.
 func (r *configReader) issuers(v *yaml.Node) {
 	r.entries(issuersKey, "{spki: HASH, identities: [PATTERN, ...]}", v,
-		func(item *yaml.Node, fields map[string]*yaml.Node) {
+		func(fields map[string]*yaml.Node) {
 			i := identity.Issuer{SPKI: r.text(fields["spki"])}
 			if list := fields["identities"]; list != nil {
 				for _, pattern := range list.Content {
@@ -198,18 +198,17 @@ func (r *configReader) issuers(v *yaml.Node) {
 				}
 			}
 			r.c.Issuers = append(r.c.Issuers, i)
-			r.c.issuerOrigins = append(r.c.issuerOrigins, cli.Origin{Text: r.file, Line: item.Line})
 		}, "spki", "identities")
 }
 
 // entries reads a list of mappings with known keys.
-func (r *configReader) entries(key, form string, v *yaml.Node, add func(item *yaml.Node,
-	fields map[string]*yaml.Node), known ...string) {
+func (r *configReader) entries(key, form string, v *yaml.Node, add func(fields map[string]*yaml.Node),
+	known ...string) {
 	if v.Kind != yaml.SequenceNode {
 		r.problem(v, "%s: expected a list of %s", key, form)
 		return
 	}
-	r.c.origins[key] = cli.Origin{Text: r.file, Line: v.Line}
+	r.c.origins[key] = r.origin(v)
 	for _, item := range v.Content {
 		if item.Kind != yaml.MappingNode {
 			r.problem(item, "%s: expected %s", key, form)
@@ -224,7 +223,8 @@ func (r *configReader) entries(key, form string, v *yaml.Node, add func(item *ya
 			}
 			fields[name.Value] = item.Content[i+1]
 		}
-		add(item, fields)
+		add(fields)
+		r.c.itemOrigins[key] = append(r.c.itemOrigins[key], r.origin(item))
 	}
 }
 

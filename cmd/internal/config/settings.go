@@ -42,7 +42,7 @@ func (c *Config) nodeSettings() []setting {
 		{key: "cluster.bootstrap_expect", number: &c.BootstrapExpect,
 			doc: "Number of nodes that form a new cluster: as many as cluster.join lists. 0 = a single node or, with " +
 				"cluster.join, a node that joins an existing cluster. Ignored once the node has data."},
-		{key: "cluster.join", list: &c.Join, origins: &c.joinOrigins,
+		{key: "cluster.join", list: &c.Join,
 			example: "[node-1@node-1.example.org:7421, node-2@node-2.example.org:7421, node-3@node-3.example.org:7421]",
 			doc: "Nodes that form a new cluster, including this one, as ID@HOST:PORT with their peer ports. The list is the " +
 				"same on every node. A node that joins later lists itself and at least one member."},
@@ -77,7 +77,7 @@ func (c *Config) securitySettings() []setting {
 				"their certificates and its own."},
 		{key: "issuer.passphrase_file", text: &c.IssuerPassphrase, example: "/run/secrets/issuer-passphrase",
 			doc: "File with the passphrase of issuer.file. It must be outside node.data_dir."},
-		{key: "issuer.nodes", list: &c.IssuingNodes, origins: &c.issuingOrigins,
+		{key: "issuer.nodes", list: &c.IssuingNodes,
 			example: "[node-1.example.org:7420, node-2.example.org:7420]",
 			doc:     "Client addresses of the issuing nodes. A node without issuer.file renews its certificate there."},
 		{key: "policy.file", text: &c.PolicyFile, example: "/etc/waxwing/policy.yaml",

@@ -24,18 +24,9 @@ const nodesMax = 5
 // nodesFile is the file in dev's folder that lists the nodes and their addresses.
 const nodesFile = "nodes.json"
 
-// nodeList is the content of nodesFile.
+// nodeList is the content of nodesFile. The addresses of a node never change, because the others know them.
 type nodeList struct {
-	Nodes []Member `json:"nodes"`
-}
-
-// Member is a node of a developer's cluster. Its addresses never change, because the others know them.
-type Member struct {
-	ID     string `json:"id"`
-	Client string `json:"client"`
-	Peer   string `json:"peer"`
-	HTTPS  string `json:"https,omitempty"` // "" = any free port
-	Kafka  string `json:"-"`               // chosen at each start; "" = none
+	Nodes []launch.Node `json:"nodes"`
 }
 
 // checkNodeCount checks the value of --nodes.
@@ -49,9 +40,9 @@ func checkNodeCount(n int) error {
 
 // runCluster runs each broker in its own process until all have ended or ctx ends.
 func runCluster(ctx context.Context, a *cli.App, dir, listen string, count int, files *Files) error {
-	var held launch.Ports
-	defer held.Close()
-	nodes, err := loadNodes(dir, listen, count, &held)
+	var ports launch.Ports
+	defer ports.Close()
+	nodes, err := loadNodes(dir, listen, count, &ports)
 	if err != nil {
 		return err
 	}
@@ -101,18 +92,11 @@ func watchNodes(ctx context.Context, a *cli.App, nodes *nodeList, running []*lau
 			left--
 			if ctx.Err() == nil {
 				a.Infof("node %s (pid %d) has ended: %v; %d of %d still run", nodes.Nodes[i].ID, running[i].PID(),
-					orExited(running[i].Wait()), left, len(running))
+					running[i].WhyEnded(), left, len(running))
 			}
 		}
 	}
 	return &cli.ExitError{Code: cli.ExitFailure, Err: errors.New("every node has ended")}
-}
-
-func orExited(err error) string {
-	if err == nil {
-		return "exit status 0"
-	}
-	return err.Error()
 }
 
 // nodesStopTimeout bounds a stop of all nodes. Each one needs up to 10 s.
@@ -146,7 +130,7 @@ func introduceCluster(a *cli.App, nodes *nodeList, running []*launch.Process, f 
 }
 
 // loadNodes reads the nodes of a folder, or chooses the first ones.
-func loadNodes(dir, listen string, count int, held *launch.Ports) (*nodeList, error) {
+func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, error) {
 	name := filepath.Join(dir, nodesFile)
 	nodes := &nodeList{}
 	text, err := os.ReadFile(name)
@@ -165,7 +149,7 @@ func loadNodes(dir, listen string, count int, held *launch.Ports) (*nodeList, er
 	if _, err := os.Stat(filepath.Join(dir, dataDir)); err == nil {
 		return nil, cli.UsageError("%s holds one node, not %d; use another folder", dir, count)
 	}
-	if nodes.Nodes, err = ReservePorts(listen, count, held); err != nil {
+	if nodes.Nodes, err = ReservePorts(listen, count, ports); err != nil {
 		return nil, err
 	}
 	if text, err = json.MarshalIndent(nodes, "", "  "); err != nil {
@@ -178,13 +162,13 @@ func loadNodes(dir, listen string, count int, held *launch.Ports) (*nodeList, er
 const portStep = 10
 
 // fixedPorts gives the nodes ports from first on. It checks that they are free, because the folder keeps them.
-func fixedPorts(host, first string, count int) (nodes []Member, err error) {
+func fixedPorts(host, first string, count int) (nodes []launch.Node, err error) {
 	port, err := strconv.Atoi(first)
 	if err != nil {
 		return nil, cli.UsageError("--listen: port %q is not a number", first)
 	}
 	for i, id := range NodeNames(count) {
-		n := Member{ID: id}
+		n := launch.Node{ID: id}
 		for offset, address := range []*string{&n.Client, &n.Peer, &n.HTTPS} {
 			*address = net.JoinHostPort(host, strconv.Itoa(port+i*portStep+offset))
 			l, err := net.Listen("tcp", *address)
@@ -198,9 +182,9 @@ func fixedPorts(host, first string, count int) (nodes []Member, err error) {
 	return nodes, nil
 }
 
-// ReservePorts chooses the addresses of the nodes. For port 0 it finds free ports, and reserves them until held is
+// ReservePorts chooses the addresses of the nodes. For port 0 it finds free ports, and reserves them until ports is
 // closed.
-func ReservePorts(listen string, count int, held *launch.Ports) (nodes []Member, err error) {
+func ReservePorts(listen string, count int, ports *launch.Ports) (nodes []launch.Node, err error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, err
@@ -208,14 +192,5 @@ func ReservePorts(listen string, count int, held *launch.Ports) (nodes []Member,
 	if port != "0" {
 		return fixedPorts(host, port, count)
 	}
-	for _, id := range NodeNames(count) {
-		n := Member{ID: id}
-		for _, address := range []*string{&n.Client, &n.Peer} {
-			if *address, err = held.Reserve(host); err != nil {
-				return nil, err
-			}
-		}
-		nodes = append(nodes, n)
-	}
-	return nodes, nil
+	return ports.ReserveNodes(host, NodeNames(count))
 }

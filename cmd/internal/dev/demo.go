@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/examples/billing/collect"
 	"github.com/waxwing-mq/waxwing/examples/orders/publish"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 func NewDemoCommand(a *cli.App) *cobra.Command {
@@ -44,12 +44,15 @@ func RunDemo(ctx context.Context, a *cli.App, faults Faults) (err error) {
 	if err != nil {
 		return err
 	}
-	d := &Demo{a: a, Dir: dir, faults: faults}
+	d := &Demo{a: a, faults: faults}
 	defer func() {
 		d.stopBroker()
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
 	start := time.Now()
+	if d.Site, err = launch.NewSite(dir, demoTrustDomain); err != nil {
+		return err
+	}
 	for i, s := range Steps {
 		fmt.Fprintf(a.Stdout, "\n%d. %s\n", i+1, s.Title)
 		if err := s.run(d, ctx); err != nil {
@@ -61,7 +64,7 @@ func RunDemo(ctx context.Context, a *cli.App, faults Faults) (err error) {
 
 // summary is the table at the end.
 func (d *Demo) summary(took time.Duration) error {
-	fmt.Fprintf(d.a.Stdout, "\nWhat was shown, in %.1f s:\n", took.Seconds())
+	fmt.Fprintf(d.a.Stdout, "\nThe demo showed, in %.1f s:\n", took.Seconds())
 	for _, r := range d.shown {
 		fmt.Fprintf(d.a.Stdout, "  %-34s %s\n", r[0], r[1])
 	}
@@ -78,9 +81,6 @@ func (d *Demo) tell(format string, values ...any) {
 func (d *Demo) show(what, format string, values ...any) {
 	d.shown = append(d.shown, [2]string{what, fmt.Sprintf(format, values...)})
 }
-
-// File returns a path in the demo's folder.
-func (d *Demo) File(name string) string { return filepath.Join(d.Dir, name) }
 
 // injectFault runs the injected fault of a step, if a test has set one.
 func (d *Demo) injectFault(step string) {

@@ -43,7 +43,7 @@ func (d *Demo) traceHandshake(ctx context.Context) error {
 			}
 		}
 	}
-	for fromClient, id := range map[bool]string{true: "client/orders", false: "broker/demo-1"} {
+	for fromClient, id := range map[bool]string{true: "client/orders", false: "broker/" + demoNode} {
 		if id = "spiffe://" + demoTrustDomain + "/" + id; !strings.Contains(shown[fromClient], id) {
 			return fmt.Errorf("the certificate is of %q, want %s", shown[fromClient], id)
 		}

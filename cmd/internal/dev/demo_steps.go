@@ -9,7 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"strconv"
 	"sync"
 	"time"
 
@@ -25,6 +25,7 @@ import (
 // Names and sizes in the demo.
 const (
 	demoTrustDomain = "demo.waxwing.local"
+	demoNode        = "demo-1"
 	demoTopic       = "orders"
 	demoOrders      = 10_000
 )
@@ -54,20 +55,19 @@ const demoIntruderLine = 10
 
 // Demo is what the steps share.
 type Demo struct {
+	*launch.Site
 	a      *cli.App
-	Dir    string
 	faults Faults
 	shown  [][2]string
 
-	Authority *ca.Authority
-	broker    *launch.Process
-	Orders    publish.Report
-	Billing   collect.Report
+	broker  *launch.Process
+	Orders  publish.Report
+	Billing collect.Report
 
 	// Set by tests to make a step fail.
-	Intruder string // client whose certificate the intruder uses
-	Stranger string // folder of the stranger's files
-	NoResume bool   // the client keeps no TLS session
+	Intruder string       // client whose certificate the intruder uses
+	Stranger *launch.Site // has the stranger's files
+	NoResume bool         // the client keeps no TLS session
 
 }
 
@@ -90,37 +90,16 @@ var Steps = []demoStep{
 	{"kill", "The broker is killed (kill -9) and started again", (*Demo).killAndRestart},
 }
 
-// makeCertificates creates a CA and certificates for the broker and each service.
-func (d *Demo) makeCertificates(context.Context) (err error) {
-	if d.Authority, err = ca.New(demoTrustDomain); err != nil {
-		return err
-	}
-	if err := ca.WriteFile(d.File("roots.crt"), d.Authority.RootsPEM(), 0o644); err != nil {
-		return err
-	}
-	broker := ca.Request{Name: "demo-1", Role: identity.RoleBroker, DNS: []string{"localhost"},
-		IPs: []net.IP{net.IPv4(127, 0, 0, 1)}, TTL: time.Hour}
-	if err := d.Issue(d.Authority, broker, ""); err != nil {
-		return err
-	}
+// makeCertificates creates a certificate for each service.
+func (d *Demo) makeCertificates(context.Context) error {
 	for _, name := range []string{"orders", "billing", "intruder"} {
-		if err := d.Issue(d.Authority, ca.Request{Name: name, TTL: time.Hour}, ""); err != nil {
+		if err := d.Issue(ca.Request{Name: name, TTL: time.Hour}); err != nil {
 			return err
 		}
 		d.tell("%s is %s", name, identity.ClientID(demoTrustDomain, name))
 	}
 	d.injectFault("certificates")
 	return d.checkCertificates()
-}
-
-// Issue writes NAME.crt and NAME.key into a folder of the demo.
-func (d *Demo) Issue(authority *ca.Authority, r ca.Request, folder string) error {
-	i, err := authority.Issue(r)
-	if err != nil {
-		return err
-	}
-	base := filepath.Join(d.Dir, folder, r.Name)
-	return errors.Join(ca.WriteFile(base+".key", i.KeyPEM, 0o600), ca.WriteFile(base+".crt", i.CertPEM, 0o644))
 }
 
 // checkCertificates checks each certificate as a broker would.
@@ -145,15 +124,10 @@ func (d *Demo) checkCertificates() error {
 
 // startBroker writes a configuration and starts the broker as a child process.
 func (d *Demo) startBroker(ctx context.Context) error {
-	if err := os.WriteFile(d.File("policy.yaml"), []byte(demoPolicy), 0o600); err != nil {
-		return err
-	}
-	text := fmt.Sprintf("node: {id: demo-1, data_dir: %q}\ntrust_domain: %s\n"+
-		"listen: {client: \"127.0.0.1:0\", peer: \"\", https: \"\"}\ntls: {cert: %q, key: %q, ca: %q}\npolicy: {file: %q}\n"+
-		"log: {level: warn}\nstorage: {guard_bytes: %d, stall_reject: 1m, stall_end: 1m}\n",
-		d.File("data"), demoTrustDomain, d.File("demo-1.crt"), d.File("demo-1.key"), d.File("roots.crt"),
-		d.File("policy.yaml"), GuardBytes)
-	if err := os.WriteFile(d.File("broker.yaml"), []byte(text), 0o600); err != nil {
+	d.Policy = []byte(demoPolicy)
+	settings := map[string]string{"log.level": "warn", "storage.guard_bytes": strconv.Itoa(GuardBytes),
+		"storage.stall_reject": "1m", "storage.stall_end": "1m"}
+	if err := d.Configure([]launch.Node{{ID: demoNode, Client: "127.0.0.1:0"}}, settings); err != nil {
 		return err
 	}
 	d.injectFault("start")
@@ -166,12 +140,11 @@ func (d *Demo) startBroker(ctx context.Context) error {
 
 // launch starts the broker's process and checks its announcement.
 func (d *Demo) launch(ctx context.Context) (err error) {
-	if d.broker, err = launch.Start(ctx, launch.Options{Args: []string{"serve", "-c",
-		d.File("broker.yaml")}}); err != nil {
+	if d.broker, err = launch.Start(ctx, launch.Options{Args: d.ServeArgs(demoNode)}); err != nil {
 		return err
 	}
-	if r := d.broker.Ready; r.Node != "demo-1" || r.PID != d.broker.PID() {
-		return fmt.Errorf("node %q of process %d announced itself, want demo-1 of %d", r.Node, r.PID, d.broker.PID())
+	if r := d.broker.Ready; r.Node != demoNode || r.PID != d.broker.PID() {
+		return fmt.Errorf("node %q of process %d announced itself, want %s of %d", r.Node, r.PID, demoNode, d.broker.PID())
 	}
 	return nil
 }
@@ -251,10 +224,9 @@ func (d *Demo) compare(r *collect.Report) error {
 	return nil
 }
 
-// dial connects with a certificate from a folder of the demo.
-func (d *Demo) dial(ctx context.Context, folder, name string, more func(*client.Options)) (*client.Client, error) {
-	base := filepath.Join(d.Dir, folder, name)
-	o := client.Options{Servers: []string{d.broker.Ready.Client}, CertFile: base + ".crt", KeyFile: base + ".key",
+// dial connects with a certificate. It always trusts the CA of the broker.
+func (d *Demo) dial(ctx context.Context, own launch.Files, more func(*client.Options)) (*client.Client, error) {
+	o := client.Options{Servers: []string{d.broker.Ready.Client}, CertFile: own.Cert, KeyFile: own.Key,
 		CAFile: d.File("roots.crt"), Name: "demo"}
 	if more != nil {
 		more(&o)
@@ -266,7 +238,7 @@ func (d *Demo) dial(ctx context.Context, folder, name string, more func(*client.
 func (d *Demo) refuseIntruder(ctx context.Context) error {
 	d.Intruder = "intruder"
 	d.injectFault("intruder")
-	c, err := d.dial(ctx, "", d.Intruder, nil)
+	c, err := d.dial(ctx, d.FilesOf(d.Intruder), nil)
 	if err != nil {
 		return err
 	}
@@ -292,20 +264,15 @@ func (d *Demo) refuseIntruder(ctx context.Context) error {
 }
 
 // refuseStranger tries to connect with a plausible certificate from another CA.
-func (d *Demo) refuseStranger(ctx context.Context) error {
-	other, err := ca.New(demoTrustDomain)
-	if err != nil {
+func (d *Demo) refuseStranger(ctx context.Context) (err error) {
+	if d.Stranger, err = launch.NewSite(d.File("stranger"), demoTrustDomain); err != nil {
 		return err
 	}
-	d.Stranger = "stranger"
-	if err := os.Mkdir(d.File(d.Stranger), 0o700); err != nil {
-		return err
-	}
-	if err := d.Issue(other, ca.Request{Name: "orders", TTL: time.Hour}, d.Stranger); err != nil {
+	if err := d.Stranger.Issue(ca.Request{Name: "orders", TTL: time.Hour}); err != nil {
 		return err
 	}
 	d.injectFault("stranger")
-	c, err := d.dial(ctx, d.Stranger, "orders", nil)
+	c, err := d.dial(ctx, d.Stranger.FilesOf("orders"), nil)
 	if err == nil {
 		c.Close(ctx)
 		return errors.New("the stranger could connect")
@@ -326,7 +293,7 @@ func (d *Demo) resume(ctx context.Context) error {
 	var mu sync.Mutex
 	var last net.Conn
 	connected := make(chan *client.ConnectedEvent, 4)
-	c, err := d.dial(ctx, "", "billing", func(o *client.Options) {
+	c, err := d.dial(ctx, d.FilesOf("billing"), func(o *client.Options) {
 		o.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
 			mu.Lock()

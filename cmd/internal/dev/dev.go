@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/renew"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/policy"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -121,7 +122,7 @@ func explainPort(err error) error {
 
 // serveDev runs the broker.
 func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files) error {
-	self := Member{ID: NodeName, Client: listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(listen),
+	self := launch.Node{ID: NodeName, Client: listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(listen),
 		Kafka: kafkaAddress(listen, 0)}
 	noEnv := func(string) string { return "" }
 	c, err := config.Load("", noEnv, files.Settings(filepath.Join(dir, dataDir), self, nil, a.Flags.Verbose))
@@ -167,11 +168,8 @@ func invocation() string {
 	if err != nil {
 		return "waxwing"
 	}
-	mine, err := os.Stat(self)
-	if found, lookErr := exec.LookPath("waxwing"); err == nil && lookErr == nil {
-		if other, err := os.Stat(found); err == nil && os.SameFile(mine, other) {
-			return "waxwing"
-		}
+	if found, err := exec.LookPath("waxwing"); err == nil && cli.SameFile(self, found) {
+		return "waxwing"
 	}
 	return quote(self)
 }

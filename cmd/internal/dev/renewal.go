@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/renew"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // issueIfDue issues a certificate unless the existing one has a third of its lifetime left.
@@ -39,15 +40,8 @@ func (f *Files) startRenewal(ctx context.Context, a *cli.App) (stop func(), err 
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	return tick.Start(ctx, func(ctx context.Context) {
 		renew.Run(ctx, f.ClientCert, f.renewClient,
 			func(err error) { a.Infof("%s was not renewed: %v", f.ClientCert, err) })
-	}()
-	return func() {
-		cancel()
-		<-done
-	}, nil
+	}), nil
 }

@@ -38,7 +38,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 			if len(spec.Topics) == 0 {
 				return cli.UsageError("group create: name at least one topic, with --topic")
 			}
-			from, err := pubsub.ParseFrom(start)
+			from, err := pubsub.ParseStart("--from", start)
 			if err != nil {
 				return err
 			}
@@ -101,10 +101,8 @@ func newGroupShow(a *cli.App) *cobra.Command {
 func newGroupRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm GROUP", Short: "Delete a group and its positions",
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			if err := a.Confirm("Remove group " + list[0] + " and all its positions?"); err != nil {
-				return err
-			}
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			question := "Remove group " + list[0] + " and all its positions?"
+			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
 				return c.Groups().Delete(ctx, list[0])
 			})
 		}}

@@ -31,11 +31,11 @@ hour, or a time such as 2026-11-24T10:00:00Z.`,
 			if to == "" {
 				return cli.UsageError("group reset: give the new position with --to")
 			}
-			place, err := pubsub.ParseStart("--to", to)
+			start, err := pubsub.ParseStart("--to", to)
 			if err != nil {
 				return err
 			}
-			where := client.GroupReset{To: place, Topic: topic}
+			where := client.GroupReset{To: start, Topic: topic}
 			if cmd.Flags().Changed("partition") {
 				if partition < 0 || partition > math.MaxInt32 {
 					return cli.UsageError("--partition %d: partitions are numbered from 0", partition)

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -84,14 +84,7 @@ func (s setting) value() any {
 			return orders[v]
 		}
 	case []protocol.HeaderFilter:
-		var headers []recordjson.Header
-		for _, f := range v {
-			if f.Nil {
-				f.Value = nil
-			}
-			headers = append(headers, recordjson.HeaderOf(client.Header{Name: f.Name, Value: f.Value}))
-		}
-		return headers
+		return adminjson.HeadersOf(v)
 	}
 	return field.Interface()
 }

@@ -1,4 +1,3 @@
-// Package handshake has the command that shows a TLS handshake.
 package handshake
 
 import (

@@ -20,20 +20,14 @@ type traceJSON struct {
 }
 
 type messageJSON struct {
-	Number     int         `json:"number,omitempty"`
-	Name       string      `json:"name"`
-	FromClient bool        `json:"from_client"`
-	Micros     int64       `json:"at_us"`
-	Size       int         `json:"size_bytes"`
-	Encrypted  bool        `json:"encrypted"`
-	Fields     []fieldJSON `json:"fields"`
-	Proves     string      `json:"proves"`
-}
-
-// fieldJSON is something that a message says. A certificate chain has several fields of one name.
-type fieldJSON struct {
-	Name  string `json:"name"`
-	Value string `json:"value"`
+	Number     int              `json:"number,omitempty"`
+	Name       string           `json:"name"`
+	FromClient bool             `json:"from_client"`
+	Micros     int64            `json:"at_us"`
+	Size       int              `json:"size_bytes"`
+	Encrypted  bool             `json:"encrypted"`
+	Fields     []tlstrace.Field `json:"fields"`
+	Proves     string           `json:"proves"`
 }
 
 // show prints one handshake in full, or two side by side.
@@ -55,10 +49,7 @@ func toJSON(t *tlstrace.Trace) traceJSON {
 	out := traceJSON{Version: t.Version, CipherSuite: t.CipherSuite, Resumed: t.Resumed, Messages: []messageJSON{}}
 	for i := range t.Messages {
 		m := &t.Messages[i]
-		fields := []fieldJSON{}
-		for _, f := range m.Fields {
-			fields = append(fields, fieldJSON(f))
-		}
+		fields := append([]tlstrace.Field{}, m.Fields...)
 		out.Messages = append(out.Messages, messageJSON{Number: number(t, m), Name: m.Name, FromClient: m.FromClient,
 			Micros: m.At.Microseconds(), Size: m.Size, Encrypted: m.Encrypted, Fields: fields, Proves: m.Proves})
 	}

@@ -131,8 +131,8 @@ func decisionTable(d *adminjson.Decision) *cli.Table {
 	}
 	t.Add("decision", word)
 	t.Add("rule", cli.OrDash(d.Rule))
-	t.Add("line", cli.OrDashInt(d.Line))
-	t.Add("version", cli.OrDashInt(d.Version))
+	t.Add("line", cli.OrDash(d.Line))
+	t.Add("version", cli.OrDash(d.Version))
 	t.Add("reason", d.Reason)
 	for _, r := range d.Require {
 		t.Add("require", r)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // pipePoll is how often a full pipe is polled.
@@ -23,9 +25,7 @@ func awaitReader(ctx context.Context, out io.Writer) error {
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return nil
 	}
-	ticker := time.NewTicker(pipePoll)
-	defer ticker.Stop()
-	for {
+	for range tick.NowAndEvery(ctx, pipePoll) {
 		// In this order: once the reader has ended, what is unread stays unread.
 		poll := []unix.PollFd{{Fd: int32(f.Fd())}}
 		_, pollErr := unix.Poll(poll, 0)
@@ -36,10 +36,6 @@ func awaitReader(ctx context.Context, out io.Writer) error {
 		if pollErr == nil && poll[0].Revents&unix.POLLERR != 0 {
 			return syscall.EPIPE
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
 	}
+	return context.Cause(ctx)
 }

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -180,7 +182,7 @@ type publishing struct {
 	o       *pubOptions
 	futures chan sent
 	done    chan struct{}
-	noUse   chan struct{} // closed when further records would fail for the same reason
+	aborted chan struct{} // closed when further records would fail for the same reason
 
 	// Owned by collect until done is closed.
 	acked     int
@@ -204,7 +206,7 @@ const futuresMax = 4096
 
 func newPublishing(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions) *publishing {
 	p := &publishing{a: a, c: c, o: o, futures: make(chan sent, futuresMax), done: make(chan struct{}),
-		noUse: make(chan struct{})}
+		aborted: make(chan struct{})}
 	go p.collect(ctx)
 	return p
 }
@@ -212,10 +214,10 @@ func newPublishing(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 // send publishes the whole input.
 func (p *publishing) send(ctx context.Context, in *input) error {
 	defer close(p.futures)
-	pace := newPacer(p.o.rate)
+	limiter := rate.NewLimiter(rate.Limit(p.o.rate), 1)
 	for n := 1; ; n++ {
 		select {
-		case <-p.noUse:
+		case <-p.aborted:
 			if p.o.stream() || n <= p.o.count {
 				p.unread = n
 			}
@@ -226,15 +228,12 @@ func (p *publishing) send(ctx context.Context, in *input) error {
 		if err != nil || item == nil {
 			return err
 		}
-		if err := pace.wait(ctx); err != nil {
-			return err
+		if p.o.rate > 0 {
+			if err := limiter.Wait(ctx); err != nil {
+				return err
+			}
 		}
-		var options []client.PublishOption
-		if item.partition >= 0 {
-			options = append(options, client.ToPartition(uint32(item.partition)))
-		}
-		future := p.c.PublishAsync(ctx, p.o.topic, item.record, options...)
-		p.futures <- sent{item.number, future}
+		p.futures <- sent{item.number, p.c.PublishAsync(ctx, p.o.topic, item.record, item.options()...)}
 	}
 }
 
@@ -250,9 +249,7 @@ func (p *publishing) collect(ctx context.Context) {
 		}
 		p.acked++
 		if p.a.Flags.Output == "json" {
-			if err := printAck(p.a, &ack); err != nil && p.unprinted == nil {
-				p.unprinted = err
-			}
+			p.unprinted = cmp.Or(p.unprinted, printAck(p.a, &ack))
 		}
 	}
 }
@@ -262,13 +259,10 @@ const failuresShown = 20
 
 // fail counts a failed record. Sending stops unless the error concerns only this record, for example its size.
 func (p *publishing) fail(number int, err error) {
-	if p.first == nil {
-		p.first = err
-	}
+	p.first = cmp.Or(p.first, err)
 	p.failed.Add(number)
-	var rejected *client.RejectedError
-	if !errors.As(err, &rejected) {
-		p.stop.Do(func() { close(p.noUse) })
+	if _, rejected := errors.AsType[*client.RejectedError](err); !rejected {
+		p.stop.Do(func() { close(p.aborted) })
 	}
 	if p.failed.Count <= failuresShown {
 		fmt.Fprintf(p.a.Stderr, "waxwing: %s %d was not acknowledged: %v\n", p.o.unit(), number, err)

@@ -38,16 +38,10 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 		if item == nil {
 			break
 		}
-		r := client.AtomicRecord{Topic: cmp.Or(item.topic, o.topic), Record: item.record}
+		r := client.AtomicRecord{Topic: cmp.Or(item.topic, o.topic), Record: item.record, Options: item.options()}
 		if r.Topic == "" {
 			return cli.UsageError("pub: line %d has no topic; add one to the line, or name a topic for all lines",
 				item.number)
-		}
-		if item.partition >= 0 {
-			r.Options = append(r.Options, client.ToPartition(uint32(item.partition)))
-		}
-		if item.expect >= 0 {
-			r.Options = append(r.Options, client.ExpectOffset(item.expect))
 		}
 		records = append(records, r)
 		if bytes += len(item.record.Body); bytes > most {

@@ -9,8 +9,6 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/time/rate"
-
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -183,19 +181,13 @@ func (in *input) close() {
 	}
 }
 
-// pacer limits the rate to --rate; nil = no limit.
-type pacer struct{ limiter *rate.Limiter }
-
-func newPacer(perSecond float64) *pacer {
-	if perSecond <= 0 {
-		return nil
+// options returns the options that publish an item to its partition, at its offset.
+func (i *item) options() (list []client.PublishOption) {
+	if i.partition >= 0 {
+		list = append(list, client.ToPartition(uint32(i.partition)))
 	}
-	return &pacer{rate.NewLimiter(rate.Limit(perSecond), 1)}
-}
-
-func (p *pacer) wait(ctx context.Context) error {
-	if p == nil {
-		return nil
+	if i.expect >= 0 {
+		list = append(list, client.ExpectOffset(i.expect))
 	}
-	return p.limiter.Wait(ctx)
+	return list
 }

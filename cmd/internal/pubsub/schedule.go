@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/position"
 )
 
 // scheduled says whether delivery is delayed.
@@ -24,7 +25,7 @@ func (o *pubOptions) when() (client.When, error) {
 	case o.delay != "" && o.at != "":
 		return client.When{}, cli.UsageError("pub: give --delay or --at, not both")
 	case o.delay != "":
-		d, err := cli.ParseAge(o.delay)
+		d, err := position.ParseAge(o.delay)
 		if err != nil || d < 0 {
 			return client.When{}, cli.UsageError("pub: --delay %q: give a duration such as 30s, 10m or 7d", o.delay)
 		}
@@ -48,11 +49,7 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 		if err != nil || item == nil {
 			return err
 		}
-		var options []client.PublishOption
-		if item.partition >= 0 {
-			options = append(options, client.ToPartition(uint32(item.partition)))
-		}
-		s, err := c.Schedule(ctx, o.topic, item.record, when, options...)
+		s, err := c.Schedule(ctx, o.topic, item.record, when, item.options()...)
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)
 		}
@@ -76,22 +73,19 @@ func newScheduleList(a *cli.App) *cobra.Command {
 		Args: cli.Args(cobra.NoArgs),
 		Long: `List your scheduled records in the order in which they were published. If a record could not be
 delivered when it was due, HELD shows the reason. The broker retries.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				list := []*adminjson.Scheduled{}
-				for s, err := range c.Schedules(ctx, all) {
-					if err != nil {
-						return err
-					}
-					list = append(list, adminjson.ScheduledOf(&s))
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			list := []*adminjson.Scheduled{}
+			t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
+			for s, err := range c.Schedules(ctx, all) {
+				if err != nil {
+					return err
 				}
-				t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
-				for _, s := range list {
-					t.Add(strconv.FormatUint(s.ID, 10), s.Topic, s.Due, s.Publisher, s.Held)
-				}
-				return a.Print(list, t)
-			})
-		}}
+				j := adminjson.ScheduledOf(&s)
+				list = append(list, j)
+				t.Add(j.ID, j.Topic, j.Due, j.Publisher, j.Held)
+			}
+			return a.Print(list, t)
+		})}
 	c.Flags().BoolVar(&all, "all", false, "list the records of all publishers (needs the right 'admin')")
 	return c
 }

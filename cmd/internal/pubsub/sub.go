@@ -117,9 +117,6 @@ returns it to the group.`,
 	return c
 }
 
-// ParseFrom reads --from.
-func ParseFrom(s string) (client.Start, error) { return ParseStart("--from", s) }
-
 // ParseStart parses a flag that names a start position.
 func ParseStart(flag, s string) (client.Start, error) {
 	kind, value, err := position.Parse(cmp.Or(s, "latest"))
@@ -143,7 +140,7 @@ func ParseStart(flag, s string) (client.Start, error) {
 
 // options returns the options for the client.
 func (o *SubOptions) options() (client.SubscribeOptions, error) {
-	from, err := ParseFrom(o.From)
+	from, err := ParseStart("--from", o.From)
 	if err != nil {
 		return client.SubscribeOptions{}, err
 	}
@@ -177,11 +174,9 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		if o.latestByKey {
 			return printLatest(ctx, a, c, o)
 		}
-		options.OnEvent = func(e client.Event) { tell(a, e) }
-		ctx, cancel := context.WithCancelCause(ctx)
+		options.OnEvent = func(e client.Event) { a.Infof("note: %v", e) }
+		ctx, cancel, quiet := o.withIdleTimer(ctx)
 		defer cancel(nil)
-		quiet := newIdleTimer(o.wait, func() { cancel(errIdle) })
-		defer quiet.stop()
 		sub, err := c.Subscribe(ctx, options)
 		if err != nil {
 			return err
@@ -204,7 +199,7 @@ func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOpti
 		if err != nil {
 			return shown, err
 		}
-		quiet.reset()
+		quiet.restart()
 		if err := p.Print(m); err != nil {
 			return shown, err
 		}
@@ -226,30 +221,19 @@ func ending(ctx context.Context, err error, shown int) error {
 	return &cli.ExitError{Code: cli.ExitTimeout, Err: errors.New("no record arrived within --wait")}
 }
 
-// tell prints an event of the subscription on standard error.
-func tell(a *cli.App, e client.Event) { a.Infof("note: %v", e) }
-
-// idleTimer calls a function when nothing has arrived for a while. Without a limit it does nothing.
+// idleTimer ends a context with errIdle when nothing has arrived for a while.
 type idleTimer struct {
+	*time.Timer
 	limit time.Duration
-	timer *time.Timer
 }
 
-func newIdleTimer(limit time.Duration, end func()) *idleTimer {
-	if limit == 0 {
-		return &idleTimer{}
-	}
-	return &idleTimer{limit, time.AfterFunc(limit, end)}
+// withIdleTimer starts the timer of --wait. Without that flag it never fires.
+func (o *SubOptions) withIdleTimer(ctx context.Context) (context.Context, context.CancelCauseFunc, *idleTimer) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	limit := cmp.Or(o.wait, math.MaxInt64)
+	quiet := &idleTimer{time.AfterFunc(limit, func() { cancel(errIdle) }), limit}
+	context.AfterFunc(ctx, func() { quiet.Stop() })
+	return ctx, cancel, quiet
 }
 
-func (q *idleTimer) reset() {
-	if q.timer != nil {
-		q.timer.Reset(q.limit)
-	}
-}
-
-func (q *idleTimer) stop() {
-	if q.timer != nil {
-		q.timer.Stop()
-	}
-}
+func (q *idleTimer) restart() { q.Reset(q.limit) }

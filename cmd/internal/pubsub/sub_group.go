@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // errSettled stops a member with --stop-at-end once all records that existed at its start are settled.
@@ -48,10 +49,8 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		return err
 	}
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		ctx, cancel := context.WithCancelCause(ctx)
+		ctx, cancel, quiet := o.withIdleTimer(ctx)
 		defer cancel(nil)
-		quiet := newIdleTimer(o.wait, func() { cancel(errIdle) })
-		defer quiet.stop()
 		if o.StopAtEnd {
 			info, err := c.Groups().Get(ctx, o.group)
 			if err != nil {
@@ -79,27 +78,23 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 
 // untilSettled waits until all records before the ends in info are settled, replayed ones included.
 func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo) error {
-	type place struct {
+	type partitionKey struct {
 		topic     string
 		partition uint32
 	}
-	ends := map[place]int64{}
+	ends := map[partitionKey]int64{}
 	for _, p := range info.Positions {
-		ends[place{p.Topic, p.Partition}] = p.End
+		ends[partitionKey{p.Topic, p.Partition}] = p.End
 	}
-	look := time.NewTicker(endEvery)
-	defer look.Stop()
 	for {
 		open := false
 		for _, p := range info.Positions {
-			open = open || p.AckFloor < ends[place{p.Topic, p.Partition}] || p.Replayed > 0
+			open = open || p.AckFloor < ends[partitionKey{p.Topic, p.Partition}] || p.Replayed > 0
 		}
 		if !open {
 			return errSettled
 		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
+		if !tick.Pause(ctx, endEvery) {
 			return context.Cause(ctx)
 		}
 		now, err := c.Groups().Get(ctx, info.Name)
@@ -134,7 +129,7 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 		if err != nil {
 			return shown, err
 		}
-		quiet.reset()
+		quiet.restart()
 		if o.exec != "" {
 			run(ctx, a, o.exec, d)
 		} else {

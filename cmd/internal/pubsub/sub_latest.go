@@ -13,19 +13,17 @@ var errEnough = errors.New("enough records")
 
 // printLatest prints the latest record of each key, and then every new record.
 func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel, quiet := o.withIdleTimer(ctx)
 	defer cancel(nil)
 	p, shown := NewPrinter(a, o.Headers), 0
 	defer p.Flush()
-	quiet := newIdleTimer(o.wait, func() { cancel(errIdle) })
-	quiet.stop() // nothing is printed while the table catches up
-	defer quiet.stop()
+	quiet.Stop() // nothing is printed while the table catches up
 	err := followTable(ctx, a, c, o, quiet, func(m *client.Message) {
 		if ctx.Err() != nil {
 			return
 		}
-		quiet.stop()
-		defer quiet.reset()
+		quiet.Stop()
+		defer quiet.restart()
 		if err := p.Print(m); err != nil {
 			cancel(err)
 		} else if shown++; shown == o.Count {
@@ -57,7 +55,7 @@ func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOption
 		return context.Cause(ctx)
 	}
 	a.Infof("caught up with %s; new records follow", o.Topics[0])
-	quiet.reset()
+	quiet.restart()
 	select {
 	case <-table.Done():
 		return table.Err()

@@ -10,20 +10,21 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // manualAcks settles records according to lines on standard input: "ack HANDLE", "nack HANDLE [DELAY]" or "term HANDLE
 // REASON".
 type manualAcks struct {
-	a *cli.App
+	a       *cli.App
+	settled chan struct{} // cap 1: a record has left held
 
 	mu   sync.Mutex
 	held map[string]*client.Delivery // Guarded by mu. By handle.
-	none chan struct{}               // Guarded by mu. Closed when held becomes empty; nil if wait is not running.
 }
 
 func newManualAcks(a *cli.App) *manualAcks {
-	return &manualAcks{a: a, held: map[string]*client.Delivery{}}
+	return &manualAcks{a: a, settled: make(chan struct{}, 1), held: map[string]*client.Delivery{}}
 }
 
 // handleOf returns the name of a record, which -o pretty prints first.
@@ -93,24 +94,21 @@ func (m *manualAcks) forget(handle string, d *client.Delivery) {
 	if m.held[handle] == d {
 		delete(m.held, handle)
 	}
-	if len(m.held) == 0 && m.none != nil {
-		close(m.none)
-		m.none = nil
-	}
+	tick.Wake(m.settled)
 }
 
 // wait waits until no record is held, or ctx ends.
 func (m *manualAcks) wait(ctx context.Context) {
+	for m.holdsAny() && ctx.Err() == nil {
+		select {
+		case <-m.settled:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (m *manualAcks) holdsAny() bool {
 	m.mu.Lock()
-	if len(m.held) == 0 {
-		m.mu.Unlock()
-		return
-	}
-	none := make(chan struct{})
-	m.none = none
-	m.mu.Unlock()
-	select {
-	case <-none:
-	case <-ctx.Done():
-	}
+	defer m.mu.Unlock()
+	return len(m.held) > 0
 }

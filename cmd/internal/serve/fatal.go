@@ -106,8 +106,7 @@ func isFatal() bool {
 
 // StartError adds the exit code to an error that prevented the start.
 func StartError(err error) error {
-	var known *cli.ExitError
-	if err == nil || errors.As(err, &known) {
+	if _, known := errors.AsType[*cli.ExitError](err); err == nil || known {
 		return err
 	}
 	if errors.Is(err, node.ErrOptions) || errors.Is(err, storage.ErrDiskTooSmall) {

@@ -63,7 +63,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	}
 	defer func() { err = errors.Join(err, p.End()) }()
 	level := new(slog.LevelVar)
-	setLevel(level, c.LogLevel)
+	_ = level.UnmarshalText([]byte(c.LogLevel)) // checked with the rest of the configuration
 	log := NewLogger(a.Stderr, c.LogFormat, level)
 	fail := FailStop(a, log)
 	stdlog.SetFlags(0)
@@ -77,15 +77,14 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		return StartError(err)
 	}
 	debug.FreeOSMemory() // the replay held a whole segment in memory
-	go reloadLoop(ctx, log, n, func() error {
-		c, err := reread()
-		if err != nil {
-			return err
+	onSignal(ctx, syscall.SIGHUP, func() {
+		if err := errors.Join(n.Reload(), reloadConfig(n, level, reread)); err != nil {
+			log.Error("reload failed; the previous settings stay in force", "error", err)
+			return
 		}
-		setLevel(level, c.LogLevel)
-		return n.SetIssuers(c.Issuers)
+		log.Info("reload")
 	})
-	freeMemoryOnSignal(ctx)
+	onSignal(ctx, syscall.SIGUSR1, freeMemory)
 	r := ReadyOf(n, c.NodeID)
 	log.Info("serving", "version", a.Version, "node", r.Node, "client", r.Client, "peer", r.Peer, "https", r.HTTPS,
 		"kafka", r.Kafka, "policy", n.PolicyVersion())
@@ -110,27 +109,29 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	return err
 }
 
-// reloadLoop reloads certificates, revocation lists and the configuration at each SIGHUP, until ctx ends.
-func reloadLoop(ctx context.Context, log *slog.Logger, n *node.Node, reload func() error) {
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-hangups:
-			if err := errors.Join(n.Reload(), reload()); err != nil {
-				log.Error("reload failed; the previous settings stay in force", "error", err)
-				continue
+// onSignal calls handle at each signal, until ctx ends. It catches the signal from the moment it returns, so call it
+// before the process announces that it serves.
+func onSignal(ctx context.Context, s os.Signal, handle func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, s)
+	go func() {
+		defer signal.Stop(signals)
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-signals:
+				handle()
 			}
-			log.Info("reload")
 		}
-	}
+	}()
 }
 
-func setLevel(level *slog.LevelVar, text string) {
-	if l, err := config.ParseLevel(text); err == nil {
-		level.Set(l)
+// reloadConfig applies the settings that can change while a node runs.
+func reloadConfig(n *node.Node, level *slog.LevelVar, reread func() (*config.Config, error)) error {
+	c, err := reread()
+	if err != nil {
+		return err
 	}
+	return errors.Join(level.UnmarshalText([]byte(c.LogLevel)), n.SetIssuers(c.Issuers))
 }

@@ -25,43 +25,31 @@ func NewSnapshotCommand(a *cli.App) *cobra.Command {
 
 // snapshotJSON is a snapshot as -o json prints it.
 type snapshotJSON struct {
-	File        string                `json:"file,omitempty"`
-	Cluster     string                `json:"cluster"`
-	Node        string                `json:"node"`
-	Program     string                `json:"program,omitempty"`
-	Index       uint64                `json:"index"`
-	Term        uint64                `json:"term,omitempty"`
-	Taken       string                `json:"taken"`
-	Records     uint64                `json:"records"`
-	Bytes       uint64                `json:"bytes,omitempty"`
-	SHA256      string                `json:"sha256,omitempty"`
-	Verified    bool                  `json:"verified"`
-	Topics      *int                  `json:"topics,omitempty"`
-	Partitions  *int                  `json:"partitions,omitempty"`
-	Policy      *uint64               `json:"policy_version,omitempty"`
-	Revocations *int                  `json:"revocations,omitempty"`
-	Segments    []snapshotSegmentJSON `json:"segments,omitempty"`
-	NewCluster  string                `json:"new_cluster,omitempty"`
-	DataDir     string                `json:"data_dir,omitempty"`
-}
-
-type snapshotSegmentJSON struct {
-	First   uint64 `json:"first"`
-	Last    uint64 `json:"last"`
-	From    uint64 `json:"from_index"`
-	Index   uint64 `json:"index"`
-	Records uint64 `json:"records"`
-	Bytes   uint64 `json:"bytes"`
+	File        string             `json:"file,omitempty"`
+	Cluster     string             `json:"cluster"`
+	Node        string             `json:"node"`
+	Program     string             `json:"program,omitempty"`
+	Index       uint64             `json:"index"`
+	Term        uint64             `json:"term,omitempty"`
+	Taken       string             `json:"taken"`
+	Records     uint64             `json:"records"`
+	Bytes       uint64             `json:"bytes,omitempty"`
+	SHA256      string             `json:"sha256,omitempty"`
+	Verified    bool               `json:"verified"`
+	Topics      *int               `json:"topics,omitempty"`
+	Partitions  *int               `json:"partitions,omitempty"`
+	Policy      *uint64            `json:"policy_version,omitempty"`
+	Revocations *int               `json:"revocations,omitempty"`
+	Segments    []snapshot.Segment `json:"segments,omitempty"`
+	NewCluster  string             `json:"new_cluster,omitempty"`
+	DataDir     string             `json:"data_dir,omitempty"`
 }
 
 // headJSON converts the header of a snapshot.
 func headJSON(name string, h *snapshot.Head) *snapshotJSON {
 	j := &snapshotJSON{File: name, Cluster: h.Cluster, Node: h.Node, Program: h.Program, Index: h.Index, Term: h.Term,
-		Taken: cli.FormatTime(h.Time())}
+		Taken: cli.FormatTime(h.Time()), Segments: h.Segments}
 	j.Records, _ = h.Totals()
-	for _, s := range h.Segments {
-		j.Segments = append(j.Segments, snapshotSegmentJSON(s))
-	}
 	return j
 }
 

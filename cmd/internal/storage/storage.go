@@ -48,15 +48,13 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 	if err != nil {
 		return err
 	}
-	list := []adminjson.Segment{}
-	for i := range info.Segments {
-		s := adminjson.SegmentOf(&info.Segments[i])
-		if extents {
-			if s.Extents, err = extentsOf(ctx, c, s.Name); err != nil {
-				return err
-			}
+	list := adminjson.List(info.Segments, adminjson.SegmentOf)
+	for i := 0; extents && i < len(list); i++ {
+		found, err := c.Storage().Extents(ctx, list[i].Name)
+		if err != nil {
+			return err
 		}
-		list = append(list, s)
+		list[i].Extents = adminjson.List(found, adminjson.ExtentOf)
 	}
 	out := adminjson.Storage{Node: info.Node, Free: info.Free,
 		Total: info.Total, Guard: info.Guard, LogFirst: info.LogFirst, LogLast: info.LogLast,
@@ -78,15 +76,6 @@ func segmentTable(list []adminjson.Segment) *cli.Table {
 		t.Add(segmentCells(&list[i])...)
 	}
 	return t
-}
-
-func extentsOf(ctx context.Context, c *client.Client, segment string) ([]adminjson.Extent, error) {
-	list, err := c.Storage().Extents(ctx, segment)
-	out := []adminjson.Extent{}
-	for _, e := range list {
-		out = append(out, adminjson.ExtentOf(&e))
-	}
-	return out, err
 }
 
 func newStorageScrub(a *cli.App) *cobra.Command {
@@ -113,14 +102,14 @@ Without this command, the node checks each segment once per storage.scrub_interv
 	return c
 }
 
-// scrubLookAgain is how often --wait checks the progress.
-const scrubLookAgain = time.Second
+// scrubPollInterval is how often --wait checks the progress.
+const scrubPollInterval = time.Second
 
 func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait bool) error {
 	s, err := c.Storage().Scrub(ctx, start)
 	for err == nil && wait && s.Due > 0 {
 		a.Infof("%d of %d segments left, %s", s.Due, s.Sealed, cli.Bytes(s.DueBytes))
-		if !tick.Pause(ctx, scrubLookAgain) {
+		if !tick.Pause(ctx, scrubPollInterval) {
 			return context.Cause(ctx)
 		}
 		s, err = c.Storage().Scrub(ctx, false)

@@ -3,7 +3,7 @@ package topic
 import (
 	"cmp"
 	"context"
-	"strconv"
+	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/position"
 )
 
 // topicFlags are the flags for the settings of a topic.
@@ -67,7 +68,7 @@ func parseAge(c *cobra.Command, flag, value string, into **time.Duration) error 
 	if !c.Flags().Changed(flag) {
 		return nil
 	}
-	d, err := cli.ParseAge(value)
+	d, err := position.ParseAge(value)
 	if err != nil {
 		return cli.UsageError("--%s: %w", flag, err)
 	}
@@ -135,29 +136,25 @@ func topicsAs(c *client.Client, local bool) *client.Topics {
 func newTopicList(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "ls [PATTERN]", Short: "List the topics that you may use",
-		Args: cli.Args(cobra.MaximumNArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
+		Args: cli.Args(cobra.MaximumNArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
 			pattern := ">"
 			if len(list) == 1 {
 				pattern = list[0]
 			}
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				topics := []*adminjson.Topic{}
-				for info, err := range topicsAs(c, local).List(ctx, pattern) {
-					if err != nil {
-						return err
-					}
-					topics = append(topics, topicOf(&info))
+			topics := []*adminjson.Topic{}
+			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES", "MAX RECORDS"}}
+			for info, err := range topicsAs(c, local).List(ctx, pattern) {
+				if err != nil {
+					return err
 				}
-				t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES",
-					"MAX RECORDS"}}
-				for _, i := range topics {
-					t.Add(i.Name, len(i.Partitions), i.Records,
-						orNone(i.MaxAge),
-						orNoneInt(cli.Bytes(i.MaxBytes)), orNoneInt(i.MaxRecords))
-				}
-				return a.Print(topics, t)
-			})
-		}}
+				j := topicOf(&info)
+				topics = append(topics, j)
+				t.Add(j.Name, len(j.Partitions), j.Records, orUnlimited(j.MaxAge), orUnlimited(cli.Bytes(j.MaxBytes)),
+					orUnlimited(j.MaxRecords))
+			}
+			return a.Print(topics, t)
+		})}
 	cli.LocalFlag(c, &local)
 	return c
 }
@@ -209,10 +206,8 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 func newTopicRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm NAME", Short: "Remove a topic and its records", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, list []string) error {
-			if err := a.Confirm("Remove topic " + list[0] + " and all its records?"); err != nil {
-				return err
-			}
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+			question := "Remove topic " + list[0] + " and all its records?"
+			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
 				return c.Topics().Delete(ctx, list[0])
 			})
 		}}
@@ -246,31 +241,18 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 	t.Add("name", j.Name)
 	t.Add("incarnation", j.Incarnation)
 	t.Add("created", j.Created+" by "+j.CreatedBy)
-	t.Add("max_age", orNone(j.MaxAge))
-	t.Add("max_bytes", orNoneInt(cli.Bytes(j.MaxBytes)))
-	t.Add("max_records", orNoneInt(j.MaxRecords))
+	t.Add("max_age", orUnlimited(j.MaxAge))
+	t.Add("max_bytes", orUnlimited(cli.Bytes(j.MaxBytes)))
+	t.Add("max_records", orUnlimited(j.MaxRecords))
 	if j.Compact {
 		t.Add("compact", "yes")
 		t.Add("min_age", i.Spec.MinAge.String())
 		t.Add("tombstone_age", i.Spec.TombstoneAge.String())
 	}
 	for _, p := range j.Partitions {
-		t.Add("partition "+strconv.Itoa(p.Partition), "offsets "+strconv.FormatInt(p.Low,
-			10)+" to "+strconv.FormatInt(p.Next, 10))
+		t.Add(fmt.Sprint("partition ", p.Partition), fmt.Sprintf("offsets %d to %d", p.Low, p.Next))
 	}
 	return a.Print(j, t)
 }
 
-func orNone(s string) string {
-	if s == "" {
-		return "unlimited"
-	}
-	return s
-}
-
-func orNoneInt[T uint64 | cli.Bytes](n T) any {
-	if n == 0 {
-		return "unlimited"
-	}
-	return n
-}
+func orUnlimited[T comparable](limit T) any { return cli.Or(limit, "unlimited") }

@@ -4,7 +4,6 @@ package brokers
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +14,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/policy"
 )
 
 // Cluster is three brokers. They end with the test.
@@ -26,30 +24,16 @@ type Cluster struct {
 	Native []string // and for native clients
 }
 
-const configuration = `
-node: {id: %s, data_dir: data}
-trust_domain: %s
-listen: {client: %q, peer: %q, kafka: %q, https: ""}
-cluster: {bootstrap_expect: 3, join: [%s]}
-tls: {cert: %q, key: %q, ca: %q}
-policy: {file: policy.yaml}
-`
-
 // Start builds the broker and starts the cluster. A nil policy document allows everything.
 func Start(t testing.TB, document []byte) *Cluster {
 	t.Helper()
-	if document == nil {
-		document = policy.Dev(identitytest.TrustDomain)
-	}
-	binary := build(t)
-	c := &Cluster{PKI: identitytest.New(t), Kafka: reserve(t), Native: reserve(t)}
-	peers := reserve(t)
-	join := fmt.Sprintf("n1@%s, n2@%s, n3@%s", peers[0], peers[1], peers[2])
-	for i, id := range []string{"n1", "n2", "n3"} {
-		f := c.PKI.Save(id, c.PKI.Broker(id))
-		config := fmt.Appendf(nil, configuration, id, identitytest.TrustDomain, c.Native[i], peers[i], c.Kafka[i], join,
-			f.Cert, f.Key, f.CA)
-		c.Nodes = append(c.Nodes, spawn(t, binary, config, document))
+	binary, nodes := build(t), reserve(t)
+	c := &Cluster{PKI: identitytest.New(t)}
+	site := &launch.Site{Dir: c.PKI.Dir, Authority: c.PKI.Authority, Policy: document}
+	must(t, site.Configure(nodes, nil))
+	for _, n := range nodes {
+		c.Kafka, c.Native = append(c.Kafka, n.Kafka), append(c.Native, n.Client)
+		c.Nodes = append(c.Nodes, spawn(t, launch.Options{Binary: binary, Args: site.ServeArgs(n.ID)}))
 	}
 	for _, n := range c.Nodes {
 		must(t, n.AwaitReady(t.Context()))
@@ -82,23 +66,21 @@ func Go(t testing.TB, env []string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// reserve returns an address for each node.
-func reserve(t testing.TB) (addresses []string) {
+// reserve chooses the addresses of the nodes.
+func reserve(t testing.TB) []launch.Node {
 	var ports launch.Ports
 	t.Cleanup(ports.Close)
-	for range 3 {
-		address, err := ports.Reserve("127.0.0.1")
+	nodes, err := ports.ReserveNodes("127.0.0.1", []string{"n1", "n2", "n3"})
+	must(t, err)
+	for i := range nodes {
+		nodes[i].Kafka, err = ports.Reserve("127.0.0.1")
 		must(t, err)
-		addresses = append(addresses, address)
 	}
-	return addresses
+	return nodes
 }
 
-func spawn(t testing.TB, binary string, config, document []byte) *launch.Process {
-	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "waxwing.yaml"), config, 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, "policy.yaml"), document, 0o600))
-	n, err := launch.Spawn(launch.Options{Binary: binary, Args: []string{"serve", "-c", "waxwing.yaml"}, Dir: dir})
+func spawn(t testing.TB, o launch.Options) *launch.Process {
+	n, err := launch.Spawn(o)
 	must(t, err)
 	t.Cleanup(func() {
 		n.Kill()

@@ -32,28 +32,30 @@ func saramaProduce(job driver.Job) error {
 	if err != nil {
 		return err
 	}
-	var answers sync.WaitGroup
-	answers.Go(func() {
+	var unanswered sync.WaitGroup
+	go func() {
 		for m := range p.Successes() {
 			driver.PrintAnswer(m.Metadata.(int), m.Offset, nil)
+			unanswered.Done()
 		}
-	})
-	answers.Go(func() {
+	}()
+	go func() {
 		for e := range p.Errors() {
 			driver.PrintAnswer(e.Msg.Metadata.(int), 0, e.Err)
+			unanswered.Done()
 		}
-	})
+	}()
 	for number, r := range driver.Input() {
 		m := &sarama.ProducerMessage{Topic: job.Topic, Key: sarama.ByteEncoder(r.Key), Value: sarama.ByteEncoder(r.Value),
 			Timestamp: time.UnixMilli(r.TimeMs), Metadata: number}
 		for _, h := range r.Headers {
 			m.Headers = append(m.Headers, sarama.RecordHeader{Key: []byte(h.Key), Value: h.Value})
 		}
+		unanswered.Add(1)
 		p.Input() <- m
 	}
-	p.AsyncClose()
-	answers.Wait()
-	return nil
+	unanswered.Wait() // an idempotent producer that is closed drops the batches that it would retry
+	return p.Close()
 }
 
 func saramaConsume(job driver.Job) error {

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/launch"
+)
+
+const trustDomain = "peers.example"
+
+// servers are the processes of a system in one run. All systems use certificates of the same kind: ECDSA P-256.
+type servers struct {
+	site      *launch.Site
+	ports     launch.Ports
+	nodes     []launch.Node
+	client    launch.Files
+	processes []*launch.Process
+}
+
+// prepare chooses the addresses of the nodes, and writes the CA and the client's certificate.
+func (s *servers) prepare(dir string, count int) (err error) {
+	if s.nodes, err = s.ports.ReserveNodes("127.0.0.1", []string{"n1", "n2", "n3"}[:count]); err != nil {
+		return err
+	}
+	if s.site, err = launch.NewSite(dir, trustDomain); err != nil {
+		return err
+	}
+	s.client = s.site.FilesOf("bench")
+	return s.site.Issue(ca.Request{Name: "bench"})
+}
+
+// spawn starts a server and does not wait for it.
+func (s *servers) spawn(o launch.Options) error {
+	p, err := launch.Spawn(o)
+	if err == nil {
+		s.processes = append(s.processes, p)
+	}
+	return err
+}
+
+// cpu is the processor time that the servers have used.
+func (s *servers) cpu() (sum time.Duration) {
+	for _, p := range s.processes {
+		used, _ := launch.CPUTime(p.PID()) // the job reports a server that has ended
+		sum += used
+	}
+	return sum
+}
+
+func (s *servers) stop() {
+	for _, p := range s.processes {
+		p.Kill()
+	}
+	s.ports.Close()
+}
+
+// port returns the port of an address that prepare has chosen.
+func port(address string) int { return int(netip.MustParseAddrPort(address).Port()) }

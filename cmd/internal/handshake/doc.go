@@ -1,0 +1,2 @@
+// Package handshake has the command that shows a TLS handshake.
+package handshake

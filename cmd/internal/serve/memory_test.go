@@ -1,0 +1,69 @@
+package serve
+
+import (
+	"runtime"
+	"runtime/metrics"
+	"sync"
+	"testing"
+)
+
+func TestGCPercentFor(t *testing.T) {
+	for _, c := range []struct {
+		liveMiB, withPointersMiB uint64
+		want                     int
+	}{
+		{0, 0, 50}, {5, 5, 50}, {150, 8, 50}, // few pointers
+		{120, 28, 150},
+		{192, 60, 150}, {4096, 4000, 50}, // the addition is limited
+	} {
+		if got := gcPercentFor(c.liveMiB<<20, c.withPointersMiB<<20); got != c.want {
+			t.Errorf("%d MiB, of which %d have pointers: %d %%, want %d", c.liveMiB, c.withPointersMiB, got, c.want)
+		}
+	}
+}
+
+// collectUntil collects garbage until the setting has a wanted value.
+func collectUntil(t *testing.T, done func(percent uint64) bool) {
+	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+	for range 1000 {
+		runtime.GC()
+		if metrics.Read(setting); done(setting[0].Value.Uint64()) {
+			return
+		}
+	}
+	t.Fatalf("it stays at %d %%", setting[0].Value.Uint64())
+}
+
+// TestGCFollowsTheHeap: the setting rises while there are many pointers, and falls when they are gone.
+func TestGCFollowsTheHeap(t *testing.T) {
+	SetGC(func(string) string { return "" })
+	pointers := make([]*int, 4<<20)
+	collectUntil(t, func(percent uint64) bool { return percent > 200 })
+	runtime.KeepAlive(pointers)
+	collectUntil(t, func(percent uint64) bool { return percent == gcPercent })
+}
+
+// TestGCCountsStacks: the limit of the garbage holds with many goroutines.
+func TestGCCountsStacks(t *testing.T) {
+	var started sync.WaitGroup
+	for range 2000 {
+		started.Add(1)
+		go holdStack(t.Context().Done(), &started)
+	}
+	started.Wait()
+	SetGC(func(string) string { return "" })
+	pointers := make([]*int, 4<<20)
+	collectUntil(t, func(percent uint64) bool { return percent > 100 && percent <= 50+100*192/(32+32) })
+	runtime.KeepAlive(pointers)
+}
+
+// holdStack keeps 16 KiB of stack in use until done is closed.
+//
+//go:noinline
+func holdStack(done <-chan struct{}, started *sync.WaitGroup) byte {
+	var frame [16 << 10]byte
+	frame[len(done)]++
+	started.Done()
+	<-done
+	return frame[cap(done)]
+}

@@ -1,0 +1,2 @@
+// Package accept has the accept loop of every port.
+package accept

@@ -1,0 +1,2 @@
+// Package durable writes small files so that they survive a crash: old or new, never half.
+package durable

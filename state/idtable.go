@@ -1,0 +1,42 @@
+package state
+
+const idsPerPage = 256
+
+// idTable maps ids to values, in pages of adjacent ids. A lookup reads only one word that may not be in the processor's
+// cache, and pages are cheap to copy. As with a btree, the zero value is empty; call freeze before you copy it.
+type idTable[K ~uint64, V comparable] struct {
+	pages btree[K, idPage[V]] // by id / idsPerPage
+}
+
+type idPage[V any] struct {
+	generation uint64 // as in btree
+	values     *[idsPerPage]V
+}
+
+func (t *idTable[K, V]) freeze() { t.pages.freeze() }
+
+// get returns the value of an id, or the zero value.
+func (t *idTable[K, V]) get(id K) (value V) {
+	if page, ok := t.pages.get(id / idsPerPage); ok {
+		return page.values[id%idsPerPage]
+	}
+	return value
+}
+
+// set sets the value of an id; the zero value removes it.
+func (t *idTable[K, V]) set(id K, value V) {
+	page, ok := t.pages.get(id / idsPerPage)
+	if !ok || page.generation != t.pages.generation {
+		if ok {
+			page.values = new(*page.values)
+		} else {
+			page.values = new([idsPerPage]V)
+		}
+		page.generation = t.pages.generation
+		t.pages.set(id/idsPerPage, page)
+	}
+	page.values[id%idsPerPage] = value
+	if value == *new(V) && *page.values == [idsPerPage]V{} {
+		t.pages.delete(id / idsPerPage)
+	}
+}

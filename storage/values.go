@@ -1,0 +1,108 @@
+package storage
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
+)
+
+// values are what a builder writes to Badger in one step.
+type values struct {
+	list       []value
+	bytes      []byte // of all values
+	contents   Contents
+	tableBytes int64 // the most that they take in a memtable
+}
+
+// value is one entry of Badger: consecutive batches of one partition.
+type value struct {
+	batches   []Batch
+	fullBytes int // of the batches
+	bytes     int // after they were shortened
+}
+
+// firstValue returns the batches that form the next value.
+func firstValue(sorted []Batch) (v value) {
+	n := 0
+	for ; n < len(sorted) && sorted[n].Partition == sorted[0].Partition; n++ {
+		if n > 0 && v.fullBytes+len(sorted[n].Raw) > valueBytesMax {
+			break
+		}
+		v.fullBytes += len(sorted[n].Raw)
+	}
+	v.batches = sorted[:n]
+	return v
+}
+
+// fill replaces the values by those of the first batches: about chunkBytesMin, and about tableBytesMax in a memtable.
+func (vs *values) fill(sorted []Batch, s *batch.Shortener, tableBytesMax int64) {
+	vs.list, vs.bytes, vs.contents, vs.tableBytes = vs.list[:0], vs.bytes[:0], Contents{}, 0
+	for len(sorted) > 0 && vs.contents.Bytes < chunkBytesMin && vs.tableBytes < tableBytesMax {
+		v := firstValue(sorted)
+		vs.add(v, s)
+		sorted = sorted[len(v.batches):]
+	}
+}
+
+// prefetchBytes is the start of a batch, after which the processor reads ahead by itself.
+const prefetchBytes = 1 << 10
+
+func (vs *values) add(v value, s *batch.Shortener) {
+	for i := range v.batches { // they are scattered
+		prefetch.Bytes(v.batches[i].Raw[:min(len(v.batches[i].Raw), prefetchBytes)])
+	}
+	start := len(vs.bytes)
+	vs.bytes = slices.Grow(vs.bytes, v.fullBytes)
+	for i := range v.batches {
+		b := &v.batches[i]
+		vs.bytes = s.Append(vs.bytes, b.Raw)
+		vs.contents.add(b.Raw, b.Count-b.removed)
+	}
+	v.bytes = len(vs.bytes) - start
+	vs.list = append(vs.list, v)
+	vs.contents.Values++
+	vs.tableBytes += tableBytes(v.bytes)
+}
+
+// writeTo writes the values. Badger copies them.
+func (vs *values) writeTo(db *badger.DB, m *metrics) error {
+	wb := db.NewWriteBatchAt(timestamp)
+	defer wb.Cancel()
+	rest := vs.bytes
+	for _, v := range vs.list {
+		e := badger.NewEntry(key(v.batches[0].Partition, v.batches[0].Base), rest[:v.bytes:v.bytes])
+		e.UserMeta = v.factor()
+		if err := wb.SetEntry(e); err != nil {
+			return err
+		}
+		m.written(v.bytes)
+		rest = rest[v.bytes:]
+	}
+	return wb.Flush()
+}
+
+// release forgets the batches. If only little was written, it also frees the memory.
+func (vs *values) release() {
+	clear(vs.list[:cap(vs.list)])
+	if len(vs.bytes) < valueBytesMax {
+		*vs = values{}
+	}
+}
+
+// stepsPerDoubling scales the user byte b of a value: its batches are 2^(b/stepsPerDoubling) times as large in full.
+const stepsPerDoubling = 32
+
+// factor returns the user byte. It is rounded at random, so that the errors of many values cancel out.
+func (v *value) factor() byte {
+	return byte(math.Log2(float64(v.fullBytes)/float64(v.bytes))*stepsPerDoubling + rand.Float64())
+}
+
+// fullBytes estimates the size of a value's batches in full, without reading the value.
+func fullBytes(item *badger.Item) uint64 {
+	return uint64(float64(item.ValueSize()) * math.Exp2(float64(item.UserMeta())/stepsPerDoubling))
+}
