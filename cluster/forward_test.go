@@ -243,7 +243,7 @@ func (r *replies) wantInOrder(t *testing.T, count int) {
 	for i, a := range list {
 		if a.n != i || a.err != nil || a.result.Status != state.StatusOK || a.result.Offset != topic.Offset(i) ||
 			a.index == 0 {
-			t.Fatalf("answer %d: %+v", i, a)
+			t.Fatalf("answer %d: %+v: %v", i, a, a.err)
 		}
 	}
 }

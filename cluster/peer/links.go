@@ -358,7 +358,12 @@ func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn,
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", node, err)
 	}
+	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	c, err := l.hello(ctx, raw, node, key)
+	if !stop() && err == nil {
+		c.Close()
+		err = context.Cause(ctx)
+	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("dial node %s at %s: %w", node, address, err), raw.Close())
 	}
@@ -367,8 +372,6 @@ func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn,
 
 // hello does the TLS handshake on a dialed connection, sends PEER_HELLO and waits for PEER_WELCOME.
 func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (*Conn, error) {
-	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	defer stop()
 	guard := identity.Guard(raw)
 	t := tls.Client(guard, l.options.Identity.DialConfig(node))
 	if err := tlsHandshake(ctx, t); err != nil {

@@ -125,6 +125,21 @@ func TestLink(t *testing.T) {
 	})
 }
 
+// TestDialCancelledAtItsEnd: a dial whose context ends together with the hello fails. It must not return a link that it
+// has closed: the outcome of every command sent over it would be unknown.
+func TestDialCancelledAtItsEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		ctx, cancel := context.WithCancel(t.Context())
+		n1 := w.start("n1", func(o *peer.Options) {
+			o.Member = func(*protocol.PeerHello) error { cancel(); return nil } // the last step of a dial
+		})
+		w.start("n2", nil)
+		if _, err := n1.Dial(ctx, "n2", "n2", raftLinks); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want %v", err, context.Canceled)
+		}
+	})
+}
+
 // greeting is what a raw peer sends.
 type greeting struct {
 	node  string // of its certificate; "" = a client's
