@@ -71,7 +71,7 @@ func New(o Options) (*Server, error) {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Log, Identity: o.Identity,
 		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits), Snapshots: make(chan struct{}, manage.SnapshotsMax),
-		Issuer: o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits),
+		Issuer: o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits), Compressors: session.NewCompressors(),
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
 	s := &Server{
 		node:            n,

@@ -34,6 +34,7 @@ type Node struct {
 	Limits      Limits
 	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
 	Accounts    *Accounts
+	Compressors Compressors
 	Activity    activity.Sampler
 	Metrics     *Metrics
 	Logger      *slog.Logger

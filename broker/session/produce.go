@@ -3,9 +3,7 @@ package session
 import (
 	"cmp"
 	"errors"
-	"sync"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker/authority"
 	"github.com/waxwing-mq/waxwing/broker/request"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -71,7 +69,7 @@ func produce(c *Caller, b *ProduceBatch, done func(Produced)) *request.Error {
 		c.window.release(overhead + b.BytesMax)
 		return fail
 	}
-	encoded, count := b.encode(&cmd, overhead)
+	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	c.window.release(b.BytesMax - count.bytes)
 	n.Replica.Submit(j, encoded, func(r state.Result, _ uint64, err error) {
 		c.window.release(overhead + count.bytes)
@@ -117,37 +115,16 @@ func (b *ProduceBatch) check(c *Caller, j cluster.AuthVersion) (cmd state.Publis
 }
 
 // encode returns the encoded command, and the size of its plain records.
-func (b *ProduceBatch) encode(cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
-	size := overhead
+func (b *ProduceBatch) encode(c Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
+	size, compress := overhead, b.Compress
 	for i := range cmd.Batches {
 		part := &cmd.Batches[i]
 		count.records += int(part.Info.Count)
 		count.bytes += len(part.Records)
-		if b.Compress && len(part.Records) >= compressBytesMin {
-			part.Records = compressInPlace(part.Records)
+		if compress {
+			part.Records, compress = c.Compress(part.Records)
 		}
 		size += state.BatchOverheadBytes + len(part.Records)
 	}
 	return state.AppendProduce(make([]byte, 0, size), &state.Produce{Oldest: b.Oldest, Publish: *cmd}), count
-}
-
-// compressBytesMin is the smallest blob that is compressed, as in package client.
-const compressBytesMin = 4 << 10
-
-type compressor struct {
-	batch.Compressor
-	buf []byte
-}
-
-var compressors = sync.Pool{New: func() any { return new(compressor) }}
-
-// compressInPlace overwrites a blob with its compressed form, if that pays off.
-func compressInPlace(blob []byte) []byte {
-	c := compressors.Get().(*compressor)
-	defer compressors.Put(c)
-	var smaller bool
-	if c.buf, smaller = c.Append(c.buf[:0], blob); smaller {
-		return append(blob[:0], c.buf...)
-	}
-	return blob
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/klauspost/compress/snappy"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/kafka/api"
 	"github.com/waxwing-mq/waxwing/kafka/kafkatest"
 	"github.com/waxwing-mq/waxwing/kafka/recordbatch/recordbatchtest"
@@ -84,5 +85,18 @@ func TestProduce(t *testing.T) {
 	}
 	if a := initID(new("x")); a.ErrorCode != api.TransactionalIDAuthorizationFailed {
 		t.Errorf("a transaction: %+v", a)
+	}
+}
+
+// TestNodesShareNoCompressor: a zstd encoder has a channel. If it outlived its node, the next bubble that used it would
+// crash the process.
+func TestNodesShareNoCompressor(t *testing.T) {
+	for range 4 {
+		inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+			s.publish("t", client.Record{})
+			for range 8 {
+				produce(s.kafka, "t", compressed(kmsg.Record{Value: make([]byte, 8<<10)}))
+			}
+		})
 	}
 }

@@ -13,11 +13,10 @@ const path = "/v1/topics/{topic}/records"
 func Calls() []api.Call { return []api.Call{publishCall(), readCall()} }
 
 func publishCall() api.Call {
-	shared := newCompressors()
 	header := func(name, doc string) api.Param { return api.Param{Name: name, In: "header", Doc: doc} }
 	return api.Call{
 		Name: "publishRecords", Method: http.MethodPost, Path: path, Right: "publish",
-		Handle:  func(w http.ResponseWriter, r *api.Request) error { return publish(w, r, shared) },
+		Handle:  publish,
 		Summary: "Publish the body as one record, a CloudEvent, or one record for each line",
 		Params: []api.Param{
 			header(headerIdempotency, "A repeat of the request with this key stores nothing again, for ten minutes."),

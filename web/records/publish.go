@@ -28,16 +28,15 @@ const (
 // publication is one POST.
 type publication struct {
 	*api.Request
-	compressors compressors
-	caller      *session.Caller
-	name        topic.Name
-	topic       *state.Topic // after resolve
-	key         string       // idempotency key; "" = none
-	digest      [16]byte     // of the request, if it has a key
+	caller *session.Caller
+	name   topic.Name
+	topic  *state.Topic // after resolve
+	key    string       // idempotency key; "" = none
+	digest [16]byte     // of the request, if it has a key
 }
 
-func publish(w http.ResponseWriter, r *api.Request, shared compressors) error {
-	p := &publication{Request: r, caller: r.Session.Caller(), compressors: shared}
+func publish(w http.ResponseWriter, r *api.Request) error {
+	p := &publication{Request: r, caller: r.Session.Caller()}
 	if err := p.begin(); err != nil {
 		return rejected(err)
 	}
@@ -97,7 +96,9 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		return c, nil
 	}
 	m.Batches, m.Memo = c.finish(), c.layout()
-	p.compressors.compress(m.Batches)
+	for i, compress := 0, true; compress && i < len(m.Batches); i++ {
+		m.Batches[i].Records, compress = p.caller.Node.Compressors.Compress(m.Batches[i].Records)
+	}
 	stored, err := p.send(m)
 	if err != nil {
 		return c, err
