@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/memnet"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/topic"
 )
 
@@ -81,6 +83,34 @@ func TestAutoCreateOfLeavingClient(t *testing.T) {
 			if _, exists := view.Topic(name); !exists || !strings.Contains(out.String(), string(name)) {
 				t.Errorf("topic %s exists: %v; the audit log:\n%s", name, exists, &out)
 			}
+		}
+	})
+}
+
+// TestAutoCreateOfDeletedTopic: a topic that is deleted in the raft entry that creates it is created again.
+func TestAutoCreateOfDeletedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, _ := inBubble(t, func(*session.Limits) {})
+		c := n.Dial(t, "admin")
+		var deleted atomic.Bool
+		deleteTopic := func() {
+			n.Replica.Propose(state.Encode(&state.DeleteTopic{Name: "brief"}),
+				func(r state.Result, _ uint64, err error) { deleted.Store(err == nil && r.Status == state.StatusOK) })
+			synctest.Wait()
+		}
+		failpoint.Arm("raft.append", failpoint.Hang, 1)
+		defer failpoint.Disarm()
+		for range 8 { // with enough entries in flight, further commands wait and then share one
+			deleteTopic()
+		}
+		c.Send(&protocol.TopicResolve{Names: []string{"brief"}, Create: true})
+		synctest.Wait()
+		deleteTopic()
+		failpoint.Disarm()
+		m, _ := c.Receive().(*protocol.TopicsResolved)
+		synctest.Wait()
+		if _, exists := n.Replica.View().Topic("brief"); !deleted.Load() || !exists || m == nil || len(m.Errors) > 0 {
+			t.Errorf("deleted: %v, exists: %v, answer: %+v", deleted.Load(), exists, m)
 		}
 	})
 }
