@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"crypto/tls"
 	"maps"
 	"net"
@@ -158,7 +159,7 @@ func (c *fakeConn) readLoop() {
 		if err != nil {
 			return
 		}
-		id, m, err := protocol.Decode(body)
+		id, m, err := protocol.Decode(bytes.Clone(body)) // tests keep messages
 		if err != nil {
 			c.b.t.Errorf("fake broker: %v", err)
 			return
