@@ -159,7 +159,7 @@ func (c *issuingCluster) exchange(config *tls.Config, frames []byte) (answers []
 		if err != nil {
 			return answers
 		}
-		_, m, err := protocol.Decode(body)
+		_, m, err := protocol.Decode(bytes.Clone(body))
 		wantError(c.t, err, nil)
 		answers = append(answers, m)
 	}
