@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/pagecache"
 )
 
 // temporarySuffix is appended to the name of a file until the file is complete.
@@ -60,7 +61,7 @@ func writeBackupFile(name string, fill func(io.Writer) error) error {
 	steps.Step("snapshot.write", func() error { return fill(f) })
 	steps.Step("snapshot.sync", f.Sync)
 	if steps.Err == nil {
-		steps.Err = forgetCache(f)
+		steps.Err = pagecache.Forget(f)
 	}
 	return errors.Join(steps.Err, f.Close())
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -153,7 +154,7 @@ func (b *builder) writeValues(m *metrics) error {
 	if err := b.logged.err(); err != nil {
 		return err
 	}
-	startWriting(b.room.vlog)
+	pagecache.StartWriting(b.room.vlog)
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 	b.contents.join(vs.contents)

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/pagecache"
 )
 
 // Rotation ends the active segment after an entry of the raft log.
@@ -163,7 +164,7 @@ func syncAndForget(name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), forgetCache(f), f.Close())
+	return errors.Join(f.Sync(), pagecache.Forget(f), f.Close())
 }
 
 // files lists the files of a closed database, with the checksums of the small ones.

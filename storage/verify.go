@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/topic"
 )
@@ -249,7 +250,7 @@ func checkSummary(dir string, m *Summary) error {
 func forget(dir string, m *Summary) {
 	for _, file := range m.Files {
 		if f, err := os.Open(filepath.Join(dir, file.Name)); err == nil {
-			_ = forgetCache(f)
+			_ = pagecache.Forget(f)
 			_ = f.Close()
 		}
 	}

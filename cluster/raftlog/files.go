@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/pagecache"
 )
 
 // logFiles is the file system that raft-wal uses. raft-wal creates and deletes files in a goroutine of its own, where
@@ -19,6 +20,7 @@ type logFiles struct {
 	types.VFS
 	reserve *Reserve
 	fail    func(error)
+	newest  string // path of the last file that was opened for writing; raft-wal opens one at a time
 }
 
 // Create creates the next file and allocates its space.
@@ -32,7 +34,7 @@ func (f *logFiles) Create(dir, name string, size uint64) (types.WritableFile, er
 		f.fail(err)
 		return nil, err
 	}
-	return writableFile{w}, nil
+	return f.writable(w, filepath.Join(dir, name)), nil
 }
 
 // create leaves nothing behind when it fails: raft-wal would use an incomplete file.
@@ -59,14 +61,36 @@ func (f *logFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return writableFile{w}, nil
+	return f.writable(w, filepath.Join(dir, name)), nil
+}
+
+// writable makes w the newest file.
+func (f *logFiles) writable(w types.WritableFile, path string) writableFile {
+	previous := f.newest
+	f.newest = path
+	return writableFile{w, previous}
 }
 
 // readableFile and writableFile distinguish a disk that cannot be read from a damaged log.
 type (
 	readableFile struct{ types.ReadableFile }
-	writableFile struct{ types.WritableFile }
+	writableFile struct {
+		types.WritableFile
+		previous string // path of the file before; "" = unknown
+	}
 )
+
+// forgetBytes is how much of the log leaves the page cache at a time.
+const forgetBytes = 1 << 20
+
+// WriteAt writes to the file, and drops as much of the previous one from the page cache. Only a restart or a follower
+// that is far behind reads old entries, so their memory serves the next writes instead (docs/decisions/0400).
+func (f writableFile) WriteAt(b []byte, at int64) (int, error) {
+	if end := at + int64(len(b)); end/forgetBytes > at/forgetBytes {
+		pagecache.ForgetStart(f.previous, end)
+	}
+	return f.WritableFile.WriteAt(b, at)
+}
 
 func (f readableFile) ReadAt(b []byte, at int64) (int, error) {
 	n, err := f.ReadableFile.ReadAt(b, at)

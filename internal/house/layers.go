@@ -82,6 +82,7 @@ var components = []component{
 	{"internal/lane", -1},
 	{"internal/memnet", -1},
 	{"internal/mutant", -1},
+	{"internal/pagecache", -1},
 	{"internal/prefetch", -1},
 	{"internal/rows", -1},
 	{"internal/tick", -1},

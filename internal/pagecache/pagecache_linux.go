@@ -1,0 +1,25 @@
+package pagecache
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// Forget drops a file from the page cache, so that the next read comes from the disk. Pages that are mapped or not
+// written yet stay.
+func Forget(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
+
+// ForgetStart is Forget for the first bytes of a file. It ignores errors, also that the file does not exist.
+func ForgetStart(path string, bytes int64) {
+	if f, err := os.Open(path); err == nil {
+		_ = unix.Fadvise(int(f.Fd()), 0, bytes, unix.FADV_DONTNEED)
+		_ = f.Close()
+	}
+}
+
+// StartWriting asks the kernel to start writing a file's dirty pages. It does not wait, and a later fsync still reports
+// all errors. That fsync then has little to do: one of 256 MiB would delay every other fsync on the same disk.
+func StartWriting(f *os.File) {
+	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+}
