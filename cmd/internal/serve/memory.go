@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"time"
 )
 
 // How much garbage is allowed before the collector runs. Most of the heap is usually large blocks without pointers,
@@ -19,6 +20,13 @@ const (
 	pointerGarbageBytes = 192 << 20 // the most that they add
 )
 
+// With many partitions, the memory in use rises and falls with each write of the segment writer. If the heap followed
+// it, the runtime would return memory to the system and fetch it again every few seconds.
+const (
+	goalKept       = 10 * time.Second // how long the heap may still grow to a size that it has needed
+	keptPercentMax = 300              // the most garbage that this allows
+)
+
 // SetGC configures the garbage collector, unless the environment does.
 func SetGC(env func(string) string) {
 	if env("GOGC") == "" && env("GOMEMLIMIT") == "" {
@@ -26,27 +34,40 @@ func SetGC(env func(string) string) {
 	}
 }
 
-var startTuning = sync.OnceFunc(func() { tuneGC(0) })
+var startTuning = sync.OnceFunc(func() { new(gcTuner).tune() })
 
-// tuneGC sets the collector's percentage, now and after every collection.
-func tuneGC(current int) {
+// gcTuner sets the collector's percentage.
+type gcTuner struct {
+	percent int
+	goal    uint64 // the largest heap that was allowed recently
+	goalAt  time.Time
+}
+
+// tune sets the percentage, now and after every collection.
+func (t *gcTuner) tune() {
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"},
 		{Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(heap)
 	stacks := heap[2].Value.Uint64() // the percentage applies to them, too
-	percent := gcPercentFor(heap[0].Value.Uint64()+stacks, heap[1].Value.Uint64()+stacks)
-	if percent != current {
+	percent := t.percentFor(heap[0].Value.Uint64()+stacks, heap[1].Value.Uint64()+stacks, time.Now())
+	if percent != t.percent {
+		t.percent = percent
 		debug.SetGCPercent(percent)
 	}
-	runtime.AddCleanup(new(*byte), tuneGC, percent)
+	runtime.AddCleanup(new(*byte), (*gcTuner).tune, t)
 }
 
-// gcPercentFor returns the percentage for a heap of live bytes, some of which have pointers. It moves in steps, because
+// percentFor returns the percentage for a heap of live bytes, some of which have pointers. It moves in steps, because
 // each change pauses the process.
-func gcPercentFor(live, withPointers uint64) int {
+func (t *gcTuner) percentFor(live, withPointers uint64, now time.Time) int {
 	const step = 25
+	live = max(live, withPointers, 1)
 	more := min(pointerFactor*(max(withPointers, pointerBytesFree)-pointerBytesFree), pointerGarbageBytes)
-	return gcPercent + int(100*more/max(live, withPointers, 1))/step*step
+	if goal := live + live*gcPercent/100 + more; goal >= t.goal || more == 0 || now.Sub(t.goalAt) > goalKept {
+		t.goal, t.goalAt = goal, now
+	}
+	needed, kept := gcPercent+int(100*more/live), min(int(100*(t.goal-live)/live), keptPercentMax)
+	return max(needed, kept) / step * step
 }
 
 // freeMemory returns unused memory to the system, for measurements. It runs twice, because pools keep their content for

@@ -5,6 +5,7 @@ import (
 	"runtime/metrics"
 	"sync"
 	"testing"
+	"time"
 )
 
 func TestGCPercentFor(t *testing.T) {
@@ -16,8 +17,29 @@ func TestGCPercentFor(t *testing.T) {
 		{120, 28, 150},
 		{192, 60, 150}, {4096, 4000, 50}, // the addition is limited
 	} {
-		if got := gcPercentFor(c.liveMiB<<20, c.withPointersMiB<<20); got != c.want {
+		if got := new(gcTuner).percentFor(c.liveMiB<<20, c.withPointersMiB<<20, time.Time{}); got != c.want {
 			t.Errorf("%d MiB, of which %d have pointers: %d %%, want %d", c.liveMiB, c.withPointersMiB, got, c.want)
+		}
+	}
+}
+
+// TestGCKeepsItsGoal: a heap with many pointers may grow to its recent size again, for a limited time.
+func TestGCKeepsItsGoal(t *testing.T) {
+	var tuner gcTuner
+	for _, c := range []struct {
+		second                   int64
+		liveMiB, withPointersMiB uint64
+		want                     int
+	}{
+		{0, 272, 40, 100},  // the goal is 600 MiB
+		{2, 200, 40, 200},  // it stays
+		{4, 100, 10, 300},  // but not for a much smaller heap
+		{11, 200, 40, 125}, // and not for long
+		{12, 400, 40, 75},  // a larger heap gets no more than it needs
+		{13, 200, 8, 50},   // nor does one with few pointers
+	} {
+		if got := tuner.percentFor(c.liveMiB<<20, c.withPointersMiB<<20, time.Unix(c.second, 0)); got != c.want {
+			t.Errorf("second %d: %d %%, want %d", c.second, got, c.want)
 		}
 	}
 }
