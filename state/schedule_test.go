@@ -185,3 +185,13 @@ func TestScheduleMoves(t *testing.T) {
 		t.Errorf("moved after it was delivered: %+v", r)
 	}
 }
+
+// TestTrimKeepsScheduled: no Trim deletes a record that waits. Its checkpoint could not be restored.
+func TestTrimKeepsScheduled(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	l.apply(later(l.create("orders", 1)[0], "a", 0, l.at+60_000))
+	l.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: l.m.View().SchedulePartition(), Low: 1}}}))
+	if _, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint()))); err != nil || len(l.e.Trimmed) > 0 {
+		t.Errorf("trimmed to %v; restore: %v", l.e.Trimmed, err)
+	}
+}

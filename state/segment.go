@@ -72,8 +72,11 @@ func (m *Machine) onTrim(c *Trim, e *Effects) Result {
 	return Result{}
 }
 
-// trim raises the low offset of a partition.
+// trim raises the low offset of a partition. It keeps the records that are still scheduled.
 func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
+	if part.name == scheduleTopic {
+		low = min(low, m.next.oldestScheduled())
+	}
 	if low = min(low, part.next); low > part.low {
 		part.low = low
 		m.markDirty(part)
