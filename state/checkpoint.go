@@ -123,8 +123,8 @@ func (m *Machine) capture() *Checkpoint {
 		windows: make([]checkpointWindow, 0, ps.windows.all), keys: m.keys.byAge}
 	for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
 		c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
-		for part, w := range p.windows {
-			c.windows = append(c.windows, checkpointWindow{part.id, w})
+		for id, w := range p.windows {
+			c.windows = append(c.windows, checkpointWindow{id, w})
 		}
 	}
 	return c

@@ -65,7 +65,7 @@ func (m *Machine) plainPublish(body []byte, e *Effects) (Result, error) {
 func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
 	p := &c.Publish
 	for i := range p.Batches {
-		if part, r := m.targetOf(&p.Batches[i]); r.Status != StatusOK {
+		if part, r := m.targetOf(&p.Batches[i], nil); r.Status != StatusOK {
 			return r.result(part, i)
 		}
 	}

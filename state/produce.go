@@ -62,7 +62,7 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	for _, b := range c.Publish.Batches[1:] {
 		whole.Info.Count += b.Info.Count
 	}
-	part, r := m.targetOf(&whole)
+	part, r := m.targetOf(&whole, nil)
 	if r.Status == StatusOK && c.Publish.Producer != [16]byte{} {
 		r = m.advanceSequence(&c, part, &whole)
 	}
@@ -81,7 +81,7 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch) (r BatchResult) {
 	key := producerKey{c.Publish.Principal, c.Publish.Producer}
 	p := m.producers.byKey[key]
-	w := p.window(part)
+	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
 	if w != nil || !c.Oldest {
 		r = w.verdict(b)
@@ -97,7 +97,7 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch) 
 	}
 	b.Acked = w.sequenceOfLast(produceWindowBatches - 1)
 	m.producers.use(p, part, b, m.next.timeMs)
-	p.windows[part].next = b.Sequence + uint64(b.Info.Count)
+	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count)
 	return r
 }
 

@@ -1,5 +1,7 @@
 package state
 
+import "github.com/waxwing-mq/waxwing/topic"
+
 // producerKey names a producer. The principal is part of it, so that nobody can
 // disturb the sequence of another identity by guessing its id.
 type producerKey struct {
@@ -13,7 +15,7 @@ type producer struct {
 	key     producerKey
 	owner   *principal
 	usedMs  int64
-	windows map[*partition]*window
+	windows map[topic.PartitionID]*window
 	links   [orders]link
 }
 
@@ -24,12 +26,12 @@ type principal struct {
 	root  producer
 }
 
-// window returns the producer's window on part, or nil. p may be nil (unknown).
-func (p *producer) window(part *partition) *window {
+// window returns the producer's window on a partition, or nil. p may be nil (unknown).
+func (p *producer) window(id topic.PartitionID) *window {
 	if p == nil {
 		return nil
 	}
-	return p.windows[part]
+	return p.windows[id]
 }
 
 // producers is the set of remembered producers.
@@ -55,13 +57,13 @@ func newProducers(l Limits) *producers {
 // use records an accepted batch of p.
 func (ps *producers) use(p *producer, part *partition, b *PublishBatch, nowMs int64) {
 	ps.touch(p, nowMs)
-	w := p.windows[part]
+	w := p.windows[part.id]
 	switch {
 	case w == nil:
 		w = ps.addWindow(p, part)
 	case w.generation != ps.generation:
 		w = w.clone(ps.generation)
-		p.windows[part] = w
+		p.windows[part.id] = w
 	}
 	before := len(w.batches)
 	w.forgetAcked(b)
@@ -109,7 +111,7 @@ func (ps *producers) link(key producerKey) *producer {
 		owner.root.makeRoot(ofPrincipal)
 		ps.owners[key.principal] = owner
 	}
-	p := &producer{key: key, owner: owner, windows: map[*partition]*window{}}
+	p := &producer{key: key, owner: owner, windows: map[topic.PartitionID]*window{}}
 	ps.byKey[key] = p
 	owner.count++
 	ps.counts.add(owner.name, 1)
@@ -137,7 +139,7 @@ func (ps *producers) addWindow(p *producer, part *partition) *window {
 
 // linkWindow makes w the window of p on part.
 func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
-	p.windows[part], w.at = w, len(part.producers)
+	p.windows[part.id], w.part, w.at = w, part, len(part.producers)
 	part.producers = append(part.producers, p)
 	ps.windows.add(p.owner.name, 1)
 	ps.batches.add(p.owner.name, len(w.batches))
@@ -145,19 +147,20 @@ func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
 
 // dropWindows forgets the windows of p.
 func (ps *producers) dropWindows(p *producer) {
-	for part, w := range p.windows {
-		ps.dropWindow(p, part, w)
+	for _, w := range p.windows {
+		ps.dropWindow(p, w)
 	}
 }
 
-func (ps *producers) dropWindow(p *producer, part *partition, w *window) {
+func (ps *producers) dropWindow(p *producer, w *window) {
+	part := w.part
 	ps.windows.add(p.owner.name, -1)
 	ps.batches.add(p.owner.name, -len(w.batches))
 	last := len(part.producers) - 1
 	moved := part.producers[last]
-	part.producers[w.at], moved.windows[part].at = moved, w.at
+	part.producers[w.at], moved.windows[part.id].at = moved, w.at
 	part.producers[last], part.producers = nil, part.producers[:last]
-	delete(p.windows, part)
+	delete(p.windows, part.id)
 }
 
 // touch makes p the most recently used producer.
@@ -196,6 +199,6 @@ func (ps *producers) forget(p *producer) {
 func (ps *producers) dropPartition(part *partition) {
 	for len(part.producers) > 0 {
 		p := part.producers[0]
-		ps.dropWindow(p, part, p.windows[part])
+		ps.dropWindow(p, p.windows[part.id])
 	}
 }

@@ -47,7 +47,7 @@ func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 	results := m.newResults(len(c.Batches))
 	for i := range c.Batches {
 		if i%prefetchBatches == 0 {
-			m.prefetch(c.producer, c.Batches[i:min(i+prefetchBatches, len(c.Batches))])
+			c.producer.prefetch(c.Batches[i:min(i+prefetchBatches, len(c.Batches))])
 		}
 		b := &c.Batches[i]
 		part, r := m.checkBatch(c, b)
@@ -109,9 +109,10 @@ func (r *BatchResult) result(part *partition, i int) Result {
 
 // checkBatch checks partition, sequence and expected offset. StatusOK means that the batch can be appended.
 func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (*partition, BatchResult) {
-	part, r := m.targetOf(b)
+	w := c.producer.window(b.Partition)
+	part, r := m.targetOf(b, w)
 	if r.Status == StatusOK {
-		r = c.producer.window(part).verdict(b)
+		r = w.verdict(b)
 	}
 	if r.Status == StatusOK && b.Expects && b.Expect != part.next {
 		r = BatchResult{Status: StatusConflict, Offset: part.next,
@@ -121,9 +122,13 @@ func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (*partition, BatchR
 	return part, r
 }
 
-// targetOf finds the partition of a batch.
-func (m *Machine) targetOf(b *PublishBatch) (*partition, BatchResult) {
-	part := m.parts[b.Partition]
+// targetOf finds the partition of a batch. w is a window on it, which saves the search, or nil.
+func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, _ BatchResult) {
+	if w != nil {
+		part = w.part
+	} else {
+		part = m.parts[b.Partition]
+	}
 	switch {
 	case part == nil:
 		return nil, BatchResult{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}
@@ -176,7 +181,7 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 // Small stored batches share their allocations. Storage frees batches in the order of the log, so none keeps a slab
 // alive for long.
 const (
-	slabBytes       = 32 << 10
+	slabBytes       = 128 << 10
 	smallBatchBytes = 2 << 10
 )
 

@@ -273,7 +273,7 @@ func (r *restorer) window(c *codec.Cursor) error {
 		return nil
 	}
 	part := r.m.parts[id]
-	if part == nil || r.producer == nil || r.producer.windows[part] != nil || n%3 != 0 || n == 0 {
+	if part == nil || r.producer == nil || r.producer.windows[id] != nil || n%3 != 0 || n == 0 {
 		return checkpointError("a window on partition %d has no partition, no producer, or appears twice", id)
 	}
 	r.m.producers.linkWindow(r.producer, part, w)

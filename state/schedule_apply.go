@@ -14,7 +14,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		return Result{}, err
 	}
 	home, p, b := m.parts[m.next.SchedulePartition()], m.beginPublish(&c.Publish), &c.Batches[0]
-	if verdict := p.producer.window(home).verdict(b); verdict.Status != StatusOK {
+	if verdict := p.producer.window(m.next.SchedulePartition()).verdict(b); verdict.Status != StatusOK {
 		r := verdict.result(nil, 0)
 		if r.Status == StatusDuplicate {
 			m.producers.touch(p.producer, m.next.timeMs)
@@ -25,7 +25,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		}
 		return r, nil
 	}
-	target, found := m.targetOf(b)
+	target, found := m.targetOf(b, nil)
 	if found.Status != StatusOK {
 		return found.result(target, 0), nil
 	}

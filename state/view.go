@@ -114,8 +114,11 @@ func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
 	return v.withNext(*p), true
 }
 
+// NextOffset is the Next of a partition, or 0 if it does not exist. Among many partitions it is faster than Partition.
+func (v *View) NextOffset(id topic.PartitionID) topic.Offset { return v.nextOffsets.get(id) }
+
 func (v *View) withNext(p Partition) Partition {
-	p.Next = v.nextOffsets.get(p.ID)
+	p.Next = v.NextOffset(p.ID)
 	return p
 }
 

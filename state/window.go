@@ -11,6 +11,7 @@ import (
 // Epochs are per partition: a new epoch in one partition fences the old one there, and does not affect batches to other
 // partitions.
 type window struct {
+	part    *partition // no checkpoint reads it
 	epoch   uint64
 	next    uint64 // the sequence that the next batch must carry
 	batches []sent // the oldest first

@@ -76,9 +76,8 @@ func rates(before, after *state.View, seconds float64) map[topic.Name]float64 {
 	rates := map[topic.Name]float64{}
 	after.Topics("", func(t *state.Topic) bool {
 		for _, id := range t.Partitions {
-			old, _ := before.Partition(id)
-			if p, _ := after.Partition(id); p.Next > old.Next {
-				rates[t.Name] += float64(p.Next-old.Next) / seconds
+			if added := after.NextOffset(id) - before.NextOffset(id); added > 0 {
+				rates[t.Name] += float64(added) / seconds
 			}
 		}
 		return true
