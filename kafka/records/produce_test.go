@@ -88,6 +88,19 @@ func TestProduce(t *testing.T) {
 	}
 }
 
+// TestStoredCompression: records are stored compressed if their producer had compressed them, and only then.
+func TestStoredCompression(t *testing.T) {
+	const valueBytes = 64 << 10
+	c := kafkatest.Start(t, kafkatest.Options{})
+	k := c.Client(0, "a")
+	produce(k, "compressed", compressed(values(1, valueBytes)...))
+	produce(k, "plain", plain(values(1, valueBytes)...))
+	if small, full := c.StoredBytes("compressed"), c.StoredBytes("plain"); small == 0 || small > valueBytes/10 ||
+		full < valueBytes {
+		t.Errorf("a value of %d bytes takes %d if it came compressed, and %d if not", valueBytes, small, full)
+	}
+}
+
 // TestNodesShareNoCompressor: a zstd encoder has a channel. If it outlived its node, the next bubble that used it would
 // crash the process.
 func TestNodesShareNoCompressor(t *testing.T) {

@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/memnet"
 	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // Options change a cluster.
@@ -183,4 +184,14 @@ func (c *Cluster) Native(name string) *client.Client {
 	}
 	c.t.Cleanup(func() { native.Close(c.t.Context()) })
 	return native
+}
+
+// StoredBytes returns the size of a topic's batches on the first node. The topic must exist there.
+func (c *Cluster) StoredBytes(name topic.Name) (bytes uint64) {
+	store, _, _ := c.Nodes[0].Parts()
+	found, _ := store.Replica.View().Topic(name)
+	for _, id := range found.Partitions {
+		bytes += store.Log.PartitionBytes(id)
+	}
+	return bytes
 }

@@ -256,3 +256,15 @@ func TestOtherNodesContinue(t *testing.T) {
 		f.post("t", "no majority").Want(504, `"outcome":"unknown"`)
 	})
 }
+
+// TestStoredCompression: the node compresses large records before it stores them.
+func TestStoredCompression(t *testing.T) {
+	inBubble(t, webtest.Options{}, func(f *fixture) {
+		body := strings.Repeat("waxwing ", 8<<10)
+		f.create("t", 1)
+		f.post("t", body)
+		if n := f.cluster.StoredBytes("t"); n == 0 || n > uint64(len(body)/10) {
+			f.t.Errorf("a body of %d bytes takes %d", len(body), n)
+		}
+	})
+}
