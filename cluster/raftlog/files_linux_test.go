@@ -1,6 +1,7 @@
 package raftlog_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,21 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/cluster/raftlog"
-	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/pagecache"
 )
 
 // TestOldEntriesLeaveThePageCache: of a log of several files, the page cache keeps about one.
 func TestOldEntriesLeaveThePageCache(t *testing.T) {
 	const fileBytes, files, entryBytes = 8 << 20, 4, 256 << 10
-	dir := t.TempDir()
-	probe := filepath.Join(t.TempDir(), "probe")
-	if err := durable.WriteFile(probe, make([]byte, entryBytes)); err != nil {
-		t.Fatal(err)
-	}
-	if pagecache.ForgetStart(probe, entryBytes); cachedBytes(t, probe) > 0 {
+	if !dropsPages(t) {
 		t.Skip("the file system of the temporary folder keeps its files in memory")
 	}
+	dir := t.TempDir()
 	w, err := raftlog.OpenWAL(dir, fileBytes)
 	if err != nil {
 		t.Fatal(err)
@@ -46,6 +41,21 @@ func TestOldEntriesLeaveThePageCache(t *testing.T) {
 	if cached > 2*fileBytes {
 		t.Errorf("%d bytes of %d are in the page cache", cached, files*fileBytes)
 	}
+}
+
+// dropsPages reports whether a temporary file can leave the page cache. It asks the kernel itself, so that a fault in
+// package pagecache cannot skip a test.
+func dropsPages(t *testing.T) bool {
+	f, err := os.CreateTemp(t.TempDir(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	_, err = f.Write(make([]byte, 256<<10))
+	if err := errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)); err != nil {
+		t.Fatal(err)
+	}
+	return cachedBytes(t, f.Name()) == 0
 }
 
 // cachedBytes returns how much of a file is in the page cache.
