@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/topic"
@@ -137,5 +138,5 @@ func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
 
 // trimSchedule raises the low offset of the schedule to the oldest record that is still scheduled.
 func (m *Machine) trimSchedule(e *Effects) {
-	m.trim(m.parts[m.next.SchedulePartition()], m.next.oldestScheduled(), e)
+	m.trim(m.parts[m.next.SchedulePartition()], math.MaxInt64, e)
 }
