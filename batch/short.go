@@ -58,7 +58,8 @@ func (s *Shortener) appendOne(dst, raw []byte) []byte {
 	if len(raw) > shortBytesMax {
 		return append(dst, raw...)
 	}
-	c := toPublisher(raw)
+	c := codec.NewCursor(raw[headerAt:])
+	skipToPublisher(&c)
 	from := headerAt + c.Off()
 	n, ok := s.find(&c)
 	if !ok {
@@ -102,12 +103,10 @@ func (s *Shortener) number(fields []byte) (n uint16, ok bool) {
 	return n, true
 }
 
-// toPublisher returns a cursor on the header of a batch, at the place where it has or lacks its publisher.
-func toPublisher(b []byte) codec.Cursor {
-	c := codec.NewCursor(b[headerAt:])
+// skipToPublisher reads the header of a batch up to the place where it has or lacks its publisher.
+func skipToPublisher(c *codec.Cursor) {
 	c.Array(headerFields + 1)
 	c.SkipInts(fieldsBeforePublisher)
-	return c
 }
 
 // Parse is the function Parse for a batch that may be short. The slices in out are valid until it is used again.
@@ -144,7 +143,8 @@ func (p Publishers) restoreOne(dst, b []byte) (out, rest []byte, err error) {
 	if err != nil {
 		return dst, nil, err
 	}
-	c := toPublisher(short)
+	c := codec.NewCursor(short[headerAt:])
+	skipToPublisher(&c)
 	at := headerAt + c.Off()
 	return append(append(append(dst, short[:at]...), fields...), short[at:]...), b[numberBytes+len(short):],
 		headerError(&c)

@@ -54,6 +54,19 @@ func (c *Cursor) head(want class) (head, bool) {
 	return h, true
 }
 
+// length returns the length of the next str, bin, array or map, and the offset after its head. It does not move on.
+func (c *Cursor) length(want class) (n uint64, next int, ok bool) {
+	if c.err == nil && len(c.b)-c.off > 4 { // the fast path, for valid heads
+		f := &lengthForms[c.b[c.off]]
+		n = uint64(binary.BigEndian.Uint32(c.b[c.off+1:]))>>(32-8*f.size) | uint64(f.fixed)
+		if f.class == want && n >= uint64(f.least) {
+			return n, c.off + 1 + int(f.size), true
+		}
+	}
+	h, ok := c.head(want)
+	return h.arg, h.next, ok
+}
+
 // Array reads the head of an array of at most most values.
 func (c *Cursor) Array(most int) int { return c.count(classArray, most, 1) }
 
@@ -61,22 +74,33 @@ func (c *Cursor) Array(most int) int { return c.count(classArray, most, 1) }
 func (c *Cursor) Map(most int) int { return c.count(classMap, most, 2) }
 
 func (c *Cursor) count(want class, most, valuesEach int) int {
-	h, ok := c.head(want)
+	n, next, ok := c.length(want)
 	if !ok {
 		return 0
 	}
-	if h.arg > uint64(most) || h.arg*uint64(valuesEach) > uint64(len(c.b)-h.next) {
+	if n > uint64(most) || n*uint64(valuesEach) > uint64(len(c.b)-next) {
 		c.Fail(ErrCount)
 		return 0
 	}
-	c.off = h.next
-	return int(h.arg)
+	c.off = next
+	return int(n)
 }
 
 // Uint reads an integer that is not negative.
 func (c *Cursor) Uint() uint64 {
-	if v, ok := c.plainUint(); ok {
-		return v
+	if c.err == nil && len(c.b)-c.off > 8 { // the fast path, for valid integers
+		first := c.b[c.off]
+		if first < fixMap {
+			c.off++
+			return uint64(first)
+		}
+		if first >= tagU8 && first <= tagU64 {
+			t := &tags[first-tagNil]
+			if v := binary.BigEndian.Uint64(c.b[c.off+1:]) >> (64 - 8*t.size); v >= t.least {
+				c.off += 1 + int(t.size)
+				return v
+			}
+		}
 	}
 	h, ok := c.head(classInt)
 	if !ok {
@@ -88,27 +112,6 @@ func (c *Cursor) Uint() uint64 {
 	}
 	c.off = h.next
 	return h.arg
-}
-
-// plainUint is the fast path for integers. It reads nothing unless a valid one from 0 to MaxInt64 comes next.
-func (c *Cursor) plainUint() (v uint64, ok bool) {
-	if c.err != nil || len(c.b)-c.off < 9 {
-		return 0, false
-	}
-	first := c.b[c.off]
-	if first < fixMap {
-		c.off++
-		return uint64(first), true
-	}
-	if first < tagU8 || first > tagU64 {
-		return 0, false
-	}
-	t := &tags[first-tagNil]
-	if v = binary.BigEndian.Uint64(c.b[c.off+1:]) >> (64 - 8*t.size); v < t.least || v > math.MaxInt64 {
-		return 0, false
-	}
-	c.off += 1 + int(t.size)
-	return v, true
 }
 
 // UintMax reads an integer from 0 to most.
@@ -125,15 +128,11 @@ func (c *Cursor) UintMax(most uint64) uint64 {
 
 // Int reads an integer that fits int64.
 func (c *Cursor) Int() int64 {
-	if v, ok := c.plainUint(); ok {
-		return int64(v)
+	if c.off < len(c.b) && c.b[c.off] <= tagU64 { // the forms of negative integers come later
+		return int64(c.UintMax(math.MaxInt64))
 	}
 	h, ok := c.head(classInt)
 	if !ok {
-		return 0
-	}
-	if !h.neg && h.arg > math.MaxInt64 {
-		c.Fail(ErrRange)
 		return 0
 	}
 	c.off = h.next
@@ -142,16 +141,18 @@ func (c *Cursor) Int() int64 {
 
 // SkipInts reads n integers without their values. It does not check that they have the shortest form.
 func (c *Cursor) SkipInts(n int) {
-	for range n {
-		if c.err != nil || len(c.b)-c.off < 9 {
-			c.Int()
-		} else if first := c.b[c.off]; first < fixMap {
-			c.off++
+	off := c.off
+	for ; n > 0 && c.err == nil && len(c.b)-off > 8; n-- {
+		if first := c.b[off]; first < fixMap {
+			off++
 		} else if first >= tagU8 && first <= tagU64 {
-			c.off += 1 + 1<<(first-tagU8)
+			off += 1 + 1<<(first-tagU8)
 		} else {
-			c.Int()
+			break
 		}
+	}
+	for c.off = off; n > 0; n-- {
+		c.Int()
 	}
 }
 
@@ -207,21 +208,20 @@ func (c *Cursor) Fixed(dst []byte) {
 }
 
 func (c *Cursor) bytes(want class, most int) []byte {
-	h, ok := c.head(want)
-	if !ok {
-		return nil
-	}
+	n, next, ok := c.length(want)
 	switch {
-	case h.arg > uint64(most):
+	case !ok:
+		return nil
+	case n > uint64(most):
 		c.Fail(ErrCount)
 		return nil
-	case h.arg > uint64(len(c.b)-h.next):
+	case n > uint64(len(c.b)-next):
 		c.Fail(ErrShort)
 		return nil
 	}
-	end := h.next + int(h.arg)
+	end := next + int(n)
 	c.off = end
-	return c.b[h.next:end:end]
+	return c.b[next:end:end]
 }
 
 // Skip reads one value of any shape, nested at most DepthMax deep.

@@ -135,6 +135,29 @@ var tags = [32]tag{
 	tagMap32 - 0xc0: {class: classMap, size: 4, least: 1 << 16},
 }
 
+// lengthForm describes a first byte for the fast path of Cursor.length.
+type lengthForm struct {
+	class class  // classBad if the value has no length
+	size  uint8  // bytes of the length after the first byte
+	fixed uint8  // the length, if it is part of the first byte
+	least uint32 // smallest length that needs this form
+}
+
+var lengthForms = func() (forms [256]lengthForm) {
+	for first := range forms {
+		h, err := readHead([]byte{byte(first), 0xff, 0xff, 0xff, 0xff}, 0)
+		switch {
+		case err != nil || h.class < classStr:
+		case first < tagNil:
+			forms[first] = lengthForm{class: h.class, fixed: uint8(h.arg)}
+		default:
+			t := tags[first-tagNil]
+			forms[first] = lengthForm{class: t.class, size: t.size, least: uint32(t.least)}
+		}
+	}
+	return forms
+}()
+
 // readTagged decodes the argument behind a tag byte.
 func readTagged(b []byte, off int, t tag) (head, error) {
 	h := head{class: t.class, next: off + 1}
