@@ -65,13 +65,14 @@ func (m *Machine) plainPublish(body []byte, e *Effects) (Result, error) {
 func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
 	p := &c.Publish
 	for i := range p.Batches {
-		if part, r := m.targetOf(&p.Batches[i], nil); r.Status != StatusOK {
-			return r.result(part, i)
+		if part, refusal := m.targetOf(&p.Batches[i], nil); refusal != nil {
+			return refusal.result(part, i)
 		}
 	}
 	results := m.newResults(len(p.Batches))
 	for i := range p.Batches {
-		results[i] = m.storeBatch(m.parts[p.Batches[i].Partition], p, &p.Batches[i], e)
+		b := &p.Batches[i]
+		results[i].Offset, results[i].TimeMs = m.storeBatch(m.parts[b.Partition], p, b, e), m.next.timeMs
 	}
 	return Result{TimeMs: m.next.timeMs, Version: c.Memo, Batches: results}
 }

@@ -62,14 +62,14 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	for _, b := range c.Publish.Batches[1:] {
 		whole.Info.Count += b.Info.Count
 	}
-	part, r := m.targetOf(&whole, nil)
-	if r.Status == StatusOK && c.Publish.Producer != [16]byte{} {
-		r = m.advanceSequence(&c, part, &whole)
+	part, refusal := m.targetOf(&whole, nil)
+	if refusal == nil && c.Publish.Producer != [16]byte{} {
+		refusal = m.advanceSequence(&c, part, &whole)
 	}
-	if r.Status != StatusOK {
-		return r.result(part, 0), nil
+	if refusal != nil {
+		return refusal.result(part, 0), nil
 	}
-	r = BatchResult{Offset: part.next, TimeMs: m.next.timeMs}
+	r := BatchResult{Offset: part.next, TimeMs: m.next.timeMs}
 	for _, b := range c.Publish.Batches {
 		b.Epoch, b.Sequence = whole.Epoch, whole.Sequence+uint64(part.next-r.Offset)
 		m.storeBatch(part, &c.Publish, &b, e)
@@ -78,19 +78,19 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 }
 
 // advanceSequence checks the sequence of b. If b is to be stored, it notes b in the producer's window.
-func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch) (r BatchResult) {
+func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch) (refusal *BatchResult) {
 	key := producerKey{c.Publish.Principal, c.Publish.Producer}
 	p := m.producers.byKey[key]
 	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
 	if w != nil || !c.Oldest {
-		r = w.verdict(b)
+		refusal = w.check(b)
 	} else if b.Sequence != 0 && part.next == 0 {
-		r = BatchResult{Status: StatusConflict,
+		refusal = &BatchResult{Status: StatusConflict,
 			Text: fmt.Sprintf("sequence %d, but the partition is new; start again at 0", b.Sequence)}
 	}
-	if r.Status != StatusOK {
-		return r
+	if refusal != nil {
+		return refusal
 	}
 	if p == nil {
 		p = m.producers.add(key)
@@ -98,7 +98,7 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch) 
 	b.Acked = w.sequenceOfLast(produceWindowBatches - 1)
 	m.producers.use(p, part, b, m.next.timeMs)
 	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count)
-	return r
+	return nil
 }
 
 // unwrap returns the sequence of b as the window counts, which never wraps. w may be nil.

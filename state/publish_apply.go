@@ -50,14 +50,12 @@ func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 			c.producer.prefetch(c.Batches[i:min(i+prefetchBatches, len(c.Batches))])
 		}
 		b := &c.Batches[i]
-		part, r := m.checkBatch(c, b)
-		switch r.Status {
-		case StatusOK:
-			r = m.append(part, c, b, e)
-		case StatusDuplicate:
+		part, refusal := m.checkBatch(c, b)
+		if refusal == nil {
+			results[i].Offset, results[i].TimeMs = m.append(part, c, b, e), m.next.timeMs
+		} else if results[i] = *refusal; refusal.Status == StatusDuplicate {
 			m.producers.touch(c.producer, m.next.timeMs)
 		}
-		results[i] = r
 	}
 	return results
 }
@@ -67,7 +65,11 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 	results := m.newResults(len(c.Batches))
 	known := 0
 	for i := range c.Batches {
-		part, r := m.checkBatch(c, &c.Batches[i])
+		r := &results[i]
+		part, refusal := m.checkBatch(c, &c.Batches[i])
+		if refusal != nil {
+			*r = *refusal
+		}
 		switch {
 		case !r.Status.Done() && r.Status != StatusConflict:
 			return r.result(part, i)
@@ -77,7 +79,6 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 		case r.Status == StatusDuplicate:
 			known++
 		}
-		results[i] = r
 	}
 	conflict := slices.IndexFunc(results, func(r BatchResult) bool { return r.Status == StatusConflict })
 	switch {
@@ -90,7 +91,8 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 		return results[conflict].result(nil, conflict)
 	default:
 		for i := range c.Batches {
-			results[i] = m.append(m.parts[c.Batches[i].Partition], c, &c.Batches[i], e)
+			b := &c.Batches[i]
+			results[i].Offset, results[i].TimeMs = m.append(m.parts[b.Partition], c, b, e), m.next.timeMs
 		}
 	}
 	all := results[0].result(m.parts[c.Batches[0].Partition], 0)
@@ -107,23 +109,22 @@ func (r *BatchResult) result(part *partition, i int) Result {
 	return all
 }
 
-// checkBatch checks partition, sequence and expected offset. StatusOK means that the batch can be appended.
-func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (*partition, BatchResult) {
+// checkBatch checks partition, sequence and expected offset. If the batch must not be appended, refusal is its outcome.
+func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (part *partition, refusal *BatchResult) {
 	w := c.producer.window(b.Partition)
-	part, r := m.targetOf(b, w)
-	if r.Status == StatusOK {
-		r = w.verdict(b)
+	if part, refusal = m.targetOf(b, w); refusal == nil {
+		refusal = w.check(b)
 	}
-	if r.Status == StatusOK && b.Expects && b.Expect != part.next {
-		r = BatchResult{Status: StatusConflict, Offset: part.next,
+	if refusal == nil && b.Expects && b.Expect != part.next {
+		refusal = &BatchResult{Status: StatusConflict, Offset: part.next,
 			Text: fmt.Sprintf("partition %d of topic %s continues at offset %d, not at %d", part.index, part.name,
 				part.next, b.Expect)}
 	}
-	return part, r
+	return part, refusal
 }
 
-// targetOf finds the partition of a batch. w is a window on it, which saves the search, or nil.
-func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, _ BatchResult) {
+// targetOf finds the partition of a batch, or refuses the batch. w is a window on it, which saves the search, or nil.
+func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal *BatchResult) {
 	if w != nil {
 		part = w.part
 	} else {
@@ -131,15 +132,15 @@ func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, _ Batch
 	}
 	switch {
 	case part == nil:
-		return nil, BatchResult{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}
+		return nil, &BatchResult{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}
 	case b.Incarnation != 0 && b.Incarnation != part.incarnation:
-		return part, BatchResult{Status: StatusRecreated, Text: "the topic was deleted and recreated"}
+		return part, &BatchResult{Status: StatusRecreated, Text: "the topic was deleted and recreated"}
 	}
-	return part, BatchResult{}
+	return part, nil
 }
 
-// append notes a checked batch in its producer's window, and stores it.
-func (m *Machine) append(part *partition, c *publishing, b *PublishBatch, e *Effects) BatchResult {
+// append notes a checked batch in its producer's window, stores it, and returns its first offset.
+func (m *Machine) append(part *partition, c *publishing, b *PublishBatch, e *Effects) topic.Offset {
 	if c.producer == nil {
 		c.producer = m.producers.add(producerKey{c.Principal, c.Producer})
 	}
@@ -147,8 +148,8 @@ func (m *Machine) append(part *partition, c *publishing, b *PublishBatch, e *Eff
 	return m.storeBatch(part, c.Publish, b, e)
 }
 
-// storeBatch gives a checked batch its offsets and builds the stored form.
-func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Effects) BatchResult {
+// storeBatch gives a checked batch its offsets, builds the stored form, and returns the first offset.
+func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Effects) topic.Offset {
 	meta := batch.Meta{
 		Flags:         b.Info.Flags,
 		Count:         b.Info.Count,
@@ -161,7 +162,7 @@ func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Ef
 		BaseSequence:  b.Sequence,
 	}
 	m.store(part, &meta, b.Records, e)
-	return BatchResult{Offset: meta.BaseOffset, TimeMs: meta.TimeMs}
+	return meta.BaseOffset
 }
 
 // store assigns offset and time to a batch and adds it to the effects.

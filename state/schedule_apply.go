@@ -15,8 +15,8 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		return Result{}, err
 	}
 	home, p, b := m.parts[m.next.SchedulePartition()], m.beginPublish(&c.Publish), &c.Batches[0]
-	if verdict := p.producer.window(m.next.SchedulePartition()).verdict(b); verdict.Status != StatusOK {
-		r := verdict.result(nil, 0)
+	if refusal := p.producer.window(m.next.SchedulePartition()).check(b); refusal != nil {
+		r := refusal.result(nil, 0)
 		if r.Status == StatusDuplicate {
 			m.producers.touch(p.producer, m.next.timeMs)
 			r.Offset = m.next.scheduleID(r.Offset)
@@ -26,9 +26,9 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		}
 		return r, nil
 	}
-	target, found := m.targetOf(b, nil)
-	if found.Status != StatusOK {
-		return found.result(target, 0), nil
+	target, refusal := m.targetOf(b, nil)
+	if refusal != nil {
+		return refusal.result(target, 0), nil
 	}
 	by := c.Principal
 	if c.dueMs == 0 {
@@ -48,14 +48,12 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	if home == nil {
 		home = m.createSchedulePartition()
 	}
-	stored := m.append(home, &p, b, e)
-	r := stored.result(home, 0)
-	s := &Scheduled{ID: m.next.scheduleID(r.Offset), At: r.Offset, DueMs: c.dueMs, NextMs: c.dueMs,
-		CreatedMs: r.TimeMs, By: by, Bytes: len(b.Records), Target: target.id}
+	at := m.append(home, &p, b, e)
+	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
+		By: by, Bytes: len(b.Records), Target: target.id}
 	m.next.putScheduled(s)
 	m.usage.schedule(s, 1)
-	r.Offset, r.Version = s.ID, uint64(c.dueMs)
-	return r, nil
+	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, Version: uint64(c.dueMs)}, nil
 }
 
 // createSchedulePartition creates the topic of scheduled records. It is not reported as a change, because no client can

@@ -38,33 +38,28 @@ type sent struct {
 	count  uint32
 }
 
-// verdict decides about a batch: StatusOK means that it can be appended. w is nil if the producer has not written
-// to the partition yet.
-func (w *window) verdict(b *PublishBatch) (r BatchResult) {
+// check returns nil if a batch can be appended, or else its outcome. w is nil if the producer has not written to the
+// partition yet.
+func (w *window) check(b *PublishBatch) (refusal *BatchResult) {
 	switch {
 	case w == nil || b.Epoch > w.epoch:
 		if b.Sequence == 0 {
-			return r
+			return nil
 		}
-		r.Status = StatusSequence
-		r.Text = fmt.Sprintf("sequence %d, but a new or forgotten producer starts at 0, and so does a new epoch",
-			b.Sequence)
-		return r
+		return &BatchResult{Status: StatusSequence, Text: fmt.Sprintf(
+			"sequence %d, but a new or forgotten producer starts at 0, and so does a new epoch", b.Sequence)}
 	case b.Epoch < w.epoch:
-		r.Status = StatusFenced
-		r.Text = fmt.Sprintf("epoch %d has ended: this producer has started epoch %d in the partition", b.Epoch,
-			w.epoch)
-		return r
+		return &BatchResult{Status: StatusFenced, Text: fmt.Sprintf(
+			"epoch %d has ended: this producer has started epoch %d in the partition", b.Epoch, w.epoch)}
 	case b.Sequence == w.next:
-		return r
+		return nil
 	}
 	if s, ok := w.find(b.Sequence, b.Info.Count); ok {
-		return BatchResult{Status: StatusDuplicate, Offset: s.offset, TimeMs: s.timeMs}
+		return &BatchResult{Status: StatusDuplicate, Offset: s.offset, TimeMs: s.timeMs}
 	}
-	r.Status = StatusSequence
-	r.Text = fmt.Sprintf("sequence %d with %d records is neither the next (%d) nor a repeat of one of the last %d batches",
-		b.Sequence, b.Info.Count, w.next, WindowBatches)
-	return r
+	return &BatchResult{Status: StatusSequence, Text: fmt.Sprintf(
+		"sequence %d with %d records is neither the next (%d) nor a repeat of one of the last %d batches",
+		b.Sequence, b.Info.Count, w.next, WindowBatches)}
 }
 
 // forgetAcked forgets the batches that cannot be repeated after b: those of an older epoch, and those below b.Acked.
