@@ -46,6 +46,15 @@ func (f *Feed) Next() *Message {
 	return m
 }
 
+// Queue receives a part, and returns the offsets at which the queued deliveries end.
+func (f *Feed) Queue(p protocol.DeliverPart) (ends []int64, err error) {
+	err = f.sub.onDeliver(&protocol.Deliver{Parts: []protocol.DeliverPart{p}})
+	for _, d := range f.sub.queue {
+		ends = append(ends, d.next)
+	}
+	return ends, err
+}
+
 // Subscription returns the feed's subscription.
 func (f *Feed) Subscription() *Subscription { return f.sub }
 

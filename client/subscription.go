@@ -68,6 +68,7 @@ type subPartition struct {
 	stop  int64 // StopAtEnd: first offset that is not delivered, else noStop
 
 	received int64 // next offset to be received; guarded by Subscription.mu
+	queued   int   // index of its latest delivery in the queue, unless that was taken; guarded by Subscription.mu
 	listed   bool  // the last SUBSCRIBE had a cursor for it; guarded by Subscription.mu
 
 	// Owned by the reading goroutine.
@@ -235,7 +236,22 @@ func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 	}
 }
 
+// onlyAdvances reports whether the delivery just moves its partition past records that the broker has left out.
+func (d *delivery) onlyAdvances() bool {
+	return d.part != nil && d.event == nil && d.credit == credit{}
+}
+
+// pushLocked queues a delivery. Those that only advance use no credit, so consecutive ones of a partition are merged.
 func (s *Subscription) pushLocked(d delivery) {
+	if p := d.part; p != nil {
+		if d.onlyAdvances() && p.queued < len(s.queue) {
+			if last := &s.queue[p.queued]; last.part == p && last.onlyAdvances() {
+				last.next = max(last.next, d.next)
+				return
+			}
+		}
+		p.queued = len(s.queue)
+	}
 	s.queue = append(s.queue, d)
 	tick.Wake(s.wake)
 }

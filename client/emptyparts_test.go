@@ -1,0 +1,29 @@
+package client_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// A broker sends parts without batches for records that it leaves out. They use no credit, so they must not fill the
+// memory of a program that does not read.
+func TestEmptyPartsDoNotPileUp(t *testing.T) {
+	part := protocol.DeliverPart{Topic: "t", Incarnation: 1}
+	feed := client.NewFeed(&protocol.Deliver{Parts: []protocol.DeliverPart{part}})
+	var ends []int64
+	for part.Next = 1; part.Next <= 1000; part.Next++ {
+		if part.Batches, part.Records = nil, 0; part.Next == 500 {
+			part.Batches, part.Records = []byte("a batch"), 1
+		}
+		var err error
+		if ends, err = feed.Queue(part); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []int64{499, 500, 1000}; !slices.Equal(ends, want) {
+		t.Errorf("%d deliveries are queued, the last ones up to %v; want %v", len(ends), ends[max(len(ends)-3, 0):], want)
+	}
+}
