@@ -77,6 +77,26 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 	}
 }
 
+// A front end may take a while to close a connection. Further revocations meanwhile do not log its end again.
+func TestRefusedSessionIsLoggedOnce(t *testing.T) {
+	var log logBuffer
+	n := brokertest.Start(t, brokertest.Options{Logger: log.logger()})
+	n.Dial(t, "web") // for a verified peer
+	peer := broker.Node(n.Broker).Callers()[0].Peer
+	s, fail := n.Broker.Connect(t.Context(), peer,
+		session.Transport{RemoteAddr: "slow", Output: frontEnd{}, End: func(*request.Error) {}})
+	if fail != nil {
+		t.Fatal(fail)
+	}
+	defer s.Caller().Lifetime.Disconnect()
+	n.Dial(t, "admin").Request(&protocol.Revoke{
+		Entry: protocol.Revocation{What: protocol.RevokeIdentity, Value: string(peer.Principal)}})
+	broker.Node(n.Broker).Recheck()
+	if lines := strings.Count(log.String(), `"remote":"slow"`); lines != 1 {
+		t.Errorf("%d lines for one connection:\n%s", lines, log.String())
+	}
+}
+
 // Another front end shares the limit of handshakes and the budgets of an identity with the native protocol.
 func TestFrontEndsShareLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

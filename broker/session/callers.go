@@ -64,13 +64,9 @@ func (n *Node) WakeStreams() {
 // Recheck checks the certificate of every caller again, and ends the sessions of those that are refused now.
 func (n *Node) Recheck() {
 	for _, c := range n.Callers() {
-		refused, ok := errors.AsType[*identity.RefusedError](n.Identity.Recheck(&c.Peer))
-		if !ok {
-			continue
+		if refused, ok := errors.AsType[*identity.RefusedError](n.Identity.Recheck(&c.Peer)); ok {
+			c.Lifetime.refuse(request.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
 		}
-		n.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr,
-			"reason", string(refused.Reason), "detail", Printable(refused.Detail))
-		c.Lifetime.end(request.FromIdentity(refused))
 	}
 }
 

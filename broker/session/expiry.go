@@ -32,11 +32,8 @@ func (n *Node) EnforceRequirements(p *policy.Policy) {
 }
 
 func (l *Lifetime) enforceRequirements() {
-	c := l.caller
 	if fail := l.scheduleExpiry(); fail != nil {
-		c.Node.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr,
-			"reason", fail.Code.String(), "detail", fail.Text)
-		l.end(fail)
+		l.refuse(fail, fail.Code.String(), fail.Text)
 	}
 }
 

@@ -15,6 +15,7 @@ type Lifetime struct {
 	caller     *Caller
 	end        func(*request.Error)
 	statusOnly atomic.Bool // it stays connected while the node has no quorum
+	refused    atomic.Bool // its certificate is not accepted any more
 	began      time.Time
 	expiry     expiry
 	number     uint64       // rises with each caller of the node
@@ -71,6 +72,15 @@ func (l *Lifetime) Begin() {
 	c.Node.Logger.Debug("client connected", "identity", c.Peer.Principal, "client", l.client, "remote", c.RemoteAddr,
 		"resumed", c.Peer.Resumed)
 	c.Audit("connect", "client", l.client, "resumed", c.Peer.Resumed)
+}
+
+// refuse ends the session because its certificate is not accepted any more. It logs only the first reason.
+func (l *Lifetime) refuse(fail *request.Error, reason, detail string) {
+	if c := l.caller; !l.refused.Swap(true) {
+		c.Node.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr, "reason", reason,
+			"detail", detail)
+	}
+	l.end(fail)
 }
 
 // Finish follows Begin once the context has ended. It waits for all requests and streams.
