@@ -5,6 +5,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,6 +18,12 @@ func diskSpace(dir string) (free, total uint64, err error) {
 	}
 	reserved := s.Bfree - min(s.Bavail, s.Bfree)
 	return s.Bavail * uint64(s.Bsize), (s.Blocks - reserved) * uint64(s.Bsize), nil
+}
+
+// allocatedBytes returns the disk space of a file.
+func allocatedBytes(info os.FileInfo) int64 {
+	const blockBytes = 512 // stat(2)
+	return info.Sys().(*syscall.Stat_t).Blocks * blockBytes
 }
 
 // fileSum returns the CRC-32C of a file.

@@ -300,6 +300,14 @@ func hideOffsets(t *testing.T, table string) {
 	}
 }
 
+// The files of the active segment are sparse. Its status shows the space that they take.
+func TestDiskBytesOfActiveSegment(t *testing.T) {
+	st := open(t, storage.Options{Dir: t.TempDir()}).Status()[0]
+	if n := st.DiskBytes(); st.State != storage.StateActive || n > storage.SegmentBytesDefault/2 {
+		t.Errorf("an empty segment is %s and takes %d MiB", st.State, n>>20)
+	}
+}
+
 // TestVerifySegment: by name; one that is not sealed is only described; one that is not there is an error; ctx ends it.
 func TestVerifySegment(t *testing.T) {
 	dir := t.TempDir()

@@ -78,7 +78,8 @@ func (s *segment) status() SegmentStatus {
 	return st
 }
 
-// filesNow lists the files of an unsealed segment. They may change at any time.
+// filesNow lists the files of an unsealed segment. They may change at any time. They are sparse, so their size is the
+// disk space that they take, including what is reserved.
 func filesNow(dir string) (list []File) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -86,7 +87,7 @@ func filesNow(dir string) (list []File) {
 	}
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {
-			list = append(list, File{Name: e.Name(), Size: info.Size()})
+			list = append(list, File{Name: e.Name(), Size: allocatedBytes(info)})
 		}
 	}
 	return list
