@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -25,10 +26,12 @@ const (
 var (
 	topicsRecords = flag.Int("records", 2_000_000, "records in each run of BenchmarkTopics; a million fill a segment")
 	inFlight      = flag.Int("inflight", 16_384, "unacknowledged records of each connection in BenchmarkTopics")
+	visits        = flag.String("visits", "shuffled", "which topics each connection of BenchmarkTopics visits: "+
+		"shuffled (all, in an order of its own), same (all, in the same order) or own (an equal share)")
 )
 
 // BenchmarkTopics compares publishing to 10,000 topics with publishing to one. Each case starts three broker processes
-// of its own. Records have 256 random bytes. Every connection visits all topics in turn, in a shuffled order. "new"
+// of its own. Records have 256 random bytes. Every connection visits topics in turn, as -visits says. "new"
 // publishes one record to each of 10,000 topics that do not exist yet; limits.topics allows four runs. "ratio" is the
 // median rate, divided by that of one topic with as many connections. The records are read back afterwards.
 func BenchmarkTopics(b *testing.B) {
@@ -104,14 +107,29 @@ type topicLoad struct {
 func (s *replicated) newTopicLoad(clients []*client.Client, topics int) *topicLoad {
 	s.topics++
 	l := &topicLoad{clients: clients, prefix: fmt.Sprintf("bench.%d.", s.topics)}
-	for range clients {
+	for conn := range clients {
 		var names []string
-		for _, i := range rand.Perm(topics) {
+		for _, i := range visitOrder(s.b, conn, len(clients), topics) {
 			names = append(names, fmt.Sprint(l.prefix, i))
 		}
 		l.names = append(l.names, names)
 	}
 	return l
+}
+
+// visitOrder returns the numbers of a connection's topics, in the order of its visits.
+func visitOrder(b *testing.B, conn, conns, topics int) []int {
+	order := rand.Perm(topics)
+	switch *visits {
+	case "shuffled":
+	case "same":
+		slices.Sort(order)
+	case "own":
+		order = slices.DeleteFunc(order, func(i int) bool { return topics > 1 && i%conns != conn })
+	default:
+		b.Fatalf("-visits is %q; use shuffled, same or own", *visits)
+	}
+	return order
 }
 
 // publish returns when all records are acknowledged.
@@ -155,7 +173,7 @@ func (l *topicLoad) verify(b *testing.B) {
 	}
 	defer sub.Close()
 	topics := len(l.names[0])
-	visits := make([]int, len(l.clients)*topics)
+	counts := make([]int, len(l.clients)*topics)
 	for read := 0; ; read++ {
 		m, err := sub.Next(b.Context())
 		if err == io.EOF && read == l.sent*len(l.clients) {
@@ -164,7 +182,7 @@ func (l *topicLoad) verify(b *testing.B) {
 			b.Fatalf("after %d of %d records: %v", read, l.sent*len(l.clients), err)
 		}
 		conn, n := int(m.Body[0]), int(binary.BigEndian.Uint32(m.Body[1:]))
-		visit := &visits[conn*topics+n%topics]
+		visit := &counts[conn*topics+n%topics]
 		if m.Topic != l.names[conn][n%topics] || n/topics != *visit {
 			b.Fatalf("record %d of connection %d is number %d in %s", n, conn, *visit, m.Topic)
 		}
