@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +16,7 @@ type Lifetime struct {
 	caller     *Caller
 	end        func(*request.Error)
 	statusOnly atomic.Bool // it stays connected while the node has no quorum
-	refused    atomic.Bool // its certificate is not accepted any more
+	refused    sync.Once   // logs why its certificate is not accepted any more
 	began      time.Time
 	expiry     expiry
 	number     uint64       // rises with each caller of the node
@@ -76,10 +77,11 @@ func (l *Lifetime) Begin() {
 
 // refuse ends the session because its certificate is not accepted any more. It logs only the first reason.
 func (l *Lifetime) refuse(fail *request.Error, reason, detail string) {
-	if c := l.caller; !l.refused.Swap(true) {
+	c := l.caller
+	l.refused.Do(func() {
 		c.Node.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr, "reason", reason,
 			"detail", detail)
-	}
+	})
 	l.end(fail)
 }
 
