@@ -78,8 +78,8 @@ func (s *segment) status() SegmentStatus {
 	return st
 }
 
-// filesNow lists the files of an unsealed segment. They may change at any time. They are sparse, so their size is the
-// disk space that they take, including what is reserved.
+// filesNow lists the files of an unsealed segment. They may change at any time. They are sparse, so Size is their disk
+// space, including what is reserved, and not their length.
 func filesNow(dir string) (list []File) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -128,7 +128,7 @@ func (c *Cursor) UintMax(most uint64) uint64 {
 
 // Int reads an integer that fits int64.
 func (c *Cursor) Int() int64 {
-	if c.off < len(c.b) && c.b[c.off] <= tagU64 { // the forms of negative integers come later
+	if c.off < len(c.b) && c.b[c.off] <= tagU64 { // negative integers have higher first bytes
 		return int64(c.UintMax(math.MaxInt64))
 	}
 	h, ok := c.head(classInt)
@@ -139,7 +139,7 @@ func (c *Cursor) Int() int64 {
 	return int64(h.arg)
 }
 
-// SkipInts reads n integers without their values. It does not check that they have the shortest form.
+// SkipInts reads n integers without their values. It may not check that they have the shortest form.
 func (c *Cursor) SkipInts(n int) {
 	off := c.off
 	for ; n > 0 && c.err == nil && len(c.b)-off > 8; n-- {
