@@ -53,7 +53,10 @@ func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 		part, refusal := m.checkBatch(c, b)
 		if refusal == nil {
 			results[i].Offset, results[i].TimeMs = m.append(part, c, b, e), m.next.timeMs
-		} else if results[i] = *refusal; refusal.Status == StatusDuplicate {
+			continue
+		}
+		results[i] = *refusal
+		if refusal.Status == StatusDuplicate {
 			m.producers.touch(c.producer, m.next.timeMs)
 		}
 	}
@@ -110,6 +113,7 @@ func (r *BatchResult) result(part *partition, i int) Result {
 }
 
 // checkBatch checks partition, sequence and expected offset. If the batch must not be appended, refusal is its outcome.
+// That includes a duplicate, which counts as a success for its publisher.
 func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (part *partition, refusal *BatchResult) {
 	w := c.producer.window(b.Partition)
 	if part, refusal = m.targetOf(b, w); refusal == nil {
