@@ -55,6 +55,11 @@ func (f *Feed) Queue(p protocol.DeliverPart) (ends []int64, err error) {
 	return ends, err
 }
 
+// Gap receives the event that a partition continues at a later offset.
+func (f *Feed) Gap(topic string, to int64) {
+	f.sub.onEvent(&protocol.Event{Type: protocol.EventGap, Topic: topic, Value: uint64(to)})
+}
+
 // Subscription returns the feed's subscription.
 func (f *Feed) Subscription() *Subscription { return f.sub }
 

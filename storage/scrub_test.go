@@ -303,7 +303,7 @@ func hideOffsets(t *testing.T, table string) {
 // The files of the active segment are sparse. Its status shows the space that they take.
 func TestDiskBytesOfActiveSegment(t *testing.T) {
 	st := open(t, storage.Options{Dir: t.TempDir()}).Status()[0]
-	if n := st.DiskBytes(); st.State != storage.StateActive || n > storage.SegmentBytesDefault/2 {
+	if n := st.DiskBytes(); st.State != storage.StateActive || n == 0 || n > storage.SegmentBytesDefault/2 {
 		t.Errorf("an empty segment is %s and takes %d MiB", st.State, n>>20)
 	}
 }
