@@ -13,9 +13,9 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/node"
 )
 
 // handshakesOf reads the handshakes that a broker has counted.
@@ -42,7 +42,7 @@ func handshakesOf(registry *prometheus.Registry) func(context.Context) (full, re
 // connection there are none. The baseline server agrees.
 func TestHandshakeShares(t *testing.T) {
 	lane.Slow(t)
-	limits := session.DefaultLimits()
+	limits := node.DefaultLimits()
 	limits.HandshakesPerSecond, limits.ConnectsPerSecond = 1_000_000, 1_000_000
 	n := brokertest.Start(t, brokertest.Options{Limits: limits})
 	f, own := n.PKI.ClientFiles("bench"), n.PKI.Save("n1", n.PKI.Broker("n1"))

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"github.com/waxwing-mq/waxwing/cluster/propose"
+	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/readindex"
 )
 
@@ -21,6 +22,12 @@ const (
 
 // ErrUnconfirmed says that no read index was found.
 var ErrUnconfirmed = readindex.ErrUnconfirmed
+
+// The raft log cannot be read: its content is damaged, or the disk returns errors.
+var (
+	ErrCorrupt        = raftlog.ErrCorrupt
+	ErrDiskUnreadable = raftlog.ErrDiskUnreadable
+)
 
 // Reasons of an OutcomeError.
 var (

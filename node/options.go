@@ -12,6 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/kafka/api"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/web"
+	webapi "github.com/waxwing-mq/waxwing/web/api"
 )
 
 // Options describe a node. Start fills in what the parts need of each other: folders, loggers, metrics and listeners.
@@ -28,7 +30,7 @@ type Options struct {
 	Storage  storage.Options      // sizes and rates
 	Replica  cluster.Options      // times and limits
 	Peers    *cluster.PeerOptions // the other nodes; nil = the node is alone
-	Limits   session.Limits       // of clients
+	Limits   Limits               // of clients
 	Kafka    api.Options          // settings for Kafka clients
 	Audit    *audit.Options       // nil = no audit log
 
@@ -47,6 +49,15 @@ type Options struct {
 	// OnFatal is called when the node must end at once: its disk failed, and nothing may be acknowledged any more.
 	OnFatal func(error)
 }
+
+// Limits bound what clients may use of a node. A zero field means its default.
+type Limits = session.Limits
+
+// DefaultLimits returns the limits of a node that sets none.
+func DefaultLimits() Limits { return session.DefaultLimits() }
+
+// OpenAPI returns the OpenAPI document that the HTTPS port serves, as JSON.
+func OpenAPI() ([]byte, error) { return webapi.Document(web.Calls()) }
 
 // Addresses say where a node listens, as HOST:PORT.
 type Addresses struct {

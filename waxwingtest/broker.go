@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -28,10 +27,10 @@ const TrustDomain = identitytest.TrustDomain
 
 // Options change a broker. The zero value is what New uses.
 type Options struct {
-	Policy string         // YAML document; "" = every client may do everything, and publishing creates topics
-	Limits session.Limits // zero fields have the defaults
-	HTTPS  bool           // also serve metrics and health
-	Logger *slog.Logger   // nil = no log
+	Policy string       // YAML document; "" = every client may do everything, and publishing creates topics
+	Limits node.Limits  // zero fields have the defaults
+	HTTPS  bool         // also serve metrics and health
+	Logger *slog.Logger // nil = no log
 }
 
 // Broker is a running broker.

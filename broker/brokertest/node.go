@@ -14,7 +14,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/audit"
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -42,7 +41,7 @@ type Options struct {
 	Dir    string // default: a folder of the test
 	Policy string // default: Policy
 	PKI    *identitytest.PKI
-	Limits session.Limits
+	Limits node.Limits
 	Logger *slog.Logger
 	Audit  *audit.Options
 	Listen func() (net.Listener, error)                                         // default: loopback

@@ -12,14 +12,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/kafka/api"
+	"github.com/waxwing-mq/waxwing/kafka/probe"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 type config = kmsg.DescribeConfigsResponseResourceConfig
-
-// RefusalsConfig is a setting of each broker that only appears on request. It has a line for each recent refusal of the
-// caller's identity on the Kafka port.
-const RefusalsConfig = "waxwing.refusals"
 
 // resourceEntries is what the settings of one resource cost.
 const resourceEntries = 8
@@ -78,9 +75,9 @@ func brokerConfigs(c *session.Caller, names []string) []config {
 		readOnly("message.max.bytes", kmsg.ConfigTypeInt, c.Node.Limits.BatchBytes),
 		readOnly("num.partitions", kmsg.ConfigTypeInt, 1),
 	}
-	if slices.Contains(names, RefusalsConfig) {
+	if slices.Contains(names, probe.RefusalsConfig) {
 		lines := c.Node.RecentRefusals(c.Peer.Principal)
-		list = append(list, readOnly(RefusalsConfig, kmsg.ConfigTypeString, strings.Join(lines, "\n")))
+		list = append(list, readOnly(probe.RefusalsConfig, kmsg.ConfigTypeString, strings.Join(lines, "\n")))
 	}
 	return list
 }

@@ -9,9 +9,11 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/waxwing-mq/waxwing/kafka/admin"
 )
+
+// RefusalsConfig is a setting of each broker that only appears on request. It has a line for each recent refusal of the
+// caller's identity on the Kafka port.
+const RefusalsConfig = "waxwing.refusals"
 
 // Report is what one node says.
 type Report struct {
@@ -30,7 +32,7 @@ func Ask(conn io.ReadWriter) (r Report, _ error) {
 	}
 	configs, err := call[*kmsg.DescribeConfigsResponse](conn, &kmsg.DescribeConfigsRequest{
 		Resources: []kmsg.DescribeConfigsRequestResource{
-			{ResourceType: kmsg.ConfigResourceTypeBroker, ConfigNames: []string{admin.RefusalsConfig}}}})
+			{ResourceType: kmsg.ConfigResourceTypeBroker, ConfigNames: []string{RefusalsConfig}}}})
 	if err != nil || len(configs.Resources) == 0 {
 		return r, err
 	}

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/clustertest"
@@ -28,10 +27,10 @@ import (
 
 // Options change a cluster.
 type Options struct {
-	Nodes  int            // 0 = 1
-	Policy string         // "" = every client may do everything, and publishing creates topics
-	Limits session.Limits // zero = the defaults
-	Memory bool           // an in-memory network in place of loopback, for a synctest bubble
+	Nodes  int         // 0 = 1
+	Policy string      // "" = every client may do everything, and publishing creates topics
+	Limits node.Limits // zero = the defaults
+	Memory bool        // an in-memory network in place of loopback, for a synctest bubble
 	Change func(*Cluster, *node.Options)
 }
 

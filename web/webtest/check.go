@@ -12,24 +12,23 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/web"
-	"github.com/waxwing-mq/waxwing/web/api"
+	"github.com/waxwing-mq/waxwing/node"
 )
 
 // document is what the checks need of the OpenAPI document.
 type document struct {
 	Paths map[string]map[string]struct {
 		Responses map[string]struct {
-			Content map[string]struct{ Schema *api.Schema }
+			Content map[string]struct{ Schema *schema }
 		}
 	}
-	Components struct{ Schemas map[string]*api.Schema }
+	Components struct{ Schemas map[string]*schema }
 
 	routes http.ServeMux
 }
 
 var loadDocument = sync.OnceValues(func() (*document, error) {
-	text, err := api.Document(web.Calls())
+	text, err := node.OpenAPI()
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +43,7 @@ var loadDocument = sync.OnceValues(func() (*document, error) {
 })
 
 // schema returns the schema of a response; nil = any bytes.
-func (d *document) schema(r *http.Request, status int, media string) (*api.Schema, error) {
+func (d *document) schema(r *http.Request, status int, media string) (*schema, error) {
 	_, pattern := d.routes.Handler(r)
 	method, path, found := strings.Cut(pattern, " ")
 	if !found {
@@ -111,13 +110,13 @@ type checkedBody struct {
 func (b *checkedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.rest = append(b.rest, p[:n]...)
-	for b.media == api.MediaNDJSON || b.media == api.MediaEvents {
+	for b.media == "application/x-ndjson" || b.media == "text/event-stream" {
 		line, rest, complete := bytes.Cut(b.rest, []byte("\n"))
 		if !complete {
 			break
 		}
 		b.rest = rest
-		if data, ok := bytes.CutPrefix(line, []byte("data:")); ok || b.media == api.MediaNDJSON && len(line) > 0 {
+		if data, ok := bytes.CutPrefix(line, []byte("data:")); ok || b.media == "application/x-ndjson" && len(line) > 0 {
 			b.check(data)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/web/api"
 	"github.com/waxwing-mq/waxwing/web/webtest"
 )
 
@@ -33,16 +32,16 @@ func TestCheckedReportsDifferences(t *testing.T) {
 		media, body string
 		valid       bool
 	}{
-		{"", 200, api.MediaJSON, `{"items":[]}`, true},
-		{"", 201, api.MediaJSON, `{"items":[]}`, false},
+		{"", 200, "application/json", `{"items":[]}`, true},
+		{"", 201, "application/json", `{"items":[]}`, false},
 		{"", 200, "text/plain", `{"items":[]}`, false},
-		{"", 200, api.MediaJSON, `{"items":[],"next":1}`, false},
-		{"", 200, api.MediaJSON, `{"items":[],"other":1}`, false},
-		{"", 200, api.MediaJSON, `{"items":[{}]}`, false},
-		{"", 403, api.MediaProblem, `{}`, false},
-		{"/a/records", 200, api.MediaNDJSON, "{\"event\":\"end\"}\n", true},
-		{"/a/records", 200, api.MediaNDJSON, "{}\n", false},
-		{"/a/records", 200, api.MediaEvents, "data: {}\n\n", false},
+		{"", 200, "application/json", `{"items":[],"next":1}`, false},
+		{"", 200, "application/json", `{"items":[],"other":1}`, false},
+		{"", 200, "application/json", `{"items":[{}]}`, false},
+		{"", 403, "application/problem+json", `{}`, false},
+		{"/a/records", 200, "application/x-ndjson", "{\"event\":\"end\"}\n", true},
+		{"/a/records", 200, "application/x-ndjson", "{}\n", false},
+		{"/a/records", 200, "text/event-stream", "data: {}\n\n", false},
 	} {
 		f := &fixedAnswer{TB: t, status: c.status, media: c.media, body: c.body}
 		answer, _ := webtest.Checked(f, f).RoundTrip(httptest.NewRequest("GET", "/v1/topics"+c.path, nil))

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/web/api"
 )
 
 // Client calls the API of one node.
@@ -102,8 +101,16 @@ func (r Response) Decode(v any) {
 	}
 }
 
+// Problem is the body of an error.
+type Problem struct {
+	Title, Detail, Code, Outcome, Rule string
+	Status, Line                       int
+	Retryable                          bool
+	PolicyVersion                      uint64 `json:"policy_version"`
+}
+
 // Problem decodes the body of an error.
-func (r Response) Problem() (p api.Problem) {
+func (r Response) Problem() (p Problem) {
 	r.t.Helper()
 	r.Decode(&p)
 	return p

@@ -8,11 +8,20 @@ import (
 	"math"
 	"slices"
 	"strings"
-
-	"github.com/waxwing-mq/waxwing/web/api"
 )
 
-func (d *document) validateText(s *api.Schema, text []byte) error {
+// schema is the part of JSON Schema that the document uses.
+type schema struct {
+	Ref        string `json:"$ref"`
+	Type       []string
+	Properties map[string]*schema
+	Required   []string
+	Values     *schema `json:"additionalProperties"`
+	Items      *schema
+	AnyOf      []*schema
+}
+
+func (d *document) validateText(s *schema, text []byte) error {
 	var v any
 	err := json.Unmarshal(text, &v)
 	if err == nil {
@@ -25,7 +34,7 @@ func (d *document) validateText(s *api.Schema, text []byte) error {
 }
 
 // validate checks a decoded JSON value. It is stricter than JSON Schema: every field must be documented.
-func (d *document) validate(s *api.Schema, v any, at string) error {
+func (d *document) validate(s *schema, v any, at string) error {
 	switch kind := typeOf(v); {
 	case s.Ref != "":
 		return d.validate(d.Components.Schemas[strings.TrimPrefix(s.Ref, "#/components/schemas/")], v, at)
@@ -59,7 +68,7 @@ func (d *document) validate(s *api.Schema, v any, at string) error {
 	return errors.Join(errs...)
 }
 
-func (d *document) validateAny(choices []*api.Schema, v any, at string) error {
+func (d *document) validateAny(choices []*schema, v any, at string) error {
 	var errs []error
 	for _, s := range choices {
 		err := d.validate(s, v, at)

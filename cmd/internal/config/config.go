@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/session"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -42,7 +42,7 @@ type Config struct {
 	IssuerPassphrase string // name of a file
 	IssuingNodes     []string
 	PolicyFile       string
-	Limits           session.Limits
+	Limits           node.Limits
 	SegmentBytes     int
 	SegmentAge       string
 	RetainEvery      string
@@ -140,7 +140,7 @@ func (s *setting) add(c *Config, item string, from cli.Origin) {
 
 // Default returns the default configuration.
 func Default() *Config {
-	c := &Config{Limits: session.DefaultLimits(), SegmentBytes: storage.SegmentBytesDefault,
+	c := &Config{Limits: node.DefaultLimits(), SegmentBytes: storage.SegmentBytesDefault,
 		ScrubRate: storage.ScrubBytesPerSecondDefault, AuditBytes: cli.AuditBytesDefault,
 		origins:     map[string]cli.Origin{rulesKey: {Text: "default"}, issuersKey: {Text: "default"}},
 		itemOrigins: map[string][]cli.Origin{}}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -41,8 +40,8 @@ func fatalReason(err error) fatalError {
 		return fatalError{cli.ExitUnreadable,
 			"the data folder has lost acknowledged data: remove the node from the cluster and let it join under a new ID with " +
 				"an empty folder"}
-	case errors.Is(err, raftlog.ErrCorrupt), errors.Is(err, storage.ErrCorrupt),
-		errors.Is(err, raftlog.ErrDiskUnreadable):
+	case errors.Is(err, cluster.ErrCorrupt), errors.Is(err, storage.ErrCorrupt),
+		errors.Is(err, cluster.ErrDiskUnreadable):
 		return fatalError{cli.ExitUnreadable,
 			"the data on the disk is damaged or unreadable: restore the data folder or replace the disk"}
 	case errors.Is(err, storage.ErrFailed):

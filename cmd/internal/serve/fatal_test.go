@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -31,8 +30,8 @@ func TestStopCodes(t *testing.T) {
 		{fmt.Errorf("%w: seal segment 1: %w", storage.ErrFailed, syscall.EIO), 71},
 		{fmt.Errorf("%w: a write of the raft log has taken 10s", cluster.ErrStalled), 72},
 		{fmt.Errorf("%w: seal segment 1: %w", storage.ErrFailed, storage.ErrStuck), 73},
-		{fmt.Errorf("raft log: read entry 5: %w: %w", raftlog.ErrDiskUnreadable, syscall.EIO), 74},
-		{fmt.Errorf("raft log: read entry 5: %w", raftlog.ErrCorrupt), 74},
+		{fmt.Errorf("raft log: read entry 5: %w: %w", cluster.ErrDiskUnreadable, syscall.EIO), 74},
+		{fmt.Errorf("raft log: read entry 5: %w", cluster.ErrCorrupt), 74},
 		{fmt.Errorf("%w: seal segment 1: %w", storage.ErrFailed, storage.ErrCorrupt), 74},
 		{fmt.Errorf("raft log: next file: %w", syscall.ENOSPC), 75},
 	} {
@@ -107,9 +106,9 @@ func TestStartFaults(t *testing.T) {
 		code int
 	}{
 		{fmt.Errorf("open storage: %w", storage.ErrCorrupt), 74},
-		{fmt.Errorf("open group: %w", raftlog.ErrCorrupt), 74},
+		{fmt.Errorf("open group: %w", cluster.ErrCorrupt), 74},
 		{fmt.Errorf("open group: raft log: %w", syscall.EIO), 70},
-		{fmt.Errorf("open group: raft log: %w: %w", raftlog.ErrDiskUnreadable, syscall.EIO), 74},
+		{fmt.Errorf("open group: raft log: %w: %w", cluster.ErrDiskUnreadable, syscall.EIO), 74},
 		{fmt.Errorf("open storage: %w: new segment 1: %w", storage.ErrFailed, syscall.EIO), 71},
 		{fmt.Errorf("open storage: %w", syscall.ENOSPC), 75},
 		{fmt.Errorf("data folder: %w", syscall.EROFS), 70},
