@@ -11,7 +11,7 @@ FUZZTIME ?= 2s
 
 # The nested modules that `make modules` checks.
 MODULES := $(patsubst %/go.mod,%,$(wildcard contrib/*/go.mod))
-MODULES += web/page/browsertest kafka/clients
+MODULES += test/browsertest test/kafkaclients
 
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
 # many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.
@@ -45,7 +45,7 @@ modules: ## vets and tests the nested modules, without the race detector
 		WAXWING_LANE=2 $(GO) test -C $$m -timeout 30m ./...; done
 
 kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
-	WAXWING_LANE=3 $(GO) test -C kafka/clients -count=1 -v -timeout 1h .
+	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h .
 
 tidy: ## after a change of go.mod: the nested modules must follow it
 	@set -e; for m in . bench/peers $(MODULES); do $(GO) mod tidy -C $$m; done
@@ -55,7 +55,7 @@ nightly: ## lanes 1 to 3
 	$(MAKE) cross test-peers kafka-clients fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
-	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./internal/mutant
+	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
 
 fmt:
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
@@ -77,7 +77,7 @@ vuln: tools ## skipped, with a word, where the vulnerability database cannot be 
 	@.ci/vuln $(BIN)/govulncheck
 
 house: ## the structure of the project, and its types on other platforms
-	WAXWING_LANE=2 $(GO) test -count=1 ./internal/house
+	WAXWING_LANE=2 $(GO) test -count=1 ./test/house
 
 fuzz: ## every fuzz target for FUZZTIME
 	@.ci/fuzz $(FUZZTIME) $(FUZZFLAGS)

@@ -9,7 +9,7 @@ x-image: &image
   image: waxwing:local
   build:
     context: .
-    dockerfile: docker/${WAXWING_TARGET:-release}.Dockerfile
+    dockerfile: deploy/docker/${WAXWING_TARGET:-release}.Dockerfile
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -91,7 +91,7 @@ services:
     volumes:
       - "pki-1:/pki:ro"
       - "data-1:/data"
-      - "./docker/policy.yaml:/policy.yaml:ro"
+      - "./deploy/docker/policy.yaml:/policy.yaml:ro"
     depends_on:
       cert-1: {condition: service_completed_successfully}
     ports: ["127.0.0.1:7420:7420"]
@@ -108,7 +108,7 @@ services:
     volumes:
       - "pki-2:/pki:ro"
       - "data-2:/data"
-      - "./docker/policy.yaml:/policy.yaml:ro"
+      - "./deploy/docker/policy.yaml:/policy.yaml:ro"
     depends_on:
       cert-2: {condition: service_completed_successfully}
 
@@ -124,7 +124,7 @@ services:
     volumes:
       - "pki-3:/pki:ro"
       - "data-3:/data"
-      - "./docker/policy.yaml:/policy.yaml:ro"
+      - "./deploy/docker/policy.yaml:/policy.yaml:ro"
     depends_on:
       cert-3: {condition: service_completed_successfully}
 

@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 // trioWait limits how long three brokers may take to start, elect or acknowledge.

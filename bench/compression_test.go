@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestCompression: every record comes back, text shrinks but by no more than 5:1, and random bytes do not.

@@ -11,8 +11,8 @@ import (
 	"runtime/debug"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 )
 
 // Conditions describe how figures were measured. Without them figures mean nothing.

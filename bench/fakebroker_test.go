@@ -10,13 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // double is a fake broker with real TLS that keeps records in memory. It acknowledges everything and stores what spoil

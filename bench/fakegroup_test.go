@@ -1,9 +1,9 @@
 package bench_test
 
 import (
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // doubleGroup is the only consumer group of a fake broker. Its members get whole batches in turn, and the first batch

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 

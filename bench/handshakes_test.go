@@ -11,11 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/bench/handshake"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/node"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // handshakesOf reads the handshakes that a broker has counted.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"github.com/waxwing-mq/waxwing/bench/handshake"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 )
 
 // handshakeCounts counts what the workers of a phase did.

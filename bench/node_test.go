@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // dial connects a client to a node in this process.

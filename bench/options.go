@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/bench/handshake"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 )
 
 // Scenario is what a bench measures.
@@ -140,7 +140,7 @@ func (o *Options) prompt(format string, values ...any) {
 	o.Prompt(fmt.Sprintf(format, values...))
 }
 
-// sequential reports whether each connection sends one record at a time, with the TLS connections of bench/handshake.
+// sequential reports whether a connection sends one record at a time, with the TLS connections of package handshake.
 func (o *Options) sequential() bool {
 	return o.Scenario == Handshake || (o.Scenario == Pub || o.Scenario == Latency) && len(o.Kex) > 0 && len(o.Reuse) > 0
 }

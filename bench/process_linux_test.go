@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 // Sizes. The defaults suit a small machine; BENCHMARKS.md has the values behind the published figures.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/bench/handshake"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestVerification runs every scenario against a fake broker that is correct or makes one mistake with one record.

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/audit"
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // auditLine has the audit fields that the tests check.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestClusterStatus: each node shows all of them; a bad id is refused before the leader hears of it; a change through a

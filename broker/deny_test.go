@@ -3,9 +3,9 @@ package broker_test
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestA04DenyOnEveryPath: a wildcard subscription whose grant overlaps a deny delivers nothing of the denied topic: no

@@ -3,7 +3,7 @@ package broker
 import (
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

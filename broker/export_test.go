@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/broker/request"
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // frontEnd is the smallest front end: it has no connection, no frames and no rules.

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // event reads frames until an event of a type comes. The end of a subscription is a failure.

@@ -15,12 +15,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/internal/memnet"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // TestO01Handshakes stalls as many handshakes as may be under way: one more is rejected at once, clients that are

@@ -8,12 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/broker/session"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // limited starts a node whose limits are changed.

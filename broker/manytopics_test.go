@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/state"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestO06Topics fills a node to one topic below its default limit: all are listed, page by page, once each and in

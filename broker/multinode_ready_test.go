@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestSeveralReadiness: an election, also one that takes seconds, does not make a node unready, since it goes on

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // closesWithin is how long after the answer to a revocation every node has ended the connections.

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestT07AcrossCluster: a session that was saved on one node resumes on every other, also when the one that gave it is

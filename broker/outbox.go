@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )

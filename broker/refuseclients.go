@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/issuer"
-	"github.com/waxwing-mq/waxwing/broker/request"
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"

@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // recordOf is one record.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestSettleRuns: a settlement names consecutive records. The answer lists those that did not count, numbered across

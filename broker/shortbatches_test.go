@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestDeliverSharesPublishers: a DELIVER for many partitions names each publisher once, if the client reads short

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestStalledNode: one of three nodes whose disk hangs ends the connections of its clients, so that they go to another

@@ -1,12 +1,12 @@
 package broker
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/call"
-	"github.com/waxwing-mq/waxwing/broker/manage"
-	"github.com/waxwing-mq/waxwing/broker/request"
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/call"
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

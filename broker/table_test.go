@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // requestOf is a good request of a kind on a topic.

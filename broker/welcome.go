@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/request"
-	"github.com/waxwing-mq/waxwing/broker/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // createClusterGroup makes a topic with records, and a group that consumes it.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // to is a record for an atomic publish.

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 const benchBytes = 256

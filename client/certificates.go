@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Certificates creates enrolment tokens and lists issued certificates. All of it needs the right "admin".

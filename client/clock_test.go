@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestLogTimeAhead: all nodes began with clocks that were 40 s or years ahead, which were set right later. Log time

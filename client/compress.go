@@ -1,8 +1,8 @@
 package client
 
 import (
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // When compression is tried.

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // DefaultConsumeWindow is the default of ConsumeOptions.Window.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // opened holds one of everything that a call can open. The context of those calls has ended.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // DeadRecord is a record that the group does not get any more, because it was delivered too often or a member rejected

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // deadOf lists the dead records of the group billing.

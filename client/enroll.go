@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/renew"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

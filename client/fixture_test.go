@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/memnet"
+	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // fixture is a fake broker, a network to it that can be cut, and a way to dial.

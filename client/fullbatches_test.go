@@ -3,7 +3,7 @@ package client
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // TestFullBatchesHoldLittleMemory: credit counts only their length, so a broker must not be able to inflate the rest.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 const groupPolicy = `

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestGroupEnsured: creating a group again succeeds with the same settings and fails with different ones. A missing

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestR03Group transfers leadership repeatedly while members on every node work on what is published. Nobody fails and

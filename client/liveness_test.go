@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // vanish takes a node's machine off all networks: nothing that was sent arrives, and no connection ends.

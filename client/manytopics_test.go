@@ -13,7 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // publishRounds publishes to the topics t.0, t.1 and so on, and calls between after each round. Every record must get

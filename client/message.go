@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // Message is a record as it was delivered. Its slices share memory with the other

@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // metadataEvery is how often topics in use are checked for new partitions.

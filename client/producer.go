@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // Limits of the buffers that are kept for reuse: of all together, and of each.

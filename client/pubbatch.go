@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // batchState is how far a batch has got.

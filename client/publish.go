@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // Publish sends one record and waits until it is durable. For throughput, use

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // messagesPerSlab is how many messages are allocated at once, at most.

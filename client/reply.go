@@ -7,8 +7,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // requestTimeoutMax is how long a broker waits for an answer at most.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // repeat says what a lost connection means for a request that was sent.

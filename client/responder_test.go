@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // echo answers with what it was asked, and who it is.

@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/snapshot"
 )
 
 // Timeouts of snapshot requests, if the caller sets none.

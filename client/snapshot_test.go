@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestNodeSnapshot saves a snapshot through the client, and checks all of it.

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestO08SmallBesideLarge: while others publish records of nearly 1 MiB and never rest, one that publishes 1 KiB at a

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Defaults of SubscribeOptions.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // T-18: the client refuses a server that is not a broker of its trust domain under the

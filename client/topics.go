@@ -6,8 +6,8 @@ import (
 	"iter"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // TopicSpec are the settings of a topic. For the Max fields 0 means unlimited.

@@ -17,16 +17,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/internal/memnet"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // testCluster is several complete nodes that form a cluster by themselves, with real mutual TLS, links, raft, raft-wal

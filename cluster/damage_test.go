@@ -15,13 +15,13 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // logFile is the size of a file of the raft log in these tests: there must be several.

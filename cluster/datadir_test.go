@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 func TestLockRefuses(t *testing.T) {

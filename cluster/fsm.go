@@ -14,14 +14,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/logtime"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/retention"
-	"github.com/waxwing-mq/waxwing/cluster/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -7,11 +7,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/waxwing-mq/waxwing/cluster/propose"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // full makes the disk of a node look full from its next start on, or not.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

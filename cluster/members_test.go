@@ -11,13 +11,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/propose"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/state"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // joiner returns the options of a node that joins a cluster: it knows one member.

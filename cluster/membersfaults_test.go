@@ -14,10 +14,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/propose"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // memberChurn is a testCluster whose members change while nodes die, come back and are cut off.

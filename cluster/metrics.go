@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/waxwing-mq/waxwing/cluster/transport"
+	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 )
 
 // metrics are the replica's counters.

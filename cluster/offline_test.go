@@ -10,8 +10,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // verifyStopped verifies a stopped node's folder as the command line does, and returns everything that is wrong with

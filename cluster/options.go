@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -1,9 +1,9 @@
 package cluster
 
 import (
-	"github.com/waxwing-mq/waxwing/cluster/propose"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
-	"github.com/waxwing-mq/waxwing/cluster/readindex"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/readindex"
 )
 
 // The results of proposals are declared in package propose. Users of a replica need only this package.

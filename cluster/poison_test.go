@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
 )
 
 // TestPoisonedLog: a command that no node can apply is not proposed. One that an earlier program left in the log is

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // resetPolicy is a step of the start: it takes the policy of `waxwing policy reset` through the log, like any other

@@ -8,7 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // TestPolicyResetInCluster: a reset on one stopped node reaches all replicas, also if that node has missed changes. If

@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // keep copies the data folder of a stopped node; back puts the copy in its place.

@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/cluster/propose"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // TestOutcomes: only errors from before raft writes an entry are rejections (docs/design.md section 4).

@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 func ignore(storage.SegmentStatus) {}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // logBuffer collects what nodes log. A line can still come when a node has stopped: nobody waits for the last of raft's

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/state"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // createLimited makes a topic with limits and returns its partition.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/cluster/clustertest"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestDamagedSegmentIsFilledAgain: when the newest segment is found damaged the raft log keeps its entries, however

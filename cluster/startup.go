@@ -7,10 +7,10 @@ import (
 	mathrand "math/rand/v2"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/logtime"
-	"github.com/waxwing-mq/waxwing/cluster/membership"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/membership"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // startupInterval is how often a starting node checks how far it has applied the log.

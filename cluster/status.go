@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

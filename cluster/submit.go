@@ -3,8 +3,8 @@ package cluster
 import (
 	"context"
 
-	"github.com/waxwing-mq/waxwing/cluster/propose"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // Submit queues a command (package state) that a client has asked for, and returns; done gets its answer. The command

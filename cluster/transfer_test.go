@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // keepPublishing publishes until it is stopped, and returns the longest time that passed between two acknowledgements.

@@ -14,13 +14,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/segment"
-	"github.com/waxwing-mq/waxwing/cluster/transport"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/memnet"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // tlsNet has the links of nodes on an in-memory network, with real mutual TLS, PEER_HELLO and raft transport.

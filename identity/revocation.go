@@ -3,7 +3,7 @@ package identity
 import (
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
 // SerialKey identifies a certificate by issuer (RFC 2253) and serial number (lower-case hex).

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Rule maps certificates of an existing PKI, which have no URI SAN, to principals. A certificate with a URI SAN is

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // records64 are 64 records of 256 bytes.

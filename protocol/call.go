@@ -1,8 +1,8 @@
 package protocol
 
 import (
-	"github.com/waxwing-mq/waxwing/protocol/codec"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Kinds of messages in this file. A comment names the answer.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
 // Kinds of messages in this file. A comment names the answer.

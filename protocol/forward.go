@@ -1,6 +1,6 @@
 package protocol
 
-import "github.com/waxwing-mq/waxwing/protocol/codec"
+import "github.com/waxwing-mq/waxwing/internal/codec"
 
 // Kinds of messages in this file. A comment names the answer.
 const (

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
 // Message is one frame's content. Pointers to the structs of this package implement it.

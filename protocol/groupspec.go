@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/protocol/codec"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // GroupSpec holds the settings of a consumer group. The client, the broker, the state machine and the command line all

@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // A new field of GroupSpec must be described, stored, compared and, if it can change, merged.

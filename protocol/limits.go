@@ -1,6 +1,6 @@
 package protocol
 
-import "github.com/waxwing-mq/waxwing/topic"
+import "github.com/waxwing-mq/waxwing/protocol/topic"
 
 // frameSlack is the room in a frame besides a batch of the maximum size: for the other fields, or for headers of stored
 // batches.

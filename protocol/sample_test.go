@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // fill says what stands in each number, text and list of a message.

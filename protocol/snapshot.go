@@ -1,7 +1,7 @@
 package protocol
 
 import (
-	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
 // Kinds of messages in this file. A comment names the answer.

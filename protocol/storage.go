@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/protocol/codec"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
 // Kinds of messages in this file. A comment names the answer.

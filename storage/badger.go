@@ -9,7 +9,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
 
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Key of a value, all big-endian, so that byte order is offset order:

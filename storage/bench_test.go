@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // BenchmarkSegments writes, seals and verifies whole segments, and reports CPU-seconds per GB: 16 KiB batches, and

@@ -12,12 +12,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // builder writes one segment: the active one, the next one, or the result of a merge. Only one goroutine uses it at a

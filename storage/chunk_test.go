@@ -9,9 +9,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // TestManyPartitionsInChunks: batches of many partitions in any order come back, from Badger and from the tails. The

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // exported opens an export of everything up to rotation n.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // Flush makes the log write everything queued and seal what was rotated, as Run would.

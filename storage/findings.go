@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // The file SCRUB records when each sealed segment was last checked, and the damage that was found. It is a separate

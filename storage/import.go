@@ -14,8 +14,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/snapshot"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // StateFunc reads the checkpoint in a snapshot. It must read all chunks.

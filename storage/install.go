@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // installTimeout is how long an install waits for the loops of the log to pause.

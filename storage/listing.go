@@ -6,8 +6,8 @@ import (
 	"math"
 	"sort"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 

@@ -6,10 +6,10 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // The file MANIFEST lists the folders of the sealed segments. It is replaced by rename:

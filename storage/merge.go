@@ -8,9 +8,9 @@ import (
 	"os"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // merge carries out a merge of the layout. If it meets damage, it leaves the inputs as they are: the node then fetches

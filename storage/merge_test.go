@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // folders lists the folders of segments, without leading zeros.

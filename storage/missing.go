@@ -6,8 +6,8 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // repairs describes what a log lacks, besides the records in damaged segments.

@@ -6,8 +6,8 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // part is the state of one partition.

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // replica describes the sealed segments at one moment, for the decisions of package plan.

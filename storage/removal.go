@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // Sealed describes a sealed segment for the search of obsolete records.

@@ -14,11 +14,11 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // replicas are two logs with the same six segments, rotated at the same entries.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Trim raises the first readable offset of a partition to low. Readers below it get ErrTrimmed. The disk space is freed

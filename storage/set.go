@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // openMax is the maximum number of open sealed segments. Each needs 4 file descriptors, 8 goroutines and 0.1 MiB.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // OffsetAt returns the offset of the first record that was appended at or after timeMs (unix ms), or the end of the

@@ -7,8 +7,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // values are what a builder writes to Badger in one step.

@@ -13,10 +13,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // pacer limits the speed of reading a segment. It is called with the number of bytes that were read. nil = no limit.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Waiter is woken once, when its partition has a record at or after From, or is dropped. It can be reused after that.

@@ -12,13 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/node"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"

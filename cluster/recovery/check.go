@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

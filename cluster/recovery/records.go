@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/topic"
 )
 
 // errSurvivorDamaged is wrapped by errors about records that a survivor has lost.

@@ -12,10 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/transport"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

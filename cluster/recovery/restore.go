@@ -15,13 +15,13 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/raftlog"
-	"github.com/waxwing-mq/waxwing/cluster/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/snapshot"
-	"github.com/waxwing-mq/waxwing/state"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // result runs a bench, which must succeed, and returns its result.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // withCompanyCA runs the openssl commands of docs/certificates.md for a node, and then more in the same shell.

@@ -94,7 +94,7 @@ func TestComposeKeys(t *testing.T) {
 func TestDockerfiles(t *testing.T) {
 	var ends []string
 	for _, target := range []string{"release", "prebuilt"} {
-		text, err := os.ReadFile("../../docker/" + target + ".Dockerfile")
+		text, err := os.ReadFile("../../deploy/docker/" + target + ".Dockerfile")
 		if err != nil {
 			t.Fatal(err)
 		}

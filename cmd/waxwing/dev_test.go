@@ -17,8 +17,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // commandLine runs the program as a user would, with its own folders for contexts and temporary files.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/powercut"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/powercut"
 )
 
 // smallDisk mounts a small file system as the data folder, or skips the test.

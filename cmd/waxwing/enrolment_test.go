@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestEnrolmentPage follows docs/enrolment.md, and then makes mistakes.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 const pythonService, nodeService, shellService = "python/service.py", "node/service.mjs", "shell/service.sh"

@@ -13,9 +13,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/history"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // members are the member processes of a consumer group.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/kafka/kafkatest"
-	"github.com/waxwing-mq/waxwing/node"
-	"github.com/waxwing-mq/waxwing/node/nodetest"
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/nodetest"
 )
 
 // TestDevKcat runs the two kcat commands exactly as dev prints them.

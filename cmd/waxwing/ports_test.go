@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestT03EveryPort sends each port everything but TLS 1.3 with a valid certificate. The connection ends within the

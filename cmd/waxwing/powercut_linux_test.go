@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/powercut"
 	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/powercut"
 )
 
 // cutPoint is a failpoint at which the power is cut, before and after one of its first hits.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestHealthBeforeReady: a node that waits for its cluster reports that it is alive, not ready, and why. Once the other

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/history"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 const recordedTopic = "recorded"

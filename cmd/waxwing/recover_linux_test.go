@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cluster"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // runbook returns the README's commands for a lost majority, in order.

@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestD03DamagedNodeOfThree stops one of three nodes, damages its sealed segments and starts it again. It repairs them

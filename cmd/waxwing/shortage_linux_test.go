@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/lane"
-	"github.com/waxwing-mq/waxwing/internal/powercut"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/powercut"
 )
 
 // shortRecords fill some segments of 1 MiB.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/lane"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 func TestUI(t *testing.T) {

@@ -21,9 +21,9 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/lane"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestU01RollingUpgrade follows docs/operations.md while clients of the old version publish and read: to the new

@@ -10,8 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/identity/workload/workloadtest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/workloadtest"
 )
 
 // TestWorkloadAPI runs a broker and commands without any certificate file.

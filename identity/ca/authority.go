@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
 // Files of a CA folder.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
 // crlLife is the time until the next update of a revocation list. Brokers continue to use an expired list, because

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/lineage"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
 // Request says what certificate is wanted.

@@ -1,9 +1,9 @@
 package adminjson
 
 import (
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // Position is where a group is in one partition.

@@ -1,8 +1,8 @@
 package adminjson
 
 import (
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/codec"
 )
 
 // Topic is a topic with its settings.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 // Site is a folder with the files of temporary brokers and their clients: certificates, policy and configurations.

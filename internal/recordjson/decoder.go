@@ -7,7 +7,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // Line is a record to publish.

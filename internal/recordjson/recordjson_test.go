@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // FuzzEncoder: Encoder writes what package json makes of a Record, and both package json and Decoder read it back.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 const timeLayout = "2006-01-02T15:04:05.000Z"

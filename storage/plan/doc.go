@@ -4,5 +4,5 @@
 // The Layout in the replicated state says which segments exist; a Replica compares one node with it.
 //
 // Every function is pure and works on numbers only. The packages storage and cluster carry out the decisions, and
-// internal/sim tests the same functions with thousands of simulated crashes.
+// test/sim tests the same functions with thousands of simulated crashes.
 package plan

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // ID names a sealed segment. The replicated log decides the names, so segments with the same ID have the same batches

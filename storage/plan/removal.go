@@ -4,8 +4,8 @@ import (
 	"math"
 	"sort"
 
-	"github.com/waxwing-mq/waxwing/batch"
-	"github.com/waxwing-mq/waxwing/topic"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Removal lists records of a compacted topic that a merge leaves out.

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 

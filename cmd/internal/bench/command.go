@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/bench/handshake"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/handshake"
 )
 
 func newBenchAllCommand(a *cli.App) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/identity/renew"
+	"github.com/waxwing-mq/waxwing/internal/renew"
 )
 
 func newCertAgent(a *cli.App) *cobra.Command {

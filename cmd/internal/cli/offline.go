@@ -8,7 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 
-	"github.com/waxwing-mq/waxwing/audit"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 

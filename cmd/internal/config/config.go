@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/tlstrace"
+	"github.com/waxwing-mq/waxwing/internal/tlstrace"
 )
 
 // traceHandshake connects as the orders service, and shows each message of the TLS handshake as it was on the wire.

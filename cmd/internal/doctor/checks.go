@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/tlstrace"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/tlstrace"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

@@ -13,13 +13,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/doctor"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // setup is how a client is set up: the values of its flags, which a case breaks.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/kafka/probe"
+	"github.com/waxwing-mq/waxwing/internal/probe"
 )
 
 // kafkaPort does what a Kafka client does: it asks one broker for all brokers, and connects to each.

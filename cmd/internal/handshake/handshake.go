@@ -14,7 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/tlstrace"
+	"github.com/waxwing-mq/waxwing/internal/tlstrace"
 )
 
 const publicHint = "if the server is not a Waxwing broker, add --public"

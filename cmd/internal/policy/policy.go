@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
-	"github.com/waxwing-mq/waxwing/policy"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/waxwing-mq/waxwing/batch"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // FuzzJSONLines checks that pub reads every record as sub prints it.

@@ -10,12 +10,12 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

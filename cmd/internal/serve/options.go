@@ -6,13 +6,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/waxwing-mq/waxwing/audit"
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/node"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 

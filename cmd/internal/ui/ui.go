@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/web/proxy"
+	"github.com/waxwing-mq/waxwing/internal/proxy"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {

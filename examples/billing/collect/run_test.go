@@ -3,9 +3,9 @@ package collect_test
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/brokertest"
 	"github.com/waxwing-mq/waxwing/examples/billing/collect"
 	"github.com/waxwing-mq/waxwing/examples/orders/publish"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // Both services run against a whole node: one reads exactly what the other has published, and both report the same.

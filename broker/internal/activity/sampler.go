@@ -1,0 +1,102 @@
+package activity
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	interval   = 5 * time.Second
+	samplesMax = int(15*time.Minute/interval) + 1
+)
+
+// Sample holds the totals of one interval.
+type Sample struct {
+	Time time.Time
+	In   float64 // records per second that the cluster appended
+	Out  float64 // records per second that this node delivered
+	Lag  uint64  // of all groups that one LagMeter can measure
+}
+
+// Report is the recent activity. Nobody may change what it refers to.
+type Report struct {
+	History []Sample               // the oldest first
+	Rates   map[topic.Name]float64 // records per second in the last interval, without idle topics
+}
+
+// Sampler makes reports. The zero value is ready.
+type Sampler struct {
+	Delivered atomic.Int64 // records since the last sample; sessions add to it
+
+	report atomic.Pointer[Report]
+}
+
+// Report returns the latest report.
+func (s *Sampler) Report() Report {
+	if r := s.report.Load(); r != nil {
+		return *r
+	}
+	return Report{}
+}
+
+// Run takes samples until ctx ends.
+func (s *Sampler) Run(ctx context.Context, view func() *state.View) {
+	before, since := view(), time.Now()
+	for range tick.Every(ctx, interval) {
+		after, now := view(), time.Now()
+		if seconds := now.Sub(since).Seconds(); seconds >= 1 { // after a pause, two ticks can come at once
+			s.sample(before, after, now, seconds)
+			before, since = after, now
+		}
+	}
+}
+
+func (s *Sampler) sample(before, after *state.View, now time.Time, seconds float64) {
+	history := s.Report().History
+	next, sample := &Report{}, Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
+	if len(history) > 0 && before.Applied() == after.Applied() {
+		sample.Lag = history[len(history)-1].Lag
+	} else {
+		next.Rates, sample.Lag = rates(before, after, seconds), totalLag(after)
+	}
+	for _, rate := range next.Rates {
+		sample.In += rate
+	}
+	// Appending does not touch the samples that earlier reports show.
+	next.History = append(history[max(0, len(history)+1-samplesMax):], sample)
+	s.report.Store(next)
+}
+
+func rates(before, after *state.View, seconds float64) map[topic.Name]float64 {
+	rates := map[topic.Name]float64{}
+	after.Topics("", func(t *state.Topic) bool {
+		for _, id := range t.Partitions {
+			if added := after.NextOffset(id) - before.NextOffset(id); added > 0 {
+				rates[t.Name] += float64(added) / seconds
+			}
+		}
+		return true
+	})
+	return rates
+}
+
+func totalLag(view *state.View) (total uint64) {
+	meter := LagMeter{View: view, Include: func(topic.Name) bool { return true }}
+	for g := range view.Groups("") {
+		lag, complete := meter.Lag(g)
+		total += lag
+		if !complete {
+			break
+		}
+	}
+	for g := range view.KafkaGroups("") {
+		lag, _ := meter.KafkaLag(g)
+		total += lag
+	}
+	return total
+}

@@ -1,0 +1,84 @@
+package authority
+
+import (
+	"encoding/hex"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// Sync puts the state's policy and revocation list in force. Concurrent calls wait for each other, so an older list
+// never replaces a newer one.
+func (a *Authority) Sync() {
+	a.syncing.Lock()
+	defer a.syncing.Unlock()
+	view := a.options.Replica.View()
+	a.syncPolicy(view.Policy())
+	a.syncRevocations(view)
+	a.options.Synced(view)
+}
+
+// CatchUp is Sync if the state holds something that is not in force yet. Call it between reading records and sending
+// them: if changed is true, the right to them may have ended, and it must be checked again.
+func (a *Authority) CatchUp() (changed bool) {
+	if view := a.options.Replica.View(); a.Policy().Version() >= view.Policy().Version &&
+		a.revoked.Load() >= view.RevocationVersion() {
+		return !a.Valid()
+	}
+	a.Sync()
+	return true
+}
+
+// syncPolicy compiles a new document. If it does not compile on this node, everything is denied.
+func (a *Authority) syncPolicy(d state.PolicyDoc) {
+	if d.Version <= a.Policy().Version() {
+		return
+	}
+	p, err := policy.Compile(d.Document, d.Version)
+	if err != nil {
+		err = fmt.Errorf("policy version %d does not compile on this node, everything is denied: %w", d.Version, err)
+		a.options.Logger.Error("policy cannot be used", "error", err)
+		a.err.Store(&err)
+		a.policy.Store(policy.DenyAll(d.Version))
+		return
+	}
+	a.err.Store(nil)
+	a.options.Compiled(p)
+	a.policy.Store(p)
+	a.options.Logger.Info("policy in force", "version", d.Version, "by", d.By)
+}
+
+// syncRevocations gives identity the replicated list if it has changed.
+func (a *Authority) syncRevocations(view *state.View) {
+	if view.RevocationVersion() <= a.revocations {
+		return
+	}
+	a.revocations = view.RevocationVersion()
+	list := revocationsOf(view.Revocations())
+	list.Version = a.revocations
+	a.options.Identity.SetRevocations(list)
+	a.options.Revoked()
+	a.revoked.Store(a.revocations)
+}
+
+func revocationsOf(list []state.Revocation) identity.Revocations {
+	r := identity.Revocations{Identities: map[identity.Principal]struct{}{}, SPKI: map[[32]byte]struct{}{},
+		Serials: map[identity.SerialKey]struct{}{}}
+	for _, e := range list {
+		switch e.Kind {
+		case state.RevokeIdentity:
+			r.Identities[identity.Principal(e.Value)] = struct{}{}
+		case state.RevokeSPKI:
+			var hash [32]byte
+			if n, err := hex.Decode(hash[:], []byte(e.Value)); err == nil && n == len(hash) {
+				r.SPKI[hash] = struct{}{}
+			}
+		case state.RevokeSerial:
+			r.Serials[identity.SerialKey{Issuer: e.Issuer, Serial: lineage.ID(e.Value)}] = struct{}{}
+		}
+	}
+	return r
+}

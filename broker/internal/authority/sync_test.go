@@ -1,0 +1,40 @@
+package authority_test
+
+import (
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+)
+
+// TestA06LostAdmin applies a policy just as another change takes admin away from the caller, before the broker has put
+// that change in force: the right is decided by the version that is replaced.
+func TestA06LostAdmin(t *testing.T) {
+	n := brokertest.Start(t, brokertest.Options{})
+	mallory := n.Dial(t, "mallory") // brokertest.Policy makes everybody an admin
+	release := authority.HoldSync(n.Broker.Authority())
+	held := true
+	defer func() {
+		if held {
+			release()
+		}
+	}()
+	r, _, err := n.Replica.ProposeAndWait(t.Context(),
+		state.Encode(&state.SetPolicy{Expect: 1,
+			Document: []byte(brokertest.PolicyFor("c", "publish", `">"`)), By: "test"}))
+	if err != nil || !r.Status.Done() {
+		t.Fatal(r, err)
+	}
+	id := mallory.Send(&protocol.PolicyApply{Expect: r.Version, Force: true, Document: []byte(brokertest.Policy)})
+	mallory.Request(&protocol.Ping{Payload: id}) // the request before it was dispatched
+	release()
+	held = false
+	if m := mallory.Receive(); brokertest.Code(m) != protocol.CodeDenied {
+		t.Errorf("a policy applied without admin: %#v", m)
+	}
+	if v := n.Replica.View().Policy().Version; v != r.Version {
+		t.Errorf("the policy has version %d, want %d", v, r.Version)
+	}
+}

@@ -1,0 +1,103 @@
+package call
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// peerResponder is a link over which another node sends requests to the responders of this one.
+type peerResponder struct {
+	router *Router
+	link   *peer.Link
+}
+
+// patternsPerFrame keeps RESPONDERS frames inside their limit.
+const patternsPerFrame = 1_000
+
+// ServeNode serves the requests that another node sends over a link, until the link ends.
+func (rt *Router) ServeNode(c *peer.Conn) {
+	l := &peerResponder{router: rt}
+	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, OnMessage: l.onMessage})
+	rt.mu.Lock()
+	rt.peerLinks[l] = struct{}{}
+	for list := range slices.Chunk(rt.responders.Patterns(), patternsPerFrame) {
+		l.link.Notify(&protocol.Responders{Added: list})
+	}
+	rt.mu.Unlock()
+	rt.wakePeer(c.Node()) // it is up; this node may be waiting to reconnect
+	err := l.link.Run(context.Background())
+	rt.mu.Lock()
+	delete(rt.peerLinks, l)
+	rt.mu.Unlock()
+	rt.node.Logger.Debug("link for requests ended", "peer", c.Node(), "error", err)
+}
+
+// announceLocked tells the other nodes which patterns were added or removed. A node that does not read loses its link,
+// and gets the whole list when it reconnects.
+func (rt *Router) announceLocked(m *protocol.Responders) {
+	for l := range rt.peerLinks {
+		if l.link.QueuedBytes() >= nodeLinkBytes {
+			l.link.Close()
+			continue
+		}
+		l.link.Notify(m)
+	}
+}
+
+func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
+	switch m := m.(type) {
+	case *protocol.PeerSeen:
+		l.link.Reply(id, &protocol.Revoked{Seen: l.router.seen.has(&m.Entry)})
+		return nil
+	case *protocol.ClientList:
+		l.link.Reply(id, l.clients(m))
+		return nil
+	case *protocol.PeerCall:
+		return l.onCall(id, m)
+	}
+	return fmt.Errorf("the other node sent %v", m.Kind())
+}
+
+// onCall gives a request to a responder of this node.
+func (l *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
+	name, err := topic.ParseName(m.Topic)
+	if err != nil {
+		return err
+	}
+	l.router.node.Authority.CatchUp()
+	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
+	if authVersion != l.router.node.Authority.Version() {
+		l.answer(id, nil, &request.Error{Code: protocol.CodeStale, Outcome: protocol.OutcomeRejected,
+			Text: "the nodes do not have the same policy and revocations yet; try again"})
+		return nil
+	}
+	timeout := min(time.Duration(m.TimeoutMs)*time.Millisecond, requestTimeoutMax)
+	fail := l.router.assign(&pendingRequest{topic: name, until: time.Now().Add(timeout), publisher: m.Publisher,
+		spki: m.SPKI, authVersion: authVersion, record: m.Record,
+		done: func(r *protocol.Reply, fail *request.Error) { l.answer(id, r, fail) }})
+	if fail != nil {
+		l.answer(id, nil, fail)
+	}
+	return nil
+}
+
+// answer sends a reply, or its error.
+func (l *peerResponder) answer(id uint64, r *protocol.Reply, fail *request.Error) {
+	if fail == nil && l.link.QueuedBytes() >= nodeLinkBytes {
+		fail = unanswered(protocol.CodeOverloaded,
+			"the answer was dropped, because the connection between two nodes is too slow")
+	}
+	if fail != nil {
+		l.link.Reply(id, fail.Message())
+		return
+	}
+	l.link.Reply(id, r)
+}

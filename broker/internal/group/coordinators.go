@@ -1,0 +1,247 @@
+package group
+
+import (
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	// registerWait is how long after an election no records are leased, so that members can register the records that
+	// they hold.
+	registerWait = 2 * time.Second
+)
+
+// RetryDelay is the time between two tries to reach a coordinator, or to read records that this node could not read.
+const RetryDelay = 100 * time.Millisecond
+
+// Options configure Coordinators.
+type Options struct {
+	NodeID    string
+	Replica   *cluster.Replica
+	Store     *storage.Log
+	Authority *authority.Authority
+	Identity  *identity.Source
+	Logger    *slog.Logger
+
+	// Failed counts an error that no client gets.
+	Failed func(*request.Error)
+
+	// Connected is called when members of this node can register with a leader.
+	Connected func()
+}
+
+// Coordinators are the coordinators of all consumer groups, as one node sees them: those on this node while it is the
+// leader, and otherwise those at the other end of a link to the leader. Their methods may be called by many goroutines.
+type Coordinators struct {
+	options Options
+	work    sync.WaitGroup // loops of coordinators
+	stopped chan struct{}  // closed by Close
+
+	connector  *peer.Reconnector
+	linkNeeded atomic.Bool                // a member wants to register with another node
+	link       atomic.Pointer[leaderLink] // nil = none is open
+
+	mu      sync.Mutex
+	closed  bool                           // Guarded by mu.
+	term    uint64                         // Guarded by mu. 0 = this node does not lead.
+	since   time.Time                      // Guarded by mu. When that was noticed.
+	sinceMs int64                          // Guarded by mu. The same, in log time.
+	byGroup map[state.GroupID]*coordinator // Guarded by mu.
+	reached chan struct{}                  // Guarded by mu. Closed and replaced by onConnected.
+}
+
+// New makes the coordinators of a node.
+func New(o Options) *Coordinators {
+	c := &Coordinators{options: o, stopped: make(chan struct{}), reached: make(chan struct{})}
+	c.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: c.linkTarget, Serve: c.serveLeaderLink,
+		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
+			return o.Replica.OpenLink(ctx, to, protocol.PeerGroup)
+		},
+		Failed: func(to peer.Node, err error) {
+			o.Logger.Debug("no link to the coordinators of groups", "leader", to.ID, "error", err)
+		},
+		PauseMin: RetryDelay, PauseMax: RetryDelay})
+	return c
+}
+
+// Run follows the leadership until ctx ends.
+func (c *Coordinators) Run(ctx context.Context) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	source := c.options.Replica.Leadership()
+	work.Go(func() { source.Follow(ctx, c.connector) })
+	for l := range source.Changes(ctx) {
+		c.followTerm(l)
+		if l.Ready {
+			c.onConnected()
+		}
+	}
+}
+
+// onConnected announces that this node has begun to coordinate, or has opened a link to the leader.
+func (c *Coordinators) onConnected() {
+	c.mu.Lock()
+	close(c.reached)
+	c.reached = make(chan struct{})
+	c.mu.Unlock()
+	c.options.Connected()
+}
+
+// awaitLeader waits for a link to the leader, or until this node coordinates: then the link is nil. ok is false if ctx
+// ends first.
+func (c *Coordinators) awaitLeader(ctx context.Context) (_ *leaderLink, ok bool) {
+	for {
+		now, changed := c.options.Replica.Leadership().Watch()
+		c.mu.Lock()
+		term, reached := c.term, c.reached
+		c.mu.Unlock()
+		if !now.Self {
+			if l := c.leaderLink(); l != nil {
+				return l, true
+			}
+		} else if term == now.Term {
+			return nil, true
+		}
+		select {
+		case <-changed:
+		case <-reached:
+		case <-ctx.Done():
+			return nil, false
+		}
+	}
+}
+
+// followTerm starts with no coordinators in each term: leases are valid for one term only.
+func (c *Coordinators) followTerm(l leader.Info) {
+	term := uint64(0)
+	if l.Ready {
+		term = l.Term
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if term != c.term && !c.closed {
+		c.endAllLocked(errNotCoordinator)
+		c.term, c.since, c.sinceMs = term, time.Now(), c.options.Replica.LogTimeMs()
+	}
+}
+
+// endAllLocked ends and forgets all coordinators.
+func (c *Coordinators) endAllLocked(why *request.Error) {
+	for _, l := range c.byGroup {
+		l.close(why)
+	}
+	c.term, c.byGroup = 0, map[state.GroupID]*coordinator{}
+}
+
+// Close ends all coordinators and waits for their loops.
+func (c *Coordinators) Close() {
+	c.mu.Lock()
+	if !c.closed {
+		c.closed = true
+		close(c.stopped)
+		c.endAllLocked(request.ErrShutdown)
+	}
+	c.mu.Unlock()
+	c.work.Wait()
+}
+
+// Refresh ends the coordinators of deleted groups, and lets the others check rights and settings again.
+func (c *Coordinators) Refresh(view *state.View) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, l := range c.byGroup {
+		if _, fail := l.group(view); fail != nil {
+			l.close(fail)
+			delete(c.byGroup, id)
+		}
+		l.signal()
+	}
+}
+
+// Count is the number of groups that this node coordinates.
+func (c *Coordinators) Count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.byGroup)
+}
+
+// Register registers a member with the coordinator of its group, here or on the leader. held are the records that it
+// already holds. It returns nil if the coordinator cannot be reached yet: try again after RetryDelay.
+func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
+	if c.options.Replica.IsLeader() {
+		if l := c.coordinatorOf(g); l != nil {
+			if r := (&member{Member: *m, coordinator: l, node: c.options.NodeID}); l.join(r, held) == nil {
+				return r
+			}
+		}
+		return nil
+	}
+	if l := c.leaderLink(); l != nil {
+		return l.register(g, m, held)
+	}
+	return nil
+}
+
+// coordinatorOf returns the coordinator of a group and creates it if necessary. It is nil if this node is not the
+// leader.
+func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.term == 0 {
+		return nil
+	}
+	l := c.byGroup[g.ID]
+	if l != nil && l.resets == g.Resets {
+		return l
+	}
+	if l != nil {
+		l.close(ErrReset)
+	}
+	l = &coordinator{options: &c.options, work: &c.work, name: g.Name, id: g.ID, resets: g.Resets,
+		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{}}
+	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it
+		l.leasesFrom = c.since.Add(registerWait)
+	}
+	rand.Read(l.secret[:])
+	l.restoreDetached(g)
+	c.byGroup[g.ID] = l
+	return l
+}
+
+func (c *Coordinators) newTable(g *state.Group) *lease.Table {
+	t := lease.New(settingsOf(g))
+	if needsLookahead(&g.Spec) {
+		t = lease.NewMarked(settingsOf(g))
+	}
+	t.When = c.timeOfLog
+	t.RemovedBelow = func(id topic.PartitionID) topic.Offset {
+		p, _ := c.options.Replica.View().Partition(id)
+		return p.RemovedBelow
+	}
+	return t
+}
+
+// timeOfLog converts a log time to a time of this node's monotonic clock.
+func (c *Coordinators) timeOfLog(logMs int64) time.Time {
+	wait := logMs - c.options.Replica.LogTimeMs()
+	if wait <= 0 {
+		return time.Time{} // it is past
+	}
+	return time.Now().Add(time.Duration(wait) * time.Millisecond)
+}

@@ -1,0 +1,98 @@
+package group
+
+import (
+	"crypto/subtle"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// DetachedMax is how many detached leases an identity can have in one group.
+const DetachedMax = 10_000
+
+var errDetachedMax = &request.Error{Code: protocol.CodeLimit, Outcome: protocol.OutcomeRejected,
+	Limit: "leases_per_identity",
+	Text:  fmt.Sprintf("this identity has %d leases in the group, which is the limit; settle some first", DetachedMax)}
+
+// nameOf returns the name of a holder in the table. Members choose their own names, so they must not know this one.
+func (l *coordinator) nameOf(h state.Holder) (name lease.Member) {
+	subtle.XORBytes(name[:], h[:], l.secret[:])
+	return name
+}
+
+// restoreDetached adds the detached leases of earlier leaders to a new coordinator. Their ack wait starts again,
+// because extensions are not replicated.
+func (l *coordinator) restoreDetached(g *state.Group) {
+	view, now := l.options.Replica.View(), time.Now()
+	for _, id := range Partitions(view, g) {
+		cur, _ := view.Cursor(l.id, id)
+		for at, h := range cur.DetachedLeases() {
+			l.table.Register(now, l.nameOf(h), lease.Record{Partition: id, Offset: at}, cur.Attempt(at).Count+1)
+		}
+	}
+}
+
+// Detach implements Registration.
+func (m *member) Detach(held []protocol.HeldRecord, done func(int, *request.Error)) {
+	l, holder := m.coordinator, state.HolderOf(string(m.Principal))
+	items, fail := m.transfer(held, l.nameOf(holder))
+	if len(items) == 0 {
+		done(0, fail)
+		return
+	}
+	cmd := state.Encode(&state.DetachLeases{Group: l.name, ID: l.id, Resets: l.resets, Holder: holder, Items: items})
+	l.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
+		count, fail := 0, l.proposalError(&r, err)
+		switch {
+		case fail == nil:
+			count = len(items)
+		case len(r.Offsets) > 0 && r.Offsets[0] > 0: // a limit stopped it there
+			count, fail = int(r.Offsets[0]), nil
+		}
+		l.onDetached(items, count)
+		done(count, fail)
+	})
+}
+
+// transfer moves the member's leases to another name in the table. It stops at the limit, or at a lease that has ended.
+func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []state.Lease, _ *request.Error) {
+	l := m.coordinator
+	may := l.allowedPartitions(m.Principal, l.options.Replica.View())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed != nil {
+		return nil, l.closed
+	}
+	m.Window = 0
+	for _, h := range held {
+		if l.table.Held(to) >= DetachedMax {
+			return items, errDetachedMax
+		}
+		r := lease.Record{Partition: topic.PartitionID(h.ID), Offset: topic.Offset(h.Offset)}
+		if may == nil || !may(r.Partition) || !l.table.Transfer(m.Name, to, r, h.Attempt) {
+			break
+		}
+		items = append(items, state.Lease{Partition: r.Partition, Offset: r.Offset, Attempt: h.Attempt})
+	}
+	return items, nil
+}
+
+// onDetached starts the ack wait of the first count leases. It frees the other records, which no client gets.
+func (l *coordinator) onDetached(items []state.Lease, count int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	for i, item := range items {
+		if r := (lease.Record{Partition: item.Partition, Offset: item.Offset}); i < count {
+			l.table.Undo(now, r)
+		} else {
+			l.table.Done(r, now)
+		}
+	}
+	l.signal()
+}

@@ -1,0 +1,41 @@
+package lease_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// BenchmarkTable takes a record, settles it and reports it as applied, while seven other members hold 1,000 each. One
+// round leases 100 records. An operation is one record.
+func BenchmarkTable(b *testing.B) {
+	const others, window, turn = 7, 1000, 100
+	table, cursor, part, now := lease.New(time.Hour, 0), new(state.Cursor), topic.PartitionID(1), time.Now()
+	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 1 << 40, true }
+	may := func(topic.PartitionID) bool { return true }
+	table.SetParts([]topic.PartitionID{part}, source)
+	for m := range others {
+		table.Take(now, lease.Member{byte(m + 1)}, window, source, may)
+	}
+	me, done := lease.Member{100}, 0
+	b.ReportAllocs()
+	for b.Loop() {
+		if done++; done%turn != 1 {
+			continue
+		}
+		table.Expire(now)
+		for _, g := range table.Take(now, me, turn, source, may) {
+			for i := range g.Count {
+				r := lease.Record{Partition: part, Offset: g.Offset + topic.Offset(i)}
+				if table.Settle(now, me, r, g.Attempt, cursor) != lease.Accepted {
+					b.Fatal("not accepted")
+				}
+				table.Done(r, time.Time{})
+			}
+		}
+		table.Due()
+	}
+}

@@ -1,0 +1,161 @@
+package group
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	lookaheadRecords = 1_024       // read ahead per partition before leasing; 8 bytes each
+	lookaheadRetry   = time.Second // after an error
+	lookaheadBytes   = 256 << 10   // of one read
+)
+
+// needsLookahead reports whether the coordinator must read a group's records before it assigns them.
+func needsLookahead(spec *state.GroupSpec) bool {
+	return spec.Order == protocol.OrderKey || len(spec.Filters) > 0
+}
+
+// lookahead is the state of a coordinator's reads: it decides by keys and headers. The loop owns it.
+type lookahead struct {
+	buf    []byte
+	waiter *storage.Waiter // for a record that is not readable yet; nil = none
+}
+
+// unmarkedLocked returns a record that was not read yet and that a member could take.
+func (l *coordinator) unmarkedLocked(view *state.View) (r lease.Record, ok bool) {
+	if len(l.skipped.list) >= state.SettleItemsMax {
+		return r, false
+	}
+	for _, m := range l.members {
+		if may := l.allowedPartitions(m.Principal, view); may != nil && m.Window > l.table.Held(m.Name) {
+			if r, ok = l.table.Unmarked(l.source(view), may); ok {
+				return r, true
+			}
+		}
+	}
+	return r, false
+}
+
+// lookAhead reads the records from r on, and marks them in the table. It returns when to read again. Zero means that a
+// signal follows.
+func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Record) (again time.Time) {
+	a.cancel(l.options.Store)
+	buf, _, records, err := l.options.Store.Read(r.Partition, r.Offset, lookaheadBytes, a.buf[:0])
+	a.buf = buf
+	switch {
+	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will know
+		return time.Now().Add(RetryDelay)
+	case err == nil && records == 0: // the state has it before it is readable
+		a.waiter = &storage.Waiter{Partition: r.Partition, From: r.Offset, Wake: l.signal}
+		if !l.options.Store.AddWaiter(a.waiter) {
+			l.signal()
+		}
+		return time.Time{}
+	}
+	if err == nil && l.skipRemoved(buf, r) {
+		return time.Time{}
+	}
+	var marks []lease.Mark
+	if err == nil {
+		marks, err = l.marks(spec, buf, r)
+	}
+	if err != nil {
+		l.options.Logger.Error("records of a group cannot be read", "group", l.name, "partition", r.Partition, "offset",
+			r.Offset, "error", err)
+		return time.Now().Add(lookaheadRetry)
+	}
+	l.mu.Lock()
+	l.table.Learn(r, marks)
+	l.skipped.add(r, marks)
+	l.mu.Unlock()
+	l.signal()
+	if cap(a.buf) > 2*lookaheadBytes {
+		a.buf = nil
+	}
+	return time.Time{}
+}
+
+// skipRemoved skips in one step a long run of offsets from r on whose records compaction has removed, if there is one.
+func (l *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
+	var b batch.Batch
+	if _, err := batch.Parse(buf, &b); err != nil {
+		return false // marks reports it
+	}
+	removed := b.Removed.From(b.BaseOffset)
+	count := uint32(min(removed.NextOut(r.Offset)-r.Offset, skipMax))
+	if count < lookaheadRecords {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.table.Skip(r, count)
+	l.skipped.addRange(r, count)
+	l.signal()
+	return true
+}
+
+func (a *lookahead) cancel(log *storage.Log) {
+	if a.waiter != nil {
+		log.RemoveWaiter(a.waiter)
+		a.waiter = nil
+	}
+}
+
+// marks returns the marks of the records in buf, from one record on.
+func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Mark, err error) {
+	known, ok := l.options.Replica.View().Cursor(l.id, from.Partition)
+	if !ok {
+		return nil, nil // its topic was deleted just now
+	}
+	// skipTo marks the offsets whose records were removed, and reports whether there is room for more marks.
+	skipTo := func(at topic.Offset) bool {
+		for len(marks) < lookaheadRecords && from.Offset+topic.Offset(len(marks)) < at {
+			marks = append(marks, lease.Skipped)
+		}
+		return len(marks) < lookaheadRecords
+	}
+	var b batch.Batch
+	now := l.options.Replica.LogTimeMs()
+	for skipTo(b.End()) && len(buf) > 0 {
+		if buf, err = batch.Parse(buf, &b); err != nil {
+			return nil, err
+		}
+		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
+			switch {
+			case !skipTo(at):
+				return false
+			case at < from.Offset:
+			case b.Expired(r, now) && !known.Redelivered(at), !matches(spec.Filters, r.Headers):
+				marks = append(marks, lease.Skipped)
+			case spec.Order == protocol.OrderKey && r.Key != nil:
+				marks = append(marks, l.table.KeyMark(r.Key))
+			default:
+				marks = append(marks, lease.Free)
+			}
+			return true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return marks, nil
+}
+
+// matches reports whether each filter matches one of the headers.
+func matches(filters []protocol.HeaderFilter, headers batch.Headers) bool {
+	for _, f := range filters {
+		if !slices.ContainsFunc(headers, func(h batch.Header) bool { return f.Matches(h.Name, h.Value) }) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,99 @@
+package group
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// WindowMax is how many records a member can hold.
+const WindowMax = 10_000
+
+// Member is a consumer that wants records of a group.
+type Member struct {
+	Name      lease.Member
+	Principal identity.Principal
+	SPKI      [32]byte
+	Window    int // maximum number of records it holds
+	Receiver  Receiver
+}
+
+// Receiver receives the leases of a member. Its methods must not block: the coordinator calls them with its lock held.
+type Receiver interface {
+	// Leased adds records that the member holds from now on. They are readable on nodes that have applied index.
+	// A call without ranges says that there are no records for the member now.
+	Leased(ranges []lease.Range, index uint64)
+
+	// Ended says that the registration has ended, and why. If Moved(fail), the member should register again.
+	Ended(fail *request.Error)
+}
+
+// Registration is a member's entry at the coordinator of its group.
+type Registration interface {
+	// Settle settles records, in the order of calls. done gets the answer once it is in the log. It must not block, and
+	// the answer is valid until it returns.
+	Settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error))
+
+	// Detach moves leases to the member's identity, in order, and the member gets no more. Once that is in the log,
+	// done gets the number of leases that were moved. It must not block.
+	Detach(held []protocol.HeldRecord, done func(int, *request.Error))
+
+	// GiveBack returns records that were never sent. They can be leased again after the given time.
+	GiveBack(g lease.Range, after time.Duration)
+
+	// Leave ends the registration and frees the records that the member holds. Only those in delivered count as
+	// deliveries.
+	Leave(delivered []protocol.HeldRecord)
+}
+
+// Moved reports whether an error means that the coordinator is moving to another node. The member then registers again,
+// and its client notices nothing.
+func Moved(fail *request.Error) bool {
+	return fail.Outcome == protocol.OutcomeUnknown || fail.Code == protocol.CodeNotLeader ||
+		fail.Code == protocol.CodeShutdown || fail.Code == protocol.CodeStale
+}
+
+// NotFound is the answer when there is no such group.
+func NotFound(name topic.Name) *request.Error {
+	return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
+		Text: fmt.Sprintf("group %s does not exist; to create it, run: waxwing group create %s --topic TOPIC", name,
+			name)}
+}
+
+// NotNative is NotFound, unless the view has a Kafka group of that name.
+func NotNative(view *state.View, name topic.Name) *request.Error {
+	if _, ok := view.KafkaGroup(name); ok {
+		return request.FromResult(new(state.NotNative(name)))
+	}
+	return NotFound(name)
+}
+
+// CheckSettlements checks the operations and the number of records.
+func CheckSettlements(items []protocol.Settlement) *request.Error {
+	records := 0
+	for i := range items {
+		if op := items[i].Op; op < protocol.SettleAck || op > protocol.SettleExtend {
+			return request.Invalid("settlement %d: unknown operation %d", i, op)
+		}
+		if records += int(items[i].Count); items[i].Count == 0 || records > protocol.SettledMax {
+			return request.Invalid("settlement %d has %d records; each needs at least 1, and all together at most %d",
+				i, items[i].Count,
+				protocol.SettledMax)
+		}
+	}
+	return nil
+}
+
+// member is what the coordinator of a group knows of one member.
+type member struct {
+	Member
+	coordinator *coordinator
+	node        string // that it is connected to
+	idleSent    bool   // Guarded by coordinator.mu.
+}

@@ -1,0 +1,56 @@
+package group
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// ErrCompacted means that compaction has removed a record.
+var ErrCompacted = errors.New("a later record with the same key has replaced the record")
+
+// RecordReader reads single records. It keeps the batch of the last one, since the next one is often beside it.
+type RecordReader struct {
+	Log   *storage.Log
+	buf   []byte
+	batch batch.Batch // parsed from buf; Count 0 = none
+}
+
+// At finds a record: its batch and its bytes, as batch.Scan accepts them. Both are valid until the next call.
+func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, []byte, error) {
+	if b := &r.batch; b.Count == 0 || b.Partition != id || at < b.BaseOffset || at >= b.End() {
+		if err := r.read(id, at); err != nil {
+			return nil, nil, err
+		}
+	}
+	var found []byte
+	err := r.batch.Each(func(offset topic.Offset, _ *batch.Record, raw []byte) bool {
+		if offset == at {
+			found = raw
+		}
+		return offset < at
+	})
+	switch {
+	case err != nil:
+		return nil, nil, fmt.Errorf("%w: partition %d: %w", storage.ErrCorrupt, id, err)
+	case found == nil:
+		return nil, nil, ErrCompacted
+	}
+	return &r.batch, found, nil
+}
+
+func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
+	r.batch.Count = 0
+	buf, _, _, err := r.Log.Read(id, at, 1, r.buf[:0])
+	if r.buf = buf; err != nil {
+		return err
+	}
+	if len(buf) == 0 {
+		return fmt.Errorf("%w: record %d of partition %d is not there yet", storage.ErrRange, at, id)
+	}
+	_, err = batch.Parse(buf, &r.batch)
+	return err
+}

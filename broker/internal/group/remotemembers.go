@@ -1,0 +1,187 @@
+package group
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// remoteQueueBytes is how much may wait to be sent to another node. Beyond it, nothing more is read from the node.
+const remoteQueueBytes = 1 << 20
+
+// remoteMembers are the members of groups that are connected to another node, as seen by the leader. One link carries
+// all of them.
+type remoteMembers struct {
+	coordinators *Coordinators
+	link         *peer.Link
+	members      map[uint64]*member // Owned by the link's reader. By the number of the registration.
+}
+
+// remoteReceiver sends the leases of one member to its node.
+type remoteReceiver struct {
+	link   *peer.Link
+	number uint64
+}
+
+// Leased implements Receiver. The members' windows bound what waits here.
+func (r remoteReceiver) Leased(ranges []lease.Range, index uint64) {
+	m := &protocol.LeaseAssign{Registration: r.number, Applied: index}
+	for _, g := range ranges {
+		m.Ranges = append(m.Ranges, toWireRange(g))
+	}
+	r.link.Notify(m)
+}
+
+// Ended implements Receiver.
+func (r remoteReceiver) Ended(fail *request.Error) {
+	r.link.Notify(&protocol.LeaseEnd{Registration: r.number, Code: fail.Code, Text: fail.Text})
+}
+
+// ServeNode serves the members that another node registers over a link, until the link ends. The members can then
+// reconnect for as long as after an election.
+func (c *Coordinators) ServeNode(conn *peer.Conn) {
+	r := &remoteMembers{coordinators: c, members: map[uint64]*member{}}
+	r.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax,
+		QueueBytesMax: remoteQueueBytes, OnMessage: r.onMessage})
+	err := r.link.Run(context.Background())
+	c.options.Logger.Info("a link to members of groups ended", "peer", conn.Node(), "members", len(r.members), "error",
+		err)
+	if len(r.members) == 0 {
+		return
+	}
+	for _, m := range r.members {
+		m.suspend()
+	}
+	select {
+	case <-time.After(registerWait):
+	case <-c.stopped:
+	}
+	for _, m := range r.members {
+		m.disconnect()
+	}
+}
+
+// onMessage handles a message of the other node.
+func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
+	switch m := m.(type) {
+	case *protocol.LeaseJoin:
+		if r.members[m.Registration] != nil {
+			return fmt.Errorf("registration %d exists already", m.Registration)
+		}
+		if fail := r.join(m); fail != nil {
+			remoteReceiver{r.link, m.Registration}.Ended(fail)
+		}
+	case *protocol.LeaseSettle:
+		return r.settle(id, m)
+	case *protocol.LeaseDetach:
+		r.detach(id, m)
+	case *protocol.PeerTakeSettle:
+		r.coordinators.settleDetached(m, func(a *protocol.TakeSettled, fail *request.Error) { r.reply(id, a, fail) })
+	case *protocol.LeaseReturn:
+		if member := r.members[m.Registration]; member != nil {
+			member.GiveBack(fromWireRange(&m.Range), time.Duration(min(m.DelayMs, state.DelayMsMax))*time.Millisecond)
+		}
+	case *protocol.LeaseLeave:
+		if member := r.members[m.Registration]; member != nil {
+			delete(r.members, m.Registration)
+			if m.HasHeld {
+				member.Leave(m.Held)
+			} else {
+				member.disconnect()
+			}
+		}
+	case *protocol.GroupGet:
+		answer := &protocol.ConsumerGroup{}
+		if group, ok := r.coordinators.options.Replica.View().Group(topic.Name(m.Name)); ok {
+			answer.Leases = r.coordinators.localLeases(group)
+		}
+		r.link.Reply(id, answer)
+	default:
+		return fmt.Errorf("the other node sent %v", m.Kind())
+	}
+	return nil
+}
+
+var errRevocationsBehind = &request.Error{Code: protocol.CodeStale, Outcome: protocol.OutcomeRejected,
+	Text: "this node has not applied the latest revocations yet; try again"}
+
+// join registers a member that is connected to the other node, or says why not.
+func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {
+	options := &r.coordinators.options
+	if m.Window == 0 || m.Window > WindowMax || len(m.SPKI) != 32 {
+		return request.Invalid("invalid window of %d records or key hash of %d bytes", m.Window, len(m.SPKI))
+	}
+	if m.RevocationVer < options.Authority.Version().Revocations {
+		return errRevocationsBehind
+	}
+	if !options.Replica.IsLeader() {
+		return errNotCoordinator
+	}
+	group, fail := Current(options.Replica.View(), topic.Name(m.Group), state.GroupID(m.ID), m.Resets)
+	if fail != nil {
+		return fail
+	}
+	l := r.coordinators.coordinatorOf(group)
+	if l == nil {
+		return errNotCoordinator
+	}
+	member := &member{coordinator: l, node: r.link.Node(), Member: Member{Name: m.Member,
+		Principal: identity.Principal(m.Principal), SPKI: [32]byte(m.SPKI), Window: int(m.Window),
+		Receiver: remoteReceiver{r.link, m.Registration}}}
+	r.members[m.Registration] = member
+	return l.join(member, m.Held)
+}
+
+// settle passes a member's settlements to the coordinator.
+func (r *remoteMembers) settle(id uint64, m *protocol.LeaseSettle) error {
+	if fail := CheckSettlements(m.Items); fail != nil {
+		return fail
+	}
+	if member := r.requester(id, m.Registration, m.RevocationVer); member != nil {
+		member.Settle(m.Items, func(a *protocol.Settled, fail *request.Error) { r.reply(id, a, fail) })
+	}
+	return nil
+}
+
+// detach moves leases of a member to its identity.
+func (r *remoteMembers) detach(id uint64, m *protocol.LeaseDetach) {
+	member, all := r.requester(id, m.Registration, m.RevocationVer), len(m.Held)
+	if member == nil {
+		return
+	}
+	member.Detach(m.Held, func(count int, fail *request.Error) {
+		answer := &protocol.Settled{}
+		if count < all {
+			answer.Stale = []uint64{uint64(count)}
+		}
+		r.reply(id, answer, fail)
+	})
+}
+
+// requester returns the member that has sent a request. If it returns nil, it has refused the request.
+func (r *remoteMembers) requester(id, registration, revocationVer uint64) *member {
+	switch member := r.members[registration]; {
+	case member == nil:
+		r.reply(id, nil, errNotCoordinator)
+	case revocationVer < r.coordinators.options.Authority.Version().Revocations:
+		r.reply(id, nil, errRevocationsBehind)
+	default:
+		return member
+	}
+	return nil
+}
+
+func (r *remoteMembers) reply(id uint64, answer protocol.Message, fail *request.Error) {
+	if fail != nil {
+		answer = fail.Message()
+	}
+	r.link.Reply(id, answer)
+}

@@ -1,0 +1,199 @@
+package group
+
+import (
+	"context"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// AnswerTimeout is how long a request without a membership waits for the coordinator. It covers an election.
+const AnswerTimeout = 15 * time.Second
+
+// Errors of requests that have waited for AnswerTimeout.
+var (
+	ErrUnreachable = &request.Error{Code: protocol.CodeNoQuorum, Outcome: protocol.OutcomeRejected,
+		Text: "the coordinator of the group cannot be reached; try again, or ask another node"}
+	ErrNoAnswer = &request.Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
+		Text: "the coordinator of the group has not confirmed the request; it is safe to repeat it"}
+)
+
+// errNotHeld is the same for every reason, so that a forged lease reveals nothing.
+var errNotHeld = &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
+	Text: "this identity does not hold the lease, or the lease has ended; the record may be delivered again"}
+
+// SettleDetached settles detached leases of a client, here or on the leader, and waits for the result.
+func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer,
+	m *protocol.TakeSettle) (*protocol.TakeSettled, *request.Error) {
+	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
+	defer cancel()
+	for range tick.NowAndEvery(ctx, RetryDelay) { // the pause after a refused attempt
+		link, ok := c.awaitLeader(ctx)
+		if !ok {
+			break
+		}
+		forward := &protocol.PeerTakeSettle{RevocationVer: c.options.Authority.Version().Revocations,
+			Principal: string(client.Principal), SPKI: client.SPKI, Group: m.Group, Items: m.Items}
+		if err := c.options.Identity.Recheck(client); err != nil {
+			return nil, request.FromIdentity(err)
+		}
+		answer, fail := Await(ctx, func(done func(*protocol.TakeSettled, *request.Error)) {
+			if link != nil {
+				link.settleDetached(forward, done)
+			} else {
+				c.settleDetached(forward, done)
+			}
+		})
+		if fail == nil || fail == ErrNoAnswer || !Moved(fail) {
+			return answer, fail
+		}
+	}
+	return nil, ErrUnreachable
+}
+
+// Await sends a request to a coordinator and waits for the answer. Every unknown outcome is ErrNoAnswer.
+func Await[T any](ctx context.Context, send func(done func(T, *request.Error))) (none T, _ *request.Error) {
+	type result struct {
+		answer T
+		fail   *request.Error
+	}
+	answered := make(chan result, 1)
+	send(func(answer T, fail *request.Error) { answered <- result{answer, fail} })
+	select {
+	case r := <-answered:
+		if r.fail == nil || r.fail.Outcome != protocol.OutcomeUnknown {
+			return r.answer, r.fail
+		}
+	case <-ctx.Done():
+	}
+	return none, ErrNoAnswer
+}
+
+// settleDetached settles on the leader. If done gets an error, nothing was settled.
+func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *request.Error)) {
+	s, fail := c.newDetachedSettle(m)
+	if fail == nil {
+		fail = s.check(identity.Principal(m.Principal), m.Items)
+	}
+	switch {
+	case fail != nil:
+		done(nil, fail)
+	case len(s.items) == 0:
+		done(&s.answer, nil)
+	default:
+		s.coordinator.propose(identity.Principal(m.Principal), m.SPKI, s.items, func(fail *request.Error, index uint64) {
+			if s.answer.Applied = index; fail != nil {
+				s.onFailed(fail)
+			}
+			done(&s.answer, nil)
+		})
+	}
+}
+
+// detachedSettle is one request to settle detached leases.
+type detachedSettle struct {
+	coordinator *coordinator
+	items       []state.Settlement // to propose
+	numbers     []int              // of each item in the request
+	answer      protocol.TakeSettled
+}
+
+func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedSettle, *request.Error) {
+	if fail := checkTakeSettlements(m.Items); fail != nil {
+		return nil, fail
+	}
+	if m.RevocationVer < c.options.Authority.Version().Revocations {
+		return nil, errRevocationsBehind
+	}
+	if !c.options.Replica.Leadership().Get().Ready {
+		return nil, errNotCoordinator
+	}
+	g, ok := c.options.Replica.View().Group(topic.Name(m.Group))
+	if !ok {
+		return nil, NotFound(topic.Name(m.Group))
+	}
+	l := c.coordinatorOf(g)
+	if l == nil {
+		return nil, errNotCoordinator
+	}
+	return &detachedSettle{coordinator: l}, nil
+}
+
+func checkTakeSettlements(list []protocol.TakeSettlement) *request.Error {
+	for i := range list {
+		if s := &list[i].Settlement; s.Count != 1 || s.Op < protocol.SettleAck || s.Op > protocol.SettleExtend {
+			return request.Invalid("settlement %d must name one record and a known operation", i)
+		}
+	}
+	return nil
+}
+
+// check compares settlements with the leases of an identity, and marks the records whose settlement is to be proposed.
+func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettlement) *request.Error {
+	l := s.coordinator
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed != nil {
+		return l.closed
+	}
+	view := l.options.Replica.View()
+	g, fail := l.group(view)
+	if fail != nil {
+		return fail
+	}
+	l.startLocked() // restored leases must expire
+	now, name, may := time.Now(), l.nameOf(state.HolderOf(string(by))), l.allowedPartitions(by, view)
+	for i := range list {
+		item := &list[i].Settlement
+		r := lease.Record{Partition: topic.PartitionID(item.ID), Offset: topic.Offset(item.Offset)}
+		cur, _ := view.Cursor(l.id, r.Partition)
+		switch {
+		case list[i].GroupID != uint64(l.id) || list[i].Resets != l.resets || may == nil || !may(r.Partition):
+			s.fail(i, errNotHeld)
+		case !l.table.Holds(name, r, item.Attempt):
+			repeatable := item.Op == protocol.SettleAck || item.Op == protocol.SettleTerm
+			if !repeatable || r.Offset < 0 || !cur.Settled(r.Offset) {
+				s.fail(i, errNotHeld)
+			}
+		case item.Op == protocol.SettleExtend:
+			l.table.Extend(now, name, r, item.Attempt)
+		case l.table.Settle(now, name, r, item.Attempt, cur) == lease.Accepted:
+			s.items, s.numbers = append(s.items, settlementOf(&g.Spec, item, r)), append(s.numbers, i)
+		}
+	}
+	return nil
+}
+
+// onFailed gives the error of a proposal to the items that have not taken effect. A limit may refuse only some, and
+// dead letters may need several commands.
+func (s *detachedSettle) onFailed(fail *request.Error) {
+	if fail.Outcome == protocol.OutcomeUnknown {
+		fail = ErrNoAnswer
+	}
+	view := s.coordinator.options.Replica.View()
+	for i, item := range s.items {
+		cur, ok := view.Cursor(s.coordinator.id, item.Partition)
+		if !ok || !tookEffect(&item, cur) {
+			s.fail(s.numbers[i], fail)
+		}
+	}
+}
+
+func tookEffect(s *state.Settlement, cur *state.Cursor) bool {
+	if s.Op == state.SettleRetry {
+		return cur.Attempt(s.Offset).Count >= s.Attempt
+	}
+	return cur.Settled(s.Offset)
+}
+
+func (s *detachedSettle) fail(number int, fail *request.Error) {
+	m := fail.Message()
+	m.Part = uint32(number)
+	s.answer.Errors = append(s.answer.Errors, *m)
+}

@@ -1,0 +1,50 @@
+package issuer
+
+import (
+	"context"
+	"net"
+	"path"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// enroll exchanges a token for the certificate that the token describes.
+func (i *Issuer) enroll(ctx context.Context, from net.Addr, m *protocol.CertRequest) (*issued, *request.Error) {
+	host, _, _ := net.SplitHostPort(from.String())
+	if fail := i.addresses.allow(host); fail != nil {
+		return nil, fail
+	}
+	a, fail := i.catchUp(ctx)
+	if fail != nil {
+		return nil, fail
+	}
+	authVersion, replica := a.Version(), i.options.Replica
+	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
+	if !ok || !a.Policy().For(token.Creator.Principal).Has(policy.Admin).Allow {
+		return nil, &request.Error{Code: protocol.CodeDenied, Text: state.UnusableToken}
+	}
+	done, fail := i.sign(requestOf(token), m.CSR)
+	if fail != nil {
+		return nil, fail
+	}
+	done.command.Token = token.Hash
+	return done, i.record(ctx, authVersion, &done.command)
+}
+
+func requestOf(t *state.Token) ca.Request {
+	r := ca.Request{Name: path.Base(t.Principal), ID: t.Principal, TTL: time.Duration(t.LifetimeMs) * time.Millisecond}
+	for _, host := range t.Hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			r.IPs = append(r.IPs, ip)
+		} else {
+			r.DNS = append(r.DNS, host)
+		}
+	}
+	return r
+}

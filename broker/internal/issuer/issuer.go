@@ -1,0 +1,137 @@
+package issuer
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/hex"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Options configure an Issuer.
+type Options struct {
+	CA         *ca.Authority
+	Identity   *identity.Source
+	Replica    *cluster.Replica
+	Authority  func() *authority.Authority // returns nil until the node serves clients
+	Logger     *slog.Logger
+	Audit      *slog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Issuer issues certificates. Its methods may be called by many goroutines.
+type Issuer struct {
+	options    Options
+	requests   *prometheus.CounterVec
+	addresses  *rateLimiter // of enrolments
+	identities *rateLimiter // of renewals
+
+	mu         sync.Mutex
+	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
+}
+
+// New builds an issuer.
+func New(o Options) *Issuer {
+	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
+	return &Issuer{options: o, addresses: newRateLimiter(), identities: newRateLimiter(),
+		unrecorded: map[string][]*state.IssueCertificate{},
+		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
+			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},
+			[]string{"request", "result"})}
+}
+
+// Describe returns what the state machine knows of a certificate.
+func Describe(who identity.Principal, c *x509.Certificate) state.Certificate {
+	key := identity.SPKIHash(c)
+	return state.Certificate{Principal: string(who), Serial: identity.SerialText(c.SerialNumber),
+		Issuer: c.Issuer.String(), SPKI: hex.EncodeToString(key[:]), ExpiresMs: c.NotAfter.UnixMilli()}
+}
+
+// issued is a signed certificate, and the command that records it.
+type issued struct {
+	chain   []*x509.Certificate
+	command state.IssueCertificate
+}
+
+// sign makes a certificate for the key in csr, and checks that this node would accept it.
+func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *request.Error) {
+	key, err := identity.RequestedKey(csr)
+	if err != nil {
+		return nil, request.Invalid("certificate signing request: %v", err)
+	}
+	chain, err := i.options.CA.Sign(r, key)
+	if err != nil {
+		return nil, request.From(i.options.Logger, err)
+	}
+	id, err := i.options.Identity.Renewable(chain)
+	if err != nil {
+		return nil, request.FromIdentity(err)
+	}
+	return &issued{chain, state.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
+}
+
+// quorumTimeout is how long a request waits for a leader.
+const quorumTimeout = 3 * time.Second
+
+// catchUp waits until this node has applied everything that was acknowledged before the call.
+func (i *Issuer) catchUp(ctx context.Context) (*authority.Authority, *request.Error) {
+	a := i.options.Authority()
+	if a == nil {
+		return nil, authority.ErrNoQuorum
+	}
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	if index, err := i.options.Replica.ReadIndex(ctx); err != nil || i.options.Replica.WaitApplied(ctx, index) != nil {
+		return nil, authority.ErrNoQuorum
+	}
+	a.CatchUp()
+	return a, nil
+}
+
+// recordTries is how often a command is sent while its outcome is unknown. A repeat changes nothing.
+const recordTries = 3
+
+// record writes a certificate into the log. authVersion is the version under which the request was allowed.
+func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
+	c *state.IssueCertificate) *request.Error {
+	for try := 1; try <= recordTries; try++ {
+		r, _, err := i.options.Replica.SubmitAndWait(ctx, authVersion, state.Encode(c))
+		if err == nil {
+			return request.FromResult(&r)
+		}
+		if fail := request.From(i.options.Logger, err); try == 1 && fail.Outcome != protocol.OutcomeUnknown {
+			return fail
+		}
+	}
+	return &request.Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
+		Text: "the leader did not confirm the certificate; try again, with a new token if this one counts as used"}
+}
+
+// report counts a request and writes it into the audit log. attributes say who asked.
+func (i *Issuer) report(kind string, done *issued, fail *request.Error, attributes ...any) {
+	attributes = append(attributes, "request", kind)
+	if fail != nil {
+		i.requests.WithLabelValues(kind, fail.Code.String()).Inc()
+		i.options.Audit.Info("refused", append(attributes, "code", fail.Code.String(), "reason", fail.Text)...)
+		return
+	}
+	c, until := &done.command.Certificate, done.chain[0].NotAfter.UTC().Format(time.RFC3339)
+	i.requests.WithLabelValues(kind, "ok").Inc()
+	i.options.Audit.Info("change", append(attributes, "identity", c.Principal, "serial", c.Serial, "key", c.SPKI,
+		"resource", c.Principal, "detail", "valid until "+until, "outcome", "ok")...)
+	i.options.Logger.Info("certificate issued", "request", kind, "identity", c.Principal, "serial", c.Serial,
+		"until", until)
+}

@@ -1,0 +1,39 @@
+package issuer
+
+import (
+	"fmt"
+	"hash/maphash"
+
+	"golang.org/x/time/rate"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Certificate requests of one address or identity.
+const (
+	requestsPerSecond = 2
+	requestsBurst     = 20
+)
+
+// rateLimiter limits requests by a key. Keys share a fixed number of buckets, so unknown clients cannot make it grow.
+type rateLimiter struct {
+	seed    maphash.Seed
+	buckets [1024]*rate.Limiter
+}
+
+func newRateLimiter() *rateLimiter {
+	l := &rateLimiter{seed: maphash.MakeSeed()}
+	for i := range l.buckets {
+		l.buckets[i] = rate.NewLimiter(requestsPerSecond, requestsBurst)
+	}
+	return l
+}
+
+func (l *rateLimiter) allow(key string) *request.Error {
+	if l.buckets[maphash.String(l.seed, key)%uint64(len(l.buckets))].Allow() {
+		return nil
+	}
+	return &request.Error{Code: protocol.CodeOverloaded,
+		Text: fmt.Sprintf("%s sends more than %d certificate requests a second; try again later", key, requestsPerSecond)}
+}

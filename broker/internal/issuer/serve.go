@@ -1,0 +1,69 @@
+package issuer
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// answerTimeout is how long a client may take to read its answer.
+const answerTimeout = time.Second
+
+// Serve answers the one request of a connection whose protocol is that of enrolment or renewal. The client is still
+// unknown, so the caller keeps the deadline and the limits of the handshake in force until Serve calls received. The
+// caller closes the connection.
+func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evicted bool)) {
+	m, fail := readRequest(conn)
+	if received() {
+		return
+	}
+	var done *issued
+	kind, cs := "enroll", conn.ConnectionState()
+	if cs.NegotiatedProtocol == identity.ALPNRenew {
+		kind = "renew"
+	}
+	switch {
+	case fail != nil:
+	case cs.NegotiatedProtocol == identity.ALPNRenew:
+		done, fail = i.renew(ctx, cs.PeerCertificates, m.CSR)
+	default:
+		done, fail = i.enroll(ctx, conn.RemoteAddr(), m)
+	}
+	i.report(kind, done, fail, "port", "client", "remote", conn.RemoteAddr().String())
+	conn.SetDeadline(time.Now().Add(answerTimeout))
+	conn.Write(protocol.AppendFrame(nil, answer(done, fail), 0))
+	conn.CloseWrite()
+	identity.Drain(conn)
+}
+
+func readRequest(conn *tls.Conn) (*protocol.CertRequest, *request.Error) {
+	malformed := func(why any) *request.Error {
+		return &request.Error{Code: protocol.CodeMalformed, Text: fmt.Sprintf("expected one CERT_REQUEST: %v", why)}
+	}
+	frames := protocol.NewFrameReader(conn, protocol.HelloBytesMax)
+	defer frames.Release()
+	body, err := frames.Next()
+	if err != nil {
+		return nil, malformed(err)
+	}
+	if kind, _, err := protocol.Peek(body); err != nil || kind != protocol.KindCertRequest {
+		return nil, malformed("got " + kind.String()) // no other decoder sees the bytes of an unknown client
+	}
+	_, m, err := protocol.Decode(body)
+	if err != nil {
+		return nil, malformed(err)
+	}
+	return m.(*protocol.CertRequest), nil
+}
+
+func answer(done *issued, fail *request.Error) protocol.Message {
+	if fail != nil {
+		return &protocol.Refused{Code: fail.Code, Text: fail.Text}
+	}
+	return &protocol.CertIssued{Chain: identity.CertificatesPEM(done.chain...)}
+}

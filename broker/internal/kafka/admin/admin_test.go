@@ -1,0 +1,133 @@
+package admin_test
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+)
+
+// console sends requests about one topic, and returns their error codes. Settings are "NAME=VALUE", or "NAME" for the
+// default.
+type console struct {
+	k        *kafkatest.Client
+	topic    string
+	validate bool
+}
+
+func (c console) create(partitions int32, replicas int16, settings string) int16 {
+	t := kmsg.CreateTopicsRequestTopic{Topic: c.topic, NumPartitions: partitions, ReplicationFactor: replicas}
+	for s := range strings.FieldsSeq(settings) {
+		name, value, _ := strings.Cut(s, "=")
+		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
+	return kafkatest.Do[*kmsg.CreateTopicsResponse](c.k, &kmsg.CreateTopicsRequest{Version: 7, ValidateOnly: c.validate,
+		Topics: []kmsg.CreateTopicsRequestTopic{t}}).Topics[0].ErrorCode
+}
+
+func (c console) alter(settings string) int16 {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic}
+	for s := range strings.FieldsSeq(settings) {
+		name, value, set := strings.Cut(s, "=")
+		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value}
+		if !set {
+			config.Op = kmsg.IncrementalAlterConfigOpDelete
+		}
+		r.Configs = append(r.Configs, config)
+	}
+	return kafkatest.Do[*kmsg.IncrementalAlterConfigsResponse](c.k, &kmsg.IncrementalAlterConfigsRequest{
+		ValidateOnly: c.validate, Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}).Resources[0].ErrorCode
+}
+
+func (c console) grow(count int32) int16 {
+	return kafkatest.Do[*kmsg.CreatePartitionsResponse](c.k, &kmsg.CreatePartitionsRequest{ValidateOnly: c.validate,
+		Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: c.topic, Count: count}}}).Topics[0].ErrorCode
+}
+
+func (c console) remove() int16 {
+	return kafkatest.Do[*kmsg.DeleteTopicsResponse](c.k,
+		&kmsg.DeleteTopicsRequest{TopicNames: []string{c.topic}}).Topics[0].ErrorCode
+}
+
+// describe returns cleanup policy and retention. It asks for an invalid topic first, which must not fail the request.
+func (c console) describe() string {
+	a := kafkatest.Do[*kmsg.DescribeConfigsResponse](c.k, &kmsg.DescribeConfigsRequest{Version: 4,
+		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic},
+			{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic,
+				ConfigNames: []string{"cleanup.policy", "retention.ms"}}}})
+	var values []string
+	for _, config := range a.Resources[1].Configs {
+		values = append(values, *config.Value)
+	}
+	return strings.Join(values, " ")
+}
+
+func TestLifeOfATopic(t *testing.T) {
+	cluster := kafkatest.Start(t, kafkatest.Options{})
+	store, _, _ := cluster.Nodes[0].Parts()
+	k := cluster.Client(0, "a")
+	c, dry := console{k, "orders", false}, console{k, "orders", true}
+	var spec state.Spec
+	var described string
+	want := func(got, code int16) {
+		t.Helper()
+		stored, _ := store.Replica.View().Topic("orders")
+		if have := cmp.Or(stored, &state.Topic{}).Spec; got != code || have != spec || c.describe() != described {
+			t.Errorf("code %d, %+v, %q; want %d, %+v, %q", got, have, c.describe(), code, spec, described)
+		}
+	}
+	want(console{k, "a..b", false}.create(1, 1, ""), api.InvalidTopic)
+	want(c.create(0, 1, ""), api.InvalidPartitions)
+	want(c.create(1, 3, ""), api.InvalidReplicationFactor)
+	want(c.create(1, 1, "retention.ms=-2"), api.InvalidConfig)
+	want(c.create(1, 1, "message.timestamp.type=LogAppendTime"), api.InvalidConfig)
+	want(dry.create(-1, -1, ""), 0)
+	want(c.remove(), api.UnknownTopicOrPartition)
+
+	spec, described = state.Spec{Partitions: 2, MaxAgeMs: 5000}, "delete 5000"
+	want(c.create(2, 1, "retention.ms=5000 segment.bytes=1 delete.retention.ms=1"), 0)
+	want(c.create(2, 1, "retention.ms=5000"), api.TopicAlreadyExists)
+	want(c.grow(2), api.InvalidPartitions)
+	want(dry.grow(3), 0)
+	want(dry.alter("retention.ms=1"), 0)
+	want(c.alter("retention.ms=1 unknown=1"), api.InvalidConfig)
+	spec.Partitions = 3
+	want(c.grow(3), 0)
+	spec.MaxAgeMs, described = 0, "compact -1"
+	want(c.alter("retention.ms"), 0)
+
+	// A console writes back what was described, maybe with one change.
+	want(c.alter("cleanup.policy=compact retention.ms=-1 min.compaction.lag.ms=0 delete.retention.ms=86400000"), 0)
+	want(c.alter("cleanup.policy=compact retention.ms=9"), api.InvalidConfig)
+	spec.Compact, spec.TombstoneAgeMs = true, 86400000
+	want(c.alter("cleanup.policy=compact,delete"), 0)
+	want(c.alter("cleanup.policy=compact"), 0)
+	spec.Compact, spec.TombstoneAgeMs = false, 0
+	want(c.alter("cleanup.policy=delete"), 0)
+
+	// In Kafka, retention deletes nothing from a topic that is only compacted.
+	spec.Compact, spec.TombstoneAgeMs = true, 7
+	want(c.alter("cleanup.policy=compact retention.ms=9 delete.retention.ms=7"), 0)
+	want(c.alter("retention.ms=9"), api.InvalidConfig)
+	spec.MaxAgeMs, described = 9, "compact,delete 9"
+	want(c.alter("cleanup.policy=compact,delete retention.ms=9"), 0)
+	spec, described = state.Spec{}, ""
+	want(c.remove(), 0)
+}
+
+func TestLogDirsHaveSizes(t *testing.T) {
+	c := kafkatest.Start(t, kafkatest.Options{})
+	if _, err := c.Native("a").Publish(t.Context(), "orders", client.Record{Body: make([]byte, 1000)}); err != nil {
+		t.Fatal(err)
+	}
+	dir := kafkatest.Do[*kmsg.DescribeLogDirsResponse](c.Client(0, "a"), &kmsg.DescribeLogDirsRequest{Version: 4}).Dirs[0]
+	if size := dir.Topics[0].Partitions[0].Size; size < 1000 || size > 1500 || dir.TotalBytes <= 0 {
+		t.Errorf("a record of 1000 bytes: %+v", dir)
+	}
+}

@@ -1,0 +1,30 @@
+package admin
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+)
+
+// Calls returns this package's rows of the table.
+func Calls() []api.Call {
+	return []api.Call{
+		{Key: kmsg.Metadata, Max: 12, Right: policy.Subscribe, Handler: api.Handle(metadata)},
+		{Key: kmsg.CreateTopics, Max: 7, Right: policy.Manage, Handler: api.Handle(createTopics)},
+		{Key: kmsg.DeleteTopics, Max: 6, Right: policy.Manage, Handler: api.Handle(deleteTopics)},
+		{Key: kmsg.CreatePartitions, Max: 3, Right: policy.Manage, Handler: api.Handle(createPartitions)},
+		{Key: kmsg.DescribeConfigs, Max: 4, Right: policy.Subscribe, Handler: api.Handle(describeConfigs)},
+		{Key: kmsg.IncrementalAlterConfigs, Max: 1, Right: policy.Manage, Handler: api.Handle(alterConfigs)},
+		{Key: kmsg.DescribeLogDirs, Max: 4, Handler: api.Handle(describeLogDirs)},
+		{Key: kmsg.DescribeCluster, Max: 1, Handler: api.Handle(describeCluster)},
+	}
+}
+
+// outcome returns the code and message of an error. Admin clients know a timeout as "it may or may not have happened".
+func outcome(err error) (int16, *string) {
+	if api.Temporary(err) {
+		return api.RequestTimedOut, api.Text(err)
+	}
+	return api.Code(err), api.Text(err)
+}

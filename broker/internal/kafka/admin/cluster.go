@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// nodeCount is the number of replicas of every partition.
+func nodeCount(c *session.Caller) int { return 1 + len(c.Node.Replica.OtherNodes()) }
+
+func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterRequest,
+	a *kmsg.DescribeClusterResponse) {
+	const brokerEndpoints = 1
+	if q.EndpointType != brokerEndpoints {
+		a.ErrorCode, a.ErrorMessage = api.UnsupportedEndpointType, new("there are no controllers; ask for brokers")
+		return
+	}
+	r.Caller().After(protocol.AfterLinearizable) // if it fails, the node says what it knows
+	brokers := r.Brokers()
+	a.ClusterID, a.ControllerID = r.Caller().Node.Replica.View().ClusterID(), r.LeaderOf(brokers).ID
+	for _, b := range brokers {
+		a.Brokers = append(a.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
+	}
+}

@@ -1,0 +1,97 @@
+package admin
+
+import (
+	"cmp"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// lookup finds the topics of one request. It never changes anything.
+type lookup struct {
+	caller  *session.Caller
+	current bool  // catchUp has run
+	behind  error // its result
+	byID    map[[16]byte]*state.Topic
+}
+
+// catchUp waits, once, until this node has every change that was acknowledged before the request.
+func (l *lookup) catchUp() error {
+	if !l.current {
+		l.current = true
+		if fail := l.caller.After(protocol.AfterLinearizable); fail != nil {
+			l.behind = fail
+		}
+	}
+	return l.behind
+}
+
+// all yields the topics that the caller may use.
+func (l *lookup) all(yield func(*state.Topic) bool) {
+	subject := l.caller.Subject()
+	l.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
+		return !session.MayUse(subject, t.Name) || yield(t)
+	})
+}
+
+// entries counts these topics and their partitions.
+func (l *lookup) entries() (n int) {
+	for t := range l.all {
+		n += 1 + len(t.Partitions)
+	}
+	return n
+}
+
+// named finds a topic that the caller may use. Only a node that has caught up says that there is none.
+func (l *lookup) named(text string) (*state.Topic, error) {
+	name, err := api.TopicName(text)
+	if err != nil {
+		return nil, err
+	}
+	if fail := l.caller.MayUse(name); fail != nil {
+		return nil, fail
+	}
+	err = l.catchUp()
+	if t, ok := l.caller.Node.Replica.View().Topic(name); ok {
+		return t, nil
+	}
+	return nil, cmp.Or(err, errUnknownTopic)
+}
+
+// managed is named for a topic that the caller wants to change.
+func (l *lookup) managed(text string) (*state.Topic, error) {
+	name, err := api.TopicName(text)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.catchUp(); err != nil {
+		return nil, err
+	}
+	if fail := l.caller.Allowed(policy.Manage, name); fail != nil {
+		return nil, fail
+	}
+	return l.named(text)
+}
+
+// withID is named for a topic id. The id of a topic that the caller may not use is unknown.
+func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
+	err := l.catchUp()
+	if l.byID == nil {
+		l.byID = map[[16]byte]*state.Topic{}
+		for t := range l.all {
+			l.byID[api.TopicID(t.Incarnation)] = t
+		}
+	}
+	if t := l.byID[id]; t != nil {
+		return t, nil
+	}
+	return nil, cmp.Or(err, errUnknownID)
+}
+
+var (
+	errUnknownTopic = api.Errorf(api.UnknownTopicOrPartition, "the topic does not exist; create it first")
+	errUnknownID    = api.Errorf(api.UnknownTopicID, "no topic has this id")
+)

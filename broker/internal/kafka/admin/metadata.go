@@ -1,0 +1,123 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// found is a topic that a request names, or why there is none.
+type found struct {
+	asked *kmsg.MetadataRequestTopic
+	topic *state.Topic
+	err   error
+}
+
+// metadata describes brokers and topics. If no leader confirms that this node is current, it says what it knows.
+func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
+	l := &lookup{caller: r.Caller()}
+	l.catchUp()
+	list := findAsked(ctx, r, l, q)
+	all := q.Topics == nil || q.Version == 0 && len(q.Topics) == 0
+	entries := 0
+	for _, f := range list {
+		if f.topic != nil {
+			entries += len(f.topic.Partitions)
+		}
+	}
+	if all {
+		entries = l.entries()
+	}
+	if r.ReserveEntries(entries) != nil {
+		return
+	}
+	if all {
+		for t := range l.all {
+			list = append(list, found{topic: t})
+		}
+	}
+	a.ClusterID = new(r.Caller().Node.Replica.View().ClusterID())
+	partition := describeBrokers(r, a)
+	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
+	for i, f := range list {
+		a.Topics[i] = f.describe(partition)
+	}
+}
+
+// findAsked finds the topics that a request names, each once.
+func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataRequest) (list []found) {
+	names, ids := map[string]bool{}, map[[16]byte]bool{}
+	for i := range q.Topics {
+		f := found{asked: &q.Topics[i]}
+		name, id := f.asked.Topic, f.asked.TopicID
+		switch byID := name == nil || *name == "" && id != [16]byte{}; {
+		case byID && !ids[id]:
+			ids[id] = true
+			f.topic, f.err = l.withID(id)
+		case !byID && !names[*name]:
+			names[*name] = true
+			f.topic, f.err = l.named(*name)
+		default:
+			continue
+		}
+		if errors.Is(f.err, errUnknownTopic) && (q.AllowAutoTopicCreation || q.Version < 4) {
+			f.topic, f.err = autoCreate(ctx, r, l, *name)
+		}
+		list = append(list, f)
+	}
+	return list
+}
+
+// autoCreate creates a topic if an auto_create rule of the policy covers it.
+func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*state.Topic, error) {
+	if _, ok := r.Caller().Node.Authority.Policy().AutoCreate(topic.Name(name)); !ok {
+		return nil, errUnknownTopic // clients ask again and again, and each try would be a line in the audit log
+	}
+	if _, err := mux.Call[*protocol.Topic](ctx, r.Session, &protocol.TopicCreate{Name: name, Auto: true}); err != nil {
+		return nil, err
+	}
+	return l.named(name)
+}
+
+// describeBrokers adds the brokers to an answer, and returns where the partitions of this cluster are.
+func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResponseTopicPartition {
+	brokers := r.Brokers()
+	a.ControllerID = r.LeaderOf(brokers).ID
+	p := kmsg.MetadataResponseTopicPartition{Leader: a.ControllerID, LeaderEpoch: -1}
+	for _, b := range brokers {
+		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
+		p.ISR = append(p.ISR, b.ID)
+	}
+	for _, b := range r.Caller().Node.Replica.View().KafkaBrokers() {
+		if p.Replicas = append(p.Replicas, b.Number); !slices.Contains(p.ISR, b.Number) {
+			p.OfflineReplicas = append(p.OfflineReplicas, b.Number)
+		}
+	}
+	return p
+}
+
+func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResponseTopic {
+	t := kmsg.NewMetadataResponseTopic()
+	if f.err != nil {
+		t.Topic, t.TopicID, t.ErrorCode = f.asked.Topic, f.asked.TopicID, api.Code(f.err)
+		if api.Temporary(f.err) {
+			t.ErrorCode = api.LeaderNotAvailable
+		}
+		return t
+	}
+	t.Topic, t.TopicID = new(string(f.topic.Name)), api.TopicID(f.topic.Incarnation)
+	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(f.topic.Partitions))
+	for i := range t.Partitions {
+		p.Partition = int32(i)
+		t.Partitions[i] = p
+	}
+	return t
+}

@@ -1,0 +1,62 @@
+package api
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/internal/policy"
+)
+
+// Limits of one request.
+const (
+	BytesMaxDefault = 256 << 10
+	EntriesMax      = 32 << 10 // topics, partitions and other elements of arrays together
+	EntryBytes      = 512      // the memory that is reserved for an entry and its part of the answer
+)
+
+// Call is one row of the table of requests. Its key also needs a row in broker/internal/kafka/layout.go.
+type Call struct {
+	Key            kmsg.Key
+	Min, Max       int16       // versions
+	ListedFromZero bool        // ApiVersions says that Min is 0
+	BytesMax       int         // 0 = BytesMaxDefault
+	Right          policy.Verb // tests check that the request fails without it; 0 = it needs none
+	Handler        Handler
+}
+
+// Supports reports whether the call has a version.
+func (c *Call) Supports(version int16) bool { return c.Min <= version && version <= c.Max }
+
+// Handler fills in the answer to a request. Make one with Handle or Pipeline. ctx ends with the connection.
+type Handler struct {
+	Start     func(ctx context.Context, r *Request, q kmsg.Request, a kmsg.Response) (finish func() error)
+	Pipelined bool // the next request may start before finish is called
+}
+
+// ErrNoAnswer says that the client expects no answer.
+var ErrNoAnswer = errors.New("the request has no answer")
+
+// Handle makes a handler that runs alone on its connection, after all earlier requests were answered. It may block.
+func Handle[Q kmsg.Request, A kmsg.Response](h func(context.Context, *Request, Q, A)) Handler {
+	return Handler{Start: func(ctx context.Context, r *Request, q kmsg.Request, a kmsg.Response) func() error {
+		return func() error {
+			if ctx.Err() == nil {
+				h(ctx, r, q.(Q), a.(A))
+			}
+			return nil
+		}
+	}}
+}
+
+// Pipeline makes a handler in two parts. start runs in the order of the requests, and must not keep their bytes.
+// finish, if it is not nil, completes the answer in the same order. Its error ends the connection, unless it is
+// ErrNoAnswer.
+func Pipeline[Q kmsg.Request, A kmsg.Response](
+	start func(context.Context, *Request, Q, A) (finish func() error)) Handler {
+	return Handler{Pipelined: true,
+		Start: func(ctx context.Context, r *Request, q kmsg.Request, a kmsg.Response) func() error {
+			return start(ctx, r, q.(Q), a.(A))
+		}}
+}

@@ -1,0 +1,98 @@
+package api
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+)
+
+// Options are the operator's settings for Kafka clients.
+type Options struct {
+	PublisherHeader bool // fetched records get the header waxwing-publisher
+}
+
+// Conn is what the requests of a connection share.
+type Conn struct {
+	Session *mux.Session
+	Options *Options
+
+	states sync.Map // (*T)(nil) -> *T
+}
+
+// Caller returns the caller of the session.
+func (c *Conn) Caller() *session.Caller { return c.Session.Caller() }
+
+// ConnState returns the connection's one value of a type. It begins as zero.
+func ConnState[T any](r *Request) *T {
+	v, ok := r.states.Load((*T)(nil))
+	if !ok {
+		v, _ = r.states.LoadOrStore((*T)(nil), new(T))
+	}
+	return v.(*T)
+}
+
+// Request is one request. Only one goroutine at a time may use it.
+type Request struct {
+	*Conn
+	ClientID string // as the client calls itself
+
+	releaseFrame, releaseEntries, releaseHeld func()
+	deferred                                  []func()
+	entries                                   int
+}
+
+// freeBytes is what a request may use without a reservation, so that heartbeats never wait behind large requests.
+const freeBytes = 64 << 10
+
+// ReserveFrame waits until the bytes of the request fit the identity's budget. The connection calls it.
+func (r *Request) ReserveFrame(bytes int) (err error) {
+	if bytes > freeBytes {
+		r.releaseFrame, err = r.Session.Reserve(r.Session.Context(), bytes)
+	}
+	return err
+}
+
+// ReserveEntries waits until so many entries fit the identity's budget, and its clients have read enough of their
+// answers. Calls add up. A handler calls it if its answer has more entries than the request. After an
+// error the session has ended.
+func (r *Request) ReserveEntries(n int) (err error) {
+	release(&r.releaseEntries)
+	in := &r.Caller().Input
+	r.entries += n
+	if bytes := r.entries * EntryBytes; bytes > freeBytes {
+		if r.releaseEntries, err = in.AcquireDecoded(r.Session.Context(), bytes); err != nil {
+			return err
+		}
+	}
+	return in.AwaitRoom()
+}
+
+// Release gives the reservations back early. A handler must call it before Session.Reserve.
+func (r *Request) Release() {
+	release(&r.releaseHeld)
+	release(&r.releaseEntries)
+	release(&r.releaseFrame)
+}
+
+func release(f *func()) {
+	if *f != nil {
+		(*f)()
+		*f = nil
+	}
+}
+
+// Hold makes Release call f. The connection calls Release once the answer is encoded, before it waits for the client.
+func (r *Request) Hold(f func()) { r.releaseHeld = f }
+
+// Defer calls f after the answer was written or dropped.
+func (r *Request) Defer(f func()) { r.deferred = append(r.deferred, f) }
+
+// Close releases what the request holds. The connection calls it once.
+func (r *Request) Close() {
+	r.Release()
+	for _, f := range slices.Backward(r.deferred) {
+		f()
+	}
+}

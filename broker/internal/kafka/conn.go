@@ -1,0 +1,87 @@
+package kafka
+
+import (
+	"context"
+	"crypto/tls"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+)
+
+// pipelineMax is how many requests of a connection may wait for their answers.
+const pipelineMax = 64
+
+// conn is one connection. readLoop starts its requests in order, and writeLoop completes them in the same order.
+type conn struct {
+	api.Conn
+	server *Server
+	tls    *tls.Conn
+	queue  chan *exchange
+
+	// Owned by readLoop.
+	running            <-chan struct{} // closed when the last request is complete; nil if it is pipelined
+	requests, received uint64
+
+	// Owned by writeLoop.
+	sent uint64
+}
+
+// exchange is a request that has started.
+type exchange struct {
+	request     *api.Request
+	correlation uint32
+	answer      kmsg.Response
+	finish      func() error // completes answer; nil = it is complete
+}
+
+func newConn(s *Server, t *tls.Conn, opened *mux.Session) *conn {
+	return &conn{Conn: api.Conn{Session: opened, Options: &s.options.API}, server: s, tls: t,
+		queue: make(chan *exchange, pipelineMax)}
+}
+
+// run serves the connection until it or ctx ends.
+func (c *conn) run(ctx context.Context) {
+	stop := context.AfterFunc(ctx, func() { c.Session.End(request.ErrShutdown) })
+	defer stop()
+	context.AfterFunc(c.Session.Context(), func() { c.tls.NetConn().Close() })
+	var writer sync.WaitGroup
+	writer.Go(c.writeLoop)
+	fail := request.As(c.readLoop())
+	if c.running != nil { // it may wait for long; publishes are completed, because acks=0 does not wait for them
+		c.Session.End(fail)
+	}
+	close(c.queue)
+	writer.Wait()
+	c.Session.End(fail)
+	c.logEnd()
+	c.Session.Close(session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent})
+}
+
+// logEnd logs why the broker has ended the connection. The client only sees that it is closed.
+func (c *conn) logEnd() {
+	fail, caller := request.As(context.Cause(c.Session.Context())), c.Caller()
+	if fail == nil || fail == request.ErrShutdown {
+		return
+	}
+	if !api.Temporary(fail) {
+		caller.Node.NoteRefusal(&caller.Peer, fail.Text)
+	}
+	who := string(caller.Peer.Principal)
+	if skipped, ok := caller.Node.LogLimiter.Allow(who, "kafka "+fail.Code.String()); ok {
+		c.server.options.Logger.Warn("connection closed", "identity", who, "remote", caller.RemoteAddr,
+			"code", fail.Code.String(), "reason", session.Printable(fail.Text), "suppressed", skipped)
+	}
+}
+
+// deadline is when a frame of this size must have been read or written. It stops clients that send or read byte by
+// byte, but allows slow networks.
+func deadline(bytes int) time.Time {
+	const base, bytesPerSecond = 30 * time.Second, 64 << 10
+	return time.Now().Add(base + time.Duration(bytes/bytesPerSecond)*time.Second)
+}

@@ -1,0 +1,187 @@
+package kafka_test
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+// inBubble runs a test with virtual time.
+func inBubble(t *testing.T, o kafkatest.Options, f func(*testing.T, *kafkatest.Cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		o.Memory = true
+		f(t, kafkatest.Start(t, o))
+	})
+}
+
+// wantClosed checks that the broker closes a connection within a time, and sends nothing.
+func wantClosed(t *testing.T, k *kafkatest.Client, within time.Duration) {
+	t.Helper()
+	k.Conn.SetReadDeadline(time.Now().Add(within))
+	if got, err := io.ReadAll(k.Conn); len(got) > 0 || errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("got %d bytes and %v, want a closed connection", len(got), err)
+	}
+}
+
+func TestAnswersKeepTheirOrder(t *testing.T) {
+	inBubble(t, kafkatest.Options{}, func(t *testing.T, c *kafkatest.Cluster) {
+		k := c.Client(0, "a")
+		create, find := sample(kmsg.Metadata, 3, 1, 1), sample(kmsg.Metadata, 12, 1, 1)
+		for _, q := range []kmsg.Request{&kmsg.ApiVersionsRequest{Version: 99}, find, create, find} {
+			k.Send(q)
+		}
+		for _, step := range []struct {
+			q    kmsg.Request
+			want string
+		}{{&kmsg.ApiVersionsRequest{}, `"ErrorCode":35,"ApiKeys":[{"ApiKey":18`}, {find, `"ErrorCode":3,`},
+			{create, `"Partition":0`}, {find, `"Partition":0`}} {
+			if a, err := k.Receive(step.q); err != nil || !strings.Contains(asText(a), step.want) {
+				t.Errorf("%v, %s, want %s", err, asText(a), step.want)
+			}
+		}
+	})
+}
+
+func TestBadRequestsAreLogged(t *testing.T) {
+	var log brokerLog
+	inBubble(t, kafkatest.Options{Change: log.attach}, func(t *testing.T, c *kafkatest.Cluster) {
+		frame := func(q kmsg.Request) string { return string(kafkatest.Frame(q, 1)) }
+		whole := frame(&kmsg.MetadataRequest{})
+		for want, sent := range map[string]string{
+			"SASLHandshake.*not supported": frame(&kmsg.SASLHandshakeRequest{}),
+			"only versions 0 to 12":        frame(&kmsg.MetadataRequest{Version: 13}),
+			"the limit is 262144":          "\xff\xff\xff\xff" + whole[4:12],
+			"shorter than its header":      "\x00\x00\x00\x01" + whole[4:12],
+			"longer than the request":      whole[:len(whole)-1] + "\x01",
+			"more than 32768":              frame(&kmsg.DeleteTopicsRequest{Version: 5, TopicNames: make([]string, 32769)}),
+		} {
+			k := c.Client(0, "a")
+			io.WriteString(k.Conn, sent)
+			wantClosed(t, k, time.Second)
+			log.want(t, "client/a.*"+want)
+		}
+		for _, part := range []string{whole[:1], whole[:13]} {
+			k := c.Client(0, "a")
+			io.WriteString(k.Conn, part)
+			wantClosed(t, k, 31*time.Second)
+		}
+	})
+}
+
+func TestSessionsEnd(t *testing.T) {
+	var log brokerLog
+	limits := session.DefaultLimits()
+	limits.ConnectionsPerIdentity = 1
+	inBubble(t, kafkatest.Options{Change: log.attach, Limits: limits}, func(t *testing.T, c *kafkatest.Cluster) {
+		thief := c.Client(0, "thief")
+		createSampleTopic(thief)
+		wantClosed(t, c.Client(0, "thief"), time.Second)
+		log.want(t, "refused.*thief.*connections_per_identity")
+		entry := client.Revocation{Identity: "spiffe://test.example/client/thief"}
+		if _, err := c.Native("root").Revocations().Add(t.Context(), entry, false); err != nil {
+			t.Fatal(err)
+		}
+		wantClosed(t, thief, time.Second)
+		log.want(t, "connection closed.*thief.*revoked")
+		wantClosed(t, c.Client(0, "thief"), time.Second)
+		log.want(t, "handshake refused.*kafka.*thief.*revoked")
+		wantClosed(t, c.ClientWith(0, c.PKI.Broker("n1")), time.Second)
+		log.want(t, "no client rights")
+		wantClosed(t, c.ClientWith(0, identitytest.New(t).Client("stranger")), time.Second)
+		log.want(t, "handshake refused.*kafka")
+		wantClosed(t, c.ClientWith(0, c.PKI.Must(ca.Request{Name: "brief", TTL: 20 * time.Second})), time.Minute)
+		log.want(t, "connection closed.*brief.*expired")
+	})
+}
+
+// TestLargeRequestsWaitForTheBudget fills an identity's budget with requests that never arrive.
+func TestLargeRequestsWaitForTheBudget(t *testing.T) {
+	limits := session.DefaultLimits()
+	limits.InFlightBytes = limits.WindowBytes
+	inBubble(t, kafkatest.Options{Limits: limits}, func(t *testing.T, c *kafkatest.Cluster) {
+		large := sample(kmsg.Metadata, 4, 32000, 1)
+		frame, cert := kafkatest.Frame(large, 1), c.PKI.Client("a")
+		for range limits.InFlightBytes / len(frame) {
+			c.ClientWith(0, cert).Conn.Write(frame[:12])
+		}
+		synctest.Wait()
+		waits := func(name string, q kmsg.Request) bool {
+			began := time.Now()
+			kafkatest.Do[kmsg.Response](c.Client(0, name), q)
+			return time.Since(began) > 10*time.Second
+		}
+		other, small, own := waits("b", large), waits("a", &kmsg.MetadataRequest{}), waits("a", large)
+		if other || small || !own {
+			t.Errorf("another identity waits: %v, a small request: %v, a large one: %v", other, small, own)
+		}
+	})
+}
+
+func TestClientThatDoesNotReadIsClosed(t *testing.T) {
+	lane.Slow(t)
+	var log brokerLog
+	inBubble(t, kafkatest.Options{Change: log.attach}, func(t *testing.T, c *kafkatest.Cluster) {
+		k := c.Client(0, "a")
+		frame := kafkatest.Frame(sample(kmsg.Produce, 9, 100, 1), 1)
+		k.Conn.SetWriteDeadline(time.Now().Add(time.Minute))
+		for sent := 0; ; sent += len(frame) {
+			_, err := k.Conn.Write(frame)
+			if sent > 32<<20 || errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatalf("%v after %d bytes", err, sent)
+			}
+			if err != nil {
+				break
+			}
+		}
+		<-log.gone
+	})
+}
+
+func TestBrokersOfACluster(t *testing.T) {
+	lane.Slow(t)
+	inBubble(t, kafkatest.Options{Nodes: 3}, func(t *testing.T, c *kafkatest.Cluster) {
+		numbers := map[string]int32{}
+		check := func(i, brokers int) {
+			a := kafkatest.Do[*kmsg.MetadataResponse](c.Client(i, "a"), sample(kmsg.Metadata, 3, 1, 1))
+			for _, b := range a.Brokers {
+				address := fmt.Sprint(b.Host, ":", b.Port)
+				if numbers[address] = cmp.Or(numbers[address], b.NodeID); numbers[address] != b.NodeID {
+					t.Errorf("%s has the numbers %d and %d", address, numbers[address], b.NodeID)
+				}
+			}
+			if p := a.Topics[0].Partitions[0]; len(a.Brokers) != brokers || len(p.ISR) != brokers || len(p.Replicas) != 3 ||
+				p.Leader != numbers[c.Nodes[c.Leader()].KafkaAddr()] {
+				t.Errorf("node %d: %s", i, asText(a))
+			}
+		}
+		for i := range c.Nodes {
+			check(i, 3)
+		}
+		first := c.Leader()
+		second, last := (first+1)%3, (first+2)%3
+		c.Stop(first)
+		time.Sleep(5 * time.Second)
+		check(last, 2)
+		k := c.Client(last, "a")
+		c.Stop(second)
+		wantClosed(t, k, time.Minute)
+		k = c.Client(last, "a")
+		k.Send(&kmsg.MetadataRequest{})
+		wantClosed(t, k, time.Second)
+	})
+}

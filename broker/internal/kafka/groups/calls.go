@@ -1,0 +1,53 @@
+package groups
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+)
+
+// Calls lists the requests of this package.
+func Calls() []api.Call {
+	const consume = policy.Consume
+	return []api.Call{
+		{Key: kmsg.FindCoordinator, Max: 4, Right: consume, Handler: api.Handle(findCoordinator)},
+		{Key: kmsg.JoinGroup, Max: 7, Right: consume, Handler: api.Handle(joinGroup)},
+		{Key: kmsg.SyncGroup, Max: 5, BytesMax: 1 << 20, Right: consume, Handler: api.Handle(syncGroup)},
+		{Key: kmsg.Heartbeat, Max: 4, Right: consume, Handler: api.Handle(heartbeat)},
+		{Key: kmsg.LeaveGroup, Max: 4, Right: consume, Handler: api.Handle(leaveGroup)},
+		{Key: kmsg.OffsetCommit, Min: 1, Max: 8, Right: consume, Handler: api.Handle(offsetCommit)},
+		{Key: kmsg.OffsetFetch, Min: 1, Max: 8, Right: consume, Handler: api.Handle(offsetFetch)},
+		{Key: kmsg.DescribeGroups, Max: 5, Right: consume, Handler: api.Handle(describeGroups)},
+		{Key: kmsg.ListGroups, Max: 4, Handler: api.Handle(listGroups)},
+		{Key: kmsg.DeleteGroups, Max: 2, Right: policy.Manage, Handler: api.Handle(deleteGroups)},
+	}
+}
+
+// text reads a string that may be null.
+func text(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}
+
+// nullable is the reverse of text.
+func nullable(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+// distinct removes repeated names, and keeps the order.
+func distinct(names []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(names, func(name string) bool {
+		again := seen[name]
+		seen[name] = true
+		return again
+	})
+}

@@ -1,0 +1,44 @@
+package groups
+
+import (
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+var coordinatorCodes = map[error]int16{
+	kafkagroup.ErrNotCoordinator:   api.NotCoordinator,
+	kafkagroup.ErrMemberIDRequired: api.MemberIDRequired,
+	kafkagroup.ErrUnknownMember:    api.UnknownMemberID,
+	kafkagroup.ErrGeneration:       api.IllegalGeneration,
+	kafkagroup.ErrRebalancing:      api.RebalanceInProgress,
+	kafkagroup.ErrFencedInstance:   api.FencedInstanceID,
+	kafkagroup.ErrProtocol:         api.InconsistentGroupProtocol,
+	kafkagroup.ErrSessionTimeout:   api.InvalidSessionTimeout,
+}
+
+var requestCodes = map[protocol.Code]int16{
+	protocol.CodeExists:   api.InconsistentGroupProtocol, // a native group has the name
+	protocol.CodeLimit:    api.GroupMaxSizeReached,
+	protocol.CodeConflict: api.NonEmptyGroup,
+}
+
+// code returns Kafka's code for an error about a group.
+func code(err error) int16 {
+	if _, badName := errors.AsType[*topic.SyntaxError](err); badName {
+		return api.InvalidGroupID
+	}
+	if fail := request.As(err); fail != nil && requestCodes[fail.Code] != 0 {
+		return requestCodes[fail.Code]
+	}
+	for known, c := range coordinatorCodes {
+		if errors.Is(err, known) {
+			return c
+		}
+	}
+	return api.GroupCode(err)
+}

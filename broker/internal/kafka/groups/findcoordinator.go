@@ -1,0 +1,47 @@
+package groups
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+)
+
+// Types of coordinators.
+const (
+	ofGroup       = 0
+	ofTransaction = 1
+)
+
+func findCoordinator(_ context.Context, r *api.Request, q *kmsg.FindCoordinatorRequest,
+	a *kmsg.FindCoordinatorResponse) {
+	leader := r.Leader()
+	find := func(key string) kmsg.FindCoordinatorResponseCoordinator {
+		c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: leader.ID, Host: leader.Host, Port: leader.Port}
+		if err := checkKey(r, q.CoordinatorType, key); err != nil {
+			c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port = code(err), api.Text(err), -1, "", -1
+		}
+		return c
+	}
+	for _, key := range distinct(q.CoordinatorKeys) {
+		a.Coordinators = append(a.Coordinators, find(key))
+	}
+	if q.Version < 4 {
+		c := find(q.CoordinatorKey)
+		a.ErrorCode, a.ErrorMessage, a.NodeID, a.Host, a.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
+	}
+}
+
+func checkKey(r *api.Request, keyType int8, key string) error {
+	switch keyType {
+	case ofGroup:
+		_, err := session.OpenKafkaGroup(r.Caller(), key)
+		return err
+	case ofTransaction: // librdkafka retries most other codes for ever
+		return api.Errorf(api.TransactionalIDAuthorizationFailed,
+			"Waxwing does not support Kafka's transactions; remove the setting transactional.id")
+	}
+	return api.Errorf(api.InvalidRequest, "Waxwing has no coordinators of type %d", keyType)
+}

@@ -1,0 +1,253 @@
+package groups_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/nodetest"
+)
+
+const rights = `
+bindings:
+  - identity: spiffe://test.example/client/ops
+    allow:
+      - {verbs: [publish, subscribe, manage], topics: [">"]}
+      - {verbs: [consume], topics: [">"], groups: [">"]}
+      - {verbs: [admin, observe]}
+  - identity: spiffe://test.example/client/app
+    allow:
+      - {verbs: [subscribe], topics: [orders]}
+      - {verbs: [consume], topics: [orders], groups: [billing]}
+  - identity: spiffe://test.example/client/stolen
+    allow:
+      - {verbs: [consume], topics: [orders], groups: [billing]}
+`
+
+// start makes the topics orders and secret, with three records each.
+func start(t *testing.T, nodes int, auditLog io.Writer) (*kafkatest.Cluster, *client.Client) {
+	c := kafkatest.Start(t, kafkatest.Options{Nodes: nodes, Policy: rights, Memory: true,
+		Change: func(_ *nodetest.Cluster, o *node.Options) { o.Audit = &audit.Options{Writer: auditLog} }})
+	ops := c.Native("ops")
+	for _, name := range slices.Repeat([]string{"orders", "secret"}, 3) {
+		_, err := ops.Topics().Create(t.Context(), name, client.TopicSpec{})
+		want(t, err, nil)
+		_, err = ops.Publish(t.Context(), name, client.Record{})
+		want(t, err, nil)
+	}
+	return c, ops
+}
+
+// TestGroups runs its steps in order on one broker.
+func TestGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var auditLog strings.Builder
+		c, ops := start(t, 1, &auditLog)
+		for _, step := range []func(*testing.T, *kafkatest.Cluster, *client.Client){
+			everyVersion, onlyOwnRights, refusals, bothKinds, overHTTPS, staticMember, revokedMember,
+			rightLostWhileJoining,
+		} {
+			step(t, c, ops)
+		}
+		c.Stop(0)
+		for _, text := range []string{`"GROUP_CREATE","resource":"static"`, `"GROUP_CREATE","resource":"large"`,
+			`"GROUP_DELETE","resource":"g"`, `"consume","resource":"group:g","decision":"deny"`} {
+			if !strings.Contains(auditLog.String(), text) {
+				t.Errorf("the audit log lacks %s", text)
+			}
+		}
+	})
+}
+
+func everyVersion(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
+	m, denied := connect(c, 0, "ops", "g"), connect(c, 0, "app", "g")
+	for version := range int16(newest + 1) {
+		m.version, denied.version, m.id = version, version, ""
+		want(t, m.join("orders"), 0)
+		want(t, m.heartbeat(), 0)
+		want(t, m.commit("orders", 2, "\xff"), 0)
+		want(t, m.offsets("orders", "secret", "missing"), "orders=2\xff secret=-1 missing=-1")
+		want(t, m.describe().State+m.list("stable"), "Stableg")
+		want(t, m.delete(), api.NonEmptyGroup)
+
+		_, found := denied.find(0)
+		want(t, fmt.Sprint(found, denied.join(), denied.heartbeat(), denied.commit("orders", 0, ""), denied.leave(),
+			denied.describe().ErrorCode, denied.delete()), "30 30 30 30 30 30 30")
+		want(t, denied.offsets("orders")+denied.list(), "error 30")
+
+		want(t, m.leave(), 0)
+		want(t, m.commit("orders", 1, ""), api.UnknownMemberID)
+		want(t, m.delete(), 0)
+		want(t, m.describe().State+m.offsets("orders"), "Deadorders=-1")
+	}
+}
+
+// onlyOwnRights leaves the group billing without members.
+func onlyOwnRights(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
+	m, app := connect(c, 0, "ops", "billing"), connect(c, 0, "app", "billing")
+	want(t, m.join("orders", "secret")|m.commit("orders", 1, "")|m.commit("secret", 2, ""), 0)
+	want(t, m.offsets()+m.list("Empty"), "orders=1 secret=2")
+	want(t, app.offsets(), "orders=1")
+	for _, name := range []string{"secret", "missing"} {
+		want(t, app.offsets(name), "error 29")
+		want(t, app.commit(name, 0, ""), api.TopicAuthorizationFailed)
+	}
+	info, err := c.Native("app").Groups().Get(t.Context(), "billing")
+	seen := app.describe().Members[0]
+	for _, text := range []string{string(seen.ProtocolMetadata), string(seen.MemberAssignment), fmt.Sprint(info, err)} {
+		if !strings.Contains(text, "orders") || strings.Contains(text, "secret") {
+			t.Errorf("app sees %q", text)
+		}
+	}
+	want(t, app.commit("orders", 0, ""), api.UnknownMemberID)
+	app.id, app.generation = m.id, m.generation
+	want(t, fmt.Sprint(app.heartbeat(), app.commit("orders", 0, ""), app.leave(), app.join()), "25 25 25 25")
+	want(t, m.leave(), 0)
+	want(t, app.delete(), api.GroupAuthorizationFailed)
+}
+
+func refusals(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
+	m := connect(c, 0, "ops", "large")
+	_, code := m.find(1)
+	want(t, code, api.TransactionalIDAuthorizationFailed)
+	want(t, m.commit("missing", 0, ""), api.UnknownTopicOrPartition)
+	want(t, m.commit("orders", 0, strings.Repeat("x", 4097)), api.OffsetMetadataTooLarge)
+	want(t, m.commit("orders", 0, strings.Repeat("x", 4096)), 0)
+	want(t, m.offsets(slices.Repeat([]string{"orders"}, 4096)...), "error 42")
+	m.group = "no name"
+	want(t, m.join(), api.InvalidGroupID)
+}
+
+func bothKinds(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
+	ctx, groups, spec := t.Context(), ops.Groups(), client.GroupSpec{Topics: []string{"orders"}}
+	_, _, err := groups.Create(ctx, "billing", spec, client.Earliest())
+	want(t, errors.Is(err, client.ErrExists), true)
+	_, err = ops.OpenConsumer(ctx, "billing", client.ConsumeOptions{})
+	want(t, strings.Contains(fmt.Sprint(err), "is a Kafka group"), true)
+	_, _, err = groups.Create(ctx, "jobs", spec, client.Earliest())
+	want(t, err, nil)
+	m := connect(c, 0, "ops", "jobs")
+	want(t, fmt.Sprint(m.join(), m.commit("orders", 0, ""), m.delete()), "23 23 69")
+
+	var list []any
+	for info, err := range groups.List(ctx) {
+		want(t, err, nil)
+		list = append(list, info.Name, info.Kafka)
+	}
+	want(t, fmt.Sprint(list), "[billing true jobs false large true]")
+	want(t, groups.Delete(ctx, "large"), nil)
+
+	m.group = "billing"
+	want(t, m.join(), 0)
+	plan, err := groups.PlanReset(ctx, "billing", client.GroupReset{To: client.Earliest()})
+	want(t, err, nil)
+	_, err = groups.Reset(ctx, plan)
+	want(t, plan.Kafka && errors.Is(err, client.ErrConflict), true)
+	want(t, m.leave(), 0)
+	moves, err := groups.Reset(ctx, plan)
+	want(t, fmt.Sprint(moves, err), "[{orders 0 1 0 3} {secret 0 2 0 3}] <nil>")
+	want(t, ops.Topics().Delete(ctx, "secret"), nil)
+	want(t, m.offsets(), "orders=0")
+}
+
+func overHTTPS(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
+	h := http.Client{Transport: &http.Transport{DialContext: c.Dial, TLSClientConfig: c.TLS(c.PKI.Client("ops"))}}
+	defer h.CloseIdleConnections()
+	for path, texts := range map[string][]string{
+		"/v1/groups":          {`"kind":"kafka"`, `"kind":"native"`},
+		"/v1/groups/billing":  {`"kind":"kafka"`, `"lag":{"records":3`},
+		"/groups?q=billing":   {">Kafka<", `"number">3<`},
+		"/group?name=billing": {">Kafka<", "<dt>Lag</dt><dd>3<", "</html>"},
+		"/metrics":            {`waxwing_group_pending_records{group="billing"} 3`},
+	} {
+		r, err := h.Get("https://" + c.Nodes[0].HTTPSAddr() + path)
+		want(t, err, nil)
+		body, err := io.ReadAll(r.Body)
+		want(t, errors.Join(err, r.Body.Close()), nil)
+		for _, text := range texts {
+			if !strings.Contains(string(body), text) {
+				t.Errorf("%s lacks %s: %.3000s", path, text, body)
+			}
+		}
+	}
+}
+
+// staticMember restarts with other user data, and then with other topics.
+func staticMember(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
+	m := connect(c, 0, "ops", "static")
+	m.instance = new("host-1")
+	want(t, m.join("orders"), 0)
+	old := *m
+	m.id = ""
+	want(t, m.join("orders"), 0)
+	want(t, m.generation, old.generation)
+	want(t, old.heartbeat(), api.FencedInstanceID)
+	m.id = ""
+	want(t, m.join("orders", "more"), 0)
+	want(t, m.generation, old.generation+1)
+}
+
+func revokedMember(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
+	m := connect(c, 0, "ops", "billing")
+	want(t, connect(c, 0, "stolen", "billing").join("orders"), 0)
+	time.Sleep(6 * time.Second)
+	want(t, m.describe().State, "Stable")
+	_, err := ops.Revocations().Add(t.Context(),
+		client.Revocation{Identity: "spiffe://test.example/client/stolen"}, false)
+	want(t, err, nil)
+	time.Sleep(6 * time.Second)
+	want(t, m.describe().State, "Empty")
+}
+
+func rightLostWhileJoining(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
+	m, app := connect(c, 0, "ops", "billing"), connect(c, 0, "app", "billing")
+	want(t, m.join("orders"), 0)
+	q := app.joinRequest("orders")
+	want(t, app.Send(q), nil)
+	synctest.Wait()
+	want(t, m.heartbeat(), api.RebalanceInProgress)
+	_, err := ops.Policy().Apply(t.Context(),
+		client.PolicyChange{Expect: 1, Document: []byte(strings.Replace(rights, "billing", "other", 1))})
+	want(t, err, nil)
+	want(t, m.join("orders"), 0)
+	a, err := app.Receive(q)
+	want(t, err, nil)
+	want(t, a.(*kmsg.JoinGroupResponse).ErrorCode, api.GroupAuthorizationFailed)
+	want(t, len(m.describe().Members), 2)
+	time.Sleep(6 * time.Second)
+	want(t, len(m.describe().Members), 1)
+}
+
+func TestFailoverDoesNotRebalance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := start(t, 3, io.Discard)
+		leader := c.Leader()
+		m, follower := connect(c, leader, "app", "billing"), connect(c, (leader+1)%3, "app", "billing")
+		want(t, follower.join("orders"), api.NotCoordinator)
+		want(t, m.join("orders"), 0)
+		for offset := range int64(10) {
+			want(t, m.commit("orders", offset, ""), 0)
+			want(t, follower.offsets()+follower.list(), fmt.Sprint("orders=", offset))
+		}
+		c.Stop(leader)
+		time.Sleep(5 * time.Second)
+		port, _ := connect(c, (leader+1)%3, "app", "billing").find(0)
+		want(t, strings.HasSuffix(c.Nodes[c.Leader()].KafkaAddr(), fmt.Sprint(":", port)), true)
+		m.Client = c.Client(c.Leader(), "app")
+		want(t, m.offsets(), "orders=9")
+		want(t, m.heartbeat()|m.commit("orders", 1, ""), 0)
+	})
+}

@@ -1,0 +1,97 @@
+package groups
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+func memberRef(id string, instanceID *string, generation int32) kafkagroup.MemberRef {
+	return kafkagroup.MemberRef{ID: id, InstanceID: text(instanceID), Generation: int(generation)}
+}
+
+func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a *kmsg.JoinGroupResponse) {
+	var m kafkagroup.Membership
+	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	if err == nil {
+		m, err = g.Join(ctx, joinOf(r, q))
+	}
+	if a.ErrorCode, a.MemberID = code(err), cmp.Or(m.MemberID, q.MemberID); err != nil {
+		return
+	}
+	a.Generation, a.ProtocolType, a.Protocol, a.LeaderID = int32(m.Generation), &m.ProtocolType, &m.Protocol, m.LeaderID
+	for _, member := range m.Members {
+		metadata, _ := member.Metadata(m.Protocol)
+		a.Members = append(a.Members, kmsg.JoinGroupResponseMember{MemberID: member.ID,
+			InstanceID: nullable(member.InstanceID), ProtocolMetadata: metadata})
+	}
+}
+
+func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
+	j := kafkagroup.Join{ProtocolType: q.ProtocolType, TwoSteps: q.Version >= 4, SameInput: bytes.Equal}
+	if q.ProtocolType == consumerProtocol {
+		j.SameInput = sameTopics
+	}
+	j.ID, j.InstanceID, j.ClientID = q.MemberID, text(q.InstanceID), r.ClientID
+	j.SessionTimeoutMs, j.RebalanceTimeoutMs = uint32(q.SessionTimeoutMillis), uint32(max(q.RebalanceTimeoutMillis, 0))
+	for _, p := range q.Protocols[:min(len(q.Protocols), state.KafkaProtocolsMax+1)] { // one too many is refused
+		j.Protocols = append(j.Protocols, state.KafkaProtocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
+	}
+	return j
+}
+
+func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
+	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	if a.ErrorCode = code(err); err != nil {
+		return
+	}
+	s := kafkagroup.Sync{MemberRef: memberRef(q.MemberID, q.InstanceID, q.Generation),
+		ProtocolType: text(q.ProtocolType), Protocol: text(q.Protocol), Assignments: map[string][]byte{}}
+	for _, assigned := range q.GroupAssignment {
+		s.Assignments[assigned.MemberID] = assigned.MemberAssignment
+	}
+	m, err := g.Sync(ctx, s)
+	a.ErrorCode, a.MemberAssignment = code(err), m.Assignment
+	a.ProtocolType, a.Protocol = nullable(m.ProtocolType), nullable(m.Protocol)
+}
+
+func heartbeat(_ context.Context, r *api.Request, q *kmsg.HeartbeatRequest, a *kmsg.HeartbeatResponse) {
+	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	if err == nil {
+		err = g.Heartbeat(memberRef(q.MemberID, q.InstanceID, q.Generation))
+	}
+	a.ErrorCode = code(err)
+}
+
+func leaveGroup(_ context.Context, r *api.Request, q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupResponse) {
+	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	switch {
+	case err != nil:
+		a.ErrorCode = code(err)
+	case q.Version < 3:
+		a.ErrorCode = code(g.Leave(kafkagroup.MemberRef{ID: q.MemberID}))
+	case len(q.Members) > state.KafkaMembersMax:
+		a.ErrorCode = api.InvalidRequest
+	default:
+		a.Members, a.ErrorCode = leaveAll(g, q.Members)
+	}
+}
+
+func leaveAll(g *session.KafkaGroup, members []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, int16) {
+	var left []kmsg.LeaveGroupResponseMember
+	for _, m := range members {
+		c := code(g.Leave(memberRef(m.MemberID, m.InstanceID, 0)))
+		if c == api.NotCoordinator {
+			return nil, c
+		}
+		left = append(left, kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: c})
+	}
+	return left, 0
+}

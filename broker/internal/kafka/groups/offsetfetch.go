@@ -1,0 +1,136 @@
+package groups
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+type (
+	fetchedTopic     = kmsg.OffsetFetchResponseGroupTopic
+	fetchedPartition = kmsg.OffsetFetchResponseGroupTopicPartition
+)
+
+// offsetReader answers one OffsetFetch.
+type offsetReader struct {
+	caller      *session.Caller
+	unconfirmed *request.Error // why the read is not linearizable
+	size        answerSize
+}
+
+// offsetFetch is linearizable, on any node.
+func offsetFetch(_ context.Context, r *api.Request, q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
+	reader := offsetReader{caller: r.Caller(), size: answerSize{request: r},
+		unconfirmed: r.Caller().After(protocol.AfterLinearizable)}
+	if q.Version < 8 {
+		reader.singleGroup(q, a)
+	}
+	seen := map[string]bool{}
+	for _, g := range q.Groups {
+		if !seen[g.Group] {
+			seen[g.Group] = true
+			topics, outcome := reader.group(g.Group, g.Topics)
+			a.Groups = append(a.Groups, kmsg.OffsetFetchResponseGroup{Group: g.Group, Topics: topics, ErrorCode: outcome})
+		}
+	}
+}
+
+// singleGroup answers the versions that ask for one group.
+func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
+	var asked []kmsg.OffsetFetchRequestGroupTopic
+	if q.Topics != nil || q.Version < 2 {
+		asked = make([]kmsg.OffsetFetchRequestGroupTopic, len(q.Topics))
+	}
+	for i, t := range q.Topics {
+		asked[i].Topic, asked[i].Partitions = t.Topic, t.Partitions
+	}
+	topics, outcome := r.group(q.Group, asked)
+	if a.ErrorCode = outcome; outcome != 0 && q.Version < 2 { // only partitions have error codes
+		for _, t := range asked {
+			topics = append(topics, withoutOffsets(t, outcome))
+		}
+	}
+	a.Topics = make([]kmsg.OffsetFetchResponseTopic, len(topics))
+	for i, t := range topics {
+		a.Topics[i].Topic = t.Topic
+		a.Topics[i].Partitions = make([]kmsg.OffsetFetchResponseTopicPartition, len(t.Partitions))
+		for j, p := range t.Partitions {
+			a.Topics[i].Partitions[j] = kmsg.OffsetFetchResponseTopicPartition(p)
+		}
+	}
+}
+
+// group returns offsets of a group, or an error code. If asked is nil, it returns all that the caller may see.
+func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTopic) ([]fetchedTopic, int16) {
+	if r.unconfirmed != nil {
+		return nil, api.NotCoordinator // all clients try again after this code
+	}
+	g, err := session.OpenKafkaGroup(r.caller, name)
+	if err != nil {
+		return nil, code(err)
+	}
+	view, topics := r.caller.Node.Replica.View(), make([]fetchedTopic, len(asked))
+	stored := g.Stored(view)
+	for i, t := range asked {
+		topics[i] = r.topic(g, stored, t)
+	}
+	if asked == nil {
+		topics = r.allTopics(view, stored)
+	}
+	if r.size.tooLarge() {
+		return nil, api.InvalidRequest
+	}
+	return topics, 0
+}
+
+func (r *offsetReader) topic(g *session.KafkaGroup, stored *state.KafkaGroup,
+	asked kmsg.OffsetFetchRequestGroupTopic) fetchedTopic {
+	ids, fail := g.VisiblePartitions(asked.Topic)
+	t := withoutOffsets(asked, api.Code(fail))
+	for i, p := range asked.Partitions {
+		if p < 0 || int(p) >= len(ids) || r.size.tooLarge() {
+			continue
+		}
+		if o, ok := stored.Offset(ids[p]); ok {
+			t.Partitions[i] = r.partition(p, o)
+		}
+	}
+	return t
+}
+
+func (r *offsetReader) allTopics(view *state.View, stored *state.KafkaGroup) (topics []fetchedTopic) {
+	index := map[topic.Name]int{}
+	for p, o := range session.VisibleOffsets(r.caller.Subject(), view, stored) {
+		if r.size.tooLarge() {
+			break
+		}
+		if _, ok := index[p.Topic]; !ok {
+			index[p.Topic], topics = len(topics), append(topics, fetchedTopic{Topic: string(p.Topic)})
+			r.size.add(len(p.Topic))
+		}
+		t := &topics[index[p.Topic]]
+		t.Partitions = append(t.Partitions, r.partition(int32(p.Index), o))
+	}
+	return topics
+}
+
+func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedPartition {
+	const structs = 64
+	r.size.add(structs + len(o.Metadata))
+	return fetchedPartition{Partition: index, Offset: int64(o.Offset), LeaderEpoch: -1, Metadata: new(string(o.Metadata))}
+}
+
+func withoutOffsets(asked kmsg.OffsetFetchRequestGroupTopic, outcome int16) fetchedTopic {
+	t, empty := fetchedTopic{Topic: asked.Topic, Partitions: make([]fetchedPartition, len(asked.Partitions))}, ""
+	for i, p := range asked.Partitions {
+		t.Partitions[i] = fetchedPartition{Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: &empty, ErrorCode: outcome}
+	}
+	return t
+}

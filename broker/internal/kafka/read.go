@@ -1,0 +1,174 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// header is the fixed start of a request, in big endian:
+//
+//	+------+-----+---------+----------------+-----------------------------------
+//	| size | key | version | correlation id | body: client id, tags, fields ...
+//	|  4   |  2  |    2    |       4        | size - 8
+//	+------+-----+---------+----------------+-----------------------------------
+type header struct {
+	bodyBytes   int64
+	key         kmsg.Key
+	version     int16
+	correlation uint32
+}
+
+const headerBytes = 12
+
+func (h header) String() string {
+	return fmt.Sprintf("%s (key %d) version %d", h.key.Name(), h.key, h.version)
+}
+
+// refuse returns the error with which a request ends its connection.
+func (h header) refuse(code protocol.Code, format string, args ...any) error {
+	return &request.Error{Code: code, Text: "Kafka request " + h.String() + ": " + fmt.Sprintf(format, args...)}
+}
+
+// readLoop starts requests until the connection ends.
+func (c *conn) readLoop() error {
+	for {
+		h, err := c.readHeader() // also while a request runs, to notice that the client leaves
+		if err != nil {
+			return err
+		}
+		if c.running != nil {
+			<-c.running
+			c.running = nil
+		}
+		e := &exchange{request: &api.Request{Conn: &c.Conn}, correlation: h.correlation}
+		if err := c.read(h, e); err != nil {
+			e.request.Close()
+			return err
+		}
+		c.queue <- e // writeLoop receives until the queue is closed
+	}
+}
+
+func (c *conn) readHeader() (header, error) {
+	var b [headerBytes]byte
+	c.tls.SetReadDeadline(time.Time{})
+	n, err := io.ReadAtLeast(c.tls, b[:], 1)
+	if err == nil && n < len(b) {
+		err = c.readFull(b[n:])
+	}
+	order := binary.BigEndian
+	return header{bodyBytes: int64(order.Uint32(b[:])) - 8, key: kmsg.Key(order.Uint16(b[4:])),
+		version: int16(order.Uint16(b[6:])), correlation: order.Uint32(b[8:])}, err
+}
+
+func (c *conn) readFull(b []byte) error {
+	c.tls.SetReadDeadline(deadline(len(b)))
+	_, err := io.ReadFull(c.tls, b)
+	return err
+}
+
+// readBody allocates in steps, so that a client must send bytes to use memory.
+func (c *conn) readBody(size int) (body []byte, err error) {
+	const firstBytes, growth = 80 << 10, 16 // two steps for the usual request of 1 MiB
+	for step := firstBytes; len(body) < size && err == nil; step = growth * len(body) {
+		larger := make([]byte, min(step, size))
+		body, err = larger, c.readFull(larger[copy(larger, body):])
+	}
+	return body, err
+}
+
+// lookUp returns the call of a request, or why its body is not read.
+func (s *Server) lookUp(h header) (*api.Call, error) {
+	call := s.calls[h.key]
+	switch {
+	case call == nil:
+		return nil, h.refuse(protocol.CodeUnsupported, "it is not supported; see docs/kafka.md")
+	case !call.Supports(h.version) && h.key != kmsg.ApiVersions:
+		return nil, h.refuse(protocol.CodeUnsupported,
+			"only versions %d to %d are supported; set the client's Kafka version", call.Min, call.Max)
+	case h.bodyBytes < 0:
+		return nil, h.refuse(protocol.CodeMalformed, "it is shorter than its header")
+	case h.bodyBytes > int64(call.BytesMax):
+		return nil, h.refuse(protocol.CodeTooLarge, "it has %d bytes, and the limit is %d; send smaller requests",
+			h.bodyBytes, call.BytesMax)
+	}
+	return call, nil
+}
+
+// read reads the body of a request and starts it.
+func (c *conn) read(h header, e *exchange) error {
+	call, err := c.server.lookUp(h)
+	if err != nil {
+		return err
+	}
+	if err := e.request.ReserveFrame(int(h.bodyBytes)); err != nil {
+		return err
+	}
+	body, err := c.readBody(int(h.bodyBytes))
+	if err != nil {
+		return err
+	}
+	c.requests++
+	c.received += uint64(headerBytes + len(body))
+	c.Caller().Node.Metrics.Requests.WithLabelValues("KAFKA_" + h.key.Name()).Inc()
+	if !call.Supports(h.version) {
+		e.answer = unsupportedAPIVersions()
+		return nil
+	}
+	q, entries, err := decode(h, body, e.request)
+	if err != nil {
+		return err
+	}
+	if c.Session.StatusOnly() || !c.Caller().Node.Authority.Valid() {
+		return authority.ErrNoQuorum
+	}
+	c.start(call.Handler, e, q, entries)
+	return nil
+}
+
+// decode counts the entries of a request, waits until they fit the identity's budget, and decodes them.
+func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int, _ error) {
+	q := h.key.Request()
+	q.SetVersion(h.version)
+	s := scanner{rest: body, version: h.version}
+	r.ClientID = s.header(q.IsFlexible())
+	fields := s.rest
+	switch s.fields(layouts[h.key]); {
+	case s.entries > api.EntriesMax:
+		return nil, 0, h.refuse(protocol.CodeTooLarge,
+			"it lists more than %d topics, partitions or other entries; send smaller requests", api.EntriesMax)
+	case s.failed:
+		return nil, 0, h.refuse(protocol.CodeMalformed, "a field is longer than the request")
+	}
+	if err := r.ReserveEntries(int(s.entries)); err != nil {
+		return nil, 0, err
+	}
+	if err := q.ReadFrom(fields[:len(fields)-len(s.rest)]); err != nil {
+		return nil, 0, h.refuse(protocol.CodeMalformed, "%v", err)
+	}
+	return q, int(s.entries), nil
+}
+
+// start runs the part of a handler that belongs to the reader.
+func (c *conn) start(h api.Handler, e *exchange, q kmsg.Request, entries int) {
+	r := e.request
+	e.answer = q.ResponseKind()
+	e.finish = h.Start(c.Session.Context(), r, q, e.answer)
+	if h.Pipelined {
+		r.Defer(c.Session.CountUnsent(entries * api.EntryBytes))
+		r.Release()
+		return
+	}
+	done := make(chan struct{})
+	r.Defer(func() { close(done) })
+	c.running = done
+}

@@ -1,0 +1,112 @@
+package recordbatch
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// Positions in the header.
+const (
+	lengthAt      = 8
+	leaderEpochAt = 12
+	magicAt       = 16
+	crcAt         = 17
+	attributesAt  = 21
+	lastDeltaAt   = 23
+	baseTimeAt    = 27
+	maxTimeAt     = 35
+	producerAt    = 43
+	epochAt       = 51
+	sequenceAt    = 53
+	countAt       = 57
+	headerBytes   = 61
+)
+
+// Attributes of a batch.
+const (
+	compressionBits  = 0x07
+	appendTimeBit    = 0x08
+	transactionalBit = 0x10
+	controlBit       = 0x20
+)
+
+const (
+	magic  = 2
+	noTime = -1
+)
+
+// Errors for which Kafka has a code of its own. All others are a *batch.FormatError or a *batch.LimitError.
+var (
+	ErrChecksum      = errors.New("the record batch fails its checksum")
+	ErrTransactional = errors.New("transactions are not supported; remove transactional.id")
+)
+
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	be         = binary.BigEndian
+)
+
+// Batch is a record batch from a producer.
+type Batch struct {
+	Producer int64 // negative = none
+	Epoch    int16
+	Sequence int32
+
+	compression uint16
+	count       int
+	baseTimeMs  int64
+	records     []byte
+}
+
+// Parse checks the header and the checksum of exactly one batch. The result points into raw. After an error it has
+// the fields that could be read.
+func Parse(raw []byte) (Batch, error) {
+	switch {
+	case len(raw) > magicAt && raw[magicAt] != magic:
+		return Batch{}, invalid("it has format %d; configure the client for Kafka 0.11 or later", raw[magicAt])
+	case len(raw) < headerBytes || int64(be.Uint32(raw[lengthAt:])) != int64(len(raw)-leaderEpochAt):
+		return Batch{}, invalid("%d bytes are not exactly one batch", len(raw))
+	}
+	attributes := be.Uint16(raw[attributesAt:])
+	b := Batch{Producer: int64(be.Uint64(raw[producerAt:])), Epoch: int16(be.Uint16(raw[epochAt:])),
+		Sequence: int32(be.Uint32(raw[sequenceAt:])), compression: attributes & compressionBits,
+		count: int(int32(be.Uint32(raw[countAt:]))), baseTimeMs: int64(be.Uint64(raw[baseTimeAt:])),
+		records: raw[headerBytes:]}
+	switch {
+	case be.Uint32(raw[crcAt:]) != crc32.Checksum(raw[attributesAt:], castagnoli):
+		return b, ErrChecksum
+	case attributes&controlBit != 0:
+		return b, invalid("clients may not send control batches")
+	case attributes&transactionalBit != 0:
+		return b, ErrTransactional
+	case b.count <= 0:
+		return b, invalid("it has no record")
+	case b.Producer >= 0 && (b.Epoch < 0 || b.Sequence < 0):
+		return b, invalid("it has a producer id, but epoch %d and sequence %d", b.Epoch, b.Sequence)
+	}
+	return b, nil
+}
+
+// Compressed reports whether the producer has compressed the records.
+func (b *Batch) Compressed() bool { return b.compression != 0 }
+
+// ConvertedBytes returns the most that Convert returns under a limit.
+func (b *Batch) ConvertedBytes(limit int) int {
+	const growthMax = 3 // the smallest record grows most: from 7 to 16 bytes
+	if b.Compressed() {
+		return limit
+	}
+	return min(growthMax*len(b.records), limit)
+}
+
+func invalid(format string, values ...any) error {
+	return &batch.FormatError{What: "record batch", Err: fmt.Errorf(format, values...)}
+}
+
+func tooLarge(bytes, most int) error {
+	return &batch.LimitError{What: "batch bytes", Got: bytes, Max: most}
+}

@@ -1,0 +1,181 @@
+package recordbatch
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"math"
+	"math/bits"
+	"strings"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// PublisherHeader is the header with the verified identity of a record's publisher.
+const PublisherHeader = reservedPrefix + "publisher"
+
+var outputs = sync.Pool{New: func() any { return new([]byte) }}
+
+// Writer writes stored records as uncompressed record batches. A record without an event time gets its append time,
+// and its batch says so. The zero value is ready.
+type Writer struct {
+	Publisher bool // each record gets PublisherHeader, in place of any header of this name
+
+	out    []byte
+	pooled *[]byte
+	open   openBatch
+}
+
+// openBatch is the batch whose header is not written yet.
+type openBatch struct {
+	start         int // in the output
+	count         int // 0 = no batch is open
+	base, last    topic.Offset
+	baseMs, maxMs int64
+	appendTime    bool
+}
+
+// takes reports whether a record can join the batch. Some clients read both deltas as 32 bits.
+func (b *openBatch) takes(at topic.Offset, ms int64, appendTime bool) bool {
+	delta := ms - b.baseMs
+	return b.count > 0 && at-b.base < math.MaxInt32 && appendTime == b.appendTime &&
+		(delta == 0 || !appendTime && delta == int64(int32(delta)))
+}
+
+// Add appends a record, unless the output would then have more than most bytes. Offsets rise within a part.
+func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool {
+	ms, appendTime := m.TimeMs, r.EventTime.IsZero()
+	if !appendTime {
+		ms = r.EventTime.UnixMilli()
+	}
+	var timeDelta, offsetDelta int64
+	joins := w.open.takes(at, ms, appendTime)
+	if joins {
+		timeDelta, offsetDelta = ms-w.open.baseMs, int64(at-w.open.base)
+	} else {
+		most -= headerBytes
+	}
+	headers, size := w.measureHeaders(m, r)
+	size += 1 + varintLen(timeDelta) + varintLen(offsetDelta) + fieldLen(r.Key) + fieldLen(r.Body) + varintLen(headers)
+	if len(w.out)+varintLen(int64(size))+size > most {
+		return false
+	}
+	if !joins {
+		w.begin(openBatch{base: at, baseMs: ms, maxMs: ms, appendTime: appendTime})
+	}
+	out := append(binary.AppendVarint(w.out, int64(size)), 0)
+	out = binary.AppendVarint(binary.AppendVarint(out, timeDelta), offsetDelta)
+	out = appendNullable(appendNullable(out, r.Key), r.Body)
+	w.out = w.appendHeaders(binary.AppendVarint(out, headers), m, r)
+	w.open.count, w.open.last, w.open.maxMs = w.open.count+1, at, max(w.open.maxMs, ms)
+	return true
+}
+
+// replaces reports whether a stored header is left out, because it would pass for the broker's.
+func (w *Writer) replaces(name string) bool {
+	return w.Publisher && strings.EqualFold(name, PublisherHeader)
+}
+
+func (w *Writer) measureHeaders(m *batch.Meta, r *batch.Record) (count int64, size int) {
+	if w.Publisher {
+		count, size = 1, fieldLen(PublisherHeader)+fieldLen(m.Publisher)
+	}
+	for _, h := range r.Headers {
+		if !w.replaces(h.Name) {
+			count, size = count+1, size+fieldLen(h.Name)+fieldLen(h.Value)
+		}
+	}
+	return count, size
+}
+
+func (w *Writer) appendHeaders(out []byte, m *batch.Meta, r *batch.Record) []byte {
+	for _, h := range r.Headers {
+		if !w.replaces(h.Name) {
+			out = appendNullable(appendField(out, h.Name), h.Value)
+		}
+	}
+	if w.Publisher {
+		out = appendField(appendField(out, PublisherHeader), m.Publisher)
+	}
+	return out
+}
+
+// EndPart ends the batches of one partition, which has no other records at the offsets from..next-1. The last batch
+// covers the rest of them, so that the client continues at next. It is empty if there is no record, and then written
+// only within most bytes.
+func (w *Writer) EndPart(from, next topic.Offset, most int) {
+	if w.open.count == 0 {
+		if next == from || len(w.out)+headerBytes > most {
+			return
+		}
+		w.begin(openBatch{base: next - 1, baseMs: noTime, maxMs: noTime})
+	}
+	w.open.last = min(next-1, w.open.base+math.MaxInt32-1)
+	w.finish()
+}
+
+// begin finishes the open batch and opens b.
+func (w *Writer) begin(b openBatch) {
+	if w.pooled == nil {
+		w.pooled = outputs.Get().(*[]byte)
+		w.out = (*w.pooled)[:0]
+	}
+	if w.open.count > 0 {
+		w.finish()
+	}
+	b.start = len(w.out)
+	var header [headerBytes]byte
+	w.open, w.out = b, append(w.out, header[:]...)
+}
+
+// finish writes the header of the open batch. It has no leader epoch and no producer.
+func (w *Writer) finish() {
+	b, raw := w.open, w.out[w.open.start:]
+	be.PutUint64(raw, uint64(b.base))
+	be.PutUint32(raw[lengthAt:], uint32(len(raw)-leaderEpochAt))
+	be.PutUint32(raw[leaderEpochAt:], math.MaxUint32)
+	raw[magicAt] = magic
+	if b.appendTime {
+		be.PutUint16(raw[attributesAt:], appendTimeBit)
+	}
+	be.PutUint32(raw[lastDeltaAt:], uint32(b.last-b.base))
+	be.PutUint64(raw[baseTimeAt:], uint64(b.baseMs))
+	be.PutUint64(raw[maxTimeAt:], uint64(b.maxMs))
+	be.PutUint64(raw[producerAt:], math.MaxUint64)
+	be.PutUint16(raw[epochAt:], math.MaxUint16)
+	be.PutUint32(raw[sequenceAt:], math.MaxUint32)
+	be.PutUint32(raw[countAt:], uint32(b.count))
+	be.PutUint32(raw[crcAt:], crc32.Checksum(raw[attributesAt:], castagnoli))
+	w.open = openBatch{}
+}
+
+// Len is the length of the output.
+func (w *Writer) Len() int { return len(w.out) }
+
+// Bytes returns the output. It is valid until Reset.
+func (w *Writer) Bytes() []byte { return w.out }
+
+// Reset frees the output.
+func (w *Writer) Reset() {
+	if w.pooled != nil {
+		*w.pooled = w.out
+		outputs.Put(w.pooled)
+	}
+	*w = Writer{Publisher: w.Publisher}
+}
+
+func varintLen(v int64) int { return (bits.Len64(uint64(v<<1^v>>63)|1) + 6) / 7 }
+
+func fieldLen[T string | []byte](v T) int { return varintLen(int64(len(v))) + len(v) }
+
+func appendField[T string | []byte](dst []byte, v T) []byte {
+	return append(binary.AppendVarint(dst, int64(len(v))), v...)
+}
+
+func appendNullable(dst, v []byte) []byte {
+	if v == nil {
+		return binary.AppendVarint(dst, -1)
+	}
+	return appendField(dst, v)
+}

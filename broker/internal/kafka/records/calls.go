@@ -1,0 +1,26 @@
+package records
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+)
+
+// Limits of requests.
+const (
+	produceBytesMax = 100 << 20 // Kafka's default, up to which franz-go and sarama fill a request
+	readBytesMax    = 4 << 20   // 10,000 topics with the longest names
+)
+
+// Calls returns the rows of this package in the table of requests.
+func Calls() []api.Call {
+	return []api.Call{
+		{Key: kmsg.Produce, Min: 3, Max: 11, ListedFromZero: true, BytesMax: produceBytesMax, Right: policy.Publish,
+			Handler: api.Pipeline(produce)},
+		{Key: kmsg.Fetch, Min: 4, Max: 12, BytesMax: readBytesMax, Right: policy.Subscribe, Handler: api.Handle(fetch)},
+		{Key: kmsg.ListOffsets, Min: 1, Max: 7, BytesMax: readBytesMax, Right: policy.Subscribe,
+			Handler: api.Handle(listOffsets)},
+		{Key: kmsg.InitProducerID, Max: 4, Handler: api.Handle(initProducerID)},
+	}
+}

@@ -1,0 +1,99 @@
+package records_test
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/nodetest"
+)
+
+// links can isolate one node from the others.
+type links struct {
+	mu        sync.Mutex
+	addresses []string
+	conns     map[string][]net.Conn // by the address of either end
+	isolated  string
+}
+
+func (l *links) install(c *nodetest.Cluster, o *node.Options) {
+	from := o.Listen.Peer
+	l.addresses = append(l.addresses, from)
+	o.Peers.Dial = func(ctx context.Context, network, to string) (net.Conn, error) {
+		conn, err := c.Dial(ctx, network, to)
+		if err != nil {
+			return nil, err
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.conns[from], l.conns[to] = append(l.conns[from], conn), append(l.conns[to], conn)
+		if l.isolated == from || l.isolated == to {
+			conn.Close()
+		}
+		return conn, nil
+	}
+}
+
+func (l *links) isolate(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isolated = address
+	for _, conn := range l.conns[address] {
+		conn.Close()
+	}
+}
+
+// TestLeaderIsLost isolates the leader while batches are on their way. The producer repeats all of them at another
+// node, and a consumer comes back to the old leader with an offset that it does not have.
+func TestLeaderIsLost(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		l := &links{conns: map[string][]net.Conn{}}
+		c := kafkatest.Start(t, kafkatest.Options{Nodes: 3, Memory: true, Change: l.install})
+		defer l.isolate("")
+		leader := c.Leader()
+		old, other := c.Client(leader, "a"), c.Client((leader+1)%3, "a")
+		send := func(k *kafkatest.Client, from, end int32) (answers []kmsg.ProduceResponseTopicPartition) {
+			for i := from; i < end; i++ {
+				must(t, k.Send(produceRequest("t", numbered(1, i, kmsg.Record{Value: []byte{byte(i)}}))))
+			}
+			for range end - from {
+				a, err := k.Receive(produceRequest("t", nil))
+				must(t, err)
+				answers = append(answers, a.(*kmsg.ProduceResponse).Topics[0].Partitions[0])
+			}
+			return answers
+		}
+		send(old, 0, 2)
+		l.isolate(l.addresses[leader])
+		if a := send(old, 2, 3)[0]; a.ErrorCode != api.NotEnoughReplicasAfterAppend && a.ErrorCode != api.NotEnoughReplicas {
+			t.Errorf("without a majority: %+v", a)
+		}
+		lagging := make(chan part, 1)
+		go func() { lagging <- fetch(t, old, "t", 5) }()
+		for send(other, 0, 5)[4].ErrorCode != 0 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		p := fetch(t, other, "t", 5) // a follower may have to catch up first
+		if p.ErrorCode != 0 || listOffset(other, "t", -1).Offset != 5 {
+			t.Errorf("the end of the partition: %+v", p)
+		}
+		for i, r := range fetch(t, other, "t", 0).records {
+			if r.Value[0] != byte(i) {
+				t.Errorf("offset %d has record %d", i, r.Value[0])
+			}
+		}
+		if p := <-lagging; p.ErrorCode != api.OffsetNotAvailable {
+			t.Errorf("the old leader: %+v", p)
+		}
+	})
+}

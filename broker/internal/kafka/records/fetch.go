@@ -1,0 +1,67 @@
+package records
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// fetch reads records. It opens no fetch session, so every request lists all its partitions.
+func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.FetchResponse) {
+	if q.SessionID != 0 && q.SessionEpoch > 0 {
+		a.ErrorCode = api.FetchSessionIDNotFound
+		return
+	}
+	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader}
+	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
+		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond}
+	for _, t := range q.Topics {
+		for _, p := range t.Partitions {
+			f.Parts = append(f.Parts, session.FetchPart{Topic: t.Topic, Partition: uint32(p.Partition),
+				Offset: topic.Offset(p.FetchOffset), MaxBytes: int(max(p.PartitionMaxBytes, 0))})
+		}
+	}
+	r.Hold(f.Run(r.Caller()))
+	parts := f.Parts
+	for _, t := range q.Topics {
+		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
+		for i := range answers {
+			answers[i] = fetched(&parts[i], w.Bytes())
+		}
+		parts = parts[len(answers):]
+		a.Topics = append(a.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: answers})
+	}
+}
+
+func fetched(p *session.FetchPart, output []byte) kmsg.FetchResponseTopicPartition {
+	a := kmsg.NewFetchResponseTopicPartition()
+	a.Partition, a.RecordBatches = int32(p.Partition), []byte{} // some clients cannot read null
+	if p.Fail != nil {
+		a.ErrorCode, a.HighWatermark = readCode(p.Fail), -1
+		return a
+	}
+	a.LogStartOffset, a.HighWatermark, a.LastStableOffset = int64(p.Low), int64(p.End), int64(p.End)
+	if p.To > p.From {
+		a.RecordBatches = output[p.From:p.To]
+	}
+	return a
+}
+
+// readCode is api.Code for readers. They retry other errors than producers do.
+func readCode(fail *request.Error) int16 {
+	switch {
+	case api.Temporary(fail):
+		return api.OffsetNotAvailable
+	case fail != nil && fail.Code == protocol.CodeInvalid:
+		return api.InvalidTopic
+	}
+	return api.Code(fail)
+}

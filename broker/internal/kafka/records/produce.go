@@ -1,0 +1,144 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+var converters = sync.Pool{New: func() any { return new(recordbatch.Converter) }}
+
+// producing is a Produce request until each of its batches has an outcome.
+type producing struct {
+	caller   *session.Caller
+	oldest   *oldestBatches
+	outcomes chan outcome // has room for all batches, so that nobody waits to send
+}
+
+type outcome struct {
+	answer *kmsg.ProduceResponseTopicPartition
+	offset int64
+	err    error
+}
+
+// produce proposes the batches in order. Whatever acks says, a batch is answered once a majority has stored it.
+func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kmsg.ProduceResponse) func() error {
+	batches, refusal := 0, checkProduce(q)
+	for _, t := range q.Topics {
+		batches += len(t.Partitions)
+	}
+	p := &producing{r.Caller(), api.ConnState[oldestBatches](r), make(chan outcome, batches)}
+	for _, t := range q.Topics {
+		answers := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
+		a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: answers})
+		_, badName := api.TopicName(t.Topic)
+		for i, part := range t.Partitions {
+			answers[i].Default()
+			answers[i].Partition = part.Partition
+			if err := cmp.Or(refusal, badName); err != nil {
+				p.outcomes <- outcome{answer: &answers[i], err: err}
+			} else {
+				p.propose(t.Topic, part.Records, &answers[i])
+			}
+		}
+	}
+	silent := q.Acks == 0
+	return func() error { return p.finish(ctx, silent) }
+}
+
+func checkProduce(q *kmsg.ProduceRequest) error {
+	switch {
+	case isTransactional(q.TransactionID):
+		return recordbatch.ErrTransactional
+	case q.Acks < -1 || q.Acks > 1:
+		return api.Errorf(api.InvalidRequiredAcks, "acks is %d; it must be 0, 1 or all", q.Acks)
+	}
+	return nil
+}
+
+// propose passes one batch to the session.
+func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
+	parsed, err := recordbatch.Parse(raw)
+	b := session.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed()}
+	var key uint64
+	if parsed.Producer >= 0 {
+		b.Producer, b.Epoch, b.Sequence = producerOf(parsed.Producer), uint64(parsed.Epoch), uint64(parsed.Sequence)
+		key = sequenceKey(&b)
+		b.Oldest = p.oldest.add(key, b.Sequence)
+	}
+	limits := &p.caller.Node.Limits
+	b.BytesMax = parsed.ConvertedBytes(limits.ProduceBytes())
+	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
+	var refusal error                    // it is reported only to those who may publish
+	b.Convert = func() ([]protocol.PlainBatch, error) {
+		if refusal = err; err != nil {
+			return nil, request.Invalid("%v", err)
+		}
+		converter = converters.Get().(*recordbatch.Converter)
+		return converter.Convert(&parsed, new(limits.Batch()), b.BytesMax)
+	}
+	session.Produce(p.caller, &b, func(r session.Produced) {
+		if r.Fail != nil {
+			p.outcomes <- outcome{answer: answer, err: cmp.Or[error](refusal, r.Fail)}
+			return
+		}
+		p.oldest.stored(key)
+		p.outcomes <- outcome{answer: answer, offset: int64(r.Offset)}
+	})
+	if converter != nil {
+		converters.Put(converter)
+	}
+}
+
+// finish completes the answer. As in Kafka, a producer that wants none learns of an error by losing its connection.
+func (p *producing) finish(ctx context.Context, silent bool) error {
+	var first error
+	for range cap(p.outcomes) {
+		select {
+		case o := <-p.outcomes:
+			o.fill()
+			first = cmp.Or(first, o.err)
+		case <-ctx.Done():
+			return api.ErrNoAnswer
+		}
+	}
+	if silent {
+		return cmp.Or(first, api.ErrNoAnswer)
+	}
+	return nil
+}
+
+func (o outcome) fill() {
+	a := o.answer
+	if a.BaseOffset = o.offset; o.err != nil {
+		a.BaseOffset, a.ErrorCode, a.ErrorMessage = -1, produceCode(o.err), api.Text(o.err)
+	}
+	if a.ErrorCode == api.UnknownProducerID { // the partition is new; with -1, Java would retry for ever
+		a.LogStartOffset = 0
+	}
+}
+
+func produceCode(err error) int16 {
+	_, malformed := errors.AsType[*batch.FormatError](err)
+	switch fail := request.As(err); {
+	case errors.Is(err, recordbatch.ErrChecksum):
+		return api.CorruptMessage
+	case errors.Is(err, recordbatch.ErrTransactional):
+		return api.TransactionalIDAuthorizationFailed
+	case malformed, fail != nil && fail.Code == protocol.CodeInvalid:
+		return api.InvalidRecord
+	case fail != nil && fail.Code == protocol.CodeConflict:
+		return api.UnknownProducerID
+	}
+	return api.Code(err)
+}

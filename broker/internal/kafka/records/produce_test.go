@@ -1,0 +1,115 @@
+package records_test
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/klauspost/compress/snappy"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+)
+
+func compressed(records ...kmsg.Record) []byte {
+	return recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: -1, Attributes: 2},
+		func(b []byte) []byte { return snappy.Encode(nil, b) }, records...)
+}
+
+func TestProduce(t *testing.T) {
+	c := kafkatest.Start(t, kafkatest.Options{})
+	k, two := c.Client(0, "a"), values(2, 1)
+	with := func(b kmsg.RecordBatch) []byte { return recordbatchtest.Encode(b, nil, two...) }
+	damaged := numbered(4, 0, two...)
+	damaged[len(damaged)-2]++
+	grown := recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: 5, FirstTimestamp: 1 << 40}, nil, values(70_000, 4)...)
+	for _, step := range []struct {
+		name   string
+		raw    []byte
+		code   int16
+		offset int64
+	}{
+		{"a new partition starts at 0", numbered(9, 7, two...), api.UnknownProducerID, -1},
+		{"no producer", plain(two...), 0, 0},
+		{"no producer again", plain(two...), 0, 2},
+		{"first", numbered(0, 0, two...), 0, 4},
+		{"a gap", numbered(0, 4, two...), api.OutOfOrderSequenceNumber, -1},
+		{"second", numbered(0, 2, two...), 0, 6},
+		{"a repeat", numbered(0, 0, two...), 0, 4},
+		{"a new epoch", with(kmsg.RecordBatch{ProducerEpoch: 1}), 0, 8},
+		{"the old epoch", numbered(0, 4, two...), api.InvalidProducerEpoch, -1},
+		{"a forgotten producer", numbered(3, math.MaxInt32, two...), 0, 10},
+		{"its sequence wraps", numbered(3, 1, two...), 0, 12},
+		{"a repeat from before", numbered(3, math.MaxInt32, two...), 0, 10},
+		{"a first batch fails", damaged, api.CorruptMessage, -1},
+		{"the second does not pass it", numbered(4, 2, two...), api.OutOfOrderSequenceNumber, -1},
+		{"the first again", numbered(4, 0, two...), 0, 14},
+		{"control batch", with(kmsg.RecordBatch{Attributes: 0x20}), api.InvalidRecord, -1},
+		{"transaction", with(kmsg.RecordBatch{Attributes: 0x10}), api.TransactionalIDAuthorizationFailed, -1},
+		{"no batch", nil, api.InvalidRecord, -1},
+		{"two batches", slices.Concat(plain(two...), plain(two...)), api.InvalidRecord, -1},
+		{"reserved header", plain(kmsg.Record{Headers: []kmsg.Header{{Key: "Waxwing-x"}}}), api.InvalidRecord, -1},
+		{"header name", plain(kmsg.Record{Headers: []kmsg.Header{{Key: "\xff"}}}), api.InvalidRecord, -1},
+		{"large record", plain(values(1, 1<<20)...), api.MessageTooLarge, -1},
+		{"large when unpacked", compressed(values(9, 1<<19)...), api.MessageTooLarge, -1},
+		{"compressed", compressed(values(2, 1<<16)...), 0, 16},
+		{"beyond the limits of one stored batch", grown, 0, 18},
+		{"its repeat", grown, 0, 18},
+	} {
+		a := produce(k, "t", step.raw)
+		if a.ErrorCode != step.code || a.BaseOffset != step.offset || a.ErrorCode != 0 && a.ErrorMessage == nil ||
+			a.ErrorCode == api.UnknownProducerID && a.LogStartOffset != 0 {
+			t.Errorf("%s: %+v, want code %d and offset %d", step.name, a, step.code, step.offset)
+		}
+	}
+	if a := produce(c.Client(0, "b"), "t", numbered(4, 0, two...)); a.BaseOffset != 70_018 {
+		t.Errorf("the same producer id of another identity: %+v", a)
+	}
+	if a := produce(k, "no name", plain(two...)); a.ErrorCode != api.InvalidTopic {
+		t.Errorf("a bad name: %+v", a)
+	}
+	silent := produceRequest("t", plain(two...))
+	silent.Acks = 0
+	must(t, k.Send(silent))
+	if p := fetch(t, k, "t", 0); len(p.records) != 70_022 || p.next != 70_022 || p.HighWatermark != p.next {
+		t.Errorf("fetched %d records up to %d, code %d", len(p.records), p.next, p.ErrorCode)
+	}
+	initID := func(transaction *string) *kmsg.InitProducerIDResponse {
+		return kafkatest.Do[*kmsg.InitProducerIDResponse](k, &kmsg.InitProducerIDRequest{TransactionalID: transaction})
+	}
+	if a, b := initID(nil), initID(nil); a.ErrorCode != 0 || a.ProducerID < 0 || a.ProducerID == b.ProducerID {
+		t.Errorf("producer ids: %+v, %+v", a, b)
+	}
+	if a := initID(new("x")); a.ErrorCode != api.TransactionalIDAuthorizationFailed {
+		t.Errorf("a transaction: %+v", a)
+	}
+}
+
+// TestStoredCompression: records are stored compressed if their producer had compressed them, and only then.
+func TestStoredCompression(t *testing.T) {
+	const valueBytes = 64 << 10
+	c := kafkatest.Start(t, kafkatest.Options{})
+	k := c.Client(0, "a")
+	produce(k, "compressed", compressed(values(1, valueBytes)...))
+	produce(k, "plain", plain(values(1, valueBytes)...))
+	if small, full := c.StoredBytes("compressed"), c.StoredBytes("plain"); small == 0 || small > valueBytes/10 ||
+		full < valueBytes {
+		t.Errorf("a value of %d bytes takes %d if it came compressed, and %d if not", valueBytes, small, full)
+	}
+}
+
+// TestNodesShareNoCompressor: a zstd encoder has a channel. If it outlived its node, the next bubble that used it would
+// crash the process.
+func TestNodesShareNoCompressor(t *testing.T) {
+	for range 4 {
+		inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+			s.publish("t", client.Record{})
+			for range 8 {
+				produce(s.kafka, "t", compressed(kmsg.Record{Value: make([]byte, 8<<10)}))
+			}
+		})
+	}
+}

@@ -1,0 +1,125 @@
+package kafka_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"log/slog"
+	"reflect"
+	"regexp"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/nodetest"
+)
+
+// sampleName is in every string of a sample: topic, group, member and protocol.
+const sampleName = "orders"
+
+// sample returns a request whose outer arrays have outer elements, and the others inner.
+func sample(key kmsg.Key, version int16, outer, inner int) kmsg.Request {
+	q := key.Request()
+	fill(reflect.ValueOf(q).Elem(), outer, inner)
+	q.SetVersion(version)
+	switch q := q.(type) {
+	case *kmsg.ProduceRequest:
+		q.TransactionID, q.Acks = nil, -1
+	case *kmsg.InitProducerIDRequest:
+		q.TransactionalID = nil
+	case *kmsg.JoinGroupRequest:
+		q.SessionTimeoutMillis = 10_000
+	}
+	return q
+}
+
+func fill(v reflect.Value, elements, inner int) {
+	if d, ok := v.Addr().Interface().(interface{ Default() }); ok {
+		d.Default()
+	}
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString(sampleName)
+	case reflect.Pointer:
+		v.Set(reflect.ValueOf(new(sampleName)))
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), elements, elements))
+		for i := range elements {
+			fill(v.Index(i), inner, 1)
+		}
+	case reflect.Struct:
+		for _, f := range v.Fields() {
+			if f.CanSet() {
+				fill(f, elements, inner)
+			}
+		}
+	case reflect.Int8:
+		if kind, ok := v.Addr().Interface().(*kmsg.ConfigResourceType); ok {
+			*kind = kmsg.ConfigResourceTypeTopic
+		}
+	}
+}
+
+// versions yields every call of the table with each of its versions.
+func versions(yield func(api.Call, int16) bool) {
+	for _, call := range kafka.Calls() {
+		for v := call.Min; v <= call.Max; v++ {
+			if !yield(call, v) {
+				return
+			}
+		}
+	}
+}
+
+// asText returns an answer as JSON.
+func asText(a kmsg.Response) string {
+	text, _ := json.Marshal(a)
+	return string(text)
+}
+
+func createSampleTopic(k *kafkatest.Client) {
+	kafkatest.Do[kmsg.Response](k, &kmsg.CreateTopicsRequest{
+		Topics: []kmsg.CreateTopicsRequestTopic{{Topic: sampleName, NumPartitions: 64, ReplicationFactor: 1}}})
+}
+
+// brokerLog keeps the warnings of a node, and signals the end of each session.
+type brokerLog struct {
+	mu    sync.Mutex
+	lines []string
+	gone  chan struct{}
+}
+
+func (l *brokerLog) attach(_ *nodetest.Cluster, o *node.Options) {
+	l.gone = make(chan struct{}, 1)
+	o.Logger = slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
+}
+
+func (l *brokerLog) Write(line []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if bytes.Contains(line, []byte("client gone")) {
+		tick.Wake(l.gone)
+	} else if bytes.Contains(line, []byte("level=WARN")) {
+		l.lines = append(l.lines, string(line))
+	}
+	return len(line), nil
+}
+
+// want checks the warnings since the last call, in a bubble.
+func (l *brokerLog) want(t *testing.T, pattern string) {
+	t.Helper()
+	time.Sleep(2 * time.Second) // the log has a rate limit
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.ContainsFunc(l.lines, regexp.MustCompile(pattern).MatchString) {
+		t.Errorf("no warning matches %q: %q", pattern, l.lines)
+	}
+	l.lines = nil
+}

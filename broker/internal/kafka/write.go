@@ -1,0 +1,78 @@
+package kafka
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+)
+
+// frames holds buffers for answers of up to pooledBytesMax.
+var frames = sync.Pool{New: func() any { return new([]byte) }}
+
+const pooledBytesMax = 8 << 20
+
+// writeLoop completes every request that has started, also after the end of the session.
+func (c *conn) writeLoop() {
+	for e := range c.queue {
+		var err error
+		if e.finish != nil {
+			err = e.finish()
+		}
+		if err == nil {
+			c.write(e)
+		} else if !errors.Is(err, api.ErrNoAnswer) {
+			c.Session.End(cmp.Or(request.As(err), request.Invalid("%v", err)))
+		}
+		e.request.Close()
+	}
+}
+
+// write sends an answer, unless the session has ended. It counts against the identity until the client has read it.
+func (c *conn) write(e *exchange) {
+	if c.Session.Context().Err() != nil {
+		return
+	}
+	frame, free := encode(e)
+	defer free()
+	sent := c.Session.CountUnsent(len(frame))
+	defer sent()
+	e.answer, e.finish = nil, nil
+	e.request.Release()
+	c.tls.SetWriteDeadline(deadline(len(frame)))
+	n, err := c.tls.Write(frame)
+	if c.sent += uint64(n); err != nil {
+		c.Session.End(nil)
+	}
+}
+
+// encode returns the frame of an answer, which is valid until free is called.
+func encode(e *exchange) (frame []byte, free func()) {
+	buffer := frames.Get().(*[]byte)
+	frame = appendAnswer((*buffer)[:0], e.correlation, e.answer)
+	if cap(frame) > pooledBytesMax {
+		return frame, func() {}
+	}
+	if *buffer = frame; len(frame) < cap(frame)/4 { // a slow reader of a small answer must not keep a large buffer
+		defer frames.Put(buffer)
+		return bytes.Clone(frame), func() {}
+	}
+	return frame, func() { frames.Put(buffer) }
+}
+
+// appendAnswer appends size, correlation id, tags and fields to an empty frame.
+func appendAnswer(frame []byte, correlation uint32, a kmsg.Response) []byte {
+	frame = binary.BigEndian.AppendUint32(append(frame, 0, 0, 0, 0), correlation)
+	if a.IsFlexible() && a.Key() != int16(kmsg.ApiVersions) {
+		frame = append(frame, 0)
+	}
+	frame = a.AppendTo(frame)
+	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
+	return frame
+}

@@ -1,0 +1,134 @@
+package kafkagroup
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// expireEvery is how often the leader looks for expired offsets.
+const expireEvery = 10 * time.Minute
+
+// Replica is the part of cluster.Replica that a coordinator uses.
+type Replica interface {
+	View() *state.View
+	LogTimeMs() int64
+	ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+}
+
+// Allowed reports whether an identity may still be a member of a group.
+type Allowed func(principal string, group topic.Name) bool
+
+// Coordinator coordinates all Kafka groups while this node leads. Its methods may be called by many goroutines.
+type Coordinator struct {
+	replica Replica
+	allowed Allowed
+	logger  *slog.Logger
+	memory  memory
+
+	mu     sync.Mutex
+	start  func(*group)          // Guarded by mu. Starts the loop of a group; nil = this node does not lead.
+	groups map[topic.Name]*group // Guarded by mu. Those with a loop.
+}
+
+// New makes the coordinator of a node.
+func New(replica Replica, allowed Allowed, logger *slog.Logger) *Coordinator {
+	return &Coordinator{replica: replica, allowed: allowed, logger: logger, groups: map[topic.Name]*group{},
+		memory: memory{byIdentity: map[string]int{}}}
+}
+
+// Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.
+func (c *Coordinator) Lead(ctx context.Context) {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	c.setStart(func(g *group) { loops.Go(func() { g.loop(ctx) }) })
+	defer c.setStart(nil)
+	for g := range c.replica.View().KafkaGroups("") {
+		if len(g.Members) > 0 {
+			c.group(g.Name) // its members may never come back
+		}
+	}
+	for tick.Pause(ctx, expireEvery) {
+		c.expireOffsets(ctx)
+	}
+}
+
+func (c *Coordinator) setStart(start func(*group)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.start = start
+}
+
+func (c *Coordinator) expireOffsets(ctx context.Context) {
+	view := c.replica.View()
+	for g := range view.KafkaGroups("") {
+		if offsets, whole := view.Expired(g, c.replica.LogTimeMs()); !whole && len(offsets) == 0 {
+			continue
+		}
+		cmd := state.Encode(&state.DeleteKafkaGroup{Group: g.Name, OnlyExpired: true})
+		if _, _, err := c.replica.ProposeAndWait(ctx, cmd); err != nil {
+			return // the next round tries again
+		}
+	}
+}
+
+// group returns a group and starts its loop if necessary. It returns nil if this node does not lead.
+func (c *Coordinator) group(name topic.Name) *group {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.start == nil {
+		return nil
+	}
+	if c.groups[name] == nil {
+		c.groups[name] = &group{coordinator: c, name: name, calls: make(chan call), ended: make(chan struct{})}
+		c.start(c.groups[name])
+	}
+	return c.groups[name]
+}
+
+func (c *Coordinator) forget(g *group) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.groups, g.name)
+}
+
+// call is a function that the loop of a group runs, with the context of the term.
+type call struct {
+	run  func(context.Context, *group) error
+	done chan error
+}
+
+// do runs a function in the loop of a group. The loop waits for nothing but the log, and ends with the term.
+func (c *Coordinator) do(name topic.Name, run func(context.Context, *group) error) error {
+	done := make(chan error, 1)
+	for g := c.group(name); g != nil; g = c.group(name) {
+		select {
+		case g.calls <- call{run, done}:
+			return <-done
+		case <-g.ended:
+		}
+	}
+	return ErrNotCoordinator
+}
+
+// await waits for the answer to a join or a sync. If ctx ends first, the member's session timeout starts again.
+func (c *Coordinator) await(ctx context.Context, name topic.Name, waiting chan answer) (Membership, error) {
+	select {
+	case a := <-waiting:
+		return a.Membership, a.err
+	case <-ctx.Done():
+	}
+	return Membership{}, c.do(name, func(_ context.Context, g *group) error {
+		for _, m := range g.members {
+			if m.waiting == waiting {
+				m.reply(answer{})
+			}
+		}
+		return ErrNotCoordinator
+	})
+}

@@ -1,0 +1,147 @@
+package kafkagroup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// retryDelay is the time between two tries to store that a group is empty.
+const retryDelay = time.Second
+
+// recheckEvery is how often the rights of members are checked between their requests.
+const recheckEvery = 5 * time.Second
+
+// group is a group that has members or is being asked.
+type group struct {
+	coordinator *Coordinator
+	name        topic.Name
+	calls       chan call
+	ended       chan struct{}
+
+	// Owned by loop.
+	phase        Phase
+	deadline     time.Time // of the two phases of a rebalance
+	generation   int
+	protocolType string
+	protocol     string
+	members      []*member // the first one leads
+	pending      []*member // they have got an id, and have not joined with it yet
+}
+
+// loop serves calls and timeouts until the group is empty or the term ends.
+func (g *group) loop(ctx context.Context) {
+	defer g.end()
+	g.load()
+	recheck := time.NewTicker(recheckEvery)
+	defer recheck.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case c := <-g.calls:
+			err := c.run(ctx, g)
+			g.advance(ctx)
+			c.done <- err
+		case <-recheck.C:
+			g.removeDenied()
+			g.advance(ctx)
+		case <-time.After(g.nextTimeout()):
+			g.expireMembers()
+			g.advance(ctx)
+		}
+		if g.phase == Empty && len(g.pending) == 0 {
+			return
+		}
+	}
+}
+
+// load continues with the stored generation.
+func (g *group) load() {
+	g.phase = Empty
+	stored, ok := g.stored()
+	if !ok {
+		return
+	}
+	g.generation, g.protocolType, g.protocol = stored.Generation, stored.ProtocolType, stored.Protocol
+	for _, m := range stored.Members {
+		g.phase, g.members = Stable, append(g.members, g.newMember(m))
+	}
+}
+
+func (g *group) end() {
+	g.remove(ErrNotCoordinator, func(*member) bool { return true })
+	g.coordinator.forget(g)
+	close(g.ended)
+}
+
+func (g *group) stored() (*state.KafkaGroup, bool) {
+	return g.coordinator.replica.View().KafkaGroup(g.name)
+}
+
+// snapshot returns the current members, which other goroutines may read.
+func (g *group) snapshot() state.KafkaGeneration {
+	s := state.KafkaGeneration{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
+	for _, m := range g.members {
+		s.Members = append(s.Members, m.KafkaMember)
+	}
+	return s
+}
+
+// store writes a generation to the log. Heartbeats wait meanwhile, so that time does not count against the members.
+func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) error {
+	began := time.Now()
+	r, _, err := g.coordinator.replica.ProposeAndWait(ctx,
+		state.Encode(&state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}))
+	for _, m := range g.members {
+		m.expires = m.expires.Add(time.Since(began))
+	}
+	if err != nil {
+		return ErrNotCoordinator // clients then look for the coordinator and try again
+	}
+	if fail := request.FromResult(&r); fail != nil {
+		return fail
+	}
+	return nil
+}
+
+func (g *group) rebalancing() bool {
+	return g.phase == PreparingRebalance || g.phase == CompletingRebalance
+}
+
+// nextTimeout is the time until the next member or the phase expires.
+func (g *group) nextTimeout() time.Duration {
+	if len(g.members) == 0 && g.rebalancing() {
+		return retryDelay
+	}
+	next := sessionTimeoutMax
+	if g.rebalancing() {
+		next = time.Until(g.deadline)
+	}
+	for _, m := range slices.Concat(g.members, g.pending) {
+		if m.waiting == nil {
+			next = min(next, time.Until(m.expires))
+		}
+	}
+	return next
+}
+
+// expireMembers removes the members that are silent, or that have not taken part in a rebalance in time.
+func (g *group) expireMembers() {
+	now := time.Now()
+	late := g.rebalancing() && !now.Before(g.deadline)
+	if g.remove(ErrUnknownMember, func(m *member) bool { return m.waiting == nil && (late || !now.Before(m.expires)) }) {
+		g.rebalance("a member has timed out")
+	}
+}
+
+// removeDenied frees the partitions of members that have lost their right. A session timeout can take half an hour.
+func (g *group) removeDenied() {
+	if g.remove(ErrUnknownMember, func(m *member) bool { return !g.coordinator.allowed(m.Principal, g.name) }) {
+		g.rebalance("a member has lost its right")
+	}
+}

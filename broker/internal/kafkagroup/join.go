@@ -1,0 +1,139 @@
+package kafkagroup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// idPrefixBytes is how much of the instance id or client id a member id begins with.
+const idPrefixBytes = 200
+
+// Join asks to become a member, or to take part in a rebalance. The coordinator keeps its protocols.
+type Join struct {
+	state.KafkaMember // a new member has no ID
+	ProtocolType      string
+
+	// TwoSteps says that the client understands ErrMemberIDRequired. A join that it repeats then adds no second member.
+	TwoSteps bool
+
+	// SameInput reports whether a restarted static member, with new metadata, can keep its assignment.
+	SameInput func(before, now []byte) bool
+
+	// Created is called if the join creates the group. It must not block.
+	Created func()
+}
+
+// Join waits until all members have joined. With ErrMemberIDRequired, the result has the member id.
+func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Membership, error) {
+	if err := j.check(); err != nil {
+		return Membership{}, err
+	}
+	j.ClientID = strings.Clone(codec.CutText(j.ClientID, state.KafkaNameBytesMax))
+	j.RebalanceTimeoutMs = cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs)
+	waiting := make(chan answer, 1)
+	if err := c.do(name, func(ctx context.Context, g *group) error { return g.join(ctx, j, waiting) }); err != nil {
+		return Membership{}, err
+	}
+	return c.await(ctx, name, waiting)
+}
+
+func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
+	m, err := find(slices.Concat(g.members, g.pending),
+		MemberRef{Principal: j.Principal, ID: j.ID, InstanceID: j.InstanceID})
+	switch {
+	case j.ID == "" && !errors.Is(err, ErrFencedInstance):
+		j.ID = codec.CutText(cmp.Or(j.InstanceID, j.ClientID), idPrefixBytes) + "-" + rand.Text()
+	case err != nil:
+		return err
+	}
+	if err := g.admit(ctx, &j, m); err != nil {
+		return err
+	}
+	switch {
+	case m == nil && j.TwoSteps && j.InstanceID == "":
+		g.pending = append(g.pending, g.newMember(j.KafkaMember))
+		waiting <- answer{Membership{MemberID: j.ID}, ErrMemberIDRequired}
+	case !slices.Contains(g.members, m):
+		g.remove(nil, func(pending *member) bool { return pending == m })
+		g.add(&j, waiting)
+	case m.ID != j.ID:
+		return g.replace(ctx, m, &j, waiting)
+	default:
+		g.rejoin(m, &j, waiting)
+	}
+	return nil
+}
+
+// admit checks protocols and limits, and creates the group. old is the member that joins again, or nil.
+func (g *group) admit(ctx context.Context, j *Join, old *member) error {
+	common := func(p state.KafkaProtocol) bool { return g.allSupport(p.Name, old) }
+	if len(g.members) > 0 && j.ProtocolType != g.protocolType || !slices.ContainsFunc(j.Protocols, common) {
+		return ErrProtocol
+	}
+	if err := g.room(&j.KafkaMember, old); err != nil {
+		return err
+	}
+	if _, exists := g.stored(); exists {
+		return nil
+	}
+	err := g.store(ctx, state.KafkaGeneration{ProtocolType: j.ProtocolType}, j.Principal)
+	if err == nil {
+		j.Created()
+	}
+	return err
+}
+
+func (g *group) add(j *Join, waiting chan answer) {
+	m := g.newMember(j.KafkaMember)
+	g.members, g.protocolType = append(g.members, m), j.ProtocolType
+	g.rebalance("a member has joined")
+	m.wait(waiting)
+}
+
+// rejoin starts a rebalance, unless the member has only missed the answer to its last join. The leader of a stable
+// group always gets one: it has seen new partitions, for example.
+func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
+	same := slices.EqualFunc(m.Protocols, j.Protocols, func(a, b state.KafkaProtocol) bool {
+		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
+	})
+	j.InstanceID, j.Assignment = m.InstanceID, m.Assignment
+	g.update(m, j.KafkaMember)
+	if same && (g.phase == CompletingRebalance || g.phase == Stable && m != g.members[0]) {
+		waiting <- g.joined(m)
+		return
+	}
+	g.rebalance("a member has joined again")
+	m.wait(waiting)
+}
+
+// replace gives a static member that has restarted a new member id, and fences the old one. A stable group does not
+// rebalance.
+func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan answer) error {
+	before, _ := m.Metadata(g.protocol)
+	now, supported := j.Metadata(g.protocol)
+	leaderID := g.members[0].ID
+	m.reply(answer{err: ErrFencedInstance})
+	j.Assignment = m.Assignment
+	g.update(m, j.KafkaMember)
+	if g.phase != Stable || !supported || g.vote() != g.protocol || !j.SameInput(before, now) {
+		g.rebalance("a static member has changed")
+		m.wait(waiting)
+		return nil
+	}
+	if err := g.store(ctx, g.snapshot(), j.Principal); err != nil {
+		return err
+	}
+	a := g.answerFor(m)
+	a.LeaderID = leaderID // a restarted leader must not assign, so it sees its old id there
+	waiting <- a
+	return nil
+}

@@ -1,0 +1,84 @@
+package kafkagroup
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	sessionTimeoutMin = time.Second
+	sessionTimeoutMax = 30 * time.Minute
+
+	groupBytesMax    = 4 << 20  // the members of a group; their assignments may have as much again
+	identityBytesMax = 32 << 20 // the members of an identity in all groups, without assignments
+)
+
+// memory counts the bytes of each identity's members. The state has a limit of its own, but a member is there only
+// after a rebalance.
+type memory struct {
+	mu         sync.Mutex
+	byIdentity map[string]int // Guarded by mu.
+}
+
+// add changes the count of an identity, and returns the new one.
+func (m *memory) add(who string, bytes int) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.byIdentity[who] += bytes; m.byIdentity[who] == 0 {
+		delete(m.byIdentity, who)
+	}
+	return m.byIdentity[who]
+}
+
+func limitReached(most int, what string) error {
+	return &request.Error{Code: protocol.CodeLimit, Outcome: protocol.OutcomeRejected, Limit: "kafka_members",
+		Text: fmt.Sprintf("limit reached: at most %d %s", most, what)}
+}
+
+// check refuses a join that no group accepts.
+func (j *Join) check() error {
+	invalid := func(name string) bool { return len(name) > state.KafkaNameBytesMax || !utf8.ValidString(name) }
+	switch timeout := millis(j.SessionTimeoutMs); {
+	case timeout < sessionTimeoutMin || timeout > sessionTimeoutMax:
+		return ErrSessionTimeout
+	case j.ProtocolType == "" || len(j.Protocols) == 0:
+		return ErrProtocol
+	case len(j.Protocols) > state.KafkaProtocolsMax:
+		return limitReached(state.KafkaProtocolsMax, "protocols of a member")
+	case j.MetadataBytes() > state.KafkaMemberBytesMax:
+		return limitReached(state.KafkaMemberBytesMax, "bytes of metadata of a member")
+	case invalid(j.InstanceID) || invalid(j.ProtocolType) ||
+		slices.ContainsFunc(j.Protocols, func(p state.KafkaProtocol) bool { return invalid(p.Name) }):
+		return request.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",
+			state.KafkaNameBytesMax)
+	}
+	return nil
+}
+
+// room checks that a member fits in place of old, which is nil for a new member.
+func (g *group) room(k *state.KafkaMember, old *member) error {
+	all, growth, used := slices.Concat(g.members, g.pending), k.Bytes(), 0
+	for _, m := range all {
+		used += m.bytes
+	}
+	if old != nil {
+		growth -= old.bytes
+	}
+	switch {
+	case growth <= 0:
+	case old == nil && len(all) >= state.KafkaMembersMax:
+		return limitReached(state.KafkaMembersMax, "members of a group")
+	case used+growth > groupBytesMax:
+		return limitReached(groupBytesMax, "bytes for the members of a group")
+	case g.coordinator.memory.add(k.Principal, 0)+growth > identityBytesMax:
+		return limitReached(identityBytesMax, "bytes for the members of an identity")
+	}
+	return nil
+}

@@ -1,0 +1,158 @@
+package kafkagroup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// MemberRef is how a request names its member.
+type MemberRef struct {
+	Principal  string // of the connection
+	ID         string
+	InstanceID string
+	Generation int
+}
+
+// Membership is what a member learns from a join or a sync.
+type Membership struct {
+	state.KafkaGeneration // with Members only for the leader, after a join
+	MemberID, LeaderID    string
+	Assignment            []byte
+}
+
+type answer struct {
+	Membership
+	err error
+}
+
+type member struct {
+	state.KafkaMember
+	bytes   int         // counted against its identity
+	expires time.Time   // does not count while the member waits
+	waiting chan answer // for its join in PreparingRebalance, for its sync in CompletingRebalance; else nil
+}
+
+func (g *group) newMember(k state.KafkaMember) *member {
+	m := &member{}
+	g.update(m, k)
+	return m
+}
+
+// update replaces what is known about a member.
+func (g *group) update(m *member, k state.KafkaMember) {
+	bytes := k.Bytes() - len(k.Assignment)
+	g.coordinator.memory.add(k.Principal, bytes-m.bytes)
+	m.KafkaMember, m.bytes = k, bytes
+	m.renew()
+}
+
+func (m *member) renew() { m.expires = time.Now().Add(millis(m.SessionTimeoutMs)) }
+
+func millis(n uint32) time.Duration { return time.Duration(n) * time.Millisecond }
+
+// wait makes a request the one that the member waits for. An earlier one fails.
+func (m *member) wait(waiting chan answer) {
+	m.reply(answer{err: ErrRebalancing})
+	m.waiting = waiting
+}
+
+// reply answers the request that the member waits for, if there is one.
+func (m *member) reply(a answer) {
+	if m.waiting != nil {
+		m.waiting <- a
+		m.waiting = nil
+		m.renew()
+	}
+}
+
+// remove removes members, and ends their requests with err. It reports whether one of them had joined.
+func (g *group) remove(err error, match func(*member) bool) bool {
+	drop := func(m *member) bool {
+		if !match(m) {
+			return false
+		}
+		m.reply(answer{err: err})
+		g.coordinator.memory.add(m.Principal, -m.bytes)
+		return true
+	}
+	before := len(g.members)
+	g.members, g.pending = slices.DeleteFunc(g.members, drop), slices.DeleteFunc(g.pending, drop)
+	return len(g.members) < before
+}
+
+// find returns the member that a request names. A static member is found without its member id, too.
+func find(list []*member, ref MemberRef) (*member, error) {
+	for _, m := range list {
+		own := m.Principal == ref.Principal
+		switch {
+		case ref.InstanceID == "":
+			if own && m.ID == ref.ID {
+				return m, nil
+			}
+		case m.InstanceID != ref.InstanceID:
+		case own && (ref.ID == "" || ref.ID == m.ID):
+			return m, nil
+		default:
+			return nil, ErrFencedInstance
+		}
+	}
+	return nil, ErrUnknownMember
+}
+
+// current returns a member of the current generation, and renews its session.
+func (g *group) current(ref MemberRef) (*member, error) {
+	m, err := find(g.members, ref)
+	switch {
+	case err != nil:
+		return nil, err
+	case ref.ID == "":
+		return nil, ErrUnknownMember
+	case ref.Generation != g.generation:
+		return nil, ErrGeneration
+	}
+	m.renew()
+	return m, nil
+}
+
+// Heartbeat keeps a member in its group. ErrRebalancing tells it to join again.
+func (c *Coordinator) Heartbeat(name topic.Name, ref MemberRef) error {
+	return c.do(name, func(_ context.Context, g *group) error {
+		_, err := g.current(ref)
+		if err == nil && g.phase == PreparingRebalance {
+			return ErrRebalancing
+		}
+		return err
+	})
+}
+
+// Leave removes a member.
+func (c *Coordinator) Leave(name topic.Name, ref MemberRef) error {
+	return c.do(name, func(_ context.Context, g *group) error {
+		m, err := find(slices.Concat(g.members, g.pending), ref)
+		if g.remove(ErrUnknownMember, func(other *member) bool { return other == m }) {
+			g.rebalance("a member has left")
+		}
+		return err
+	})
+}
+
+// CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.
+// That is an earlier one than the member's if a rebalance was interrupted.
+func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef) (generation int, err error) {
+	err = c.do(name, func(_ context.Context, g *group) error {
+		if _, err := g.current(ref); err != nil {
+			return err
+		}
+		stored, ok := g.stored()
+		if !ok || g.phase == CompletingRebalance {
+			return ErrRebalancing
+		}
+		generation = min(stored.Generation, g.generation)
+		return nil
+	})
+	return generation, err
+}

@@ -1,0 +1,158 @@
+package kafkagroup
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// rebalance makes all members join again.
+func (g *group) rebalance(reason string) {
+	if g.phase == PreparingRebalance {
+		return
+	}
+	g.coordinator.logger.Debug("Kafka group rebalances", "group", g.name, "generation", g.generation, "reason", reason)
+	for _, m := range g.members {
+		m.reply(answer{err: ErrRebalancing})
+	}
+	g.enter(PreparingRebalance)
+}
+
+// enter begins a phase of a rebalance. It may last as long as the most patient member allows.
+func (g *group) enter(p Phase) {
+	var timeoutMs uint32
+	for _, m := range g.members {
+		timeoutMs = max(timeoutMs, m.RebalanceTimeoutMs)
+	}
+	g.phase, g.deadline = p, time.Now().Add(millis(timeoutMs))
+}
+
+// advance begins the next generation once all members have joined.
+func (g *group) advance(ctx context.Context) {
+	if g.phase != PreparingRebalance || slices.ContainsFunc(g.members, func(m *member) bool { return m.waiting == nil }) {
+		return
+	}
+	stored, exists := g.stored()
+	if exists {
+		g.generation = max(g.generation, stored.Generation) // a write of an earlier term may have been late
+	}
+	g.generation, g.protocol = g.generation+1, g.vote()
+	if len(g.members) == 0 {
+		if !exists || g.store(ctx, g.snapshot(), stored.CreatedBy) == nil {
+			g.phase = Empty
+		}
+		return
+	}
+	g.enter(CompletingRebalance)
+	for _, m := range g.members {
+		m.reply(g.joined(m))
+	}
+}
+
+// vote returns the protocol that most members prefer, among those that all support.
+func (g *group) vote() (winner string) {
+	if len(g.members) == 0 {
+		return ""
+	}
+	common, votes := map[string]bool{}, map[string]int{}
+	for _, p := range g.members[0].Protocols {
+		common[p.Name] = g.allSupport(p.Name, nil)
+	}
+	for _, m := range g.members {
+		if i := slices.IndexFunc(m.Protocols, func(p state.KafkaProtocol) bool { return common[p.Name] }); i >= 0 {
+			name := m.Protocols[i].Name
+			if votes[name]++; votes[name] > votes[winner] {
+				winner = name
+			}
+		}
+	}
+	return winner
+}
+
+func (g *group) allSupport(protocol string, except *member) bool {
+	return !slices.ContainsFunc(g.members, func(m *member) bool {
+		_, ok := m.Metadata(protocol)
+		return !ok && m != except
+	})
+}
+
+func (g *group) answerFor(m *member) (a answer) {
+	a.Generation, a.ProtocolType, a.Protocol = g.generation, g.protocolType, g.protocol
+	a.MemberID, a.LeaderID, a.Assignment = m.ID, g.members[0].ID, m.Assignment
+	return a
+}
+
+// joined is the answer to a member's join.
+func (g *group) joined(m *member) answer {
+	a := g.answerFor(m)
+	if m == g.members[0] {
+		a.KafkaGeneration = g.snapshot()
+	}
+	return a
+}
+
+// Sync asks for a member's assignment.
+type Sync struct {
+	MemberRef
+	ProtocolType, Protocol string            // "" = not checked
+	Assignments            map[string][]byte // from the leader, by member id
+}
+
+// Sync waits until the leader's assignments are stored.
+func (c *Coordinator) Sync(ctx context.Context, name topic.Name, s Sync) (Membership, error) {
+	waiting := make(chan answer, 1)
+	if err := c.do(name, func(ctx context.Context, g *group) error { return g.sync(ctx, s, waiting) }); err != nil {
+		return Membership{}, err
+	}
+	return c.await(ctx, name, waiting)
+}
+
+func (g *group) sync(ctx context.Context, s Sync, waiting chan answer) error {
+	m, err := g.current(s.MemberRef)
+	switch {
+	case err != nil:
+		return err
+	case s.ProtocolType != "" && s.ProtocolType != g.protocolType || s.Protocol != "" && s.Protocol != g.protocol:
+		return ErrProtocol
+	case g.phase == PreparingRebalance:
+		return ErrRebalancing
+	case g.phase == Stable:
+		waiting <- g.answerFor(m)
+		return nil
+	}
+	m.wait(waiting)
+	if m != g.members[0] {
+		return nil
+	}
+	if err = g.assign(ctx, s); err != nil {
+		g.rebalance("the assignments were not stored")
+	}
+	return err
+}
+
+// assign stores the generation, and then hands out its assignments.
+func (g *group) assign(ctx context.Context, s Sync) error {
+	next := g.snapshot()
+	for i := range next.Members {
+		m := &next.Members[i]
+		if m.Assignment = s.Assignments[m.ID]; len(m.Assignment) > state.KafkaMemberBytesMax {
+			return limitReached(state.KafkaMemberBytesMax, "bytes in the assignment of a member")
+		}
+	}
+	if next.Bytes() > 2*groupBytesMax {
+		return limitReached(2*groupBytesMax, "bytes for the members and assignments of a group")
+	}
+	if err := g.store(ctx, next, s.Principal); err != nil {
+		return err
+	}
+	g.phase = Stable
+	for _, m := range g.members {
+		m.Assignment = bytes.Clone(s.Assignments[m.ID])
+		m.reply(g.answerFor(m))
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package manage
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/activity"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Activity returns the rates of the topics that the caller may use. Only observers get the totals.
+func Activity(c *session.Caller) activity.Report {
+	all, subject := c.Node.Activity.Report(), c.Subject()
+	report := activity.Report{Rates: map[topic.Name]float64{}}
+	if subject.Has(policy.Observe).Allow {
+		report.History = all.History
+	}
+	for name, rate := range all.Rates {
+		if session.MayUse(subject, name) {
+			report.Rates[name] = rate
+		}
+	}
+	return report
+}
+
+// GroupLag is a group with its lag in the topics that the caller may use.
+type GroupLag struct {
+	protocol.GroupInfo
+	Lag      uint64
+	Complete bool // else there were too many partitions, and the lag may be higher
+}
+
+// GroupLags measures the groups after from that the caller may consume, by name. It leaves out those that do not
+// match, and ends when yield returns false.
+func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
+	view, subject := c.Node.Replica.View(), c.Subject()
+	meter := activity.LagMeter{View: view, Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
+	for name, g := range allGroups(view, from) {
+		if !match(name) || !subject.DecideGroup(name).Allow {
+			continue
+		}
+		row := GroupLag{GroupInfo: g.info(subject, view)}
+		if row.Kafka {
+			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
+		} else {
+			row.Lag, row.Complete = meter.Lag(g.native)
+		}
+		if !yield(row) {
+			return
+		}
+	}
+}

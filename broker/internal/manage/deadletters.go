@@ -1,0 +1,41 @@
+package manage
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ensureDeadLetterTopic checks that the client may publish to a dead-letter topic, and creates the topic if necessary.
+func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.Name) *request.Error {
+	if name == "" {
+		return nil
+	}
+	if _, err := topic.ParseName(string(name)); err != nil {
+		return request.From(c.Node.Logger, err)
+	}
+	if fail := c.Allowed(policy.Publish, name); fail != nil {
+		return fail
+	}
+	t, exists := c.Node.Replica.View().Topic(name)
+	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
+	if exists && t.Spec.Compact || !exists && spec.Compact {
+		return request.Invalid("topic %s is compacted, so dead letters would replace each other; choose another topic", name)
+	}
+	if exists {
+		return nil
+	}
+	if !auto && !c.Subject().Decide(policy.Manage, name).Allow {
+		return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
+			Text: fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
+				"ask an admin to create it, or choose another topic", name)}
+	}
+	_, _, fail := c.CreateTopic(j, name, state.Spec(spec), true)
+	return fail
+}

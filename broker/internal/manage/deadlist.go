@@ -1,0 +1,197 @@
+package manage
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// Limits of one answer to DEAD_LIST. The client asks again for the rest.
+const (
+	deadPageMax   = 1_000
+	deadBodiesMax = 512 << 10 // or one larger record
+	deadReadBytes = 256 << 10 // per read of the dead-letter topic
+	deadScanBytes = 4 << 20   // of the dead-letter topic, which other groups may share
+)
+
+// deadLetterPage fills one answer to DEAD_LIST.
+type deadLetterPage struct {
+	node    *session.Node
+	view    *state.View
+	group   *state.Group
+	subject *policy.Subject
+	records group.RecordReader
+
+	answer *protocol.DeadRecords
+	most   int
+	bodies bool
+	bytes  int
+}
+
+// ListDeadRecords shows the dead records of a group, a page at a time: partition after partition, by id.
+func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Consume, m.Group)
+	if fail != nil {
+		return nil, fail
+	}
+	view := c.Node.Replica.View()
+	g, ok := view.Group(name)
+	if !ok {
+		return nil, group.NotNative(c.Node.Replica.View(), name)
+	}
+	if fail := c.After(view.Applied()); fail != nil { // a record is known before it is readable
+		return nil, fail
+	}
+	p := &deadLetterPage{node: c.Node, view: view, group: g, subject: c.Subject(),
+		records: group.RecordReader{Log: c.Node.Store},
+		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies}
+	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
+		if pattern, err := topic.ParsePattern(text); err != nil || !p.subject.DecidePattern(policy.Consume, pattern).Allow {
+			p.answer.Hidden = true
+		}
+	}
+	for _, id := range deadPartitions(view, g) {
+		from := topic.Offset(0)
+		switch {
+		case uint64(id) < m.ID:
+			continue
+		case uint64(id) == m.ID:
+			from = topic.Offset(m.Offset)
+		}
+		if more, err := p.partition(id, from); err != nil {
+			return nil, request.From(c.Node.Logger, err)
+		} else if more {
+			break
+		}
+	}
+	return p.answer, nil
+}
+
+// deadPartitions returns the partitions in which a group can have dead records, by id.
+func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
+	ids := group.Partitions(view, g)
+	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok {
+		ids = append(ids, t.Partitions...)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// partition adds a partition's dead records, and reports whether the page is full.
+func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, err error) {
+	part, _ := p.view.Partition(id)
+	cur, _ := p.view.Cursor(p.group.ID, id)
+	deadLetters := part.Topic == p.group.Spec.DeadLetterTopic()
+	switch {
+	case !deadLetters && cur.ParkedCount() == 0:
+		return false, nil
+	case !p.subject.Decide(policy.Consume, part.Topic).Allow:
+		return false, nil
+	case deadLetters:
+		return p.addDeadLetters(&part, cur, max(from, cur.AckFloor))
+	}
+	for at, parked := range cur.ParkedFrom(from) {
+		if p.full() {
+			return p.stop(id, at), nil
+		}
+		b, raw, err := p.records.At(id, at)
+		if errors.Is(err, storage.ErrTrimmed) {
+			continue
+		} else if errors.Is(err, group.ErrCompacted) {
+			b = new(batch.Batch) // it is listed, so that it can be purged
+		} else if err != nil {
+			return false, err
+		}
+		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, ID: uint64(id), Offset: int64(at),
+			Attempts: parked.Count, TimeMs: parked.AtMs, Reason: parked.Reason,
+			PublishedMs: b.TimeMs, Publisher: b.Publisher, SPKI: slices.Clone(b.SPKI[:])}, raw)
+	}
+	return false, nil
+}
+
+// addDeadLetters adds the group's own dead letters of a partition.
+func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor,
+	from topic.Offset) (full bool, err error) {
+	var buf []byte
+	for seen := 0; from < part.Next; {
+		if seen > deadScanBytes {
+			return p.stop(part.ID, from), nil
+		}
+		buf, _, _, err = p.node.Store.Read(part.ID, from, deadReadBytes, buf[:0])
+		if errors.Is(err, storage.ErrTrimmed) || len(buf) == 0 {
+			return false, nil // trimmed just now: the next request sees it
+		} else if err != nil {
+			return false, err
+		}
+		seen += len(buf)
+		for rest := buf; len(rest) > 0; {
+			var b batch.Batch
+			if rest, err = batch.Parse(rest, &b); err != nil {
+				return false, err
+			}
+			if from = b.BaseOffset; p.full() {
+				return p.stop(part.ID, from), nil
+			}
+			if from = b.End(); group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
+				!cur.Settled(b.BaseOffset) {
+				p.addDeadLetter(part, &b)
+			}
+		}
+	}
+	return false, nil
+}
+
+// addDeadLetter adds a dead letter, if the client may see where it comes from.
+func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
+	o := b.Origin
+	if !p.subject.Decide(policy.Consume, topic.Name(o.Topic)).Allow {
+		return
+	}
+	r := &protocol.DeadRecord{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), Attempts: o.Count,
+		TimeMs: b.TimeMs, Reason: o.Reason, PublishedMs: o.TimeMs,
+		Publisher: o.Publisher, SPKI: slices.Clone(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
+		DeadLetterID: uint64(part.ID), DeadLetterOffset: int64(b.BaseOffset)}
+	t, ok := p.view.Topic(topic.Name(o.Topic))
+	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
+		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isCompacted(&from, o.Offset) {
+			r.ID = uint64(from.ID)
+		}
+	}
+	p.add(r, b.Records)
+}
+
+// isCompacted reports whether compaction has removed a record.
+func (p *deadLetterPage) isCompacted(part *state.Partition, at topic.Offset) bool {
+	if at >= part.RemovedBelow {
+		return false
+	}
+	_, _, err := p.records.At(part.ID, at)
+	return errors.Is(err, group.ErrCompacted)
+}
+
+func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
+	if p.bodies {
+		r.Record = slices.Clone(raw)
+	}
+	p.bytes += len(r.Record) + len(r.Reason) + len(r.Publisher) + len(r.Topic) + len(r.DeadLetterTopic) + 150
+	p.answer.Records = append(p.answer.Records, *r)
+}
+
+func (p *deadLetterPage) full() bool {
+	return len(p.answer.Records) >= p.most || p.bytes >= deadBodiesMax
+}
+
+// stop says where the next page begins.
+func (p *deadLetterPage) stop(id topic.PartitionID, at topic.Offset) bool {
+	p.answer.More, p.answer.ID, p.answer.Offset = true, uint64(id), int64(at)
+	return true
+}

@@ -1,0 +1,81 @@
+package manage
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// SettleDeadRecords replays or purges dead records. It does not check whether the records are dead: whoever manages a
+// group may have any record of its topics delivered to it, as with a reset.
+func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.DeadSettle) (protocol.Message,
+	*request.Error) {
+	name, fail := c.GroupName(policy.Manage, m.Group)
+	if fail != nil {
+		return nil, fail
+	}
+	g, ok := c.Node.Replica.View().Group(name)
+	switch {
+	case !ok:
+		return nil, group.NotNative(c.Node.Replica.View(), name)
+	case len(m.Items) == 0:
+		return nil, request.Invalid("the request names no dead records")
+	}
+	var cmd []byte
+	switch m.Op {
+	case protocol.DeadReplay:
+		cmd = state.Encode(&state.ReplayDead{Group: name, ID: g.ID, Items: redeliveries(m.Items),
+			By: string(c.Peer.Principal)})
+	case protocol.DeadPurge:
+		spans, deadLetters := spansOf(m.Items)
+		purge := state.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
+		if deadLetters { // they are deleted from a topic
+			if fail := c.Allowed(policy.Manage, g.Spec.DeadLetterTopic()); fail != nil {
+				return nil, fail
+			}
+			purge.DeadLetter = g.Spec.DeadLetterTopic()
+		}
+		cmd = state.Encode(&purge)
+	default:
+		return nil, request.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
+	}
+	r, index, fail := c.Do(j, cmd)
+	if fail != nil {
+		return nil, fail
+	}
+	return &protocol.DeadRecords{Applied: index, Count: r.Version}, nil
+}
+
+func redeliveries(items []protocol.DeadItem) (list []state.ReplayItem) {
+	for _, i := range items {
+		list = append(list, state.ReplayItem{Record: positionOf(i.ID, i.Offset),
+			DeadLetter: positionOf(i.DeadLetterID, i.DeadLetterOffset)})
+	}
+	return list
+}
+
+// spansOf merges adjacent records into spans, and reports whether there are dead letters among them.
+func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
+	for _, i := range items {
+		at := positionOf(i.ID, i.Offset)
+		if i.DeadLetterID != 0 {
+			at, deadLetters = positionOf(i.DeadLetterID, i.DeadLetterOffset), true
+		}
+		if last := len(list) - 1; last >= 0 && list[last].Partition == at.Partition &&
+			list[last].Offset+topic.Offset(list[last].Count) == at.Offset {
+			list[last].Count++
+			continue
+		}
+		list = append(list, state.Span{Position: at, Count: 1})
+	}
+	return list, deadLetters
+}
+
+func positionOf(id uint64, offset int64) state.Position {
+	return state.Position{Partition: topic.PartitionID(id), Offset: max(topic.Offset(offset), 0)}
+}

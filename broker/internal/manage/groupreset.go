@@ -1,0 +1,92 @@
+package manage
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ResetGroup moves a group to another position, or returns what such a move would change.
+func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Manage, m.Name)
+	if fail != nil {
+		return nil, fail
+	}
+	if m.Start == protocol.StartLatest {
+		if fail := c.After(protocol.AfterLinearizable); fail != nil {
+			return nil, fail
+		}
+	}
+	view := c.Node.Replica.View()
+	if g, ok := view.KafkaGroup(name); ok {
+		return resetKafkaGroup(c, j, g, m)
+	}
+	g, ok := view.Group(name)
+	if !ok {
+		return nil, group.NotFound(name)
+	}
+	plan := &protocol.GroupPlan{Resets: g.Resets}
+	starts, fail := plannedMoves(c, view, &g.Spec, m, plan, func(p state.Partition) topic.Offset {
+		cur, _ := view.Cursor(g.ID, p.ID)
+		return cur.AckFloor
+	})
+	if fail != nil || m.Dry {
+		return plan, fail
+	}
+	r, index, fail := c.Do(j, state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
+		Starts: starts, By: string(c.Peer.Principal)}))
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("group reset", "group", name, "by", c.Peer.Principal)
+	plan.Applied, plan.Resets = index, r.Version
+	return plan, nil
+}
+
+// plannedMoves adds the new position of each selected partition to the plan. It omits topics that the client may not
+// see. from returns the old position.
+func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m *protocol.GroupReset,
+	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *request.Error) {
+	subject := c.Subject()
+	view.TopicsOf(spec, func(t *state.Topic) bool {
+		if m.Topic != "" && m.Topic != string(t.Name) || !session.MayUse(subject, t.Name) {
+			return true
+		}
+		for i, id := range t.Partitions {
+			if m.HasPartition && m.Partition != uint32(i) {
+				continue
+			}
+			var to topic.Offset
+			part, _ := view.Partition(id)
+			if to, fail = c.Node.StartOf(m.Start, m.Value, id, part); fail != nil {
+				return false
+			}
+			if len(starts) == state.PositionsMax {
+				fail = tooManyPositions()
+				return false
+			}
+			starts = append(starts, state.Position{Partition: id, Offset: to})
+			plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(t.Name), Partition: uint32(i),
+				From: int64(from(part)), To: int64(to), End: int64(part.Next)})
+		}
+		return true
+	})
+	switch {
+	case fail != nil:
+		return nil, fail
+	case len(starts) == 0:
+		return nil,
+			request.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",
+				m.Name, m.Name)
+	case m.Start == protocol.StartOffset && len(starts) != 1:
+		return nil,
+			request.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",
+				len(starts))
+	}
+	return starts, nil
+}

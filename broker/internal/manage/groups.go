@@ -1,0 +1,248 @@
+package manage
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// CreateGroup creates a group. It succeeds if the group exists with the same settings.
+func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Manage, m.Name)
+	if fail != nil {
+		return nil, fail
+	}
+	spec, fail := normalized(c, m.Spec)
+	if fail != nil {
+		return nil, fail
+	}
+	if fail := requireTopics(c, name, &spec); fail != nil {
+		return nil, fail
+	}
+	cmd := state.CreateGroup{Name: name, Spec: spec, By: string(c.Peer.Principal)}
+	if fail := startPositions(c, &cmd, m); fail != nil {
+		return nil, fail
+	}
+	if state.GroupProblem(&spec) == "" { // otherwise the state machine rejects it
+		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetterTopic()); fail != nil {
+			return nil, fail
+		}
+	}
+	r, index, fail := c.Do(j, state.Encode(&cmd))
+	if fail != nil {
+		return nil, fail
+	}
+	return groupAnswer(c, index, r.Created, name)
+}
+
+// requireTopics refuses a new group that names a missing topic, which is usually a typing error.
+func requireTopics(c *session.Caller, name topic.Name, spec *protocol.GroupSpec) *request.Error {
+	if missingTopic(c, name, spec) == nil {
+		return nil
+	}
+	if fail := c.After(protocol.AfterLinearizable); fail != nil { // this node may be behind
+		return fail
+	}
+	return missingTopic(c, name, spec)
+}
+
+// missingTopic skips patterns, and topics that the caller has no right to: an error would reveal which of them exist.
+func missingTopic(c *session.Caller, groupName topic.Name, spec *protocol.GroupSpec) *request.Error {
+	view := c.Node.Replica.View()
+	if _, exists := view.Group(groupName); exists {
+		return nil
+	}
+	for _, text := range spec.Topics {
+		name, err := topic.ParseName(text)
+		if _, exists := view.Topic(name); err == nil && !exists && session.MayUse(c.Subject(), name) {
+			fail := topicNotFound(name)
+			fail.Outcome = protocol.OutcomeRejected
+			return fail
+		}
+	}
+	return nil
+}
+
+// startPositions sets where a new group starts. The state machine fills in the first and last offsets; other positions
+// are looked up here.
+func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.GroupCreate) (fail *request.Error) {
+	switch m.Start {
+	case protocol.StartLatest:
+		cmd.Start = state.StartAtEnd
+		return nil
+	case protocol.StartEarliest:
+		cmd.Start = state.StartAtEarliest
+		return nil
+	}
+	view, matched := c.Node.Replica.View(), 0
+	view.TopicsOf(&cmd.Spec, func(t *state.Topic) bool {
+		known := session.MayUse(c.Subject(), t.Name) // otherwise an error would reveal that the topic exists
+		if known {
+			matched += len(t.Partitions)
+		} else if m.Start == protocol.StartOffset {
+			return true
+		}
+		for _, id := range t.Partitions {
+			p, _ := view.Partition(id)
+			at, wrong := c.Node.StartOf(m.Start, m.Value, id, p)
+			if wrong != nil && known {
+				fail = wrong
+				return false
+			}
+			if wrong == nil && at > 0 {
+				cmd.Starts = append(cmd.Starts, state.Position{Partition: id, Offset: at})
+			}
+		}
+		return true
+	})
+	switch {
+	case fail != nil:
+		return fail
+	case m.Start == protocol.StartOffset && matched != 1:
+		return request.Invalid("a start offset needs exactly one partition, but the group has %d", matched)
+	case len(cmd.Starts) > state.PositionsMax:
+		return tooManyPositions()
+	}
+	return nil
+}
+
+func tooManyPositions() *request.Error {
+	return &request.Error{Code: protocol.CodeLimit, Limit: "group_partitions",
+		Text: fmt.Sprintf("more than %d partitions would start at their own position; start at the earliest or latest "+
+			"record, and then reset one topic at a time", state.PositionsMax)}
+}
+
+// GetGroup shows a group and its positions.
+func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Consume, q.Name)
+	if fail != nil {
+		return nil, fail
+	}
+	view := c.Node.Replica.View()
+	if g, ok := view.KafkaGroup(name); ok {
+		return kafkaGroupAnswer(c, view, g), nil
+	}
+	m, fail := groupAnswer(c, 0, false, name)
+	if g, ok := view.Group(name); ok && fail == nil {
+		answer := m.(*protocol.ConsumerGroup)
+		addOldestTimes(c.Node, view, answer.Info.Positions)
+		answer.Leases = c.Node.Groups.Leases(c.Context(), g)
+	}
+	return m, fail
+}
+
+// ListGroups lists the groups that the client may consume, a page at a time.
+func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *request.Error) {
+	most := pageOf(m.Max, pageEntriesMax)
+	answer, subject, view := &protocol.ConsumerGroups{}, c.Subject(), c.Node.Replica.View()
+	for name, g := range allGroups(view, m.From) {
+		if !subject.DecideGroup(name).Allow {
+			continue
+		}
+		if len(answer.Groups) == most {
+			answer.More = true
+			break
+		}
+		answer.Groups = append(answer.Groups, g.info(subject, view))
+	}
+	return answer, nil
+}
+
+// PauseGroup stops or resumes deliveries.
+func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Manage, m.Name)
+	if fail != nil {
+		return nil, fail
+	}
+	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Mask: state.AlterPaused,
+		Paused: m.Paused, By: string(c.Peer.Principal)}))
+	if fail != nil {
+		return nil, fail
+	}
+	return groupAnswer(c, index, false, name)
+}
+
+// DeleteGroup removes a group. A Kafka group must have no members.
+func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Manage, m.Name)
+	if fail != nil {
+		return nil, fail
+	}
+	cmd := state.Encode(&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
+	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
+		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name})
+	}
+	_, index, fail := c.Do(j, cmd)
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("group deleted", "group", name, "by", c.Peer.Principal)
+	return &protocol.OK{Applied: index}, nil
+}
+
+// groupAnswer returns the current state of a group, with its positions in the topics that the client may see.
+func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name) (protocol.Message, *request.Error) {
+	view := c.Node.Replica.View()
+	g, ok := view.Group(name)
+	if !ok {
+		return nil, group.NotFound(name)
+	}
+	subject := c.Subject()
+	a := &protocol.ConsumerGroup{Applied: max(index, view.Applied()), Created: created, Info: groupInfo(g)}
+	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+		if !session.MayUse(subject, t.Name) {
+			return true
+		}
+		for i, id := range t.Partitions {
+			part, _ := view.Partition(id)
+			cur, _ := view.Cursor(g.ID, id)
+			a.Info.Positions = append(a.Info.Positions,
+				protocol.GroupPosition{Topic: string(t.Name), Partition: uint32(i), AckFloor: int64(cur.AckFloor),
+					End:     int64(part.Next),
+					Pending: cur.Pending(part.Next), Retries: cur.Retries, Parked: uint64(cur.ParkedCount()),
+					Lost: cur.Lost, Replayed: uint64(cur.PendingReplayCount())})
+		}
+		return len(a.Info.Positions) < state.PositionsMax
+	})
+	a.Info.Positions = a.Info.Positions[:min(len(a.Info.Positions), state.PositionsMax)]
+	return a, nil
+}
+
+func groupInfo(g *state.Group) protocol.GroupInfo {
+	return protocol.GroupInfo{Name: string(g.Name), Created: codec.TimeOf(g.CreatedMs), CreatedBy: g.CreatedBy,
+		Paused: g.Paused, Spec: g.Spec}
+}
+
+// oldestReads is the number of partitions whose oldest unsettled record is read for one answer.
+const oldestReads = 64
+
+// addOldestTimes adds the times at which the oldest unsettled records were appended.
+func addOldestTimes(n *session.Node, view *state.View, list []protocol.GroupPosition) {
+	var buf []byte
+	for i, reads := 0, 0; i < len(list) && reads < oldestReads; i++ {
+		p := &list[i]
+		t, ok := view.Topic(topic.Name(p.Topic))
+		if !ok || int(p.Partition) >= len(t.Partitions) || p.AckFloor < 0 || p.AckFloor >= p.End {
+			continue
+		}
+		reads++
+		var err error
+		buf, _, _, err = n.Store.Read(t.Partitions[p.Partition], topic.Offset(p.AckFloor), 1, buf[:0])
+		if err != nil || len(buf) == 0 {
+			continue
+		}
+		var b batch.Batch
+		if _, err := batch.Parse(buf, &b); err == nil {
+			p.Oldest, p.AgeMs = codec.TimeOf(b.TimeMs), max(n.Replica.LogTimeMs()-b.TimeMs, 0)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package manage
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// kafkaTopicsShown is how many topics the description of a Kafka group names.
+const kafkaTopicsShown = 16
+
+// anyGroup is a native group or a Kafka group.
+type anyGroup struct {
+	native *state.Group
+	kafka  *state.KafkaGroup
+}
+
+// allGroups yields the groups of both kinds after the name from, by name.
+func allGroups(view *state.View, from string) iter.Seq2[topic.Name, anyGroup] {
+	return func(yield func(topic.Name, anyGroup) bool) {
+		next, stop := iter.Pull(view.KafkaGroups(from))
+		defer stop()
+		k, _ := next()
+		more := true
+		for g := range view.Groups(from) {
+			for ; more && k != nil && k.Name < g.Name; k, _ = next() {
+				more = yield(k.Name, anyGroup{kafka: k})
+			}
+			if !more || !yield(g.Name, anyGroup{native: g}) {
+				return
+			}
+		}
+		for ; more && k != nil; k, _ = next() {
+			more = yield(k.Name, anyGroup{kafka: k})
+		}
+	}
+}
+
+func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.GroupInfo {
+	if g.native != nil {
+		return groupInfo(g.native)
+	}
+	return protocol.GroupInfo{Name: string(g.kafka.Name), Created: codec.TimeOf(g.kafka.CreatedMs), Kafka: true,
+		CreatedBy: g.kafka.CreatedBy,
+		Spec:      protocol.GroupSpec{Topics: committedTopics(subject, view, g.kafka, kafkaTopicsShown)}}
+}
+
+// committedTopics returns up to most topics in which a group has offsets that the subject may see.
+func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, most int) (names []string) {
+	for p := range session.VisibleOffsets(subject, view, g) {
+		if i, found := slices.BinarySearch(names, string(p.Topic)); !found {
+			names = slices.Insert(names, i, string(p.Topic))
+		}
+		if len(names) == most {
+			break
+		}
+	}
+	return names
+}
+
+// kafkaGroupAnswer shows the committed offsets as positions, and the members of the last rebalance.
+func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
+	subject := c.Subject()
+	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view),
+		Leases: protocol.GroupLeases{Known: true, Count: uint64(len(g.Members))}}
+	for p, o := range session.VisibleOffsets(subject, view, g) {
+		if len(a.Info.Positions) == state.PositionsMax {
+			break
+		}
+		a.Info.Positions = append(a.Info.Positions, protocol.GroupPosition{Topic: string(p.Topic), Partition: p.Index,
+			AckFloor: int64(o.Offset), End: int64(p.Next), Pending: o.Lag(&p)})
+	}
+	slices.SortFunc(a.Info.Positions, func(a, b protocol.GroupPosition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	addOldestTimes(c.Node, view, a.Info.Positions)
+	for _, m := range g.Members[:min(len(g.Members), protocol.GroupMembersMax)] {
+		a.Leases.Members = append(a.Leases.Members, protocol.GroupMember{Identity: m.Principal})
+	}
+	return a
+}
+
+// resetKafkaGroup commits offsets in the topic that m names, or else in the topics that have some. The group must have
+// no members, because they keep their positions in memory.
+func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGroup,
+	m *protocol.GroupReset) (protocol.Message, *request.Error) {
+	view, plan := c.Node.Replica.View(), &protocol.GroupPlan{Kafka: true}
+	spec := &state.GroupSpec{Topics: []string{m.Topic}}
+	if _, err := topic.ParseName(m.Topic); err != nil {
+		spec.Topics = committedTopics(c.Subject(), view, g, state.PositionsMax+1)
+	}
+	starts, fail := plannedMoves(c, view, spec, m, plan, func(p state.Partition) topic.Offset {
+		if o, ok := g.Offset(p.ID); ok {
+			return max(o.Offset, p.Low)
+		}
+		return p.Low
+	})
+	if fail != nil || m.Dry {
+		return plan, fail
+	}
+	cmd := state.CommitOffsets{Group: g.Name, By: string(c.Peer.Principal)}
+	for _, s := range starts {
+		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
+	}
+	if _, plan.Applied, fail = c.Do(j, state.Encode(&cmd)); fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("group reset", "group", g.Name, "by", c.Peer.Principal)
+	return plan, nil
+}

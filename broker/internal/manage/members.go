@@ -1,0 +1,63 @@
+package manage
+
+import (
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// ClusterStatus returns the nodes and the state that each of them reports.
+func ClusterStatus(c *session.Caller, _ *protocol.ClusterStatus) (protocol.Message, *request.Error) {
+	return c.Node.Replica.Members(c.Context()), nil
+}
+
+// AddMember adds a node to the cluster, or changes its address.
+func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *request.Error) {
+	if err := identity.CheckNode(m.Node); err != nil {
+		return nil, request.Invalid("%q is not a valid node ID: %v", session.Printable(m.Node), err)
+	}
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionJoin, Node: m.Node, Address: m.Address})
+}
+
+// RemoveMember removes a node permanently.
+func RemoveMember(c *session.Caller, m *protocol.MemberRemove) (protocol.Message, *request.Error) {
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionRemove, Node: m.Node, Force: m.Force})
+}
+
+// TransferLeadership makes another node the leader.
+func TransferLeadership(c *session.Caller, m *protocol.LeaderTransfer) (protocol.Message, *request.Error) {
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionTransfer, Node: m.Node})
+}
+
+// AcceptClock moves log time to the time of the nodes' clocks.
+func AcceptClock(c *session.Caller, _ *protocol.ClockAccept) (protocol.Message, *request.Error) {
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionClock})
+}
+
+// FinalizeUpgrade raises the cluster version.
+func FinalizeUpgrade(c *session.Caller, m *protocol.UpgradeFinalize) (protocol.Message, *request.Error) {
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionFinalize, Version: m.Version})
+}
+
+// changeMembers forwards a change to the leader.
+func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Message, *request.Error) {
+	index, err := c.Node.Replica.ChangeMembers(c.Context(), c.Node.Authority.Version(), m)
+	if refused, ok := errors.AsType[*cluster.ChangeError](err); ok {
+		return nil, &request.Error{Code: refused.Code, Outcome: protocol.OutcomeRejected, Text: refused.Text}
+	}
+	if err != nil {
+		c.Node.Authority.Sync() // this node may have used an old policy
+		return nil, request.From(c.Node.Logger, err)
+	}
+	c.Node.Logger.Info("cluster changed", "action", actions[m.Action], "node", session.Printable(m.Node), "address",
+		session.Printable(m.Address), "force", m.Force, "by", c.Peer.Principal)
+	return &protocol.OK{Applied: index}, nil
+}
+
+var actions = map[protocol.MemberAction]string{protocol.ActionJoin: "join", protocol.ActionRemove: "remove",
+	protocol.ActionTransfer: "transfer", protocol.ActionClock: "accept the clocks",
+	protocol.ActionFinalize: "finalize the upgrade"}

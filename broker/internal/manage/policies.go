@@ -1,0 +1,105 @@
+package manage
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// GetPolicy returns the policy in force.
+func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *request.Error) {
+	d := c.Node.Replica.View().Policy()
+	return &protocol.Policy{Version: d.Version, ChangedBy: d.By, ChangedMs: d.AtMs, Document: d.Document}, nil
+}
+
+// ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
+// proposed.
+func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *request.Error) {
+	next, fail := checkPolicy(m.Document, m.Expect+1)
+	if fail != nil {
+		return nil, fail
+	}
+	current, fail := policyAt(c, m.Expect)
+	if fail != nil {
+		return nil, fail
+	}
+	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
+		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
+			Text: err.Error() + "; use force to apply it nevertheless"}
+	}
+	r, index, fail := c.Do(j, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
+		By: string(c.Peer.Principal)}))
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("policy applied", "version", r.Version, "by", c.Peer.Principal, "forced", m.Force)
+	c.Node.Authority.Sync()
+	return &protocol.Policy{Applied: index, Version: r.Version, ChangedBy: string(c.Peer.Principal),
+		Document: m.Document}, nil
+}
+
+// policyAt returns the policy that a change would replace. It fails if another version is in force, or if the policy
+// does not let the caller change it. The state machine compares the version again when it applies the change. So a
+// caller that has lost admin in a newer version, which this node has not seen yet, cannot get it back.
+func policyAt(c *session.Caller, version uint64) (*policy.Policy, *request.Error) {
+	if c.Node.Authority.Policy().Version() < version {
+		c.Node.Authority.Sync()
+	}
+	p := c.Node.Authority.Policy()
+	if p.Version() != version {
+		return nil, &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
+			Text: fmt.Sprintf("the policy has version %d, but the change is for version %d; check what has changed, and "+
+				"apply it again", p.Version(), version)}
+	}
+	if d := p.For(string(c.Peer.Principal)).Has(policy.Admin); !d.Allow {
+		return nil, c.Denied(policy.Admin, "", d)
+	}
+	return p, nil
+}
+
+// checkPolicy compiles a document and runs its tests.
+func checkPolicy(doc []byte, version uint64) (*policy.Policy, *request.Error) {
+	p, err := policy.Compile(doc, version)
+	if err != nil {
+		return nil, &request.Error{Code: protocol.CodePolicyInvalid, Outcome: protocol.OutcomeRejected,
+			Text: err.Error()}
+	}
+	failures := p.Test()
+	if len(failures) == 0 {
+		return p, nil
+	}
+	var lines []string
+	for _, f := range failures {
+		lines = append(lines, f.String())
+	}
+	return nil, &request.Error{Code: protocol.CodePolicyInvalid, Outcome: protocol.OutcomeRejected,
+		Text: fmt.Sprintf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; "))}
+}
+
+// ExplainPolicy returns a decision of the policy and its reason. Only admins may ask about other identities.
+func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Message, *request.Error) {
+	who := string(c.Peer.Principal)
+	if m.Identity != "" && m.Identity != who {
+		if fail := c.Has(policy.Admin); fail != nil {
+			return nil, fail
+		}
+		who = m.Identity
+	}
+	verb, err := policy.ParseVerb(m.Action)
+	if err != nil {
+		return nil, request.Invalid("%v", err)
+	}
+	subject := c.Node.Authority.Policy().For(who)
+	d, err := subject.Explain(verb, m.Resource)
+	if err != nil {
+		return nil, request.Invalid("%v", err)
+	}
+	return &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
+		Require: protocol.Requirements(subject.Requirements())}, nil
+}

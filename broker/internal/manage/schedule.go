@@ -1,0 +1,54 @@
+package manage
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ListScheduled lists the scheduled records of the caller, or of all publishers.
+func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Message, *request.Error) {
+	if m.All {
+		if fail := c.Has(policy.Admin); fail != nil {
+			return nil, fail
+		}
+	}
+	most := pageOf(m.Max, pageEntriesMax)
+	answer, bytes, view := &protocol.Schedules{}, 0, c.Node.Replica.View()
+	for s := range view.Schedule(topic.Offset(min(m.From, 1<<62))) {
+		if !m.All && s.By != string(c.Peer.Principal) {
+			continue
+		}
+		if len(answer.Records) == most || bytes > pageBytesMax {
+			answer.More = true
+			break
+		}
+		target, _ := view.Partition(s.Target)
+		bytes += 128 + len(target.Topic) + len(s.By) + len(s.Postponed)
+		answer.Records = append(answer.Records, protocol.ScheduledRecord{ID: uint64(s.ID), Topic: string(target.Topic),
+			Partition: target.Index,
+			Due:       codec.TimeOf(s.DueMs), Created: codec.TimeOf(s.CreatedMs),
+			Publisher: s.By, Postponed: s.Postponed, Next: codec.TimeOf(s.NextMs)})
+	}
+	return answer, nil
+}
+
+// CancelScheduled cancels a scheduled record.
+func CancelScheduled(c *session.Caller, j cluster.AuthVersion, m *protocol.ScheduleCancel) (protocol.Message,
+	*request.Error) {
+	cmd := state.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
+	if c.Subject().Has(policy.Admin).Allow {
+		cmd.By = ""
+	}
+	_, index, fail := c.Do(j, state.Encode(&cmd))
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("scheduled record removed", "id", m.ID, "by", c.Peer.Principal)
+	return &protocol.OK{Applied: index}, nil
+}

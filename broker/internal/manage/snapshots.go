@@ -1,0 +1,214 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// Limits of snapshots. An open snapshot keeps its data from being deleted, so their number and time are limited.
+const (
+	SnapshotsMax        = 2                // per node
+	snapshotIdle        = 60 * time.Second // a snapshot that is not read for this long ends
+	snapshotOpenTimeout = 2 * time.Minute  // for rotating and sealing the active segment
+	snapshotPartBytes   = 512 << 10        // maximum size of one SNAPSHOT_DATA
+)
+
+// Snapshots are the open snapshots of a caller.
+type Snapshots struct {
+	caller *session.Caller
+
+	mu    sync.Mutex
+	ended bool                     // Guarded by mu. The connection is ending, so no snapshot can be opened.
+	next  uint64                   // Guarded by mu. The latest token.
+	open  map[uint64]*openSnapshot // Guarded by mu. By token.
+}
+
+// NewSnapshots returns an empty set of snapshots for a caller.
+func NewSnapshots(c *session.Caller) *Snapshots {
+	return &Snapshots{caller: c, open: map[uint64]*openSnapshot{}}
+}
+
+// openSnapshot is a snapshot being read.
+type openSnapshot struct {
+	token uint64
+	idle  *time.Timer
+	once  sync.Once // of end
+
+	mu     sync.Mutex // held while a part is read and put in the outbox
+	export *storage.Export
+	offset uint64 // Guarded by mu. Where the next part starts.
+}
+
+// Open starts a new segment, and opens a snapshot of everything before it.
+func (t *Snapshots) Open(_ uint64, _ *protocol.SnapshotOpen) (protocol.Message, *request.Error) {
+	c := t.caller
+	select {
+	case c.Node.Snapshots <- struct{}{}:
+	default:
+		return nil, &request.Error{Code: protocol.CodeLimit, Limit: "snapshots",
+			Text: fmt.Sprintf("the node has %d open snapshots, which is the limit; try again when one has ended",
+				SnapshotsMax)}
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), snapshotOpenTimeout)
+	defer cancel()
+	export, err := c.Node.Replica.Snapshot(ctx, c.Node.Version)
+	if err != nil {
+		<-c.Node.Snapshots
+		return nil, snapshotError(c, err)
+	}
+	s, ok := t.add(export)
+	if !ok {
+		export.Close()
+		<-c.Node.Snapshots
+		return nil, request.ErrShutdown
+	}
+	head := export.Head()
+	records, bytes := head.Totals()
+	c.Node.Logger.Info("snapshot opened", "by", c.Peer.Principal, "index", head.Index, "segments", len(head.Segments),
+		"bytes", bytes)
+	return &protocol.Snapshot{Token: s.token, Index: head.Index, Records: records, Bytes: bytes}, nil
+}
+
+// add registers a snapshot. It returns false if the connection has ended.
+func (t *Snapshots) add(e *storage.Export) (*openSnapshot, bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ended {
+		return nil, false
+	}
+	t.next++
+	s := &openSnapshot{token: t.next, export: e}
+	s.idle = time.AfterFunc(snapshotIdle, func() { t.end(s, "nobody read it") })
+	t.open[s.token] = s
+	return s, true
+}
+
+// find returns an open snapshot.
+func (t *Snapshots) find(token uint64) *openSnapshot {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.open[token]
+}
+
+// Read sends the next part.
+func (t *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message, *request.Error) {
+	c := t.caller
+	s := t.find(m.Token)
+	if s == nil {
+		return nil, &request.Error{Code: protocol.CodeNotFound,
+			Text: fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
+				"not read for %v; open a new one", m.Token, snapshotIdle)}
+	}
+	last, err := s.send(c, id, m)
+	switch {
+	case err != nil:
+		t.end(s, "it could not be read")
+		return nil, snapshotError(c, err)
+	case last != nil:
+		t.end(s, "whole")
+		return last, nil
+	}
+	return nil, nil
+}
+
+// send answers a SNAPSHOT_READ. It first waits for space in the outbox, and holds the snapshot's lock until the answer
+// is there. So parts are sent in order, and no faster than the client reads them. It returns the last part instead,
+// so that the snapshot has ended when the client has it.
+func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRead) (*protocol.SnapshotData, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.idle.Stop()
+	defer s.idle.Reset(snapshotIdle)
+	if m.Offset != s.offset || m.Max == 0 {
+		c.Answer(id, nil,
+			request.Invalid("the next offset of the snapshot is %d, so %d bytes at offset %d cannot be read",
+				s.offset, m.Max, m.Offset))
+		return nil, nil
+	}
+	if err := c.Output.WaitRoom(c.Context()); err != nil {
+		return nil, err
+	}
+	part := &protocol.SnapshotData{Data: make([]byte, min(m.Max, snapshotPartBytes))}
+	n, err := io.ReadFull(s.export, part.Data)
+	part.Last = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	if err != nil && !part.Last {
+		return nil, err
+	}
+	part.Data = part.Data[:n]
+	s.offset += uint64(n)
+	c.Node.Metrics.SnapshotBytes.Add(float64(n))
+	if part.Last {
+		return part, nil
+	}
+	c.Answer(id, part, nil)
+	return nil, nil
+}
+
+// Close ends a snapshot.
+func (t *Snapshots) Close(_ uint64, m *protocol.SnapshotClose) (protocol.Message, *request.Error) {
+	if s := t.find(m.Token); s != nil {
+		t.end(s, "the client closed it")
+	}
+	return &protocol.OK{}, nil
+}
+
+// end closes a snapshot and unpins its segments.
+func (t *Snapshots) end(s *openSnapshot, why string) {
+	c := t.caller
+	s.once.Do(func() {
+		t.mu.Lock()
+		delete(t.open, s.token)
+		t.mu.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.idle.Stop()
+		s.export.Close()
+		<-c.Node.Snapshots
+		c.Node.Logger.Info("snapshot ended", "by", c.Peer.Principal, "index", s.export.Head().Index, "sent_bytes", s.offset,
+			"why", why)
+	})
+}
+
+// End ends all snapshots of the connection.
+func (t *Snapshots) End() {
+	t.mu.Lock()
+	t.ended = true
+	list := slices.Collect(maps.Values(t.open))
+	t.mu.Unlock()
+	for _, s := range list {
+		t.end(s, "its connection ended")
+	}
+}
+
+// snapshotError returns the reason why a snapshot cannot be opened or read. It has no outcome, because a snapshot
+// writes nothing that a client could see.
+func snapshotError(c *session.Caller, err error) *request.Error {
+	var outcome *cluster.OutcomeError
+	switch {
+	case errors.Is(err, storage.ErrCorrupt):
+		c.Node.Logger.Error("snapshot met damaged data", "error", err)
+		return &request.Error{Code: protocol.CodeCorrupt,
+			Text: "stored data is damaged, so the snapshot is incomplete; the broker's log has the location"}
+	case errors.Is(err, storage.ErrInstalled):
+		return &request.Error{Code: protocol.CodeNotCaughtUp, Text: storage.ErrInstalled.Error()}
+	case errors.Is(err, storage.ErrClosed), c.Context().Err() != nil:
+		return request.ErrShutdown
+	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown:
+		return &request.Error{Code: protocol.CodeTimeout,
+			Text: fmt.Sprintf("the active segment was not sealed within %v; nothing was changed; try again",
+				snapshotOpenTimeout)}
+	}
+	return request.From(c.Node.Logger, err)
+}

@@ -1,0 +1,135 @@
+package manage
+
+import (
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// extentEntriesMax is the maximum number of extents in one answer.
+const extentEntriesMax = 5_000
+
+// StorageStatus lists the segments of this node, one page at a time.
+func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Message, *request.Error) {
+	log, replica := c.Node.Store, c.Node.Replica.Status()
+	space := log.Space()
+	answer := &protocol.Storage{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
+		Scrub: scrubInfo(log.ScrubStatus()),
+		Space: protocol.StorageSpace{Free: space.Free, Total: space.Total, Guard: space.Guard}}
+	most, bytes := pageOf(m.Max, pageEntriesMax), 0
+	for _, st := range log.Status() {
+		if st.First <= m.After {
+			continue
+		}
+		if len(answer.Segments) == most || bytes > pageBytesMax {
+			answer.More = true
+			break
+		}
+		bytes += 256 + len(st.Dir) + len(st.Error) + 48*len(st.Files)
+		answer.Segments = append(answer.Segments, segmentInfo(&st))
+	}
+	return answer, nil
+}
+
+// pageOf returns the number of entries in a page. asked is the number in the request; 0 means the maximum.
+func pageOf(asked uint32, most int) int {
+	if asked == 0 || int64(asked) > int64(most) {
+		return most
+	}
+	return int(asked)
+}
+
+// SegmentExtents lists which records of each partition a segment contains, one page at a time.
+func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Message, *request.Error) {
+	st, err := c.Node.Store.Segment(m.Segment)
+	if err != nil {
+		return nil, storageError(c, err)
+	}
+	answer, most := &protocol.Extents{}, pageOf(m.Max, extentEntriesMax)
+	for _, e := range st.Extents {
+		if uint64(e.Partition) < m.From {
+			continue
+		}
+		if len(answer.Extents) == most {
+			answer.More = true
+			break
+		}
+		answer.Extents = append(answer.Extents, protocol.ExtentInfo{Partition: uint64(e.Partition), Base: int64(e.Base),
+			Next: int64(e.Next), Bytes: e.Bytes, First: codec.TimeOf(e.FirstMs), Last: codec.TimeOf(e.LastMs)})
+	}
+	return answer, nil
+}
+
+// VerifySegment reads and checks a whole segment.
+func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Message, *request.Error) {
+	perSecond := int64(min(m.BytesPerSecond, 1<<40))
+	if perSecond > 0 && perSecond < storage.ScrubBytesPerSecondMin {
+		return nil, request.Invalid("a rate of %d bytes per second is too low; the minimum is %d, and 0 means no limit",
+			perSecond,
+			storage.ScrubBytesPerSecondMin)
+	}
+	st, err := c.Node.Store.VerifySegment(c.Context(), m.Segment, perSecond)
+	if err != nil {
+		return nil, storageError(c, err)
+	}
+	return &protocol.StorageVerified{Segment: segmentInfo(&st)}, nil
+}
+
+// Scrub returns the progress of the scrub, and can start a new pass.
+func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *request.Error) {
+	if m.Start {
+		c.Node.Store.Scrub()
+		c.Node.Logger.Info("scrub of all sealed segments asked for", "by", c.Peer.Principal)
+	}
+	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.ScrubStatus())}, nil
+}
+
+// storageError converts errors of requests about segments.
+func storageError(c *session.Caller, err error) *request.Error {
+	if errors.Is(err, storage.ErrNoSegment) {
+		return &request.Error{Code: protocol.CodeNotFound,
+			Text: err.Error() + "; to list the segments, run: waxwing storage status"}
+	}
+	return request.From(c.Node.Logger, err)
+}
+
+// segmentStates maps the states of segments to the protocol.
+var segmentStates = map[storage.State]protocol.SegmentState{
+	storage.StateActive: protocol.SegmentActive, storage.StateSealing: protocol.SegmentSealing,
+	storage.StateSealed:  protocol.SegmentSealed,
+	storage.StateCorrupt: protocol.SegmentDamaged,
+}
+
+func segmentInfo(st *storage.SegmentStatus) protocol.SegmentInfo {
+	n := &st.Contents
+	info := protocol.SegmentInfo{Name: st.Name, Dir: st.Dir, State: segmentStates[st.State], First: st.First,
+		Last: st.Last, From: st.From, Index: st.Index,
+		Partitions: uint32(len(st.Extents)), Values: n.Values, Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
+		DiskBytes: uint64(st.DiskBytes()), Checked: st.Checked, Error: st.Error}
+	if st.State == storage.StateSealed {
+		info.Digest = n.Digest.String()
+		if st.Error != "" {
+			info.State = protocol.SegmentDamaged
+		}
+		if st.Repairing {
+			info.State = protocol.SegmentRepairing
+		}
+	}
+	for _, f := range st.Files {
+		if len(info.Files) == pageEntriesMax {
+			break
+		}
+		info.Files = append(info.Files, protocol.SegmentFile{Name: f.Name, Size: uint64(f.Size), Sum: f.Sum})
+	}
+	return info
+}
+
+func scrubInfo(st storage.ScrubStatus) protocol.ScrubInfo {
+	return protocol.ScrubInfo{Segment: st.Segment, Asked: st.Asked, Oldest: st.Oldest,
+		Due: uint32(st.Due), DueBytes: uint64(st.DueBytes), Sealed: uint32(st.Sealed), Damaged: uint32(st.Damaged),
+		BytesPerSecond: uint64(st.BytesPerSecond), Interval: st.Interval}
+}

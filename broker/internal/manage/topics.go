@@ -1,0 +1,150 @@
+package manage
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// CreateTopic creates a topic, or returns the existing one if the request allows that.
+func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *request.Error) {
+	name, err := topic.ParseName(m.Name)
+	if err != nil {
+		return nil, request.From(c.Node.Logger, err)
+	}
+	if m.Auto {
+		return createAutomatically(c, j, name)
+	}
+	if fail := c.Allowed(policy.Manage, name); fail != nil {
+		return nil, fail
+	}
+	r, index, fail := c.CreateTopic(j, name, state.Spec(m.Spec), m.IfNotExists)
+	if fail != nil {
+		return nil, fail
+	}
+	return topicAnswer(c, index, r.Created, r.Topic), nil
+}
+
+// createAutomatically creates a missing topic for a client that wants to use it, if the policy allows that.
+func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Name) (protocol.Message, *request.Error) {
+	if fail := c.MayUse(name); fail != nil {
+		return nil, fail
+	}
+	if t, ok := c.Node.Replica.View().Topic(name); ok {
+		return topicAnswer(c, 0, false, t), nil
+	}
+	t, created, fail := c.AutoCreate(j, name)
+	if fail != nil {
+		return nil, fail
+	}
+	return topicAnswer(c, c.Node.Replica.View().Applied(), created, t), nil
+}
+
+// GetTopic returns one topic.
+func GetTopic(c *session.Caller, m *protocol.TopicGet) (protocol.Message, *request.Error) {
+	name, err := topic.ParseName(m.Name)
+	if err != nil {
+		return nil, request.From(c.Node.Logger, err)
+	}
+	if fail := c.MayUse(name); fail != nil {
+		return nil, fail
+	}
+	t, ok := c.Node.Replica.View().Topic(name)
+	if !ok {
+		return nil, topicNotFound(name)
+	}
+	return topicAnswer(c, 0, false, t), nil
+}
+
+// ListTopics lists the topics that the client may use, one page at a time.
+func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *request.Error) {
+	if m.Pattern == "" {
+		m.Pattern = ">"
+	}
+	pattern, err := topic.ParsePattern(m.Pattern)
+	if err != nil {
+		return nil, request.From(c.Node.Logger, err)
+	}
+	most := pageOf(m.Max, pageEntriesMax)
+	answer, bytes := &protocol.Topics{}, 0
+	subject := c.Subject()
+	c.Node.Replica.View().Topics(m.From, func(t *state.Topic) bool {
+		if !pattern.Match(t.Name) || !session.MayUse(subject, t.Name) {
+			return true
+		}
+		if len(answer.Topics) == most || bytes > pageBytesMax {
+			answer.More = true
+			return false
+		}
+		bytes += 64 + len(t.Name) + len(t.CreatedBy) + 30*len(t.Partitions)
+		answer.Topics = append(answer.Topics, topicInfo(c, t))
+		return true
+	})
+	return answer, nil
+}
+
+// AlterTopic changes settings.
+func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *request.Error) {
+	name, err := topic.ParseName(m.Name)
+	if err != nil {
+		return nil, request.From(c.Node.Logger, err)
+	}
+	if fail := c.Allowed(policy.Manage, name); fail != nil {
+		return nil, fail
+	}
+	if m.Mask == 0 || m.Mask&^protocol.AlterTopicAll != 0 {
+		return nil, request.Invalid("the mask of changes %#02x is empty or has unknown bits", m.Mask)
+	}
+	r, index, fail := c.Do(j, state.Encode(&state.AlterTopic{Name: name, Mask: m.Mask, Spec: state.Spec(m.Spec),
+		By: string(c.Peer.Principal), PartitionsMax: uint64(c.Node.Limits.Partitions)}))
+	if fail != nil {
+		return nil, fail
+	}
+	return topicAnswer(c, index, false, r.Topic), nil
+}
+
+// DeleteTopic removes a topic.
+func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *request.Error) {
+	name, err := topic.ParseName(m.Name)
+	if err != nil {
+		return nil, request.From(c.Node.Logger, err)
+	}
+	if fail := c.Allowed(policy.Manage, name); fail != nil {
+		return nil, fail
+	}
+	_, index, fail := c.Do(j, state.Encode(
+		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("topic deleted", "topic", name, "by", c.Peer.Principal)
+	return &protocol.OK{Applied: index}, nil
+}
+
+func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) *protocol.Topic {
+	return &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
+}
+
+func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
+	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation), CreatedMs: t.CreatedMs,
+		CreatedBy: t.CreatedBy,
+		Spec:      protocol.TopicSpec(t.Spec)}
+	view := c.Node.Replica.View()
+	for n, id := range t.Partitions {
+		p, _ := view.Partition(id)
+		info.Partitions = append(info.Partitions, protocol.PartitionInfo{Partition: uint32(n), ID: uint64(id),
+			Low: int64(p.Low), Next: int64(p.Next)})
+	}
+	return info
+}
+
+func topicNotFound(name topic.Name) *request.Error {
+	return &request.Error{Code: protocol.CodeNotFound,
+		Text: fmt.Sprintf("topic %s does not exist; to create it, run: waxwing topic create %s", name, name)}
+}

@@ -1,0 +1,120 @@
+package mux
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Pending is a request that was sent. Nobody has to wait for its answer.
+type Pending struct {
+	s        *Session
+	answered chan struct{}
+	frame    []byte // set before answered is closed
+}
+
+// Call sends a request and waits for its answer; see Send and Wait.
+func Call[A protocol.Message](ctx context.Context, s *Session, m protocol.Message) (answer A, err error) {
+	p, err := s.Send(ctx, m)
+	if err != nil {
+		return answer, err
+	}
+	return Wait[A](ctx, p)
+}
+
+// Send passes a request to the broker. It blocks while the caller is at a limit. Publishes and settlements take effect
+// in the order in which they were sent, and m may be reused when Send returns. After an error the request has
+// no effect.
+func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error) {
+	m, err := checked(m)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.lock(ctx); err != nil {
+		return nil, err
+	}
+	defer s.unlock()
+	if s.Caller().Input.AwaitRoom() != nil || ctx.Err() != nil {
+		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
+	}
+	id, p := s.lastID.Add(1), &Pending{s: s, answered: make(chan struct{})}
+	s.out.expect(id, p)
+	if err := s.inner.Handle(id, m); err != nil {
+		s.End(request.As(err))
+		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
+	}
+	return p, nil
+}
+
+// checked returns a request as it would arrive from a native client. Handlers rely on the decoder's limits for the
+// lengths of names and lists.
+func checked(m protocol.Message) (protocol.Message, error) {
+	decoded, err := decode(encode(m))
+	if err != nil {
+		return nil, &request.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
+			Text: fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err)}
+	}
+	return decoded, nil
+}
+
+func (s *Session) lock(ctx context.Context) error {
+	select {
+	case s.sending <- struct{}{}:
+		if s.ctx.Err() == nil {
+			return nil
+		}
+		s.unlock()
+	case <-ctx.Done():
+	case <-s.ctx.Done():
+	}
+	return s.interrupted(ctx, protocol.OutcomeRejected)
+}
+
+func (s *Session) unlock() { <-s.sending }
+
+// Wait returns the answer to a request. An ERROR becomes a *request.Error. If ctx or the session ends first, the
+// outcome is unknown.
+func Wait[A protocol.Message](ctx context.Context, p *Pending) (answer A, err error) {
+	if !p.wait(ctx) {
+		return answer, p.s.interrupted(ctx, protocol.OutcomeUnknown)
+	}
+	m, err := decode(p.frame)
+	if err != nil {
+		return answer, err
+	}
+	switch m := m.(type) {
+	case *protocol.Error:
+		return answer, request.FromMessage(m)
+	case A:
+		return m, nil
+	}
+	return answer, fmt.Errorf("the answer is %v, not %T", m.Kind(), answer)
+}
+
+// wait reports whether the answer came before ctx or the session ended.
+func (p *Pending) wait(ctx context.Context) bool {
+	select {
+	case <-p.answered:
+	case <-ctx.Done():
+	case <-p.s.ctx.Done():
+	}
+	select {
+	case <-p.answered:
+		return true
+	default:
+		return false
+	}
+}
+
+// encode makes a copy of a message whose size is known.
+func encode(m protocol.Message) []byte {
+	const lengthBytes = 4
+	return protocol.AppendFrame(nil, m, 0)[lengthBytes:]
+}
+
+func decode(frame []byte) (protocol.Message, error) {
+	_, m, err := protocol.Decode(frame)
+	return m, err
+}

@@ -1,0 +1,112 @@
+package mux
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+
+	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Options describe the connection of a session.
+type Options struct {
+	RemoteAddr string
+	Client     string // the name in the audit log and in the list of clients
+}
+
+// Session is the session of one connection. Its methods may be called by many goroutines.
+type Session struct {
+	inner      *broker.Session
+	ctx        context.Context
+	cancel     context.CancelCauseFunc
+	statusOnly bool
+	sending    chan struct{} // cap 1: held while a request is passed to inner
+	lastID     atomic.Uint64 // of requests and streams
+	out        output
+}
+
+// Open opens a session for a peer that has finished its handshake. A refusal is counted, audited and logged.
+func Open(server *broker.Server, peer identity.Peer, o Options) (*Session, error) {
+	s := &Session{sending: make(chan struct{}, 1), statusOnly: !server.Authority().Valid()}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.out = output{ctx: s.ctx, pending: map[uint64]*Pending{}, streams: map[uint64]*Stream{}}
+	if fail := s.connect(server, peer, o); fail != nil {
+		s.End(fail)
+		server.Refused(o.RemoteAddr, &peer, fail)
+		return nil, fail
+	}
+	s.Caller().Lifetime.Begin()
+	return s, nil
+}
+
+func (s *Session) connect(server *broker.Server, peer identity.Peer, o Options) (fail *request.Error) {
+	t := session.Transport{RemoteAddr: o.RemoteAddr, Output: &s.out, End: s.End}
+	if s.inner, fail = server.Connect(s.ctx, peer, t); fail != nil {
+		return fail
+	}
+	if fail = s.Caller().Lifetime.Admit(s.ctx, o.Client, s.statusOnly); fail != nil {
+		s.Caller().Lifetime.Disconnect()
+	}
+	return fail
+}
+
+// Caller returns the caller of the session.
+func (s *Session) Caller() *session.Caller { return s.inner.Caller() }
+
+// Context ends with the session, and its cause says why. The front end must then close the connection.
+func (s *Session) Context() context.Context { return s.ctx }
+
+// StatusOnly reports whether the session began on a node without a quorum. A lost quorum does not end such a session,
+// so use it only to ask for the status of the cluster.
+func (s *Session) StatusOnly() bool { return s.statusOnly }
+
+// End ends the session's requests and streams with an error; nil means that the client left. It does not block.
+func (s *Session) End(fail *request.Error) {
+	if fail == nil {
+		s.cancel(io.EOF)
+		return
+	}
+	s.cancel(fail)
+}
+
+// Close ends the session, waits for its work and releases what it holds. Call it once.
+func (s *Session) Close(t session.Traffic) {
+	s.End(nil)
+	s.sending <- struct{}{} // never released: no request may follow
+	s.inner.Finish(func() session.Traffic { return t })
+	s.Caller().Lifetime.Disconnect()
+}
+
+// Reserve waits until a request of this size fits the identity's budget. Call it before the memory is allocated, and
+// never while holding another reservation. ctx must end with the session.
+func (s *Session) Reserve(ctx context.Context, bytes int) (release func(), err error) {
+	if release, err = s.Caller().Input.Acquire(ctx, bytes); err != nil {
+		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
+	}
+	return release, nil
+}
+
+// CountUnsent counts bytes as not read by the client, until sent is called.
+func (s *Session) CountUnsent(bytes int) (sent func()) {
+	unsent := s.Caller().Account.Unsent
+	unsent.Add(bytes)
+	return func() { unsent.Sent(bytes) }
+}
+
+// interrupted returns the error of a call that stopped waiting, because ctx or the session has ended. It wraps a
+// *request.Error and the error of ctx.
+func (s *Session) interrupted(ctx context.Context, outcome protocol.Outcome) error {
+	fail := request.Error{Code: protocol.CodeTimeout, Text: "the request was cancelled, or its time ran out"}
+	if cause := request.As(context.Cause(s.ctx)); cause != nil {
+		fail = *cause
+	} else if outcome == protocol.OutcomeUnknown {
+		fail.Code = protocol.CodeUnknownOutcome
+	}
+	fail.Outcome = outcome
+	return errors.Join(&fail, ctx.Err())
+}

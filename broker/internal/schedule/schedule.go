@@ -1,0 +1,130 @@
+package schedule
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Delivery of records that are due.
+const (
+	dueEvery  = 100 * time.Millisecond // how often the leader checks
+	dueAtOnce = 256                    // records in flight at once
+	heldFor   = 10 * time.Minute       // until a record that was not allowed, or could not be read, is tried again
+)
+
+// Deliverer publishes delayed records when they are due.
+type Deliverer struct{ node *session.Node }
+
+// New makes the deliverer of a node.
+func New(n *session.Node) *Deliverer { return &Deliverer{n} }
+
+// Run delivers due records while this node is the leader. Each record is delivered once, even if it is proposed twice
+// or by two leaders: it stays scheduled until one command removes it.
+func (d *Deliverer) Run(ctx context.Context) { d.node.Replica.Leadership().Lead(ctx, d.deliverLoop) }
+
+func (d *Deliverer) deliverLoop(ctx context.Context) {
+	for range tick.Every(ctx, dueEvery) {
+		for ctx.Err() == nil && d.deliverDue(d.node.Replica.LogTimeMs()) {
+		}
+		d.moveStuck()
+	}
+}
+
+// deliverDue delivers some of the records due at a log time. It returns true if nothing failed and more may be due.
+func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
+	if d.node.Authority.PolicyError() != nil {
+		return false
+	}
+	d.node.Authority.CatchUp()
+	view := d.node.Replica.View()
+	list := view.Due(nowMs, dueAtOnce)
+	answers := make(chan bool, dueAtOnce)
+	for _, r := range list {
+		authVersion := d.node.Authority.Version()
+		d.node.Replica.Submit(authVersion, d.dueCommand(view, r, nowMs), func(r state.Result, _ uint64, err error) {
+			answers <- err == nil
+		})
+	}
+	more = len(list) == dueAtOnce
+	for range list {
+		more = <-answers && more
+	}
+	return more
+}
+
+// movedAtOnce is how many records are moved together; each may be as large as a record can be.
+const movedAtOnce = 16
+
+// moveStuck copies long-waiting records forward, away from records that were already delivered.
+func (d *Deliverer) moveStuck() {
+	view := d.node.Replica.View()
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	for _, r := range view.StaleScheduled(movedAtOnce) {
+		b, err := d.storedRecord(view.SchedulePartition(), r.At)
+		if err != nil {
+			return // its delivery will report the error
+		}
+		c := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
+		c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
+		moving.Add(1)
+		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&c),
+			func(state.Result, uint64, error) { moving.Done() })
+	}
+}
+
+// dueCommand returns the command for a due record. If its publisher has lost the right to publish or is revoked, the
+// record is held back, and the publisher and admins can still see it.
+func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64) []byte {
+	target, ok := view.Partition(r.Target)
+	if !ok {
+		d.node.Metrics.Scheduled.WithLabelValues("dropped").Inc()
+		d.node.Logger.Warn("scheduled record dropped: its topic was deleted", "id", r.ID, "publisher", r.By)
+		return state.Encode(&state.CancelScheduled{ID: r.ID})
+	}
+	hold := func(reason string) []byte {
+		d.node.Metrics.Scheduled.WithLabelValues("held").Inc()
+		if skipped, ok := d.node.LogLimiter.Allow(r.By, "scheduled "+string(target.Topic)); ok {
+			d.node.Logger.Warn("scheduled record held", "id", r.ID, "topic", target.Topic, "publisher", r.By, "reason", reason,
+				"suppressed", skipped)
+		}
+		return state.Encode(&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + heldFor.Milliseconds(), Reason: reason})
+	}
+	decision := d.node.Authority.Policy().For(r.By).Decide(policy.Publish, target.Topic)
+	if !decision.Allow {
+		return hold("its publisher no longer has the right to publish to the topic: " + decision.Reason)
+	}
+	b, err := d.storedRecord(view.SchedulePartition(), r.At)
+	switch {
+	case err != nil:
+		return hold(fmt.Sprintf("it cannot be read: %v", err))
+	case view.Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
+		return hold("its publisher was revoked")
+	}
+	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
+	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
+	c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
+	return state.Encode(&c)
+}
+
+// storedRecord reads a scheduled record.
+func (d *Deliverer) storedRecord(home topic.PartitionID, at topic.Offset) (b batch.Batch, err error) {
+	raw, _, _, err := d.node.Store.Read(home, at, 1, nil)
+	if err != nil {
+		return b, err
+	}
+	if _, err = batch.Parse(raw, &b); err == nil && b.BaseOffset != at {
+		err = fmt.Errorf("record %d stands in its place", b.BaseOffset)
+	}
+	return b, err
+}

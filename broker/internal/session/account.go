@@ -1,0 +1,100 @@
+package session
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// Account is shared by all connections of one identity. It is kept after the last one has ended until the limit on the
+// connection rate has recovered.
+type Account struct {
+	conns       int           // Guarded by Accounts.mu.
+	connectRate *rate.Limiter // of connections
+
+	Unsent       *Unsent      // bytes that clients have not read yet
+	OpenRequests atomic.Int64 // requests to others without an answer
+	Partitions   atomic.Int64 // in which subscriptions have a position
+
+	receiving Budget // large requests that are being received
+	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
+	publishes Budget // unanswered publishes
+	creations Budget // counts topics, not bytes, that auto_create rules are making
+}
+
+// Accounts are the accounts of all identities that are connected to a node.
+type Accounts struct {
+	limits Limits
+
+	mu          sync.Mutex
+	byPrincipal map[identity.Principal]*Account // Guarded by mu.
+	sweepAt     int                             // Guarded by mu. The number of accounts at which some are forgotten.
+}
+
+// accountsKept is the number of accounts at which the node first looks for accounts to forget.
+const accountsKept = 1024
+
+// NewAccounts makes the accounts of a node.
+func NewAccounts(l Limits) *Accounts {
+	return &Accounts{limits: l, byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
+}
+
+// Connect counts a connection of an identity, or returns the limit that is reached.
+func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	a := s.byPrincipal[p]
+	if a == nil {
+		s.sweepLocked(now)
+		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
+		a = &Account{connectRate: rate.NewLimiter(rate.Limit(most), most),
+			publishes: Budget{max: bytes, wait: budgetWait}, receiving: Budget{max: bytes}, decoded: Budget{max: bytes},
+			creations: Budget{max: creationsMax}, Unsent: newUnsent(bytes, s.limits.BatchBytes)}
+		s.byPrincipal[p] = a
+	}
+	if !a.connectRate.AllowN(now, 1) {
+		return nil, request.LimitReached("connects_per_second", s.limits.ConnectsPerSecond)
+	}
+	if most := s.limits.ConnectionsPerIdentity; a.conns >= most {
+		return nil, request.LimitReached("connections_per_identity", most)
+	}
+	a.conns++
+	return a, nil
+}
+
+// Disconnect undoes Connect when the connection has ended.
+func (s *Accounts) Disconnect(c *Caller) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c.Account.conns--
+	c.Account.Unsent.forget(c)
+}
+
+// Sweep forgets the accounts that can be forgotten at a time, and returns how many are left.
+func (s *Accounts) Sweep(now time.Time) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sweepAt = 0
+	s.sweepLocked(now)
+	return len(s.byPrincipal)
+}
+
+// sweepLocked forgets accounts without connections whose rate limit has recovered. The next sweep comes when the
+// number of accounts has doubled, so the cost per connection is small.
+func (s *Accounts) sweepLocked(now time.Time) {
+	if len(s.byPrincipal) < s.sweepAt {
+		return
+	}
+	for id, a := range s.byPrincipal {
+		if a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) {
+			delete(s.byPrincipal, id)
+		}
+	}
+	s.sweepAt = max(accountsKept, 2*len(s.byPrincipal))
+}

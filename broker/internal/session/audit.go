@@ -1,0 +1,93 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// This file writes the audit log's lines about connections and administrative changes (docs/audit.md).
+
+// auditEnd writes why a connection ended, and what it has carried.
+func (l *Lifetime) auditEnd(t Traffic) {
+	c := l.caller
+	reason := "the client left"
+	code := ""
+	if fail, ok := errors.AsType[*request.Error](context.Cause(c.ctx)); ok {
+		reason, code = fail.Text, fail.Code.String()
+	} else if err := context.Cause(c.ctx); !errors.Is(err, io.EOF) {
+		reason = err.Error()
+	}
+	c.Audit("disconnect", "code", code, "reason", reason, "seconds",
+		time.Since(l.began).Round(time.Millisecond).Seconds(),
+		"requests", t.Requests, "received_bytes", t.ReceivedBytes, "sent_bytes", t.SentBytes)
+}
+
+// changes reports whether a request is an administrative one. By default these are the requests that need manage or
+// admin.
+func (r Rule) changes() bool {
+	switch r.Logged {
+	case LoggedAlways:
+		return true
+	case LoggedNever:
+		return false
+	}
+	return r.Right.Needed && (r.Right.Verb == policy.Manage || r.Right.Verb == policy.Admin)
+}
+
+// Logged says whether an allowed request gets a line in the audit log.
+type Logged uint8
+
+// Values of Logged.
+const (
+	LoggedByRight Logged = iota
+	LoggedAlways
+	LoggedNever // it only reads
+)
+
+// decide returns the policy's decision on a request.
+func (r Right) decide(c *Caller, m protocol.Message) policy.Decision {
+	if !r.Needed {
+		return policy.Decision{Version: c.Node.Authority.Policy().Version()}
+	}
+	if !r.Named {
+		return c.Subject().Has(r.Verb)
+	}
+	resource, _ := describeChange(m)
+	name, err := topic.ParseName(resource)
+	if err != nil {
+		return policy.Decision{Version: c.Node.Authority.Policy().Version()}
+	}
+	return c.Subject().Decide(r.Verb, name)
+}
+
+// auditChange writes the outcome of an administrative request. Denied writes the denials.
+func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail *request.Error) {
+	if !r.changes() {
+		return
+	}
+	outcome, reason := "ok", ""
+	if fail != nil {
+		outcome, reason = fail.Code.String(), fail.Text
+	}
+	auto, _ := m.(*protocol.TopicCreate)
+	if fail != nil && fail.Code == protocol.CodeDenied || auto != nil && auto.Auto { // those have lines of their own
+		return
+	}
+	resource, detail := describeChange(m)
+	c.Audit("change", "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
+		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason)
+}
+
+func describeChange(m protocol.Message) (resource, detail string) {
+	if change, ok := m.(protocol.ChangeRequest); ok {
+		return change.AuditDetail()
+	}
+	return "", ""
+}

@@ -1,0 +1,93 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// register adds a caller, or returns the limit that is reached.
+func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *request.Error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if most := n.Limits.Connections; len(n.callers) >= most {
+		return nil, request.LimitReached("connections", most)
+	}
+	account, fail := n.Accounts.Connect(peer.Principal)
+	if fail != nil {
+		return nil, fail
+	}
+	if n.callers == nil {
+		n.callers = map[*Caller]struct{}{}
+	}
+	c := newCaller(ctx, n, peer, account, t)
+	c.Input = Input{caller: c, room: make(chan struct{}, 1)}
+	n.lastCaller++
+	c.Lifetime = &Lifetime{caller: c, end: t.End, number: n.lastCaller}
+	n.callers[c] = struct{}{}
+	n.Metrics.Connections.Set(float64(len(n.callers)))
+	return c, nil
+}
+
+// Disconnect undoes Connect.
+func (l *Lifetime) Disconnect() {
+	c := l.caller
+	l.expiry.stop()
+	n := c.Node
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.Accounts.Disconnect(c)
+	delete(n.callers, c)
+	n.Metrics.Connections.Set(float64(len(n.callers)))
+}
+
+// Callers lists the callers of all front ends.
+func (n *Node) Callers() []*Caller {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Collect(maps.Keys(n.callers))
+}
+
+// WakeStreams lets the streams of all callers check their rights and look for records again.
+func (n *Node) WakeStreams() {
+	for _, c := range n.Callers() {
+		c.WakeStreams()
+	}
+}
+
+// Recheck checks the certificate of every caller again, and ends the sessions of those that are refused now.
+func (n *Node) Recheck() {
+	for _, c := range n.Callers() {
+		if refused, ok := errors.AsType[*identity.RefusedError](n.Identity.Recheck(&c.Peer)); ok {
+			c.Lifetime.refuse(request.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
+		}
+	}
+}
+
+// EndWithoutQuorum ends all sessions except those that only ask for the status of the cluster.
+func (n *Node) EndWithoutQuorum() {
+	for _, c := range n.Callers() {
+		if !c.Lifetime.statusOnly.Load() {
+			c.Lifetime.end(authority.ErrNoQuorum)
+		}
+	}
+}
+
+var errStalled = &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected,
+	Text: "the disk of this node does not answer; connect to another node"}
+
+// EndIfStalled ends all sessions while the disk hangs. The node has closed its links then, and other nodes can serve.
+func (n *Node) EndIfStalled() {
+	if !n.Replica.Stalled() {
+		return
+	}
+	for _, c := range n.Callers() {
+		c.Lifetime.end(errStalled)
+	}
+}

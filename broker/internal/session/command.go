@@ -1,0 +1,80 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// StaleTries is how often a request is tried while the leader has a newer policy.
+const StaleTries = 3
+
+// Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
+// change. j is the version under which the request was authorised.
+func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *request.Error) {
+	r, index, err := c.Node.Replica.SubmitAndWait(c.ctx, j, cmd)
+	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
+		return r, index, request.From(c.Node.Logger, err)
+	}
+	if fail := c.After(index); fail != nil {
+		fail.Outcome = protocol.OutcomeUnknown // or clients would repeat it
+		fail.Text = "the leader has made the change, but this node has not applied it in time; check the result later, or " +
+			"ask the leader"
+		if err != nil {
+			fail.Outcome, fail.Text = protocol.OutcomeRejected,
+				"this node is behind the leader; try again, or ask the leader"
+		}
+		return r, index, fail
+	}
+	if err != nil {
+		return r, index, request.From(c.Node.Logger, err)
+	}
+	return r, index, request.FromResult(&r)
+}
+
+// afterTimeout is how long a request waits for an index that the client has seen, or for the read index.
+const afterTimeout = 5 * time.Second
+
+// After waits until this node has applied an index, and puts the policy of that index in force. For AfterLinearizable
+// it waits for everything that was acknowledged before the call.
+func (c *Caller) After(index uint64) *request.Error {
+	if index == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, afterTimeout)
+	defer cancel()
+	if index == protocol.AfterLinearizable {
+		var err error
+		if index, err = c.Node.Replica.ReadIndex(ctx); err != nil {
+			return c.Node.unconfirmed(err)
+		}
+	}
+	if err := c.Node.Replica.WaitApplied(ctx, index); err != nil {
+		return &request.Error{Code: protocol.CodeNotCaughtUp,
+			Text: "this node has not applied the index in the request yet; try again, or ask the leader"}
+	}
+	c.Node.Authority.CatchUp()
+	return nil
+}
+
+// unconfirmed is the answer to a linearizable read when no leader has confirmed the read index.
+func (n *Node) unconfirmed(err error) *request.Error {
+	switch {
+	case errors.Is(err, cluster.ErrShutdown):
+		return request.ErrShutdown
+	case errors.Is(err, cluster.ErrMixedVersions):
+		return request.From(n.Logger, err)
+	}
+	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request stopped waiting for it
+		err = cluster.ErrUnconfirmed
+	}
+	return &request.Error{Code: protocol.CodeNoQuorum,
+		Text: fmt.Sprintf("no linearizable answer within %v: %v; try again, connect to another node, "+
+			"or read the local state of this node", afterTimeout, err)}
+}

@@ -1,0 +1,369 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/rows"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// consumer is a member of a consumer group on its connection. It reads the records that it was leased and sends them.
+// It registers with the coordinator of its group, wherever that is, and registers again when the coordinator moves.
+// Its loop is one goroutine.
+type consumer struct {
+	c           *Caller
+	sub         uint64
+	group       topic.Name
+	id          state.GroupID
+	name        lease.Member
+	window      int
+	resets      uint64 // the group's reset count when this member joined
+	ctx         context.Context
+	cancel      context.CancelCauseFunc
+	wake        chan struct{} // cap 1
+	done        chan struct{} // closed when the loop has ended
+	settleSlots chan struct{} // one per SETTLE without an answer
+
+	emit func(*protocol.Leased) // gets the records, which are valid until it returns
+
+	// Owned by loop.
+	full          bool      // emit accepts no more records
+	registerAfter time.Time // earliest time of the next registration
+
+	sending sync.Mutex // keeps the client's settlements in order
+
+	mu         sync.Mutex
+	membership *membership           // Guarded by mu. nil = not registered.
+	leases     []pendingLease        // Guarded by mu. Not sent; no more records than the window.
+	held       rows.Rows[heldRecord] // Guarded by mu.
+	pending    []*pendingSettlement  // Guarded by mu. Without an answer.
+	// Guarded by mu. The client is leaving, and has listed the records that its program got:
+	leaving       bool
+	heldByProgram []protocol.HeldRecord
+	settleAfter   time.Time      // Guarded by mu. Earliest time to send settlements again.
+	ended         *request.Error // Guarded by mu. Why the membership ended.
+	closed        bool           // Guarded by mu. The loop has ended.
+}
+
+// pendingLease is a range of leased records that were not sent. They are readable once this node has applied index.
+type pendingLease struct {
+	lease.Range
+	index uint64
+}
+
+// Consume makes the client a member of a group, at any node.
+func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *request.Error) {
+	name, fail := c.GroupName(policy.Consume, m.Group)
+	if fail != nil {
+		return nil, fail
+	}
+	if m.Window == 0 || m.Window > group.WindowMax {
+		return nil, request.Invalid("the window is %d records; it must be from 1 to %d", m.Window, group.WindowMax)
+	}
+	g, fail := findGroup(c, name)
+	if fail != nil {
+		return nil, fail
+	}
+	if len(m.Held) > 0 && m.Resets != g.Resets {
+		return nil, errHeldBeforeReset
+	}
+	k := newConsumer(c, m.Sub, name, m.Window)
+	k.id, k.resets, k.name, k.emit = g.ID, g.Resets, m.Member, k.push
+	until := time.Now().Add(g.Spec.AckWait)
+	for _, h := range m.Held {
+		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
+	}
+	if fail := c.AddStream(k.sub, k); fail != nil {
+		return nil, fail
+	}
+	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
+	c.work.Go(k.loop)
+	return nil, nil
+}
+
+func newConsumer(c *Caller, sub uint64, name topic.Name, window uint32) *consumer {
+	k := &consumer{c: c, sub: sub, group: name, window: int(window),
+		wake: make(chan struct{}, 1), done: make(chan struct{}), settleSlots: make(chan struct{}, settlesMax)}
+	k.ctx, k.cancel = context.WithCancelCause(c.ctx)
+	return k
+}
+
+func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
+	g, ok := c.Node.Replica.View().Group(name)
+	if !ok { // another node may have made it a moment ago
+		if fail := c.After(protocol.AfterLinearizable); fail != nil {
+			return nil, fail
+		}
+		if g, ok = c.Node.Replica.View().Group(name); !ok {
+			return nil, group.NotNative(c.Node.Replica.View(), name)
+		}
+	}
+	return g, nil
+}
+
+var errHeldBeforeReset = &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
+	Text: "the group was reset after these records were delivered; discard them, and register again"}
+
+// Signal implements Stream.
+func (k *consumer) Signal() { tick.Wake(k.wake) }
+
+// Unsubscribe implements Stream.
+func (k *consumer) Unsubscribe(m *protocol.Unsubscribe) {
+	if m.HasHeld {
+		k.clientLeaves(m.Held)
+	}
+	k.cancel(errUnsubscribed)
+	<-k.done
+}
+
+// loop sends leased records until the membership or its connection ends.
+func (k *consumer) loop() {
+	defer close(k.done)
+	defer k.c.RemoveStream(k.sub, k)
+	defer k.close()
+	defer k.cancel(errUnsubscribed)
+	defer k.c.Node.Replica.WatchCommits()()
+	for {
+		if fail := k.runOnce(); fail != nil {
+			if fail.Code != protocol.CodeConflict { // else the member has come back over another connection
+				k.c.Node.Metrics.Failed(fail)
+				k.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: k.sub, Code: fail.Code,
+					Text: fail.Text}, 0)
+			}
+			return
+		}
+		select {
+		case <-k.wake:
+		case <-k.ctx.Done():
+			return
+		}
+	}
+}
+
+// runOnce registers the consumer if necessary, and sends leased records while the outbox has space.
+func (k *consumer) runOnce() *request.Error {
+	if fail := k.register(); fail != nil {
+		return fail
+	}
+	k.sendSettlements()
+	for k.ctx.Err() == nil && !k.full && k.c.Node.Authority.Valid() && k.c.hasRoom() {
+		if fail := k.c.MayConsume(k.group); fail != nil {
+			return fail
+		}
+		g, registration, fail := k.next()
+		if fail != nil || registration == nil {
+			return fail
+		}
+		if err := k.c.Node.Replica.WaitApplied(k.ctx, g.index); err != nil {
+			registration.GiveBack(g.Range, 0)
+			return nil
+		}
+		k.c.Node.Authority.CatchUp()
+		buf := k.c.acquireBuffer(k.ctx)
+		if buf == nil {
+			k.putBack(g, registration)
+			return nil
+		}
+		fail = k.deliver(&g.Range, registration, buf)
+		k.c.releaseBuffer(buf)
+		if fail != nil {
+			return fail
+		}
+		k.putBack(g, registration)
+	}
+	return nil
+}
+
+// next takes the oldest lease and its registration. It returns a nil registration if there is none.
+func (k *consumer) next() (g pendingLease, from group.Registration, fail *request.Error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.ended != nil || len(k.leases) == 0 || k.membership.registration == nil {
+		return g, nil, k.ended
+	}
+	g = k.leases[0]
+	if k.leases = k.leases[1:]; len(k.leases) == 0 {
+		k.leases = nil
+	}
+	return g, k.membership.registration, nil
+}
+
+// putBack keeps the rest of a lease until there is space for more. After the registration has ended, the coordinator
+// leases it again.
+func (k *consumer) putBack(g pendingLease, from group.Registration) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if g.Count > 0 && k.membership != nil && k.membership.registration == from {
+		k.leases = slices.Insert(k.leases, 0, g)
+	}
+}
+
+// ackWait is how long the client may hold a record, according to this node's state.
+func (k *consumer) ackWait() time.Duration {
+	g, ok := k.c.Node.Replica.View().Group(k.group)
+	if !ok {
+		return 0
+	}
+	return g.Spec.AckWait
+}
+
+// deliver sends the first records of a lease, as many as one read returns, and removes them from it.
+func (k *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *request.Error {
+	giveBack := func(after time.Duration) {
+		registration.GiveBack(*g, after)
+		g.Count = 0
+	}
+	part, ok := k.c.Node.Replica.View().Partition(g.Partition)
+	if !ok || !k.c.Subject().Decide(policy.Consume, part.Topic).Allow {
+		giveBack(group.RetryDelay)
+		return nil
+	}
+	from := g.Offset
+	buf, next, _, err := k.c.Node.Store.Read(g.Partition, from, deliverBytes, (*buffer)[:0])
+	*buffer = buf
+	switch {
+	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will say that they are lost
+		giveBack(group.RetryDelay)
+		return nil
+	case err != nil:
+		return request.From(k.c.Node.Logger, err)
+	case k.c.Node.Authority.CatchUp(): // a right may have ended: look again
+		giveBack(0)
+		return nil
+	}
+	for unpacked := 0; len(buf) > 0 && g.Count > 0 && unpacked < deliverBytes; {
+		var b batch.Batch
+		if buf, err = batch.Parse(buf, &b); err != nil {
+			return request.From(k.c.Node.Logger, err)
+		}
+		if group.MovedFrom(&b, part.Topic) && !k.c.Subject().Decide(policy.Consume, topic.Name(b.Origin.Topic)).Allow {
+			leaveOut(registration, &b, g)
+			continue
+		}
+		if err := k.c.Node.unpacked.Unpack(&b); err != nil {
+			return request.From(k.c.Node.Logger, err)
+		}
+		unpacked += len(b.Records)
+		k.send(&part, &b, g)
+	}
+	if next <= from && g.Count > 0 { // nothing to read, although the state has it
+		giveBack(group.RetryDelay)
+	}
+	return nil
+}
+
+// leaveOut gives back the leased records of a batch that this member may not read. Another member may.
+func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Range) {
+	hidden := *g
+	hidden.Count = min(g.Count, uint32(b.End()-g.Offset))
+	g.Offset += topic.Offset(hidden.Count)
+	g.Count -= hidden.Count
+	registration.GiveBack(hidden, time.Second)
+}
+
+// send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
+// compaction has removed, are settled instead.
+func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
+	var expired []protocol.Settlement
+	m := protocol.Leased{Sub: k.sub, Topic: string(part.Topic), Partition: part.Index,
+		Incarnation: uint64(part.Incarnation), ID: uint64(part.ID),
+		Attempt: g.Attempt, TimeMs: b.TimeMs, Publisher: b.Publisher, SPKI: b.SPKI[:], PolicyVer: b.PolicyVersion,
+		Resets:    k.resets,
+		AckWaitMs: uint64(k.ackWait().Milliseconds())}
+	if o := b.Origin; o != nil {
+		m.Origin = []protocol.Origin{{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), TimeMs: o.TimeMs,
+			Publisher: o.Publisher, SPKI: o.SPKI, Reason: o.Reason, Count: o.Count}}
+	}
+	flush := func() {
+		if m.Count > 0 {
+			k.emit(&m)
+			m.Count = 0
+		}
+	}
+	records := batch.Records(b.Records)
+	var r batch.Record
+	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
+	now := k.c.Node.Replica.LogTimeMs()
+	known, _ := k.c.Node.Replica.View().Cursor(k.id, part.ID)
+	removed := b.Removed.From(b.BaseOffset)
+	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
+		at = min(removed.NextOut(at), g.Offset)
+		from, gone := len(b.Records)-len(records.Rest()), removed.Has(at)
+		if !gone && !records.Next(&r) {
+			break
+		}
+		if at < g.Offset {
+			continue
+		}
+		g.Offset++
+		g.Count--
+		if gone || b.Expired(&r, now) && !(known != nil && known.Redelivered(at)) {
+			flush()
+			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
+				Offset: int64(at), Count: 1, Attempt: g.Attempt})
+			continue
+		}
+		if m.Count == 0 {
+			m.Offset, begin = int64(at), from
+		}
+		m.Count++
+		m.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
+	}
+	flush()
+	if len(expired) > 0 {
+		k.settle(expired, func(*protocol.Settled, *request.Error) {})
+	}
+}
+
+// push sends records to the client.
+func (k *consumer) push(m *protocol.Leased) {
+	k.hold(m)
+	k.c.Output.Push(m, 0)
+	k.countDelivered(m)
+}
+
+func (k *consumer) countDelivered(m *protocol.Leased) {
+	k.c.Node.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
+}
+
+// Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first
+// settlement of a delivery counts.
+func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
+	if fail := group.CheckSettlements(settle.Items); fail != nil {
+		c.Answer(id, nil, fail)
+		return nil
+	}
+	k, ok := c.Stream(settle.Sub).(*consumer)
+	if !ok {
+		c.Answer(id, nil, errNotMember)
+		return nil
+	}
+	select {
+	case k.settleSlots <- struct{}{}:
+	case <-k.ctx.Done():
+	}
+	k.settle(settle.Items, func(answer *protocol.Settled, fail *request.Error) {
+		c.Answer(id, answer, fail)
+		select {
+		case <-k.settleSlots:
+		default: // the membership had already ended
+		}
+	})
+	return nil
+}
+
+var errNotMember = &request.Error{Code: protocol.CodeNotLeader, Outcome: protocol.OutcomeRejected,
+	Text: "this connection is no longer a member of the group; register again, and repeat the settlement"}

@@ -1,0 +1,183 @@
+package session
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// CreateTopic creates a topic. Check the right first.
+func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
+	uint64, *request.Error) {
+	lim := &c.Node.Limits
+	return c.Do(j, state.Encode(&state.CreateTopic{Name: name, Spec: spec, IfNotExists: ifNotExists,
+		By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)}))
+}
+
+// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check a right on the topic first.
+func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *request.Error) {
+	ts := targets{{name: name}}
+	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
+		return nil, false, fail
+	}
+	return ts[0].topic, ts[0].created, nil
+}
+
+// creationsMax is how many topics auto_create rules make for one identity at a time. Their commands wait in the queue
+// that all identities share.
+const creationsMax = 4 * protocol.FramePartitionsMax
+
+// creation is a command that creates topics with the same settings, and its answer.
+type creation struct {
+	spec      state.Spec
+	names     []topic.Name
+	positions []int // of the names among the targets; pointers would keep all targets in memory until the answer
+
+	result state.Result
+	index  uint64
+	err    error
+}
+
+// createMissing creates the missing topics that an auto_create rule covers, and waits until this node has them.
+// Afterwards none is missing, unless it returns an error, which applies to the whole request.
+func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
+	current := c.Node.Authority.Policy()
+	list, topics := ts.creations(current)
+	if topics == 0 {
+		return nil
+	}
+	ended := &request.Error{Code: protocol.CodeShutdown, Text: "the session has ended"}
+	if c.Account.creations.Acquire(c.ctx, topics) != nil {
+		return ended
+	}
+	answered := make(chan struct{})
+	submitCreations(c, j, list, func() { // also if the client has left
+		auditAutoCreate(c, current, list)
+		c.Account.creations.Release(topics)
+		close(answered)
+	})
+	select {
+	case <-answered:
+	case <-c.ctx.Done():
+		return ended
+	}
+	if fail := awaitCreations(c, list); fail != nil {
+		return fail
+	}
+	for _, cr := range list {
+		cr.fillTargets(ts, c.Node.Replica.View())
+	}
+	return nil
+}
+
+// creations groups the missing targets by the settings that auto_create gives them. Those without a rule get an error.
+func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
+	for i := range ts {
+		t := &ts[i]
+		if !t.missing() {
+			continue
+		}
+		spec, ok := p.AutoCreate(t.name)
+		if !ok {
+			t.fail = topicNotFound(t.name)
+			continue
+		}
+		at := slices.IndexFunc(list, func(cr *creation) bool {
+			return cr.spec == state.Spec(spec) && len(cr.names) < protocol.FramePartitionsMax
+		})
+		if at < 0 {
+			at, list = len(list), append(list, &creation{spec: state.Spec(spec)})
+		}
+		cr := list[at]
+		cr.names, cr.positions = append(cr.names, t.name), append(cr.positions, i)
+		topics++
+	}
+	return list, topics
+}
+
+// submitCreations submits the commands together, so that they share raft entries. It calls done after the last answer.
+func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done func()) {
+	var answers atomic.Int64
+	lim := &c.Node.Limits
+	for _, cr := range list {
+		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Spec: cr.spec, By: string(c.Peer.Principal),
+			TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
+		c.Node.Replica.Submit(j, cmd, func(r state.Result, index uint64, err error) {
+			cr.result, cr.index, cr.err = r, index, err
+			if answers.Add(1) == int64(len(list)) {
+				done()
+			}
+		})
+	}
+}
+
+// awaitCreations waits until this node has applied the answered commands. It fails if one of them has no result.
+func awaitCreations(c *Caller, list []*creation) (fail *request.Error) {
+	var last uint64
+	for _, cr := range list {
+		if last = max(last, cr.index); cr.err != nil && fail == nil {
+			fail = request.From(c.Node.Logger, cr.err)
+		}
+	}
+	if behind := c.After(last); behind != nil {
+		return behind
+	}
+	if fail != nil && fail.Outcome == protocol.OutcomeUnknown {
+		return &request.Error{Code: protocol.CodeStale,
+			Text: "it is unknown whether a topic was created; no records were published; try again"}
+	}
+	return fail
+}
+
+// fillTargets gives each target its topic or an error. The view has the command applied.
+func (cr *creation) fillTargets(ts targets, view *state.View) {
+	for _, i := range cr.result.Offsets {
+		ts[cr.positions[i]].created = true
+	}
+	for _, i := range cr.positions {
+		t := &ts[i]
+		switch t.topic, _ = view.Topic(t.name); {
+		case t.topic != nil:
+		case t.created || cr.result.Status.Done():
+			t.fail = &request.Error{Code: protocol.CodeStale,
+				Text: "topic " + string(t.name) + " was deleted just now; try again"}
+		default:
+			t.fail = request.FromResult(&cr.result)
+		}
+	}
+}
+
+// auditAutoCreate names many topics in each line, so that a burst does not overflow the audit log's queue.
+func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
+	var names []string
+	for _, cr := range list {
+		for _, i := range cr.result.Offsets {
+			names = append(names, string(cr.names[i]))
+		}
+	}
+	for len(names) > 0 {
+		n := 1
+		for bytes := len(names[0]); n < len(names) && bytes+1+len(names[n]) <= audit.ValueBytesMax; n++ {
+			bytes += 1 + len(names[n])
+		}
+		c.Audit("change", "request", "auto_create", "resource", strings.Join(names[:n], " "), "decision", "allow",
+			"rule", "auto_create", "policy", p.Version(), "outcome", "ok")
+		names = names[n:]
+	}
+}
+
+func topicNotFound(name topic.Name) *request.Error {
+	return &request.Error{Code: protocol.CodeNotFound,
+		Text: fmt.Sprintf("topic %s does not exist, and the policy has no auto_create rule for it; create it first",
+			name)}
+}

@@ -1,0 +1,305 @@
+package session
+
+import (
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// start queues SUBSCRIBED, the answer to a request, and then starts the loop.
+func (s *subscription) start(id uint64) {
+	c := s.c
+	answer := &protocol.Subscribed{}
+	for key, cur := range s.cursors {
+		answer.Assignments = append(answer.Assignments,
+			protocol.Assignment{Topic: string(key.name), Partition: key.partition, Incarnation: uint64(key.incarnation),
+				Start: int64(cur.next), End: int64(c.Node.Store.NextOffset(cur.id))})
+	}
+	answer.Applied = c.Node.Replica.View().Applied() // read last, so that the index covers the ends
+	c.Output.Push(answer, id)
+	for _, p := range s.staleCursors {
+		c.Output.Push(&protocol.Event{Type: protocol.EventRecreated, Sub: s.id, Topic: p.Topic, Partition: p.Partition,
+			Value: p.Incarnation, Code: protocol.CodeRecreated, Text: "the topic was deleted"}, 0)
+	}
+	s.staleCursors = nil
+	c.work.Go(s.loop)
+}
+
+// loop delivers until the subscription or its connection ends.
+func (s *subscription) loop() {
+	defer s.c.Node.Replica.WatchCommits()()
+	defer close(s.done)
+	defer s.c.Node.Metrics.Subscriptions.Dec()
+	defer s.c.RemoveStream(s.id, s)
+	defer func() {
+		s.cancelWaiters()
+		s.c.Account.unfollow(len(s.cursors))
+	}()
+	for _, cur := range s.cursors {
+		s.await(cur)
+	}
+	for {
+		if fail := s.runOnce(); fail != nil {
+			s.close(fail)
+			return
+		}
+		select {
+		case <-s.wake:
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// runOnce applies changes of policy and topics, and delivers records as long as the outbox has space. A client that
+// does not read gets neither records nor events. The rights are checked against the current policy before each
+// delivery.
+func (s *subscription) runOnce() *request.Error {
+	for s.ctx.Err() == nil && s.c.Node.Authority.Valid() && s.c.hasRoom() {
+		fail := s.refresh()
+		if fail != nil {
+			return fail
+		}
+		buf := s.c.acquireBuffer(s.ctx)
+		if buf == nil {
+			return nil
+		}
+		served, fail := s.serve(buf)
+		s.c.releaseBuffer(buf)
+		if !served || fail != nil {
+			return fail
+		}
+	}
+	return nil
+}
+
+// await queues the cursor once its partition has a new record.
+func (s *subscription) await(cur *cursor) {
+	cur.waiter.From = cur.next
+	if !s.c.Node.Store.AddWaiter(&cur.waiter) {
+		s.enqueue(cur)
+	}
+}
+
+func (s *subscription) cancelWaiters() {
+	for _, cur := range s.cursors {
+		s.c.Node.Store.RemoveWaiter(&cur.waiter)
+	}
+}
+
+// close tells the client that the subscription ended, and why.
+func (s *subscription) close(fail *request.Error) {
+	s.c.Node.Metrics.Failed(fail)
+	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code, Text: fail.Text}, 0)
+}
+
+// partOverheadBytes is the most that a part of a DELIVER takes besides its topic's name and its batches.
+const partOverheadBytes = 48
+
+// delivery is a DELIVER frame while it is filled.
+type delivery struct {
+	parts   []protocol.DeliverPart
+	cursors []*cursor // one for each part
+	bytes   int       // of the frame
+	cost    credit
+}
+
+// serve fills one frame from the partitions that have records, and reports whether there were any. It reads each
+// partition once, so that the partition's events and records keep their order.
+func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) {
+	var d delivery
+	*buffer = (*buffer)[:0]
+	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < deliverBytes/2 {
+		cur, most := s.next(d.cost)
+		if cur == nil {
+			break
+		}
+		if served = true; cur.removed {
+			continue
+		}
+		part, err := s.read(cur, min(most, deliverBytes-len(*buffer)), buffer)
+		if err != nil {
+			s.send(&d)
+			return true, s.readError(cur, err)
+		}
+		if part.Next <= int64(cur.next) {
+			s.await(cur)
+			continue
+		}
+		if len(part.Batches) > deliverBytes { // it may need a whole frame
+			s.send(&d)
+			d = delivery{}
+		}
+		d.parts, d.cursors = append(d.parts, part), append(d.cursors, cur)
+		d.bytes += partOverheadBytes + len(part.Topic) + len(part.Batches)
+		d.cost.bytes += int64(len(part.Batches))
+		d.cost.records += int64(part.Records)
+	}
+	s.send(&d)
+	return served, nil
+}
+
+// read appends the next batches of a partition to buffer.
+func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, error) {
+	log, start := s.c.Node.Store, len(*buffer)
+	buf, next, records, err := log.Read(cur.id, cur.next, most, *buffer)
+	if err == nil && !s.c.ReadsZstd {
+		buf, next, err = s.unpack(buf, start, most, next)
+	}
+	*buffer, buf = buf, buf[start:]
+	if err == nil && records > 0 {
+		buf, records, err = deliverable(s.c, s.policy, buf)
+	}
+	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
+		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(log.NextOffset(cur.id)),
+		Records: records, Batches: buf}, err
+}
+
+// send sends a frame, and puts its partitions at the end of the queue. If the right to the records may have ended since
+// it was checked, they are read again after the next check.
+func (s *subscription) send(d *delivery) {
+	if len(d.parts) == 0 {
+		return
+	}
+	n := s.c.Node
+	if n.stillInForce(s.policy) {
+		m := &protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts}
+		if s.c.ReadsShort && d.cost.records > 1 {
+			shorten(m)
+		}
+		s.c.Output.Deliver(m)
+		s.spend(d.cost)
+		n.countDelivered(d.cost)
+		for i, cur := range d.cursors {
+			cur.next = topic.Offset(d.parts[i].Next)
+		}
+	}
+	for _, cur := range d.cursors {
+		s.await(cur)
+	}
+}
+
+// shorten makes the batches of a frame share their publishers. Credit still counts them in full.
+func shorten(m *protocol.Deliver) {
+	var s batch.Shortener
+	for i := range m.Parts {
+		p := &m.Parts[i]
+		p.Batches = s.Append(p.Batches[:0], p.Batches)
+	}
+	m.Publishers = s.Publishers
+}
+
+// readError decides what a failed read means for the subscription.
+func (s *subscription) readError(cur *cursor, err error) *request.Error {
+	switch {
+	case errors.Is(err, storage.ErrClosed):
+		s.leave(cur)
+		return nil
+	case errors.Is(err, storage.ErrTrimmed):
+		p, _ := s.c.Node.Replica.View().Partition(cur.id)
+		if p.Low = max(p.Low, s.c.Node.Store.LowOffset(cur.id)); p.Low <= cur.next {
+			break
+		}
+		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),
+			Partition: cur.key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)
+		cur.next = p.Low
+		s.await(cur)
+		return nil
+	case errors.Is(err, storage.ErrCorrupt):
+		return s.c.Node.corrupt(cur.key.name, cur.key.partition, cur.next, err)
+	}
+	return request.From(s.c.Node.Logger, err)
+}
+
+// leave drops a partition whose topic is gone.
+func (s *subscription) leave(cur *cursor) {
+	s.remove(cur)
+	s.c.Output.Push(&protocol.Event{Type: protocol.EventRecreated, Sub: s.id, Topic: string(cur.key.name),
+		Partition: cur.key.partition, Value: uint64(cur.key.incarnation), Code: protocol.CodeRecreated,
+		Text: "the topic was deleted"}, 0)
+}
+
+// refresh applies changes of the policy and the topics.
+func (s *subscription) refresh() *request.Error {
+	view, p := s.c.Node.Replica.View(), s.c.Node.Authority.Policy()
+	if s.policy != p {
+		s.policy = p
+		if fail := s.recheck(); fail != nil {
+			return fail
+		}
+	} else if s.generation == view.Generation() {
+		return nil
+	}
+	s.generation = view.Generation()
+	s.dropMissing(view)
+	s.join(view)
+	return nil
+}
+
+// recheck checks patterns and partitions against a new policy.
+func (s *subscription) recheck() *request.Error {
+	subject := s.policy.For(string(s.c.Peer.Principal))
+	for _, pattern := range s.patterns {
+		if d := subject.DecidePattern(policy.Subscribe, pattern); !d.Allow {
+			return s.c.Denied(policy.Subscribe, pattern.String(), d)
+		}
+	}
+	for _, cur := range s.cursors {
+		if d := subject.Decide(policy.Subscribe, cur.key.name); !d.Allow {
+			s.remove(cur)
+			s.c.Output.Push(&protocol.Event{Type: protocol.EventDenied, Sub: s.id, Topic: string(cur.key.name),
+				Partition: cur.key.partition, Code: protocol.CodeDenied, Text: d.Reason}, 0)
+		}
+	}
+	return nil
+}
+
+// dropMissing removes partitions whose topic was deleted or created again.
+func (s *subscription) dropMissing(view *state.View) {
+	for _, cur := range s.cursors {
+		if t, ok := view.Topic(cur.key.name); !ok || t.Incarnation != cur.key.incarnation {
+			s.leave(cur)
+		}
+	}
+}
+
+// join adds partitions that were created since the last check. They start at their first record. The limit
+// limits.partitions_per_subscription does not apply here, because other clients create these partitions.
+func (s *subscription) join(view *state.View) {
+	leftOut := 0
+	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
+		switch {
+		case s.cursors[key] != nil:
+		case s.c.Account.follow(1):
+			s.joinOne(view, key, id)
+		default:
+			leftOut++
+		}
+		return true
+	})
+	if leftOut > s.leftOut {
+		fail := request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+		s.c.Node.Metrics.Failed(fail)
+		s.c.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut), Code: fail.Code,
+			Text: fail.Text}, 0)
+	}
+	s.leftOut = leftOut
+}
+
+func (s *subscription) joinOne(view *state.View, key cursorKey, id topic.PartitionID) {
+	p, _ := view.Partition(id)
+	s.add(key, id, p.Low)
+	s.c.Output.Push(&protocol.Event{Type: protocol.EventAssigned, Sub: s.id, Topic: string(key.name),
+		Partition: key.partition, Value: uint64(key.incarnation)}, 0)
+	if p.Low > 0 { // its client may have read some of it before it was disconnected
+		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(key.name),
+			Partition: key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)
+	}
+	s.await(s.cursors[key])
+}

@@ -1,0 +1,204 @@
+package session
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// Limits of a Fetch.
+const (
+	fetchBytesMax     = 4 << 20  // of the answer, unless its only record is larger
+	fetchScanBytesMax = 32 << 20 // that one attempt looks at, including records that it leaves out
+	fetchWaitMax      = time.Minute
+	fetchPause        = 50 * time.Millisecond // before it reads again what was too little
+)
+
+// Fetch reads from given offsets once, for a client that keeps its own positions. It has the rights and the memory
+// budget of a subscription. Each part has its own outcome.
+type Fetch struct {
+	Parts    []FetchPart
+	MinBytes int // it waits for so many bytes, unless a part fails or no more fit
+	MaxBytes int // the first record is returned even if it exceeds this or the limit of its part
+	Wait     time.Duration
+	Encoder  FetchEncoder
+}
+
+// FetchPart is one partition of a Fetch.
+type FetchPart struct {
+	Topic     string
+	Partition uint32
+	Offset    topic.Offset
+	MaxBytes  int
+	Fetched
+}
+
+// Fetched is the outcome of a FetchPart. CodeOutOfRange and CodeNotFound are linearizable.
+type Fetched struct {
+	Fail     *request.Error
+	Low, End topic.Offset // of the partition
+	From, To int          // its bytes in the output of the encoder
+
+	id   topic.PartitionID
+	next topic.Offset // after the last one that was read
+}
+
+// FetchEncoder writes the records of all parts into one output.
+type FetchEncoder interface {
+	// Add appends a record, unless the output would then have more than most bytes.
+	Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool
+	// EndPart ends a part that has all records of the offsets from..next-1. The output stays within most bytes.
+	EndPart(from, next topic.Offset, most int)
+	// Len is the length of the output.
+	Len() int
+	// Reset frees the output.
+	Reset()
+}
+
+// fetching is a Fetch while it runs. It is a Stream, so that it learns of a new policy and of room in the budget.
+type fetching struct {
+	*Fetch
+	c         *Caller
+	wake      chan struct{} // cap 1
+	confirmed bool          // this node has tried to catch up since the fetch began
+	behind    bool          // and has failed
+
+	// Of the current attempt.
+	policy  *policy.Policy
+	cost    credit // its bytes count as unsent
+	scanned int
+	batch   batch.Batch
+	record  batch.Record
+	names   batch.Names
+}
+
+// Signal implements Stream.
+func (f *fetching) Signal() { tick.Wake(f.wake) }
+
+// Unsubscribe implements Stream. No client knows the number of a fetch.
+func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
+
+// Run fills in the outcomes. The output counts against the identity's budget until release frees it.
+func (m *Fetch) Run(c *Caller) (release func()) {
+	f := &fetching{Fetch: m, c: c, wake: make(chan struct{}, 1)}
+	if fail := f.run(); fail != nil {
+		f.discard()
+		for i := range f.Parts {
+			f.Parts[i].Fetched = Fetched{Fail: fail}
+		}
+	}
+	for i := range f.Parts {
+		if fail := f.Parts[i].Fail; fail != nil {
+			c.Node.Metrics.Failed(fail)
+		}
+	}
+	c.Node.countDelivered(f.cost)
+	return f.discard
+}
+
+func (f *fetching) run() *request.Error {
+	c := f.c
+	if most := c.Node.Limits.PartitionsPerSubscription; len(f.Parts) > most {
+		return request.LimitReached("partitions_per_subscription", most)
+	}
+	if !c.Account.follow(len(f.Parts)) {
+		return request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+	}
+	defer c.Account.unfollow(len(f.Parts))
+	id := rand.Uint64()
+	if fail := c.AddStream(id, f); fail != nil {
+		return fail
+	}
+	defer c.RemoveStream(id, f)
+	ctx, cancel := context.WithTimeout(c.ctx, min(f.Wait, fetchWaitMax))
+	defer cancel()
+	return f.poll(ctx)
+}
+
+// poll reads until the answer is good enough, or ctx has ended. It keeps no records while it waits.
+func (f *fetching) poll(ctx context.Context) *request.Error {
+	c := f.c
+	for {
+		hadRoom := f.attempt()
+		inForce := c.Node.stillInForce(f.policy)
+		switch {
+		case c.ctx.Err() != nil:
+			return request.ErrShutdown
+		case !c.Node.Authority.Valid():
+			return authority.ErrNoQuorum
+		case !inForce:
+			f.discard()
+		case !f.confirmed && slices.ContainsFunc(f.Parts, FetchPart.mayBeStale):
+			f.discard()
+			f.confirmed, f.behind = true, c.After(protocol.AfterLinearizable) != nil
+		case ctx.Err() != nil || f.enough():
+			return nil
+		default:
+			f.await(ctx, hadRoom)
+		}
+	}
+}
+
+// mayBeStale reports whether the part has an error that a node with a newer state might not give.
+func (p FetchPart) mayBeStale() bool {
+	return p.Fail != nil && (p.Fail.Code == protocol.CodeOutOfRange || p.Fail.Code == protocol.CodeNotFound)
+}
+
+// enough reports whether waiting would not improve the answer.
+func (f *fetching) enough() bool {
+	return f.MinBytes <= 0 || f.cost.records > 0 && f.cost.bytes >= int64(f.MinBytes) ||
+		slices.ContainsFunc(f.Parts, func(p FetchPart) bool { return p.Fail != nil || f.scanned > 0 && p.next < p.End })
+}
+
+// await waits for a signal, and for new records if there is room for them.
+func (f *fetching) await(ctx context.Context, hasRoom bool) {
+	n, scanned := f.c.Node, f.scanned
+	f.discard()
+	if scanned > 0 {
+		tick.Pause(ctx, fetchPause)
+	}
+	if hasRoom {
+		defer n.Replica.WatchCommits()()
+		defer f.watch()()
+	}
+	select {
+	case <-f.wake:
+	case <-ctx.Done():
+	}
+}
+
+// watch has the fetch signalled when a partition gets a record, until stop is called.
+func (f *fetching) watch() (stop func()) {
+	log, signal := f.c.Node.Store, f.Signal
+	waiters := make(map[topic.PartitionID]*storage.Waiter, len(f.Parts)) // a request may repeat a partition
+	for i := range f.Parts {
+		if p := &f.Parts[i]; waiters[p.id] == nil {
+			waiters[p.id] = &storage.Waiter{Partition: p.id, From: p.next, Wake: signal}
+			if !log.AddWaiter(waiters[p.id]) {
+				signal()
+			}
+		}
+	}
+	return func() {
+		for _, w := range waiters {
+			log.RemoveWaiter(w)
+		}
+	}
+}
+
+// discard frees what the last attempt has read.
+func (f *fetching) discard() {
+	f.Encoder.Reset()
+	f.c.Account.Unsent.Sent(int(f.cost.bytes))
+	f.cost, f.scanned = credit{}, 0
+}

@@ -1,0 +1,168 @@
+package session
+
+import (
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// settlesMax is how many SETTLE frames of a member may wait for an answer. At the limit the broker stops reading its
+// connection.
+const settlesMax = 16
+
+// heldRecord is a record that was sent to the client and is not settled.
+type heldRecord struct {
+	attempt uint64
+	until   time.Time // approximate end of its lease
+}
+
+// pendingSettlement is a SETTLE request of the client without an answer.
+type pendingSettlement struct {
+	items  []protocol.Settlement
+	done   func(*protocol.Settled, *request.Error)
+	sentTo *membership // Guarded by consumer.mu. Where it was sent; nil = not sent yet.
+}
+
+// hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window.
+func (k *consumer) hold(m *protocol.Leased) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	now := time.Now()
+	if k.held.Len() >= 2*k.window {
+		for p, h := range k.held.All() {
+			if !h.until.After(now) {
+				k.held.Delete(p.ID, p.Offset)
+			}
+		}
+	}
+	until := now.Add(k.ackWait())
+	for i := range int64(m.Count) {
+		k.held.Set(m.ID, m.Offset+i, heldRecord{m.Attempt, until})
+	}
+}
+
+// settle passes on what the client settles, in order. done gets the answer once it is in the log, whichever node leads
+// by then.
+func (k *consumer) settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
+	k.mu.Lock()
+	if k.closed {
+		k.mu.Unlock()
+		done(nil, errNotMember)
+		return
+	}
+	k.pending = append(k.pending, &pendingSettlement{items: items, done: done})
+	k.mu.Unlock()
+	k.sendSettlements()
+}
+
+// sendSettlements passes pending settlements to the coordinator. It holds the lock sending meanwhile, so that they
+// arrive in order.
+func (k *consumer) sendSettlements() {
+	k.sending.Lock()
+	defer k.sending.Unlock()
+	for {
+		w, p := k.nextSettlement()
+		if w == nil {
+			return
+		}
+		p.registration.Settle(w.items, func(a *protocol.Settled, fail *request.Error) { k.onSettled(w, p, a, fail) })
+	}
+}
+
+func (k *consumer) nextSettlement() (*pendingSettlement, *membership) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.membership == nil || k.membership.registration == nil || time.Now().Before(k.settleAfter) {
+		return nil, nil
+	}
+	for _, w := range k.pending {
+		if w.sentTo != k.membership {
+			w.sentTo = k.membership
+			return w, k.membership
+		}
+	}
+	return nil, nil
+}
+
+// onSettled takes the coordinator's answer. If the coordinator has moved, the settlement is sent again: settling twice
+// changes nothing.
+func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Settled, fail *request.Error) {
+	k.mu.Lock()
+	switch {
+	case w.sentTo != p || !slices.Contains(k.pending, w): // it was sent elsewhere since
+		k.mu.Unlock()
+		return
+	case fail != nil && group.Moved(fail) && !k.closed:
+		// a node takes a moment to see that it does not lead any more
+		w.sentTo, k.settleAfter = nil, time.Now().Add(group.RetryDelay)
+		k.mu.Unlock()
+		time.AfterFunc(group.RetryDelay, k.Signal)
+		return
+	}
+	k.pending = slices.DeleteFunc(k.pending, func(o *pendingSettlement) bool { return o == w })
+	if fail == nil || fail.Code == protocol.CodeLimit { // the member also loses records that a limit refused
+		k.releaseHeldLocked(w.items)
+	}
+	k.mu.Unlock()
+	w.done(a, fail)
+}
+
+func (k *consumer) releaseHeldLocked(items []protocol.Settlement) {
+	until := time.Now().Add(k.ackWait())
+	for i := range items {
+		s := &items[i]
+		for at := s.Offset; at < s.Offset+int64(s.Count); at++ {
+			switch h := k.held.Get(s.ID, at); {
+			case h == nil || h.attempt != s.Attempt:
+			case s.Op == protocol.SettleExtend:
+				h.until = until
+			default:
+				k.held.Delete(s.ID, at)
+			}
+		}
+	}
+}
+
+// clientLeaves notes which records the client's program is working on when the client leaves.
+func (k *consumer) clientLeaves(inHand []protocol.HeldRecord) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.leaving, k.heldByProgram = true, inHand
+}
+
+// deliveredLocked lists the records that were sent and are not settled, without those that the client says its program
+// never received.
+func (k *consumer) deliveredLocked() []protocol.HeldRecord {
+	if k.leaving {
+		return k.heldByProgram
+	}
+	return k.heldLocked()
+}
+
+// close ends the membership. Records that were not sent, or that the program never received, do not count as
+// delivered. Settlements that the coordinator has not received fail.
+func (k *consumer) close() {
+	k.mu.Lock()
+	k.closed = true
+	p, delivered := k.membership, k.deliveredLocked()
+	k.membership, k.leases = nil, nil
+	var lost []*pendingSettlement
+	k.pending = slices.DeleteFunc(k.pending, func(w *pendingSettlement) bool {
+		if w.sentTo == nil || w.sentTo != p {
+			lost = append(lost, w)
+			return true
+		}
+		return false
+	})
+	k.mu.Unlock()
+	for _, w := range lost {
+		w.done(nil, errNotMember)
+	}
+	if p == nil || p.registration == nil {
+		return
+	}
+	p.registration.Leave(delivered)
+}

@@ -1,0 +1,135 @@
+package session
+
+import (
+	"context"
+	"net"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// KafkaGroup is a caller's access to a Kafka group, for one request. Its methods act as the caller's identity, whatever
+// their arguments say. Errors are those of package kafkagroup.
+type KafkaGroup struct {
+	caller  *Caller
+	name    topic.Name
+	version cluster.AuthVersion // under which the request was authorised
+}
+
+// OpenKafkaGroup checks the right to consume a group, which need not exist. A bad name is a *topic.SyntaxError.
+func OpenKafkaGroup(c *Caller, text string) (*KafkaGroup, error) {
+	name, err := topic.ParseName(text)
+	if err != nil {
+		return nil, err
+	}
+	g := &KafkaGroup{c, name, c.Node.Authority.Version()}
+	if err := g.allowed(); err != nil {
+		return nil, err
+	}
+	return g, nil
+}
+
+func (g *KafkaGroup) allowed() error {
+	if !g.caller.Node.Authority.Valid() {
+		return authority.ErrNoQuorum
+	}
+	if fail := g.caller.MayConsume(g.name); fail != nil {
+		return fail
+	}
+	return nil
+}
+
+// MayStayMember is kafkagroup.Allowed. A member need not be connected, so only its identity is known.
+func (n *Node) MayStayMember(principal string, group topic.Name) bool {
+	return n.Authority.Policy().For(principal).DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal)
+}
+
+func (g *KafkaGroup) auditCreation() {
+	d := g.caller.Subject().DecideGroup(g.name)
+	g.caller.Audit("change", "request", protocol.KindGroupCreate.String(), "resource", string(g.name),
+		"detail", "Kafka group", "decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", "ok")
+}
+
+func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
+	ref.Principal = string(g.caller.Peer.Principal)
+	return ref
+}
+
+// Join makes the caller a member; see kafkagroup.Coordinator.Join.
+func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
+	j.Principal, j.Created = string(g.caller.Peer.Principal), g.auditCreation
+	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
+	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
+}
+
+// Sync waits for a member's assignment.
+func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
+	s.MemberRef = g.own(s.MemberRef)
+	return g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
+}
+
+// afterWaiting checks the right again, because a rebalance can take minutes.
+func (g *KafkaGroup) afterWaiting(m kafkagroup.Membership, err error) (kafkagroup.Membership, error) {
+	if err := g.allowed(); err != nil {
+		return kafkagroup.Membership{}, err
+	}
+	g.logRefusal(request.As(err))
+	return m, err
+}
+
+// logRefusal logs the errors that need a person, because Kafka's answers about groups have no text.
+func (g *KafkaGroup) logRefusal(fail *request.Error) {
+	if fail == nil {
+		return
+	}
+	n, who := g.caller.Node, string(g.caller.Peer.Principal)
+	n.Metrics.Failed(fail)
+	switch fail.Code {
+	case protocol.CodeLimit, protocol.CodeExists, protocol.CodeInvalid:
+		if skipped, ok := n.LogLimiter.Allow(who, "Kafka group "+string(g.name)); ok {
+			n.Logger.Warn("request to a Kafka group refused", "identity", who, "group", g.name, "reason", fail.Text,
+				"suppressed", skipped)
+		}
+	}
+}
+
+// Heartbeat keeps a member in the group.
+func (g *KafkaGroup) Heartbeat(ref kafkagroup.MemberRef) error {
+	return g.caller.Node.KafkaGroups.Heartbeat(g.name, g.own(ref))
+}
+
+// Leave removes a member of the caller's identity.
+func (g *KafkaGroup) Leave(ref kafkagroup.MemberRef) error {
+	return g.caller.Node.KafkaGroups.Leave(g.name, g.own(ref))
+}
+
+// Describe returns the phase and the members. Their metadata and assignments may name topics that the caller must not
+// see; only the front end can read them.
+func (g *KafkaGroup) Describe() (kafkagroup.Description, error) {
+	return g.caller.Node.KafkaGroups.Describe(g.name)
+}
+
+// ListKafkaGroups returns the Kafka groups that this node coordinates and the caller may consume, without members.
+func ListKafkaGroups(c *Caller) (list []kafkagroup.Description, err error) {
+	if id, self := c.Node.Replica.Leader(); id == "" || !c.Node.Authority.Valid() {
+		return nil, authority.ErrNoQuorum
+	} else if !self {
+		return nil, nil
+	}
+	subject := c.Subject()
+	for g := range c.Node.Replica.View().KafkaGroups("") {
+		if subject.DecideGroup(g.Name).Allow {
+			d, err := c.Node.KafkaGroups.Describe(g.Name)
+			if err != nil {
+				return nil, authority.ErrNoQuorum
+			}
+			d.Members = nil
+			list = append(list, d)
+		}
+	}
+	return list, nil
+}

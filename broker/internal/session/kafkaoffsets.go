@@ -1,0 +1,91 @@
+package session
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
+func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *request.Error) {
+	return g.partitions(text, func(name topic.Name) *request.Error { return g.caller.Allowed(policy.Subscribe, name) })
+}
+
+// VisiblePartitions is CommitPartitions for a caller that only reads offsets.
+func (g *KafkaGroup) VisiblePartitions(text string) ([]topic.PartitionID, *request.Error) {
+	return g.partitions(text, g.caller.MayUse)
+}
+
+func (g *KafkaGroup) partitions(text string, check func(topic.Name) *request.Error) ([]topic.PartitionID,
+	*request.Error) {
+	name, err := topic.ParseName(text)
+	if err != nil {
+		return nil, nil
+	}
+	fail := check(name)
+	if t, ok := g.caller.Node.Replica.View().Topic(name); ok && fail == nil {
+		return t.Partitions, nil
+	}
+	return nil, fail
+}
+
+// Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is
+// no member; the group must then have none.
+func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) (err error) {
+	cmd := state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
+	if ref.Generation >= 0 {
+		cmd.Member = ref.ID
+		if cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.own(ref)); err != nil {
+			return err
+		}
+	}
+	switch fail := g.submit(&cmd); {
+	case fail == nil:
+		return nil
+	case fail.Code == protocol.CodeFenced:
+		return kafkagroup.ErrRebalancing
+	case fail.Code == protocol.CodeConflict:
+		return kafkagroup.ErrUnknownMember
+	default:
+		g.logRefusal(fail)
+		return fail
+	}
+}
+
+func (g *KafkaGroup) submit(cmd *state.CommitOffsets) *request.Error {
+	if len(cmd.Offsets) > state.PositionsMax {
+		return &request.Error{Code: protocol.CodeLimit, Limit: "group_partitions",
+			Text: fmt.Sprintf("one commit can have %d offsets; commit fewer at a time", state.PositionsMax)}
+	}
+	r, _, fail := g.caller.Do(g.version, state.Encode(cmd))
+	if r.Created {
+		g.auditCreation()
+	}
+	return fail
+}
+
+// Stored returns the group as a view has it. A missing group is an empty one.
+func (g *KafkaGroup) Stored(view *state.View) *state.KafkaGroup {
+	if stored, ok := view.KafkaGroup(g.name); ok {
+		return stored
+	}
+	return &state.KafkaGroup{Name: g.name}
+}
+
+// VisibleOffsets yields the offsets of a Kafka group in the topics that a subject may see, by partition id.
+func VisibleOffsets(subject *policy.Subject, view *state.View,
+	g *state.KafkaGroup) iter.Seq2[state.Partition, *state.CommittedOffset] {
+	return func(yield func(state.Partition, *state.CommittedOffset) bool) {
+		for o := range g.Offsets() {
+			if p, _ := view.Partition(o.Partition); MayUse(subject, p.Topic) && !yield(p, o) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package session
+
+import (
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// membership is one registration of a consumer. Messages of an earlier registration are ignored.
+type membership struct {
+	k            *consumer
+	registration group.Registration // Guarded by consumer.mu. nil until it is there.
+	idle         bool               // Guarded by consumer.mu. The coordinator had no records for it at some time.
+}
+
+// Leased implements group.Receiver.
+func (p *membership) Leased(ranges []lease.Range, index uint64) {
+	p.k.mu.Lock()
+	defer p.k.mu.Unlock()
+	if p.k.membership != p {
+		return
+	}
+	p.idle = p.idle || len(ranges) == 0
+	for _, g := range ranges {
+		p.k.leases = append(p.k.leases, pendingLease{g, index})
+	}
+	p.k.Signal()
+}
+
+// Ended implements group.Receiver. If the coordinator has moved to another node, the consumer registers there.
+func (p *membership) Ended(fail *request.Error) {
+	p.k.mu.Lock()
+	defer p.k.mu.Unlock()
+	if p.k.membership != p {
+		return
+	}
+	p.k.membership, p.k.leases = nil, nil // unsent records are leased again
+	if !group.Moved(fail) {
+		p.k.ended = fail
+	}
+	p.k.Signal()
+}
+
+// register registers the consumer with the coordinator, unless it is registered. Only loop calls it.
+func (k *consumer) register() *request.Error {
+	k.mu.Lock()
+	over, registered := k.ended, k.membership != nil
+	k.mu.Unlock()
+	if over != nil || registered {
+		return over
+	}
+	if wait := time.Until(k.registerAfter); wait > 0 {
+		time.AfterFunc(wait, k.Signal)
+		return nil
+	}
+	k.registerAfter = time.Now().Add(group.RetryDelay)
+	g, fail := group.Current(k.c.Node.Replica.View(), k.group, k.id, k.resets)
+	if fail != nil { // the client must learn that its leases have ended
+		return fail
+	}
+	p := &membership{k: k}
+	held := k.startMembership(p)
+	registration := k.c.Node.Groups.Register(g, &group.Member{Name: k.name, Principal: k.c.Peer.Principal,
+		SPKI: k.c.Peer.SPKI, Window: k.window, Receiver: p}, held)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	switch {
+	case k.membership != p: // it has ended already
+	case registration == nil:
+		k.membership = nil
+		time.AfterFunc(group.RetryDelay, k.Signal)
+	default:
+		p.registration = registration
+	}
+	return nil
+}
+
+// startMembership makes p the current registration, and lists the records that the consumer holds.
+func (k *consumer) startMembership(p *membership) []protocol.HeldRecord {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.membership, k.settleAfter = p, time.Time{}
+	return k.heldLocked()
+}
+
+// heldLocked lists the records that were sent and are not settled.
+func (k *consumer) heldLocked() []protocol.HeldRecord {
+	list := make([]protocol.HeldRecord, 0, k.held.Len())
+	for p, h := range k.held.All() {
+		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: h.attempt})
+	}
+	return list
+}

@@ -1,0 +1,92 @@
+package session
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+)
+
+// Metrics are the counters of a node's callers. Identities and topics are never labels, because clients control how
+// many there are. groupMetrics labels a limited number of groups.
+type Metrics struct {
+	Connections    prometheus.Gauge
+	Subscriptions  prometheus.Gauge
+	Handshakes     *prometheus.CounterVec
+	Refusals       *prometheus.CounterVec
+	Requests       *prometheus.CounterVec
+	Errors         *prometheus.CounterVec
+	Limits         *prometheus.CounterVec
+	Published      prometheus.Counter
+	PublishedBytes prometheus.Counter
+	Delivered      prometheus.Counter
+	DeliveredBytes prometheus.Counter
+	Denied         *prometheus.CounterVec
+	Scheduled      *prometheus.CounterVec
+	SnapshotBytes  prometheus.Counter
+	Responders     prometheus.Gauge
+	Calls          *prometheus.CounterVec
+	CallSeconds    prometheus.Histogram
+}
+
+// NewMetrics makes the metrics of a node and registers them. r may be nil.
+func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
+	auto := promauto.With(r)
+	counter := func(name, help string) prometheus.Counter {
+		return auto.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+	}
+	vector := func(name, help, label string) *prometheus.CounterVec {
+		return auto.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
+	}
+	m := &Metrics{
+		Connections: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_connections",
+			Help: "Client connections that were welcomed."}),
+		Subscriptions: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_subscriptions",
+			Help: "Open subscriptions."}),
+		Handshakes: vector("waxwing_handshakes_total", "Finished client handshakes, by kind.", "kind"),
+		Refusals:   vector("waxwing_refused_total", "Connections refused before WELCOME, by reason.", "reason"),
+		Requests:   vector("waxwing_requests_total", "Requests, by frame kind.", "kind"),
+		Errors:     vector("waxwing_errors_total", "Requests answered with an error, by code.", "code"),
+		Limits: vector("waxwing_limit_reached_total", "Requests and connections refused by a limit, by its key.",
+			"limit"),
+		Published:      counter("waxwing_published_records_total", "Records acknowledged to publishers."),
+		PublishedBytes: counter("waxwing_published_bytes_total", "Bytes of records acknowledged to publishers."),
+		Delivered:      counter("waxwing_delivered_records_total", "Records sent to subscribers."),
+		DeliveredBytes: counter("waxwing_delivered_bytes_total", "Bytes of batches sent to subscribers."),
+		Denied:         vector("waxwing_denied_total", "Requests denied by policy, by verb.", "verb"),
+		Scheduled: vector("waxwing_scheduled_total",
+			"Attempts to deliver due records, by outcome: delivered, held, dropped.", "outcome"),
+		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
+		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
+			Help: "Responders that are connected to this node."}),
+		Calls: vector("waxwing_calls_total",
+			"Requests of this node's clients to responders, by what became of them.", "result"),
+		CallSeconds: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_call_seconds",
+			Help:    "Time from a client's request to its answer.",
+			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 12)}),
+	}
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
+		Help: "Records that wait to be delivered."},
+		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
+		Help: "Open snapshots. Their records keep their disk space."},
+		func() float64 { return float64(len(n.Snapshots)) })
+	for _, outcome := range []string{"delivered", "held", "dropped"} {
+		m.Scheduled.WithLabelValues(outcome)
+	}
+	if r != nil {
+		r.MustRegister(n.Groups.Collector(), expiryCollector{n})
+	}
+	return m
+}
+
+// Refused counts a connection that was refused.
+func (m *Metrics) Refused(reason string) { m.Refusals.WithLabelValues(reason).Inc() }
+
+// Failed counts a request error.
+func (m *Metrics) Failed(fail *request.Error) {
+	m.Errors.WithLabelValues(fail.Code.String()).Inc()
+	if fail.Limit != "" {
+		m.Limits.WithLabelValues(fail.Limit).Inc()
+	}
+}

@@ -1,0 +1,58 @@
+package session
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/activity"
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// Node is what the callers of one node share.
+type Node struct {
+	ID          string
+	Version     string // of the program
+	Replica     *cluster.Replica
+	Store       *storage.Log
+	Identity    *identity.Source
+	Issuer      *issuer.Issuer // nil = this node issues no certificates
+	Handshakes  *HandshakeLimiter
+	Authority   *authority.Authority
+	Groups      *group.Coordinators
+	KafkaGroups *kafkagroup.Coordinator
+	Limits      Limits
+	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
+	Accounts    *Accounts
+	Compressors Compressors
+	Activity    activity.Sampler
+	Metrics     *Metrics
+	Logger      *slog.Logger
+	LogLimiter  *LogLimiter
+	Audit       *slog.Logger // who did what: package audit
+
+	// Seen reports whether any node has seen the identity, key or certificate of a revocation, and which nodes do not
+	// answer.
+	Seen func(ctx context.Context, r *protocol.Revocation) (seen bool, silent []string)
+
+	// Lost reports whether this node has had no link to another one for some seconds.
+	Lost func(node string) bool
+
+	refusals  recentRefusals
+	admission atomic.Pointer[policy.Policy] // whose requirements callers must fulfil
+	unpacked  batch.UnpackCache
+
+	mu         sync.Mutex
+	lastCaller uint64               // Guarded by mu.
+	callers    map[*Caller]struct{} // Guarded by mu.
+}

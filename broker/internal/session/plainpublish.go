@@ -1,0 +1,61 @@
+package session
+
+import (
+	"cmp"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// PlainPublish is Caller.Publish for a client that is no producer. It has the same checks and limits.
+func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
+	publish := &protocol.Publish{Batches: make([]protocol.PublishBatch, len(m.Batches))}
+	for i, b := range m.Batches {
+		publish.Batches[i] = protocol.PublishBatch{Topic: m.Topic, Incarnation: m.Incarnation, Partition: b.Partition,
+			Count: b.Count, Records: b.Records}
+	}
+	size, saved := publishSize(publish)
+	size += state.PlainPublishOverheadBytes
+	p := &publication{c: c}
+	return c.propose(id, size+saved, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+		cmd, fail := p.check(j, publish)
+		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {
+			return nil, fail
+		}
+		return state.AppendPlainPublish(make([]byte, 0, size+len(cmd.Principal)),
+			&state.PlainPublish{Key: m.Key, Digest: m.Digest, Memo: m.Memo, Publish: cmd}), nil
+	}, p.answerPlain)
+}
+
+func (p *publication) answerPlain(r *state.Result, index uint64, fail *request.Error) (protocol.Message,
+	*request.Error) {
+	if fail != nil {
+		return nil, fail
+	}
+	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == state.StatusDuplicate, TimeMs: r.TimeMs,
+		Memo: r.Version, Offsets: make([]int64, len(r.Batches))}
+	for i := range r.Batches {
+		m.Offsets[i] = int64(r.Batches[i].Offset)
+	}
+	for _, n := range p.counts {
+		n.countPublished(p.c.Node.Metrics)
+	}
+	return m, nil
+}
+
+// CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.
+func (n *Node) CheckRecord(t *state.Topic, r *batch.Record) *request.Error {
+	limits := n.Limits.Batch()
+	limits.RecordBytes = min(limits.RecordBytes, limits.Bytes)
+	if err := batch.Check(r, &limits); err != nil {
+		return request.From(n.Logger, err)
+	}
+	info := batch.Info{Count: 1, MinTTLMs: uint64(r.TTL.Milliseconds())}
+	if r.Key != nil {
+		info.Keys = 1
+	}
+	return checkCompacted(t, info)
+}

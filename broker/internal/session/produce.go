@@ -1,0 +1,130 @@
+package session
+
+import (
+	"cmp"
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ProduceBatch is a batch of a Kafka producer; see state.Produce.
+type ProduceBatch struct {
+	Topic     string
+	Partition uint32
+	Producer  [16]byte // zero = repeats are not recognised
+	Epoch     uint64
+	Sequence  uint64
+	Oldest    bool
+	Compress  bool // store the records compressed, if that pays off
+
+	// Convert returns the records as plain blobs of at most BytesMax bytes together. It is called once the caller has
+	// the right to publish, and these bytes fit its budget.
+	Convert  func() ([]protocol.PlainBatch, error)
+	BytesMax int // at most Limits.ProduceBytes
+}
+
+// Produced says where a ProduceBatch is stored, or why it is not.
+type Produced struct {
+	Offset topic.Offset
+	Fail   *request.Error
+}
+
+// ProduceBytes limits the records of a ProduceBatch. It is more than BatchBytes, because records grow when they are
+// converted, and some clients limit only the compressed size.
+func (l *Limits) ProduceBytes() int {
+	return max(l.BatchBytes, min(4*l.BatchBytes, l.InFlightBytes/2, protocol.RecordBytesMax))
+}
+
+// Produce is Caller.Publish for a Kafka producer. It calls done once, from any goroutine; done must not block.
+func Produce(c *Caller, b *ProduceBatch, done func(Produced)) {
+	answer := func(p Produced) {
+		if p.Fail != nil {
+			c.Node.Metrics.Failed(p.Fail)
+		}
+		done(p)
+	}
+	if fail := produce(c, b, answer); fail != nil {
+		fail = new(*fail) // it may be shared
+		fail.Outcome = protocol.OutcomeRejected
+		answer(Produced{Fail: fail})
+	}
+}
+
+// produce either returns an error or proposes the batch.
+func produce(c *Caller, b *ProduceBatch, done func(Produced)) *request.Error {
+	n, j := c.Node, c.Node.Authority.Version()
+	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
+	if err := c.window.acquire(c.ctx, overhead+b.BytesMax); errors.Is(err, ErrBudget) {
+		return overBudget(c)
+	} else if err != nil {
+		return request.ErrShutdown
+	}
+	cmd, fail := b.check(c, j)
+	if fail != nil {
+		c.window.release(overhead + b.BytesMax)
+		return fail
+	}
+	encoded, count := b.encode(n.Compressors, &cmd, overhead)
+	c.window.release(b.BytesMax - count.bytes)
+	n.Replica.Submit(j, encoded, func(r state.Result, _ uint64, err error) {
+		c.window.release(overhead + count.bytes)
+		fail := request.FromResult(&r)
+		if err != nil {
+			fail = request.From(n.Logger, err)
+		} else if fail == nil {
+			count.countPublished(n.Metrics)
+		}
+		done(Produced{r.Offset, fail})
+	})
+	return nil
+}
+
+// check makes the checks of a publish, and returns the command.
+func (b *ProduceBatch) check(c *Caller, j cluster.AuthVersion) (cmd state.Publish, fail *request.Error) {
+	if c.ctx.Err() != nil { // a revocation ends the session, also in the middle of a request
+		return cmd, request.ErrShutdown
+	}
+	if !c.Node.Authority.Valid() {
+		return cmd, authority.ErrNoQuorum
+	}
+	ts := targets{{name: topic.Name(b.Topic)}}
+	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
+		PolicyVersion: ts.find(c)}
+	if err := c.Node.Replica.CheckSpace(); err != nil {
+		ts.failRest(&request.Error{Code: protocol.CodeFull, Text: err.Error()})
+	}
+	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
+		return cmd, fail
+	}
+	blobs, err := b.Convert()
+	if err != nil {
+		return cmd, request.From(c.Node.Logger, err)
+	}
+	cmd.Batches = make([]state.PublishBatch, len(blobs))
+	for i := 0; i < len(blobs) && fail == nil; i++ {
+		cmd.Batches[i], fail = checkBatch(c.Node, ts[0].topic, &protocol.PublishBatch{Topic: b.Topic,
+			Partition: b.Partition, Epoch: b.Epoch, Sequence: b.Sequence, Count: blobs[i].Count,
+			Records: blobs[i].Records})
+	}
+	return cmd, fail
+}
+
+// encode returns the encoded command, and the size of its plain records.
+func (b *ProduceBatch) encode(c Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
+	size, compress := overhead, b.Compress
+	for i := range cmd.Batches {
+		part := &cmd.Batches[i]
+		count.records += int(part.Info.Count)
+		count.bytes += len(part.Records)
+		if compress {
+			part.Records, compress = c.Compress(part.Records)
+		}
+		size += state.BatchOverheadBytes + len(part.Records)
+	}
+	return state.AppendProduce(make([]byte, 0, size), &state.Produce{Oldest: b.Oldest, Publish: *cmd}), count
+}

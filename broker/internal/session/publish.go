@@ -1,0 +1,221 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Publish appends batches to their partitions, and answers when they are committed. It waits while the caller has too
+// many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
+func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
+	size, saved := publishSize(m)
+	p := &publication{c: c}
+	return c.propose(id, size+saved, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+		cmd, fail := p.check(j, m)
+		if fail != nil || len(cmd.Batches) == 0 {
+			return nil, fail
+		}
+		return state.AppendPublish(make([]byte, 0, size+len(cmd.Principal)), &cmd), nil
+	}, p.answer)
+}
+
+// publishSize returns the most that the command takes without its principal, and what compression has saved. Both
+// count against window and budget.
+func publishSize(m *protocol.Publish) (size, saved int) {
+	size = state.PublishOverheadBytes
+	for i := range m.Batches {
+		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
+		saved += batch.UnpackedLen(m.Batches[i].Records) - len(m.Batches[i].Records)
+	}
+	return size, saved
+}
+
+// publication is a publish between its checks and its answer.
+type publication struct {
+	c       *Caller
+	targets targets       // one for each batch; those without an error are in the command
+	counts  []recordCount // one for each batch of the command
+}
+
+// recordCount is the size of a batch, for the metrics.
+type recordCount struct{ records, bytes int }
+
+func (n recordCount) countPublished(m *Metrics) {
+	m.Published.Add(float64(n.records))
+	m.PublishedBytes.Add(float64(n.bytes))
+}
+
+// check returns the command for the batches that pass all checks. An error refuses all batches.
+func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *request.Error) {
+	c := p.c
+	if fail := checkPublishSize(c.Node, m); fail != nil {
+		return cmd, fail
+	}
+	p.targets, p.counts = targetsOf(c.Node.Replica.View(), m.Batches), make([]recordCount, 0, len(m.Batches))
+	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
+	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c)
+	if err := c.Node.Replica.CheckSpace(); err != nil {
+		p.targets.failRest(&request.Error{Code: protocol.CodeFull, Text: err.Error()})
+	}
+	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
+		return cmd, fail
+	}
+	if fail := p.targets.createMissing(c, j); fail != nil {
+		return cmd, fail
+	}
+	for i := range p.targets {
+		t := &p.targets[i]
+		if t.fail != nil {
+			continue
+		}
+		var b state.PublishBatch
+		if b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i]); t.fail == nil {
+			cmd.Batches = append(cmd.Batches, b)
+			p.counts = append(p.counts, recordCount{int(b.Info.Count), len(b.Records)})
+		}
+	}
+	if m.Atomic || len(m.Batches) == 1 {
+		return cmd, p.targets.firstError()
+	}
+	return cmd, nil
+}
+
+// checkPublishSize checks the limits that apply to all batches together, unpacked.
+func checkPublishSize(n *Node, m *protocol.Publish) *request.Error {
+	switch {
+	case len(m.Batches) == 0:
+		return request.Invalid("a publish needs at least one batch")
+	case m.Atomic && len(m.Batches) > protocol.AtomicBatchesMax:
+		return request.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
+			Max: protocol.AtomicBatchesMax})
+	}
+	bytes, most := 0, n.Limits.FrameBytes()
+	if m.Atomic {
+		most = n.Limits.atomicBytes()
+	}
+	for i := range m.Batches {
+		bytes += batch.UnpackedLen(m.Batches[i].Records)
+	}
+	if bytes > most {
+		return request.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: most})
+	}
+	return nil
+}
+
+// checkBatch finds the partition of a batch and scans its records.
+func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *request.Error) {
+	switch {
+	case m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation:
+		return b, &request.Error{Code: protocol.CodeRecreated,
+			Text: "topic " + m.Topic + " was deleted and created again; request its description again"}
+	case uint64(m.Partition) >= uint64(len(t.Partitions)):
+		return b, &request.Error{Code: protocol.CodeNotFound,
+			Text: "topic " + m.Topic + " has no such partition; request its description again"}
+	case m.Expects && m.Expect < 0:
+		return b, request.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
+	}
+	info, err := batch.Scan(m.Records, n.Limits.Batch())
+	if err != nil {
+		return b, request.From(n.Logger, err)
+	}
+	if fail := checkCompacted(t, info); fail != nil {
+		return b, fail
+	}
+	if info.Count != m.Count {
+		return b, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
+	}
+	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
+		Sequence: m.Sequence, Acked: m.Acked, Expects: m.Expects, Expect: topic.Offset(m.Expect), Info: info,
+		Records: m.Records}, nil
+}
+
+// answer joins the outcomes of the command with those of the batches that were refused before.
+func (p *publication) answer(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
+	if fail == nil && len(r.Batches) != len(p.counts) {
+		fail = request.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
+		fail.Outcome = protocol.OutcomeUnknown
+	}
+	if fail != nil {
+		fail.Part, fail.Next = uint32(r.Version), int64(r.Offset)
+		if len(p.counts) == len(p.targets) {
+			return nil, fail
+		}
+		p.targets.failRest(fail)
+	}
+	m := &protocol.Published{Applied: index, Batches: make([]protocol.PublishedBatch, len(p.targets))}
+	var sum recordCount
+	for i, next := 0, 0; i < len(p.targets); i++ {
+		t := &p.targets[i]
+		if t.fail != nil {
+			continue
+		}
+		if b := &r.Batches[next]; b.Status.Done() {
+			m.Batches[i] = protocol.PublishedBatch{Incarnation: uint64(t.topic.Incarnation), Offset: int64(b.Offset),
+				TimeMs: b.TimeMs, Duplicate: b.Status == state.StatusDuplicate}
+			sum.records += p.counts[next].records
+			sum.bytes += p.counts[next].bytes
+		} else {
+			t.fail = request.FromResult(&state.Result{Status: b.Status, Text: b.Text})
+			t.fail.Next = int64(b.Offset)
+		}
+		next++
+	}
+	sum.countPublished(p.c.Node.Metrics)
+	m.Errors = p.targets.errors(p.c)
+	return m, nil
+}
+
+// propose proposes what a caller publishes, and answers when it is committed. command checks the request and encodes
+// it; nil means that nothing is left to propose. answer gets the outcome. size is the most that the command takes,
+// without the principal. propose waits only for the window, so that the publishes of a connection keep their order.
+func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) ([]byte, *request.Error),
+	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
+	size += len(c.Peer.Principal)
+	if err := c.window.acquire(c.ctx, size); errors.Is(err, ErrBudget) {
+		c.Answer(id, nil, overBudget(c))
+		return nil
+	} else if err != nil {
+		return err
+	}
+	authVersion := c.Node.Authority.Version()
+	cmd, fail := command(authVersion)
+	for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < StaleTries; tries++ {
+		authVersion = c.Node.Authority.Version()
+		cmd, fail = command(authVersion)
+	}
+	if fail != nil {
+		c.window.release(size)
+		fail.Outcome = protocol.OutcomeRejected
+		c.Answer(id, nil, fail)
+		return nil
+	}
+	done := func(r state.Result, index uint64, err error) {
+		c.window.release(size)
+		fail := request.FromResult(&r)
+		if err != nil {
+			fail = request.From(c.Node.Logger, err)
+		}
+		m, fail := answer(&r, index, fail)
+		c.Answer(id, m, fail)
+	}
+	if cmd == nil {
+		done(state.Result{}, 0, nil)
+	} else {
+		c.Node.Replica.Submit(authVersion, cmd, done)
+	}
+	return nil
+}
+
+// overBudget is the answer to a publish that got ErrBudget.
+func overBudget(c *Caller) *request.Error {
+	text := fmt.Sprintf("publishes of %s without an answer take up limits.in_flight_bytes (%d) on node %s; "+
+		"try again later, or ask the operator to raise it", c.Peer.Principal, c.Account.publishes.max, c.Node.ID)
+	return &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected, Text: text}
+}

@@ -1,0 +1,56 @@
+package session
+
+import (
+	"net"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// refusedInTLS counts, audits and logs a handshake that failed; the peer got an alert.
+func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
+	refused := n.Identity.Refusal(port, err)
+	reason := string(refused.Reason)
+	n.Metrics.Refused(reason)
+	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "tls",
+		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
+	host, _, _ := net.SplitHostPort(remote)
+	why := port.String() + " " + reason
+	if refused.Reason == identity.ReasonRevoked { // a client that keeps retrying must not hide the others of its host
+		why += " " + refused.Identity
+	}
+	if skipped, ok := n.LogLimiter.Allow(host, why); ok {
+		log := n.Logger
+		if port != identity.ClientPort {
+			log = log.With("listener", port.String())
+		}
+		log.Warn("handshake refused", "remote", remote, "reason", reason, "identity",
+			Printable(refused.Identity), "error", Printable(refused.Detail), "suppressed", skipped)
+	}
+}
+
+// Refused counts, audits and logs a peer that was refused after its handshake.
+func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) {
+	n.Metrics.Refused(fail.Code.String())
+	n.Metrics.Failed(fail)
+	n.NoteRefusal(peer, fail.Text)
+	who := string(peer.Principal)
+	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
+		"code", fail.Code.String(), "reason", fail.Text)...)
+	if skipped, ok := n.LogLimiter.Allow(who, fail.Code.String()); ok {
+		n.Logger.Warn("connection refused", "identity", Printable(who), "remote", remote,
+			"code", fail.Code.String(), "reason", Printable(fail.Text), "suppressed", skipped)
+	}
+}
+
+// refuseByLimit counts, audits, logs and closes a connection that a limit kept from its handshake. It sends no TLS
+// alert, because that would cost the work that the limit saves.
+func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
+	remote := raw.RemoteAddr().String()
+	n.Metrics.Refused("limit_" + limit)
+	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "limit", "reason", limit)
+	if skipped, ok := n.LogLimiter.Allow(limit, "limit"); ok {
+		n.Logger.Warn("connection turned away", "limit", limit, "remote", remote, "suppressed", skipped)
+	}
+	raw.Close()
+}

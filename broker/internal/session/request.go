@@ -1,0 +1,90 @@
+package session
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// requestsMax is how many requests of one caller are handled at once, not counting publishes.
+const requestsMax = 16
+
+// Right is the verb that a request needs. Serve checks verbs without a resource. The handler checks the others with
+// Allowed, once it knows the name.
+type Right struct {
+	Verb   policy.Verb
+	Needed bool // false: every identified client may send the request
+	Named  bool // the verb applies to a name in the request
+}
+
+// Rule says how one kind of request is authorised and audited.
+type Rule struct {
+	Right  Right
+	Logged Logged
+}
+
+// Handler does the work of one request, which was authorised under version j. If it returns neither an answer nor an
+// error, it has answered by itself.
+type Handler func(j cluster.AuthVersion) (protocol.Message, *request.Error)
+
+// allowedWithoutQuorum are the requests that a status-only caller may send while the node serves nobody. CREDIT has
+// no answer, and gets no delivery then.
+var allowedWithoutQuorum = map[protocol.Kind]bool{
+	protocol.KindClusterStatus: true, protocol.KindPing: true, protocol.KindPong: true, protocol.KindCredit: true,
+}
+
+// Accept counts a request and reports whether this node may serve it now. If not, Accept has answered it.
+func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
+	c.Node.Metrics.Requests.WithLabelValues(kind.String()).Inc()
+	if allowedWithoutQuorum[kind] || c.Node.Authority.Valid() {
+		return true
+	}
+	c.Answer(id, nil, &request.Error{Code: authority.ErrNoQuorum.Code, Outcome: protocol.OutcomeRejected,
+		Text: authority.ErrNoQuorum.Text})
+	return false
+}
+
+// Serve authorises, handles, audits and answers an accepted request in the background. It waits while the caller has
+// requestsMax requests open, and returns an error only if the session has ended.
+func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
+	select {
+	case c.requests <- struct{}{}:
+	case <-c.ctx.Done():
+		return c.ctx.Err()
+	}
+	c.work.Go(func() {
+		defer func() { <-c.requests }()
+		answer, d, fail := r.handle(c, m, h)
+		for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < StaleTries; tries++ {
+			answer, d, fail = r.handle(c, m, h)
+		}
+		r.auditChange(c, m, d, fail)
+		if answer != nil || fail != nil {
+			c.Answer(id, answer, fail)
+		}
+	})
+	return nil
+}
+
+// handle waits for the index that a request names, authorises it and runs it. The decision is for the audit log.
+func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message, policy.Decision, *request.Error) {
+	var d policy.Decision
+	if read, ok := m.(protocol.ReadRequest); ok {
+		if fail := c.After(read.AfterIndex()); fail != nil {
+			return nil, d, fail
+		}
+	}
+	j := c.Node.Authority.Version()
+	if r.Right.Needed && !r.Right.Named {
+		if fail := c.Has(r.Right.Verb); fail != nil {
+			return nil, d, fail
+		}
+	}
+	if r.changes() {
+		d = r.Right.decide(c, m)
+	}
+	answer, fail := h(j)
+	return answer, d, fail
+}

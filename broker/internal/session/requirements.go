@@ -1,0 +1,34 @@
+package session
+
+import (
+	"errors"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Connection returns the connection properties that a policy's requirements check.
+func Connection(peer *identity.Peer) policy.Connection {
+	return policy.Connection{HybridKex: peer.PostQuantum, CertificateAge: time.Since(peer.Leaf.NotBefore)}
+}
+
+// ValidUntil returns when a connection must end under a policy, because its certificate expires or becomes too old. It
+// fails if the connection must end now.
+func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *request.Error) {
+	r, end := p.For(string(peer.Principal)).Requirements(), peer.NotAfter
+	switch err := r.Check(Connection(peer)); {
+	case !time.Now().Before(end):
+		return end, &request.Error{Code: protocol.CodeExpired, Text: "the certificate has expired; renew it and reconnect"}
+	case errors.Is(err, policy.ErrCertificateAge): // clients try again, because a renewal may be under way
+		return end, &request.Error{Code: protocol.CodeExpired, Text: err.Error()}
+	case err != nil:
+		return end, &request.Error{Code: protocol.CodeDenied, Text: err.Error()}
+	}
+	if tooOld := peer.Leaf.NotBefore.Add(r.MaxAge()); r.MaxAge() != 0 && tooOld.Before(end) {
+		return tooOld, nil
+	}
+	return end, nil
+}

@@ -1,0 +1,155 @@
+package session
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// target is a topic that a caller wants to publish to. If it has neither topic nor fail, it is allowed but missing.
+type target struct {
+	name  topic.Name // as the caller sent it
+	topic *state.Topic
+	fail  *request.Error
+
+	created bool // by this request
+}
+
+func (t *target) missing() bool { return t.topic == nil && t.fail == nil }
+
+// targets are the topics of one request, in its order.
+type targets []target
+
+// ResolveTopics describes topics to a publisher. Each name has its own outcome.
+func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) (protocol.Message, *request.Error) {
+	ts := make(targets, len(m.Names))
+	for i, name := range m.Names {
+		ts[i].name = topic.Name(name)
+	}
+	ts.find(c)
+	if m.Create {
+		if fail := ts.createMissing(c, j); fail != nil {
+			return nil, fail
+		}
+	}
+	answer := &protocol.TopicsResolved{Applied: c.Node.Replica.View().Applied(),
+		Topics: make([]protocol.ResolvedTopic, len(ts))}
+	for i := range ts {
+		if t := &ts[i]; t.missing() {
+			t.fail = &request.Error{Code: protocol.CodeNotFound,
+				Text: "topic " + string(t.name) + " does not exist; create it first"}
+		} else if t.fail == nil {
+			answer.Topics[i] = protocol.ResolvedTopic{Incarnation: uint64(t.topic.Incarnation),
+				Spec: protocol.TopicSpec(t.topic.Spec)}
+		}
+	}
+	if len(ts) == 1 && ts[0].fail != nil {
+		return nil, ts[0].fail
+	}
+	answer.Errors = ts.errors(c)
+	return answer, nil
+}
+
+// targetsOf returns the targets of batches. It finds their topics by incarnation where it can, which is much faster
+// among thousands of topics than by name.
+func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {
+	ts := make(targets, len(batches))
+	for i := range batches {
+		ts[i] = target{name: topic.Name(batches[i].Topic),
+			topic: view.TopicByIncarnation(topic.Incarnation(batches[i].Incarnation))}
+	}
+	for i := range ts {
+		if t := ts[i].topic; t != nil {
+			prefetch.Word(uint64(t.Name[0]) + uint64(t.Partitions[0]))
+		}
+	}
+	for i := range ts {
+		if t := &ts[i]; t.topic != nil && t.topic.Name != t.name {
+			t.topic = nil
+		}
+	}
+	return ts
+}
+
+// find checks the right to publish to each topic, and looks it up by name unless it is known. It returns the version of
+// the policy that decided.
+func (ts targets) find(c *Caller) (policyVersion uint64) {
+	current, view := c.Node.Authority.Policy(), c.Node.Replica.View()
+	subject := current.For(string(c.Peer.Principal))
+	for i := range ts {
+		t := &ts[i]
+		if _, err := topic.ParseName(string(t.name)); err != nil {
+			t.fail = request.From(c.Node.Logger, err)
+		} else if d := subject.Decide(policy.Publish, t.name); !d.Allow {
+			t.fail = c.Denied(policy.Publish, string(t.name), d)
+		} else if t.topic == nil {
+			t.topic, _ = view.Topic(t.name)
+		}
+	}
+	return current.Version()
+}
+
+// refuseDeleted keeps a batch for a deleted incarnation from creating its topic again. The batch could not be stored
+// there, and the client decides with TOPIC_RESOLVE whether it wants a new topic.
+func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *request.Error {
+	caughtUp := false
+	for i := range ts {
+		t := &ts[i]
+		if !t.missing() || batches[i].Incarnation == 0 {
+			continue
+		}
+		if _, auto := c.Node.Authority.Policy().AutoCreate(t.name); !auto {
+			continue
+		}
+		if !caughtUp { // the topic may be too new for this node
+			if fail := c.After(protocol.AfterLinearizable); fail != nil {
+				return new(*fail) // it may be shared, and the caller sets its outcome
+			}
+			caughtUp = true
+		}
+		if t.topic, _ = c.Node.Replica.View().Topic(t.name); t.topic == nil {
+			t.fail = &request.Error{Code: protocol.CodeRecreated,
+				Text: "topic " + string(t.name) + " was deleted; request its description again"}
+		}
+	}
+	return nil
+}
+
+// failRest gives an error to the targets that have none.
+func (ts targets) failRest(fail *request.Error) {
+	for i := range ts {
+		if ts[i].fail == nil {
+			ts[i].fail = fail
+		}
+	}
+}
+
+// firstError returns the error of the first target that has one, or nil.
+func (ts targets) firstError() *request.Error {
+	for i := range ts {
+		if fail := ts[i].fail; fail != nil {
+			fail.Part = uint32(i)
+			return fail
+		}
+	}
+	return nil
+}
+
+// errors counts the errors, and lists them for an answer.
+func (ts targets) errors(c *Caller) (list []protocol.Error) {
+	for i := range ts {
+		if fail := ts[i].fail; fail != nil {
+			c.Node.Metrics.Failed(fail)
+			m := fail.Message()
+			if m.Part = uint32(i); m.Outcome == protocol.OutcomeNone {
+				m.Outcome = protocol.OutcomeRejected
+			}
+			list = append(list, *m)
+		}
+	}
+	return list
+}

@@ -1,0 +1,47 @@
+package session
+
+import (
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// Schedule stores a record that is to be delivered later. It is checked like a publish, now and when it is due.
+func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
+	n := recordCount{1, len(p.Records)}
+	return c.propose(id, state.ScheduleOverheadBytes+n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+		return c.scheduleCommand(j, p, c.Node.Replica.LogTimeMs())
+	}, func(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
+		if fail != nil {
+			return nil, fail
+		}
+		n.countPublished(c.Node.Metrics)
+		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: int64(r.Version),
+			Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
+	})
+}
+
+func (c *Caller) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, nowMs int64) ([]byte, *request.Error) {
+	if batch.IsCompressed(m.Records) {
+		return nil, request.Invalid("a scheduled record cannot be compressed")
+	}
+	if m.DueMs < 0 || m.DueMs-nowMs > state.ScheduleAheadMax {
+		return nil, request.Invalid("the record is due %s, but records can be delayed by at most a year",
+			time.UnixMilli(m.DueMs).UTC().Format(time.RFC3339))
+	}
+	if m.DelayMs > state.ScheduleAheadMax {
+		return nil, request.Invalid("the delay is %d days, but records can be delayed by at most a year",
+			m.DelayMs/86_400_000)
+	}
+	p, fail := (&publication{c: c}).check(j, &protocol.Publish{Producer: m.Producer,
+		Batches: []protocol.PublishBatch{{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation,
+			Epoch: m.Epoch, Sequence: m.Sequence, Count: 1, Records: m.Records}}})
+	if fail != nil {
+		return nil, fail
+	}
+	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: p}), nil
+}

@@ -1,0 +1,282 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+var errUnsubscribed = errors.New("unsubscribed")
+
+// deliverBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
+const deliverBytes = 256 << 10
+
+// subscription delivers the records of its partitions, as far as its credit goes. Its loop is one
+// goroutine; what it waits for (records, credit, room, changes) arrives as a signal.
+type subscription struct {
+	c             *Caller
+	id            uint64
+	patterns      []topic.Pattern
+	onlyPartition int64 // only this partition of each topic, or -1
+	ctx           context.Context
+	cancel        context.CancelCauseFunc
+	wake          chan struct{} // cap 1
+	done          chan struct{} // closed when the loop has ended
+
+	// Owned by loop.
+	cursors      map[cursorKey]*cursor
+	generation   uint64            // of topics, as last seen
+	policy       *policy.Policy    // as last seen
+	staleCursors []protocol.Cursor // cursors of SUBSCRIBE whose partition is gone
+	leftOut      int               // partitions left out by the identity's limit
+
+	mu      sync.Mutex
+	ready   []*cursor // Guarded by mu. Cursors with records, each once, served from the front.
+	bytes   int64     // Guarded by mu. Credit; may go below 0 by one batch.
+	records int64     // Guarded by mu.
+}
+
+// cursorKey is one partition of one incarnation.
+type cursorKey struct {
+	name        topic.Name
+	incarnation topic.Incarnation
+	partition   uint32
+}
+
+func keyOf(p protocol.Cursor) cursorKey {
+	return cursorKey{topic.Name(p.Topic), topic.Incarnation(p.Incarnation), p.Partition}
+}
+
+// cursor is a subscription's position in a partition.
+type cursor struct {
+	key     cursorKey
+	id      topic.PartitionID
+	next    topic.Offset
+	waiter  storage.Waiter
+	queued  bool // Guarded by subscription.mu. It is in ready.
+	removed bool // Owned by loop.
+}
+
+func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern) *subscription {
+	s := &subscription{
+		c: c, id: m.Sub, patterns: patterns, onlyPartition: -1,
+		wake: make(chan struct{}, 1), done: make(chan struct{}),
+		cursors: map[cursorKey]*cursor{},
+		bytes:   clampCredit(m.CreditBytes), records: clampCredit(m.CreditRecords),
+	}
+	if m.HasPartition {
+		s.onlyPartition = int64(m.OnlyPartition)
+	}
+	s.ctx, s.cancel = context.WithCancelCause(c.ctx)
+	return s
+}
+
+// clampCredit keeps sums of credit inside int64.
+func clampCredit(n uint64) int64 { return int64(min(n, math.MaxInt64/4)) }
+
+// begin finds the partitions of a new subscription and their start offsets.
+func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
+	view := s.c.Node.Replica.View()
+	if s.ahead(view, m.Cursors) {
+		if !s.c.Node.Replica.IsLeader() {
+			return &request.Error{Code: protocol.CodeNotCaughtUp,
+				Text: "this node has not applied the position of a cursor yet; try again, or ask the leader"}
+		}
+		view = s.c.Node.Replica.View()
+	}
+	s.generation, s.policy = view.Generation(), s.c.Node.Authority.Policy()
+	pinned := map[cursorKey]topic.Offset{}
+	for _, p := range m.Cursors {
+		pinned[keyOf(p)] = topic.Offset(p.Offset)
+	}
+	var fail *request.Error
+	room := s.assignmentRoom(m)
+	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
+		p, _ := view.Partition(id)
+		at, ok := pinned[key]
+		if !ok && !room.take(key) {
+			if len(m.Cursors) == 0 {
+				fail = request.LimitReached("partitions_per_subscription", s.c.Node.Limits.PartitionsPerSubscription)
+				return false
+			}
+			s.generation = 0 // it resumes: join adds partitions that were created in the meantime
+			return true
+		}
+		if !ok {
+			if at, fail = s.c.Node.StartOf(m.Start, m.Value, id, p); fail != nil {
+				return false
+			}
+		} else if end := s.c.Node.Store.NextOffset(id); at < 0 || at > end {
+			fail = &request.Error{Code: protocol.CodeOutOfRange,
+				Text: fmt.Sprintf("the cursor for %s has offset %d, which is beyond the end of the partition, %d",
+					key.name, at, end)}
+			return false
+		}
+		s.add(key, id, at)
+		return true
+	})
+	s.staleCursors = slices.DeleteFunc(slices.Clone(m.Cursors),
+		func(p protocol.Cursor) bool { return s.cursors[keyOf(p)] != nil })
+	if fail == nil && m.Start == protocol.StartOffset && len(m.Cursors) == 0 && len(s.cursors) != 1 {
+		fail = request.Invalid("a start offset needs exactly one partition, but the subscription has %d; name a topic and "+
+			"a partition", len(s.cursors))
+	}
+	return fail
+}
+
+// ahead reports whether a cursor refers to a topic or partition that this node does not know yet, because the client
+// was connected to a node that has applied more entries. It ignores topics that the client may not read, because the
+// answer would reveal whether they exist.
+func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
+	subject := s.c.Subject()
+	return slices.ContainsFunc(cursors, func(p protocol.Cursor) bool {
+		if name, err := topic.ParseName(p.Topic); err != nil || !subject.Decide(policy.Subscribe, name).Allow {
+			return false
+		}
+		t, there := view.Topic(topic.Name(p.Topic))
+		switch {
+		case view.FutureIncarnation(topic.Incarnation(p.Incarnation)):
+			return true
+		case !there || uint64(t.Incarnation) != p.Incarnation:
+			return false
+		}
+		return uint64(p.Partition) >= uint64(len(t.Partitions)) ||
+			topic.Offset(p.Offset) > s.c.Node.Store.NextOffset(t.Partitions[p.Partition])
+	})
+}
+
+// eachPartition calls f for the partitions that patterns match and the policy allows.
+func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.PartitionID) bool) {
+	subject := s.policy.For(string(s.c.Peer.Principal))
+	visit := func(t *state.Topic) bool {
+		if !subject.Decide(policy.Subscribe, t.Name).Allow {
+			return true
+		}
+		for i, id := range t.Partitions {
+			if s.onlyPartition >= 0 && int64(i) != s.onlyPartition {
+				continue
+			}
+			if !f(cursorKey{t.Name, t.Incarnation, uint32(i)}, id) {
+				return false
+			}
+		}
+		return true
+	}
+	if names, ok := literals(s.patterns); ok {
+		for _, name := range names {
+			if t, there := view.Topic(name); there && !visit(t) {
+				return
+			}
+		}
+		return
+	}
+	view.Topics("", func(t *state.Topic) bool { return !s.matches(t.Name) || visit(t) })
+}
+
+// literals returns the names if no pattern has a wildcard: then there is nothing to search.
+func literals(patterns []topic.Pattern) ([]topic.Name, bool) {
+	var names []topic.Name
+	for _, p := range patterns {
+		name, ok := p.Literal()
+		if !ok {
+			return nil, false
+		}
+		names = append(names, name)
+	}
+	return names, true
+}
+
+func (s *subscription) matches(name topic.Name) bool {
+	for _, p := range s.patterns {
+		if p.Match(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// add makes a cursor; a partition that two patterns match has one.
+func (s *subscription) add(key cursorKey, id topic.PartitionID, at topic.Offset) bool {
+	if s.cursors[key] != nil {
+		return false
+	}
+	cur := &cursor{key: key, id: id, next: at}
+	cur.waiter = storage.Waiter{Partition: id, Wake: func() { s.enqueue(cur) }}
+	s.cursors[key] = cur
+	return true
+}
+
+// remove forgets a cursor.
+func (s *subscription) remove(cur *cursor) {
+	cur.removed = true
+	s.c.Node.Store.RemoveWaiter(&cur.waiter)
+	delete(s.cursors, cur.key)
+	s.c.Account.unfollow(1)
+}
+
+// enqueue puts a cursor that has records into the queue. It is called by the log, too.
+func (s *subscription) enqueue(cur *cursor) {
+	s.mu.Lock()
+	if !cur.queued {
+		cur.queued = true
+		s.ready = append(s.ready, cur)
+	}
+	s.mu.Unlock()
+	s.Signal()
+}
+
+// Signal implements Stream.
+func (s *subscription) Signal() { tick.Wake(s.wake) }
+
+// Unsubscribe implements Stream.
+func (s *subscription) Unsubscribe(*protocol.Unsubscribe) {
+	s.cancel(errUnsubscribed)
+	<-s.done
+}
+
+// grant adds credit.
+func (s *subscription) grant(bytes, records uint64) {
+	s.mu.Lock()
+	s.bytes = min(s.bytes+clampCredit(bytes), math.MaxInt64/2)
+	s.records = min(s.records+clampCredit(records), math.MaxInt64/2)
+	s.mu.Unlock()
+	s.Signal()
+}
+
+// credit is what a delivery costs.
+type credit struct{ bytes, records int64 }
+
+// spend takes credit.
+func (s *subscription) spend(c credit) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes -= c.bytes
+	s.records -= c.records
+}
+
+// next returns the cursor to serve and how many bytes it may have, or nil. reserved is not spent yet, but will be.
+func (s *subscription) next(reserved credit) (*cursor, int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.ready) == 0 || s.bytes <= reserved.bytes || s.records <= reserved.records {
+		return nil, 0
+	}
+	cur := s.ready[0]
+	s.ready = s.ready[1:]
+	if len(s.ready) == 0 {
+		s.ready = nil
+	}
+	cur.queued = false
+	return cur, int(min(s.bytes-reserved.bytes, deliverBytes))
+}

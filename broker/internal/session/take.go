@@ -1,0 +1,187 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+const (
+	takenBytesMax       = 1 << 20 // of an answer, unless its first part is larger
+	leasedOverheadBytes = 256     // the most that a LEASED takes besides its texts and records
+)
+
+// take is a member of a group for one request. It collects the records that it is leased, detaches their leases, and
+// leaves.
+type take struct {
+	*consumer
+
+	// Owned by run.
+	parts []protocol.Leased
+	bytes int // of parts; they count as unsent
+}
+
+// Take leases records of a group to the caller's identity. While it waits for them, it is a stream of the caller.
+func (c *Caller) Take(id uint64, m *protocol.Take) error {
+	t, fail := newTake(c, m)
+	if fail != nil {
+		c.Answer(id, nil, fail)
+		return nil
+	}
+	wait := time.Duration(m.WaitMs) * time.Millisecond
+	c.work.Go(func() {
+		defer close(t.done)
+		fail := t.run(wait)
+		c.Answer(id, &protocol.Taken{GroupID: uint64(t.id), Parts: t.parts}, fail)
+		c.Account.Unsent.Sent(t.bytes)
+	})
+	return nil
+}
+
+// SettleTaken settles leases that Take gave to the caller's identity, on any connection.
+func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *request.Error) {
+	if _, fail := c.GroupName(policy.Consume, m.Group); fail != nil {
+		return nil, fail
+	}
+	if len(m.Items) > protocol.TakeMax {
+		return nil, request.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
+	}
+	return c.Node.Groups.SettleDetached(c.ctx, &c.Peer, m)
+}
+
+func newTake(c *Caller, m *protocol.Take) (*take, *request.Error) {
+	name, fail := c.GroupName(policy.Consume, m.Group)
+	if fail != nil {
+		return nil, fail
+	}
+	if m.Max == 0 || m.Max > protocol.TakeMax || m.WaitMs > protocol.TakeWaitMsMax {
+		return nil, request.Invalid("cannot wait %d ms for %d records; take 1 to %d, and wait at most %d ms",
+			m.WaitMs, m.Max, protocol.TakeMax, protocol.TakeWaitMsMax)
+	}
+	t := &take{consumer: newConsumer(c, m.Sub, name, m.Max)}
+	t.emit = t.add
+	rand.Read(t.name[:])
+	if fail := c.AddStream(t.sub, t); fail != nil {
+		t.cancel(fail)
+		return nil, fail
+	}
+	return t, nil
+}
+
+// run leaves the records for the answer in parts. Other records that it was leased do not count as delivered.
+func (t *take) run(wait time.Duration) *request.Error {
+	defer t.c.RemoveStream(t.sub, t)
+	defer t.close()
+	defer t.cancel(errUnsubscribed)
+	defer t.c.Node.Replica.WatchCommits()()
+	g, fail := findGroup(t.c, t.group)
+	if fail != nil {
+		return fail
+	}
+	t.id, t.resets = g.ID, g.Resets
+	if fail := t.collect(wait); fail != nil || len(t.parts) == 0 {
+		return fail
+	}
+	count, fail := t.detach()
+	t.parts = firstRecords(t.parts, count)
+	for i := range t.parts {
+		t.countDelivered(&t.parts[i])
+	}
+	return fail
+}
+
+// collect waits for the first records. It returns without any once the wait has passed and the coordinator has said
+// that there are none.
+func (t *take) collect(wait time.Duration) *request.Error {
+	waited, timeout := time.After(wait), time.After(wait+group.AnswerTimeout)
+	for {
+		if fail := t.runOnce(); fail != nil || len(t.parts) > 0 {
+			return fail
+		}
+		if _, idle := t.current(); idle && waited == nil {
+			return nil
+		}
+		select {
+		case <-t.wake:
+		case <-waited:
+			waited = nil
+		case <-timeout:
+			return group.ErrUnreachable
+		case <-t.ctx.Done():
+			return nil
+		}
+	}
+}
+
+// current returns the registration, if there is one, and whether the coordinator had no records for it.
+func (t *take) current() (_ group.Registration, idle bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.membership == nil {
+		return nil, false
+	}
+	return t.membership.registration, t.membership.idle
+}
+
+// add copies records into the answer until it is full.
+func (t *take) add(m *protocol.Leased) {
+	size := leasedOverheadBytes + len(m.Topic) + len(m.Publisher) + len(m.Records)
+	for _, o := range m.Origin {
+		size += len(o.Topic) + len(o.Publisher) + len(o.Reason)
+	}
+	// The coordinator leases more than the window if leases expire meanwhile.
+	if t.window -= int(m.Count); t.window < 0 || t.bytes > 0 && t.bytes+size > takenBytesMax {
+		t.full = true
+	}
+	if t.full {
+		return
+	}
+	part := *m
+	part.SPKI, part.Records = bytes.Clone(m.SPKI), bytes.Clone(m.Records)
+	t.parts = append(t.parts, part)
+	t.bytes += size
+	t.c.Account.Unsent.Add(size)
+}
+
+// detach moves the leases of the collected records to the identity, and returns how many it has moved.
+func (t *take) detach() (int, *request.Error) {
+	registration, _ := t.current()
+	if registration == nil || t.ctx.Err() != nil {
+		return 0, nil
+	}
+	var held []protocol.HeldRecord
+	for _, p := range t.parts {
+		for i := range int64(p.Count) {
+			held = append(held, protocol.HeldRecord{ID: p.ID, Offset: p.Offset + i, Attempt: p.Attempt})
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.ctx, group.AnswerTimeout)
+	defer cancel()
+	return group.Await(ctx, func(done func(int, *request.Error)) { registration.Detach(held, done) })
+}
+
+// firstRecords shortens parts to count records.
+func firstRecords(parts []protocol.Leased, count int) []protocol.Leased {
+	for i := range parts {
+		if count == 0 {
+			return parts[:i]
+		}
+		p := &parts[i]
+		if int(p.Count) > count {
+			records, r := batch.Records(p.Records), batch.Record{}
+			for range count {
+				records.Next(&r)
+			}
+			p.Count, p.Records = uint32(count), p.Records[:len(p.Records)-len(records.Rest())]
+		}
+		count -= int(p.Count)
+	}
+	return parts
+}

@@ -1,0 +1,47 @@
+package admin
+
+import (
+	"net/http"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	mediaBytes      = "application/octet-stream"
+	backupPartBytes = 512 << 10
+)
+
+// A backup is a POST, because it seals the active segment: other websites must not be able to start one.
+func backupCalls() []api.Call {
+	return []api.Call{{Name: "saveSnapshot", Method: "POST", Path: "/v1/snapshots", Right: "admin", Handle: saveSnapshot,
+		Summary: "Download a backup, for waxwing snapshot restore", Answer: api.Content{mediaBytes: nil}}}
+}
+
+func saveSnapshot(w http.ResponseWriter, r *api.Request) error {
+	connection := r.Session.Context() // a snapshot must be closed even if the request was cancelled
+	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, &protocol.SnapshotOpen{})
+	if err != nil {
+		return err
+	}
+	if err = copySnapshot(w, r, opened.Token); err != nil {
+		r.Session.Send(connection, &protocol.SnapshotClose{Token: opened.Token})
+	}
+	return err
+}
+
+func copySnapshot(w http.ResponseWriter, r *api.Request, snapshot uint64) error {
+	w.Header().Set("Content-Type", mediaBytes)
+	m := &protocol.SnapshotRead{Token: snapshot, Max: backupPartBytes}
+	for {
+		part, err := mux.Call[*protocol.SnapshotData](r.Context(), r.Session, m)
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(part.Data); err != nil || part.Last {
+			return err
+		}
+		m.Offset += uint64(len(part.Data))
+	}
+}

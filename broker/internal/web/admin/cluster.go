@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+func clusterCalls() []api.Call {
+	const path = "/v1/cluster"
+	return []api.Call{
+		jsonCall(getCluster, api.Call{Name: "getCluster", Method: "GET", Path: path, Right: "observe", NoQuorum: true,
+			Summary: "Show the state of each node, even without a quorum"}),
+		jsonBodyCall(addMember, api.Call{Name: "addMember", Method: "PUT", Path: path + "/members/{node}", Right: "admin",
+			Summary: "Add a node, or change its address",
+			Example: api.Example{Path: path + "/members/n4", Body: `{"address":"127.0.0.1:7451"}`}}),
+		jsonCall(removeMember, api.Call{Name: "removeMember", Method: "DELETE", Path: path + "/members/{node}",
+			Right: "admin", Summary: "Remove a node permanently", Example: api.Example{Path: path + "/members/n4"},
+			Params: []api.Param{{Name: "force", Doc: "Even if the cluster then stops until other nodes are back."}}}),
+		jsonBodyCall(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Path: path + "/transfer-leader",
+			Right: "admin", Summary: "Transfer leadership", Example: api.Example{Body: `{"node":"n2"}`}}),
+		jsonCall(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Path: path + "/accept-clock",
+			Right: "admin", Summary: "Set log time to the nodes' clocks after a stop of more than 7 days"}),
+		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Path: path + "/finalize-upgrade",
+			Right: "admin", Summary: "Raise the cluster version", Example: api.Example{Body: `{"version":1}`}}),
+	}
+}
+
+func getCluster(r *api.Request) (adminjson.Cluster, error) {
+	return ask(r, &protocol.ClusterStatus{}, clusterOf)
+}
+
+func clusterOf(c *protocol.Cluster) adminjson.Cluster {
+	j := adminjson.Cluster{Cluster: c.Cluster, Node: c.Node, Leader: c.Leader, Removed: []adminjson.RemovedMember{}}
+	for _, m := range c.Members {
+		if m.Role == protocol.MemberRemoved {
+			j.Removed = append(j.Removed, adminjson.RemovedMember{ID: m.Node, Removed: formatMs(m.ChangedMs)})
+		} else {
+			j.Members = append(j.Members, memberOf(&m))
+		}
+	}
+	return j
+}
+
+var roles = map[protocol.MemberRole]string{
+	protocol.MemberLeader: "leader", protocol.MemberFollower: "follower", protocol.MemberLearner: "learner",
+}
+
+func memberOf(m *protocol.MemberInfo) adminjson.Member {
+	j := adminjson.Member{ID: m.Node, Role: roles[m.Role], Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
+		Changed: formatMs(m.ChangedMs), Error: m.Error}
+	if m.Error != "" {
+		return j
+	}
+	f := &m.Figures
+	j.Leader, j.Term, j.Applied, j.Last, j.Lag = &f.Leader, &f.Term, &f.Applied, &f.Last, &f.Lag
+	j.Version, j.PID, j.CertUntil = &f.Software, new(int(f.PID)), new(formatMs(f.CertUntilMs))
+	j.DiskFree, j.DiskTotal, j.DiskGuard = &f.DiskFree, &f.DiskTotal, &f.DiskGuard
+	j.ToFetch, j.ToFetchBytes, j.Clock = new(int(f.ToFetch)), &f.ToFetchSize, &f.AheadMs
+	j.ClusterVersion, j.ClusterVersionMax = &f.Version, &f.VersionMax
+	if f.ContactMs >= 0 {
+		j.Contact = &f.ContactMs
+	}
+	return j
+}
+
+type newMember struct {
+	Address string `json:"address" doc:"HOST:PORT of its peer port."`
+}
+
+func addMember(r *api.Request, body *newMember) (done, error) {
+	return change(r, &protocol.MemberJoin{Node: r.PathValue("node"), Address: body.Address})
+}
+
+func removeMember(r *api.Request) (done, error) {
+	force, err := r.Bool("force")
+	if err != nil {
+		return done{}, err
+	}
+	return change(r, &protocol.MemberRemove{Node: r.PathValue("node"), Force: force})
+}
+
+type newLeader struct {
+	Node string `json:"node,omitempty" doc:"Default: the node with the newest log."`
+}
+
+func transferLeader(r *api.Request, body *newLeader) (done, error) {
+	return change(r, &protocol.LeaderTransfer{Node: body.Node})
+}
+
+func acceptClock(r *api.Request) (done, error) { return change(r, &protocol.ClockAccept{}) }
+
+type newVersion struct {
+	Version uint8 `json:"version" doc:"At most the cluster_version_max of every member."`
+}
+
+func finalizeUpgrade(r *api.Request, body *newVersion) (done, error) {
+	return change(r, &protocol.UpgradeFinalize{Version: body.Version})
+}

@@ -1,0 +1,88 @@
+package admin
+
+import (
+	"encoding/hex"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+func deadLetterCalls() []api.Call {
+	const path = groupPath + "/dead-letters"
+	example := api.Example{Body: `{"ids":[]}`}
+	return []api.Call{
+		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Path: path, Right: "consume",
+			Summary: "List the parked records and dead letters of a group",
+			Params:  []api.Param{{Name: "bodies", Doc: "With keys, headers and bodies."}, pageParam, limitParam}}),
+		jsonBodyCall(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
+			Path: path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
+			Example: example}),
+		jsonBodyCall(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
+			Path: path + "/purge", Right: "manage", Summary: "Forget dead records, and delete their dead letters",
+			Example: example}),
+	}
+}
+
+type deadRecord struct {
+	ID string `json:"id" doc:"For replay and purge."`
+	adminjson.DeadRecord
+}
+
+type deadPage struct {
+	page[deadRecord]
+	Hidden bool `json:"hidden" doc:"There may be more in topics that you may not consume."`
+}
+
+// deadKind makes an id valid for one group only.
+func deadKind(r *api.Request) string { return "id of a dead record of " + r.PathValue("group") }
+
+func listDead(r *api.Request) (none deadPage, err error) {
+	m := &protocol.DeadList{Group: r.PathValue("group"), After: protocol.AfterLinearizable}
+	if m.Max, err = readPage(r, &[...]any{&m.ID, &m.Offset}); err != nil {
+		return none, err
+	}
+	if m.Bodies, err = r.Bool("bodies"); err != nil {
+		return none, err
+	}
+	return ask(r, m, func(a *protocol.DeadRecords) deadPage {
+		p := deadPage{Hidden: a.Hidden}
+		p.Items = adminjson.List(a.Records, func(d *protocol.DeadRecord) deadRecord { return deadRecordOf(r, d) })
+		if a.More { // even after an empty page
+			p.Next = token(r, pageKind(r), []any{a.ID, a.Offset})
+		}
+		return p
+	})
+}
+
+func deadRecordOf(r *api.Request, d *protocol.DeadRecord) deadRecord {
+	compacted := d.DeadLetterTopic == "" && d.PublishedMs == 0
+	return deadRecord{ID: token(r, deadKind(r), []any{d.ID, d.Offset, d.DeadLetterID, d.DeadLetterOffset}),
+		DeadRecord: adminjson.DeadRecord{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, Attempts: d.Attempts,
+			Died: formatMs(d.TimeMs), Reason: d.Reason, Time: formatMs(d.PublishedMs), Publisher: d.Publisher,
+			SPKI: hex.EncodeToString(d.SPKI), DeadLetter: d.DeadLetterTopic, Gone: d.ID == 0 || compacted,
+			Fields: fieldsOf(d.Record)}}
+}
+
+type deadIDs struct {
+	IDs []string `json:"ids" doc:"At most 1000, from the list."`
+}
+
+type deadCount struct {
+	Count uint64 `json:"count" doc:"Without records that are gone, or were handled before."`
+}
+
+func settleDead(op uint8) func(*api.Request, *deadIDs) (deadCount, error) {
+	return func(r *api.Request, body *deadIDs) (deadCount, error) {
+		m := &protocol.DeadSettle{Group: r.PathValue("group"), Op: op}
+		for _, id := range body.IDs {
+			var d protocol.DeadItem
+			fields := [...]any{&d.ID, &d.Offset, &d.DeadLetterID, &d.DeadLetterOffset}
+			if err := parseToken(r, deadKind(r), id, &fields); err != nil {
+				return deadCount{}, err
+			}
+			m.Items = append(m.Items, d)
+		}
+		return ask(r, m, func(a *protocol.DeadRecords) deadCount { return deadCount{a.Count} })
+	}
+}

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"encoding/json"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
+)
+
+const (
+	pageToken    = "page token"
+	pageItemsMax = 1_000
+)
+
+var (
+	pageParam  = api.Param{Name: "page", Doc: "The field next of the previous answer."}
+	limitParam = api.Param{Name: "limit", Doc: "At most this many items, from 1 to 1000."}
+)
+
+// page is a part of a list.
+type page[T any] struct {
+	Items []T    `json:"items"`
+	Next  string `json:"next,omitempty" doc:"For the parameter page. It is missing at the end of the list."`
+}
+
+// readPage returns the parameter limit. If the request has a page token, it decodes the position in it into at.
+func readPage(r *api.Request, at any) (limit uint32, err error) {
+	if text := r.Query(pageParam.Name); text != "" {
+		if err := parseToken(r, pageKind(r), text, at); err != nil {
+			return 0, err
+		}
+	}
+	n, err := r.Int(limitParam.Name, pageItemsMax, 1, pageItemsMax)
+	return uint32(n), err
+}
+
+// pageOf converts items. If there are more, after returns the position that follows the last one.
+func pageOf[M, T any](r *api.Request, items []M, convert func(*M) T, more bool, after func(last *M) any) page[T] {
+	p := page[T]{Items: adminjson.List(items, convert)}
+	if more && len(items) > 0 {
+		p.Next = token(r, pageKind(r), after(&items[len(items)-1]))
+	}
+	return p
+}
+
+// pageKind makes a page token valid for one list only.
+func pageKind(r *api.Request) string { return pageToken + " of " + r.URL.Path }
+
+// token makes a token of strings and numbers.
+func token(r *api.Request, kind string, v any) string {
+	payload, _ := json.Marshal(v)
+	return r.Token(kind, payload)
+}
+
+func parseToken(r *api.Request, kind, text string, v any) error {
+	payload, err := r.ParseToken(kind, text)
+	if err == nil && json.Unmarshal(payload, v) != nil {
+		return request.Invalid("the %s was changed; send it back exactly as you got it", kind)
+	}
+	return err
+}

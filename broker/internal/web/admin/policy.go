@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"strconv"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	mediaYAML      = "application/yaml"
+	policyBytesMax = 1 << 20
+)
+
+func policyCalls() []api.Call {
+	return []api.Call{
+		jsonCall(whoAmI, api.Call{Name: "whoAmI", Method: "GET", Path: "/v1/whoami", Right: api.Anybody,
+			Summary: "Show your identity as the broker sees it, and your rights"}),
+		jsonCall(getPolicy, api.Call{Name: "getPolicy", Method: "GET", Path: "/v1/policy", Right: "admin",
+			Summary: "Get the policy in force"}),
+		jsonCall(applyPolicy, api.Call{Name: "applyPolicy", Method: "PUT", Path: "/v1/policy", Right: "admin",
+			Summary: "Compile a policy, run its tests and put it in force", Body: api.Content{mediaYAML: nil},
+			Params: []api.Param{{Name: "expect", Doc: "The version that it replaces. It is required."},
+				{Name: "force", Doc: "Apply it even if it locks you or the last admin out."}},
+			Example: api.Example{Path: "/v1/policy?expect=1", ContentType: mediaYAML, Body: "bindings: []"}}),
+		jsonCall(explainPolicy, api.Call{Name: "explainPolicy", Method: "GET", Path: "/v1/policy/explain",
+			Right: api.Anybody, Summary: "Show what the policy decides, and which line does",
+			Params: []api.Param{{Name: "action", Doc: "publish, subscribe, consume, manage, observe or admin."},
+				{Name: "resource", Doc: "A topic, a pattern, or group:NAME."},
+				{Name: "identity", Doc: "Another identity than yours; it needs admin."}},
+			Example: api.Example{Path: "/v1/policy/explain?action=publish&resource=orders"}}),
+	}
+}
+
+func whoAmI(r *api.Request) (*adminjson.Identity, error) {
+	return ask(r, &protocol.WhoAmI{}, adminjson.IdentityOf)
+}
+
+func policyOf(p *protocol.Policy) adminjson.Policy {
+	return adminjson.Policy{Version: p.Version, ChangedBy: p.ChangedBy, Changed: formatMs(p.ChangedMs),
+		Document: string(p.Document)}
+}
+
+func getPolicy(r *api.Request) (adminjson.Policy, error) {
+	return ask(r, &protocol.PolicyGet{After: protocol.AfterLinearizable}, policyOf)
+}
+
+func applyPolicy(r *api.Request) (none adminjson.Policy, err error) {
+	m := &protocol.PolicyApply{}
+	if m.Expect, err = strconv.ParseUint(r.Query("expect"), 10, 63); err != nil {
+		return none, request.Invalid("expect must be the version that this policy replaces; GET /v1/policy shows it")
+	}
+	if m.Force, err = r.Bool("force"); err != nil {
+		return none, err
+	}
+	if m.Document, err = r.ReadBody(policyBytesMax); err != nil {
+		return none, err
+	}
+	return ask(r, m, policyOf)
+}
+
+func explainPolicy(r *api.Request) (*adminjson.Decision, error) {
+	m := &protocol.PolicyExplain{Identity: r.Query("identity"), Action: r.Query("action"), Resource: r.Query("resource")}
+	return ask(r, m, adminjson.DecisionOf)
+}

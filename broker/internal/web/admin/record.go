@@ -1,0 +1,35 @@
+package admin
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// readRecord reads a body that is one record in JSON.
+func readRecord(r *api.Request) (*recordjson.Line, error) {
+	limits := &r.Session.Caller().Node.Limits
+	body, err := r.ReadBody(2 * limits.RecordBytes) // base64 and escapes make it longer
+	if err != nil {
+		return nil, err
+	}
+	decoder := recordjson.Decoder{HeadersMax: max(limits.HeaderCount, 1)}
+	line, err := decoder.Decode(body)
+	switch {
+	case err != nil:
+		return nil, request.Invalid(`the body must be a record such as {"body":"text"}: %.200s`, err)
+	case line.Expect >= 0:
+		return nil, request.Invalid("this record cannot expect an offset")
+	}
+	return line, nil
+}
+
+// fieldsOf converts one encoded record that the broker has checked, or none.
+func fieldsOf(encoded []byte) recordjson.Fields {
+	var record batch.Record
+	if records := batch.Records(encoded); !records.Next(&record) {
+		return recordjson.Fields{}
+	}
+	return recordjson.FieldsOf(&record)
+}

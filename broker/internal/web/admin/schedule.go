@@ -1,0 +1,102 @@
+package admin
+
+import (
+	"math"
+	"math/rand/v2"
+	"strconv"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func scheduleCalls() []api.Call {
+	pool := make(producerPool, producersKept)
+	return []api.Call{
+		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
+			Right: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
+			Params:  []api.Param{{Name: "due", Doc: "A delay such as 10m or 7d, or a time. It is required."}},
+			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
+		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",
+			Right: api.Filtered, Summary: "List your scheduled records",
+			Params: []api.Param{{Name: "all", Doc: "Of all publishers; it needs admin."}, pageParam, limitParam}}),
+		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Path: "/v1/scheduled/{id}",
+			Right: api.Filtered, Summary: "Cancel a scheduled record; that of another publisher needs admin",
+			Example: api.Example{Path: "/v1/scheduled/0"}}),
+	}
+}
+
+func (pool producerPool) schedule(r *api.Request) (*adminjson.Scheduled, error) {
+	m := &protocol.Schedule{Topic: r.PathValue("topic")}
+	if at, err := time.Parse(time.RFC3339Nano, r.Query("due")); err == nil {
+		m.DueMs = max(at.UnixMilli(), 1)
+	} else if delay, err := position.ParseAge(r.Query("due")); err == nil {
+		m.DelayMs = duration(delay).ms()
+	} else {
+		return nil, request.Invalid("due must be a delay such as 10m, or a time such as 2026-12-24T18:00:00Z")
+	}
+	line, err := readRecord(r)
+	if err != nil {
+		return nil, err
+	}
+	if err := choosePartition(r, m, line); err != nil {
+		return nil, err
+	}
+	p := pool.get()
+	defer pool.put(p)
+	m.Producer, m.Epoch, m.Records = p.id, p.epoch, batch.AppendRecord(nil, &line.Record)
+	return ask(r, m, func(a *protocol.Scheduled) *adminjson.Scheduled {
+		return adminjson.ScheduledOf(&protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition,
+			Due: codec.TimeOf(a.DueMs)})
+	})
+}
+
+// choosePartition takes the partition that the record names, or that of its key, or any.
+func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line) error {
+	resolved, err := mux.Call[*protocol.TopicsResolved](r.Context(), r.Session,
+		&protocol.TopicResolve{Names: []string{m.Topic}, Create: true, After: protocol.AfterLinearizable})
+	if err != nil {
+		return err
+	}
+	t := resolved.Topics[0]
+	m.Incarnation = t.Incarnation
+	switch named := line.PartitionIn(m.Topic); {
+	case named >= 0:
+		m.Partition = uint32(min(named, math.MaxUint32))
+	case line.Key != nil:
+		m.Partition = topic.PartitionFor(line.Key, t.Spec.Partitions)
+	default:
+		m.Partition = rand.N(t.Spec.Partitions)
+	}
+	return nil
+}
+
+func listScheduled(r *api.Request) (none page[*adminjson.Scheduled], err error) {
+	m := &protocol.ScheduleList{After: protocol.AfterLinearizable}
+	if m.Max, err = readPage(r, &m.From); err != nil {
+		return none, err
+	}
+	if m.All, err = r.Bool("all"); err != nil {
+		return none, err
+	}
+	return ask(r, m, func(a *protocol.Schedules) page[*adminjson.Scheduled] {
+		return pageOf(r, a.Records, adminjson.ScheduledOf, a.More,
+			func(last *protocol.ScheduledRecord) any { return last.ID + 1 })
+	})
+}
+
+func cancelScheduled(r *api.Request) (done, error) {
+	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+	if err != nil {
+		return done{}, request.Invalid("%.64q is no id; GET /v1/scheduled lists them", r.PathValue("id"))
+	}
+	return change(r, &protocol.ScheduleCancel{ID: id})
+}

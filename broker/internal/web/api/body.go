@@ -1,0 +1,77 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// jsonBytesMax limits the body that ReadJSON reads.
+const jsonBytesMax = 2 << 20
+
+// ReadBody reads a body of at most this many bytes. It counts against the identity until the handler returns.
+func (r *Request) ReadBody(most int) (body []byte, err error) {
+	size := most
+	switch {
+	case r.ContentLength == 0:
+		return nil, nil
+	case r.ContentLength > int64(most):
+		return nil, bodyTooLarge(most)
+	case r.ContentLength > 0:
+		size = int(r.ContentLength)
+	}
+	r.releaseBody()
+	if r.release, err = r.Session.Reserve(r.Context(), size); err != nil {
+		return nil, err
+	}
+	if r.ContentLength > 0 {
+		body = make([]byte, size)
+		_, err = io.ReadFull(r.Body, body)
+	} else {
+		body, err = io.ReadAll(io.LimitReader(r.Body, int64(most)+1))
+	}
+	switch {
+	case err != nil:
+		return nil, request.Invalid("the body is incomplete: %v; send the request again", err)
+	case len(body) > most:
+		return nil, bodyTooLarge(most)
+	}
+	return body, nil
+}
+
+func bodyTooLarge(most int) error {
+	return &request.Error{Code: protocol.CodeTooLarge, Outcome: protocol.OutcomeRejected,
+		Text: fmt.Sprintf("the body has more than %d bytes, which is the limit of this call; send less", most)}
+}
+
+func (r *Request) releaseBody() {
+	if r.release != nil {
+		r.release()
+		r.release = nil
+	}
+}
+
+// ReadJSON decodes the body into v, whatever its content type. It refuses unknown fields. An empty body leaves v as
+// it is.
+func (r *Request) ReadJSON(v any) error { return r.ReadJSONUpTo(jsonBytesMax, v) }
+
+// ReadJSONUpTo is ReadJSON with another limit in bytes.
+func (r *Request) ReadJSONUpTo(most int, v any) error {
+	body, err := r.ReadBody(most)
+	if err != nil || len(body) == 0 {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if err := d.Decode(v); err != nil {
+		return request.Invalid("the body is not the JSON of this call: %.200s; see %s", err, documentPath)
+	}
+	if _, err := d.Token(); err != io.EOF {
+		return request.Invalid("the body must be one JSON value, but more follows at byte %d", d.InputOffset())
+	}
+	return nil
+}

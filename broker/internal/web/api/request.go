@@ -1,0 +1,106 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+)
+
+// Request is a request with the session of its connection. Its context also ends with the session.
+type Request struct {
+	*http.Request
+	Session *mux.Session
+
+	call    *Call
+	query   url.Values
+	release func() // of the body's reservation; nil = there is none
+}
+
+// parseQuery refuses unknown parameters, so that a misspelt one cannot change what a call does.
+func (r *Request) parseQuery() (err error) {
+	if r.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
+		return request.Invalid("the query is malformed: %v", err)
+	}
+	if len(r.query) == 0 {
+		return nil
+	}
+	var known []string
+	for _, p := range r.call.Params {
+		if p.in() == "query" {
+			known = append(known, p.Name)
+		}
+	}
+	for name := range r.query {
+		if !slices.Contains(known, name) {
+			return request.Invalid("unknown parameter %.64q; this call takes %s", name,
+				cmp.Or(strings.Join(known, ", "), "none"))
+		}
+	}
+	return nil
+}
+
+// Query returns a query parameter, or "".
+func (r *Request) Query(name string) string { return r.query.Get(name) }
+
+// Int returns a query parameter that is a whole number, or missing if there is none.
+func (r *Request) Int(name string, missing, least, most int) (int, error) {
+	if r.Query(name) == "" {
+		return missing, nil
+	}
+	n, err := strconv.Atoi(r.Query(name))
+	if err != nil || n < least || n > most {
+		return 0, request.Invalid("%s must be a number from %d to %d, not %.64q", name, least, most, r.Query(name))
+	}
+	return n, nil
+}
+
+// Duration returns a query parameter such as 500ms or 30s, or missing if there is none.
+func (r *Request) Duration(name string, missing, most time.Duration) (time.Duration, error) {
+	if r.Query(name) == "" {
+		return missing, nil
+	}
+	d, err := time.ParseDuration(r.Query(name))
+	if err != nil || d < 0 || d > most {
+		return 0, request.Invalid("%s must be a duration from 0s to %v, not %.64q", name, most, r.Query(name))
+	}
+	return d, nil
+}
+
+// Bool returns a query parameter that is true or false. A name without a value is true.
+func (r *Request) Bool(name string) (bool, error) {
+	if r.Query(name) == "" {
+		return r.query.Has(name), nil
+	}
+	b, err := strconv.ParseBool(r.Query(name))
+	if err != nil {
+		return false, request.Invalid("%s must be true or false, not %.64q", name, r.Query(name))
+	}
+	return b, nil
+}
+
+// WriteJSON answers with v; see WriteBody.
+func (r *Request) WriteJSON(w http.ResponseWriter, v any) error {
+	var text bytes.Buffer
+	if err := encodeJSON(&text, v); err != nil {
+		return fmt.Errorf("encode the answer to %s: %w", r.call.Name, err)
+	}
+	return r.WriteBody(w, r.call.status(), MediaJSON, text.Bytes())
+}
+
+// WriteBody answers with a whole body. The bytes count against the identity until the client has read them.
+func (r *Request) WriteBody(w http.ResponseWriter, status int, contentType string, body []byte) error {
+	defer r.Session.CountUnsent(len(body))()
+	w.Header().Set("Content-Type", contentType)
+	w.WriteHeader(status)
+	_, err := w.Write(body)
+	return err
+}

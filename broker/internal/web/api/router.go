@@ -1,0 +1,114 @@
+package api
+
+import (
+	"net/http"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Router serves a table of calls.
+type Router struct {
+	routes  *http.ServeMux
+	origins *http.CrossOriginProtection
+	session func(*http.Request) (*mux.Session, error)
+}
+
+// NewRouter builds the routes. sessionOf returns the session of a request's connection, or why it has none.
+func NewRouter(calls []Call, sessionOf func(*http.Request) (*mux.Session, error)) *Router {
+	rt := &Router{routes: http.NewServeMux(), origins: http.NewCrossOriginProtection(), session: sessionOf}
+	for _, c := range calls {
+		rt.routes.HandleFunc(c.Method+" "+c.Path, func(w http.ResponseWriter, r *http.Request) { rt.serve(&c, w, r) })
+	}
+	rt.routes.HandleFunc("/", rt.noRoute)
+	return rt
+}
+
+// HandleFunc adds a route that needs no session.
+func (rt *Router) HandleFunc(pattern string, h http.HandlerFunc) { rt.routes.Handle(pattern, h) }
+
+// ServeHTTP serves a request. The headers keep browsers from storing an answer, running it, or embedding it elsewhere.
+func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
+	rt.routes.ServeHTTP(w, r)
+}
+
+func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
+	r := &Request{Request: hr, call: c}
+	if err := rt.admit(r); err != nil {
+		p := ProblemOf(err)
+		p.Outcome = protocol.OutcomeRejected.String()
+		p.write(w, hr)
+		return
+	}
+	defer r.releaseBody()
+	out := &response{ResponseWriter: w}
+	err := c.Handle(out, r)
+	switch {
+	case err == nil:
+	case out.begun:
+		panic(http.ErrAbortHandler) // the client must not take the response for complete
+	case request.As(err) == nil && hr.Context().Err() != nil:
+		panic(http.ErrAbortHandler) // the connection has ended, which is no incident
+	default:
+		ProblemOf(request.From(r.Session.Caller().Node.Logger, err)).write(w, hr)
+	}
+}
+
+// admit completes a request, or returns why its handler must not run.
+func (rt *Router) admit(r *Request) (err error) {
+	if r.Session, err = rt.session(r.Request); err != nil {
+		return err
+	}
+	caller := r.Session.Caller()
+	if rt.refusesOrigin(r) {
+		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text)
+		return errCrossOrigin
+	}
+	if !r.call.NoQuorum && (r.Session.StatusOnly() || !caller.Node.Authority.Valid()) {
+		return authority.ErrNoQuorum
+	}
+	return r.parseQuery()
+}
+
+// noRoute answers 404, or 405 if the path has other methods.
+func (rt *Router) noRoute(w http.ResponseWriter, r *http.Request) {
+	p := ProblemOf(&request.Error{Code: protocol.CodeNotFound,
+		Text: "there is no such call; GET " + documentPath + " lists the calls"})
+	for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE"} {
+		if _, pattern := rt.routes.Handler(&http.Request{Method: method, URL: r.URL}); pattern != "/" {
+			w.Header().Add("Allow", method)
+			p.Status, p.Title = http.StatusMethodNotAllowed, http.StatusText(http.StatusMethodNotAllowed)
+		}
+	}
+	p.write(w, r)
+}
+
+// response notes whether a handler has begun to answer.
+type response struct {
+	http.ResponseWriter
+	begun bool
+}
+
+func (w *response) WriteHeader(status int) {
+	w.begun = true
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *response) Write(p []byte) (int, error) {
+	w.begun = true
+	return w.ResponseWriter.Write(p)
+}
+
+func (w *response) FlushError() error {
+	w.begun = true
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -1,0 +1,56 @@
+package api
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// A token is text that a client gets and sends back. It is base64url of:
+//
+//	version (1) | length of the cluster id (1) | cluster id | payload | CRC-32 of the kind and all this (4)
+//
+// It is not signed and grants nothing: check its payload like any other input.
+const tokenVersion = 1
+
+// Token wraps a payload. kind is a name for people, such as "page token".
+func (r *Request) Token(kind string, payload []byte) string {
+	return encodeToken(r.clusterID(), kind, payload)
+}
+
+// ParseToken returns the payload of a token of this kind and this cluster.
+func (r *Request) ParseToken(kind, text string) ([]byte, error) {
+	return decodeToken(r.clusterID(), kind, text)
+}
+
+func (r *Request) clusterID() string { return r.Session.Caller().Node.Replica.View().ClusterID() }
+
+func encodeToken(clusterID, kind string, payload []byte) string {
+	b := make([]byte, 0, 2+len(clusterID)+len(payload)+crc32.Size)
+	b = append(append(append(b, tokenVersion, byte(len(clusterID))), clusterID...), payload...)
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, tokenChecksum(kind, b)))
+}
+
+func decodeToken(clusterID, kind, text string) ([]byte, error) {
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	end := len(b) - crc32.Size
+	if err != nil || end < 2 || b[0] != tokenVersion || 2+int(b[1]) > end ||
+		binary.BigEndian.Uint32(b[end:]) != tokenChecksum(kind, b[:end]) {
+		return nil, request.Invalid("%.32q is no valid %s; send it back exactly as you got it", text, kind)
+	}
+	start := 2 + int(b[1])
+	if from := string(b[2:start]); from != clusterID {
+		return nil, &request.Error{Code: protocol.CodeWrongCluster,
+			Text: fmt.Sprintf("the %s is from cluster %q, but this is cluster %q; start again without it", kind, from,
+				clusterID)}
+	}
+	return b[start:end], nil
+}
+
+func tokenChecksum(kind string, b []byte) uint32 {
+	return crc32.Update(crc32.ChecksumIEEE([]byte(kind)), crc32.IEEETable, b)
+}

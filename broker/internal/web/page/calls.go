@@ -1,0 +1,65 @@
+package page
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+)
+
+const mediaForm = "application/x-www-form-urlencoded"
+
+// route is one page.
+type route struct {
+	template string
+	section  string // of the navigation
+	right    string // without it the whole page is refused
+	params   string // of the query
+	example  string // a URL; the path is that of the page
+	form     string // an example of the body; only pages for POST have one
+	load     func(*visit) (any, error)
+}
+
+var routes = []route{
+	{"overview", "Overview", api.Filtered, "", "/", "", loadOverview},
+	{"topics", "Topics", api.Filtered, "q after", "/topics", "", loadTopics},
+	{"topic", "Topics", "subscribe", "name partition by q from before seen", "/topic?name=orders", "", loadTopic},
+	{"record", "Topics", "subscribe", "topic partition offset as", "/record?topic=orders&offset=0", "", loadRecord},
+	{"groups", "Groups", api.Filtered, "q after", "/groups", "", loadGroups},
+	{"group", "Groups", "consume", "name at done count", "/group?name=billing", "", loadGroup},
+	{"record", "Groups", "consume", "group at as", "/dead-letter?group=billing&at=1.0", "", loadDeadLetter},
+	{"confirm", "Groups", "consume", "group op at", "/confirm?group=billing&op=replay", "", loadConfirm},
+	{"confirm", "Groups", "manage", "group op", "/confirm?group=billing&op=replay", "items=1.0.0.0", settleDead},
+	{"clients", "Clients", api.Filtered, "q", "/clients", "", loadClients},
+	{"policy", "Policy", api.Filtered, "identity verb resource", "/policy", "", loadPolicy},
+	{"draft", "Policy", "admin", "", "/draft", "", newDraft},
+	{"draft", "Policy", "admin", "", "/draft", "version=1&document=", submitDraft},
+}
+
+// Calls returns the pages and their files.
+func Calls() []api.Call {
+	calls := []api.Call{{Name: "page file", Method: http.MethodGet, Path: "/static/{file}", Right: api.Anybody,
+		NoQuorum: true, Example: api.Example{Path: "/static/page.css"}, Handle: serveFile}}
+	for _, r := range routes {
+		calls = append(calls, r.call())
+	}
+	return calls
+}
+
+func (r route) call() api.Call {
+	// Without a quorum, a page explains that in HTML: see visit.load.
+	c := api.Call{Method: http.MethodGet, Right: r.right, NoQuorum: true, Example: api.Example{Path: r.example},
+		Handle: r.serve}
+	if c.Path, _, _ = strings.Cut(r.example, "?"); c.Path == "/" {
+		c.Path = "/{$}"
+	}
+	if r.form != "" {
+		c.Method, c.Body = http.MethodPost, api.Content{mediaForm: nil}
+		c.Example.ContentType, c.Example.Body = mediaForm, r.form
+	}
+	for name := range strings.FieldsSeq(r.params) {
+		c.Params = append(c.Params, api.Param{Name: name})
+	}
+	c.Name = "page " + c.Method + " " + c.Path
+	return c
+}

@@ -1,0 +1,73 @@
+package page
+
+import (
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// confirmRecordsMax is what one DEAD_SETTLE takes.
+const confirmRecordsMax = 1_000
+
+var deadOps = map[string]uint8{"replay": protocol.DeadReplay, "purge": protocol.DeadPurge}
+
+// confirmPage asks before a replay or a purge. Its form names each record, so records that die later are not affected.
+type confirmPage struct {
+	Group, Op string
+	Items     []string
+	Gone      int // cannot be replayed
+	More      bool
+}
+
+func loadConfirm(v *visit) (any, error) {
+	p := &confirmPage{Group: v.Query("group"), Op: v.Query("op")}
+	if deadOps[p.Op] == 0 {
+		return nil, request.Invalid("op must be replay or purge")
+	}
+	if at := v.Query("at"); at != "" {
+		row, err := findDead(v, p.Group, at)
+		if err == nil {
+			p.add(row)
+		}
+		return p, err
+	}
+	l, err := listDead(v, protocol.DeadList{Group: p.Group, Max: confirmRecordsMax}, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range l.Rows {
+		p.add(&row)
+	}
+	p.More = l.Next != ""
+	return p, nil
+}
+
+func (p *confirmPage) add(r *deadRow) {
+	if p.Op == "replay" && r.ID == 0 {
+		p.Gone++
+		return
+	}
+	p.Items = append(p.Items, formatPosition(int64(r.ID), r.Offset, int64(r.DeadLetterID), r.DeadLetterOffset))
+}
+
+func settleDead(v *visit) (any, error) {
+	m := &protocol.DeadSettle{Group: v.Query("group"), Op: deadOps[v.Query("op")]}
+	for _, item := range strings.SplitN(v.form.Get("items"), " ", confirmRecordsMax) {
+		n, err := parsePosition(item, 4)
+		if err != nil {
+			return nil, err
+		}
+		m.Items = append(m.Items,
+			protocol.DeadItem{ID: uint64(n[0]), Offset: n[1], DeadLetterID: uint64(n[2]), DeadLetterOffset: n[3]})
+	}
+	answer, err := call[*protocol.DeadRecords](v, m)
+	if err != nil {
+		return nil, err
+	}
+	if !v.caller.Subject().DecideGroup(topic.Name(m.Group)).Allow { // the group's page would look like a refusal
+		return redirect("groups"), nil
+	}
+	return redirect(link("group", "name", m.Group, "done", v.Query("op"), "count", answer.Count)), nil
+}

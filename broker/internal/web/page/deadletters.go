@@ -1,0 +1,82 @@
+package page
+
+import (
+	"cmp"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// deadRequestsMax limits the search in a dead-letter topic that other groups have filled.
+const deadRequestsMax = 16
+
+type deadList struct {
+	Rows   []deadRow
+	Next   string // position; "" = there are no more
+	Hidden bool   // the caller may not consume all topics of the group
+}
+
+type deadRow struct {
+	protocol.DeadRecord
+	At string // its position in the list
+}
+
+// listDead returns up to m.Max dead records from a position on; "" is the start.
+func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error) {
+	at, err := parsePosition(cmp.Or(position, "0.0"), 2)
+	if err != nil {
+		return nil, err
+	}
+	m.ID, m.Offset = uint64(at[0]), at[1]
+	l := &deadList{}
+	for i := 0; i < deadRequestsMax && m.Max > 0; i++ {
+		answer, err := call[*protocol.DeadRecords](v, new(m))
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range answer.Records {
+			l.Rows = append(l.Rows, newDeadRow(r))
+		}
+		if l.Hidden = answer.Hidden; !answer.More {
+			return l, nil
+		}
+		m.ID, m.Offset, m.Max = answer.ID, answer.Offset, m.Max-uint32(len(answer.Records))
+	}
+	l.Next = formatPosition(int64(m.ID), m.Offset)
+	return l, nil
+}
+
+func newDeadRow(r protocol.DeadRecord) deadRow {
+	if r.DeadLetterID != 0 {
+		return deadRow{r, formatPosition(int64(r.DeadLetterID), r.DeadLetterOffset)}
+	}
+	return deadRow{r, formatPosition(int64(r.ID), r.Offset)}
+}
+
+// findDead returns the dead record at exactly this position, with its body.
+func findDead(v *visit, group, position string) (*deadRow, error) {
+	l, err := listDead(v, protocol.DeadList{Group: group, Max: 1, Bodies: true}, position)
+	if err != nil {
+		return nil, err
+	}
+	if len(l.Rows) == 0 || l.Rows[0].At != position {
+		return nil, notFound("there is no such dead letter; it may have been replayed or purged")
+	}
+	return &l.Rows[0], nil
+}
+
+func loadDeadLetter(v *visit) (any, error) {
+	group := v.Query("group")
+	d, err := findDead(v, group, v.Query("at"))
+	if err != nil {
+		return nil, err
+	}
+	var r batch.Record
+	if records := batch.Records(d.Record); !records.Next(&r) {
+		return nil, notFound("compaction has removed this record; it can only be purged")
+	}
+	p := &recordPage{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, TimeMs: d.PublishedMs,
+		Publisher: d.Publisher, Reason: d.Reason, URL: link("dead-letter", "group", group, "at", d.At),
+		Back: link("group", "name", group), Confirm: link("confirm", "group", group, "at", d.At)}
+	return p.show(&r, v.Query("as")), nil
+}

@@ -1,0 +1,134 @@
+package page
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// draftPage is a changed copy of the policy. It lives only in the browser's form.
+type draftPage struct {
+	Document string
+	Version  uint64 // that it replaces
+	Checked  string // hash of the document, if it may be applied
+	Errors   policy.Errors
+	Problem  *problem  // of applying it
+	Question *question // nil = the document does not compile, or was not checked yet
+
+	Changes            []change
+	Changed, Connected int // identities
+	Missing            *problem
+}
+
+// change is how the rules of one identity differ.
+type change struct {
+	Identity       string
+	Added, Removed []string
+}
+
+func newDraft(v *visit) (any, error) {
+	current, _, err := currentPolicy(v)
+	if err != nil {
+		return nil, err
+	}
+	return &draftPage{Document: string(current.Document), Version: current.Version}, nil
+}
+
+// submitDraft checks a document. It applies one only if the caller has seen the check of exactly this text.
+func submitDraft(v *visit) (any, error) {
+	_, current, err := currentPolicy(v)
+	if err != nil {
+		return nil, err
+	}
+	p := &draftPage{Document: strings.ReplaceAll(v.form.Get("document"), "\r\n", "\n")} // browsers send CRLF
+	if p.Version, err = strconv.ParseUint(v.form.Get("version"), 10, 64); err != nil {
+		return nil, request.Invalid("the form does not say which version of the policy it replaces")
+	}
+	p.check(v, current)
+	switch confirmed := v.form.Get("apply"); {
+	case confirmed == "" || p.Checked == "":
+	case confirmed != p.Checked:
+		p.Problem = &problem{Title: "Not applied", Text: "You changed the document after the check. Review it again."}
+	default:
+		_, err := call[*protocol.Policy](v, &protocol.PolicyApply{Expect: p.Version, Document: []byte(p.Document)})
+		if err == nil {
+			return redirect("policy"), nil
+		}
+		p.Problem = problemOf(err)
+	}
+	return p, nil
+}
+
+func (p *draftPage) check(v *visit, current *policy.Policy) {
+	if current.Version() != p.Version {
+		p.addError(0, "version %d was applied in the meantime; make your changes in a new copy", current.Version())
+	}
+	next, err := policy.Compile([]byte(p.Document), p.Version+1)
+	if err != nil {
+		list, _ := errors.AsType[policy.Errors](err)
+		for _, e := range list {
+			p.addError(e.Line, "%v", e)
+		}
+		return
+	}
+	for _, failure := range next.Test() {
+		p.addError(failure.Line, "test fails: %v", failure)
+	}
+	if err := next.LocksOut(current, v.frame.Identity, session.Connection(&v.caller.Peer)); err != nil {
+		p.addError(0, "%v; only waxwing policy apply --force does that", err)
+	}
+	if len(p.Errors) == 0 {
+		p.Checked = fmt.Sprintf("%x", sha256.Sum256([]byte(p.Document)))
+	}
+	identities, missing := connectedIdentities(v)
+	p.Question, p.Connected, p.Missing = newQuestion(v, v.form, identities), len(identities), missing
+	p.Question.answer(next.For(p.Question.Identity), p.Document)
+	for _, id := range identities {
+		p.compare(id, rulesOf(current.For(id)), rulesOf(next.For(id)))
+	}
+}
+
+func (p *draftPage) addError(line int, format string, args ...any) {
+	p.Errors = append(p.Errors, policy.Error{Line: line, Text: fmt.Sprintf(format, args...)})
+}
+
+func (p *draftPage) compare(identity string, before, after map[string]bool) {
+	if maps.Equal(before, after) {
+		return
+	}
+	if p.Changed++; len(p.Changes) < listRows {
+		p.Changes = append(p.Changes, change{identity, without(after, before), without(before, after)})
+	}
+}
+
+// rulesOf returns the rules and requirements of an identity, without their places in the document.
+func rulesOf(s *policy.Subject) map[string]bool {
+	rules := map[string]bool{}
+	for _, r := range s.Rights() {
+		effect := "deny"
+		if r.Allow {
+			effect = "allow"
+		}
+		rules[fmt.Sprintf("%s %v %s", effect, r.Verb, r.Pattern)] = true
+	}
+	if s.Requirements().HybridKex {
+		rules["require a post-quantum key exchange"] = true
+	}
+	if age := s.Requirements().MaxAge(); age > 0 {
+		rules["require a certificate younger than "+age.String()] = true
+	}
+	return rules
+}
+
+func without(all, except map[string]bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(rule string) bool { return except[rule] })
+}

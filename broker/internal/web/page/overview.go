@@ -1,0 +1,122 @@
+package page
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	rankingRows   = 6
+	behindEntries = 1_000 // a node with more lag needs attention
+)
+
+type overviewPage struct {
+	Nodes          []nodeCard
+	Unhealthy      int
+	NodesProblem   *problem
+	Unavailable    *problem // why there is nothing but the nodes
+	Charts         []chart
+	HasTopics      bool
+	Topics, Groups ranking
+	MoreGroups     bool // some were not measured
+}
+
+type nodeCard struct {
+	protocol.MemberInfo
+	RoleName    string
+	Warning     string
+	FreePercent uint64
+}
+
+// ranking holds the names with the highest values, the highest first.
+type ranking []ranked
+
+type ranked struct {
+	Name  topic.Name
+	Value float64
+}
+
+func (r *ranking) add(name topic.Name, value float64) {
+	entry := ranked{name, value}
+	at, _ := slices.BinarySearchFunc(*r, entry, func(a, b ranked) int {
+		return cmp.Or(cmp.Compare(b.Value, a.Value), cmp.Compare(a.Name, b.Name))
+	})
+	*r = slices.Insert(*r, at, entry)[:min(len(*r)+1, rankingRows)]
+}
+
+func loadOverview(v *visit) (any, error) {
+	first, err := call[*protocol.Topics](v, &protocol.TopicList{Max: 1})
+	if err != nil {
+		return nil, err
+	}
+	p := newOverview(v)
+	p.HasTopics = len(first.Topics) > 0
+	report := manage.Activity(v.caller)
+	if p.NodesProblem == nil {
+		p.Charts = charts(report.History, v.frame.Node)
+	}
+	for name, rate := range report.Rates {
+		p.Topics.add(name, rate)
+	}
+	manage.GroupLags(v.caller, "", matcher(""), func(g manage.GroupLag) bool {
+		p.Groups.add(topic.Name(g.Name), float64(g.Lag))
+		p.MoreGroups = !g.Complete
+		return g.Complete
+	})
+	return p, nil
+}
+
+// loadNodesOnly is the overview of a node that serves no clients.
+func loadNodesOnly(v *visit, why error) (any, error) {
+	p := newOverview(v)
+	if p.NodesProblem != nil {
+		return nil, why
+	}
+	p.Unavailable = problemOf(why)
+	return p, nil
+}
+
+func newOverview(v *visit) *overviewPage {
+	v.updateLive()
+	p := &overviewPage{NodesProblem: v.lacks(policy.Observe)}
+	if p.NodesProblem != nil {
+		return p
+	}
+	status, err := call[*protocol.Cluster](v, &protocol.ClusterStatus{})
+	if err != nil {
+		p.NodesProblem = problemOf(err)
+		return p
+	}
+	for _, m := range status.Members {
+		if m.Role == protocol.MemberRemoved {
+			continue
+		}
+		card := nodeCard{m, roleNames[m.Role], nodeWarning(&m), 100 * m.Figures.DiskFree / max(m.Figures.DiskTotal, 1)}
+		if p.Nodes = append(p.Nodes, card); card.Warning != "" {
+			p.Unhealthy++
+		}
+	}
+	return p
+}
+
+var roleNames = map[protocol.MemberRole]string{protocol.MemberLeader: "leader", protocol.MemberFollower: "follower",
+	protocol.MemberLearner: "learner"}
+
+func nodeWarning(m *protocol.MemberInfo) string {
+	switch f := &m.Figures; {
+	case m.Error != "":
+		return "No answer"
+	case f.Leader == "":
+		return "No leader"
+	case f.DiskFree < f.DiskGuard:
+		return "Disk full"
+	case f.ToFetch > 0 || f.Lag > behindEntries:
+		return "Catching up"
+	}
+	return ""
+}

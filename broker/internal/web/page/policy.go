@@ -1,0 +1,103 @@
+package page
+
+import (
+	"cmp"
+	"net/url"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// suggestionsMax limits the identities that the form offers, and the rules that it lists.
+const suggestionsMax = 500
+
+type policyPage struct {
+	*protocol.Policy // nil with Problem
+	Problem          *problem
+	Lines            []policyLine
+	Question         *question
+}
+
+type policyLine struct {
+	Number  int
+	Text    string
+	Decides bool
+}
+
+// question is the form of the simulator, with its answer.
+type question struct {
+	Identity, Verb, Resource string
+	Identities               []string // to pick from
+	Own                      bool     // the field stays empty, so that the browser offers all identities
+	HasDocument              bool
+	Decision                 *policy.Decision
+	Source                   string // the line that decides
+	Error                    error
+	Rights                   []policy.Right
+	MoreRights               int
+	Requirements             policy.Requirements
+}
+
+func newQuestion(v *visit, form url.Values, identities []string) *question {
+	q := &question{Identity: cmp.Or(strings.TrimSpace(form.Get("identity")), v.frame.Identity), Verb: form.Get("verb"),
+		Resource: strings.TrimSpace(form.Get("resource")), Identities: identities[:min(len(identities), suggestionsMax)]}
+	q.Own = q.Identity == v.frame.Identity
+	return q
+}
+
+// answer lists the rights of the identity, and decides the question if it is complete.
+func (q *question) answer(subject *policy.Subject, document string) {
+	rights := subject.Rights()
+	q.Rights, q.MoreRights = rights[:min(len(rights), suggestionsMax)], max(0, len(rights)-suggestionsMax)
+	q.Requirements, q.HasDocument = subject.Requirements(), document != ""
+	verb, err := policy.ParseVerb(q.Verb)
+	if err != nil || verb.HasResource() && q.Resource == "" {
+		return
+	}
+	if !verb.HasResource() {
+		q.Resource = ""
+	}
+	d, err := subject.Explain(verb, q.Resource)
+	if q.Error = err; err != nil {
+		return
+	}
+	q.Decision = &d
+	if lines := strings.Split(document, "\n"); d.Line > 0 && d.Line <= len(lines) {
+		q.Source = strings.TrimSpace(lines[d.Line-1])
+	}
+}
+
+// currentPolicy needs the right admin.
+func currentPolicy(v *visit) (*protocol.Policy, *policy.Policy, error) {
+	answer, err := call[*protocol.Policy](v, &protocol.PolicyGet{})
+	if err != nil {
+		return nil, nil, err
+	}
+	compiled, err := policy.Compile(answer.Document, answer.Version)
+	if err != nil {
+		return nil, nil, request.Invalid("the policy in force does not compile: %v", err)
+	}
+	return answer, compiled, nil
+}
+
+func loadPolicy(v *visit) (any, error) {
+	identities, _ := connectedIdentities(v)
+	q := newQuestion(v, v.URL.Query(), identities)
+	if lacks := v.lacks(policy.Admin); lacks != nil && q.Own {
+		q.answer(v.caller.Subject(), "")
+		return &policyPage{Problem: lacks, Question: q}, nil
+	}
+	current, compiled, err := currentPolicy(v)
+	if err != nil {
+		return nil, err
+	}
+	p := &policyPage{Policy: current, Question: q}
+	q.answer(compiled.For(q.Identity), string(current.Document))
+	for text := range strings.Lines(string(current.Document)) {
+		n := len(p.Lines) + 1
+		p.Lines = append(p.Lines, policyLine{n, strings.TrimRight(text, "\r\n"), q.Decision != nil && q.Decision.Line == n})
+	}
+	return p, nil
+}

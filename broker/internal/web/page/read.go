@@ -1,0 +1,116 @@
+package page
+
+import (
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	readBytesMax     = 64 << 20 // for one page
+	firstCreditBytes = 16 << 10
+	creditBytes      = 256 << 10
+	creditRecords    = 1 << 40 // only bytes limit a read
+)
+
+var errReadLimit = errors.New("the page has read as much as it may")
+
+// topicReader reads ranges of a topic, each through a subscription of the caller.
+type topicReader struct {
+	visit *visit
+	topic *protocol.TopicInfo
+	bytes int // read so far
+}
+
+// recordFunc gets a record that is valid during the call, and returns whether it wants more.
+type recordFunc func(offset int64, b *batch.Meta, r *batch.Record) bool
+
+// read passes the records from..end-1 of a partition to f.
+func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) error {
+	v := t.visit
+	stream := v.Session.NewStream()
+	defer stream.Close()
+	_, err := stream.Open(v.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
+		HasPartition: true, OnlyPartition: partition, CreditBytes: firstCreditBytes, CreditRecords: creditRecords,
+		After: v.caller.Node.Replica.View().Applied(), // a record is known before it is readable
+		Cursors: []protocol.Cursor{{Topic: t.topic.Name, Partition: partition, Incarnation: t.topic.Incarnation,
+			Offset: from}}})
+	r := offsetRange{from, end, f}
+	for extra := creditBytes; err == nil && r.from < r.end; extra = 0 {
+		if t.bytes >= readBytesMax {
+			return errReadLimit
+		}
+		var m protocol.Message
+		var used int
+		if m, err = stream.Next(v.ctx); err == nil {
+			used, err = r.take(m)
+		}
+		if t.bytes += max(used, firstCreditBytes); err == nil && r.from < r.end {
+			stream.Credit(used + extra)
+		}
+	}
+	return err
+}
+
+// offsetRange is what a read still waits for.
+type offsetRange struct {
+	from, end int64
+	f         recordFunc
+}
+
+// take handles one message of the subscription, and returns the credit that it has used.
+func (r *offsetRange) take(m protocol.Message) (used int, err error) {
+	switch m := m.(type) {
+	case *protocol.Event:
+		if m.Type != protocol.EventGap {
+			return 0, notFound("the topic cannot be read any more: " + m.Text)
+		}
+		r.from = max(r.from, int64(m.Value))
+	case *protocol.Deliver:
+		for _, part := range m.Parts {
+			if err := r.takeBatches(part.Batches, m.TimeMs); err != nil {
+				return 0, err
+			}
+			used += len(part.Batches)
+			r.from = max(r.from, part.Next)
+		}
+	}
+	return used, nil
+}
+
+func (r *offsetRange) takeBatches(batches []byte, nowMs int64) (err error) {
+	var b batch.Batch
+	for len(batches) > 0 && r.from < r.end && err == nil {
+		if batches, err = batch.Parse(batches, &b); err != nil {
+			return err
+		}
+		err = b.Each(func(offset topic.Offset, record *batch.Record, _ []byte) bool {
+			at := int64(offset)
+			if at >= r.end || at >= r.from && !b.Expired(record, nowMs) && !r.f(at, &b.Meta, record) {
+				r.from = r.end
+			}
+			return r.from < r.end
+		})
+	}
+	return err
+}
+
+// offsetsAt returns the first offset at or after a time, for partitions that are all or one of the topic's.
+func (t *topicReader) offsetsAt(unixMs int64, partitions []protocol.PartitionInfo) ([]int64, error) {
+	stream, first := t.visit.Session.NewStream(), partitions[0].Partition
+	defer stream.Close()
+	answer, err := stream.Open(t.visit.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
+		Start: protocol.StartTime, Value: unixMs, HasPartition: len(partitions) == 1, OnlyPartition: first})
+	if err != nil {
+		return nil, err
+	}
+	offsets := make([]int64, len(partitions))
+	for _, a := range answer.(*protocol.Subscribed).Assignments {
+		if i := int(a.Partition - first); i < len(offsets) {
+			offsets[i] = a.Start
+		}
+	}
+	return offsets, nil
+}

@@ -1,0 +1,108 @@
+package page
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// How much of a body is shown. All of it can be downloaded.
+const (
+	textBytesMax = 64 << 10
+	hexBytesMax  = 4 << 10
+)
+
+type recordPage struct {
+	Topic          string
+	Partition      uint32
+	Offset, TimeMs int64
+	Publisher      string
+	PolicyVersion  uint64 // 0 = not known
+	Origin         *batch.Origin
+	Reason         string // why it is dead
+	URL, Back      string
+	Confirm        string // URL for replay and purge
+	Commands       []string
+
+	Key       string
+	Headers   [][2]string
+	TTL       time.Duration
+	EventTime time.Time
+	Bytes     uint64
+	Tombstone bool
+	As        string // json, text or hex
+	JSON      *jsonNode
+	Text      string
+	Shortened bool
+}
+
+func loadRecord(v *visit) (data any, err error) {
+	reader, err := readableTopic(v, v.Query("topic"))
+	if err != nil {
+		return nil, err
+	}
+	name, partitions := reader.topic.Name, reader.topic.Partitions
+	partition, err := v.Int("partition", 0, 0, len(partitions)-1)
+	if err != nil {
+		return nil, err
+	}
+	offset, err := v.Int("offset", 0, 0, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	p := &recordPage{Topic: name, Partition: uint32(partition), Offset: int64(offset), Back: link("topic", "name", name),
+		URL:      link("record", "topic", name, "partition", partition, "offset", offset),
+		Commands: readCommands(v.Host, name, strconv.Itoa(partition), strconv.Itoa(offset), 1)}
+	if p.Offset < partitions[partition].Next {
+		err = reader.read(p.Partition, p.Offset, p.Offset+1, func(_ int64, b *batch.Meta, r *batch.Record) bool {
+			p.TimeMs, p.Publisher, p.PolicyVersion, p.Origin = b.TimeMs, b.Publisher, b.PolicyVersion, b.Origin
+			data = p.show(r, v.Query("as"))
+			return false
+		})
+	}
+	if data == nil && err == nil {
+		err = notFound("there is no record at this offset; it may have expired or been deleted")
+	}
+	return data, err
+}
+
+// show returns the page with a record's contents, or its body as a download.
+func (p *recordPage) show(r *batch.Record, as string) any {
+	if as == "file" {
+		return download(bytes.Clone(r.Body))
+	}
+	p.Key, p.TTL, p.EventTime = oneLine(r.Key, 1024), r.TTL, r.EventTime
+	for _, h := range r.Headers {
+		p.Headers = append(p.Headers, [2]string{oneLine([]byte(h.Name), 256), oneLine(h.Value, 1024)})
+	}
+	p.Bytes, p.Tombstone, p.JSON = uint64(len(r.Body)), r.Body == nil, parseJSON(r.Body)
+	switch {
+	case as == "" && p.JSON != nil:
+		p.As = "json"
+	case as == "hex", as == "" && isBinary(r.Body):
+		p.As, p.Text, p.Shortened = "hex", hexDump(r.Body[:min(len(r.Body), hexBytesMax)]), len(r.Body) > hexBytesMax
+	default:
+		p.As, p.Text = "text", visible(r.Body, textBytesMax, "\n\t")
+		p.Shortened = len(p.Text) > textBytesMax
+	}
+	return p
+}
+
+// readCommands returns a waxwing command and a curl command that read the same records.
+func readCommands(host, name, partition, from string, count int) []string {
+	flags := fmt.Sprintf("--from %s -n %d", from, count)
+	if partition != "" {
+		flags += " --partition " + partition
+	}
+	if strings.HasPrefix(name, "-") {
+		flags += " --"
+	}
+	url := link("https://"+host+"/v1/topics/"+name+"/records", "partition", partition, "from", from, "limit", count)
+	return []string{"waxwing sub " + flags + " " + name,
+		"curl --cert me.crt --key me.key --cacert roots.crt '" + strings.ReplaceAll(url, "'", "%27") + "'"}
+}

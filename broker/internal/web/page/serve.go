@@ -1,0 +1,113 @@
+package page
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"embed"
+	"fmt"
+	"html/template"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+//go:embed templates static
+var files embed.FS
+
+// templates are parsed on first use, so that commands start fast.
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("").Funcs(functions).ParseFS(files, "templates/*.html"))
+})
+
+const loadTimeout = 25 * time.Second
+
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
+
+// Answers that are no HTML.
+type (
+	redirect string // a relative URL
+	download []byte
+)
+
+// problem is an error as a page shows it.
+type problem struct {
+	Title, Text string
+	Denied      bool
+	Decision    policy.Decision
+	status      int
+}
+
+func problemOf(err error) *problem {
+	a := api.ProblemOf(err)
+	p := &problem{Title: http.StatusText(a.Status), Text: a.Detail, status: a.Status}
+	switch fail := request.As(err); {
+	case fail == nil:
+	case fail.Code == protocol.CodeDenied:
+		p.Title, p.Denied, p.Decision = "The policy denies this", true, fail.Decision
+	case fail.Outcome == protocol.OutcomeUnknown:
+		p.Title = "The outcome is unknown"
+	}
+	return p
+}
+
+func notFound(text string) error { return &request.Error{Code: protocol.CodeNotFound, Text: text} }
+
+func (r route) serve(w http.ResponseWriter, req *api.Request) error {
+	setSecurityHeaders(w.Header())
+	ctx, cancel := context.WithTimeout(req.Context(), loadTimeout)
+	defer cancel()
+	v := newVisit(ctx, req, r.section)
+	data, err := v.load(r)
+	if err != nil {
+		p := problemOf(err)
+		v.frame.Live = ""
+		return v.render(w, p.status, "error", p)
+	}
+	switch data := data.(type) {
+	case redirect:
+		w.Header().Set("Location", string(data)) // http.Redirect would make it absolute
+		w.WriteHeader(http.StatusSeeOther)
+		return nil
+	case download:
+		w.Header().Set("Content-Disposition", `attachment; filename="record.bin"`)
+		return v.WriteBody(w, http.StatusOK, "application/octet-stream", data)
+	}
+	return v.render(w, http.StatusOK, r.template, data)
+}
+
+// setSecurityHeaders adds to the headers of api.Router.
+func setSecurityHeaders(h http.Header) {
+	h.Set("Content-Security-Policy", contentSecurityPolicy)
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+}
+
+func (v *visit) render(w http.ResponseWriter, status int, name string, data any) error {
+	var html bytes.Buffer
+	v.frame.Page = data
+	if err := templates().ExecuteTemplate(&html, name+".html", &v.frame); err != nil {
+		return fmt.Errorf("render page: %w", err)
+	}
+	return v.WriteBody(w, status, "text/html; charset=utf-8", html.Bytes())
+}
+
+func serveFile(w http.ResponseWriter, r *api.Request) error {
+	name := r.PathValue("file")
+	content, err := files.ReadFile("static/" + name)
+	if err != nil {
+		return notFound("the page has no such file")
+	}
+	setSecurityHeaders(w.Header())
+	w.Header().Set("Cache-Control", "no-cache")
+	w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sha256.Sum256(content)))
+	http.ServeContent(w, r.Request, name, time.Time{}, bytes.NewReader(content))
+	return nil
+}

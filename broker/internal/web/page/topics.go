@@ -1,0 +1,70 @@
+package page
+
+import (
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// listRows is the length of the lists of topics, groups, partitions and clients.
+const listRows = 100
+
+// list is one page of topics or groups.
+type list[Row any] struct {
+	Search string
+	Rows   []Row
+	Next   string // URL; "" = this is the last page
+}
+
+// matcher finds names by a pattern with wildcards, or by a part of the name.
+func matcher(search string) func(topic.Name) bool {
+	search = strings.TrimSpace(search)
+	if pattern, err := topic.ParsePattern(search); err == nil && strings.ContainsAny(search, "*>") {
+		return pattern.Match
+	}
+	search = strings.ToLower(search)
+	return func(name topic.Name) bool { return strings.Contains(strings.ToLower(string(name)), search) }
+}
+
+type topicFacts struct {
+	protocol.TopicInfo
+	Retained int64 // offsets; a compacted topic has fewer records
+	Appended int64
+	Rate     float64
+}
+
+func factsOf(info protocol.TopicInfo, rates map[topic.Name]float64) topicFacts {
+	f := topicFacts{TopicInfo: info, Rate: rates[topic.Name(info.Name)]}
+	for _, p := range info.Partitions {
+		f.Retained += p.Next - p.Low
+		f.Appended += p.Next
+	}
+	return f
+}
+
+func loadTopics(v *visit) (any, error) {
+	v.updateLive()
+	p := &list[topicFacts]{Search: v.Query("q")}
+	match, rates := matcher(p.Search), manage.Activity(v.caller).Rates
+	for after := v.Query("after"); ; {
+		answer, err := call[*protocol.Topics](v, &protocol.TopicList{From: after})
+		if err != nil {
+			return nil, err
+		}
+		for _, info := range answer.Topics {
+			if match(topic.Name(info.Name)) {
+				if len(p.Rows) == listRows {
+					p.Next = link("topics", "q", p.Search, "after", after)
+					return p, nil
+				}
+				p.Rows = append(p.Rows, factsOf(info, rates))
+			}
+			after = info.Name
+		}
+		if !answer.More {
+			return p, nil
+		}
+	}
+}

@@ -1,0 +1,109 @@
+package page
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	// workBytes of the identity's budget are reserved while a page is built, which bounds its pages in progress.
+	workBytes    = 1 << 20
+	formBytesMax = 4 * policy.DocumentBytesMax
+)
+
+// visit is one request for a page.
+type visit struct {
+	*api.Request
+	ctx    context.Context // of the request, with a time limit
+	caller *session.Caller
+	form   url.Values // the body of a POST
+	frame  frame
+}
+
+// frame is what the layout shows around a page.
+type frame struct {
+	Title, Section        string
+	Cluster, Node, Leader string
+	Identity              string
+	ExpiresMs             int64
+	Live                  string // the URL from which the script updates the page; "" = none
+	Page                  any
+}
+
+func newVisit(ctx context.Context, r *api.Request, section string) *visit {
+	c := r.Session.Caller()
+	leader, _ := c.Node.Replica.Leader()
+	return &visit{Request: r, ctx: ctx, caller: c, frame: frame{Title: section, Section: section,
+		Cluster: c.Node.Replica.View().ClusterID(), Node: c.Node.ID, Leader: leader,
+		Identity: string(c.Peer.Principal), ExpiresMs: c.Lifetime.ExpiresMs()}}
+}
+
+// load returns the data of a page.
+func (v *visit) load(r route) (any, error) {
+	if v.Method == http.MethodPost {
+		if err := v.readForm(); err != nil {
+			return nil, err
+		}
+	} else {
+		release, err := v.Session.Reserve(v.ctx, workBytes)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+	}
+	if err := v.checkSession(); err != nil {
+		if r.template == "overview" {
+			return loadNodesOnly(v, err)
+		}
+		return nil, err
+	}
+	return r.load(v)
+}
+
+// checkSession fails while the caller's rights may be outdated, and waits while it has too much left to read. It is for
+// the parts of pages that send no request of their own.
+func (v *visit) checkSession() error {
+	if v.Session.StatusOnly() {
+		return authority.ErrNoQuorum
+	}
+	_, err := call[*protocol.Identity](v, &protocol.WhoAmI{})
+	return err
+}
+
+func (v *visit) readForm() error {
+	body, err := v.ReadBody(formBytesMax)
+	if err != nil {
+		return err
+	}
+	if v.form, err = url.ParseQuery(string(body)); err != nil {
+		return request.Invalid("the form is malformed: %v", err)
+	}
+	return nil
+}
+
+// call sends a request through the caller's session.
+func call[A protocol.Message](v *visit, m protocol.Message) (A, error) {
+	return mux.Call[A](v.ctx, v.Session, m)
+}
+
+// updateLive makes the script load this page again and again.
+func (v *visit) updateLive() { v.frame.Live = "." + v.URL.RequestURI() }
+
+// lacks explains why a part of a page is left out, or returns nil. Sending the part's request instead would write a
+// denial into the audit log with every live update.
+func (v *visit) lacks(verb policy.Verb) *problem {
+	d := v.caller.Subject().Has(verb)
+	if d.Allow {
+		return nil
+	}
+	return &problem{Title: "This needs the right " + verb.String(), Text: d.Reason, Denied: true, Decision: d}
+}

@@ -1,0 +1,86 @@
+package records
+
+import (
+	"net/http"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+)
+
+const path = "/v1/topics/{topic}/records"
+
+// Calls returns the calls of this package.
+func Calls() []api.Call { return []api.Call{publishCall(), readCall()} }
+
+func publishCall() api.Call {
+	header := func(name, doc string) api.Param { return api.Param{Name: name, In: "header", Doc: doc} }
+	return api.Call{
+		Name: "publishRecords", Method: http.MethodPost, Path: path, Right: "publish",
+		Handle:  publish,
+		Summary: "Publish the body as one record, a CloudEvent, or one record for each line",
+		Params: []api.Param{
+			header(headerIdempotency, "A repeat of the request with this key stores nothing again, for ten minutes."),
+			header(headerKey, "The key of the record. It chooses the partition."),
+			header(headerKeyBase64, "The key in base64."),
+			header(headerHeaders, `Headers of the record, as {"NAME":"VALUE"}. Waxwing-Header-NAME sets a single one.`),
+			header(headerEventTime, "When the event happened: RFC 3339, or Unix milliseconds."),
+			header(headerTTL, "How long the record is delivered, such as 30s."),
+			header(headerPartition, "The partition, whatever the key says."),
+		},
+		Body:    api.Content{"*/*": nil, mediaCloudEvent: nil, api.MediaNDJSON: RecordLine{}},
+		Answer:  api.Content{api.MediaJSON: Ack{}, api.MediaNDJSON: api.OneOf{Ack{}, FailedLine{}}},
+		Example: api.Example{Path: "/v1/topics/orders/records", ContentType: "text/plain", Body: "hello"},
+	}
+}
+
+func readCall() api.Call {
+	line := api.OneOf{recordjson.Record{}, ReadEvent{}}
+	return api.Call{
+		Name: "readRecords", Method: http.MethodGet, Path: path, Right: "subscribe", Handle: read,
+		Summary: "Read the records of a topic or a pattern, as lines or as an event stream",
+		Params: []api.Param{
+			{Name: "from", Doc: "earliest (default), latest (default for streams), an offset, a time, -1h or tail:N."},
+			{Name: "limit", Doc: "End after this many records."},
+			{Name: "wait", Doc: "How long to wait for a record if there is none, such as 30s."},
+			{Name: "partition", Doc: "Read only this partition."},
+			{Name: "key", Doc: "Return only records with this key."},
+			{Name: "cursor", Doc: "Continue an earlier read. Even if it is empty, the last line has the next cursor."},
+			{Name: headerLastEventID, In: "header", Doc: "Continue an event stream after this event."},
+		},
+		Answer:  api.Content{api.MediaNDJSON: line, api.MediaEvents: line},
+		Example: api.Example{Path: "/v1/topics/orders/records?limit=1"},
+	}
+}
+
+// RecordLine is a line to publish.
+type RecordLine struct {
+	recordjson.Fields
+	Partition uint32 `json:"partition,omitempty"`
+}
+
+// Ack says where a record is stored.
+type Ack struct {
+	Line      int    `json:"line,omitempty" doc:"The line of the request, from 1."`
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Time      string `json:"time"`
+	Duplicate bool   `json:"duplicate" doc:"An earlier request with the same Idempotency-Key has stored it."`
+}
+
+// FailedLine answers a line that is rejected, or whose outcome is unknown.
+type FailedLine struct {
+	Line  int         `json:"line"`
+	Error api.Problem `json:"error"`
+}
+
+// ReadEvent is what a reader gets besides records.
+type ReadEvent struct {
+	Event     string       `json:"event" doc:"gap, deleted, denied, limited, error or end."`
+	Topic     string       `json:"topic,omitempty"`
+	Partition *uint32      `json:"partition,omitempty"`
+	Next      int64        `json:"next_offset,omitempty" doc:"After a gap: where the partition continues."`
+	Detail    string       `json:"detail,omitempty"`
+	Cursor    string       `json:"cursor,omitempty"`
+	Error     *api.Problem `json:"error,omitempty"`
+}

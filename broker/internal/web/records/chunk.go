@@ -1,0 +1,149 @@
+package records
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// chunk sorts the records of one PLAIN_PUBLISH into batches, and finds their offsets in the answer.
+type chunk struct {
+	node       *session.Node
+	topic      *state.Topic
+	partitions uint32
+	keyless    uint32 // the partition of records without a key
+
+	entries []entry
+	encoded []byte // the valid records, in the order of entries
+	batches []protocol.PlainBatch
+	sizes   []int          // of batches, in bytes
+	open    map[uint32]int // the last batch of each partition
+	stored  *protocol.PlainPublished
+}
+
+// entry is one record of a chunk.
+type entry struct {
+	line  int            // 0 = the body is the record
+	fail  *request.Error // why it is in no batch
+	batch int
+	index uint32 // in the batch
+	size  int
+}
+
+// add adds a record, or notes why it is refused. A negative partition leaves the choice to the key.
+func (c *chunk) add(line int, r *batch.Record, partition int64) {
+	n, fail := c.choosePartition(r.Key, partition)
+	if fail = cmp.Or(fail, c.node.CheckRecord(c.topic, r)); fail != nil {
+		c.refuse(line, fail)
+		return
+	}
+	start := len(c.encoded)
+	c.encoded = batch.AppendRecord(c.encoded, r)
+	size := len(c.encoded) - start
+	i := c.batchFor(n, size)
+	c.entries = append(c.entries, entry{line: line, batch: i, index: c.batches[i].Count, size: size})
+	c.batches[i].Count++
+	c.sizes[i] += size
+}
+
+func (c *chunk) refuse(line int, fail *request.Error) {
+	c.node.Metrics.Failed(fail)
+	c.entries = append(c.entries, entry{line: line, fail: fail})
+}
+
+func (c *chunk) choosePartition(key []byte, named int64) (uint32, *request.Error) {
+	switch {
+	case named >= int64(c.partitions):
+		return 0, &request.Error{Code: protocol.CodeNotFound,
+			Text: fmt.Sprintf("there is no partition %d, the topic has %d; partitions count from 0", named, c.partitions)}
+	case named >= 0:
+		return uint32(named), nil
+	case key != nil:
+		return topic.PartitionFor(key, c.partitions), nil
+	}
+	return c.keyless, nil
+}
+
+// batchFor returns the number of a batch of the partition that has room for size bytes.
+func (c *chunk) batchFor(partition uint32, size int) int {
+	i, ok := c.open[partition]
+	if !ok || c.sizes[i]+size > c.node.Limits.BatchBytes {
+		i = len(c.batches)
+		c.batches, c.sizes = append(c.batches, protocol.PlainBatch{Partition: partition}), append(c.sizes, 0)
+		c.open[partition] = i
+	}
+	return i
+}
+
+// finish returns the batches with their records.
+func (c *chunk) finish() []protocol.PlainBatch {
+	rest := c.encoded
+	if c.encoded = nil; len(c.batches) == 1 {
+		c.batches[0].Records = rest
+		return c.batches
+	}
+	for i, size := range c.sizes {
+		c.batches[i].Records = make([]byte, 0, size)
+	}
+	for _, e := range c.entries {
+		b := &c.batches[e.batch]
+		b.Records, rest = append(b.Records, rest[:e.size]...), rest[e.size:]
+	}
+	return c.batches
+}
+
+// layout is the number of partitions, and a checksum of the batches' partitions and counts. The cluster keeps it with
+// an idempotency key, so that any node can tell which record a remembered offset belongs to.
+func (c *chunk) layout() uint64 {
+	var shape []byte
+	for _, b := range c.batches {
+		shape = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(shape, b.Partition), b.Count)
+	}
+	return uint64(c.partitions)<<32 | uint64(crc32.ChecksumIEEE(shape))
+}
+
+func partitionsOf(layout uint64) uint32 { return max(uint32(layout>>32), 1) }
+
+// ackBytes is about the size of an Ack without its topic.
+const ackBytes = 120
+
+// answers returns an Ack or a FailedLine for each entry. err is the error of the whole chunk, or nil.
+func (c *chunk) answers(err error) []byte {
+	dst := make([]byte, 0, len(c.entries)*(ackBytes+len(c.topic.Name)))
+	var end []byte // of every Ack
+	if c.stored != nil {
+		end = fmt.Appendf(nil, `,"time":"%s","duplicate":%t}`, recordjson.FormatTime(c.stored.TimeMs), c.stored.Duplicate)
+	}
+	for _, e := range c.entries {
+		switch {
+		case e.fail != nil:
+			dst = appendJSON(dst, FailedLine{e.line, api.ProblemOf(rejected(e.fail))})
+		case err != nil:
+			dst = appendJSON(dst, FailedLine{e.line, api.ProblemOf(err)})
+		default:
+			dst = append(c.beginAck(dst, &e), end...)
+		}
+		dst = append(dst, '\n')
+	}
+	return dst
+}
+
+func (c *chunk) beginAck(dst []byte, e *entry) []byte {
+	if dst = append(dst, '{'); e.line > 0 {
+		dst = append(strconv.AppendInt(append(dst, `"line":`...), int64(e.line), 10), ',')
+	}
+	dst = recordjson.AppendString(append(dst, `"topic":`...), string(c.topic.Name))
+	dst = strconv.AppendUint(append(dst, `,"partition":`...), uint64(c.batches[e.batch].Partition), 10)
+	return strconv.AppendInt(append(dst, `,"offset":`...), c.stored.Offsets[e.batch]+int64(e.index), 10)
+}

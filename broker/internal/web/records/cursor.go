@@ -1,0 +1,146 @@
+package records
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// The payload of a cursor, which is also the id of an event. All numbers but the first are varints.
+//
+//	+-----------------------+---------------------------------------------------+----
+//	| CRC-32 of the pattern | incarnation minus the previous, partition, offset | ...
+//	| and the partition     |                                                   |
+//	+-----------------------+---------------------------------------------------+----
+//
+// An incarnation stands for its topic, so that a cursor for thousands of topics fits into a request header.
+const (
+	cursorKind     = "cursor"
+	cursorBytesMax = 44 << 10 // in base64 it still fits the limit of request headers
+)
+
+type partitionKey struct {
+	incarnation uint64
+	partition   uint32
+}
+
+// progress is the position of a reader in one partition.
+type progress struct {
+	partitionKey
+	next int64
+	end  int64 // of the partition when the read began
+}
+
+// cursor is the position of a reader in all its partitions.
+type cursor struct {
+	scope  uint32 // a cursor only continues a read of the same partitions
+	byKey  map[partitionKey]*progress
+	sorted []*progress // nil after a change of byKey
+	behind int         // partitions that have not reached their end
+}
+
+func newCursor(q *query) *cursor {
+	return &cursor{scope: crc32.ChecksumIEEE(fmt.Appendf(nil, "%s %d", q.pattern, q.partition)),
+		byKey: map[partitionKey]*progress{}}
+}
+
+func (c *cursor) add(key partitionKey, next, end int64) {
+	c.remove(key)
+	c.byKey[key], c.sorted = &progress{key, next, end}, nil
+	if next < end {
+		c.behind++
+	}
+}
+
+func (c *cursor) remove(key partitionKey) {
+	if p := c.byKey[key]; p != nil {
+		c.advance(p, p.end)
+		delete(c.byKey, key)
+		c.sorted = nil
+	}
+}
+
+func (c *cursor) advance(p *progress, next int64) {
+	if p.next < p.end && next >= p.end {
+		c.behind--
+	}
+	p.next = max(p.next, next)
+}
+
+func (c *cursor) token(r *api.Request) (string, error) {
+	if c.sorted == nil {
+		c.sorted = slices.SortedFunc(maps.Values(c.byKey), func(a, b *progress) int {
+			return cmp.Or(cmp.Compare(a.incarnation, b.incarnation), cmp.Compare(a.partition, b.partition))
+		})
+	}
+	b, previous := binary.BigEndian.AppendUint32(make([]byte, 0, 64), c.scope), uint64(0)
+	for _, p := range c.sorted {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, p.incarnation-previous), uint64(p.partition))
+		b, previous = binary.AppendUvarint(b, uint64(p.next)), p.incarnation
+	}
+	if len(b) > cursorBytesMax || len(c.sorted) > protocol.CursorsMax {
+		return "", &request.Error{Code: protocol.CodeTooLarge, Text: fmt.Sprintf(
+			"%d partitions are too many for a cursor or an event id; use a narrower pattern", len(c.sorted))}
+	}
+	return r.Token(cursorKind, b), nil
+}
+
+// parse returns the positions in a token, without the names of their topics.
+func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, err error) {
+	b, err := r.ParseToken(cursorKind, token)
+	if err != nil {
+		return nil, err
+	}
+	b, ok := bytes.CutPrefix(b, binary.BigEndian.AppendUint32(nil, c.scope))
+	if !ok {
+		return nil, request.Invalid("the cursor or event id is from a read of another topic, pattern or partition")
+	}
+	number := func(most uint64) uint64 {
+		v, n := binary.Uvarint(b)
+		b, ok = b[max(n, 0):], ok && n > 0 && v <= most
+		return v
+	}
+	var last protocol.Cursor
+	for len(b) > 0 {
+		p := protocol.Cursor{Incarnation: last.Incarnation + number(math.MaxUint64-last.Incarnation),
+			Partition: uint32(number(math.MaxUint32)), Offset: int64(number(math.MaxInt64))}
+		if !ok || len(b) > cursorBytesMax || p.Incarnation == last.Incarnation && p.Partition <= last.Partition {
+			return nil, request.Invalid("the cursor or event id is damaged; send it as you got it")
+		}
+		list, last = append(list, p), p
+	}
+	return list, nil
+}
+
+// nameTopics fills in the topics of positions. For a pattern it drops those that are gone or that the caller may not
+// read, so a forged cursor reveals no name.
+func nameTopics(c *session.Caller, pattern topic.Pattern, list []protocol.Cursor) []protocol.Cursor {
+	names, subject := map[uint64]topic.Name{}, c.Subject()
+	literal, isLiteral := pattern.Literal()
+	if !isLiteral {
+		literal = ""
+		c.Node.Replica.View().Topics("", func(t *state.Topic) bool {
+			if pattern.Match(t.Name) && subject.Decide(policy.Subscribe, t.Name).Allow {
+				names[uint64(t.Incarnation)] = t.Name
+			}
+			return true
+		})
+	}
+	for i := range list {
+		list[i].Topic = string(cmp.Or(literal, names[list[i].Incarnation]))
+	}
+	return slices.DeleteFunc(list, func(p protocol.Cursor) bool { return p.Topic == "" })
+}

@@ -1,0 +1,129 @@
+package records
+
+import (
+	"bytes"
+	"net/http"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// linesBytesMax limits a body of lines, unless records may have more than half of it.
+const linesBytesMax = 16 << 20
+
+// The most text that becomes one chunk; a longer line is alone. Never change them: each chunk has an idempotency key of
+// its own, so all nodes must split a repeat at the same lines.
+const (
+	chunkLines = 1024
+	chunkBytes = 512 << 10
+)
+
+// publishLines stores one chunk after the other. It sends none after one that has failed, so records keep their order.
+func (p *publication) publishLines(w http.ResponseWriter) error {
+	rest, err := p.readLines()
+	if err != nil {
+		return err
+	}
+	var failed error
+	for first := 1; len(rest) > 0; {
+		var text lines
+		text, rest = cutLines(rest, first)
+		var answers []byte
+		if failed != nil {
+			answers = text.unsent(failed)
+		} else {
+			var c *chunk
+			if c, failed = p.store(first, text.fill); failed != nil && first == 1 {
+				return failed
+			}
+			answers = c.answers(failed)
+		}
+		w.Header().Set("Content-Type", api.MediaNDJSON)
+		if err := writeCounted(w, p.Session, answers); err != nil {
+			return err
+		}
+		first += text.count
+	}
+	return nil
+}
+
+// readLines reads the whole body before anything is stored, because many clients read no answer while they send.
+func (p *publication) readLines() ([]byte, error) {
+	if names := namesWithPrefix(p.Header, headerPrefix); len(names) > 0 {
+		return nil, request.Invalid("%.64s is for a single record; with NDJSON, set the field in each line", names[0])
+	}
+	body, err := p.ReadBody(max(linesBytesMax, 2*p.caller.Node.Limits.RecordBytes))
+	if err != nil {
+		return nil, err
+	}
+	if len(bytes.TrimSpace(body)) == 0 {
+		return nil, request.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
+	}
+	if p.caller.Account.Unsent.Full() { // the answers to bad lines are larger than the lines
+		return nil, &request.Error{Code: protocol.CodeOverloaded,
+			Text: "clients of this identity have not read their responses; read them, and try again"}
+	}
+	if p.key != "" {
+		p.digest = digestOf(string(p.name), body)
+	}
+	return body, p.resolve()
+}
+
+// lines is the text of one chunk.
+type lines struct {
+	text         []byte
+	first, count int
+}
+
+func cutLines(body []byte, first int) (l lines, rest []byte) {
+	size, count := 0, 0
+	for line := range bytes.Lines(body) {
+		if count == chunkLines || count > 0 && size+len(line) > chunkBytes {
+			break
+		}
+		size, count = size+len(line), count+1
+	}
+	return lines{body[:size], first, count}, body[size:]
+}
+
+// all yields the lines that are not blank, with their numbers.
+func (l lines) all(yield func(int, []byte) bool) {
+	n := l.first
+	for line := range bytes.Lines(l.text) {
+		if len(bytes.TrimSpace(line)) > 0 && !yield(n, line) {
+			return
+		}
+		n++
+	}
+}
+
+func (l lines) fill(c *chunk) {
+	c.entries, c.encoded = make([]entry, 0, l.count), make([]byte, 0, min(len(l.text), chunkBytes))
+	d := recordjson.Decoder{HeadersMax: max(c.node.Limits.HeaderCount, 1)}
+	for n, text := range l.all {
+		switch line, err := d.Decode(text); {
+		case err != nil:
+			c.refuse(n, badRecord(c.node, err))
+		case line.Expect >= 0:
+			c.refuse(n, request.Invalid("expect_offset needs the command line or the Go client"))
+		default:
+			c.add(n, &line.Record, line.PartitionIn(string(c.topic.Name)))
+		}
+	}
+}
+
+// unsent answers the lines after a chunk that has failed.
+func (l lines) unsent(failed error) (dst []byte) {
+	code := protocol.CodeNoQuorum
+	if fail := request.As(failed); fail != nil && fail.Outcome == protocol.OutcomeRejected {
+		code = fail.Code
+	}
+	problem := api.ProblemOf(&request.Error{Code: code, Outcome: protocol.OutcomeRejected,
+		Text: "not tried, because the lines before it have failed"})
+	for n := range l.all {
+		dst = append(appendJSON(dst, FailedLine{n, problem}), '\n')
+	}
+	return dst
+}

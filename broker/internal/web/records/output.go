@@ -1,0 +1,168 @@
+package records
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+const (
+	// writeBytes is how much output is gathered for one write. With one more record it mostly fits four TLS records.
+	writeBytes = 62 << 10
+
+	// partitionsPerID bounds the cost of event ids, which grow with the partitions. Up to this many, every record has
+	// an id. With N times as many, every Nth has one.
+	partitionsPerID = 256
+
+	// silenceMax is how long an event stream is silent at most.
+	silenceMax = 15 * time.Second
+)
+
+// output is the response to a read: lines, or an event stream. After the first error it writes nothing more.
+type output struct {
+	w           http.ResponseWriter
+	request     *api.Request
+	cursor      *cursor
+	eventStream bool
+	encoder     recordjson.Encoder
+	buf         []byte
+	writes      int
+	wroteAt     time.Time
+	withoutID   int // records since the last id
+	err         error
+}
+
+func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream bool) *output {
+	o := &output{w: w, request: r, cursor: c, eventStream: eventStream, wroteAt: time.Now()}
+	o.encoder.Drain = o.drain
+	media := api.MediaNDJSON
+	if eventStream {
+		media = api.MediaEvents
+	}
+	w.Header().Set("Content-Type", media)
+	return o
+}
+
+// writeRecord writes a record of the encoder's batch. The cursor must be past it.
+func (o *output) writeRecord(offset int64, r *batch.Record) {
+	if o.eventStream {
+		if o.withoutID++; o.withoutID*partitionsPerID >= len(o.cursor.byKey) {
+			o.appendID()
+		}
+		o.buf = append(o.buf, "data: "...)
+	}
+	o.buf = append(o.encoder.Append(append(o.buf, '{'), offset, r), '}')
+	o.endLine()
+}
+
+func (o *output) writeEvent(e *ReadEvent) {
+	if o.eventStream {
+		o.buf = fmt.Appendf(o.buf, "event: %s\ndata: ", e.Event)
+	}
+	o.buf = appendJSON(o.buf, e)
+	o.endLine()
+}
+
+func (o *output) endLine() {
+	if o.eventStream {
+		o.buf = append(o.buf, '\n')
+	}
+	o.buf = o.drain(append(o.buf, '\n'))
+}
+
+// writeID gives an event stream its position, without an event.
+func (o *output) writeID() {
+	if o.eventStream {
+		o.appendID()
+		o.buf = append(o.buf, '\n')
+	}
+}
+
+// keepAlive sends the position after a silence, also if records come that the reader does not want. It returns the time
+// until it must be called again.
+func (o *output) keepAlive() time.Duration {
+	if left := silenceMax - time.Since(o.wroteAt); left > 0 {
+		return left
+	}
+	o.writeID()
+	o.flush()
+	return silenceMax
+}
+
+func (o *output) appendID() {
+	token, err := o.cursor.token(o.request)
+	if err != nil {
+		o.err = o.fail(err)
+		return
+	}
+	o.buf, o.withoutID = append(append(append(o.buf, "id: "...), token...), '\n'), 0
+}
+
+// drain writes buf if it is full, and returns the buffer to continue in.
+func (o *output) drain(buf []byte) []byte {
+	if len(buf) < writeBytes {
+		return buf
+	}
+	o.write(buf)
+	return buf[:0]
+}
+
+func (o *output) write(buf []byte) {
+	if o.err == nil && len(buf) > 0 {
+		o.writes, o.wroteAt = o.writes+1, time.Now()
+		o.err = writeCounted(o.w, o.request.Session, buf)
+	}
+}
+
+// flush sends everything to the client. A reader that may be idle now keeps no buffer.
+func (o *output) flush() {
+	o.write(o.buf)
+	if o.buf = o.buf[:0]; o.cursor.behind == 0 {
+		o.buf = nil
+	}
+	if o.err == nil && o.writes > 0 {
+		o.err = http.NewResponseController(o.w).Flush()
+	}
+}
+
+// end completes the response.
+func (o *output) end(withCursor bool) error {
+	if o.writeID(); withCursor || o.eventStream {
+		token, err := o.cursor.token(o.request)
+		if err != nil {
+			return o.fail(err)
+		}
+		o.writeEvent(&ReadEvent{Event: "end", Cursor: token})
+	}
+	o.write(o.buf)
+	return o.err
+}
+
+// fail tells the client about an error after the status was sent. It returns the error, which aborts the response, so
+// that no client takes it for complete.
+func (o *output) fail(err error) error {
+	if o.writes > 0 && request.As(err) != nil {
+		o.writeEvent(&ReadEvent{Event: "error", Error: new(api.ProblemOf(err))})
+		o.flush()
+	}
+	return err
+}
+
+// writeCounted counts b against the identity's limit of unsent bytes until it is written.
+func writeCounted(w http.ResponseWriter, s *mux.Session, b []byte) error {
+	defer s.CountUnsent(cap(b))()
+	_, err := w.Write(b)
+	return err
+}
+
+func appendJSON(dst []byte, v any) []byte {
+	text, _ := json.Marshal(v) // strings and numbers cannot fail
+	return append(dst, text...)
+}

@@ -1,0 +1,166 @@
+package records
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	headerIdempotency      = "Idempotency-Key"
+	idempotencyKeyBytesMax = 255
+)
+
+// publication is one POST.
+type publication struct {
+	*api.Request
+	caller *session.Caller
+	name   topic.Name
+	topic  *state.Topic // after resolve
+	key    string       // idempotency key; "" = none
+	digest [16]byte     // of the request, if it has a key
+}
+
+func publish(w http.ResponseWriter, r *api.Request) error {
+	p := &publication{Request: r, caller: r.Session.Caller()}
+	if err := p.begin(); err != nil {
+		return rejected(err)
+	}
+	media := mediaType(r.Header.Get("Content-Type"))
+	if media == api.MediaNDJSON && !isBinaryEvent(r.Header) {
+		return rejected(p.publishLines(w))
+	}
+	return rejected(p.publishSingle(w, media))
+}
+
+// begin checks what it can before the body is read. Without the right the caller must learn nothing about the topic.
+func (p *publication) begin() (err error) {
+	if p.name, err = topic.ParseName(p.PathValue("topic")); err != nil {
+		return request.Invalid("%v", err)
+	}
+	if fail := p.caller.Allowed(policy.Publish, p.name); fail != nil {
+		return fail
+	}
+	if keys := p.Header[headerIdempotency]; keys != nil {
+		if p.key = keys[0]; len(keys) > 1 || p.key == "" || len(p.key) > idempotencyKeyBytesMax {
+			return request.Invalid("send one %s of 1 to %d bytes", headerIdempotency, idempotencyKeyBytesMax)
+		}
+	}
+	return nil
+}
+
+// resolve finds the topic. Another node may just have created it, or an auto_create rule may cover it.
+func (p *publication) resolve() error {
+	replica := p.caller.Node.Replica
+	if p.topic, _ = replica.View().Topic(p.name); p.topic != nil {
+		return nil
+	}
+	_, err := mux.Call[*protocol.TopicsResolved](p.Context(), p.Session,
+		&protocol.TopicResolve{Names: []string{string(p.name)}, Create: true, After: protocol.AfterLinearizable})
+	if p.topic, _ = replica.View().Topic(p.name); p.topic == nil && err == nil {
+		return &request.Error{Code: protocol.CodeNotFound, Text: "topic " + string(p.name) + " was deleted"}
+	}
+	return err
+}
+
+// store stores the valid records of a chunk, all or none. fill adds the records, and must always add the same. number
+// tells the chunks of a request apart.
+func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error) {
+	m := &protocol.PlainPublish{Topic: string(p.name), Incarnation: uint64(p.topic.Incarnation), Digest: p.digest}
+	keyless := rand.Uint32()
+	if p.key != "" {
+		m.Key = digestOf(strconv.Itoa(number), []byte(p.key))
+		keyless = binary.BigEndian.Uint32(m.Key[:])
+	}
+	build := func(partitions uint32) *chunk {
+		c := &chunk{node: p.caller.Node, topic: p.topic, partitions: partitions, keyless: keyless % partitions,
+			open: map[uint32]int{}}
+		fill(c)
+		return c
+	}
+	if c = build(uint32(len(p.topic.Partitions))); len(c.batches) == 0 {
+		return c, nil
+	}
+	m.Batches, m.Memo = c.finish(), c.layout()
+	for i, compress := 0, true; compress && i < len(m.Batches); i++ {
+		m.Batches[i].Records, compress = p.caller.Node.Compressors.Compress(m.Batches[i].Records)
+	}
+	stored, err := p.send(m)
+	if err != nil {
+		return c, err
+	}
+	if stored.Memo != m.Memo { // a repeat, and the topic has got more partitions since the first attempt
+		c = build(partitionsOf(stored.Memo))
+	}
+	if stored.Memo != c.layout() || len(stored.Offsets) != len(c.batches) {
+		return c, &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeUnknown,
+			Text: "an earlier attempt was stored under other limits, so the offsets are unknown; read the topic"}
+	}
+	c.stored = stored
+	return c, nil
+}
+
+// send waits for the outcome of m. If the leader has a newer policy, this node catches up and decides again.
+func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, error) {
+	for tries := 1; ; tries++ {
+		stored, err := mux.Call[*protocol.PlainPublished](p.Context(), p.Session, m)
+		switch fail := request.As(err); {
+		case err == nil:
+			return stored, nil
+		case fail == nil || fail.Outcome != protocol.OutcomeRejected:
+			return nil, &request.Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
+				Text: "the node has lost the leader or is stopping, so the records may or may not be stored; " +
+					"a request with an Idempotency-Key can be repeated safely"}
+		case fail.Code != protocol.CodeStale || tries == session.StaleTries ||
+			p.caller.After(protocol.AfterLinearizable) != nil:
+			return nil, err
+		}
+	}
+}
+
+// digestOf hashes a label without a line break, and content.
+func digestOf(label string, content []byte) [16]byte {
+	h := sha256.New()
+	h.Write([]byte(label + "\n"))
+	h.Write(content)
+	return [16]byte(h.Sum(nil))
+}
+
+// rejected gives an outcome to an error that came before anything was sent. The errors of send have their own.
+func rejected(err error) error {
+	fail := request.As(err)
+	if fail == nil || fail.Outcome != protocol.OutcomeNone {
+		return err
+	}
+	own := *fail
+	own.Outcome = protocol.OutcomeRejected
+	return &own
+}
+
+// badRecord converts the error of a parser.
+func badRecord(n *session.Node, err error) *request.Error {
+	if _, tooLarge := errors.AsType[*batch.LimitError](err); tooLarge {
+		return request.From(n.Logger, err)
+	}
+	return request.Invalid("%v", err)
+}
+
+// mediaType returns a content type without its parameters.
+func mediaType(contentType string) string {
+	media, _, _ := strings.Cut(contentType, ";")
+	return strings.ToLower(strings.TrimSpace(media))
+}

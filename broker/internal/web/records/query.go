@@ -1,0 +1,59 @@
+package records
+
+import (
+	"cmp"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	headerLastEventID = "Last-Event-ID"
+	waitMax           = time.Hour
+)
+
+// query is what a GET asks for.
+type query struct {
+	pattern     topic.Pattern
+	partition   int // -1 = all
+	start       protocol.StartKind
+	startValue  int64
+	key         []byte // nil = any
+	limit       int
+	wait        time.Duration
+	eventStream bool
+	token       string // where to continue; it overrides start
+	wantsCursor bool
+}
+
+func parseQuery(r *api.Request) (q query, err error) {
+	if q.pattern, err = topic.ParsePattern(r.PathValue("topic")); err != nil {
+		return q, request.Invalid("%v", err)
+	}
+	values, from, wait := r.URL.Query(), "earliest", time.Duration(0)
+	if q.eventStream = strings.Contains(r.Header.Get("Accept"), api.MediaEvents); q.eventStream {
+		from, wait = "latest", math.MaxInt64
+	}
+	from = cmp.Or(values.Get("from"), from)
+	if q.start, q.startValue, err = position.Parse(from); err != nil {
+		return q, request.Invalid("from=%.64q: %.200v", from, err)
+	}
+	if values.Has("key") {
+		q.key = []byte(values.Get("key"))
+	}
+	q.token, q.wantsCursor = cmp.Or(r.Header.Get(headerLastEventID), values.Get("cursor")), values.Has("cursor")
+	if q.partition, err = r.Int("partition", -1, 0, math.MaxInt32); err != nil {
+		return q, err
+	}
+	if q.limit, err = r.Int("limit", math.MaxInt, 1, math.MaxInt); err != nil {
+		return q, err
+	}
+	q.wait, err = r.Duration("wait", wait, waitMax)
+	return q, err
+}

@@ -1,0 +1,146 @@
+package records
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// Request headers that describe a record, in the spelling of package http.
+const (
+	headerPrefix    = "Waxwing-"
+	headerKey       = "Waxwing-Key"
+	headerKeyBase64 = "Waxwing-Key-Base64"
+	headerHeaders   = "Waxwing-Headers"
+	headerOneHeader = "Waxwing-Header-" // and its name
+	headerEventTime = "Waxwing-Event-Time"
+	headerTTL       = "Waxwing-Ttl"
+	headerPartition = "Waxwing-Partition"
+)
+
+// contentType is the header of a record that has the type of its body.
+const contentType = "content-type"
+
+// single is the only record of a request.
+type single struct {
+	batch.Record
+	partition  int64 // -1 = by key
+	headersMax int
+}
+
+func (p *publication) publishSingle(w http.ResponseWriter, media string) error {
+	s, err := p.readSingle(media)
+	if err != nil {
+		return err
+	}
+	c, err := p.store(1, func(c *chunk) { c.add(0, &s.Record, s.partition) })
+	if err != nil {
+		return err
+	}
+	if fail := c.entries[0].fail; fail != nil {
+		return fail
+	}
+	w.Header().Set("Content-Type", api.MediaJSON)
+	_, err = w.Write(c.answers(nil))
+	return err
+}
+
+func (p *publication) readSingle(media string) (*single, error) {
+	n := p.caller.Node
+	most := n.Limits.RecordBytes
+	if media == mediaCloudEvent {
+		most *= 2 // for base64
+	}
+	body, err := p.ReadBody(most)
+	if err != nil {
+		return nil, err
+	}
+	s := &single{partition: -1, headersMax: max(n.Limits.HeaderCount, 1)}
+	if err := cmp.Or(s.setContent(p.Header, media, body), s.setFields(p.Header)); err != nil {
+		return nil, badRecord(n, err)
+	}
+	if s.Body == nil { // an empty body deletes no key
+		s.Body = []byte{}
+	}
+	if p.key != "" {
+		p.digest = digestOf(fmt.Sprintf("%s %d", p.name, s.partition), batch.AppendRecord(nil, &s.Record))
+	}
+	return s, p.resolve()
+}
+
+func (s *single) setContent(h http.Header, media string, body []byte) error {
+	if media == mediaCloudEvent {
+		return s.setStructuredEvent(body)
+	}
+	if s.Body = body; media != "" {
+		s.addHeader(contentType, h.Get("Content-Type"))
+	}
+	if isBinaryEvent(h) {
+		return s.setBinaryEvent(h)
+	}
+	return nil
+}
+
+func (s *single) addHeader(name, value string) {
+	s.Headers = append(s.Headers, batch.Header{Name: name, Value: []byte(value)})
+}
+
+// setFields reads the request headers that begin with Waxwing-.
+func (s *single) setFields(h http.Header) error {
+	for _, name := range namesWithPrefix(h, headerPrefix) {
+		for _, value := range h[name] {
+			if err := s.setField(name, value); err != nil {
+				return fmt.Errorf("request header %.64s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *single) setField(name, value string) (err error) {
+	switch name {
+	case headerKey:
+		s.Key = []byte(value)
+	case headerKeyBase64:
+		s.Key, err = base64.StdEncoding.DecodeString(value)
+	case headerEventTime:
+		s.EventTime, err = recordjson.ParseEventTime(value)
+	case headerTTL:
+		s.TTL, err = recordjson.ParseTTL(value)
+	case headerPartition:
+		if s.partition, err = strconv.ParseInt(value, 10, 32); err != nil || s.partition < 0 {
+			return errors.New("partitions are numbered from 0")
+		}
+	case headerHeaders:
+		var headers batch.Headers
+		headers, err = recordjson.ParseHeaders(value, s.headersMax)
+		s.Headers = append(s.Headers, headers...)
+	default:
+		own, ok := strings.CutPrefix(name, headerOneHeader)
+		if !ok {
+			return errors.New("it is unknown; a header of the record is " + headerOneHeader + "NAME")
+		}
+		s.addHeader(strings.ToLower(own), value)
+	}
+	return err
+}
+
+// namesWithPrefix returns names of request headers. They are sorted, so that a repeat makes the same record.
+func namesWithPrefix(h http.Header, prefix string) (names []string) {
+	for name := range h {
+		if strings.HasPrefix(name, prefix) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

@@ -1,0 +1,144 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+)
+
+// Limits of one request. The server closes the connection of a client that exceeds them.
+const (
+	headerTimeout = 5 * time.Second
+	idleTimeout   = time.Minute
+	headerBytes   = 64 << 10
+)
+
+// Limits of an HTTP/2 connection. Its window is the sum of those of its streams, so that requests which wait for the
+// identity's budget cannot block the body of another one.
+const (
+	streamsMax        = 32
+	streamWindowBytes = 64 << 10
+)
+
+// Options are the parts of a node that the pages show.
+type Options struct {
+	NodeID   string // this node's own certificate may read health
+	Identity *identity.Source
+	Policy   func() *policy.Policy // returns nil while the policy is unknown
+	Broker   func() *broker.Server // returns nil while the node starts
+	Limits   session.Limits        // of handshakes while the node starts; zero = the defaults
+	Gatherer prometheus.Gatherer
+	Checks   []Check // readiness, in the order they are shown
+	Logger   *slog.Logger
+	Audit    *slog.Logger // who did what: package audit
+}
+
+// Check is one condition of readiness. Func must be fast: every request calls it, on many goroutines.
+type Check struct {
+	Name string
+	Func func(context.Context) error
+}
+
+// Server answers HTTPS requests. Make one with New.
+type Server struct {
+	options     Options
+	http        *http.Server
+	router      http.Handler
+	refused     *refusalLog
+	starting    *session.Node // admits handshakes until there is a broker
+	sessionless sessionlessConns
+	serving     sync.Mutex // held by Serve
+}
+
+// New builds a server; it opens nothing.
+func New(o Options) *Server {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
+	s := &Server{options: o, refused: newRefusalLog()}
+	s.router = s.routes()
+	s.starting = session.NewStartingNode(o.Identity, cmp.Or(o.Limits, session.DefaultLimits()), o.Logger, o.Audit)
+	s.sessionless.counts = map[identity.Principal]int{}
+	s.http = &http.Server{
+		Handler:           http.HandlerFunc(s.handle),
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
+		MaxHeaderBytes:    headerBytes,
+		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		TLSConfig:         o.Identity.ServerConfig(identity.WebPort),
+		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: streamsMax, MaxReadFrameSize: streamWindowBytes,
+			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: streamsMax * streamWindowBytes,
+			WriteByteTimeout: progressTimeout},
+	}
+	return s
+}
+
+// handle serves one request. If its connection cannot serve every call, the client is told to open a new one.
+func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
+	defer s.logPanic(r)
+	c := connOf(r)
+	c.handlers.RLock()
+	defer c.handlers.RUnlock()
+	c.requests.Add(1)
+	if open, err := sessionOf(r); err != nil || open.StatusOnly() {
+		w.Header().Set("Connection", "close")
+	}
+	serveWithDeadlines(s.router, w, r)
+}
+
+// logPanic logs the panic of a handler as an error, and aborts the response. Package http would write it to ErrorLog,
+// which has the level debug because clients can fill it.
+func (s *Server) logPanic(r *http.Request) {
+	cause := recover()
+	if cause == nil {
+		return
+	}
+	if cause != http.ErrAbortHandler {
+		s.options.Logger.Error("https handler panicked", "path", identity.Printable(r.URL.Path, 256), "error", cause,
+			"stack", string(debug.Stack()))
+	}
+	panic(http.ErrAbortHandler)
+}
+
+// Serve accepts on a plain listener, speaks TLS on it, and returns when Shutdown was
+// called or the listener fails.
+func (s *Server) Serve(ctx context.Context, l net.Listener) error {
+	s.serving.Lock()
+	defer s.serving.Unlock()
+	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
+	g := s.newListener(ctx, l)
+	s.http.ConnContext = g.connContext
+	var accepting sync.WaitGroup
+	accepting.Go(g.acceptLoop)
+	err := s.http.Serve(g)
+	g.Close()
+	accepting.Wait()
+	if !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve https: %w", err)
+	}
+	return nil
+}
+
+// Shutdown stops accepting, ends all sessions and waits for them. If ctx ends first, it closes their connections.
+func (s *Server) Shutdown(ctx context.Context) error {
+	err := s.http.Shutdown(ctx)
+	if err != nil {
+		err = errors.Join(fmt.Errorf("shut down https: %w", err), s.http.Close())
+	}
+	s.serving.Lock()
+	defer s.serving.Unlock()
+	return err
+}

@@ -1,0 +1,159 @@
+package web_test
+
+import (
+	"bytes"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/webtest"
+)
+
+// inBubble runs a test with virtual time.
+func inBubble(t *testing.T, o webtest.Options, f func(*testing.T, *webtest.Cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		o.Memory = true
+		f(t, webtest.Start(t, o))
+	})
+}
+
+// openStream opens an event stream. wantEnd reads it to its end, which must name the code.
+func openStream(t *testing.T, h *webtest.Client) (wantEnd func(code string)) {
+	answer := h.Open("GET", "/v1/topics/%3E/records?wait=5m", "", "Accept", api.MediaEvents)
+	return func(code string) {
+		t.Helper()
+		text, _ := io.ReadAll(answer.Body)
+		if answer.StatusCode != 200 || !bytes.Contains(text, []byte(`"code":"`+code+`"`)) ||
+			bytes.Contains(text, []byte("secret")) {
+			t.Errorf("%d, want an end with %s: %s", answer.StatusCode, code, text)
+		}
+	}
+}
+
+func TestSessionsEnd(t *testing.T) {
+	inBubble(t, webtest.Options{}, func(t *testing.T, c *webtest.Cluster) {
+		root, idle := c.ClientHTTP1(0, "root"), c.Client(0, "thief")
+		idle.Do("GET", "/v1/whoami", "").Want(200)
+		h2, h1 := openStream(t, c.Client(0, "thief")), openStream(t, c.ClientHTTP1(0, "thief"))
+		root.Do("POST", "/v1/revocations", `{"identity":"spiffe://test.example/client/thief"}`).Want(200, `"seen":true`)
+		root.Do("POST", "/v1/topics/orders/records", "secret").Want(200)
+		idle.Do("GET", "/v1/openapi.json", "").Want(403, `"code":"revoked"`)
+		h2("revoked")
+		h1("revoked")
+
+		openStream(t, c.ClientWith(0, c.PKI.Must(ca.Request{Name: "brief", TTL: 20 * time.Second})))("expired")
+		time.Sleep(2 * time.Second)
+		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 1\n", "\nwaxwing_subscriptions 0\n")
+
+		last := openStream(t, root)
+		c.Stop(0)
+		last("shutdown")
+	})
+}
+
+func TestWithoutQuorum(t *testing.T) {
+	lane.Slow(t)
+	inBubble(t, webtest.Options{Nodes: 3}, func(t *testing.T, c *webtest.Cluster) {
+		h := c.Client(0, "root")
+		wantEnd := openStream(t, h)
+		c.Client(1, "root").Do("GET", "/v1/clients", "").Want(200, `"node":"n1"`, `"node":"n2"`)
+		c.Stop(1)
+		c.Stop(2)
+		wantEnd("no_quorum")
+		time.Sleep(2 * time.Second)
+		h.Do("GET", "/livez", "").Want(200)
+		h.Do("GET", "/metrics", "").Want(200)
+		h.Do("GET", "/readyz", "").Want(503)
+		h.Do("GET", "/v1/cluster", "").Want(200, `"leader":""`)
+		h.Do("GET", "/v1/whoami", "").Want(503, `"code":"no_quorum"`)
+		h.Do("PUT", "/v1/topics/a", "").Want(503, `"outcome":"rejected"`, `"retryable":true`)
+	})
+}
+
+// TestConnectionsCountAgainstTheirIdentity also opens more than 256 connections.
+func TestConnectionsCountAgainstTheirIdentity(t *testing.T) {
+	lane.Slow(t)
+	limits := session.DefaultLimits()
+	limits.ConnectionsPerIdentity = 260
+	inBubble(t, webtest.Options{Limits: limits}, func(t *testing.T, c *webtest.Cluster) {
+		c.Native("many")
+		cert := c.PKI.Client("many")
+		for range 259 {
+			c.ClientWith(0, cert).Do("GET", "/v1/whoami", "").Want(200)
+		}
+		c.ClientWith(0, cert).Do("GET", "/v1/whoami", "").Want(429, "connections_per_identity")
+
+		other := c.Client(0, "other")
+		var first, second struct {
+			Items []any
+			Next  string
+		}
+		other.Do("GET", "/v1/clients", "").Want(200, "https (http/1.1)").Decode(&first)
+		other.Do("GET", "/v1/clients?page="+first.Next, "").Want(200, "https (h2)").Decode(&second)
+		if n := len(first.Items) + len(second.Items); n != 261 || second.Next != "" {
+			t.Errorf("%d clients, then %q", n, second.Next)
+		}
+
+		// Refused connections that send nothing are bounded in number and in time.
+		var silent []net.Conn
+		for range 33 {
+			synctest.Wait()
+			silent = append(silent, dialTLS(t, c, cert))
+		}
+		wantClosedAfter(t, silent[32], 0)
+		wantClosedAfter(t, silent[0], 5*time.Second)
+	})
+}
+
+func dialTLS(t *testing.T, c *webtest.Cluster, cert *ca.Issued) net.Conn {
+	raw, err := c.Dial(t.Context(), "tcp", c.Nodes[0].HTTPSAddr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { raw.Close() })
+	conn := tls.Client(raw, c.ClientWith(0, cert).Transport.TLSClientConfig)
+	if err := conn.Handshake(); err != nil {
+		t.Fatal(err)
+	}
+	return conn
+}
+
+func wantClosedAfter(t *testing.T, conn net.Conn, want time.Duration) {
+	t.Helper()
+	began := time.Now()
+	conn.SetDeadline(began.Add(5 * time.Minute))
+	if text, _ := io.ReadAll(conn); time.Since(began).Truncate(time.Second) != want {
+		t.Errorf("closed after %v, want %v: %s", time.Since(began), want, text)
+	}
+}
+
+// TestStalledClients stops sending a body, and stops reading a response.
+func TestStalledClients(t *testing.T) {
+	lane.Slow(t)
+	inBubble(t, webtest.Options{}, func(t *testing.T, c *webtest.Cluster) {
+		for _, call := range []string{"PUT /v1/topics/a", "GET /v1/whoami", "GET /v1/openapi.json"} {
+			conn := dialTLS(t, c, c.PKI.Client("slow"))
+			fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{", call)
+			wantClosedAfter(t, conn, 30*time.Second)
+		}
+		root, h2 := c.Client(0, "root"), c.Client(0, "slow")
+		h2.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
+		openStream(t, h2)
+		openStream(t, c.ClientHTTP1(0, "slow"))
+		root.Do("POST", "/v1/topics/orders/records", strings.Repeat("\x01", 500_000)).Want(200)
+		time.Sleep(29 * time.Second)
+		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_subscriptions 2\n")
+		time.Sleep(10 * time.Second)
+		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_subscriptions 0\n")
+	})
+}

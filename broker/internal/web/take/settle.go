@@ -1,0 +1,114 @@
+package take
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Settlements is the body of settle.
+type Settlements struct {
+	Leases []Settlement `json:"leases" doc:"At most 1000."`
+}
+
+// Settlement says what to do with one lease.
+type Settlement struct {
+	Lease  string `json:"lease" doc:"The token from take."`
+	Action string `json:"action" doc:"ack, nack, extend or reject."`
+	Delay  string `json:"delay,omitempty" doc:"For nack: the time until redelivery, like 30s. Default: the back-off."`
+	Reason string `json:"reason,omitempty" doc:"For reject: kept with the dead letter, up to 512 bytes."`
+}
+
+// Settled is the answer of settle.
+type Settled struct {
+	Results []SettleResult `json:"results" doc:"One for each lease, in the order of the request."`
+}
+
+// SettleResult says how the settlement of one lease ended.
+type SettleResult struct {
+	Outcome string       `json:"outcome" doc:"done, rejected or unknown."`
+	Error   *api.Problem `json:"error,omitempty"`
+}
+
+func settle(w http.ResponseWriter, r *api.Request) error {
+	list, err := readSettlements(r)
+	if err != nil {
+		return err
+	}
+	m := &protocol.TakeSettle{Group: r.PathValue("group")}
+	results := make([]SettleResult, len(list))
+	var numbers []int // of each item of m in the body
+	for i, s := range list {
+		action, err := s.parse()
+		if err != nil {
+			return request.Invalid("leases[%d]: %v", i, err)
+		}
+		item, err := withLease(r, s.Lease, action)
+		if results[i] = resultOf(err); err == nil {
+			m.Items, numbers = append(m.Items, item), append(numbers, i)
+		}
+	}
+	answer, err := mux.Call[*protocol.TakeSettled](r.Context(), r.Session, m)
+	if err != nil {
+		return err
+	}
+	for _, e := range answer.Errors {
+		results[numbers[e.Part]] = resultOf(request.FromMessage(&e))
+	}
+	return r.WriteJSON(w, Settled{results})
+}
+
+// readSettlements reads a Settlements into an array, so that a long list allocates no more than a full one.
+func readSettlements(r *api.Request) ([]*Settlement, error) {
+	var body struct {
+		Leases [protocol.TakeMax + 1]*Settlement `json:"leases"`
+	}
+	if err := r.ReadJSON(&body); err != nil {
+		return nil, err
+	}
+	end := slices.Index(body.Leases[:], nil)
+	if end < 0 || slices.ContainsFunc(body.Leases[end:], func(s *Settlement) bool { return s != nil }) {
+		return nil, request.Invalid("leases must be a list of at most %d objects", protocol.TakeMax)
+	}
+	return body.Leases[:end], nil
+}
+
+var actions = map[string]uint8{"ack": protocol.SettleAck, "nack": protocol.SettleNack,
+	"extend": protocol.SettleExtend, "reject": protocol.SettleTerm}
+
+// parse converts everything but the lease.
+func (s *Settlement) parse() (protocol.Settlement, error) {
+	out := protocol.Settlement{Op: actions[s.Action], Reason: s.Reason}
+	switch {
+	case out.Op == 0:
+		return out, fmt.Errorf("the action is %.40q; use ack, nack, extend or reject", s.Action)
+	case s.Reason != "" && out.Op != protocol.SettleTerm:
+		return out, errors.New("only reject takes a reason")
+	case s.Delay == "":
+		return out, nil
+	case out.Op != protocol.SettleNack:
+		return out, errors.New("only nack takes a delay")
+	}
+	delay, err := time.ParseDuration(s.Delay)
+	if err != nil || delay < 0 {
+		return out, fmt.Errorf("the delay is %.40q; use a duration like 0s, 500ms or 5m", s.Delay)
+	}
+	out.HasDelay, out.DelayMs = true, uint64(delay.Milliseconds())
+	return out, nil
+}
+
+func resultOf(err error) SettleResult {
+	if err == nil {
+		return SettleResult{Outcome: "done"}
+	}
+	problem := api.ProblemOf(err)
+	return SettleResult{Outcome: cmp.Or(problem.Outcome, "unknown"), Error: &problem}
+}

@@ -1,0 +1,41 @@
+package take_test
+
+import (
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
+)
+
+// A client that loses its right while it reads an answer slowly does not get the rest.
+func TestSlowReader(t *testing.T) {
+	const records = 100 // of 18,000 bytes in JSON
+	deny := func(what string) string {
+		return strings.Replace(brokertest.Policy, "bindings:", "    deny: [{verbs: [consume], "+what+"}]\nbindings:", 1)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := webtest.Start(t, webtest.Options{Memory: true})
+		admin, line := c.Client(0, "admin"), `{"body_base64":"`+strings.Repeat("A", 4_000)+"\"}\n"
+		admin.Do("POST", "/v1/topics/t/records", strings.Repeat(line, records), "Content-Type", api.MediaNDJSON).Want(200)
+		for _, loss := range []struct{ name, method, path, body string }{
+			{"revoked", "POST", "/v1/revocations", `{"identity":"spiffe://test.example/client/revoked"}`},
+			{"group", "PUT", "/v1/policy?expect=1", deny("groups: [group]")},
+			{"topic", "PUT", "/v1/policy?expect=2", deny("topics: [t]")},
+		} {
+			admin.Do("PUT", "/v1/groups/"+loss.name, `{"topics":["t"]}`).Want(200)
+			answer := c.ClientHTTP1(0, loss.name).Open("POST", "/v1/groups/"+loss.name+"/take?max=100&wait=1m", "")
+			synctest.Wait()
+			admin.Do(loss.method, loss.path, loss.body).Want(200)
+			synctest.Wait()
+			text, err := io.ReadAll(answer.Body)
+			if n := bytes.Count(text, []byte(`"lease"`)); err == nil || n > records/2 {
+				t.Errorf("%s: %d records, then %v", loss.name, n, err)
+			}
+		}
+	})
+}

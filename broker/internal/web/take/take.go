@@ -1,0 +1,108 @@
+package take
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Taken is the answer of take.
+type Taken struct {
+	Records []Delivery `json:"records" doc:"Empty if there was no record within the wait."`
+}
+
+// Delivery is a leased record.
+type Delivery struct {
+	Lease     string `json:"lease" doc:"An opaque token for settle."`
+	Attempt   uint64 `json:"attempt" doc:"The number of this delivery, from 1."`
+	AckWaitMs uint64 `json:"ack_wait_ms" doc:"How long the lease lasts unless it is extended."`
+	recordjson.Record
+}
+
+func take(w http.ResponseWriter, r *api.Request) error {
+	most, err := r.Int("max", 1, 1, protocol.TakeMax)
+	if err != nil {
+		return err
+	}
+	wait, err := r.Duration("wait", 0, protocol.TakeWaitMsMax*time.Millisecond)
+	if err != nil {
+		return err
+	}
+	// With an unread body, an HTTP/1.1 server does not notice that the client has gone.
+	if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
+		return request.Invalid("take has no body; put max and wait into the query")
+	}
+	stream := r.Session.NewStream()
+	defer stream.Close() // it ends the wait of a cancelled request
+	answer, err := mux.Call[*protocol.Taken](r.Context(), r.Session, &protocol.Take{Sub: stream.ID,
+		Group: r.PathValue("group"), Max: uint32(most), WaitMs: uint64(wait.Milliseconds())})
+	if err != nil {
+		return err
+	}
+	unsent := 0
+	for _, p := range answer.Parts {
+		unsent += len(p.Topic) + len(p.Publisher) + len(p.Records)
+	}
+	defer r.Session.CountUnsent(unsent)()
+	w.Header().Set("Content-Type", api.MediaJSON)
+	return writeTaken(w, r, answer)
+}
+
+// writeTaken writes the JSON of a Taken in pieces, because it can be six times as large as the records.
+func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
+	write := func(b []byte) []byte {
+		if err = cmp.Or(err, context.Cause(r.Context())); err == nil {
+			_, err = w.Write(b)
+		}
+		return b[:0]
+	}
+	encoder := recordjson.Encoder{Drain: write}
+	var record batch.Record
+	out, comma := []byte(`{"records":[`), ""
+	for i := range m.Parts {
+		p := &m.Parts[i]
+		encoder.Begin(p.Topic, p.Partition, metaOf(p))
+		records := batch.Records(p.Records)
+		for at := p.Offset; records.Next(&record); at++ {
+			if err := cmp.Or(err, mayContinue(r, p)); err != nil {
+				return err
+			}
+			l := lease{m.GroupID, p.Resets, p.ID, uint64(at), p.Attempt}
+			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
+				p.AckWaitMs)
+			out, comma = write(append(encoder.Append(out, at, &record), '}')), ","
+		}
+	}
+	write(append(out, "]}\n"...))
+	return err
+}
+
+// mayContinue checks the rights again, because a slow client can make an answer last for minutes.
+func mayContinue(r *api.Request, p *protocol.Leased) error {
+	c, group := r.Session.Caller(), topic.Name(r.PathValue("group"))
+	if fail := cmp.Or(c.MayConsume(group), c.Allowed(policy.Consume, topic.Name(p.Topic))); fail != nil {
+		return fail
+	}
+	return nil
+}
+
+func metaOf(p *protocol.Leased) *batch.Meta {
+	m := &batch.Meta{TimeMs: p.TimeMs, Publisher: p.Publisher, SPKI: [32]byte(p.SPKI), PolicyVersion: p.PolicyVer}
+	for _, o := range p.Origin {
+		m.Origin = &batch.Origin{Topic: o.Topic, Partition: o.Partition, Offset: topic.Offset(o.Offset),
+			TimeMs: o.TimeMs, Publisher: o.Publisher, SPKI: o.SPKI, Reason: o.Reason, Count: o.Count}
+	}
+	return m
+}

@@ -1,0 +1,219 @@
+package node_test
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/memnet"
+)
+
+const day = 24 * time.Hour
+
+// issuingCluster is nodes on a network in memory. Every node but n3 has the issuing key.
+type issuingCluster struct {
+	t       *testing.T
+	pki     *identitytest.PKI
+	network memnet.Network
+	ids     []string
+	dir     string
+	files   map[string]identitytest.Files
+
+	cancel  []context.CancelFunc
+	running sync.WaitGroup
+}
+
+// withCluster runs a test in virtual time. The certificates of the nodes have the given lifetime.
+func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*testing.T, *issuingCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &issuingCluster{t: t, pki: identitytest.New(t), ids: ids, dir: t.TempDir(),
+			files: map[string]identitytest.Files{}}
+		for _, id := range ids {
+			c.files[id] = c.pki.Save(id, c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker, DNS: []string{id},
+				TTL: lifetime}))
+		}
+		t.Cleanup(c.stop)
+		c.start(ids...)
+		test(t, c)
+	})
+}
+
+var one, three = []string{"n1"}, []string{"n1", "n2", "n3"}
+
+func baseOptions(t *testing.T, id, dir string, f identitytest.Files) node.Options {
+	return node.Options{ID: id, DataDir: dir,
+		Identity: identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert, KeyFile: f.Key,
+			CAFile: f.CA},
+		Storage:     storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
+		Replica:     cluster.Options{LogFileBytes: 4 << 20, StallReject: time.Hour, StallEnd: time.Hour},
+		FirstPolicy: func() ([]byte, error) { return policy.Dev(identitytest.TrustDomain), nil },
+		OnFatal:     func(err error) { t.Errorf("%s failed: %v", id, err) }}
+}
+
+func (c *issuingCluster) startNode(ctx context.Context, id string) (n *node.Node, err error) {
+	o := baseOptions(c.t, id, filepath.Join(c.dir, id), c.files[id])
+	o.Listen.Client = id + ":7420"
+	o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
+	if o.Issuer = c.pki.Authority; id == "n3" {
+		o.Issuer, o.IssuingNodes = nil, []string{"n1:7420"}
+	}
+	if len(c.ids) > 1 {
+		o.Listen.Peer = id + ":7421"
+		o.Peers = &cluster.PeerOptions{BootstrapExpect: len(c.ids), Dial: c.network.DialContext}
+		for _, other := range c.ids {
+			o.Peers.Join = append(o.Peers.Join, cluster.Node{ID: other, Address: other + ":7421"})
+		}
+	}
+	o.Identity.Issues, o.Identity.Renews = o.Issuer != nil, true
+	if o.Source, err = identity.Open(o.Identity); err != nil {
+		return nil, err
+	}
+	return node.Start(ctx, o)
+}
+
+// launch runs a node until stop. The channel gets the result of its start.
+func (c *issuingCluster) launch(id string) <-chan error {
+	ctx, cancel := context.WithCancel(context.Background())
+	c.cancel = append(c.cancel, cancel)
+	started := make(chan error, 1)
+	c.running.Go(func() {
+		starting, cancel := context.WithTimeout(ctx, 3*time.Minute)
+		defer cancel()
+		n, err := c.startNode(starting, id)
+		if started <- err; err == nil {
+			<-ctx.Done()
+			n.Stop()
+		}
+	})
+	return started
+}
+
+func (c *issuingCluster) start(ids ...string) {
+	c.t.Helper()
+	var all []<-chan error
+	for _, id := range ids {
+		all = append(all, c.launch(id))
+	}
+	for _, started := range all {
+		wantError(c.t, <-started, nil)
+	}
+}
+
+func (c *issuingCluster) stop() {
+	for _, cancel := range c.cancel {
+		cancel()
+	}
+	c.running.Wait()
+}
+
+// service returns the options of a client that has no files yet.
+func (c *issuingCluster) service(servers ...string) client.Options {
+	dir := c.t.TempDir()
+	return client.Options{Servers: servers, Dialer: c.network.DialContext, CertFile: filepath.Join(dir, "tls.crt"),
+		KeyFile: filepath.Join(dir, "tls.key"), CAFile: filepath.Join(dir, "roots.crt")}
+}
+
+// clone copies the files of a client, as a thief would.
+func (c *issuingCluster) clone(o client.Options) client.Options {
+	twin := c.service(o.Servers...)
+	wantError(c.t, os.CopyFS(filepath.Dir(twin.CertFile), os.DirFS(filepath.Dir(o.CertFile))), nil)
+	twin.AnyKeyMode = true
+	return twin
+}
+
+// as connects with the contents of the files, because a file watch would stop virtual time.
+func (c *issuingCluster) as(o client.Options, do func(*client.Client) error) error {
+	read := func(name string) []byte {
+		text, _ := os.ReadFile(name)
+		return text
+	}
+	conn, err := client.Dial(c.t.Context(), client.Options{Servers: o.Servers, Dialer: c.network.DialContext,
+		CertPEM: read(o.CertFile), KeyPEM: read(o.KeyFile), CAPEM: read(o.CAFile)})
+	if err != nil {
+		return err
+	}
+	defer conn.Close(c.t.Context())
+	return do(conn)
+}
+
+func (c *issuingCluster) asAdmin(name string, do func(*client.Client) error) error {
+	f := c.pki.ClientFiles(name)
+	return c.as(client.Options{Servers: one, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA}, do)
+}
+
+func (c *issuingCluster) publish(o client.Options) error {
+	return c.as(o, func(conn *client.Client) error {
+		_, err := conn.Publish(c.t.Context(), "orders", client.Record{Body: []byte("1")})
+		return err
+	})
+}
+
+func (c *issuingCluster) token(creator string, spec client.TokenSpec) (text string) {
+	c.t.Helper()
+	wantError(c.t, c.asAdmin(creator, func(conn *client.Client) error {
+		token, err := conn.Certificates().CreateToken(c.t.Context(), spec)
+		text = token.Text
+		return err
+	}), nil)
+	return text
+}
+
+// enrolled returns a client whose certificate is valid for an hour.
+func (c *issuingCluster) enrolled(name string) client.Options {
+	c.t.Helper()
+	o, token := c.service("n1"), c.token("admin", client.TokenSpec{Identity: name, Lifetime: time.Hour})
+	wantError(c.t, client.Enroll(c.t.Context(), o, token), nil)
+	return o
+}
+
+func (c *issuingCluster) revoke(r client.Revocation) {
+	c.t.Helper()
+	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
+		_, err := conn.Revocations().Add(c.t.Context(), r, false)
+		return err
+	}), nil)
+}
+
+// issued returns the listed certificates by their serial numbers.
+func (c *issuingCluster) issued() map[string]client.Certificate {
+	bySerial := map[string]client.Certificate{}
+	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
+		list, err := conn.Certificates().List(c.t.Context())
+		for _, cert := range list {
+			bySerial[cert.Serial] = cert
+		}
+		return err
+	}), nil)
+	return bySerial
+}
+
+func leaf(t *testing.T, file string) *x509.Certificate {
+	t.Helper()
+	chain, err := identity.ReadCertificates(file)
+	wantError(t, err, nil)
+	return chain[0]
+}
+
+func serial(t *testing.T, file string) string { return identity.SerialText(leaf(t, file).SerialNumber) }
+
+func wantError(t *testing.T, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Fatalf("got the error %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// serveKafka tells the cluster where this node serves Kafka clients, or that it no longer does, and serves them.
+func (n *Node) serveKafka(ctx, background context.Context) error {
+	if err := n.registerKafka(ctx); err != nil || n.listeners.kafka == nil {
+		return err
+	}
+	server := kafka.New(kafka.Options{Broker: n.broker, Identity: n.identity, Logger: n.log, API: n.options.Kafka})
+	n.stopKafka = tick.Start(background, func(ctx context.Context) {
+		logEnd(n.log, "kafka", server.Serve(ctx, n.listeners.kafka))
+	})
+	return nil
+}
+
+// advertisedKafka is where Kafka clients reach this node; "" = nowhere.
+func (n *Node) advertisedKafka() string {
+	if n.listeners.kafka == nil {
+		return ""
+	}
+	host, port, _ := net.SplitHostPort(n.KafkaAddr())
+	if n.options.AdvertiseClient != "" || net.ParseIP(host).IsUnspecified() {
+		host, _, _ = net.SplitHostPort(n.advertised())
+	}
+	return cmp.Or(n.options.AdvertiseKafka, net.JoinHostPort(host, port))
+}
+
+// registeredKafka is this node's Kafka address in the replicated state.
+func (n *Node) registeredKafka() string {
+	for _, b := range n.store.Replica.View().KafkaBrokers() {
+		if b.Node == n.options.ID {
+			return b.Address
+		}
+	}
+	return ""
+}
+
+// registerRetry is the pause between two tries to register.
+const registerRetry = time.Second
+
+// registerKafka writes the Kafka address into the replicated state if it has changed. It tries until ctx ends.
+func (n *Node) registerKafka(ctx context.Context) error {
+	c, replica := &state.SetKafkaAddress{Node: n.options.ID, Address: n.advertisedKafka()}, n.store.Replica
+	if err := state.Check(state.Encode(c)); err != nil {
+		return optionsError{fmt.Errorf("advertise.kafka: %w", err)}
+	}
+	for n.registeredKafka() != c.Address {
+		r, index, err := replica.SubmitAndWait(ctx, n.broker.Authority().Version(), state.Encode(c))
+		switch {
+		case err == nil && r.Status.Done():
+			return replica.WaitApplied(ctx, index)
+		case err == nil:
+			return fmt.Errorf("register the Kafka address: %s", r.Text)
+		}
+		n.log.Warn("the Kafka address is not registered yet; trying again", "error", err)
+		if !tick.Pause(ctx, registerRetry) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package node
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/web"
+	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// Options describe a node. Start fills in what the parts need of each other: folders, loggers, metrics and listeners.
+type Options struct {
+	ID      string // last segment of the node's certificate
+	DataDir string // created if it is missing
+	Version string // of the program, as clients and other nodes see it
+
+	Listen          Addresses
+	AdvertiseClient string // HOST:PORT by which clients reach the node; "" = where it listens
+	AdvertiseKafka  string // the same for Kafka clients; "" = its Kafka port at the host for other clients
+
+	Identity identity.Options     // certificate files
+	Storage  storage.Options      // sizes and rates
+	Replica  cluster.Options      // times and limits
+	Peers    *cluster.PeerOptions // the other nodes; nil = the node is alone
+	Limits   Limits               // of clients
+	Kafka    api.Options          // settings for Kafka clients
+	Audit    *audit.Options       // nil = no audit log
+
+	// With either of these, the node renews its certificate files.
+	Issuer       *ca.Authority // the node issues and renews certificates; nil = it does not
+	IssuingNodes []string      // client addresses of nodes that do, for a node that does not
+
+	// Tests with virtual time can use neither sockets nor file watches, so they set these two.
+	NewListener func(network, address string) (net.Listener, error) // nil = net.Listen
+	Source      *identity.Source                                    // replaces Identity; the node does not watch its files
+
+	// FirstPolicy returns the document that an empty log begins with. Without one, everything is denied.
+	FirstPolicy func() ([]byte, error)
+
+	Logger *slog.Logger // nil = no log
+	// OnFatal is called when the node must end at once: its disk failed, and nothing may be acknowledged any more.
+	OnFatal func(error)
+}
+
+// Limits bound what clients may use of a node. A zero field means its default.
+type Limits = session.Limits
+
+// DefaultLimits returns the limits of a node that sets none.
+func DefaultLimits() Limits { return session.DefaultLimits() }
+
+// OpenAPI returns the OpenAPI document that the HTTPS port serves, as JSON.
+func OpenAPI() ([]byte, error) { return webapi.Document(web.Calls()) }
+
+// Addresses say where a node listens, as HOST:PORT.
+type Addresses struct {
+	Client string
+	Peer   string // "" = no other node can connect
+	HTTPS  string // "" = no HTTPS API, no metrics and no health checks
+	Kafka  string // "" = no Kafka clients
+}
+
+// ErrOptions matches errors that only other options can fix.
+var ErrOptions = errors.New("invalid options")
+
+// optionsError matches ErrOptions and reads like the error in it.
+type optionsError struct{ error }
+
+func (e optionsError) Unwrap() error        { return e.error }
+func (e optionsError) Is(target error) bool { return target == ErrOptions }
+
+// listeners are the open ports of a node; nil = none.
+type listeners struct{ client, peer, https, kafka net.Listener }

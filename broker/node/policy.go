@@ -1,0 +1,63 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+const (
+	policyTimeout = 30 * time.Second       // for another node to set the first policy
+	policyRetry   = 100 * time.Millisecond // between two attempts of the leader
+)
+
+// ensurePolicy sets the first policy. In a cluster only the leader can; the other nodes wait for it up to
+// policyTimeout, because the leader may have no document.
+func (n *Node) ensurePolicy(ctx context.Context) error {
+	waiting, cancel := context.WithTimeout(ctx, policyTimeout)
+	defer cancel()
+	applied, stop := n.store.Replica.WatchMetadata()
+	defer stop()
+	for {
+		leader, changed := n.store.Replica.Leadership().Watch()
+		err := n.setFirstPolicy(ctx)
+		if _, notLeader := errors.AsType[*cluster.OutcomeError](err); !notLeader || n.options.Peers == nil {
+			return err
+		}
+		if leader.Self && tick.Pause(waiting, policyRetry) {
+			continue
+		}
+		select {
+		case <-changed:
+		case <-applied:
+		case <-waiting.Done():
+			n.log.Warn("the leader has set no policy yet: the node denies everything until there is one")
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// setFirstPolicy proposes the first policy unless the log has one.
+func (n *Node) setFirstPolicy(ctx context.Context) error {
+	if n.options.FirstPolicy == nil || n.store.Replica.View().Policy().Version > 0 {
+		return nil
+	}
+	doc, err := n.options.FirstPolicy()
+	if err != nil {
+		return err
+	}
+	set := &state.SetPolicy{Document: doc, By: "policy.file of " + n.options.ID}
+	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.Encode(set))
+	if err == nil && !r.Status.Done() {
+		err = errors.New(r.Text)
+	}
+	if err != nil {
+		return fmt.Errorf("set the first policy: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// extent is the part of a partition in one sealed segment.
+type extent struct {
+	storage.Extent
+	segment uint64
+}
+
+func extentsOf(p *partition, segments []storage.Sealed) (list []extent) {
+	for _, s := range segments {
+		if e, ok := s.Extent(p.ID); ok && e.Next > p.Low {
+			list = append(list, extent{e, s.ID.Last})
+		}
+	}
+	return list
+}
+
+// bytesFrom estimates the size of the sealed records from an offset on.
+func bytesFrom(extents []extent, from topic.Offset) (n uint64) {
+	for _, e := range extents {
+		n += plan.Live(int64(e.Base), int64(e.Next), int64(from), e.Bytes)
+	}
+	return n
+}
+
+// passIfDue makes at most one pass over a partition. Only records in sealed segments replace others, so that the
+// segments alone always have a record of each key.
+func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storage.Sealed, complete bool) error {
+	view, nowMs, behind := c.View(), c.NowMs(), p.windowFull
+	p.windowFull = false
+	tombstones := complete && p.tombstonesFrom < p.CleanBelow && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAgeMs)
+	if !tombstones && p.keysFrom == p.Next {
+		return nil
+	}
+	extents := extentsOf(p, segments)
+	if len(extents) == 0 || extents[len(extents)-1].Next < p.keysFrom { // a new leader may still be sealing
+		return nil
+	}
+	all := bytesFrom(extents, p.Low)
+	if tombstones && c.reads.take(nowMs, all/readBytesPerMs) {
+		return c.findTombstones(ctx, p, extents)
+	}
+	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAgeMs)+1)
+	if end = min(end, extents[len(extents)-1].Next); err != nil || end <= p.keysFrom {
+		return err
+	}
+	unread := bytesFrom(extents, p.keysFrom)
+	doubled := unread-bytesFrom(extents, end) >= all-unread
+	if behind || doubled && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
+		return c.findReplaced(ctx, p, extents, end)
+	}
+	return nil
+}
+
+// findReplaced finds the records that later ones below end replace.
+func (c *Cleaner) findReplaced(ctx context.Context, p *partition, extents []extent, end topic.Offset) error {
+	reached, err := c.newPass(p, p.keysFrom, false).run(ctx, extents, p.keysFrom, end)
+	if p.failed = err != nil; !p.failed {
+		p.keysFrom, p.windowFull = reached, reached < end
+	}
+	return err
+}
+
+// findTombstones finds the tombstones below the mark. If the mark is wrong, the partition is cleaned from its start.
+func (c *Cleaner) findTombstones(ctx context.Context, p *partition, extents []extent) error {
+	reached, err := c.newPass(p, math.MaxInt64, true).run(ctx, extents, p.tombstonesFrom, p.CleanBelow)
+	if errors.Is(err, errNotClean) {
+		delete(c.partitions, p.ID)
+		return c.mark(ctx, state.Position{Partition: p.ID})
+	}
+	if err == nil {
+		p.tombstonesFrom = reached
+	}
+	return err
+}
+
+func (c *Cleaner) newPass(p *partition, window topic.Offset, tombstones bool) *pass {
+	c.passes++
+	p.lastPass = c.passes
+	return &pass{log: c.Log, part: p, cause: cause{c.passes, window, tombstones},
+		keysMax: cmp.Or(c.KeysMax, keysMaxDefault), latest: map[keyHash]topic.Offset{}, earlier: p.obsolete}
+}

@@ -1,0 +1,72 @@
+package cleaner
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// partition is what the cleaner knows about a partition.
+type partition struct {
+	state.Partition
+	spec state.Spec
+
+	keysFrom       topic.Offset // where the next window of keys begins
+	tombstonesFrom topic.Offset // where the next window of tombstones begins
+	windowFull     bool         // the last window ended early
+	failed         bool         // the last pass ended with an error
+	lastPass       uint64
+	obsolete       []*obsolete // by offset
+}
+
+// obsolete lists records of one segment that wait for a merge.
+type obsolete struct {
+	plan.Removal
+	cause
+	segment uint64 // a number of the segment, which stays valid when segments are merged
+	bytes   uint64 // what the merge frees
+	merged  bool
+}
+
+// cause says why and since when records are obsolete.
+type cause struct {
+	pass       uint64       // the first one that found some of them
+	window     topic.Offset // the records that replace them are not below this
+	tombstones bool         // some are the last records of their keys
+}
+
+func (c cause) and(o cause) cause {
+	return cause{min(c.pass, o.pass), min(c.window, o.window), c.tombstones || o.tombstones}
+}
+
+// update adopts the current offsets, and forgets records that are gone.
+func (p *partition) update(now state.Partition) {
+	p.Partition = now
+	p.keysFrom, p.tombstonesFrom = max(p.keysFrom, p.Low), max(p.tombstonesFrom, p.Low)
+	p.obsolete = slices.DeleteFunc(p.obsolete, func(o *obsolete) bool { return o.merged || o.End <= p.Low })
+}
+
+// cleanBelow returns the offset below which each key has at most one record.
+func (p *partition) cleanBelow() topic.Offset {
+	below := p.keysFrom
+	for _, o := range p.obsolete {
+		if !o.merged {
+			below = min(below, o.window)
+		}
+	}
+	return below
+}
+
+// obsoleteBytes returns the size of the lists that wait for a merge.
+func obsoleteBytes(parts ...*partition) (n int) {
+	for _, p := range parts {
+		for _, o := range p.obsolete {
+			if !o.merged {
+				n += o.Size()
+			}
+		}
+	}
+	return n
+}

@@ -1,0 +1,168 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+const (
+	readBytes    = 1 << 20
+	listBytesMax = plan.RemovalBytesMax / 8 // of one list, so that several fill a command
+)
+
+// errNotClean means that a record has come back: a repair can undo a merge whose output no node has any more.
+var errNotClean = errors.New("a tombstone below the mark has an older record")
+
+// keyHash stands for a key, which may have 32 KiB.
+type keyHash [16]byte
+
+func hashOf(key []byte) keyHash {
+	sum := sha256.Sum256(key)
+	return keyHash(sum[:])
+}
+
+// pass reads one partition.
+type pass struct {
+	log     Log
+	part    *partition
+	cause   cause
+	keysMax int
+	latest  map[keyHash]topic.Offset // of the window
+	buf     []byte
+
+	earlier      []*obsolete // of earlier passes, not reached yet
+	earlierRuns  batch.RunCursor
+	earlierCause cause
+
+	found    []*obsolete
+	open     *obsolete // the last of found, while it grows
+	offsets  batch.RunBuilder
+	adjacent bool // no record was kept since the end of open
+}
+
+// run adds to the partition's obsolete records what the window from..end-1 makes obsolete. It returns where the window
+// really ended. An error changes nothing.
+func (s *pass) run(ctx context.Context, extents []extent, from, end topic.Offset) (topic.Offset, error) {
+	end, err := s.readWindow(ctx, from, end)
+	if err != nil || len(s.latest) == 0 {
+		return end, err
+	}
+	from = s.part.Low
+	for _, e := range extents { // reading goes on where it ended, so that a missing segment is an error
+		from, err = s.read(ctx, from, min(e.Next, max(end, s.part.keysFrom)), func(b *batch.Batch) (bool, error) {
+			return true, s.checkBatch(b, e.segment)
+		})
+		if err != nil {
+			return 0, err
+		}
+		s.closeList()
+	}
+	s.part.obsolete = s.found
+	return end, nil
+}
+
+// readWindow notes the latest offset of each key, or of each tombstone.
+func (s *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Offset, error) {
+	records := 0
+	return s.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
+		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
+			if r.Key != nil && (r.Body == nil || !s.cause.tombstones) {
+				s.latest[hashOf(r.Key)] = at
+				records++
+			}
+			return true
+		})
+		return len(s.latest) < s.keysMax && records < windowRecordsMax, err
+	})
+}
+
+// read visits the batches with the offsets from..end-1 until visit returns false, and returns the offset after them.
+func (s *pass) read(ctx context.Context, from, end topic.Offset,
+	visit func(*batch.Batch) (bool, error)) (_ topic.Offset, err error) {
+	var b batch.Batch
+	var rest []byte
+	for more := true; more && from < end; from = b.End() {
+		if len(rest) == 0 {
+			s.buf, _, _, err = s.log.Read(s.part.ID, from, readBytes, s.buf[:0])
+			if rest, err = s.buf, cmp.Or(ctx.Err(), err); err != nil {
+				return 0, err
+			}
+		}
+		if rest, err = batch.Parse(rest, &b); err != nil {
+			return 0, fmt.Errorf("offset %d: %w: %w", from, storage.ErrCorrupt, err)
+		}
+		if more, err = visit(&b); err != nil {
+			return 0, err
+		}
+	}
+	return from, nil
+}
+
+// checkBatch notes the obsolete records of a batch.
+func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
+	stored, kept, some := len(b.Records), 0, false
+	err := b.Each(func(at topic.Offset, r *batch.Record, raw []byte) bool {
+		why, gone := s.foundEarlier(at)
+		if latest, ok := s.latest[hashOf(r.Key)]; ok && r.Key != nil && at >= s.part.Low {
+			switch {
+			case s.cause.tombstones && at < latest:
+				failed = errNotClean
+			case !gone:
+				why, gone = s.cause, at < latest || s.cause.tombstones && at == latest
+			case at < latest: // an expired tombstone that waits for its merge keeps this window from being clean
+				why = why.and(s.cause)
+			}
+		}
+		if gone {
+			s.add(at, why, segment)
+		} else {
+			kept += len(raw)
+		}
+		s.adjacent, some = gone, some || gone
+		return failed == nil
+	})
+	if some && kept == 0 {
+		s.open.bytes += uint64(len(b.Raw))
+	} else if some {
+		s.open.bytes += uint64(max(stored-kept, 0)) // a compressed blob may stay as it is
+	}
+	return cmp.Or(err, failed)
+}
+
+// foundEarlier reports whether an earlier pass has found a record.
+func (s *pass) foundEarlier(at topic.Offset) (cause, bool) {
+	for ; len(s.earlier) > 0 && s.earlier[0].Base <= at; s.earlier = s.earlier[1:] {
+		o := s.earlier[0]
+		s.earlierRuns, s.earlierCause = o.Offsets.From(o.Base), o.cause
+	}
+	return s.earlierCause, s.earlierRuns.Has(at)
+}
+
+// add adds a record to the open list.
+func (s *pass) add(at topic.Offset, why cause, segment uint64) {
+	from := at
+	if s.open == nil || s.offsets.Size() >= listBytesMax {
+		s.closeList()
+		s.open = &obsolete{Removal: plan.Removal{Partition: s.part.ID, Base: at}, cause: why, segment: segment}
+		s.found, s.offsets = append(s.found, s.open), batch.RunBuilder{Base: at}
+	} else if s.adjacent {
+		from = s.open.End // the offsets in between are removed already, and one run is shorter than two
+	}
+	s.offsets.Add(from, at+1)
+	s.open.End, s.open.cause = at+1, s.open.and(why)
+}
+
+func (s *pass) closeList() {
+	if s.open != nil {
+		s.open.Offsets = s.offsets.Runs()
+		s.open = nil
+	}
+}

@@ -1,0 +1,146 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// LinkKey is the key of links that carry one request.
+var LinkKey = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerControl}
+
+const (
+	serveTimeout  = 20 * time.Second // for a request on this side
+	frameBytesMax = 1 << 20
+
+	// StatusTimeout is how long another node has to send its state.
+	StatusTimeout = 2 * time.Second
+)
+
+// Serve answers the request of a link with the result of handle, which returns nil for a message that it does not know.
+func Serve(c *peer.Conn, log *slog.Logger,
+	handle func(ctx context.Context, from string, m protocol.Message) protocol.Message) {
+	ctx, cancel := context.WithTimeout(context.Background(), serveTimeout)
+	defer cancel()
+	var link *peer.Link
+	var handling sync.WaitGroup
+	defer handling.Wait()
+	asked := false
+	link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax,
+		OnMessage: func(id uint64, m protocol.Message) error {
+			if asked {
+				return errors.New("the other node sent a second request")
+			}
+			asked = true
+			handling.Go(func() { // the link answers pings meanwhile; these requests keep no bytes of its buffer
+				if answer := handle(ctx, c.Node(), m); answer != nil {
+					link.Reply(id, answer)
+					return
+				}
+				log.Warn("a link for control ended: unexpected request", "peer", c.Node(), "kind", m.Kind().String())
+				link.Close()
+			})
+			return nil
+		}})
+	if err := link.Run(ctx); errors.Is(err, protocol.ErrMalformed) {
+		log.Warn("a link for control ended", "peer", c.Node(), "error", err)
+	}
+}
+
+// ErrSent says that a request reached the other node, and that no answer came.
+var ErrSent = errors.New("the link ended before the answer")
+
+// Client sends requests to other nodes.
+type Client struct {
+	Links *peer.Links
+	Node  *raftnode.Node
+	Clock *logtime.Clock
+}
+
+// Request sends a request to a node and returns the answer. After an error that is not ErrSent, the other node has not
+// seen the request.
+func (c *Client) Request(ctx context.Context, node, address string, m protocol.Message) (protocol.Message, error) {
+	conn, err := c.Links.Dial(ctx, node, address, LinkKey)
+	if err != nil {
+		return nil, err
+	}
+	return exchange(ctx, conn, m)
+}
+
+// exchange makes one call and closes the link.
+func exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.Message, error) {
+	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax})
+	ended := make(chan error, 1)
+	go func() { ended <- link.Run(ctx) }()
+	answer, err := link.Call(context.Background(), m) // it ends with the link
+	link.Close()
+	if why := <-ended; err != nil {
+		return nil, fmt.Errorf("node %s: %w: %w", c.Node(), ErrSent, why)
+	}
+	return answer, nil
+}
+
+// State asks a node for its figures and the members that it knows. The leader sends log time with the request.
+func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.NodeState, error) {
+	node, address, err := raftnode.SplitAddress(to)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	defer cancel()
+	conn, err := c.Links.Dial(ctx, node, address, LinkKey)
+	if err != nil {
+		return nil, err
+	}
+	m, sent := protocol.NodeStatus{}, time.Now() // without the time to dial: the answer's clock is compared with it
+	if c.Node.IsLeader() {
+		m.TimeMs = c.Clock.NowMs()
+	}
+	answer, err := exchange(ctx, conn, &m)
+	if err != nil {
+		return nil, err
+	}
+	s, ok := answer.(*protocol.NodeState)
+	if !ok {
+		return nil, fmt.Errorf("node %s answers with %v", node, answer.Kind())
+	}
+	s.Figures.AheadMs = s.Figures.ClockMs + time.Since(sent).Milliseconds()/2 - c.Clock.NowMs()
+	return s, nil
+}
+
+// ClockAheadMs asks a node how far its wall clock is ahead of log time.
+func (c *Client) ClockAheadMs(ctx context.Context, to raft.ServerAddress) (int64, error) {
+	s, err := c.State(ctx, to)
+	if err != nil {
+		return 0, err
+	}
+	return s.Figures.AheadMs, nil
+}
+
+// How often, and at which interval, FollowerState asks.
+const (
+	followerTries = 5
+	followerPause = 50 * time.Millisecond
+)
+
+// FollowerState is State for a leader that wants to know whether a node follows it. Right after an election the node
+// may not have heard of the leader, so it is asked again for a moment.
+func (c *Client) FollowerState(ctx context.Context, to raft.ServerAddress) (*protocol.NodeState, error) {
+	for try := 1; ; try++ {
+		s, err := c.State(ctx, to)
+		if err != nil || s.Figures.Leader == c.Node.ID() || try == followerTries || !tick.Pause(ctx, followerPause) {
+			return s, err
+		}
+	}
+}

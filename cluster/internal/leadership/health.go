@@ -1,0 +1,171 @@
+package leadership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	healthInterval = time.Second
+	transferRetry  = 10 * time.Second // after no other node could take over
+	stuckAfter     = 5 * time.Second  // without applying anything, although something is committed
+)
+
+// HealthOptions of a HealthMonitor.
+type HealthOptions struct {
+	Node       *raftnode.Node
+	Transferer *Transferer
+	Control    *control.Client
+	Lock       Lock
+	Space      func() storage.Space // of the disk of this node
+	Applied    func() uint64        // the last entry that the state machine has applied
+	Logger     *slog.Logger
+}
+
+// HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full, or it
+// applies nothing. Each node tells the leader when its disk gets full, so that the leader takes no publishes for which
+// only a minority has room (docs/decisions/0078).
+type HealthMonitor struct {
+	options HealthOptions
+	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil
+
+	mu    sync.Mutex
+	disks map[string]bool // Guarded by mu. Nodes that have said whether their disk is full.
+}
+
+// NewHealthMonitor makes a monitor.
+func NewHealthMonitor(o HealthOptions) *HealthMonitor {
+	return &HealthMonitor{options: o, disks: map[string]bool{}}
+}
+
+// FullDisks names the nodes whose disks are full, if the others are no majority. Only the leader knows.
+func (h *HealthMonitor) FullDisks() (nodes string, tooMany bool) {
+	if full := h.full.Load(); full != nil {
+		return *full, true
+	}
+	return "", false
+}
+
+// Run checks this node until ctx ends.
+func (h *HealthMonitor) Run(ctx context.Context) {
+	var sent diskReport
+	var retry time.Time // when this node may try again to transfer leadership
+	apply := applyProgress{since: time.Now()}
+	for range tick.Every(ctx, healthInterval) {
+		node := h.options.Node
+		space := h.options.Space()
+		stuck := apply.isStuck(h.options.Applied(), node.Raft().CommitIndex(), node.LastApplicable)
+		if !node.IsLeader() {
+			h.full.Store(nil)
+			h.reportDisk(ctx, &sent, space.Full())
+			continue
+		}
+		h.countFullDisks(space.Full())
+		if (stuck || space.Full()) && time.Now().After(retry) {
+			h.transfer(ctx, stuck)
+			retry = time.Now().Add(transferRetry)
+		}
+	}
+}
+
+// applyProgress notices that nothing is applied any more.
+type applyProgress struct {
+	index uint64
+	since time.Time
+}
+
+func (a *applyProgress) isStuck(applied, committed uint64, lastApplicable func(uint64) uint64) bool {
+	if applied != a.index || lastApplicable(committed) <= applied {
+		a.index, a.since = applied, time.Now()
+	}
+	return time.Since(a.since) >= stuckAfter
+}
+
+// transfer makes a healthy node lead.
+func (h *HealthMonitor) transfer(ctx context.Context, stuck bool) {
+	why := "the disk is below its guard"
+	if stuck {
+		why = fmt.Sprintf("nothing was applied for %v", stuckAfter)
+	}
+	if h.options.Lock.Acquire(ctx) != nil {
+		return
+	}
+	defer h.options.Lock.Release()
+	if err := h.options.Transferer.Transfer(ctx, "", OnlyHealthy); err != nil {
+		h.options.Logger.Error("this node should not lead, and no other can", "reason", why, "error", err)
+		return
+	}
+	h.options.Logger.Warn("leadership transferred: this node cannot do the work", "reason", why)
+}
+
+// countFullDisks checks whether a majority has room for publishes.
+func (h *HealthMonitor) countFullDisks(own bool) {
+	voters := h.options.Node.Voters()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.disks[h.options.Node.ID()] = own
+	var full []string
+	for _, s := range voters {
+		if h.disks[string(s.ID)] {
+			full = append(full, string(s.ID))
+		}
+	}
+	if len(voters)-len(full) > len(voters)/2 {
+		h.full.Store(nil)
+		return
+	}
+	h.full.Store(new(strings.Join(full, " and ")))
+}
+
+// diskReport is what this node last told a leader.
+type diskReport struct {
+	to   leader.Info
+	full bool
+}
+
+// reportDisk tells the leader whether the disk is full, once in each term and after each change.
+func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, full bool) {
+	l := h.options.Node.Leader().Get()
+	next := diskReport{l, full}
+	if next == *sent || l.Remote().ID == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, control.StatusTimeout)
+	defer cancel()
+	answer, err := h.options.Control.Request(ctx, l.ID, l.Address, &protocol.NodeFull{Full: full})
+	if err == nil && answer.Kind() == protocol.KindOK {
+		*sent = next
+	}
+}
+
+// OnNodeFull receives the report of another member.
+func (h *HealthMonitor) OnNodeFull(from string, m *protocol.NodeFull) protocol.Message {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.disks[from] = m.Full
+	return &protocol.OK{}
+}
+
+var errDiskFull = errors.New("its disk has no room to spare")
+
+// checkDisk says why a node should not lead, or nil. It must have more room than its guard, or it would soon transfer
+// leadership back.
+func checkDisk(f *protocol.NodeFigures) error {
+	if f.DiskFree < f.DiskGuard+f.DiskGuard/4 {
+		return fmt.Errorf("%w: %d MiB are free, its guard is %d MiB", errDiskFull, f.DiskFree>>20, f.DiskGuard>>20)
+	}
+	return nil
+}

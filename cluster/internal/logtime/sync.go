@@ -1,0 +1,208 @@
+package logtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+const (
+	syncInterval = 30 * time.Second // between two comparisons with the wall clocks
+
+	// Log time runs faster or slower to remove a difference of up to stepMin. If the wall clocks are further ahead, the
+	// cluster was stopped or its machines slept. Then log time is set, by up to stepMax at once; an admin can allow
+	// more.
+	stepMin = 2 * time.Second
+	stepMax = 7 * 24 * time.Hour
+
+	warnAbove = 5 * time.Second // a node logs a warning if its wall clock is further from log time
+)
+
+// Options of a Synchronizer.
+type Options struct {
+	Clock     *Clock
+	Node      *raftnode.Node
+	WallClock func() time.Time
+
+	// AheadMs asks another node how far its wall clock is ahead of log time; nil on a single node.
+	AheadMs func(ctx context.Context, of raft.ServerAddress) (int64, error)
+
+	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Logger  *slog.Logger
+}
+
+// Synchronizer keeps log time near the wall clocks of the voters, while this node leads.
+type Synchronizer struct {
+	options Options
+	wrong   atomic.Bool // the log says that the wall clock of this node is wrong
+}
+
+// NewSynchronizer makes a synchronizer.
+func NewSynchronizer(o Options) *Synchronizer { return &Synchronizer{options: o} }
+
+// Run synchronizes until ctx ends: in each term once at its beginning, and then at intervals.
+func (s *Synchronizer) Run(ctx context.Context) {
+	logged := ""
+	s.options.Node.Leader().Lead(ctx, func(ctx context.Context) {
+		for pause := time.Second; tick.Pause(ctx, pause); pause = syncInterval {
+			err := s.Synchronize(ctx)
+			if err != nil && ctx.Err() == nil && err.Error() != logged {
+				s.options.Logger.Warn("log time was not compared with the clocks of the nodes; it goes on by elapsed time",
+					"error", err)
+			}
+			logged = fmt.Sprint(err)
+		}
+	})
+}
+
+// Synchronize brings log time nearer to what a majority of the voters' clocks say.
+func (s *Synchronizer) Synchronize(ctx context.Context) error {
+	aheadMs, err := s.majorityAheadMs(ctx)
+	if err != nil {
+		return err
+	}
+	s.checkWallClock()
+	switch ahead := duration(aheadMs); {
+	case ahead > stepMax:
+		s.options.Clock.slew(0, syncInterval)
+		return fmt.Errorf("the clocks are %v ahead of log time, and may be wrong: see that they are right, then run: "+
+			"waxwing cluster accept-clock", ahead.Round(time.Second))
+	case ahead > stepMin:
+		_, err = s.step(ctx, aheadMs)
+		return err
+	case ahead < -stepMax: // running slower for years would not help
+		aheadMs = 0
+	}
+	s.options.Clock.slew(aheadMs, syncInterval)
+	return nil
+}
+
+// step sets log time forward, on all nodes.
+func (s *Synchronizer) step(ctx context.Context, byMs int64) (index uint64, err error) {
+	from := s.options.Clock.NowMs()
+	if _, index, err = s.options.Propose(ctx,
+		state.Encode(&state.AdvanceTime{ToMs: from + byMs})); err == nil {
+		s.options.Logger.Info("log time was moved to the time of the clocks: nobody had counted it", "from",
+			time.UnixMilli(from).UTC(), "by", time.Duration(byMs)*time.Millisecond)
+	}
+	return index, err
+}
+
+// AcceptClocks sets log time to the wall clocks however far they are ahead: an admin says that they are right. It
+// returns the index of the entry. Errors of the proposal are *propose.OutcomeError; after others nothing was proposed.
+func (s *Synchronizer) AcceptClocks(ctx context.Context) (uint64, error) {
+	ahead, err := s.majorityAheadMs(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("log time stays as it is: %w", err)
+	}
+	if ahead <= 0 {
+		return 0, errors.New("the clocks are not ahead of log time, which never goes back; compare them: waxwing " +
+			"cluster status")
+	}
+	return s.step(ctx, ahead)
+}
+
+// Begin lets log time begin in a new cluster, at the time that a majority of the voters' clocks have reached.
+func (s *Synchronizer) Begin(ctx context.Context) error {
+	if s.options.Clock.NowMs() > 0 {
+		return nil
+	}
+	ms, err := s.majorityAheadMs(ctx)
+	if err == nil {
+		s.options.Clock.Set(ms)
+	}
+	return err
+}
+
+// majorityAheadMs returns how far a majority of the voters' clocks is ahead of log time, below 0 if they are behind it,
+// and 0 if there is no majority on one side.
+func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
+	if s.options.AheadMs == nil {
+		return s.OwnAheadMs(), nil
+	}
+	var requests sync.WaitGroup
+	var mu sync.Mutex
+	var answers []int64
+	voters := 0
+	for _, server := range s.options.Node.Servers() {
+		votes := server.Suffrage == raft.Voter
+		if votes {
+			voters++
+		}
+		requests.Go(func() { // other nodes are asked, too: they learn log time by the request
+			ahead, err := s.aheadMs(ctx, server)
+			mu.Lock()
+			defer mu.Unlock()
+			if votes && err == nil {
+				answers = append(answers, ahead)
+			}
+		})
+	}
+	requests.Wait()
+	if len(answers) <= voters/2 {
+		return 0, fmt.Errorf("%d of %d voters reported their time", len(answers), voters)
+	}
+	return agreed(answers, voters), nil
+}
+
+// aheadMs returns how far the clock of a node is ahead of log time.
+func (s *Synchronizer) aheadMs(ctx context.Context, server raft.Server) (int64, error) {
+	if string(server.ID) == s.options.Node.ID() {
+		return s.OwnAheadMs(), nil
+	}
+	return s.options.AheadMs(ctx, server.Address)
+}
+
+// OwnAheadMs returns how far the wall clock of this node is ahead of log time.
+func (s *Synchronizer) OwnAheadMs() int64 {
+	return s.options.WallClock().UnixMilli() - s.options.Clock.NowMs()
+}
+
+// agreed returns the least by which a majority of the voters is ahead, or behind; 0 = no majority is on one side.
+func agreed(ahead []int64, voters int) int64 {
+	slices.Sort(ahead)
+	majority := voters/2 + 1
+	if least := ahead[len(ahead)-majority]; least > 0 {
+		return least
+	}
+	return min(ahead[majority-1], 0)
+}
+
+// OnLeaderTime sets the clock to the log time that another node sent, if that node leads.
+func (s *Synchronizer) OnLeaderTime(from string, ms int64) {
+	if ms > 0 && from == s.options.Node.Leader().Get().Remote().ID {
+		s.options.Clock.Set(ms)
+		s.checkWallClock()
+	}
+}
+
+// checkWallClock logs once that the wall clock of this node is wrong, and once that it is right again.
+func (s *Synchronizer) checkWallClock() {
+	ahead := duration(s.OwnAheadMs())
+	wrong := ahead.Abs() > warnAbove
+	if s.wrong.Swap(wrong) == wrong {
+		return
+	}
+	if wrong {
+		s.options.Logger.Warn("the clock of this node is not near log time, which a majority of the nodes agrees on; set "+
+			"it, and see: waxwing cluster status", "ahead", ahead)
+	} else {
+		s.options.Logger.Info("the clock of this node is near log time again", "ahead", ahead)
+	}
+}
+
+// duration converts a difference of clocks. Its result is at most 34 years.
+func duration(ms int64) time.Duration {
+	return time.Duration(min(max(ms, -1<<40), 1<<40)) * time.Millisecond
+}

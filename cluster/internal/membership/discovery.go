@@ -1,0 +1,62 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// discoveryInterval is how often a node without a leader asks for the members.
+const discoveryInterval = 2 * time.Second
+
+// Discovery asks other nodes who belongs to the cluster, while this node knows no leader. A new node knows only its
+// join list, and a node that was away for long may know no current member. The answer only decides which nodes may have
+// links to this one, until the log has a newer configuration. Removed nodes and known disks are refused all the same.
+type Discovery struct {
+	options   Options
+	directory *Directory
+}
+
+// NewDiscovery makes a discovery.
+func NewDiscovery(o Options, d *Directory) *Discovery { return &Discovery{options: o, directory: d} }
+
+// Run asks until ctx ends.
+func (d *Discovery) Run(ctx context.Context) {
+	logged := ""
+	source := d.options.Node.Leader()
+	for l := range source.Changes(ctx) {
+		for l.ID == "" && tick.Pause(ctx, discoveryInterval) && source.Get() == l {
+			if d.directory.join.Bootstrap(d.options.Node) != "" {
+				continue
+			}
+			err := d.discover(ctx)
+			if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != logged {
+				logged = text
+				d.options.Logger.Warn("this node hears of no leader, and no member tells it who belongs to the cluster; "+
+					"a new node is let in by: waxwing cluster join "+
+					string(raftnode.Address(d.options.Node.ID(), d.directory.join.Address(d.options.Node.ID()))), "error", err)
+			}
+		}
+	}
+}
+
+// discover asks one node after the other until one knows the members.
+func (d *Discovery) discover(ctx context.Context) error {
+	var errs []error
+	for _, n := range d.directory.candidates() {
+		s, err := d.options.Control.State(ctx, raftnode.Address(n.ID, n.Address))
+		if err == nil && s.Figures.Leader == "" {
+			err = fmt.Errorf("node %s hears of no leader either", n.ID)
+		}
+		if err == nil {
+			d.directory.setDiscovered(s.Members)
+			return nil
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,109 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Lister lists the members with their current figures.
+type Lister struct {
+	options Options
+	clock   *logtime.Clock
+	sync    *logtime.Synchronizer
+	figures func() protocol.NodeFigures // of this node
+}
+
+// NewLister makes a lister.
+func NewLister(o Options, c *logtime.Clock, s *logtime.Synchronizer,
+	figures func() protocol.NodeFigures) *Lister {
+	return &Lister{options: o, clock: c, sync: s, figures: figures}
+}
+
+// List returns all nodes that this one knows, by ID, with their current figures. It asks all nodes at the same time. A
+// node that does not answer within 2 s has no figures.
+func (l *Lister) List(ctx context.Context) *protocol.Cluster {
+	c := &protocol.Cluster{Cluster: l.options.View().ClusterID(), Node: l.options.Node.ID(),
+		Members: allMembers(l.options.Node.Servers(), l.options.View())}
+	c.Leader = l.options.Node.Leader().Get().ID
+	var requests sync.WaitGroup
+	for i := range c.Members {
+		if m := &c.Members[i]; m.Role != protocol.MemberRemoved {
+			requests.Go(func() { l.fill(ctx, m) })
+		}
+	}
+	requests.Wait()
+	end := uint64(0)
+	for i := range c.Members {
+		end = max(end, c.Members[i].Figures.Last, c.Members[i].Figures.Applied)
+	}
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Node == c.Leader && m.Role != protocol.MemberRemoved {
+			m.Role = protocol.MemberLeader
+		}
+		if l.clock.NowMs() == 0 { // there is nothing to compare with yet
+			m.Figures.AheadMs = 0
+		}
+		if m.Error == "" && m.Role != protocol.MemberRemoved {
+			m.Figures.Lag = end - m.Figures.Applied
+		}
+	}
+	return c
+}
+
+// fill asks a node for its figures.
+func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
+	if m.Node == l.options.Node.ID() {
+		m.Figures = l.figures()
+		m.Figures.AheadMs = l.sync.OwnAheadMs()
+		return
+	}
+	if l.options.Control == nil {
+		m.Error = "no answer: this node runs without cluster.join"
+		return
+	}
+	s, err := l.options.Control.State(ctx, raftnode.Address(m.Node, m.Peer))
+	if err != nil {
+		m.Error = fmt.Sprintf("no answer: %v", err)
+		return
+	}
+	m.Figures = s.Figures
+}
+
+// allMembers lists the nodes in raft's configuration and in the replicated state, by ID.
+func allMembers(servers []raft.Server, view *state.View) (list []protocol.MemberInfo) {
+	for _, m := range view.Members() {
+		i := protocol.MemberInfo{Node: m.Node, Role: protocol.MemberLearner, Peer: m.Peer, Client: m.Client,
+			Disk: m.Disk, ChangedMs: m.AtMs}
+		if m.Removed {
+			i.Role = protocol.MemberRemoved
+		}
+		list = append(list, i)
+	}
+	for _, s := range servers {
+		at := slices.IndexFunc(list, func(i protocol.MemberInfo) bool { return i.Node == string(s.ID) })
+		if at < 0 {
+			at = len(list)
+			list = append(list, protocol.MemberInfo{Node: string(s.ID), Role: protocol.MemberLearner})
+		}
+		m := &list[at]
+		if _, address, err := raftnode.SplitAddress(s.Address); err == nil {
+			m.Peer = address
+		}
+		if s.Suffrage == raft.Voter && m.Role != protocol.MemberRemoved {
+			m.Role, m.Voter = protocol.MemberFollower, true
+		}
+	}
+	slices.SortFunc(list, func(a, b protocol.MemberInfo) int { return strings.Compare(a.Node, b.Node) })
+	return list
+}

@@ -1,0 +1,19 @@
+package membership
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// Options are what most types of this package need.
+type Options struct {
+	Node    *raftnode.Node
+	View    func() *state.View                                                  // the state as last applied
+	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error) // cluster.Replica.ProposeAndWait
+	Control *control.Client                                                     // nil = single node
+	Logger  *slog.Logger
+}

@@ -1,0 +1,158 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// reconcileInterval is how often the leader compares raft's configuration with the replicated state.
+const reconcileInterval = time.Second
+
+// A nonvoter becomes a voter once it has stayed within promoteLag entries of the leader for promoteAfter.
+const (
+	promoteLag   = 1_000
+	promoteAfter = 3 * time.Second
+)
+
+// Bounds of one change of raft's configuration.
+const (
+	configureTimeout = 5 * time.Second
+	notifyTimeout    = 3 * time.Second        // for a node that is removed to learn it
+	notifyPause      = 100 * time.Millisecond // between two checks of that
+)
+
+// Reconciler makes raft's configuration follow the replicated state, while this node leads.
+type Reconciler struct {
+	options    Options
+	transferer *leadership.Transferer
+	lock       leadership.Lock
+	wake       chan struct{} // cap 1
+
+	caughtUp nonvoters // Guarded by lock.
+}
+
+// NewReconciler makes a reconciler.
+func NewReconciler(o Options, t *leadership.Transferer, lock leadership.Lock) *Reconciler {
+	return &Reconciler{options: o, transferer: t, lock: lock, wake: make(chan struct{}, 1)}
+}
+
+// Run reconciles until ctx ends.
+func (r *Reconciler) Run(ctx context.Context) {
+	leaderTask{r.lock, r.wake, r.reconcile,
+		"raft's configuration does not follow the members yet; it is tried again"}.run(ctx, r.options)
+}
+
+// Wake makes Run reconcile now.
+func (r *Reconciler) Wake() { tick.Wake(r.wake) }
+
+// anyIndex makes a change without the condition that raft's configuration is still that of an index: raft does not say
+// which it has (GetConfiguration().Index() is always 0). If another leader has changed it since this one read it, the
+// next pass corrects it: the state decides, and it is the same for both.
+const anyIndex = 0
+
+// reconcile makes at most one change to raft's configuration. The caller holds the lock.
+func (r *Reconciler) reconcile(ctx context.Context) error {
+	if !r.options.Node.Leader().Get().Ready {
+		return propose.ErrNotLeader
+	}
+	servers := r.options.Node.Servers()
+	for _, m := range r.options.View().Members() { // nodes that the state does not know yet are left alone
+		server, found := raftnode.Find(servers, m.Node)
+		switch address := raftnode.Address(m.Node, m.Peer); {
+		case m.Removed && found:
+			return r.remove(ctx, server)
+		case !m.Removed && m.Peer != "" && server.Address != address: // a member keeps its vote
+			return r.awaitChange(ctx, "added, or moved", m.Node,
+				r.options.Node.Raft().AddNonvoter(raft.ServerID(m.Node), address, anyIndex, configureTimeout))
+		}
+	}
+	return r.promote(ctx, servers)
+}
+
+// remove removes a server from raft's configuration. If that is this node, the next leader does it.
+func (r *Reconciler) remove(ctx context.Context, s raft.Server) error {
+	if string(s.ID) == r.options.Node.ID() {
+		return r.transferer.Transfer(ctx, "", leadership.AnyVoter)
+	}
+	r.notifyRemoved(ctx, s)
+	return r.awaitChange(ctx, "removed", string(s.ID),
+		r.options.Node.Raft().RemoveServer(s.ID, anyIndex, configureTimeout))
+}
+
+// awaitChange waits for a change of raft's configuration.
+func (r *Reconciler) awaitChange(ctx context.Context, what, node string, f raft.IndexFuture) error {
+	if err := raftnode.AwaitFor(ctx, configureTimeout, f); err != nil {
+		return fmt.Errorf("node %s, to be %s: %w", node, what, err)
+	}
+	r.options.Logger.Info("member "+what, "member", node, "index", f.Index())
+	return nil
+}
+
+// notifyRemoved waits until a node knows that it is removed, if it answers. Then it can log that, and end.
+func (r *Reconciler) notifyRemoved(ctx context.Context, server raft.Server) {
+	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
+	defer cancel()
+	applied := r.options.Node.Raft().AppliedIndex()
+	for {
+		s, err := r.options.Control.State(ctx, server.Address)
+		if err != nil || s.Figures.Applied >= applied || !tick.Pause(ctx, notifyPause) {
+			return
+		}
+	}
+}
+
+// nonvoters knows since when nonvoters have been close behind this leader.
+type nonvoters struct {
+	term  uint64
+	since map[string]time.Time
+}
+
+// promote makes one nonvoter that has caught up a voter.
+func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
+	if term := r.options.Node.Raft().CurrentTerm(); r.caughtUp.term != term {
+		r.caughtUp = nonvoters{term, map[string]time.Time{}}
+	}
+	var errs []error
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			delete(r.caughtUp.since, string(s.ID))
+			continue
+		}
+		caughtUp, err := r.isCaughtUp(ctx, s)
+		errs = append(errs, err)
+		since, before := r.caughtUp.since[string(s.ID)]
+		switch {
+		case !caughtUp:
+			delete(r.caughtUp.since, string(s.ID))
+		case !before:
+			r.caughtUp.since[string(s.ID)] = time.Now()
+		case time.Since(since) >= promoteAfter:
+			return r.awaitChange(ctx, "given a vote", string(s.ID),
+				r.options.Node.Raft().AddVoter(s.ID, s.Address, anyIndex, configureTimeout))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// isCaughtUp says whether a node is close behind this leader. Its disk must be known, so that the loss of the disk
+// would be noticed.
+func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error) {
+	if m, known := r.options.View().Member(string(s.ID)); !known || m.Removed || m.Disk == "" {
+		return false, nil
+	}
+	last := r.options.Node.Raft().LastIndex()
+	answer, err := r.options.Control.State(ctx, s.Address)
+	if err != nil {
+		return false, fmt.Errorf("node %s does not vote yet: %w", s.ID, err)
+	}
+	return answer.Figures.Leader == r.options.Node.ID() && answer.Figures.Applied+promoteLag >= last, nil
+}

@@ -1,0 +1,81 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// Registrar writes the nodes' descriptions of themselves into the replicated state, while this node leads.
+type Registrar struct {
+	options   Options
+	directory *Directory
+	clock     *logtime.Clock
+	lock      leadership.Lock
+}
+
+// NewRegistrar makes a registrar.
+func NewRegistrar(o Options, d *Directory, c *logtime.Clock, lock leadership.Lock) *Registrar {
+	return &Registrar{options: o, directory: d, clock: c, lock: lock}
+}
+
+// Run registers nodes until ctx ends.
+func (r *Registrar) Run(ctx context.Context) {
+	leaderTask{r.lock, r.directory.changed, r.registerAll,
+		"what other nodes say of themselves was not noted; it is tried again"}.run(ctx, r.options)
+}
+
+// registerAll registers the nodes in raft's configuration.
+func (r *Registrar) registerAll(ctx context.Context) (err error) {
+	if r.clock.NowMs() == 0 {
+		return nil
+	}
+	var errs []error
+	for _, s := range r.options.Node.Servers() {
+		next, ok := r.directory.latest(string(s.ID))
+		if !ok {
+			continue
+		}
+		if string(s.Address) == r.options.Node.ID() { // it was a single node; the Reconciler gives raft the address
+			next.Peer = r.directory.join.Address(next.Node)
+		} else if _, next.Peer, err = raftnode.SplitAddress(s.Address); err != nil {
+			return err
+		}
+		errs = append(errs, r.register(ctx, next))
+	}
+	return errors.Join(errs...)
+}
+
+// register proposes a node's description if it has changed.
+func (r *Registrar) register(ctx context.Context, next state.Member) error {
+	old, _ := r.options.View().Member(next.Node)
+	if old.Removed {
+		return nil
+	}
+	next.Peer = cmp.Or(old.Peer, next.Peer) // raft's follows the state's, see reconcile
+	key := next.EncryptionKey
+	next.AtMs, next.EncryptionKey = old.AtMs, old.EncryptionKey
+	var cmds [][]byte
+	if next != old {
+		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))
+	}
+	if key != (state.EncryptionKey{}) && key != old.EncryptionKey {
+		cmds = append(cmds, state.Encode(&state.SetEncryptionKey{Node: next.Node, Key: key}))
+	}
+	for _, cmd := range cmds {
+		r, _, err := r.options.Propose(ctx, cmd)
+		if err == nil && !r.Status.Done() {
+			err = fmt.Errorf("node %s: %s", next.Node, r.Text)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,64 @@
+package membership
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// Removal notices that this node was removed from the cluster, or that it has lost data.
+type Removal struct {
+	options Options
+	dir     *datadir.Dir
+	fail    func(error) // ends the process
+	removed chan struct{}
+}
+
+// NewRemoval makes a removal.
+func NewRemoval(o Options, dir *datadir.Dir, fail func(error)) *Removal {
+	return &Removal{options: o, dir: dir, fail: fail, removed: make(chan struct{})}
+}
+
+// Removed is closed when this node knows that it was removed, and should end.
+func (r *Removal) Removed() <-chan struct{} { return r.removed }
+
+// Run waits until this node knows that it was removed: the replicated state says so, and raft's configuration does not
+// name it. From then on no other node needs it. raft sends the new configuration only once to a node that it removes.
+// If that was lost, a majority of the other nodes refuses this node's certificate, which none does before its own
+// configuration is without this node.
+func (r *Removal) Run(ctx context.Context) {
+	for !r.isRemoved(ctx) {
+		if !tick.Pause(ctx, reconcileInterval) {
+			return
+		}
+	}
+	r.options.Logger.Error("removed", "error", datadir.ErrRemoved)
+	if err := r.dir.MarkRemoved(); err != nil {
+		r.options.Logger.Warn("the data folder could not be marked as that of a removed node", "error", err)
+	}
+	close(r.removed)
+}
+
+func (r *Removal) isRemoved(ctx context.Context) bool {
+	m, known := r.options.View().Member(r.options.Node.ID())
+	servers := r.options.Node.Servers()
+	return known && m.Removed && len(servers) > 0 &&
+		(!raftnode.Contains(servers, r.options.Node.ID()) || r.isRefusedByMajority(ctx, servers))
+}
+
+// isRefusedByMajority says whether a majority of the other nodes refuses this one in TLS.
+func (r *Removal) isRefusedByMajority(ctx context.Context, servers []raft.Server) bool {
+	others, refused := raftnode.Without(servers, r.options.Node.ID()), 0
+	for _, s := range others {
+		if _, err := r.options.Control.State(ctx, s.Address); errors.Is(err, peer.ErrRefusedInTLS) {
+			refused++
+		}
+	}
+	return refused > len(others)/2
+}

@@ -1,0 +1,65 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// finalize raises the cluster version if every member says now that its program can work in it. What a node said
+// earlier does not count: it may be down because somebody is putting the old program back.
+func (c *Changer) finalize(ctx context.Context, version format.ClusterVersion) (uint64, error) {
+	before := c.options.View().ClusterVersion()
+	if version > before {
+		if reasons := notReadyFor(version, c.options.Lister.List(ctx).Members); len(reasons) > 0 {
+			return 0, refusal(protocol.CodeConflict, "the cluster version stays %d: %s", before,
+				strings.Join(reasons, "; "))
+		}
+	}
+	return c.propose(ctx, state.Encode(&state.FinalizeUpgrade{Version: version}))
+}
+
+// notReadyFor says which members keep the cluster from a version, and why.
+func notReadyFor(version format.ClusterVersion, members []protocol.MemberInfo) (reasons []string) {
+	for _, m := range members {
+		switch {
+		case m.Role == protocol.MemberRemoved:
+		case m.Error != "":
+			reasons = append(reasons, fmt.Sprintf("node %s does not answer, so start or remove it", m.Node))
+		case format.ClusterVersion(m.Figures.VersionMax) < version:
+			reasons = append(reasons, fmt.Sprintf("node %s runs a program that knows only version %d, so upgrade it",
+				m.Node, m.Figures.VersionMax))
+		}
+	}
+	return reasons
+}
+
+// checkProgram refuses a node that could not read what the cluster writes.
+func (d *Directory) checkProgram(h *protocol.PeerHello) error {
+	version := d.options.View().ClusterVersion()
+	if max(format.ClusterVersion(h.VersionMax), format.First) >= version {
+		return nil
+	}
+	return &peer.RefusedError{Code: protocol.CodeOldProgram,
+		Text: fmt.Sprintf("the cluster version is %d, the program of node %s knows %d", version, h.From, h.VersionMax)}
+}
+
+// FirstVersion returns the version that a new cluster begins with: the highest that this node and all nodes it has
+// heard from can work in. A nil Directory is that of a single node.
+func (d *Directory) FirstVersion() format.ClusterVersion {
+	version := format.Latest
+	if d == nil {
+		return version
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, most := range d.versions {
+		version = min(version, most)
+	}
+	return version
+}

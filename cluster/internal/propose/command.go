@@ -1,0 +1,59 @@
+package propose
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// AuthVersion is the policy and the revocation list under which a request was allowed, on the node where its client is
+// connected.
+type AuthVersion struct {
+	Policy      uint64 // version of the policy
+	Revocations uint64 // version of the revocation list
+}
+
+// OlderThan says whether the policy or the revocation list has changed since.
+func (v AuthVersion) OlderThan(now AuthVersion) bool {
+	return v.Policy < now.Policy || v.Revocations < now.Revocations
+}
+
+// Done gets the answer to a command, exactly once, in log order: the result and the index of its entry, or an
+// *OutcomeError. It must not block. With ErrStaleAuth the index is the entry that must be applied before the request is
+// decided again.
+type Done func(r state.Result, index uint64, err error)
+
+// Reply is the answer to one command: the arguments of Done.
+type Reply struct {
+	Result state.Result
+	Index  uint64
+	Err    error
+}
+
+// Failed returns the replies to n commands that ended with the same error.
+func Failed(n int, err error) []Reply { return slices.Repeat([]Reply{{Err: err}}, n) }
+
+// command is a command without an answer.
+type command struct {
+	data      []byte // encoded by package state
+	done      Done
+	since     time.Time
+	anyLeader bool        // from Submit; else only this node may append it
+	auth      AuthVersion // with anyLeader
+}
+
+func (c *command) size() int { return len(c.data) + commandOverhead }
+
+// AwaitReply starts a call and waits for its answer. If ctx ends first the outcome is unknown.
+func AwaitReply(ctx context.Context, call func(Done)) (state.Result, uint64, error) {
+	answered := make(chan Reply, 1)
+	call(func(r state.Result, index uint64, err error) { answered <- Reply{r, index, err} })
+	select {
+	case a := <-answered:
+		return a.Result, a.Index, a.Err
+	case <-ctx.Done():
+		return state.Result{}, 0, UnknownAfter(context.Cause(ctx))
+	}
+}

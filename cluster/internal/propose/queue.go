@@ -1,0 +1,202 @@
+package propose
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	leaderWait = 10 * time.Second      // how long a command waits for a leader, and a link for an answer
+	retryPause = 50 * time.Millisecond // after a destination has failed
+)
+
+// Options of a Queue.
+type Options struct {
+	Leader *leader.Source
+	Links  *peer.Links // nil = single node
+
+	// Check says why a command must not enter the log of this node, or returns nil.
+	Check func(cmd []byte) error
+
+	// Append hands commands to raft as one entry. wait returns a reply for each, within limits of its own.
+	Append func(cmds [][]byte) (wait func() []Reply)
+
+	// CurrentAuth returns this node's current AuthVersion, and the last entry that it has applied.
+	CurrentAuth func() (AuthVersion, uint64)
+
+	BytesMax int // of commands without an answer; then Submit and Propose wait
+	Logger   *slog.Logger
+	Metrics  *Metrics
+}
+
+// Queue holds the commands of all connections until they are answered. It owns their bytes. Its methods may be called
+// from many goroutines.
+type Queue struct {
+	options Options
+	turn    chan struct{} // semaphore of size 1, held by the destination; while it is free nothing is in flight
+
+	mu     sync.Mutex
+	change *sync.Cond
+
+	// Guarded by mu.
+	waiting      []command
+	inFlight     [][]command // batches that have left, without the commands that were answered
+	returned     []command   // refused by a node that does not lead: they go back to the front
+	waitingBytes int
+	bytes        int       // of all three
+	lastAnswer   time.Time // or when a batch left while none was in flight
+	closed       bool
+}
+
+// NewQueue makes a queue; Run keeps it going.
+func NewQueue(o Options) *Queue {
+	q := &Queue{options: o, turn: make(chan struct{}, 1)}
+	q.change = sync.NewCond(&q.mu)
+	return q
+}
+
+// Submit queues a command for whichever node leads; auth is what its request was allowed under. Without a leader it is
+// rejected after 10 s.
+func (q *Queue) Submit(auth AuthVersion, cmd []byte, done Done) {
+	if len(cmd) > protocol.ForwardCommandBytesMax {
+		done(state.Result{}, 0, RejectedBy(fmt.Errorf("%w: it has %d bytes, at most %d can be forwarded", ErrRefused,
+			len(cmd), protocol.ForwardCommandBytesMax)))
+	} else if err := q.add(command{data: cmd, done: done, anyLeader: true, auth: auth}); err != nil {
+		done(state.Result{}, 0, RejectedBy(err))
+	}
+}
+
+// Propose queues a command that this node has decided on as leader. It is never forwarded.
+func (q *Queue) Propose(cmd []byte, done Done) {
+	if err := q.add(command{data: cmd, done: done}); err != nil {
+		done(state.Result{}, 0, RejectedBy(err))
+	}
+}
+
+// add waits while the queue is full.
+func (q *Queue) add(c command) error {
+	c.since = time.Now()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for ; ; q.change.Wait() {
+		switch {
+		case q.closed:
+			return ErrShutdown
+		case q.isOrphan(&c):
+			return ErrNotLeader
+		case q.bytes == 0 || q.bytes+c.size() <= q.options.BytesMax:
+			q.waiting = append(q.waiting, c)
+			q.waitingBytes += c.size()
+			q.bytes += c.size()
+			q.change.Broadcast()
+			return nil
+		}
+	}
+}
+
+// isOrphan says whether a command is only for this node, which does not lead.
+func (q *Queue) isOrphan(c *command) bool { return !c.anyLeader && !q.options.Leader.Get().Self }
+
+// Run takes commands to the leader until ctx ends. Commands that have not left by then are rejected.
+func (q *Queue) Run(ctx context.Context) {
+	var destinations sync.WaitGroup
+	destinations.Go(func() { q.options.Leader.Lead(ctx, q.commitLoop) })
+	if q.options.Links != nil {
+		destinations.Go(func() { q.forwardLoop(ctx) })
+	}
+	q.expireLoop(ctx)
+	q.Close()
+	destinations.Wait()
+	q.RejectWaiting(ErrShutdown)
+}
+
+// expireLoop rejects commands that find no destination. It takes a turn like one, so that answers keep their order.
+func (q *Queue) expireLoop(ctx context.Context) {
+	for {
+		_, changed := q.options.Leader.Watch()
+		q.takeTurn()
+		next := time.Now().Add(leaderWait)
+		q.reject(ErrNoLeader, func(c *command) bool {
+			end := c.since.Add(leaderWait)
+			expired := time.Until(end) <= 0
+			if !expired && end.Before(next) {
+				next = end
+			}
+			return expired
+		})
+		q.endTurn()
+		select {
+		case <-changed:
+		case <-time.After(time.Until(next)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// takeTurn waits until the previous destination has answered everything.
+func (q *Queue) takeTurn() {
+	q.turn <- struct{}{}
+	q.reject(ErrNotLeader, q.isOrphan)
+}
+
+// endTurn leaves the returned commands to the next destination. Nothing is in flight.
+func (q *Queue) endTurn() {
+	q.mu.Lock()
+	q.waitingBytes += sizeOf(q.returned)
+	q.waiting, q.returned = append(q.returned, q.waiting...), nil
+	q.mu.Unlock()
+	<-q.turn
+}
+
+// reject answers some of the waiting commands.
+func (q *Queue) reject(why error, which func(*command) bool) {
+	var rejected, kept []command
+	q.mu.Lock()
+	for i, c := range q.waiting {
+		if which(&q.waiting[i]) {
+			rejected = append(rejected, c)
+		} else {
+			kept = append(kept, c)
+		}
+	}
+	q.waiting, q.waitingBytes = kept, sizeOf(kept)
+	q.bytes -= sizeOf(rejected)
+	q.change.Broadcast()
+	q.mu.Unlock()
+	for _, c := range rejected {
+		if c.anyLeader {
+			q.options.Metrics.rejected.Inc()
+		}
+		c.done(state.Result{}, 0, RejectedBy(why))
+	}
+}
+
+// RejectWaiting rejects the commands that have not left.
+func (q *Queue) RejectWaiting(why error) { q.reject(why, func(*command) bool { return true }) }
+
+// Close rejects new commands from now on.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.closed = true
+	q.change.Broadcast()
+}
+
+// Bytes is how much waits for the log of this node.
+func (q *Queue) Bytes() int {
+	if !q.options.Leader.Get().Self {
+		return 0
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.waitingBytes
+}

@@ -1,0 +1,45 @@
+package raftlog_test
+
+import (
+	"errors"
+	"log/slog"
+	"runtime"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+// TestDeleteBeforeDuringClose: storage trims the log after each seal, also while the replica closes it. raft-wal alone
+// would panic or hang.
+func TestDeleteBeforeDuringClose(t *testing.T) {
+	for round := range lane.Pick(20, 200, 2000) {
+		dir := t.TempDir()
+		if err := raftlog.Create(dir); err != nil {
+			t.Fatal(err)
+		}
+		l, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: 64 << 10, Logger: slog.New(slog.DiscardHandler),
+			Sealed:  func() (storage.Head, bool) { return storage.Head{}, false },
+			OnFatal: func(err error) { t.Errorf("fail-stop: %v", err) }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		// raft-wal begins its next file in the background
+		err = l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1, Data: make([]byte, 70<<10)}})
+		started, ended := make(chan struct{}), make(chan struct{})
+		go func() {
+			defer close(ended)
+			for close(started); l.DeleteBefore(uint64(1+round%2)) == nil; {
+				runtime.Gosched()
+			}
+		}()
+		<-started
+		if err := errors.Join(err, l.Close()); err != nil {
+			t.Fatal(err)
+		}
+		<-ended
+	}
+}

@@ -1,0 +1,177 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// logCacheEntries is how many of the newest entries are sent to followers from memory.
+const logCacheEntries = 64
+
+// Options of a Node.
+type Options struct {
+	ID         string
+	SingleNode bool                        // the cluster has no other node
+	Log        *raftlog.Log                // entries, term and vote
+	Sealed     func() (storage.Head, bool) // the newest sealed segment
+
+	// AsyncLog lets the leader send entries while it writes them (raftlog.Async). The transport must then limit each
+	// commit index that it sends to DurableIndex.
+	AsyncLog bool
+
+	WrapLog func(raft.LogStore) raft.LogStore // for tests: a log between raft and Log
+}
+
+// Node is raft on this node. Its methods may be used by many goroutines.
+type Node struct {
+	options Options
+	logs    raft.LogStore
+	async   *raftlog.Async // nil without Options.AsyncLog
+
+	raft    atomic.Pointer[raft.Raft]
+	started chan struct{} // closed when Start has ended
+	stopped chan struct{} // closed when raft has shut down
+
+	leader     leader.Source
+	announcing sync.Mutex    // One announce at a time.
+	readyTerm  atomic.Uint64 // the last term in which a barrier succeeded
+}
+
+// New makes a node without starting raft.
+func New(o Options) (*Node, error) {
+	n := &Node{options: o, started: make(chan struct{}), stopped: make(chan struct{})}
+	cache, err := raft.NewLogCache(logCacheEntries, o.Log)
+	if err != nil {
+		return nil, err
+	}
+	n.logs = cache
+	if o.WrapLog != nil {
+		n.logs = o.WrapLog(n.logs)
+	}
+	if o.AsyncLog {
+		n.async = raftlog.NewAsync(n.logs, n.raftLeads)
+		n.logs = n.async
+	}
+	return n, nil
+}
+
+// Start starts raft. A node without a log begins a cluster of the given servers, if there are any.
+func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore, t raft.Transport,
+	first []raft.Server) error {
+	defer close(n.started)
+	fresh, err := isFresh(n.logs, n.options.Log, n.options.Sealed, n.options.SingleNode)
+	if err != nil {
+		return err
+	}
+	if fresh && first != nil {
+		if err := raft.BootstrapCluster(c, n.logs, n.options.Log, snapshots, t,
+			raft.Configuration{Servers: first}); err != nil {
+			return fmt.Errorf("bootstrap: %w", err)
+		}
+	}
+	r, err := newRaft(c, fsm, n.logs, n.options.Log, snapshots, t)
+	if err == nil {
+		n.raft.Store(r)
+		n.observe()
+	}
+	return err
+}
+
+// newRaft starts raft. At its start raft reads the whole log, and panics if an entry cannot be read; newRaft turns that
+// into an error.
+func newRaft(c *raft.Config, f raft.FSM, logs raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore,
+	transport raft.Transport) (r *raft.Raft, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			r, err = nil, fmt.Errorf("start raft: %v", p)
+			if cause, ok := p.(error); ok {
+				err = fmt.Errorf("start raft: %w", cause)
+			}
+		}
+	}()
+	return raft.NewRaft(c, f, logs, stable, snapshots, transport)
+}
+
+// Shutdown stops raft, if it was started, and waits for pending writes of the log.
+func (n *Node) Shutdown() error {
+	var errs []error
+	if r := n.Running(); r != nil {
+		errs = append(errs, r.Shutdown().Error())
+		close(n.stopped)
+	}
+	if n.async != nil {
+		errs = append(errs, n.async.Flush())
+	}
+	return errors.Join(errs...)
+}
+
+// ID returns the ID of this node.
+func (n *Node) ID() string { return n.options.ID }
+
+// Raft waits until Start has ended and returns raft; nil if it did not start.
+func (n *Node) Raft() *raft.Raft {
+	<-n.started
+	return n.raft.Load()
+}
+
+// Running returns raft, or nil while it starts. It never waits.
+func (n *Node) Running() *raft.Raft { return n.raft.Load() }
+
+// Await waits for raft's answer. raft forgets futures that it had not taken from its queue when it shut down, and those
+// never end; Await returns raft.ErrRaftShutdown for them. If stalled is closed first, it returns ErrStalled.
+func (n *Node) Await(f raft.Future, stalled <-chan struct{}) error {
+	answered := make(chan error, 1)
+	defer close(interruptible(f))
+	go func() { answered <- f.Error() }()
+	otherwise := raft.ErrRaftShutdown
+	select {
+	case err := <-answered:
+		return err
+	case <-stalled:
+		otherwise = propose.ErrStalled
+	case <-n.stopped:
+	}
+	select {
+	case err := <-answered:
+		return err
+	default:
+		return otherwise
+	}
+}
+
+// AwaitFor waits for raft's answer for at most d.
+func AwaitFor(ctx context.Context, d time.Duration, f raft.Future) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, d, errors.New("raft did not answer in time"))
+	defer cancel()
+	answered := make(chan error, 1)
+	defer close(interruptible(f))
+	go func() { answered <- f.Error() }()
+	select {
+	case err := <-answered:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// interruptible returns a channel whose closing ends f.Error, so that a forgotten future leaks no goroutine. raft's
+// futures have an exported field for this, but their types are private, and raft leaves the field empty.
+func interruptible(f raft.Future) chan struct{} {
+	interrupt := make(chan struct{})
+	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() {
+		field.Set(reflect.ValueOf(interrupt))
+	}
+	return interrupt
+}

@@ -1,0 +1,182 @@
+package readindex
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
+	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	findTimeout    = 5 * time.Second       // for a search on any node
+	findRetry      = 50 * time.Millisecond // between two attempts of a search
+	confirmTimeout = 2 * time.Second       // for a confirmation; a leader without a majority steps down sooner
+)
+
+// ErrUnconfirmed says that no read index was found.
+var ErrUnconfirmed = errors.New("no leader with a majority behind it said in time how far the log is committed")
+
+// Point is what a leader confirmed at one moment.
+type Point struct {
+	Index               uint64 // the read index
+	propose.AuthVersion        // the policy and the revocation list that were in force
+}
+
+// Options of a Finder.
+type Options struct {
+	Node        *raftnode.Node
+	Progress    *transport.Progress // nil = single node
+	Links       *peer.Links         // nil = single node
+	CurrentAuth func() (propose.AuthVersion, uint64)
+	Applied     func() uint64 // the last entry that the state machine has applied
+	Logger      *slog.Logger
+	Registerer  prometheus.Registerer
+}
+
+// Finder finds read indexes: on any node from the leader, and on the leader by a confirmation of a majority.
+type Finder struct {
+	options  Options
+	find     *Batcher // on every node
+	confirm  *Batcher // on the leader
+	link     atomic.Pointer[leaderLink]
+	searches *prometheus.CounterVec // by result
+}
+
+// New makes a finder. Run keeps it going.
+func New(o Options) *Finder {
+	f := &Finder{options: o}
+	f.searches = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{Name: "waxwing_read_index_total",
+		Help: "Searches for the index of linearizable reads, by result. Many reads share one."}, []string{"result"})
+	for _, result := range []string{"found", "failed"} {
+		f.searches.WithLabelValues(result)
+	}
+	f.find, f.confirm = NewBatcher(f.findPoint), NewBatcher(f.confirmPoint)
+	return f
+}
+
+// Run serves Get and requests of other nodes until ctx ends.
+func (f *Finder) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { f.confirm.Run(ctx) })
+	if f.options.Links != nil {
+		wg.Go(func() { f.linkLoop(ctx) })
+	}
+	f.find.Run(ctx)
+	wg.Wait()
+}
+
+// Get returns a point that a leader confirmed after the call began. Calls at the same time share a search. Without a
+// majority it fails within 10 s, with ErrUnconfirmed.
+func (f *Finder) Get(ctx context.Context) (Point, error) { return f.find.Get(ctx) }
+
+// findPoint makes one search and counts it.
+func (f *Finder) findPoint(ctx context.Context) (Point, error) {
+	point, err := f.askUntilKnown(ctx)
+	result := "found"
+	if err != nil {
+		result = "failed"
+	}
+	f.searches.WithLabelValues(result).Inc()
+	return point, err
+}
+
+// askUntilKnown asks the current leader, and tries again until there is an answer.
+func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, findTimeout, errors.New("it took too long"))
+	defer cancel()
+	for {
+		l, changed := f.options.Node.Leader().Watch()
+		point, err := f.ask(ctx, l)
+		if err == nil {
+			return point, nil
+		}
+		if refused, ok := errors.AsType[*peer.RefusedError](err); ok && refused.Code == protocol.CodeUnsupported {
+			return Point{}, propose.RejectedBy(fmt.Errorf(
+				"%w: the leader runs a program that does not serve linearizable reads", propose.ErrMixedVersions))
+		}
+		select {
+		case <-changed:
+		case <-time.After(findRetry):
+		case <-ctx.Done():
+			return Point{}, fmt.Errorf("%w: %w", ErrUnconfirmed, err)
+		}
+	}
+}
+
+// ask asks a leader.
+func (f *Finder) ask(ctx context.Context, l leader.Info) (Point, error) {
+	switch {
+	case l.Self:
+		return f.confirm.Get(ctx)
+	case l.ID != "":
+		return f.askRemote(ctx, l.ID)
+	}
+	return Point{}, errors.New("this node knows of no leader")
+}
+
+// confirmPoint finds the read index on the leader: its commit index at a time after the call, at which a majority
+// followed it. A Ready leader has applied everything that earlier leaders committed, and what it has
+// acknowledged.
+func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("no majority answered in time"))
+	defer cancel()
+	node := f.options.Node
+	term := node.Raft().CurrentTerm()
+	if !node.Leader().AwaitReady(ctx) {
+		return p, propose.ErrNotLeader
+	}
+	p.AuthVersion, _ = f.options.CurrentAuth()
+	index, round := node.CommitIndex(), f.startRound()
+	for {
+		if err := raftnode.AwaitFor(ctx, confirmTimeout, node.Raft().VerifyLeader()); err != nil {
+			return p, fmt.Errorf("%w: %w", propose.ErrNotLeader, err)
+		}
+		if f.confirmed(term, round) {
+			break
+		}
+	}
+	if node.Raft().CurrentTerm() != term {
+		return p, propose.ErrNotLeader
+	}
+	if p.Index = index; f.options.Applied() < index {
+		p.Index = node.LastApplicable(index)
+	}
+	return p, nil
+}
+
+// startRound starts a round of requests to other nodes.
+func (f *Finder) startRound() uint64 {
+	if f.options.Progress == nil { // single node
+		return 0
+	}
+	return f.options.Progress.StartRound()
+}
+
+// confirmed says whether a majority of the voters has followed this node in a term, by answers to requests of a round
+// or a later one. raft's VerifyLeader is not enough: it also counts answers to earlier requests, and those of
+// nonvoters.
+func (f *Finder) confirmed(term, round uint64) bool {
+	if f.options.Progress == nil { // single node
+		return true
+	}
+	voters, following := f.options.Node.Voters(), 0
+	for _, s := range voters {
+		if string(s.ID) == f.options.Node.ID() || f.options.Progress.Of(string(s.ID)).Follows(term, round) {
+			following++
+		}
+	}
+	return following > len(voters)/2
+}

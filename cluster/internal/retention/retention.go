@@ -1,0 +1,113 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// Retention applies the limits of topics: age (by log time), bytes and records.
+type Retention struct {
+	Log     *storage.Log
+	Node    *raftnode.Node
+	View    func() *state.View
+	Clock   *logtime.Clock
+	Propose ProposeFunc
+
+	Trimmer  *LogTrimmer
+	Reserve  *raftlog.Reserve // disk space for the raft log
+	Interval time.Duration
+	Logger   *slog.Logger
+}
+
+// Run applies the limits at intervals until ctx ends. It also keeps the disk space of the raft log in reserve.
+func (r *Retention) Run(ctx context.Context) {
+	for range tick.Every(ctx, r.Interval) {
+		if err := r.Apply(ctx); err != nil {
+			r.Logger.Warn("retention", "error", err)
+		}
+		r.Trimmer.TrimIfSpaceShort()
+		if err := r.Reserve.Refill(r.Log.Space()); err != nil {
+			r.Logger.Warn("a full disk may end this node", "error", err)
+		}
+	}
+}
+
+// Apply proposes new low offsets, if this node leads. Every replica deletes the records when it applies the command.
+// Partitions with damaged data are skipped and reported.
+func (r *Retention) Apply(ctx context.Context) error {
+	if !r.Node.Leader().AwaitReady(ctx) {
+		return nil
+	}
+	var errs []error
+	var lows []state.LowOffset
+	propose := func() {
+		if len(lows) == 0 {
+			return
+		}
+		if _, _, err := r.Propose(ctx, state.Encode(&state.Trim{Offsets: lows})); err != nil {
+			errs = append(errs, err)
+		}
+		lows = lows[:0]
+	}
+	view := r.View()
+	nowMs := r.Clock.NowMs()
+	view.Topics("", func(t *state.Topic) bool {
+		if t.Spec.MaxAgeMs == 0 && t.Spec.MaxBytes == 0 && t.Spec.MaxRecords == 0 {
+			return true
+		}
+		for _, id := range t.Partitions {
+			p, _ := view.Partition(id)
+			low, err := r.lowOffset(view, &t.Spec, &p, nowMs)
+			if err != nil {
+				errs = append(errs, fmt.Errorf("topic %s: %w", t.Name, err))
+				continue
+			}
+			if low > p.Low {
+				lows = append(lows, state.LowOffset{Partition: id, Low: low})
+			}
+			if len(lows) == state.TrimOffsetsMax {
+				propose()
+			}
+		}
+		return ctx.Err() == nil
+	})
+	propose()
+	return errors.Join(errs...)
+}
+
+// lowOffset returns the first offset that a topic's limits keep.
+func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Partition, nowMs int64) (low topic.Offset,
+	err error) {
+	if p.Low == p.Next {
+		return p.Low, nil
+	}
+	if spec.MaxRecords > 0 && uint64(p.Next-p.Low) > spec.MaxRecords {
+		low = p.Next - topic.Offset(spec.MaxRecords)
+	}
+	if beforeMs := view.ExpiryMs(nowMs, spec.MaxAgeMs); spec.MaxAgeMs > 0 && beforeMs > 0 {
+		at, err := r.Log.LowOffsetByAge(p.ID, beforeMs)
+		if err != nil {
+			return 0, err
+		}
+		low = max(low, at)
+	}
+	if spec.MaxBytes > 0 {
+		at, err := r.Log.LowOffsetBySize(p.ID, spec.MaxBytes)
+		if err != nil {
+			return 0, err
+		}
+		low = max(low, at)
+	}
+	return low, nil
+}

@@ -1,0 +1,110 @@
+package retention
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// ProposeFunc proposes a command and waits for its result: cluster.Replica.ProposeAndWait.
+type ProposeFunc func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+
+// ActiveSegment knows the size and the age of the active segment. The state machine updates it, and the Rotator reads
+// it.
+type ActiveSegment struct {
+	full   int64         // bytes with which the segment is full
+	signal chan struct{} // cap 1: the first entry has come, or the segment is full
+
+	mu    sync.Mutex
+	bytes int64     // Guarded by mu. Of the segment's entries.
+	since time.Time // Guarded by mu. When the first of them came.
+}
+
+// NewActiveSegment makes an empty segment that is full with the given size.
+func NewActiveSegment(full int64) *ActiveSegment {
+	return &ActiveSegment{full: full, signal: make(chan struct{}, 1)}
+}
+
+// Add notes an entry.
+func (s *ActiveSegment) Add(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	first := s.bytes == 0
+	if first {
+		s.since = time.Now()
+	}
+	if s.bytes += int64(bytes); first || s.bytes >= s.full {
+		tick.Wake(s.signal)
+	}
+}
+
+// Reset notes that a new segment has begun.
+func (s *ActiveSegment) Reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes = 0
+}
+
+// due says whether the segment must be rotated and, if not, when to look again; 0 = it is empty.
+func (s *ActiveSegment) due(age time.Duration) (now bool, in time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.bytes == 0 {
+		return false, 0
+	}
+	in = age - time.Since(s.since)
+	return s.bytes >= s.full || in <= 0, in
+}
+
+// rotateRetry is the time until a leader that could not rotate tries again.
+const rotateRetry = time.Second
+
+// Rotator starts a new segment when the active one is full or old. The leader proposes that, and every replica does it
+// at the same entry.
+type Rotator struct {
+	Segment *ActiveSegment
+	Age     time.Duration // after which a segment is rotated although it is not full
+	Node    *raftnode.Node
+	View    func() *state.View
+	Propose ProposeFunc
+	Logger  *slog.Logger
+}
+
+// Run rotates until ctx ends.
+func (r *Rotator) Run(ctx context.Context) {
+	timer := time.NewTimer(r.Age)
+	defer timer.Stop()
+	for {
+		select {
+		case <-r.Segment.signal:
+		case <-timer.C:
+		case <-ctx.Done():
+			return
+		}
+		now, in := r.Segment.due(r.Age)
+		if now {
+			in = rotateRetry
+			if err := r.Rotate(ctx); err != nil {
+				r.Logger.Warn("the segment was not rotated; it is tried again", "error", err)
+			}
+		}
+		if in > 0 {
+			timer.Reset(in)
+		}
+	}
+}
+
+// Rotate ends the active segment, if this node leads, and returns once that is applied. Sealing goes on in the
+// background. A second command for the same segment changes nothing.
+func (r *Rotator) Rotate(ctx context.Context) error {
+	if !r.Node.Leader().AwaitReady(ctx) {
+		return nil
+	}
+	_, _, err := r.Propose(ctx, state.Encode(&state.RotateSegment{Segment: r.View().Segment()}))
+	return err
+}

@@ -1,0 +1,28 @@
+package ticketkey
+
+import (
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// Due says whether a leader makes a ticket key now if the newest was made at one time and first seen at another, and
+// all nodes can decrypt it.
+func Due(now, made, seen time.Time) bool {
+	m := state.New(state.Limits{})
+	entry := state.AppendEntryHeader(nil, made.UnixMilli())
+	key := state.EncryptionKey{1}
+	for _, cmd := range [][]byte{
+		state.Encode(&state.SetMember{Member: state.Member{Node: "n1"}}),
+		state.Encode(&state.SetEncryptionKey{Node: "n1", Key: key}),
+		state.Encode(&state.SetTicketKey{Number: 1,
+			Copies: []state.TicketCopy{{Node: "n1", To: key}}}),
+	} {
+		entry = state.AppendCommand(entry, cmd)
+	}
+	if err := m.Apply(1, entry, new(state.Effects)); err != nil {
+		panic(err)
+	}
+	looked := newestKey{number: 1, since: seen}
+	return looked.due(m.View(), m.View().Members(), true, now, now.UnixMilli())
+}

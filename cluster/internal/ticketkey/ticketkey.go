@@ -1,0 +1,191 @@
+package ticketkey
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+const (
+	keyInterval = 12 * time.Hour // between two keys; each decrypts tickets for state.TicketKeyTTL
+
+	// retryInterval is the time between two keys that are made because a node could not decrypt the newest. A new key
+	// waits this long for nodes whose encryption key is not known yet.
+	retryInterval = 10 * time.Second
+)
+
+// Options of a Manager.
+type Options struct {
+	Node      *raftnode.Node
+	View      func() *state.View
+	Clock     *logtime.Clock
+	Propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Key       *identity.EncryptionKey // of this node
+	Identity  *identity.Source        // uses the secrets
+	Decrypted prometheus.Gauge        // keys that this node has decrypted
+	Logger    *slog.Logger
+}
+
+// Manager keeps the ticket keys of this node the same as those of the cluster and, on the leader, makes new ones.
+type Manager struct {
+	options Options
+
+	mu     sync.Mutex
+	number uint64 // Guarded by mu. View.TicketNumber of the secrets that identity has.
+}
+
+// New makes a manager.
+func New(o Options) *Manager { return &Manager{options: o} }
+
+// Run works until ctx ends. changed gets a signal after each change of the state.
+func (m *Manager) Run(ctx context.Context, changed <-chan struct{}) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var newest newestKey
+	logged := ""
+	for {
+		m.Update()
+		if err := m.renew(ctx, &newest); err != nil && ctx.Err() == nil && err.Error() != logged {
+			logged = err.Error()
+			m.options.Logger.Warn("no new ticket key was made; it is tried again", "error", err)
+		}
+		select {
+		case <-tick.C:
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Update gives identity the secrets that this node can decrypt, if they have changed.
+func (m *Manager) Update() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v := m.options.View()
+	if v.TicketNumber() == m.number {
+		return
+	}
+	m.number = v.TicketNumber()
+	secrets := m.Decrypt(v)
+	m.options.Identity.SetTicketSecrets(secrets)
+	m.options.Decrypted.Set(float64(len(secrets)))
+	m.options.Logger.Info("ticket keys", "newest", v.TicketNumber(), "of_cluster", len(v.TicketKeys()), "opened",
+		len(secrets))
+}
+
+// Decrypt returns the secrets that this node can decrypt, the newest first.
+func (m *Manager) Decrypt(v *state.View) (secrets []identity.TicketSecret) {
+	for _, k := range v.TicketKeys() {
+		c, ok := k.Copy(m.options.Node.ID())
+		if !ok || c.To != m.options.Key.Public() {
+			continue
+		}
+		s, err := m.options.Key.Decrypt(ticketInfo(v.ClusterID(), k.Number, c.Node), c.Ciphertext)
+		if err != nil {
+			m.options.Logger.Error("a ticket key was not opened", "number", k.Number, "error", err)
+			continue
+		}
+		secrets = append(secrets, s)
+	}
+	return secrets
+}
+
+// ticketInfo binds a copy to its cluster, number and node: it cannot be decrypted as another one.
+func ticketInfo(cluster string, number uint64, node string) []byte {
+	return fmt.Appendf(nil, "waxwing ticket secret 1\ncluster %q\nnumber %d\nnode %q\n", cluster, number, node)
+}
+
+// newestKey is what the leader remembers of the newest key.
+type newestKey struct {
+	number uint64
+	since  time.Time // when this node saw it first: the key also ages by this, in case log time was wrong
+	lack   time.Time // since when a key is due that not all nodes could decrypt; zero = none is
+}
+
+// renew makes a new key if one is due, while this node leads.
+func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
+	if n := m.options.View().TicketNumber(); n != newest.number {
+		*newest = newestKey{number: n, since: time.Now()}
+	}
+	if !m.options.Node.Leader().Get().Ready {
+		return nil
+	}
+	v, now := m.options.View(), time.Now()
+	readers, all := m.readers(v)
+	if v.ClusterID() == "" || !slices.ContainsFunc(readers,
+		func(r state.Member) bool { return r.Node == m.options.Node.ID() }) ||
+		!newest.due(v, readers, all, now, m.options.Clock.NowMs()) {
+		return nil
+	}
+	c := state.SetTicketKey{Number: v.TicketNumber() + 1}
+	secret := identity.NewTicketSecret()
+	for _, r := range readers {
+		ciphertext, err := identity.Encrypt(r.EncryptionKey, ticketInfo(v.ClusterID(), c.Number, r.Node), secret)
+		if err != nil {
+			m.options.Logger.Warn("the encryption key of a node is unusable; it gets no ticket key", "node",
+				r.Node, "error", err)
+			continue
+		}
+		c.Copies = append(c.Copies, state.TicketCopy{Node: r.Node, To: r.EncryptionKey, Ciphertext: ciphertext})
+	}
+	r, _, err := m.options.Propose(ctx, state.Encode(&c))
+	if err == nil && r.Status.Done() {
+		m.options.Logger.Info("a new ticket key", "number", c.Number, "nodes", len(c.Copies))
+	}
+	return err // without success the members have changed meanwhile; the next call sees them
+}
+
+// readers returns the nodes that get a copy. all says whether they are all nodes of the cluster.
+func (m *Manager) readers(v *state.View) (list []state.Member, all bool) {
+	all = true
+	for _, s := range m.options.Node.Servers() {
+		switch m, _ := v.Member(string(s.ID)); {
+		case m.Removed:
+		case m.EncryptionKey == state.EncryptionKey{}:
+			all = false
+		default:
+			list = append(list, m)
+		}
+	}
+	slices.SortFunc(list, func(a, b state.Member) int { return strings.Compare(a.Node, b.Node) })
+	return list[:min(len(list), state.TicketCopiesMax)], all
+}
+
+// due says whether a new key must be made now.
+func (k *newestKey) due(v *state.View, readers []state.Member, all bool, now time.Time, logMs int64) bool {
+	keys := v.TicketKeys()
+	if len(keys) > 0 {
+		if now.Sub(k.since) >= keyInterval || logMs-keys[0].AtMs >= keyInterval.Milliseconds() {
+			return true
+		}
+		if !slices.ContainsFunc(readers, func(r state.Member) bool { return lacks(&keys[0], r) }) {
+			k.lack = time.Time{}
+			return false
+		}
+		if now.Sub(k.since) < retryInterval {
+			return false
+		}
+	}
+	if k.lack.IsZero() {
+		k.lack = now
+	}
+	return all || now.Sub(k.lack) >= retryInterval
+}
+
+// lacks says whether a node could have a copy of a key and has none.
+func lacks(k *state.TicketKey, r state.Member) bool {
+	c, _ := k.Copy(r.Node)
+	return c.To != r.EncryptionKey && identity.CheckEncryptionKey(r.EncryptionKey) == nil
+}

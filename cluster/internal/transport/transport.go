@@ -1,0 +1,185 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Settings of raft's network (docs/design.md section 8).
+const (
+	rpcTimeout    = 10 * time.Second
+	rpcPool       = 3 // idle links kept for each node
+	rpcInFlightNo = 1 // no pipelining: it can wedge a follower (hashicorp/raft#612)
+
+	timeoutNowTimeout = 2 * time.Second // for a TimeoutNow request: the leader takes no writes until it is answered
+)
+
+// RaftLink is the key of links that carry raft's requests.
+var RaftLink = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
+
+// Options of a Transport.
+type Options struct {
+	Links    *peer.Links
+	Address  raft.ServerAddress // of this node
+	Node     *raftnode.Node     // nil = the transport does not check or send commit indexes of its own (tests)
+	Promises *Promises          // of other nodes; nil = each of them may lead (tests)
+	Metrics  *Metrics           // nil = none
+	Logger   hclog.Logger
+}
+
+// Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Each node
+// that sends requests has an inbound one of its own, so that each request can be checked against the node at the other
+// end of its link: raft itself accepts any name of a sender (docs/design.md section 2, rule 5).
+//
+// Addresses are NODE@HOST:PORT (raftnode.Address).
+type Transport struct {
+	*raft.NetworkTransport                        // outbound
+	brief                  *raft.NetworkTransport // outbound, with timeoutNowTimeout
+	options                Options
+	progress               *Progress
+	commits                *commitIndexSender // nil without Options.Node
+	consumer               chan raft.RPC
+	ended                  chan struct{}   // cap 1: an inbound link has ended
+	ctx                    context.Context // ends with Close
+	stop                   context.CancelFunc
+	once                   sync.Once
+	work                   sync.WaitGroup
+
+	mu        sync.Mutex
+	heartbeat func(raft.RPC)      // Guarded by mu.
+	inbound   map[string]*inbound // Guarded by mu. By node. It does not grow once ctx has ended.
+}
+
+var (
+	_ raft.Transport   = (*Transport)(nil)
+	_ raft.WithPreVote = (*Transport)(nil)
+	_ raft.WithClose   = (*Transport)(nil)
+)
+
+// New makes a transport. Handle must serve the links that other nodes open with RaftLink.
+func New(o Options) *Transport {
+	if o.Metrics == nil {
+		o.Metrics = NewMetrics(nil)
+	}
+	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
+		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
+	t.ctx, t.stop = context.WithCancel(context.Background())
+	outbound := func(pool int, timeout time.Duration) *raft.NetworkTransport {
+		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: streamLayer{t: t}, MaxPool: pool, MaxRPCsInFlight: rpcInFlightNo, Timeout: timeout, Logger: o.Logger})
+	}
+	t.NetworkTransport, t.brief = outbound(rpcPool, rpcTimeout), outbound(0, timeoutNowTimeout)
+	if o.Node != nil {
+		t.commits = newCommitIndexSender(o.Node, t.send)
+	}
+	return t
+}
+
+// Progress is what other nodes have answered.
+func (t *Transport) Progress() *Progress { return t.progress }
+
+// AppendEntries sends entries, the commit index, or a heartbeat.
+func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
+	answer *raft.AppendEntriesResponse) error {
+	if t.commits == nil {
+		return t.send(id, to, request, answer)
+	}
+	request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
+	t.commits.began(id, to, request)
+	err := t.send(id, to, request, answer)
+	t.commits.ended(id, request, err == nil && answer.Success && answer.Term == request.Term)
+	return err
+}
+
+// send sends an AppendEntries request of raft or of commitIndexSender, and notes the answer.
+func (t *Transport) send(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
+	answer *raft.AppendEntriesResponse) error {
+	start, round := time.Now(), t.progress.round.Load()
+	err := t.NetworkTransport.AppendEntries(id, to, request, answer)
+	t.progress.answered(string(id), request, answer, round, time.Since(start), err)
+	if t.options.Promises != nil && err == nil && answer.Success {
+		t.options.Promises.holds(string(id), heldAfter(request))
+	}
+	return err
+}
+
+// LastIndex asks a node for the last index of its log. The request is an AppendEntries of term 0, which raft answers
+// and ignores.
+func (t *Transport) LastIndex(s raft.Server) (uint64, error) {
+	self, _, err := raftnode.SplitAddress(t.options.Address)
+	if err != nil {
+		return 0, err
+	}
+	request := raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax,
+		ID: []byte(self), Addr: t.EncodePeer(raft.ServerID(self), t.options.Address)}}
+	var answer raft.AppendEntriesResponse
+	err = t.AppendEntries(s.ID, s.Address, &request, &answer)
+	return answer.LastLog, err
+}
+
+// TimeoutNow asks a node to start an election at once.
+func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, request *raft.TimeoutNowRequest,
+	answer *raft.TimeoutNowResponse) error {
+	return t.brief.TimeoutNow(id, to, request, answer)
+}
+
+// Close closes all links of the transport and waits for its goroutines.
+func (t *Transport) Close() (err error) {
+	t.once.Do(func() {
+		t.stop()
+		err = errors.Join(t.NetworkTransport.Close(), t.brief.Close())
+		t.NetworkTransport.CloseStreams()
+		t.brief.CloseStreams()
+		t.mu.Lock()
+		list := t.inbound
+		t.mu.Unlock()
+		for _, in := range list {
+			err = errors.Join(err, in.net.Close())
+		}
+		if t.commits != nil {
+			t.commits.close()
+		}
+		t.work.Wait()
+	})
+	return err
+}
+
+// streamLayer is raft's access to links. An outbound one only dials, an inbound one only accepts the links of one node.
+type streamLayer struct {
+	t        *Transport
+	accepted chan net.Conn // nil = outbound
+}
+
+func (s streamLayer) Accept() (net.Conn, error) {
+	select {
+	case c := <-s.accepted:
+		return c, nil
+	case <-s.t.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (s streamLayer) Close() error   { return nil }
+func (s streamLayer) Addr() net.Addr { return address(s.t.options.Address) }
+
+func (s streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
+	defer cancel()
+	return raftnode.Dial(ctx, s.t.options.Links, to, RaftLink)
+}
+
+// address is a net.Addr.
+type address string
+
+func (a address) Network() string { return "waxwing" }
+func (a address) String() string  { return string(a) }

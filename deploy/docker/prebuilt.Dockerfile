@@ -1,0 +1,15 @@
+# The image of release.Dockerfile, from a binary that exists already. It needs no other image:
+#
+#   make static && docker build -f deploy/docker/prebuilt.Dockerfile .
+#
+# It is a file of its own because Docker without buildx also builds the stages that a target does not need.
+FROM scratch
+ARG BINARY=bin/waxwing-linux-amd64
+COPY ${BINARY} /waxwing
+# A named volume takes over the owner and mode of the folder it covers.
+COPY --chown=65532:65532 deploy/docker/empty /data
+COPY --chown=65532:65532 deploy/docker/empty /ca
+COPY --chown=65532:65532 deploy/docker/empty /pki
+COPY --chown=65532:65532 deploy/docker/empty /tmp
+USER 65532:65532
+ENTRYPOINT ["/waxwing"]

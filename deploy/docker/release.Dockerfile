@@ -1,0 +1,19 @@
+# A static binary on an empty file system. It pulls the Go image and compiles inside:
+#
+#   docker build -f deploy/docker/release.Dockerfile .
+FROM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /waxwing ./cmd/waxwing
+
+FROM scratch
+COPY --from=build /waxwing /waxwing
+# A named volume takes over the owner and mode of the folder it covers.
+COPY --chown=65532:65532 deploy/docker/empty /data
+COPY --chown=65532:65532 deploy/docker/empty /ca
+COPY --chown=65532:65532 deploy/docker/empty /pki
+COPY --chown=65532:65532 deploy/docker/empty /tmp
+USER 65532:65532
+ENTRYPOINT ["/waxwing"]

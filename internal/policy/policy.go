@@ -1,0 +1,141 @@
+package policy
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Policy is a compiled document. It never changes.
+type Policy struct {
+	version  uint64
+	doc      []byte
+	auto     []autoRule
+	tests    []testCase
+	literal  map[string][]*binding // by the one identity they match
+	wild     []*binding
+	nobody   *Subject // for identities that no binding matches
+	subjects cache    // by principal
+	shared   cache    // by set of bindings
+}
+
+// Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
+// Compile does not run the tests of the document; see Test.
+func Compile(doc []byte, version uint64) (*Policy, error) {
+	d, err := parse(doc)
+	if err != nil {
+		return nil, err
+	}
+	p := &Policy{
+		version: version,
+		doc:     bytes.Clone(doc),
+		auto:    d.auto,
+		tests:   d.tests,
+		literal: map[string][]*binding{},
+		nobody:  noSubject(version, ReasonNoBinding),
+	}
+	p.nobody.require = d.require
+	for _, b := range d.bindings {
+		for _, r := range b.rules {
+			r.on.Version = version
+		}
+		if b.identity.literal {
+			p.literal[b.identity.text] = append(p.literal[b.identity.text], b)
+		} else {
+			p.wild = append(p.wild, b)
+		}
+	}
+	return p, nil
+}
+
+// DenyAll returns the policy of a node without a valid document.
+func DenyAll(version uint64) *Policy {
+	return &Policy{version: version, nobody: noSubject(version, ReasonNoPolicy)}
+}
+
+// Version returns the version that Compile got.
+func (p *Policy) Version() uint64 { return p.version }
+
+// Document returns a copy of the document that Compile got.
+func (p *Policy) Document() []byte { return bytes.Clone(p.doc) }
+
+// For returns the rules for a principal. It is cached. Use the result as long as the policy is current.
+func (p *Policy) For(principal string) *Subject {
+	if s := p.subjects.get(principal); s != nil {
+		return s
+	}
+	s, shared := p.resolve(principal)
+	p.subjects.put(principal, s, shared)
+	return s
+}
+
+// match is a binding that a principal matches, with its captures.
+type match struct {
+	*binding
+	captured captures
+}
+
+// matches lists the bindings that apply to a principal.
+func (p *Policy) matches(principal string) []match {
+	if isBroker(principal) {
+		return nil
+	}
+	var ms []match
+	for _, b := range p.literal[principal] {
+		ms = append(ms, match{b, nil})
+	}
+	for _, b := range p.wild {
+		if caps, ok := b.identity.match(principal); ok {
+			ms = append(ms, match{b, caps})
+		}
+	}
+	return ms
+}
+
+// resolve builds the subject of a principal. Principals with the same bindings share
+// one subject, unless it depends on what they captured.
+func (p *Policy) resolve(principal string) (s *Subject, shared bool) {
+	ms := p.matches(principal)
+	if len(ms) == 0 {
+		return p.nobody, true
+	}
+	key := sharedKey(ms)
+	if s := p.shared.get(key); s != nil {
+		return s, true
+	}
+	s = noSubject(p.version, ReasonNoRule)
+	s.require = p.nobody.require // those of the document
+	for _, m := range ms {
+		s.bind(m.binding, m.captured)
+	}
+	s.sort()
+	if key != "" {
+		p.shared.put(key, s, false)
+	}
+	return s, key != ""
+}
+
+// sharedKey names a set of bindings; "" if the captures count.
+func sharedKey(ms []match) string {
+	var key []byte
+	for _, m := range ms {
+		if m.captures || !m.captured.safe() {
+			return ""
+		}
+		key = binary.BigEndian.AppendUint32(key, uint32(m.index))
+	}
+	return string(key)
+}
+
+// AutoCreate returns the settings that a missing topic of this name is created with,
+// by the first auto_create rule that matches. ok is false if none does.
+func (p *Policy) AutoCreate(name topic.Name) (spec Spec, ok bool) {
+	for _, a := range p.auto {
+		if slices.ContainsFunc(a.topics, func(pattern topic.Pattern) bool { return pattern.Match(name) }) {
+			return a.spec, true
+		}
+	}
+	return Spec{}, false
+}

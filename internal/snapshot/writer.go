@@ -1,0 +1,55 @@
+package snapshot
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"hash"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Writer encodes a snapshot, chunk by chunk. Its methods append to a buffer that the caller sends. Begin comes first,
+// End last.
+type Writer struct {
+	number uint64
+	sum    hash.Hash
+}
+
+// Begin appends magic, version and head.
+func (w *Writer) Begin(dst []byte, h *Head) []byte {
+	start := len(dst)
+	w.sum = sha256.New()
+	dst = append(append(dst, magic...), max(h.Version, 1))
+	w.sum.Write(dst[start:])
+	return w.Chunk(dst, KindHead, codec.AppendStruct(format.Backup.AppendTrialField(nil, h.Version), h.fields))
+}
+
+// Chunk appends a chunk whose payload is the parts, at most ChunkBytesMax bytes together.
+func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
+	start := len(dst)
+	dst = append(dst, make([]byte, chunkHead)...)
+	for _, part := range parts {
+		dst = append(dst, part...)
+	}
+	head, payload := dst[start:start+chunkHead], dst[start+chunkHead:]
+	head[0] = byte(k)
+	binary.BigEndian.PutUint32(head[1:], uint32(len(payload)))
+	binary.BigEndian.PutUint32(head[5:], checksum(w.number, head[:5], payload))
+	w.sum.Write(dst[start:])
+	w.number++
+	return dst
+}
+
+// Value appends a chunk of whole stored batches.
+func (w *Writer) Value(dst []byte, id topic.PartitionID, base topic.Offset, value []byte) []byte {
+	head := binary.BigEndian.AppendUint64(make([]byte, 0, valueHead), uint64(id))
+	return w.Chunk(dst, KindValue, binary.BigEndian.AppendUint64(head, uint64(base)), value)
+}
+
+// End appends the last chunk.
+func (w *Writer) End(dst []byte) []byte {
+	end := binary.BigEndian.AppendUint64(make([]byte, 0, endBytes), w.number)
+	return w.Chunk(dst, KindEnd, w.sum.Sum(end))
+}

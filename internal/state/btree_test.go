@@ -1,0 +1,77 @@
+package state_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// TestViewsOfManyTopics: while thousands of topics come, get records and go, every view stays as it was.
+func TestViewsOfManyTopics(t *testing.T) {
+	l, random := newLog(t, state.Limits{}), rand.New(rand.NewPCG(1, 2))
+	ends := map[topic.Name]topic.Offset{}
+	views := map[*state.View]map[topic.Name]topic.Offset{}
+	for _, deleted := range []int{0, 0, 30, 10, 97, 0, 50, 100, 0} { // percent
+		for numbers := range slices.Chunk(random.Perm(2000), 700) {
+			var cmds [][]byte
+			for _, i := range numbers {
+				name := topic.Name(fmt.Sprint("t", i))
+				switch known, ok := l.m.View().Topic(name); {
+				case random.IntN(100) < deleted:
+					cmds = append(cmds, state.Encode(&state.DeleteTopic{Name: name}))
+					delete(ends, name)
+				case ok:
+					cmds = append(cmds, publish(known.Partitions[0], "p", 1, 0, uint64(ends[name]), 1))
+					ends[name]++
+				default:
+					cmds = append(cmds, state.Encode(&state.CreateTopic{Name: name}))
+					ends[name] = 0
+				}
+			}
+			l.apply(cmds...)
+			views[l.m.View()] = maps.Clone(ends)
+		}
+	}
+	for v, want := range views {
+		wantTopics(t, v, want)
+	}
+}
+
+func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
+	t.Helper()
+	got := map[topic.Name]topic.Offset{}
+	for p := range v.Partitions() {
+		if found, _ := v.Partition(p.ID); found == *p {
+			got[p.Topic] = p.Next
+		}
+	}
+	byIncarnation := 0
+	for id := range topic.Incarnation(10_000) {
+		if found := v.TopicByIncarnation(id); found != nil {
+			if byName, _ := v.Topic(found.Name); byName != found || found.Incarnation != id {
+				t.Errorf("incarnation %d is %+v, but its name is that of %+v", id, found, byName)
+			}
+			byIncarnation++
+		}
+	}
+	if byIncarnation != len(ends) {
+		t.Errorf("%d of %d topics are found by incarnation", byIncarnation, len(ends))
+	}
+	var names []topic.Name
+	for from, more := "", true; more; { // in pages
+		more = false
+		v.Topics(from, func(known *state.Topic) bool {
+			names, from, more = append(names, known.Name), string(known.Name), true
+			return len(names)%50 != 0
+		})
+	}
+	if !maps.Equal(got, ends) || !slices.Equal(names, slices.Sorted(maps.Keys(ends))) ||
+		v.TopicCount() != len(ends) || v.PartitionCount() != len(ends) {
+		t.Errorf("view %d differs: %d topics, %d partitions, want %d", v.Applied(), len(names), len(got), len(ends))
+	}
+}

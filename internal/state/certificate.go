@@ -1,0 +1,188 @@
+package state
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
+)
+
+// Certificate describes a certificate by everything that can be revoked.
+type Certificate struct {
+	Principal string
+	Serial    string // lower-case hex
+	Issuer    string // RFC 2253
+	SPKI      string // SHA-256 of the public key, lower-case hex
+	ExpiresMs int64  // unix ms
+}
+
+func (c *Certificate) fields(f *codec.Fields) {
+	codec.Str(f, &c.Principal, principalBytesMax)
+	codec.Str(f, &c.Serial, serialDigitsMax)
+	codec.Str(f, &c.Issuer, issuerBytesMax)
+	codec.Str(f, &c.SPKI, 64)
+	codec.UintMax(f, &c.ExpiresMs, timeMsMax)
+}
+
+func (c *Certificate) bySerial() Revocation {
+	return Revocation{Kind: RevokeSerial, Value: c.Serial, Issuer: c.Issuer}
+}
+
+// Lineage is a certificate and its renewals (package lineage), the oldest first. Expired certificates are dropped at
+// the next renewal. A lineage is never empty and never changed in place.
+type Lineage []Certificate
+
+const (
+	// LineageMax is how many certificates of a lineage can be valid at once. Regular renewal needs two.
+	LineageMax = 16
+
+	// lineageKept is how long a lineage is remembered after it has expired. It is longer than renewal is possible.
+	lineageKept = 31 * 24 * time.Hour
+)
+
+// ID identifies the lineage.
+func (l Lineage) ID() string { return lineage.ID(l[0].Serial) }
+
+func (l *Lineage) fields(f *codec.Fields) {
+	codec.Packed(f, (*[]Certificate)(l), LineageMax, (*Certificate).fields)
+}
+
+// valid reports whether the certificates belong together, and whether each can be revoked.
+func (l Lineage) valid() bool {
+	return len(l) > 0 && !slices.ContainsFunc(l, func(c Certificate) bool {
+		serial := c.bySerial()
+		return !lineage.Marked(c.Serial) || serial.problem() != "" || lineage.ID(c.Serial) != l.ID() ||
+			c.Principal != l[0].Principal || c.Issuer != l[0].Issuer
+	})
+}
+
+// IssueCertificate records a certificate before its holder gets it. It uses up a token, or renews Previous. A repeat
+// changes nothing.
+type IssueCertificate struct {
+	Certificate Certificate
+	Token       [32]byte    // hash of the token in an enrolment
+	Previous    Certificate // zero in an enrolment
+}
+
+func (c *IssueCertificate) fields(f *codec.Fields) {
+	c.Certificate.fields(f)
+	f.Fixed(c.Token[:])
+	c.Previous.fields(f)
+}
+
+func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
+	v, enrolment := &m.next, c.Previous == Certificate{}
+	added := Lineage{c.Previous, c.Certificate}
+	if enrolment {
+		added = added[1:]
+	}
+	if !added.valid() {
+		return Result{Status: StatusInvalid, Text: "the serial number has no lineage; enrol again"}
+	}
+	if v.Revoked(&added[0]) || v.Revoked(&c.Certificate) {
+		return Result{Status: StatusRevoked, Text: RevokedLineage}
+	}
+	known, _ := v.lineages.Get([]byte(added.ID()))
+	if slices.Contains(known, c.Certificate) {
+		return Result{}
+	}
+	if !enrolment {
+		return m.extendLineage(known, added)
+	}
+	t, ok := v.UsableToken(c.Token, v.timeMs)
+	if !ok || t.Principal != c.Certificate.Principal {
+		return Result{Status: StatusDenied, Text: UnusableToken}
+	}
+	r := m.extendLineage(known, added)
+	if r.Status.Done() {
+		used := *t
+		used.Used = true
+		m.putToken(used)
+	}
+	return r
+}
+
+// extendLineage adds certificates to a lineage, which may be new. It drops expired ones, and those of earlier attempts
+// with the same key: answers that never reach the holder's disk must not fill the lineage.
+func (m *Machine) extendLineage(known, added Lineage) Result {
+	l := slices.DeleteFunc(slices.Clone(known), func(c Certificate) bool {
+		return c.ExpiresMs < m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
+	})
+	for _, c := range added {
+		if !slices.Contains(l, c) {
+			l = append(l, c)
+		}
+	}
+	full := func() bool { return known == nil && m.next.lineages.Len() >= m.limits.Lineages }
+	if full() {
+		m.dropExpiredLineages()
+	}
+	switch {
+	case !l.valid():
+		return Result{Status: StatusConflict, Text: "the serial number belongs to another identity"}
+	case len(l) > LineageMax:
+		return Result{Status: StatusLimit, Limit: "renewals", Text: fmt.Sprintf("%d renewals of this certificate are "+
+			"still valid, which is the limit; enrol each machine separately, and check its clock", LineageMax-1)}
+	case full():
+		return Result{Status: StatusLimit, Limit: "certificates", Text: fmt.Sprintf("the cluster keeps track of %d "+
+			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.Lineages)}
+	}
+	m.next.lineages, _, _ = m.next.lineages.Insert([]byte(l.ID()), l)
+	return Result{}
+}
+
+func (m *Machine) dropExpiredLineages() {
+	kept := func(c Certificate) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
+	m.next.lineages = without(m.next.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) })
+}
+
+// Lineages yields the lineages in the order of their IDs, beginning at from.
+func (v *View) Lineages(from string) iter.Seq[Lineage] { return ascend(v.lineages, []byte(from)) }
+
+// RevokedLineage is the answer to a certificate for which Revoked is true.
+const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
+	"'waxwing cert enroll' or 'waxwing cert issue'"
+
+// Revoked reports whether the revocation list has a certificate's identity, its key, or a serial number of its lineage.
+func (v *View) Revoked(c *Certificate) bool {
+	return v.IdentityRevoked(c.Principal) || v.listed(Revocation{Kind: RevokeSPKI, Value: c.SPKI}) || v.lineageRevoked(c)
+}
+
+// IdentityRevoked reports whether an identity is revoked with all its certificates.
+func (v *View) IdentityRevoked(principal string) bool {
+	return v.listed(Revocation{Kind: RevokeIdentity, Value: principal})
+}
+
+func (v *View) listed(r Revocation) bool {
+	_, ok := v.revocations.Get(r.key())
+	return ok
+}
+
+func (v *View) lineageRevoked(c *Certificate) (found bool) {
+	prefix := Revocation{Kind: RevokeSerial, Issuer: c.Issuer, Value: lineage.ID(c.Serial)}
+	v.revocations.Root().WalkPrefix(prefix.key(), func(_ []byte, r Revocation) bool {
+		found = lineage.ID(r.Value) == prefix.Value
+		return found
+	})
+	return found
+}
+
+// RevokedWith returns the entries that are added together with r. For a key, these are the serial numbers of its
+// issued certificates, which revoke their renewals.
+func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
+	if r.Kind != RevokeSPKI {
+		return nil
+	}
+	for l := range v.Lineages("") {
+		i := slices.IndexFunc(l, func(c Certificate) bool { return c.SPKI == r.Value })
+		if i >= 0 && !v.listed(l[i].bySerial()) {
+			serial := l[i].bySerial()
+			serial.Reason = "has the revoked key " + r.Value
+			more = append(more, serial)
+		}
+	}
+	return more
+}

@@ -1,0 +1,98 @@
+package state
+
+import (
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Tags of items in a chunk of Kafka groups.
+const (
+	kafkaGroupTag  = 0
+	kafkaMemberTag = 1
+	kafkaOffsetTag = 2
+)
+
+func (g *KafkaGroup) item(f *codec.Fields) {
+	tag(f, kafkaGroupTag)
+	codec.Str(f, &g.Name, topic.MaxBytes)
+	codec.UintMax(f, &g.CreatedMs, timeMsMax)
+	codec.Str(f, &g.CreatedBy, principalBytesMax)
+	codec.UintMax(f, &g.ChangedMs, timeMsMax)
+	g.headFields(f)
+}
+
+func (m *KafkaMember) item(f *codec.Fields) {
+	tag(f, kafkaMemberTag)
+	m.fields(f)
+}
+
+func (o *CommittedOffset) item(f *codec.Fields) {
+	tag(f, kafkaOffsetTag)
+	o.fields(f)
+	codec.UintMax(f, &o.timeMs, timeMsMax)
+}
+
+// kafkaGroups writes no chunk if there are no Kafka groups.
+func (c *Checkpoint) kafkaGroups(w *chunkWriter) {
+	if c.view.kafkaGroups.len > 0 {
+		w.begin(chunkKafkaGroups)
+	}
+	for g := range c.view.KafkaGroups("") {
+		if !w.add(g.item) {
+			return
+		}
+		for i := range g.Members {
+			w.add(g.Members[i].item)
+		}
+		for o := range g.Offsets() {
+			w.add(o.item)
+		}
+	}
+}
+
+// kafkaItem reads a Kafka group, or a member or an offset of the last group.
+func (r *restorer) kafkaItem(c *codec.Cursor) error {
+	switch t := tagOf(*c); {
+	case t == kafkaGroupTag || r.lastKafka == nil:
+		return r.kafkaGroup(c)
+	case t == kafkaMemberTag:
+		return r.kafkaMember(c, r.lastKafka)
+	}
+	return r.kafkaOffset(c, r.lastKafka)
+}
+
+func (r *restorer) kafkaGroup(c *codec.Cursor) error {
+	g := new(KafkaGroup)
+	if !read(c, g.item) {
+		return nil
+	}
+	_, err := topic.ParseName(string(g.Name))
+	if _, native := r.m.next.Group(g.Name); err != nil || native || r.lastKafka != nil && g.Name <= r.lastKafka.Name {
+		return checkpointError("the name of Kafka group %q is invalid, in use or out of order", g.Name)
+	}
+	r.lastKafka = g
+	r.m.next.kafkaGroups.set(g.Name, g)
+	return nil
+}
+
+func (r *restorer) kafkaMember(c *codec.Cursor, g *KafkaGroup) error {
+	var m KafkaMember
+	if read(c, m.item) && len(g.Members) == KafkaMembersMax {
+		return checkpointError("Kafka group %q has too many members", g.Name)
+	}
+	g.Members = append(g.Members, m)
+	g.bytes += m.Bytes()
+	return nil
+}
+
+func (r *restorer) kafkaOffset(c *codec.Cursor, g *KafkaGroup) error {
+	o := new(CommittedOffset)
+	if !read(c, o.item) {
+		return nil
+	}
+	if _, twice := g.Offset(o.Partition); twice || r.m.parts[o.Partition] == nil {
+		return checkpointError("Kafka group %q lists partition %d twice, or it does not exist", g.Name, o.Partition)
+	}
+	g.setOffset(o)
+	return nil
+}

@@ -1,0 +1,79 @@
+package state
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// Cleaning says how far a partition of a compacted topic has been compacted.
+type Cleaning struct {
+	RemovedBelow topic.Offset // no record from here on has been removed
+	CleanBelow   topic.Offset // below it, each key has at most one record
+	CleanMs      int64        // since this log time; the age of the tombstones below CleanBelow counts from it
+}
+
+func (c *Cleaning) fields(f *codec.Fields) {
+	codec.UintMax(f, &c.RemovedBelow, math.MaxInt64)
+	codec.UintMax(f, &c.CleanBelow, math.MaxInt64)
+	codec.UintMax(f, &c.CleanMs, timeMsMax)
+}
+
+// MarkClean sets Cleaning.CleanBelow of partitions. Partitions that do not exist are skipped.
+type MarkClean struct {
+	Below []Position
+}
+
+// MarkCleanMax is the most partitions of one command.
+const MarkCleanMax = 10_000
+
+func (c *MarkClean) fields(f *codec.Fields) {
+	codec.Packed(f, &c.Below, MarkCleanMax, (*Position).fields)
+}
+
+func (m *Machine) onMarkClean(c *MarkClean, _ *Effects) Result {
+	for _, below := range c.Below {
+		if part := m.parts[below.Partition]; part != nil {
+			part.cleaning.CleanBelow, part.cleaning.CleanMs = min(below.Offset, part.next), m.next.timeMs
+			m.markDirty(part)
+		}
+	}
+	return Result{}
+}
+
+func removalFields(r *plan.Removal, f *codec.Fields) {
+	codec.Uint(f, &r.Partition)
+	codec.UintMax(f, &r.Base, math.MaxInt64)
+	codec.UintMax(f, &r.End, math.MaxInt64)
+	offsets := []byte(r.Offsets)
+	if f.BinInPlace(&offsets, plan.RemovalBytesMax); f.Reading() {
+		r.Offsets = batch.Runs(offsets)
+	}
+}
+
+// checkRemovals refuses to remove records of a topic that is not compacted, or not any more.
+func (m *Machine) checkRemovals(list plan.Removals) error {
+	for _, r := range list {
+		part := m.parts[r.Partition]
+		if part == nil {
+			continue
+		}
+		if t, _ := m.next.Topic(part.name); !t.Spec.Compact || r.End > part.next {
+			return fmt.Errorf("topic %s is not compacted, or partition %d ends before offset %d", t.Name, part.index, r.End)
+		}
+	}
+	return nil
+}
+
+func (m *Machine) noteRemovals(list plan.Removals) {
+	for _, r := range list {
+		if part := m.parts[r.Partition]; part != nil {
+			part.cleaning.RemovedBelow = max(part.cleaning.RemovedBelow, r.End)
+			m.markDirty(part)
+		}
+	}
+}

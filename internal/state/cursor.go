@@ -1,0 +1,296 @@
+package state
+
+import (
+	"iter"
+	"math"
+
+	"github.com/RoaringBitmap/roaring/v2"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Cursor is the position of a group in one partition: every record below AckFloor is settled, and some above it. A
+// Cursor in a View never changes; any number of goroutines may use its methods.
+type Cursor struct {
+	AckFloor topic.Offset
+	Lost     uint64 // records that retention took before they were settled
+	Retries  uint64 // deliveries that failed
+	Dead     uint64 // records that became dead letters or were parked
+	Replays  uint64 // dead records that were replayed
+
+	base     topic.Offset          // offset of bit 0 of the bitmap; AckFloor-base fits 32 bits
+	acked    *roaring.Bitmap       // settled records above AckFloor; nil = none
+	ranges   int                   // of neighbours in acked
+	attempts *sparse[Attempt]      // of records that failed and are not settled
+	parked   *sparse[ParkedRecord] // dead records that are not in a dead-letter topic
+	replays  *sparse[replayMark]   // settled records that will be delivered again: AckFloor never falls
+	holders  *sparse[Holder]       // of unsettled records with a detached lease
+	edit     *edit
+}
+
+// replayMark marks a settled record that will be delivered again.
+type replayMark struct{}
+
+// The approximate memory of a cursor and of what it knows about single records, in bytes.
+const (
+	positionBytes = 400
+	rangeBytes    = 8
+)
+
+func (Attempt) size() int        { return 24 }
+func (p ParkedRecord) size() int { return 48 + len(p.Reason) }
+func (replayMark) size() int     { return 8 }
+
+// recordBytes is the memory that counts for single records. It depends on nothing but the state.
+func (c *Cursor) recordBytes() int {
+	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size() + c.holders.size()
+}
+
+// Attempt describes a record whose delivery failed.
+type Attempt struct {
+	Count uint64 // deliveries so far
+	DueMs int64  // not to be delivered again before this log time, unix ms
+}
+
+// ParkedRecord is a dead record that stays in its topic. It counts as settled.
+type ParkedRecord struct {
+	Count  uint64 // deliveries
+	AtMs   int64  // log time, unix ms
+	Reason string
+}
+
+// settledAheadMax is how far above the ack floor a record can be settled.
+const settledAheadMax = 1 << 31
+
+// Settled reports whether a record needs no delivery any more.
+func (c *Cursor) Settled(at topic.Offset) bool { return c.settledOnce(at) && !c.isReplay(at) }
+
+func (c *Cursor) settledOnce(at topic.Offset) bool {
+	return at < c.AckFloor || c.acked != nil && at-c.base <= math.MaxUint32 && c.acked.Contains(uint32(at-c.base))
+}
+
+// SettledAbove yields the settled records above the ack floor as ranges [from, end), in order.
+func (c *Cursor) SettledAbove() iter.Seq2[topic.Offset, topic.Offset] {
+	return func(yield func(from, end topic.Offset) bool) {
+		if c.acked == nil {
+			return
+		}
+		for from, end := range c.acked.Ranges() {
+			if !yield(c.base+topic.Offset(from), c.base+topic.Offset(end)) {
+				return
+			}
+		}
+	}
+}
+
+// SettledCount is the number of settled records above the ack floor.
+func (c *Cursor) SettledCount() uint64 {
+	if c.acked == nil {
+		return 0
+	}
+	return c.acked.GetCardinality()
+}
+
+// Attempt looks up how often a record failed.
+func (c *Cursor) Attempt(at topic.Offset) Attempt {
+	a, _ := c.attempts.get(at)
+	return a
+}
+
+// Attempts yields the unsettled records whose delivery failed, in order.
+func (c *Cursor) Attempts() iter.Seq2[topic.Offset, Attempt] { return c.attempts.from(0) }
+
+// Parked yields the parked records, in order.
+func (c *Cursor) Parked() iter.Seq2[topic.Offset, ParkedRecord] { return c.parked.from(0) }
+
+// ParkedFrom yields the parked records from an offset on, in order.
+func (c *Cursor) ParkedFrom(at topic.Offset) iter.Seq2[topic.Offset, ParkedRecord] {
+	return c.parked.from(at)
+}
+
+// ParkedCount is the number of parked records.
+func (c *Cursor) ParkedCount() int { return c.parked.len() }
+
+// PendingReplays yields the settled records that will be delivered again, in order.
+func (c *Cursor) PendingReplays() iter.Seq[topic.Offset] {
+	return func(yield func(topic.Offset) bool) {
+		for at := range c.replays.from(0) {
+			if !yield(at) {
+				return
+			}
+		}
+	}
+}
+
+// PendingReplayCount is the number of records that PendingReplays yields.
+func (c *Cursor) PendingReplayCount() int { return c.replays.len() }
+
+// Redelivered reports whether a record was delivered before and will be delivered again. Its time to live ended with
+// the first delivery: a record that reached a member in time must not vanish while it is retried or replayed.
+func (c *Cursor) Redelivered(at topic.Offset) bool { return c.isReplay(at) || c.Attempt(at).Count > 0 }
+
+func (c *Cursor) isReplay(at topic.Offset) bool {
+	_, ok := c.replays.get(at)
+	return ok
+}
+
+// Pending is the number of unsettled records below end.
+func (c *Cursor) Pending(end topic.Offset) uint64 {
+	return uint64(end-c.AckFloor) - c.SettledCount() + uint64(c.PendingReplayCount())
+}
+
+// above returns c without the records below low, which retention has deleted. Unsettled and parked ones among them
+// count as lost.
+func (c *Cursor) above(low topic.Offset) *Cursor {
+	if c.AckFloor >= low && !anyBelow(c.attempts, low) && !anyBelow(c.parked, low) && !anyBelow(c.replays, low) &&
+		!anyBelow(c.holders, low) {
+		return c
+	}
+	n := c.copy()
+	if n.AckFloor < low {
+		n.Lost += uint64(low - n.AckFloor)
+		if n.acked != nil {
+			n.Lost -= n.acked.CardinalityInRange(0, uint64(low-n.base))
+		}
+		n.AckFloor = low
+		n.settle(low, low)
+		n.ranges = n.rangesIn(n.AckFloor, math.MaxInt64-1)
+	}
+	n.holders = n.holders.without(n.edit, 0, low)
+	before := n.parked.len() + n.replays.len()
+	n.attempts, n.parked, n.replays = n.attempts.without(n.edit, 0, low), n.parked.without(n.edit, 0, low),
+		n.replays.without(n.edit, 0, low)
+	n.Lost += uint64(before - n.parked.len() - n.replays.len())
+	return n
+}
+
+// copy returns a cursor that the caller may change. It copies containers of the bitmap when they change.
+func (c *Cursor) copy() *Cursor {
+	n := *c
+	n.edit = new(edit)
+	if n.acked != nil {
+		n.acked = n.acked.Clone()
+	}
+	return &n
+}
+
+// settle marks the records [from, end) as settled and raises the ack floor if possible. c must be a copy.
+func (c *Cursor) settle(from, end topic.Offset) {
+	c.holders = c.holders.without(c.edit, from, end)
+	from = max(from, c.AckFloor)
+	switch {
+	case from < end && c.acked == nil && from == c.AckFloor:
+		c.AckFloor = end
+	case from < end:
+		c.reach(end)
+		c.ranges += 1 - c.rangesIn(from, end)
+		c.acked.AddRange(uint64(from-c.base), uint64(end-c.base))
+	}
+	c.prune()
+	if c.acked == nil {
+		return
+	}
+	for from, end := range c.SettledAbove() { // not by NextAbsentValue: it is wrong where a block of 65,536 ends
+		if from == c.AckFloor {
+			c.AckFloor = end
+			c.ranges--
+			c.prune()
+		}
+		return
+	}
+}
+
+// rangesIn counts the ranges of settled records that overlap or touch [from, end).
+func (c *Cursor) rangesIn(from, end topic.Offset) (n int) {
+	has := func(at topic.Offset) bool {
+		return at >= c.base && at-c.base <= math.MaxUint32 && c.acked.Contains(uint32(at-c.base))
+	}
+	switch {
+	case c.acked == nil:
+		return 0
+	case end-from == 1 && has(from): // the usual case of one record: nothing is built for it
+		return 1
+	case end-from == 1:
+		if has(from - 1) {
+			n++
+		}
+		if has(end) {
+			n++
+		}
+		return n
+	}
+	if from, end := max(from-1, c.base)-c.base, min(end+1-c.base, math.MaxUint32+1); from < end {
+		near := roaring.New()
+		near.AddRange(uint64(from), uint64(end))
+		near.And(c.acked)
+		for range near.Ranges() {
+			n++
+		}
+	}
+	return n
+}
+
+// prune drops the bits below the ack floor.
+func (c *Cursor) prune() {
+	if c.acked == nil {
+		return
+	}
+	c.acked.RemoveRange(0, uint64(c.AckFloor-c.base))
+	if c.acked.IsEmpty() {
+		c.acked = nil
+	}
+}
+
+// reach makes room in the bitmap for records below end.
+func (c *Cursor) reach(end topic.Offset) {
+	switch {
+	case c.acked == nil:
+		c.base, c.acked = c.AckFloor, roaring.New()
+		c.acked.SetCopyOnWrite(true)
+	case end-c.base > math.MaxUint32:
+		c.acked = roaring.AddOffset64(c.acked, -int64(c.AckFloor-c.base))
+		c.acked.SetCopyOnWrite(true)
+		c.base = c.AckFloor
+	}
+}
+
+// retried notes that delivery number count of a record failed. c must be a copy.
+func (c *Cursor) retried(at topic.Offset, count uint64, dueMs int64) {
+	if old := c.Attempt(at); c.Settled(at) || old.Count >= count {
+		return
+	}
+	c.Retries++
+	c.holders = c.holders.without(c.edit, at, at+1)
+	c.attempts = c.attempts.with(c.edit, at, Attempt{count, dueMs})
+}
+
+// forget drops what is known about the settled records [from, end). c must be a copy.
+func (c *Cursor) forget(from, end topic.Offset) {
+	c.attempts, c.replays = c.attempts.without(c.edit, from, end), c.replays.without(c.edit, from, end)
+}
+
+// replayParked schedules a parked record for delivery. It returns false if the record is not parked. c must be a copy.
+func (c *Cursor) replayParked(at topic.Offset) bool {
+	if c.dropParked(at, at+1) == 0 {
+		return false
+	}
+	c.replaySettled(at)
+	return true
+}
+
+// replaySettled schedules a settled record for delivery, with its attempts counted from 0. c must be a copy.
+func (c *Cursor) replaySettled(at topic.Offset) {
+	if c.Settled(at) {
+		c.replays = c.replays.with(c.edit, at, replayMark{})
+		c.Replays++
+	}
+}
+
+// dropParked forgets the parked records of [from, end) and returns their number. c must be a copy.
+func (c *Cursor) dropParked(from, end topic.Offset) uint64 {
+	before := c.parked.len()
+	c.parked = c.parked.without(c.edit, from, end)
+	return uint64(before - c.parked.len())
+}
+
+func anyBelow[T sized](s *sparse[T], low topic.Offset) bool { return s.len() > 0 && s.first() < low }

@@ -1,0 +1,91 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Recode decodes a command and encodes it again.
+func Recode(cmd []byte) ([]byte, error) {
+	k, body, err := splitHead(cmd)
+	if err != nil {
+		return nil, err
+	}
+	switch k {
+	case kindPublish:
+		return recode(body, decodePublish, AppendPublish)
+	case kindPlainPublish:
+		return recode(body, decodePlainPublish, AppendPlainPublish)
+	case kindProduce:
+		return recode(body, decodeProduce, AppendProduce)
+	case kindSchedule:
+		return recode(body, publicSchedule, AppendSchedule)
+	}
+	h, err := handlerOf(k)
+	if err != nil {
+		return nil, err
+	}
+	c := h.empty()
+	if err := decode(body, k, c); err != nil {
+		return nil, err
+	}
+	return encode(k, c), nil
+}
+
+func recode[C any](body []byte, decode func([]byte) (C, error), encode func([]byte, *C) []byte) ([]byte, error) {
+	c, err := decode(body)
+	if err != nil {
+		return nil, err
+	}
+	return encode(nil, &c), nil
+}
+
+func publicSchedule(body []byte) (Schedule, error) {
+	s, err := decodeSchedule(body)
+	return Schedule{DueMs: s.dueMs, DelayMs: uint64(s.delayMs), Publish: s.Publish}, err
+}
+
+func decodePublish(body []byte) (Publish, error) {
+	var p Publish
+	err := p.decode(body)
+	return p, err
+}
+
+// RecordBytes returns the bytes that a cursor has counted for single records, and the result of a recount.
+func RecordBytes(c *Cursor) (kept, anew int) {
+	for range c.SettledAbove() {
+		anew += rangeBytes
+	}
+	for _, a := range c.Attempts() {
+		anew += a.size()
+	}
+	for _, p := range c.Parked() {
+		anew += p.size()
+	}
+	return c.recordBytes(), anew + c.PendingReplayCount()*replayMark{}.size()
+}
+
+// Sparse is an editable map of per-record state.
+type Sparse struct {
+	s *sparse[Attempt]
+	e *edit
+}
+
+// With and Without change it. Copy returns an independent copy.
+func (s *Sparse) With(at topic.Offset, a Attempt) { s.s = s.s.with(s.e, at, a) }
+func (s *Sparse) Without(from, end topic.Offset)  { s.s = s.s.without(s.e, from, end) }
+func (s *Sparse) Copy() Sparse                    { return Sparse{s.s, new(edit)} }
+
+// All, Get, Len and Bytes read it.
+func (s *Sparse) All() iter.Seq2[topic.Offset, Attempt] { return s.s.from(0) }
+func (s *Sparse) Get(at topic.Offset) (Attempt, bool)   { return s.s.get(at) }
+func (s *Sparse) Len() int                              { return s.s.len() }
+func (s *Sparse) Bytes() int                            { return s.s.size() }
+
+// Renumber makes the machine one of cluster n. Everything in it then has the ids of another cluster.
+func (m *Machine) Renumber(n uint16) {
+	m.next.nextPartition, m.next.nextIncarnation, m.next.nextGroup = 1, 1, 1
+	m.next.setClusterNumber(n)
+	m.publishView()
+}

@@ -1,0 +1,162 @@
+package state
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// GroupID identifies one creation of a group; ids are never reused.
+type GroupID uint64
+
+// GroupSpec holds the settings of a group. In the state, the ack wait is set and the filters are sorted by name.
+type GroupSpec = protocol.GroupSpec
+
+// DelayMsMax is the longest delay of a delivery, and the longest time to acknowledge one: a year.
+const DelayMsMax = 365 * 24 * 3_600_000
+
+// GroupProblem returns what is wrong with the settings, or "".
+func GroupProblem(s *GroupSpec) string {
+	tooLong := func(d time.Duration) bool { return d.Milliseconds() > DelayMsMax }
+	switch {
+	case len(s.Topics) == 0:
+		return "a group needs a topic"
+	case s.AckWait == 0 || tooLong(s.AckWait):
+		return "the ack wait must be from 1 ms to a year"
+	}
+	for i, p := range s.Topics {
+		if slices.Contains(s.Topics[:i], p) {
+			return fmt.Sprintf("topic %s is listed twice", p)
+		}
+	}
+	if slices.ContainsFunc(s.Backoff, tooLong) {
+		return "a delay is longer than a year"
+	}
+	for i, f := range s.Filters {
+		if f.Nil && len(f.Value) > 0 {
+			return fmt.Sprintf("header %q cannot be nil and have a value", f.Name)
+		}
+		if i > 0 && protocol.CompareFilters(f, s.Filters[i-1]) <= 0 {
+			return fmt.Sprintf("header %q is listed twice, or the headers are not sorted", f.Name)
+		}
+	}
+	if s.DeadLetter == "" {
+		return ""
+	}
+	if _, err := topic.ParseName(s.DeadLetter); err != nil {
+		return err.Error()
+	}
+	if s.Matches(s.DeadLetterTopic()) {
+		return fmt.Sprintf("the group would consume its own dead letters in %s", s.DeadLetter)
+	}
+	return ""
+}
+
+// Group is one consumer group. It never changes: altering a group makes a new value.
+type Group struct {
+	Name         topic.Name
+	ID           GroupID
+	CreatedMs    int64 // log time, unix ms
+	CreatedBy    string
+	DeadLetterBy string    // who chose the dead-letter topic
+	Spec         GroupSpec // read-only
+	Paused       bool      // nothing is delivered
+	Resets       uint64    // how often its positions were set: a settlement from before does not count
+}
+
+// Position is an offset in a partition.
+type Position struct {
+	Partition topic.PartitionID
+	Offset    topic.Offset
+}
+
+func (p *Position) fields(f *codec.Fields) {
+	codec.Uint(f, &p.Partition)
+	codec.UintMax(f, &p.Offset, math.MaxInt64)
+}
+
+// PositionsMax is the most positions of one command.
+const PositionsMax = 10_000
+
+// GroupStart says where a new group starts in existing partitions. Values are stable for ever.
+type GroupStart uint8
+
+// Starts of groups.
+const (
+	StartAtPositions GroupStart = 0 // at Starts; where it names none, at offset 0
+	StartAtEnd       GroupStart = 1 // after the last record
+	StartAtEarliest  GroupStart = 2 // at the first readable record
+)
+
+// CreateGroup creates a group. If a group with the same name and settings exists, the command succeeds. Partitions that
+// are created later are consumed from offset 0.
+type CreateGroup struct {
+	Name      topic.Name
+	Spec      GroupSpec
+	Start     GroupStart
+	Starts    []Position // StartAtPositions
+	By        string
+	GroupsMax uint64 // the proposing node's limit; 0 = only the machine's
+}
+
+func (c *CreateGroup) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	c.Spec.StoredFields(f)
+	codec.UintMax(f, &c.Start, uint64(StartAtEarliest))
+	codec.Packed(f, &c.Starts, PositionsMax, (*Position).fields)
+	codec.Str(f, &c.By, principalBytesMax)
+	codec.Uint(f, &c.GroupsMax)
+}
+
+// AlterPaused is the bit of AlterGroup.Mask for Paused. The others are those of protocol.GroupAlter.
+const AlterPaused uint8 = 1 << 5
+
+// AlterGroup changes the settings in Mask. Topics, order and filters cannot change.
+type AlterGroup struct {
+	Name   topic.Name
+	Mask   uint8
+	Spec   GroupSpec
+	Paused bool
+	By     string
+}
+
+func (c *AlterGroup) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.UintMax(f, &c.Mask, uint64(protocol.AlterGroupAll|AlterPaused))
+	c.Spec.StoredFields(f)
+	f.Bool(&c.Paused)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// ResetGroup moves a group to other positions, backward or forward, and forgets what it knew about those partitions.
+type ResetGroup struct {
+	Name   topic.Name
+	ID     GroupID
+	Resets uint64 // of the group when the positions were chosen
+	Starts []Position
+	By     string
+}
+
+func (c *ResetGroup) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.Uint(f, &c.ID)
+	codec.Uint(f, &c.Resets)
+	codec.Packed(f, &c.Starts, PositionsMax, (*Position).fields)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// DeleteGroup removes a group and its cursors.
+type DeleteGroup struct {
+	Name topic.Name
+	By   string
+}
+
+func (c *DeleteGroup) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.Str(f, &c.By, principalBytesMax)
+}

@@ -1,0 +1,299 @@
+package state
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// cursorKey identifies the cursor of a group in a partition.
+type cursorKey struct {
+	partition topic.PartitionID
+	group     GroupID
+}
+
+// bytes sorts cursors by partition, so that all cursors of a partition can be deleted at once.
+func (k cursorKey) bytes() []byte {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 16), uint64(k.partition))
+	return binary.BigEndian.AppendUint64(b, uint64(k.group))
+}
+
+func readCursorKey(b []byte) cursorKey {
+	return cursorKey{topic.PartitionID(binary.BigEndian.Uint64(b)), GroupID(binary.BigEndian.Uint64(b[8:]))}
+}
+
+// before compares like the bytes of the keys.
+func (k cursorKey) before(o cursorKey) bool {
+	return cmp.Or(cmp.Compare(k.partition, o.partition), cmp.Compare(k.group, o.group)) < 0
+}
+
+// Group looks a group up by name.
+func (v *View) Group(name topic.Name) (*Group, bool) { return v.groups.Get([]byte(name)) }
+
+// Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
+func (v *View) Groups(from string) iter.Seq[*Group] {
+	return ascend(v.groups, append([]byte(from), 0)) // the lowest key after from
+}
+
+// Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
+// that the group consumes the topic.
+func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
+	part, ok := v.Partition(id)
+	if !ok {
+		return nil, false
+	}
+	if c, ok = v.cursors.Get(cursorKey{id, g}.bytes()); !ok {
+		c = &Cursor{} // never touched: from the first record on
+	}
+	return c.above(part.Low), true
+}
+
+// TopicsOf yields the topics that a group consumes, by name, until yield returns false.
+func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
+	if names, ok := literals(s.Topics); ok {
+		for _, name := range names {
+			if t, there := v.Topic(name); there && !yield(t) {
+				return
+			}
+		}
+		return
+	}
+	v.Topics("", func(t *Topic) bool { return !s.Matches(t.Name) || yield(t) })
+}
+
+// literals returns the names, sorted, if no pattern has a wildcard.
+func literals(patterns []string) ([]topic.Name, bool) {
+	names := make([]topic.Name, 0, len(patterns))
+	for _, p := range patterns {
+		name, err := topic.ParseName(p)
+		if err != nil {
+			return nil, false
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names, true
+}
+
+func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
+	if _, err := topic.ParseName(string(c.Name)); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+	if problem := GroupProblem(&c.Spec); problem != "" {
+		return Result{Status: StatusInvalid, Text: problem}
+	}
+	if g, ok := m.next.Group(c.Name); ok {
+		if g.Spec.Same(&c.Spec) {
+			return Result{Status: StatusOK}
+		}
+		return Result{Status: StatusExists,
+			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
+	}
+	if _, ok := m.next.KafkaGroup(c.Name); ok {
+		return Result{Status: StatusExists,
+			Text: fmt.Sprintf("group %s is a Kafka group; choose another name, or remove it first", c.Name)}
+	}
+	all := tighter(m.limits.Groups, c.GroupsMax)
+	if r, ok := m.usage.groups.check(c.By, 1, all, half(all), LimitGroups, "groups"); !ok {
+		return r
+	}
+	starts := m.starts(c)
+	if r, ok := m.positionRoom(c.By, len(starts)); !ok {
+		return r
+	}
+	g := &Group{Name: c.Name, ID: m.next.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
+		Spec: c.Spec}
+	m.next.nextGroup++
+	m.usage.addGroup(g)
+	m.place(g, starts)
+	m.setGroup(g, e)
+	return Result{Status: StatusOK, Created: true}
+}
+
+// starts returns the positions of a new group. Offset 0 needs no position, so a wildcard group costs nothing for
+// partitions that others create.
+func (m *Machine) starts(c *CreateGroup) (list []Position) {
+	if c.Start == StartAtPositions {
+		return c.Starts
+	}
+	m.next.TopicsOf(&c.Spec, func(t *Topic) bool {
+		for _, id := range t.Partitions {
+			at := m.parts[id].low
+			if c.Start == StartAtEnd {
+				at = m.parts[id].next
+			}
+			if at > 0 {
+				list = append(list, Position{id, at})
+			}
+		}
+		return true
+	})
+	return list
+}
+
+func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
+	old, r, ok := m.group(c.Name)
+	if !ok {
+		return r
+	}
+	g := *old
+	g.Spec.Merge(&c.Spec, c.Mask)
+	if c.Mask&AlterPaused != 0 {
+		g.Paused = c.Paused
+	}
+	if problem := GroupProblem(&g.Spec); problem != "" {
+		return Result{Status: StatusInvalid, Text: problem}
+	}
+	if c.Mask&protocol.AlterDeadLetter != 0 {
+		g.DeadLetterBy = c.By
+	}
+	if g.Spec.DeadLetterTopic() != old.Spec.DeadLetterTopic() {
+		m.flushCursors()
+		m.forgetDeadLetters(old)
+	}
+	if g.Paused != old.Paused || g.DeadLetterBy != old.DeadLetterBy || !g.Spec.Same(&old.Spec) {
+		m.setGroup(&g, e)
+	}
+	return r
+}
+
+func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
+	old, r, ok := m.groupByID(c.Name, c.ID)
+	if !ok {
+		return r
+	}
+	if r.Version = old.Resets; c.Resets != old.Resets {
+		r.Status = StatusConflict
+		r.Text = fmt.Sprintf("group %s was reset in the meantime; look at its positions again", c.Name)
+		return r
+	}
+	for _, s := range c.Starts {
+		if part := m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
+			return Result{Status: StatusInvalid,
+				Text: fmt.Sprintf("group %s does not consume topic %s", c.Name, part.name)}
+		}
+	}
+	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, c.Starts)); !ok {
+		return r
+	}
+	g := *old
+	g.Resets++
+	m.dropDetachedLeases(&g)
+	m.place(&g, c.Starts)
+	m.setGroup(&g, e)
+	r.Version = g.Resets
+	return r
+}
+
+func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
+	g, r, ok := m.group(c.Name)
+	if !ok {
+		return r
+	}
+	m.flushCursors()
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		m.forget(g, t)
+		return true
+	})
+	m.forgetDeadLetters(g)
+	m.next.groups, _, _ = m.next.groups.Delete([]byte(g.Name))
+	m.usage.dropGroup(g)
+	e.Change |= ChangedGroups
+	return r
+}
+
+// forget drops the cursors of a group in a topic. The cursors of the current entry must be in the view.
+func (m *Machine) forget(g *Group, t *Topic) {
+	txn := m.next.cursors.Txn()
+	for _, id := range t.Partitions {
+		key := cursorKey{id, g.ID}
+		if c, ok := txn.Delete(key.bytes()); ok {
+			m.usage.forget(key, c)
+		}
+	}
+	m.next.cursors = txn.CommitOnly()
+}
+
+// forgetDeadLetters drops the group's cursors in its dead-letter topic.
+func (m *Machine) forgetDeadLetters(g *Group) {
+	if t, ok := m.next.Topic(g.Spec.DeadLetterTopic()); ok {
+		m.forget(g, t)
+	}
+}
+
+// group finds the group that a command names. If ok is false, r is the answer.
+func (m *Machine) group(name topic.Name) (g *Group, r Result, ok bool) {
+	if g, ok = m.next.Group(name); !ok {
+		if _, ok := m.next.KafkaGroup(name); ok {
+			return nil, NotNative(name), false
+		}
+		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no group %q", name)}, false
+	}
+	return g, Result{Status: StatusOK}, true
+}
+
+func (m *Machine) setGroup(g *Group, e *Effects) {
+	m.next.groups, _, _ = m.next.groups.Insert([]byte(g.Name), g)
+	e.Change |= ChangedGroups
+}
+
+// place sets the positions of a group, limited to the range of each partition. It keeps the counters, and those dead
+// records that the group does not get again from there.
+func (m *Machine) place(g *Group, starts []Position) {
+	for _, s := range starts {
+		part := m.parts[s.Partition]
+		if part == nil || !g.Spec.Matches(part.name) {
+			continue
+		}
+		c := m.cursor(g, part)
+		if g.Resets == 0 { // a new group: records that retention deleted earlier do not count as lost
+			c.Lost = 0
+		}
+		floor := min(max(s.Offset, part.low), part.next)
+		*c = Cursor{AckFloor: floor, Lost: c.Lost, Retries: c.Retries, Dead: c.Dead, Replays: c.Replays, edit: c.edit,
+			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next)}
+	}
+}
+
+// peek returns a group's cursor for reading. known is false if the group has none yet.
+func (m *Machine) peek(g *Group, part *partition) (c *Cursor, known bool) {
+	key := cursorKey{part.id, g.ID}
+	if c = m.changedCursors[key]; c != nil {
+		return c, true
+	}
+	if c, known = m.next.cursors.Get(key.bytes()); !known {
+		c = &Cursor{}
+	}
+	return c.above(part.low), known
+}
+
+// cursor returns a group's cursor for changes by the current entry. flush puts it into the view.
+func (m *Machine) cursor(g *Group, part *partition) *Cursor {
+	key := cursorKey{part.id, g.ID}
+	if c := m.changedCursors[key]; c != nil {
+		return c
+	}
+	c, _ := m.peek(g, part)
+	c = c.copy()
+	m.changedCursors[key] = c
+	return c
+}
+
+// flushCursors puts the cursors that the entry changed into the view.
+func (m *Machine) flushCursors() {
+	if len(m.changedCursors) == 0 {
+		return
+	}
+	txn := m.next.cursors.Txn()
+	for key, c := range m.changedCursors {
+		old, _ := txn.Insert(key.bytes(), c)
+		m.usage.replace(key, old, c)
+	}
+	m.next.cursors = txn.CommitOnly()
+	clear(m.changedCursors)
+}

@@ -1,0 +1,44 @@
+package state
+
+import "github.com/waxwing-mq/waxwing/protocol/topic"
+
+// The ids of partitions, incarnations, groups and scheduled records start at the number of the cluster times 2^40:
+//
+//	63        52 51            40 39                   0
+//	+-----------+----------------+----------------------+
+//	|     0     | cluster number | counter              |
+//	+-----------+----------------+----------------------+
+//
+// So a topic can later move to another cluster and keep its ids (docs/decisions/0340). Ids do not tell which of two
+// things is newer.
+const (
+	ClusterNumberMax = 1<<12 - 1
+	idCounterBits    = 40
+	idMax            = 1<<53 - 1 // JSON readers that use doubles keep it exact
+)
+
+// firstID is where the ids of this cluster start.
+func (v *View) firstID() uint64 { return uint64(v.clusterNumber) << idCounterBits }
+
+// setClusterNumber moves the counters to the ids of cluster n.
+func (v *View) setClusterNumber(n uint16) {
+	v.clusterNumber = n
+	v.nextPartition = max(v.nextPartition, topic.PartitionID(v.firstID()))
+	v.nextIncarnation = max(v.nextIncarnation, topic.Incarnation(v.firstID()))
+	v.nextGroup = max(v.nextGroup, GroupID(v.firstID()))
+}
+
+// scheduleID is the id of the record that was first stored at this offset of the schedule.
+func (v *View) scheduleID(at topic.Offset) topic.Offset { return topic.Offset(v.firstID()) + at }
+
+// FutureIncarnation reports whether this cluster has yet to give out the incarnation.
+func (v *View) FutureIncarnation(n topic.Incarnation) bool { return future(n, v.nextIncarnation) }
+
+// future reports whether a counter that stands at next has yet to give out id. It never gives out the ids of other
+// clusters.
+func future[ID ~uint64 | ~int64](id, next ID) bool {
+	return id >= next && id>>idCounterBits == next>>idCounterBits
+}
+
+// validID reports whether this cluster or another one can have given out id.
+func validID[ID ~uint64](id, next ID) bool { return id != 0 && id <= idMax && !future(id, next) }

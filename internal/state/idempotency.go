@@ -1,0 +1,117 @@
+package state
+
+import (
+	"crypto/sha256"
+	"math"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// IdempotencyTTL is how long an idempotency key is remembered. Time in which the whole cluster was stopped does not
+// count.
+const IdempotencyTTL = 10 * time.Minute
+
+// idempotencyKey is what the machine remembers of a PlainPublish. It never changes.
+type idempotencyKey struct {
+	id      idempotencyID
+	digest  [16]byte
+	memo    uint64
+	timeMs  int64
+	offsets []topic.Offset // one for each batch
+}
+
+// idempotencyID has a hash of the principal, so that a long name costs no more than a short one.
+type idempotencyID struct{ principal, key [16]byte }
+
+func (id *idempotencyID) owner() string { return string(id.principal[:]) }
+
+// idempotencyKeys is the set of remembered keys. None is forgotten early: at the limit new ones are refused.
+type idempotencyKeys struct {
+	byID    map[idempotencyID]*idempotencyKey
+	byAge   []*idempotencyKey // the oldest first; checkpoints share it, so no element is overwritten
+	batches *shares
+}
+
+func newIdempotencyKeys() *idempotencyKeys {
+	return &idempotencyKeys{byID: map[idempotencyID]*idempotencyKey{}, batches: newShares()}
+}
+
+func (ks *idempotencyKeys) add(k *idempotencyKey) {
+	ks.byID[k.id], ks.byAge = k, append(ks.byAge, k)
+	ks.batches.add(k.id.owner(), len(k.offsets))
+}
+
+// expire forgets the keys that are older than IdempotencyTTL.
+func (ks *idempotencyKeys) expire(v *View) {
+	lastMs := v.ExpiryMs(v.timeMs, uint64(IdempotencyTTL.Milliseconds())+1)
+	for len(ks.byAge) > 0 && ks.byAge[0].timeMs <= lastMs {
+		k := ks.byAge[0]
+		delete(ks.byID, k.id)
+		ks.batches.add(k.id.owner(), -len(k.offsets))
+		if ks.byAge = ks.byAge[1:]; len(ks.byAge) == 0 {
+			*ks = *newIdempotencyKeys() // frees the memory of map and list
+		}
+	}
+}
+
+// storeOnce is storeAll for a command with a key.
+func (m *Machine) storeOnce(c *PlainPublish, e *Effects) Result {
+	hash := sha256.Sum256([]byte(c.Publish.Principal))
+	id := idempotencyID{[16]byte(hash[:]), c.Key}
+	if k := m.keys.byID[id]; k != nil {
+		return k.repeat(c)
+	}
+	all := m.limits.IdempotentBatches
+	if most, _, ok := m.keys.batches.room(id.owner(), len(c.Publish.Batches), all, half(all)); !ok {
+		return full(LimitIdempotencyKeys, "at most %d batches with an idempotency key in %v, and %s has %d; try again "+
+			"later, or send more records with each key", most, IdempotencyTTL, c.Publish.Principal,
+			m.keys.batches.of(id.owner()))
+	}
+	r := m.storeAll(c, e)
+	if r.Status == StatusOK {
+		k := &idempotencyKey{id, c.Digest, c.Memo, r.TimeMs, make([]topic.Offset, len(r.Batches))}
+		for i := range r.Batches {
+			k.offsets[i] = r.Batches[i].Offset
+		}
+		m.keys.add(k)
+	}
+	return r
+}
+
+// repeat answers a later command with the same key.
+func (k *idempotencyKey) repeat(c *PlainPublish) Result {
+	if c.Digest != k.digest {
+		return Result{Status: StatusConflict,
+			Text: "the idempotency key was used for a different request; use a new key for each request"}
+	}
+	r := Result{Status: StatusDuplicate, TimeMs: k.timeMs, Version: k.memo}
+	for _, at := range k.offsets {
+		r.Batches = append(r.Batches, BatchResult{Status: StatusDuplicate, Offset: at, TimeMs: k.timeMs})
+	}
+	return r
+}
+
+func (k *idempotencyKey) item(f *codec.Fields) {
+	f.Fixed(k.id.principal[:])
+	f.Fixed(k.id.key[:])
+	f.Fixed(k.digest[:])
+	codec.Uint(f, &k.memo)
+	codec.UintMax(f, &k.timeMs, timeMsMax)
+	codec.List(f, &k.offsets, protocol.FramePartitionsMax,
+		func(f *codec.Fields, at *topic.Offset) { codec.UintMax(f, at, math.MaxInt64) })
+}
+
+func (r *restorer) idempotencyKey(c *codec.Cursor) error {
+	k, ks := new(idempotencyKey), r.m.keys
+	if !read(c, k.item) {
+		return nil
+	}
+	if n := len(ks.byAge); ks.byID[k.id] != nil || len(k.offsets) == 0 || n > 0 && k.timeMs < ks.byAge[n-1].timeMs {
+		return checkpointError("idempotency key %x appears twice, has no batch or is out of order", k.id.key)
+	}
+	ks.add(k)
+	return nil
+}

@@ -1,0 +1,70 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// SetKafkaAddress says where a node serves Kafka clients. A node's first one gives it the next member number, which
+// never changes and is never used again.
+type SetKafkaAddress struct {
+	Node    string
+	Address string // HOST:PORT; "" = nowhere
+}
+
+func (c *SetKafkaAddress) fields(f *codec.Fields) {
+	codec.Str(f, &c.Node, nodeBytesMax)
+	codec.Str(f, &c.Address, addressBytesMax)
+}
+
+func (m *Machine) onSetKafkaAddress(c *SetKafkaAddress, _ *Effects) Result {
+	list := slices.Clone(m.next.kafkaAddresses)
+	switch i := m.next.kafkaIndex(c.Node); {
+	case c.Node == "":
+		return Result{Status: StatusInvalid, Text: "the node has no id"}
+	case i >= 0:
+		list[i] = *c
+	case len(list) >= membersMax:
+		return Result{Status: StatusLimit, Text: fmt.Sprintf("at most %d nodes get a broker number", membersMax)}
+	default:
+		list = append(list, *c)
+	}
+	m.next.kafkaAddresses = list
+	return Result{Status: StatusOK}
+}
+
+func (v *View) kafkaIndex(node string) int {
+	return slices.IndexFunc(v.kafkaAddresses, func(a SetKafkaAddress) bool { return a.Node == node })
+}
+
+// KafkaBroker is a node that serves Kafka clients.
+type KafkaBroker struct {
+	Number  int32 // cluster number * 2^16 + member number
+	Node    string
+	Address string
+}
+
+// KafkaBrokers lists the nodes that have a Kafka address and were not removed, by number.
+func (v *View) KafkaBrokers() (list []KafkaBroker) {
+	for i, a := range v.kafkaAddresses {
+		if m, _ := v.Member(a.Node); a.Address != "" && !m.Removed {
+			list = append(list, KafkaBroker{int32(v.clusterNumber)<<16 + int32(i+1), a.Node, a.Address})
+		}
+	}
+	return list
+}
+
+func (r *restorer) kafkaAddress(c *codec.Cursor) error {
+	var a SetKafkaAddress
+	if !read(c, a.fields) {
+		return nil
+	}
+	v := &r.m.next
+	if a.Node == "" || v.kafkaIndex(a.Node) >= 0 || len(v.kafkaAddresses) >= membersMax {
+		return checkpointError("the Kafka address of node %q has no node, appears twice or is one too many", a.Node)
+	}
+	v.kafkaAddresses = append(v.kafkaAddresses, a)
+	return nil
+}

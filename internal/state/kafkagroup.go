@@ -1,0 +1,183 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Limits of the groups of Kafka clients.
+const (
+	KafkaMembersMax       = 1_000     // of one group
+	KafkaProtocolsMax     = 16        // of one member
+	KafkaNameBytesMax     = 255       // an id of a member, instance or client; a host; a name of a protocol
+	KafkaMemberBytesMax   = 256 << 10 // the metadata of all protocols of a member; also its assignment
+	KafkaMetadataBytesMax = 4 << 10   // of a committed offset
+)
+
+// Times after which a Kafka group without members forgets. Time in which the whole cluster was stopped does not count.
+const (
+	KafkaOffsetTTL     = 7 * 24 * time.Hour // an offset whose commit names no other time
+	KafkaEmptyGroupTTL = 10 * time.Minute   // the group itself, if it has no offsets
+)
+
+// KafkaGroup is a consumer group of Kafka clients. It never changes: each command makes a new value.
+type KafkaGroup struct {
+	Name      topic.Name
+	CreatedMs int64 // log time, unix ms
+	CreatedBy string
+	ChangedMs int64 // when the generation was stored
+	KafkaGeneration
+
+	offsets btree[topic.PartitionID, *CommittedOffset]
+	bytes   int // of members and offsets
+}
+
+// KafkaGeneration is the outcome of a rebalance.
+type KafkaGeneration struct {
+	Generation   int
+	ProtocolType string        // "consumer", "connect"
+	Protocol     string        // the assignor
+	Members      []KafkaMember // the first one leads
+}
+
+func (g *KafkaGeneration) headFields(f *codec.Fields) {
+	codec.UintMax(f, &g.Generation, math.MaxInt32)
+	codec.Str(f, &g.ProtocolType, KafkaNameBytesMax)
+	codec.Str(f, &g.Protocol, KafkaNameBytesMax)
+}
+
+// Bytes estimates the memory of the members.
+func (g *KafkaGeneration) Bytes() (n int) {
+	for i := range g.Members {
+		n += g.Members[i].Bytes()
+	}
+	return n
+}
+
+// KafkaMember is one consumer of a Kafka group.
+type KafkaMember struct {
+	ID                 string
+	InstanceID         string // of a static member
+	Principal          string // nobody else may use the two ids
+	ClientID, Host     string
+	SessionTimeoutMs   uint32
+	RebalanceTimeoutMs uint32
+	Protocols          []KafkaProtocol // the preferred one first
+	Assignment         []byte
+}
+
+func (m *KafkaMember) fields(f *codec.Fields) {
+	codec.Str(f, &m.ID, KafkaNameBytesMax)
+	codec.Str(f, &m.InstanceID, KafkaNameBytesMax)
+	codec.Str(f, &m.Principal, principalBytesMax)
+	codec.Str(f, &m.ClientID, KafkaNameBytesMax)
+	codec.Str(f, &m.Host, KafkaNameBytesMax)
+	codec.Uint(f, &m.SessionTimeoutMs)
+	codec.Uint(f, &m.RebalanceTimeoutMs)
+	codec.Packed(f, &m.Protocols, KafkaProtocolsMax, (*KafkaProtocol).fields)
+	f.Require(m.MetadataBytes() <= KafkaMemberBytesMax, codec.ErrRange)
+	f.Bin(&m.Assignment, KafkaMemberBytesMax)
+}
+
+// MetadataBytes is the size of the member's protocols.
+func (m *KafkaMember) MetadataBytes() (n int) {
+	for _, p := range m.Protocols {
+		n += len(p.Name) + len(p.Metadata)
+	}
+	return n
+}
+
+// Bytes estimates the memory of the member.
+func (m *KafkaMember) Bytes() int {
+	const structs = 1 << 10
+	return structs + len(m.ID) + len(m.InstanceID) + len(m.Principal) + len(m.ClientID) + len(m.Host) +
+		m.MetadataBytes() + len(m.Assignment)
+}
+
+// Metadata returns what the member has sent for a protocol, and whether it supports that protocol.
+func (m *KafkaMember) Metadata(protocol string) ([]byte, bool) {
+	i := slices.IndexFunc(m.Protocols, func(p KafkaProtocol) bool { return p.Name == protocol })
+	if i < 0 {
+		return nil, false
+	}
+	return m.Protocols[i].Metadata, true
+}
+
+// KafkaProtocol is an assignor that a member supports, with the member's input for it.
+type KafkaProtocol struct {
+	Name     string
+	Metadata []byte
+}
+
+func (p *KafkaProtocol) fields(f *codec.Fields) {
+	codec.Str(f, &p.Name, KafkaNameBytesMax)
+	f.Bin(&p.Metadata, KafkaMemberBytesMax)
+}
+
+// CommittedOffset is where a Kafka group continues in a partition. It may lie outside the partition.
+type CommittedOffset struct {
+	Partition topic.PartitionID
+	Offset    topic.Offset
+	Metadata  []byte
+	TTLMs     uint64 // 0 = KafkaOffsetTTL
+
+	timeMs int64 // of the commit
+}
+
+func (o *CommittedOffset) fields(f *codec.Fields) {
+	codec.Uint(f, &o.Partition)
+	f.Int((*int64)(&o.Offset))
+	f.Bin(&o.Metadata, KafkaMetadataBytesMax)
+	codec.UintMax(f, &o.TTLMs, DelayMsMax)
+}
+
+func (o *CommittedOffset) bytes() int {
+	const structs = 96
+	return structs + len(o.Metadata)
+}
+
+// Lag is the number of readable offsets from the committed one on.
+func (o *CommittedOffset) Lag(p *Partition) uint64 {
+	return uint64(max(p.Next-max(o.Offset, p.Low), 0))
+}
+
+// Offset returns what the group has committed in a partition.
+func (g *KafkaGroup) Offset(id topic.PartitionID) (*CommittedOffset, bool) { return g.offsets.get(id) }
+
+// Offsets yields the committed offsets, by partition id.
+func (g *KafkaGroup) Offsets() iter.Seq[*CommittedOffset] {
+	return func(yield func(*CommittedOffset) bool) { g.offsets.ascend(0, yield) }
+}
+
+// KafkaGroup looks a Kafka group up by name.
+func (v *View) KafkaGroup(name topic.Name) (*KafkaGroup, bool) { return v.kafkaGroups.get(name) }
+
+// KafkaGroupCount is the number of Kafka groups.
+func (v *View) KafkaGroupCount() int { return v.kafkaGroups.len }
+
+// KafkaGroups yields the Kafka groups after the name from (exclusive; "" = all), in byte order of their names.
+func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
+	return func(yield func(*KafkaGroup) bool) {
+		v.kafkaGroups.ascend(topic.Name(from), func(g *KafkaGroup) bool { return string(g.Name) == from || yield(g) })
+	}
+}
+
+// Expired returns the offsets of a group that have expired at a log time, and whether the whole group has.
+func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, whole bool) {
+	if len(g.Members) > 0 {
+		return nil, false
+	}
+	for o := range g.Offsets() {
+		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(o.TTLMs, uint64(KafkaOffsetTTL.Milliseconds()))) {
+			offsets = append(offsets, o)
+		}
+	}
+	unused := g.ChangedMs < v.ExpiryMs(nowMs, uint64(KafkaEmptyGroupTTL.Milliseconds()))
+	return offsets, unused && len(offsets) == g.offsets.len
+}

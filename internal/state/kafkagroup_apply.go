@@ -1,0 +1,193 @@
+package state
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// SetGeneration stores the members of a Kafka group and their assignments. It creates the group if necessary. An older
+// generation than the stored one is fenced.
+type SetGeneration struct {
+	Group topic.Name
+	KafkaGeneration
+	By string
+}
+
+func (c *SetGeneration) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	c.headFields(f)
+	codec.Packed(f, &c.Members, KafkaMembersMax, (*KafkaMember).fields)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
+	g, r := m.editKafkaGroup(c.Group, c.By)
+	if g == nil {
+		return r
+	}
+	if c.Generation < g.Generation {
+		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s is at generation %d", g.Name, g.Generation)}
+	}
+	g.bytes += c.Bytes() - g.Bytes()
+	g.KafkaGeneration, g.ChangedMs = c.KafkaGeneration, m.next.timeMs
+	return m.setKafkaGroup(g)
+}
+
+// CommitOffsets sets offsets of a Kafka group. A commit with a member is fenced unless By has that member in the stored
+// generation. One without a member needs a group without members, and creates it if necessary. Offsets of deleted
+// partitions are left out.
+type CommitOffsets struct {
+	Group      topic.Name
+	Generation int
+	Member     string
+	Offsets    []CommittedOffset
+	By         string
+}
+
+func (c *CommitOffsets) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.UintMax(f, &c.Generation, math.MaxInt32)
+	codec.Str(f, &c.Member, KafkaNameBytesMax)
+	codec.Packed(f, &c.Offsets, PositionsMax, (*CommittedOffset).fields)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
+	g, r := m.editKafkaGroup(c.Group, c.By)
+	commits := func(k KafkaMember) bool { return k.ID == c.Member && k.Principal == c.By }
+	switch {
+	case g == nil:
+		return r
+	case c.Member == "" && len(g.Members) > 0:
+		return g.notEmpty()
+	case c.Member != "" && (c.Generation != g.Generation || !slices.ContainsFunc(g.Members, commits)):
+		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s has rebalanced; join it again", g.Name)}
+	}
+	for _, o := range c.Offsets {
+		if m.parts[o.Partition] != nil {
+			o.timeMs = m.next.timeMs
+			g.setOffset(&o)
+		}
+	}
+	return m.setKafkaGroup(g)
+}
+
+// DeleteKafkaGroup removes a Kafka group that has no members, with its offsets.
+type DeleteKafkaGroup struct {
+	Group       topic.Name
+	OnlyExpired bool // remove only what View.Expired returns
+}
+
+func (c *DeleteKafkaGroup) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	f.Bool(&c.OnlyExpired)
+}
+
+func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
+	g, ok := m.next.KafkaGroup(c.Group)
+	switch {
+	case !ok:
+		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
+	case len(g.Members) > 0:
+		return g.notEmpty()
+	}
+	if expired, whole := m.next.Expired(g, m.next.timeMs); c.OnlyExpired && !whole {
+		return m.setKafkaGroup(g.without(expired))
+	}
+	m.next.kafkaGroups.delete(g.Name)
+	m.usage.kafkaGroup(g, -1)
+	return Result{}
+}
+
+// NotNative is the answer if a Kafka group is used like a native one.
+func NotNative(name topic.Name) Result {
+	return Result{Status: StatusInvalid,
+		Text: fmt.Sprintf("group %s is a Kafka group; other clients can only show, reset and remove it", name)}
+}
+
+func (g *KafkaGroup) notEmpty() Result {
+	return Result{Status: StatusConflict, Text: fmt.Sprintf("Kafka group %s has members; stop them first", g.Name)}
+}
+
+// dropCommittedOffsets removes the offsets in a topic from all Kafka groups.
+func (m *Machine) dropCommittedOffsets(t *Topic) {
+	var changed []*KafkaGroup
+	first, last := slices.Min(t.Partitions), slices.Max(t.Partitions)
+	for g := range m.next.KafkaGroups("") {
+		var dropped []*CommittedOffset
+		g.offsets.ascend(first, func(o *CommittedOffset) bool {
+			if m.parts[o.Partition].name == t.Name {
+				dropped = append(dropped, o)
+			}
+			return o.Partition < last
+		})
+		if len(dropped) > 0 {
+			changed = append(changed, g.without(dropped))
+		}
+	}
+	for _, g := range changed {
+		m.setKafkaGroup(g)
+	}
+}
+
+// editKafkaGroup returns a copy of a group, or a new group, for setKafkaGroup. If it returns nil, r is the answer.
+func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r Result) {
+	if g, ok := m.next.KafkaGroup(name); ok {
+		return g.without(nil), r
+	}
+	if _, err := topic.ParseName(string(name)); err != nil {
+		return nil, Result{Status: StatusInvalid, Text: err.Error()}
+	}
+	if _, ok := m.next.Group(name); ok {
+		return nil, Result{Status: StatusExists,
+			Text: fmt.Sprintf("group %s is a native group; give the Kafka client another group id", name)}
+	}
+	if r, ok := m.usage.groups.check(by, 1, m.limits.Groups, half(m.limits.Groups), LimitGroups, "groups"); !ok {
+		return nil, r
+	}
+	return &KafkaGroup{Name: name, CreatedMs: m.next.timeMs, CreatedBy: by, ChangedMs: m.next.timeMs}, r
+}
+
+// setKafkaGroup stores a group, unless it has grown beyond a limit.
+func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
+	growth := g.bytes
+	old, exists := m.next.KafkaGroup(g.Name)
+	if exists {
+		growth -= old.bytes
+	}
+	if growth > 0 && g.bytes > m.limits.OneGroupBytes {
+		return full(LimitGroupBytes, "at most %d bytes for the members and offsets of group %s",
+			m.limits.OneGroupBytes, g.Name)
+	}
+	if r, ok := m.groupBytesRoom(g.CreatedBy, growth); !ok {
+		return r
+	}
+	if m.usage.kafkaGroup(g, 1); exists {
+		m.usage.kafkaGroup(old, -1)
+	}
+	m.next.kafkaGroups.set(g.Name, g)
+	return Result{Created: !exists}
+}
+
+// without returns a copy of the group that lacks some of its offsets. Changes of the copy leave g as it is.
+func (g *KafkaGroup) without(offsets []*CommittedOffset) *KafkaGroup {
+	c := *g
+	c.offsets.freeze()
+	for _, o := range offsets {
+		c.offsets.delete(o.Partition)
+		c.bytes -= o.bytes()
+	}
+	return &c
+}
+
+func (g *KafkaGroup) setOffset(o *CommittedOffset) {
+	if old, ok := g.Offset(o.Partition); ok {
+		g.bytes -= old.bytes()
+	}
+	g.offsets.set(o.Partition, o)
+	g.bytes += o.bytes()
+}

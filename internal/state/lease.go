@@ -1,0 +1,109 @@
+package state
+
+import (
+	"crypto/sha256"
+	"iter"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Holder is an identity that has detached leases, as a hash of its principal.
+type Holder [16]byte
+
+// HolderOf returns the holder for a principal.
+func HolderOf(principal string) Holder {
+	sum := sha256.Sum256([]byte(principal))
+	return Holder(sum[:])
+}
+
+func (Holder) size() int                 { return 24 }
+func (h *Holder) fields(f *codec.Fields) { f.Fixed(h[:]) }
+
+// DetachLeases records leases that belong to an identity instead of a connection, so that the next leader knows them.
+// A Settle ends them. The state does not know when they expire: the leader does.
+type DetachLeases struct {
+	Group  topic.Name
+	ID     GroupID
+	Resets uint64
+	Holder Holder
+	Items  []Lease
+}
+
+// Lease is one delivery of a record.
+type Lease struct {
+	Partition topic.PartitionID
+	Offset    topic.Offset
+	Attempt   uint64 // from 1
+}
+
+func (c *DetachLeases) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.Uint(f, &c.ID)
+	codec.Uint(f, &c.Resets)
+	c.Holder.fields(f)
+	codec.Packed(f, &c.Items, SettleItemsMax, (*Lease).fields)
+}
+
+func (l *Lease) fields(f *codec.Fields) {
+	codec.Uint(f, &l.Partition)
+	codec.UintMax(f, &l.Offset, math.MaxInt64)
+	codec.Uint(f, &l.Attempt)
+}
+
+// onDetachLeases records leases in order. If it reaches a limit, Result.Offsets has the number of the item at which it
+// stopped.
+func (m *Machine) onDetachLeases(c *DetachLeases, _ *Effects) Result {
+	g, r, ok := m.deliveringGroup(c.Group, c.ID, c.Resets)
+	if !ok {
+		return r
+	}
+	for i, l := range c.Items {
+		if full, ok := m.detachLease(g, c.Holder, l); !ok {
+			full.Offsets = []topic.Offset{topic.Offset(i)}
+			return full
+		}
+	}
+	return r
+}
+
+// detachLease records a lease if there is room. It skips a delivery that is over or cannot exist.
+func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
+	part := m.parts[l.Partition]
+	if part == nil || !g.Spec.Matches(part.name) || l.Offset >= part.next {
+		return Result{}, true
+	}
+	cur, known := m.peek(g, part)
+	if cur.Settled(l.Offset) || l.Attempt != cur.Attempt(l.Offset).Count+1 {
+		return Result{}, true
+	}
+	records, positions := h.size(), 0
+	if l.Offset == cur.AckFloor || cur.Redelivered(l.Offset) {
+		records = 0 // a full group shrinks only when these are settled
+	}
+	if !known {
+		positions = positionBytes
+	}
+	if r, ok := m.recordRoom(g, records, positions); !ok {
+		return r, false
+	}
+	cur = m.cursor(g, part)
+	cur.holders = cur.holders.with(cur.edit, l.Offset, h)
+	return Result{}, true
+}
+
+// dropDetachedLeases ends all leases of a group that is reset, because nobody can settle them any more.
+func (m *Machine) dropDetachedLeases(g *Group) {
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		for _, id := range t.Partitions {
+			if cur, _ := m.peek(g, m.parts[id]); cur.holders.len() > 0 {
+				m.cursor(g, m.parts[id]).holders = nil
+			}
+		}
+		return true
+	})
+}
+
+// DetachedLeases yields the records whose current delivery is leased to an identity, in order.
+func (c *Cursor) DetachedLeases() iter.Seq2[topic.Offset, Holder] { return c.holders.from(0) }

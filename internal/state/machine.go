@@ -1,0 +1,164 @@
+package state
+
+import (
+	"encoding/binary"
+	"fmt"
+	"sync/atomic"
+
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Machine is the replicated state machine.
+type Machine struct {
+	limits Limits
+	view   atomic.Pointer[View] // what View hands out; never changed in place
+
+	// Owned by Apply.
+	next           View // the view that the current entry builds
+	parts          map[topic.PartitionID]*partition
+	dirty          []*partition // partitions whose numbers changed in this entry
+	producers      *producers
+	keys           *idempotencyKeys
+	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
+	usage          usage
+	rotatedAt      uint64        // the last entry that ended a segment
+	slab           []byte        // memory for the next stored batches
+	decoded        Publish       // memory for the publish that is applied
+	results        []BatchResult // memory for the next results, which are handed out
+}
+
+// partition is the mutable form of a partition; View has copies.
+type partition struct {
+	id          topic.PartitionID
+	incarnation topic.Incarnation
+	low, next   topic.Offset
+	name        topic.Name
+	index       uint32
+	cleaning    Cleaning
+	dirty       bool
+	producers   []*producer // those with a window here, in no order
+}
+
+// New makes an empty machine. Limits must be equal on every node; the zero value is
+// the default.
+func New(l Limits) *Machine {
+	m := &Machine{
+		limits:         l.withDefaults(),
+		parts:          map[topic.PartitionID]*partition{},
+		changedCursors: map[cursorKey]*Cursor{},
+		usage:          newUsage(),
+		keys:           newIdempotencyKeys(),
+		next: View{
+			revocations:       iradix.New[Revocation](),
+			tokens:            iradix.New[*Token](),
+			lineages:          iradix.New[Lineage](),
+			members:           iradix.New[Member](),
+			groups:            iradix.New[*Group](),
+			cursors:           iradix.New[*Cursor](),
+			scheduled:         iradix.New[*Scheduled](),
+			due:               iradix.New[*Scheduled](),
+			scheduledByOffset: iradix.New[*Scheduled](),
+			clusterVersion:    format.First,
+			nextPartition:     1,
+			nextIncarnation:   1,
+			nextGroup:         1,
+			segment:           1,
+		},
+	}
+	m.producers = newProducers(m.limits)
+	m.publishView()
+	return m
+}
+
+// View returns the state after the last applied entry, in O(1). It never changes.
+func (m *Machine) View() *View { return m.view.Load() }
+
+// Adopt takes over the state of another machine with the same limits. Nobody may use the other machine afterwards. Like
+// Apply, only one goroutine at a time may call it.
+func (m *Machine) Adopt(other *Machine) {
+	m.next, m.parts, m.dirty, m.producers, m.usage, m.rotatedAt = other.next, other.parts, other.dirty, other.producers,
+		other.usage, other.rotatedAt
+	m.keys = other.keys
+	m.publishView()
+}
+
+// Apply applies the entry at a raft index and adds to e. Indexes rise, with gaps where the log has entries of raft
+// itself. A command that cannot be done is a result, not an error. An error means that the entry is damaged or from a
+// newer version; a part of it may be applied, so the machine must not be used any more and the node stops. The caller
+// may reuse b afterwards.
+func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
+	if index <= m.next.applied {
+		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
+	}
+	in, err := openEntry(b)
+	if err != nil {
+		return err
+	}
+	m.next.applied = index
+	m.next.timeMs = max(m.next.timeMs, in.timeMs)
+	m.producers.expire(m.next.timeMs)
+	m.keys.expire(&m.next)
+	for n := 0; ; n++ {
+		cmd, ok, err := in.next()
+		if err != nil {
+			return err
+		}
+		if !ok {
+			break
+		}
+		r, err := m.command(cmd, e)
+		if err != nil {
+			return fmt.Errorf("command %d: %w", n, err)
+		}
+		e.Results = append(e.Results, r)
+	}
+	m.flush()
+	m.publishView()
+	return nil
+}
+
+// markDirty notes that the current entry changed part, apart from its next offset.
+func (m *Machine) markDirty(part *partition) {
+	if !part.dirty {
+		part.dirty = true
+		m.dirty = append(m.dirty, part)
+	}
+}
+
+// flush copies the changed partitions and cursors into the view, once per entry.
+func (m *Machine) flush() {
+	m.flushCursors()
+	m.usage.endEntry()
+	for _, part := range m.dirty {
+		part.dirty = false
+		if m.parts[part.id] == part {
+			m.next.parts.set(part.id, part.snapshot())
+		}
+	}
+	clear(m.dirty)
+	m.dirty = m.dirty[:0]
+}
+
+// publishView makes the built view the current one.
+func (m *Machine) publishView() {
+	m.next.topics.freeze()
+	m.next.incarnations.freeze()
+	m.next.parts.freeze()
+	m.next.kafkaGroups.freeze()
+	m.next.nextOffsets.freeze()
+	v := m.next
+	m.view.Store(&v)
+}
+
+func (p *partition) snapshot() *Partition {
+	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low,
+		Cleaning: p.cleaning}
+}
+
+// partitionKey sorts partitions by id.
+func partitionKey(id topic.PartitionID) []byte {
+	return binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(id))
+}

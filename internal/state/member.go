@@ -1,0 +1,108 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Member is what the state machine knows about a node. Raft itself keeps who votes.
+type Member struct {
+	Node          string        // node id
+	Disk          string        // incarnation of its data folder when it joined; with another one it may not vote
+	Peer          string        // HOST:PORT for other nodes
+	Client        string        // HOST:PORT for clients
+	Software      string        // version of its program
+	AtMs          int64         // log time of the last change, unix ms
+	Removed       bool          // a tombstone: the id is never used again
+	EncryptionKey EncryptionKey // with which secrets for it are encrypted; set by SetEncryptionKey
+}
+
+// fields lists what SetMember and checkpoints have in common.
+func (m *Member) fields(f *codec.Fields) {
+	codec.Str(f, &m.Node, nodeBytesMax)
+	codec.Str(f, &m.Disk, nodeBytesMax)
+	codec.Str(f, &m.Peer, addressBytesMax)
+	codec.Str(f, &m.Client, addressBytesMax)
+	f.Text(&m.Software, nodeBytesMax) // whoever built the program chose the text
+}
+
+// SetMember adds or changes a node. Repeating it changes nothing. A node that was removed, or that has another disk
+// than before, is a conflict.
+type SetMember struct {
+	Member Member // AtMs, Removed and EncryptionKey are set by the machine
+}
+
+func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
+
+// RemoveMember leaves a tombstone for a node, even an unknown one. It deletes all ticket keys, because the node knows
+// them.
+type RemoveMember struct {
+	Node string
+}
+
+func (c *RemoveMember) fields(f *codec.Fields) {
+	codec.Str(f, &c.Node, nodeBytesMax)
+}
+
+// Limits of members. Tombstones count.
+const (
+	membersMax      = 1_000
+	nodeBytesMax    = topic.NodeBytesMax
+	addressBytesMax = 512
+)
+
+func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
+	next := c.Member
+	old, there := m.next.members.Get([]byte(next.Node))
+	switch {
+	case next.Node == "":
+		return Result{Status: StatusInvalid, Text: "the node has no id"}
+	case there && old.Removed:
+		return Result{Status: StatusConflict,
+			Text: fmt.Sprintf("node %s was removed; its id cannot be used again: join under a new one", next.Node)}
+	case there && old.Disk != "" && old.Disk != next.Disk:
+		return Result{Status: StatusConflict,
+			Text: fmt.Sprintf("node %s joined with another disk: remove it, and join under a new id", next.Node)}
+	case !there && m.next.members.Len() >= membersMax:
+		return Result{Status: StatusLimit,
+			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
+	}
+	next.AtMs, next.Removed, next.EncryptionKey = old.AtMs, false, old.EncryptionKey
+	if there && next == old {
+		return Result{Status: StatusOK}
+	}
+	m.putMember(next, e)
+	return Result{Status: StatusOK}
+}
+
+func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
+	old, there := m.next.members.Get([]byte(c.Node))
+	switch {
+	case c.Node == "":
+		return Result{Status: StatusInvalid, Text: "the node has no id"}
+	case there && old.Removed:
+		return Result{Status: StatusOK}
+	case !there && m.next.members.Len() >= membersMax:
+		return Result{Status: StatusLimit,
+			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
+	}
+	old.Node, old.Removed, old.EncryptionKey = c.Node, true, EncryptionKey{}
+	m.dropTickets(e)
+	m.putMember(old, e)
+	return Result{Status: StatusOK}
+}
+
+func (m *Machine) putMember(next Member, e *Effects) {
+	next.AtMs = m.next.timeMs
+	m.next.members, _, _ = m.next.members.Insert([]byte(next.Node), next)
+	e.Change |= ChangedMembers
+}
+
+// Member finds a node by id, also one that was removed.
+func (v *View) Member(node string) (Member, bool) { return v.members.Get([]byte(node)) }
+
+// Members lists all nodes by id, removed ones included. The caller owns the slice.
+func (v *View) Members() []Member { return slices.Collect(ascend(v.members, nil)) }

@@ -1,0 +1,47 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// Merge merges or deletes sealed segments. Applying it only changes the layout; each replica then rewrites its segments
+// in the background.
+type Merge plan.Merge
+
+func (c *Merge) fields(f *codec.Fields) {
+	segmentFields(&c.Output, f)
+	codec.Packed(f, &c.Inputs, plan.InputsMax, segmentFields)
+	codec.Packed(f, &c.Lows, plan.LowsMax, func(l *plan.Low, f *codec.Fields) {
+		codec.Uint(f, &l.Partition)
+		codec.UintMax(f, &l.Offset, math.MaxInt64)
+	})
+	f.Bool(&c.Checkpoint)
+	codec.Packed(f, (*[]plan.Removal)(&c.Removals), plan.RemovalsMax, removalFields)
+	f.Bool(&c.Tombstones)
+}
+
+func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, &id.Generation) }
+
+func (m *Machine) onMerge(c *Merge, e *Effects) Result {
+	for _, low := range c.Lows {
+		if part := m.parts[low.Partition]; part != nil && low.Offset > part.low {
+			return Result{Status: StatusConflict, Text: fmt.Sprintf("partition %d is readable from offset %d, not %d",
+				part.id, part.low, low.Offset)}
+		}
+	}
+	layout, err := m.next.layout.Merged((*plan.Merge)(c))
+	if err = cmp.Or(err, m.checkRemovals(c.Removals)); err != nil {
+		return Result{Status: StatusConflict, Text: err.Error()}
+	}
+	m.noteRemovals(c.Removals)
+	m.next.layout, e.SegmentsMerged = layout, true
+	return Result{Version: layout.Generation}
+}
+
+// Layout says which sealed segments every replica should have.
+func (v *View) Layout() plan.Layout { return v.layout }

@@ -1,0 +1,78 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// PlainPublish appends all its batches or none, for a client that is no producer: no sequence is checked or remembered,
+// and no offset is expected. Several batches may be for one partition.
+//
+// The Result has Batches and TimeMs, and the Memo in Version. For a repeat they are those of the first command.
+type PlainPublish struct {
+	Key     [16]byte // an idempotency key of the principal; zero = remember nothing
+	Digest  [16]byte // of the client's request; a repeat must have the same
+	Memo    uint64   // is kept with the key
+	Publish Publish
+}
+
+const plainPublishFields = 4
+
+// PlainPublishOverheadBytes is the most that AppendPlainPublish adds to AppendPublish.
+const PlainPublishOverheadBytes = 1 + 18 + 18 + 9
+
+// AppendPlainPublish encodes c.
+func AppendPlainPublish(dst []byte, c *PlainPublish) []byte {
+	dst = appendHead(dst, kindPlainPublish, plainPublishFields)
+	dst = codec.AppendBin(codec.AppendBin(dst, c.Key[:]), c.Digest[:])
+	return appendPublishFields(codec.AppendArray(codec.AppendUint(dst, c.Memo), publishFields), &c.Publish)
+}
+
+// decodePlainPublish reads the fields in place.
+func decodePlainPublish(body []byte) (p PlainPublish, err error) {
+	c := codec.NewCursor(body)
+	if c.Array(plainPublishFields) != plainPublishFields {
+		c.Fail(codec.ErrCount)
+	}
+	c.Fixed(p.Key[:])
+	c.Fixed(p.Digest[:])
+	if p.Memo = c.Uint(); c.Err() != nil {
+		return p, fmt.Errorf("%w: plain publish: %w", ErrMalformed, c.Err())
+	}
+	err = p.Publish.decode(c.Rest())
+	return p, err
+}
+
+func checkPlainPublish(body []byte) error {
+	_, err := decodePlainPublish(body)
+	return err
+}
+
+// plainPublish applies a PlainPublish.
+func (m *Machine) plainPublish(body []byte, e *Effects) (Result, error) {
+	c, err := decodePlainPublish(body)
+	switch {
+	case err != nil:
+		return Result{}, err
+	case c.Key == [16]byte{}:
+		return m.storeAll(&c, e), nil
+	}
+	return m.storeOnce(&c, e), nil
+}
+
+// storeAll checks every batch before it stores the first one.
+func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
+	p := &c.Publish
+	for i := range p.Batches {
+		if part, refusal := m.targetOf(&p.Batches[i], nil); refusal != nil {
+			return refusal.result(part, i)
+		}
+	}
+	results := m.newResults(len(p.Batches))
+	for i := range p.Batches {
+		b := &p.Batches[i]
+		results[i].Offset, results[i].TimeMs = m.storeBatch(m.parts[b.Partition], p, b, e), m.next.timeMs
+	}
+	return Result{TimeMs: m.next.timeMs, Version: c.Memo, Batches: results}
+}

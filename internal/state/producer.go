@@ -1,0 +1,204 @@
+package state
+
+import "github.com/waxwing-mq/waxwing/protocol/topic"
+
+// producerKey names a producer. The principal is part of it, so that nobody can
+// disturb the sequence of another identity by guessing its id.
+type producerKey struct {
+	principal string
+	id        [16]byte
+}
+
+// producer is what the machine remembers of one producer: a window for each partition
+// that it wrote to.
+type producer struct {
+	key     producerKey
+	owner   *principal
+	usedMs  int64
+	windows map[topic.PartitionID]*window
+	links   [orders]link
+}
+
+// principal is an identity that has producers, with their order of use.
+type principal struct {
+	name  string
+	count int
+	root  producer
+}
+
+// window returns the producer's window on a partition, or nil. p may be nil (unknown).
+func (p *producer) window(id topic.PartitionID) *window {
+	if p == nil {
+		return nil
+	}
+	return p.windows[id]
+}
+
+// producers is the set of remembered producers.
+type producers struct {
+	limits  Limits
+	byKey   map[producerKey]*producer
+	owners  map[string]*principal
+	root    producer // of the order of use of all
+	counts  *shares  // producers
+	windows *shares  // of all producers
+	batches *shares  // of all windows
+
+	generation uint64 // of the newest checkpoint; it shares the windows of older generations
+}
+
+func newProducers(l Limits) *producers {
+	ps := &producers{limits: l, byKey: map[producerKey]*producer{}, owners: map[string]*principal{},
+		counts: newShares(), windows: newShares(), batches: newShares()}
+	ps.root.makeRoot(ofAll)
+	return ps
+}
+
+// use records an accepted batch of p.
+func (ps *producers) use(p *producer, part *partition, b *PublishBatch, nowMs int64) {
+	ps.touch(p, nowMs)
+	w := p.windows[part.id]
+	switch {
+	case w == nil:
+		w = ps.addWindow(p, part)
+	case w.generation != ps.generation:
+		w = w.clone(ps.generation)
+		p.windows[part.id] = w
+	}
+	before := len(w.batches)
+	w.forgetAcked(b)
+	grow := len(w.batches) < before || ps.roomForBatch(p.owner.name)
+	w.push(sent{offset: part.next, timeMs: nowMs, count: b.Info.Count}, grow)
+	ps.batches.add(p.owner.name, len(w.batches)-before)
+}
+
+// roomForBatch reports whether a window of an identity may grow. If not, the window forgets its oldest batch early.
+func (ps *producers) roomForBatch(owner string) bool {
+	_, _, ok := ps.batches.room(owner, 1, ps.limits.Batches, ps.limits.Batches)
+	return ok
+}
+
+// add remembers a new producer. If its principal has too many, the least recently used one of that principal is
+// forgotten; if there are too many in total, one of the principal that has most.
+func (ps *producers) add(key producerKey) *producer {
+	if o := ps.owners[key.principal]; o != nil && o.count >= ps.limits.PrincipalProducers {
+		ps.forget(o.root.oldest(ofPrincipal))
+	}
+	for len(ps.byKey) >= ps.limits.Producers {
+		ps.forget(ps.victim(ps.counts, key.principal))
+	}
+	return ps.link(key)
+}
+
+// victim chooses the producer to forget when an identity needs room. It belongs to the identity that holds most, which
+// is more than an equal share: an identity never loses a producer to one that holds more.
+func (ps *producers) victim(held *shares, newcomer string) *producer {
+	who, n := held.most()
+	switch {
+	case held.of(newcomer) >= n:
+		who = newcomer
+	case n == 1: // everybody has one
+		return ps.root.oldest(ofAll)
+	}
+	return ps.owners[who].root.oldest(ofPrincipal)
+}
+
+// link makes a producer, the most recently used one.
+func (ps *producers) link(key producerKey) *producer {
+	owner := ps.owners[key.principal]
+	if owner == nil {
+		owner = &principal{name: key.principal}
+		owner.root.makeRoot(ofPrincipal)
+		ps.owners[key.principal] = owner
+	}
+	p := &producer{key: key, owner: owner, windows: map[topic.PartitionID]*window{}}
+	ps.byKey[key] = p
+	owner.count++
+	ps.counts.add(owner.name, 1)
+	p.linkNewest(&ps.root, ofAll)
+	p.linkNewest(&owner.root, ofPrincipal)
+	return p
+}
+
+// addWindow gives p, the most recently used producer, a window on part. If there are too many windows, others are
+// forgotten, or all other windows of p if p itself holds most.
+func (ps *producers) addWindow(p *producer, part *partition) *window {
+	for ps.windows.all >= ps.limits.Windows {
+		v := ps.victim(ps.windows, p.owner.name)
+		if v == p {
+			ps.dropWindows(p)
+			break
+		}
+		ps.forget(v)
+	}
+	w := &window{generation: ps.generation}
+	w.batches = w.few[:0]
+	ps.linkWindow(p, part, w)
+	return w
+}
+
+// linkWindow makes w the window of p on part.
+func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
+	p.windows[part.id], w.part, w.at = w, part, len(part.producers)
+	part.producers = append(part.producers, p)
+	ps.windows.add(p.owner.name, 1)
+	ps.batches.add(p.owner.name, len(w.batches))
+}
+
+// dropWindows forgets the windows of p.
+func (ps *producers) dropWindows(p *producer) {
+	for _, w := range p.windows {
+		ps.dropWindow(p, w)
+	}
+}
+
+func (ps *producers) dropWindow(p *producer, w *window) {
+	part := w.part
+	ps.windows.add(p.owner.name, -1)
+	ps.batches.add(p.owner.name, -len(w.batches))
+	last := len(part.producers) - 1
+	moved := part.producers[last]
+	part.producers[w.at], moved.windows[part.id].at = moved, w.at
+	part.producers[last], part.producers = nil, part.producers[:last]
+	delete(p.windows, part.id)
+}
+
+// touch makes p the most recently used producer.
+func (ps *producers) touch(p *producer, nowMs int64) {
+	p.usedMs = nowMs
+	if ps.root.newest(ofAll) == p {
+		return
+	}
+	p.unlink(ofAll)
+	p.unlink(ofPrincipal)
+	p.linkNewest(&ps.root, ofAll)
+	p.linkNewest(&p.owner.root, ofPrincipal)
+}
+
+// expire forgets the producers that were not used for ProducerTTL.
+func (ps *producers) expire(nowMs int64) {
+	limit := nowMs - ProducerTTL.Milliseconds()
+	for p := ps.root.oldest(ofAll); p != &ps.root && p.usedMs <= limit; p = ps.root.oldest(ofAll) {
+		ps.forget(p)
+	}
+}
+
+// forget removes p.
+func (ps *producers) forget(p *producer) {
+	ps.dropWindows(p)
+	ps.counts.add(p.owner.name, -1)
+	p.unlink(ofAll)
+	p.unlink(ofPrincipal)
+	delete(ps.byKey, p.key)
+	if p.owner.count--; p.owner.count == 0 {
+		delete(ps.owners, p.key.principal)
+	}
+}
+
+// dropPartition removes the windows on a deleted partition.
+func (ps *producers) dropPartition(part *partition) {
+	for len(part.producers) > 0 {
+		p := part.producers[0]
+		ps.dropWindow(p, p.windows[part.id])
+	}
+}

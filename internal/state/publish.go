@@ -1,0 +1,157 @@
+package state
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/prefetch"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Publish appends batches of one producer, in order. Before it is proposed, a broker has validated the records with
+// batch.Scan and has checked the policy for every topic.
+//
+// Result.Batches has the outcome of each batch. A command that is atomic or has one batch succeeds or fails as a whole:
+// the Result then also describes the first batch, or only the one that failed, whose number is in Version.
+type Publish struct {
+	Producer      [16]byte
+	Principal     string
+	SPKI          [32]byte
+	PolicyVersion uint64
+	Atomic        bool // all batches or none; they are for different partitions
+	Batches       []PublishBatch
+}
+
+// PublishBatch is one batch for one partition.
+type PublishBatch struct {
+	Partition   topic.PartitionID
+	Incarnation topic.Incarnation // 0 = any
+	Epoch       uint64
+	Sequence    uint64 // of the first record; the first batch of a producer and epoch in a partition has 0
+	Acked       uint64 // the producer will not repeat records below this sequence
+	Expects     bool   // append only if the first record gets the offset Expect
+	Expect      topic.Offset
+	Info        batch.Info
+	Records     []byte
+}
+
+const (
+	publishFields      = 6
+	publishBatchFields = 10
+)
+
+// The most that AppendPublish adds to principal and records: once, and for each batch.
+const (
+	PublishOverheadBytes = 2 + 1 + 18 + 3 + 34 + 9 + 1 + 3
+	BatchOverheadBytes   = 1 + 7*9 + 5 + 2 + 5
+)
+
+// AppendPublish encodes c.
+func AppendPublish(dst []byte, c *Publish) []byte {
+	return appendPublishFields(appendHead(dst, kindPublish, publishFields), c)
+}
+
+func appendPublishFields(dst []byte, c *Publish) []byte {
+	dst = codec.AppendBin(dst, c.Producer[:])
+	dst = codec.AppendStr(dst, c.Principal)
+	dst = codec.AppendBin(dst, c.SPKI[:])
+	dst = codec.AppendUint(dst, c.PolicyVersion)
+	dst = codec.AppendBool(dst, c.Atomic)
+	dst = codec.AppendArray(dst, len(c.Batches))
+	for i := range c.Batches {
+		dst = c.Batches[i].append(dst)
+	}
+	return dst
+}
+
+func (b *PublishBatch) append(dst []byte) []byte {
+	dst = codec.AppendArray(dst, publishBatchFields)
+	dst = codec.AppendUint(dst, uint64(b.Partition))
+	dst = codec.AppendUint(dst, uint64(b.Incarnation))
+	dst = codec.AppendUint(dst, b.Epoch)
+	dst = codec.AppendUint(dst, b.Sequence)
+	dst = codec.AppendUint(dst, b.Acked)
+	if b.Expects {
+		dst = codec.AppendInt(dst, int64(b.Expect))
+	} else {
+		dst = codec.AppendNil(dst)
+	}
+	dst = codec.AppendUint(dst, uint64(b.Info.Count))
+	dst = codec.AppendUint(dst, uint64(b.Info.Flags))
+	dst = codec.AppendUint(dst, b.Info.MinTTLMs)
+	return codec.AppendBin(dst, b.Records)
+}
+
+// countMax limits the records of a batch (docs/design.md section 4).
+const countMax = 65_535
+
+// publishes is memory for checkPublish.
+var publishes = sync.Pool{New: func() any { return new(Publish) }}
+
+func checkPublish(body []byte) error {
+	p := publishes.Get().(*Publish)
+	err := p.decode(body)
+	clear(p.Batches) // they point into the command
+	publishes.Put(p)
+	return err
+}
+
+// decode reads the fields in place. Unlike other commands it needs no scan first: the cursor checks every field, and
+// the records are not looked at.
+func (p *Publish) decode(body []byte) error {
+	c := codec.NewCursor(body)
+	if c.Array(publishFields) != publishFields {
+		c.Fail(codec.ErrCount)
+	}
+	c.Fixed(p.Producer[:])
+	c.StrInto(&p.Principal, principalBytesMax)
+	c.Fixed(p.SPKI[:])
+	p.PolicyVersion = c.Uint()
+	most := protocol.FramePartitionsMax
+	if p.Atomic = c.Bool(); p.Atomic {
+		most = protocol.AtomicBatchesMax
+	}
+	n := c.Array(most)
+	if n > prefetchBatches { // each batch says where the next one is
+		prefetch.Bytes(body)
+	}
+	p.Batches = slices.Grow(p.Batches[:0], n)[:n]
+	for i := range p.Batches {
+		p.Batches[i].read(&c)
+	}
+	switch {
+	case c.Err() != nil:
+		return fmt.Errorf("%w: publish: %w", ErrMalformed, c.Err())
+	case c.More():
+		return fmt.Errorf("%w: publish: %d bytes after its fields", ErrMalformed, len(c.Rest()))
+	case n == 0 || p.Principal == "":
+		return fmt.Errorf("%w: publish of %d batches, by a principal of %d bytes", ErrMalformed, n, len(p.Principal))
+	}
+	return nil
+}
+
+func (b *PublishBatch) read(c *codec.Cursor) {
+	if c.Array(publishBatchFields) != publishBatchFields {
+		c.Fail(codec.ErrCount)
+	}
+	b.Partition = topic.PartitionID(c.Uint())
+	b.Incarnation = topic.Incarnation(c.Uint())
+	b.Epoch = c.Uint()
+	b.Sequence = c.Uint()
+	b.Acked = c.Uint()
+	if b.Expects = !c.Nil(); b.Expects {
+		b.Expect = topic.Offset(c.UintMax(math.MaxInt64))
+	}
+	b.Info.Count = uint32(c.UintMax(countMax))
+	b.Info.Flags = batch.Flags(c.UintMax(uint64(batch.KnownFlags)))
+	b.Info.MinTTLMs = c.Uint()
+	b.Records = c.Bin(math.MaxInt32)
+	if b.Info.Count == 0 || int(b.Info.Count) > batch.UnpackedLen(b.Records) {
+		c.Fail(codec.ErrRange)
+	}
+}

@@ -1,0 +1,171 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ReplayItem names a dead record that the group will get again. DeadLetter is the dead letter that this settles;
+// without one the record is parked.
+type ReplayItem struct {
+	Record     Position
+	DeadLetter Position // Partition 0 = none
+}
+
+func (r *ReplayItem) fields(f *codec.Fields) {
+	r.Record.fields(f)
+	r.DeadLetter.fields(f)
+}
+
+// ReplayDead delivers dead records again, to this group only. It skips records that were replayed before or that are
+// deleted; Result.Version counts the others.
+type ReplayDead struct {
+	Group topic.Name
+	ID    GroupID
+	Items []ReplayItem
+	By    string
+}
+
+func (c *ReplayDead) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.Uint(f, &c.ID)
+	codec.Packed(f, &c.Items, PositionsMax, (*ReplayItem).fields)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// Span is a range of records in a partition.
+type Span struct {
+	Position
+	Count uint64
+}
+
+func (s *Span) fields(f *codec.Fields) {
+	s.Position.fields(f)
+	codec.UintMax(f, &s.Count, settledAheadMax)
+}
+
+// PurgeDead forgets dead records for good: parked records, and dead letters of the group. Dead letters that no group
+// needs any more are deleted from the front of their topic. Result.Version counts the records.
+type PurgeDead struct {
+	Group      topic.Name
+	ID         GroupID
+	Items      []Span
+	DeadLetter topic.Name // the dead-letter topic that By may delete from; "" = none
+	By         string
+}
+
+func (c *PurgeDead) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.Uint(f, &c.ID)
+	codec.Packed(f, &c.Items, PositionsMax, (*Span).fields)
+	codec.Str(f, &c.DeadLetter, topic.MaxBytes)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// groupByID finds the group with this name and id: a new group of the same name is another one.
+func (m *Machine) groupByID(name topic.Name, id GroupID) (*Group, Result, bool) {
+	g, r, ok := m.group(name)
+	if ok && g.ID != id {
+		return nil, Result{Status: StatusConflict,
+			Text: fmt.Sprintf("group %s was deleted and created again; look at it again", name)}, false
+	}
+	return g, r, ok
+}
+
+// onReplayDead replays the records, or none if there would be too many.
+func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
+	g, r, ok := m.groupByID(c.Group, c.ID)
+	if !ok {
+		return r
+	}
+	more := map[*Cursor]int{}
+	for i := range c.Items {
+		part := m.readable(g, c.Items[i].Record)
+		if part == nil {
+			continue
+		}
+		cur := m.cursor(g, part)
+		if more[cur]++; cur.PendingReplayCount()+more[cur] > m.limits.GroupParked {
+			return full(LimitParked,
+				"at most %d dead records of a partition can be delivered again at once; let the group settle some first",
+				m.limits.GroupParked)
+		}
+	}
+	if r, ok := m.recordRoom(g, len(c.Items)*(replayMark{}.size()+rangeBytes), 0); !ok {
+		return r
+	}
+	for i := range c.Items {
+		if m.replay(g, &c.Items[i]) {
+			r.Version++
+		}
+	}
+	if r.Version > 0 {
+		e.Change |= ChangedGroups // members wait for it
+	}
+	return r
+}
+
+// readable returns the partition of a record that the group can read, or nil.
+func (m *Machine) readable(g *Group, p Position) *partition {
+	part := m.parts[p.Partition]
+	if part == nil || !g.Spec.Matches(part.name) || p.Offset < part.low || p.Offset >= part.next {
+		return nil
+	}
+	return part
+}
+
+// replay schedules one record for delivery. It returns false if that was done before or is not possible.
+func (m *Machine) replay(g *Group, item *ReplayItem) bool {
+	part := m.readable(g, item.Record)
+	if part == nil {
+		return false
+	}
+	cur, at := m.cursor(g, part), item.Record.Offset
+	if item.DeadLetter.Partition == 0 {
+		return cur.replayParked(at)
+	}
+	deadLetters := m.parts[item.DeadLetter.Partition]
+	if deadLetters == nil || deadLetters.name != g.Spec.DeadLetterTopic() ||
+		m.settleDeadLetters(g, deadLetters, item.DeadLetter.Offset, 1) == 0 {
+		return false
+	}
+	cur.replaySettled(at)
+	return true
+}
+
+// settleDeadLetters settles dead letters and returns how many were not settled before.
+func (m *Machine) settleDeadLetters(g *Group, deadLetters *partition, from topic.Offset, count uint64) uint64 {
+	cur := m.cursor(g, deadLetters)
+	end := min(from+topic.Offset(count), deadLetters.next)
+	if from >= end || end-cur.AckFloor > settledAheadMax {
+		return 0
+	}
+	before := uint64(cur.AckFloor) + cur.SettledCount()
+	cur.settle(from, end)
+	return uint64(cur.AckFloor) + cur.SettledCount() - before
+}
+
+func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
+	g, r, ok := m.groupByID(c.Group, c.ID)
+	if !ok {
+		return r
+	}
+	if c.DeadLetter != "" && c.DeadLetter != g.Spec.DeadLetterTopic() {
+		return Result{Status: StatusConflict,
+			Text: fmt.Sprintf("group %s has another dead-letter topic by now; look at its dead records again", c.Group)}
+	}
+	for _, s := range c.Items {
+		part := m.parts[s.Partition]
+		switch {
+		case part == nil:
+		case g.Spec.Matches(part.name):
+			r.Version += m.cursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
+		case part.name == c.DeadLetter:
+			r.Version += m.settleDeadLetters(g, part, s.Offset, s.Count)
+			m.trim(part, m.cursor(g, part).AckFloor, e)
+		}
+	}
+	return r
+}

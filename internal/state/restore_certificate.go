@@ -1,0 +1,21 @@
+package state
+
+import (
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+func (r *restorer) token(c *codec.Cursor) error {
+	t := new(Token)
+	if read(c, t.fields) && !appendTo(&r.m.next.tokens, t.Hash[:], t) {
+		return checkpointError("the token of %q is out of order", t.Principal)
+	}
+	return nil
+}
+
+func (r *restorer) lineage(c *codec.Cursor) error {
+	var l Lineage
+	if read(c, l.fields) && (!l.valid() || !appendTo(&r.m.next.lineages, []byte(l.ID()), l)) {
+		return checkpointError("a lineage of %d certificates is invalid or out of order", len(l))
+	}
+	return nil
+}

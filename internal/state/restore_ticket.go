@@ -1,0 +1,53 @@
+package state
+
+import (
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// ticket reads an item of the chunk of tickets.
+func (r *restorer) ticket(c *codec.Cursor) error {
+	if tagOf(*c) == ticketKeyTag {
+		return r.ticketKey(c)
+	}
+	return r.nodeKey(c)
+}
+
+func (r *restorer) ticketsHead(c *codec.Cursor) error {
+	n, number := &r.wantOptional, &r.m.next.ticketNumber
+	if read(c, numbers(number, &n.nodeKeys, &n.ticketKeys)) &&
+		(*number == 0 && n.nodeKeys == 0 || n.ticketKeys > ticketKeysMax) {
+		return checkpointError("a chunk of tickets with %d keys", n.ticketKeys)
+	}
+	return nil
+}
+
+func (r *restorer) nodeKey(c *codec.Cursor) error {
+	var k SetEncryptionKey
+	if !read(c, k.item) {
+		return nil
+	}
+	v := &r.m.next
+	m, there := v.Member(k.Node)
+	if !there || m.Removed || k.Key == (EncryptionKey{}) || k.Node <= r.lastKeyNode || len(v.tickets) > 0 {
+		return checkpointError("a key of node %q, which is not there, or it is out of order", k.Node)
+	}
+	r.lastKeyNode, m.EncryptionKey = k.Node, k.Key
+	v.members, _, _ = v.members.Insert([]byte(k.Node), m)
+	return nil
+}
+
+func (r *restorer) ticketKey(c *codec.Cursor) error {
+	var k TicketKey
+	if !read(c, k.item) {
+		return nil
+	}
+	before := r.m.next.ticketNumber + 1
+	if n := len(r.m.next.tickets); n > 0 {
+		before = r.m.next.tickets[n-1].Number
+	}
+	if k.Number == 0 || k.Number >= before || len(k.Copies) == 0 {
+		return checkpointError("ticket key %d with %d copies before number %d", k.Number, len(k.Copies), before)
+	}
+	r.m.next.tickets = append(r.m.next.tickets, k)
+	return nil
+}

@@ -1,0 +1,76 @@
+package state
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// A result, on its way from the leader to the node that forwarded the command:
+//
+//	+---------+------------------------------------------------------------------+
+//	| version | msgpack array of 11: status, created, offset, time, incarnation, |
+//	| 0x01    | version, text, limit, topic: an array of 0 (none) or of a topic's |
+//	|         | fields, offsets: an array, batches: an array of arrays            |
+//	+---------+------------------------------------------------------------------+
+const (
+	resultVersion   = 1
+	limitNameBytes  = 64
+	resultTextBytes = 4 << 10 // human-readable; a longer text is truncated
+	batchTextBytes  = 400
+)
+
+// ResultBytesMax is the most that AppendResult adds.
+const ResultBytesMax = 512 << 10
+
+// AppendResult encodes r.
+func AppendResult(dst []byte, r *Result) []byte {
+	return codec.AppendStruct(append(dst, resultVersion), r.fields)
+}
+
+func (r *Result) fields(f *codec.Fields) {
+	codec.UintMax(f, &r.Status, math.MaxUint8)
+	f.Bool(&r.Created)
+	f.Int((*int64)(&r.Offset))
+	f.Int(&r.TimeMs)
+	codec.Uint(f, &r.Incarnation)
+	codec.Uint(f, &r.Version)
+	f.Text(&r.Text, resultTextBytes)
+	codec.Str(f, &r.Limit, limitNameBytes)
+	f.Exact(func(f *codec.Fields) {
+		if f.Reading() && !f.Missing() {
+			r.Topic = new(Topic)
+		}
+		if r.Topic != nil {
+			r.Topic.item(f)
+		}
+	})
+	codec.List(f, &r.Offsets, SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
+	codec.Structs(f, &r.Batches, protocol.FramePartitionsMax, (*BatchResult).fields)
+}
+
+func (r *BatchResult) fields(f *codec.Fields) {
+	codec.UintMax(f, &r.Status, math.MaxUint8)
+	f.Int((*int64)(&r.Offset))
+	f.Int(&r.TimeMs)
+	f.Text(&r.Text, batchTextBytes)
+}
+
+// DecodeResult decodes what AppendResult wrote; the result shares no memory with b. Errors wrap ErrMalformed or
+// ErrVersion.
+func DecodeResult(b []byte) (Result, error) {
+	switch {
+	case len(b) == 0:
+		return Result{}, fmt.Errorf("%w: an empty result", ErrMalformed)
+	case b[0] != resultVersion:
+		return Result{}, versionError(b[0])
+	}
+	var r Result
+	if err := codec.ReadStruct(b[1:], r.fields); err != nil {
+		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, err)
+	}
+	return r, nil
+}

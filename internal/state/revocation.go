@@ -1,0 +1,106 @@
+package state
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// RevocationKind says what an entry revokes.
+type RevocationKind = protocol.RevocationKind
+
+// Kinds of revocations.
+const (
+	RevokeIdentity = protocol.RevokeIdentity
+	RevokeSPKI     = protocol.RevokeSPKI
+	RevokeSerial   = protocol.RevokeSerial
+)
+
+// Revocation is one entry of the revocation list. Kind, Issuer and Value name it.
+type Revocation struct {
+	Kind   RevocationKind
+	Value  string
+	Issuer string
+	Reason string
+	By     string // principal that added it
+	AtMs   int64  // log time, unix ms
+}
+
+// Revoke adds Entry to the list or removes it. Adding an entry that is on the list, or removing one that is not,
+// succeeds and changes nothing. Adding also adds the entries of View.RevokedWith.
+type Revoke struct {
+	Remove bool
+	Entry  Revocation // By and AtMs are set by the machine
+	By     string
+}
+
+func (c *Revoke) fields(f *codec.Fields) {
+	f.Bool(&c.Remove)
+	codec.Uint(f, &c.Entry.Kind)
+	codec.Str(f, &c.Entry.Value, principalBytesMax)
+	codec.Str(f, &c.Entry.Issuer, issuerBytesMax)
+	codec.Str(f, &c.Entry.Reason, reasonBytesMax)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
+	if reason := c.Entry.problem(); reason != "" {
+		return Result{Status: StatusInvalid, Version: m.next.revVersion, Text: reason}
+	}
+	key := c.Entry.key()
+	_, there := m.next.revocations.Get(key)
+	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
+	switch {
+	case there == !c.Remove:
+		return Result{Status: StatusOK, Version: m.next.revVersion}
+	case c.Remove:
+		m.next.revocations, _, _ = m.next.revocations.Delete(key)
+	case m.next.revocations.Len()+len(added) > m.limits.Revocations:
+		return Result{Status: StatusLimit, Version: m.next.revVersion,
+			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
+	default:
+		for _, r := range added {
+			r.By, r.AtMs = c.By, m.next.timeMs
+			m.next.revocations, _, _ = m.next.revocations.Insert(r.key(), r)
+		}
+	}
+	m.next.revVersion++
+	e.Change |= ChangedRevocations
+	return Result{Status: StatusOK, Version: m.next.revVersion}
+}
+
+// problem says why the entry is invalid, or returns "".
+func (r *Revocation) problem() string {
+	switch r.Kind {
+	case RevokeIdentity:
+		if r.Value == "" || r.Issuer != "" {
+			return "an identity revocation needs an identity and no issuer"
+		}
+	case RevokeSPKI:
+		if len(r.Value) != 64 || !isHex(r.Value) || r.Issuer != "" {
+			return "a key revocation needs the SHA-256 of the key as 64 lower-case hexadecimal digits and no issuer"
+		}
+	case RevokeSerial:
+		if len(r.Value) > serialDigitsMax || !isHex(r.Value) || r.Issuer == "" || strings.Contains(r.Issuer, "\x00") {
+			return "a serial revocation needs the serial in lower-case hexadecimal and the issuer's name"
+		}
+	default:
+		return fmt.Sprintf("revocation kind %d is unknown", r.Kind)
+	}
+	return ""
+}
+
+// key orders the list by kind, issuer and value. An issuer has no byte 0 (see problem), so two
+// entries never share a key.
+func (r *Revocation) key() []byte {
+	key := make([]byte, 0, 2+len(r.Issuer)+len(r.Value))
+	key = append(key, byte(r.Kind))
+	key = append(key, r.Issuer...)
+	key = append(key, 0)
+	return append(key, r.Value...)
+}
+
+// isHex reports whether s is a non-empty run of lower-case hexadecimal digits.
+func isHex(s string) bool { return s != "" && strings.Trim(s, "0123456789abcdef") == "" }

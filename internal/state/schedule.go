@@ -1,0 +1,219 @@
+package state
+
+import (
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// scheduleTopic holds the scheduled records. No client can name it, and View.Topics leaves it out; storage, checkpoints
+// and backups treat it like any other topic. The first scheduled record creates it.
+const scheduleTopic topic.Name = "$schedule"
+
+// ScheduleAheadMax is how far after log time a record may be due, in ms.
+const ScheduleAheadMax = 366 * 24 * 60 * 60 * 1000
+
+// Scheduled is a scheduled record. It never changes: a change makes a new value.
+type Scheduled struct {
+	ID        topic.Offset // the cluster's first id plus its first offset in the schedule
+	At        topic.Offset // its offset now: a copy of it may have taken its place
+	DueMs     int64        // when its publisher wants it to be delivered
+	NextMs    int64        // when delivery is tried: DueMs, or later if it was postponed
+	CreatedMs int64
+	By        string // its publisher
+	Bytes     int    // of the record
+	Target    topic.PartitionID
+	Postponed string // why it was not delivered when it was due; "" = nothing is wrong
+}
+
+// Schedule stores one record until it is due. Publish names the target, but Producer, Epoch and Sequence count the
+// scheduled records of the producer. In the result, Offset is the id of the record and Version the time when it is due,
+// or 0 if this is a repeat and the record is no longer scheduled.
+type Schedule struct {
+	DueMs   int64  // log time; 0 = DelayMs counts
+	DelayMs uint64 // after the time of the entry
+	Publish Publish
+}
+
+// PublishScheduled appends a scheduled record to its target and removes it from the schedule, in one entry.
+type PublishScheduled struct {
+	ID            topic.Offset
+	PolicyVersion uint64 // the policy that allows it now
+	Info          batch.Info
+	SPKI          [32]byte
+	Records       []byte
+}
+
+func (c *PublishScheduled) fields(f *codec.Fields) {
+	codec.UintMax(f, &c.ID, math.MaxInt64)
+	codec.Uint(f, &c.PolicyVersion)
+	if f.Reading() {
+		c.Info.Count = 1
+	}
+	codec.UintMax(f, &c.Info.Flags, uint64(batch.KnownFlags))
+	codec.Uint(f, &c.Info.MinTTLMs)
+	f.Fixed(c.SPKI[:])
+	f.BinInPlace(&c.Records, math.MaxInt32)
+	f.Require(len(c.Records) > 0, codec.ErrRange)
+}
+
+// CancelScheduled removes a scheduled record.
+type CancelScheduled struct {
+	ID topic.Offset
+	By string // its publisher; "" = any publisher
+}
+
+func (c *CancelScheduled) fields(f *codec.Fields) {
+	codec.UintMax(f, &c.ID, math.MaxInt64)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// PostponeScheduled notes why a record could not be published, and when to try again.
+type PostponeScheduled struct {
+	ID     topic.Offset
+	NextMs int64
+	Reason string
+}
+
+func (c *PostponeScheduled) fields(f *codec.Fields) {
+	codec.UintMax(f, &c.ID, math.MaxInt64)
+	codec.UintMax(f, &c.NextMs, timeMsMax)
+	f.Text(&c.Reason, reasonBytesMax)
+}
+
+// RequeueScheduled appends a copy of a scheduled record to the schedule, so that the records before it, which were
+// published long ago, can be deleted.
+type RequeueScheduled PublishScheduled
+
+func (c *RequeueScheduled) fields(f *codec.Fields) { (*PublishScheduled)(c).fields(f) }
+
+const scheduleFields = 3
+
+// ScheduleOverheadBytes is the most that AppendSchedule adds to principal and records.
+const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 5
+
+// AppendSchedule encodes c.
+func AppendSchedule(dst []byte, c *Schedule) []byte {
+	dst = codec.AppendUint(appendHead(dst, kindSchedule, scheduleFields), uint64(c.DueMs))
+	return codec.AppendBin(codec.AppendUint(dst, c.DelayMs), AppendPublish(nil, &c.Publish)[2:])
+}
+
+// schedule is a decoded Schedule that points into the entry.
+type schedule struct {
+	Publish
+	dueMs   int64
+	delayMs int64
+}
+
+func checkSchedule(body []byte) error {
+	_, err := decodeSchedule(body)
+	return err
+}
+
+func decodeSchedule(body []byte) (s schedule, err error) {
+	c := codec.NewCursor(body)
+	if c.Array(scheduleFields) != scheduleFields {
+		c.Fail(codec.ErrCount)
+	}
+	s.dueMs, s.delayMs = int64(c.UintMax(timeMsMax)), int64(c.UintMax(timeMsMax))
+	inner := c.Bin(len(body))
+	if c.Err() == nil && len(c.Rest()) > 0 {
+		c.Fail(codec.ErrTrailing)
+	}
+	if err := c.Err(); err != nil {
+		return s, fmt.Errorf("%w: schedule: %w", ErrMalformed, err)
+	}
+	if err := s.decode(inner); err != nil {
+		return s, err
+	}
+	if len(s.Batches) != 1 || s.Batches[0].Info.Count != 1 {
+		return s, fmt.Errorf("%w: several records wait as one", ErrMalformed)
+	}
+	return s, nil
+}
+
+// ScheduleCount is the number of scheduled records.
+func (v *View) ScheduleCount() int { return v.scheduled.Len() }
+
+// ScheduledRecord finds a scheduled record by id.
+func (v *View) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
+	return v.scheduled.Get(idKey(id))
+}
+
+// Schedule yields the scheduled records from an id on.
+func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
+	return ascend(v.scheduled, idKey(from))
+}
+
+// Due returns up to most records to publish at a time, the earliest first.
+func (v *View) Due(nowMs int64, most int) (list []*Scheduled) {
+	for s := range ascend(v.due, nil) {
+		if s.NextMs > nowMs || len(list) == most {
+			break
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+// SchedulePartition is the partition that holds the scheduled records, or 0 if there never was one.
+func (v *View) SchedulePartition() topic.PartitionID {
+	if t, ok := v.topics.get(scheduleTopic); ok {
+		return t.Partitions[0]
+	}
+	return 0
+}
+
+func idKey(id topic.Offset) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
+
+// dueKey sorts by time, then by id.
+func (s *Scheduled) dueKey() []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(s.NextMs)), uint64(s.ID))
+}
+
+// putScheduled adds or replaces a scheduled record.
+func (v *View) putScheduled(s *Scheduled) {
+	if old, there := v.scheduled.Get(idKey(s.ID)); there {
+		v.removeScheduled(old)
+	}
+	v.scheduledByOffset, _, _ = v.scheduledByOffset.Insert(idKey(s.At), s)
+	v.scheduled, _, _ = v.scheduled.Insert(idKey(s.ID), s)
+	v.due, _, _ = v.due.Insert(s.dueKey(), s)
+}
+
+// removeScheduled removes a scheduled record.
+func (v *View) removeScheduled(s *Scheduled) {
+	v.scheduled, _, _ = v.scheduled.Delete(idKey(s.ID))
+	v.due, _, _ = v.due.Delete(s.dueKey())
+	v.scheduledByOffset, _, _ = v.scheduledByOffset.Delete(idKey(s.At))
+}
+
+// oldestScheduled is the lowest offset of the schedule that must be kept.
+func (v *View) oldestScheduled() topic.Offset {
+	if _, s, ok := v.scheduledByOffset.Root().Minimum(); ok {
+		return s.At
+	}
+	return math.MaxInt64
+}
+
+// scheduleSlack is how many published records may stay in the schedule, besides as many as are still scheduled.
+const scheduleSlack = 1_000
+
+// StaleScheduled returns up to most records to requeue, the oldest first: a record that is due in a year keeps
+// everything that was scheduled after it on the disk.
+func (v *View) StaleScheduled(most int) (list []*Scheduled) {
+	home, _ := v.Partition(v.SchedulePartition())
+	stale := int64(home.Next-home.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
+	for s := range ascend(v.scheduledByOffset, nil) {
+		if int64(len(list)) >= min(stale, int64(most)) {
+			break
+		}
+		list = append(list, s)
+	}
+	return list
+}

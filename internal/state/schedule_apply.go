@@ -1,0 +1,140 @@
+package state
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// schedule applies a Schedule.
+func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
+	c, err := decodeSchedule(body)
+	if err != nil {
+		return Result{}, err
+	}
+	home, p, b := m.parts[m.next.SchedulePartition()], m.beginPublish(&c.Publish), &c.Batches[0]
+	if refusal := p.producer.window(m.next.SchedulePartition()).check(b); refusal != nil {
+		r := refusal.result(nil, 0)
+		if r.Status == StatusDuplicate {
+			m.producers.touch(p.producer, m.next.timeMs)
+			r.Offset = m.next.scheduleID(r.Offset)
+			if s, waits := m.next.ScheduledRecord(r.Offset); waits {
+				r.Version = uint64(s.DueMs)
+			}
+		}
+		return r, nil
+	}
+	target, refusal := m.targetOf(b, nil)
+	if refusal != nil {
+		return refusal.result(target, 0), nil
+	}
+	by := c.Principal
+	if c.dueMs == 0 {
+		c.dueMs = m.next.timeMs + c.delayMs
+	}
+	if c.dueMs-m.next.timeMs > ScheduleAheadMax {
+		return Result{Status: StatusInvalid, Text: "a record can be scheduled at most a year ahead"}, nil
+	}
+	if r, ok := m.usage.scheduled.check(by, 1, m.limits.Scheduled, m.limits.PrincipalScheduled, LimitScheduled,
+		"records that wait to be delivered"); !ok {
+		return r, nil
+	}
+	if r, ok := m.usage.scheduledBytes.check(by, len(b.Records), m.limits.ScheduledBytes,
+		m.limits.PrincipalScheduledBytes, LimitScheduledBytes, "bytes of records that wait to be delivered"); !ok {
+		return r, nil
+	}
+	if home == nil {
+		home = m.createSchedulePartition()
+	}
+	at := m.append(home, &p, b, e)
+	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
+		By: by, Bytes: len(b.Records), Target: target.id}
+	m.next.putScheduled(s)
+	m.usage.schedule(s, 1)
+	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, Version: uint64(c.dueMs)}, nil
+}
+
+// createSchedulePartition creates the topic of scheduled records. It is not reported as a change, because no client can
+// see it.
+func (m *Machine) createSchedulePartition() *partition {
+	t := &Topic{Name: scheduleTopic, Incarnation: m.next.nextIncarnation, CreatedMs: m.next.timeMs,
+		Spec: Spec{Partitions: 1}}
+	m.next.nextIncarnation++
+	m.grow(t)
+	m.next.putTopic(t)
+	return m.parts[t.Partitions[0]]
+}
+
+// onPublishScheduled publishes a record, unless that was done before or the record was cancelled.
+func (m *Machine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
+	s, ok := m.next.ScheduledRecord(c.ID)
+	if !ok {
+		return notScheduled(c.ID)
+	}
+	m.unschedule(s, e)
+	target := m.parts[s.Target]
+	if target == nil {
+		return Result{Status: StatusNotFound, Text: "the topic was deleted, and its scheduled records with it"}
+	}
+	meta := batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
+		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion,
+		Origin: &batch.Origin{Topic: string(target.name), Partition: target.index, Offset: s.ID, TimeMs: s.CreatedMs,
+			Publisher: s.By, SPKI: c.SPKI, Reason: "scheduled"}}
+	m.store(target, &meta, c.Records, e)
+	return Result{Offset: meta.BaseOffset, TimeMs: meta.TimeMs, Incarnation: target.incarnation}
+}
+
+func (m *Machine) onCancelScheduled(c *CancelScheduled, e *Effects) Result {
+	s, ok := m.next.ScheduledRecord(c.ID)
+	if !ok || c.By != "" && c.By != s.By {
+		return notScheduled(c.ID)
+	}
+	m.unschedule(s, e)
+	return Result{}
+}
+
+func (m *Machine) onPostponeScheduled(c *PostponeScheduled, _ *Effects) Result {
+	s, ok := m.next.ScheduledRecord(c.ID)
+	if !ok {
+		return notScheduled(c.ID)
+	}
+	held := *s
+	held.NextMs, held.Postponed = c.NextMs, c.Reason
+	m.next.putScheduled(&held)
+	return Result{}
+}
+
+func notScheduled(id topic.Offset) Result {
+	return Result{Status: StatusNotFound,
+		Text: fmt.Sprintf("there is no scheduled record %d: it was published or cancelled, or never existed", id)}
+}
+
+// unschedule removes a record from the schedule.
+func (m *Machine) unschedule(s *Scheduled, e *Effects) {
+	m.next.removeScheduled(s)
+	m.usage.schedule(s, -1)
+	m.trimSchedule(e)
+}
+
+// onRequeueScheduled appends a copy of a scheduled record, unless that was done before or the record is no longer
+// scheduled.
+func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
+	s, ok := m.next.ScheduledRecord(c.ID)
+	if !ok {
+		return notScheduled(c.ID)
+	}
+	home, moved := m.parts[m.next.SchedulePartition()], *s
+	moved.At = home.next
+	m.store(home, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
+		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion}, c.Records, e)
+	m.next.putScheduled(&moved)
+	m.trimSchedule(e)
+	return Result{Offset: moved.At}
+}
+
+// trimSchedule raises the low offset of the schedule to the oldest record that is still scheduled.
+func (m *Machine) trimSchedule(e *Effects) {
+	m.trim(m.parts[m.next.SchedulePartition()], math.MaxInt64, e)
+}

@@ -1,0 +1,85 @@
+package state
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// RotateSegment ends the active segment of the log after its entry, on every replica. An entry can end only one.
+// Segment is the number of the segment to end, so a repeat changes nothing.
+type RotateSegment struct {
+	Segment uint64
+}
+
+func (c *RotateSegment) fields(f *codec.Fields) {
+	codec.Uint(f, &c.Segment)
+}
+
+func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
+	r := Result{Version: m.next.segment}
+	switch {
+	case c.Segment > m.next.segment:
+		r.Status = StatusConflict
+		r.Text = fmt.Sprintf("segment %d is active, not %d", m.next.segment, c.Segment)
+	case c.Segment == m.next.segment && m.rotatedAt == m.next.applied:
+		r.Status = StatusConflict
+		r.Text = "this entry ends a segment already: the next one would be empty"
+	case c.Segment == m.next.segment:
+		m.dropExpiredTokens() // before the checkpoint
+		m.dropExpiredLineages()
+		m.next.layout = m.next.layout.Rotated(m.next.segment)
+		m.next.segment++
+		m.rotatedAt = m.next.applied
+		r.Version = m.next.segment
+		e.SegmentRotated = true
+	}
+	return r
+}
+
+// LowOffset is a new low offset of a partition.
+type LowOffset struct {
+	Partition topic.PartitionID
+	Low       topic.Offset
+}
+
+func (l *LowOffset) fields(f *codec.Fields) {
+	codec.Uint(f, &l.Partition)
+	codec.UintMax(f, &l.Low, math.MaxInt64)
+}
+
+// Trim raises the low offset of partitions; records below it are deleted. A low offset never falls and never passes the
+// end. Partitions that do not exist are skipped.
+type Trim struct {
+	Offsets []LowOffset
+}
+
+func (c *Trim) fields(f *codec.Fields) {
+	codec.Packed(f, &c.Offsets, TrimOffsetsMax, (*LowOffset).fields)
+}
+
+// TrimOffsetsMax is the most offsets of one command: about 256 KiB.
+const TrimOffsetsMax = 10_000
+
+func (m *Machine) onTrim(c *Trim, e *Effects) Result {
+	for _, low := range c.Offsets {
+		if part := m.parts[low.Partition]; part != nil {
+			m.trim(part, low.Low, e)
+		}
+	}
+	return Result{}
+}
+
+// trim raises the low offset of a partition. It keeps the records that are still scheduled.
+func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
+	if part.name == scheduleTopic {
+		low = min(low, m.next.oldestScheduled())
+	}
+	if low = min(low, part.next); low > part.low {
+		part.low = low
+		m.markDirty(part)
+		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})
+	}
+}

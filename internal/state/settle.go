@@ -1,0 +1,109 @@
+package state
+
+import (
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// SettleOp says how a delivery ended. Values are stable for ever.
+type SettleOp byte
+
+// How deliveries end.
+const (
+	SettleAck SettleOp = 1 // done: records Offset to Offset+Count-1
+	// not done, whether refused, expired or released: delivery number Attempt of Count records; again after DelayMs
+	SettleRetry SettleOp = 2
+	SettleDead  SettleOp = 3 // never to be delivered again: one record
+)
+
+// Settlement says how the deliveries of a range of records ended.
+type Settlement struct {
+	Op         SettleOp
+	Partition  topic.PartitionID
+	Offset     topic.Offset
+	Count      uint32 // 1 for SettleDead
+	Attempt    uint64 // number of the delivery, from 1; 0 for SettleAck
+	DelayMs    uint64 // SettleRetry
+	DeadLetter *DeadLetter
+}
+
+func (s *Settlement) fields(f *codec.Fields) {
+	codec.UintMax(f, &s.Op, uint64(SettleDead))
+	codec.Uint(f, &s.Partition)
+	codec.UintMax(f, &s.Offset, math.MaxInt64)
+	codec.UintMax(f, &s.Count, settledAheadMax)
+	codec.Uint(f, &s.Attempt)
+	f.Require(s.Count > 0, codec.ErrCount)
+	switch s.Op {
+	case SettleAck:
+	case SettleRetry:
+		codec.UintMax(f, &s.DelayMs, DelayMsMax)
+		f.Require(s.Count <= countMax, codec.ErrCount)
+	case SettleDead:
+		if f.Reading() {
+			s.DeadLetter = new(DeadLetter)
+		}
+		s.DeadLetter.fields(f)
+		f.Require(s.Count == 1, codec.ErrCount)
+	default:
+		f.Require(false, codec.ErrRange)
+	}
+}
+
+// DeadLetter says why a record is dead and where its copy goes. The copy is appended to Target in the same entry.
+// Without a target, or if Target is no longer in the group's dead-letter topic, the record is parked.
+type DeadLetter struct {
+	Reason  string
+	Target  topic.PartitionID // 0 = none
+	Info    batch.Info
+	Origin  batch.Origin // Reason and Count are set by the machine
+	Records []byte       // as batch.Scan accepts them
+}
+
+func (l *DeadLetter) fields(f *codec.Fields) {
+	f.Text(&l.Reason, reasonBytesMax)
+	if codec.Uint(f, &l.Target); l.Target == 0 {
+		return
+	}
+	if f.Reading() {
+		l.Info.Count = 1
+	}
+	codec.UintMax(f, &l.Info.Flags, uint64(batch.KnownFlags))
+	codec.Uint(f, &l.Info.MinTTLMs)
+	codec.Uint(f, &l.Origin.Partition)
+	codec.UintMax(f, &l.Origin.Offset, math.MaxInt64)
+	codec.UintMax(f, &l.Origin.TimeMs, timeMsMax)
+	codec.Str(f, &l.Origin.Topic, topic.MaxBytes)
+	codec.Str(f, &l.Origin.Publisher, principalBytesMax)
+	f.Fixed(l.Origin.SPKI[:])
+	f.BinInPlace(&l.Records, math.MaxInt32)
+	f.Require(len(l.Records) > 0, codec.ErrShort)
+}
+
+// Settle settles deliveries of a group: all of them, or none with a reason. Records that are settled stay settled;
+// deleted records and partitions are skipped.
+type Settle struct {
+	Group         topic.Name
+	ID            GroupID
+	Resets        uint64
+	By            string // principal of the member
+	SPKI          [32]byte
+	PolicyVersion uint64
+	Items         []Settlement
+}
+
+func (c *Settle) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.Uint(f, &c.ID)
+	codec.Uint(f, &c.Resets)
+	codec.Str(f, &c.By, principalBytesMax)
+	f.Fixed(c.SPKI[:])
+	codec.Uint(f, &c.PolicyVersion)
+	codec.Packed(f, &c.Items, SettleItemsMax, (*Settlement).fields)
+}
+
+// SettleItemsMax is the most settlements of one command.
+const SettleItemsMax = 10_000

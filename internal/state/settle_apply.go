@@ -1,0 +1,138 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// onSettle settles as much as the limits allow. Result.Offsets has the numbers of the items that a limit left out;
+// Limit and Text name the last limit.
+func (m *Machine) onSettle(c *Settle, e *Effects) Result {
+	g, r, ok := m.deliveringGroup(c.Group, c.ID, c.Resets)
+	if !ok {
+		return r
+	}
+	for i := range c.Items {
+		if refusal, ok := m.settleable(g, &c.Items[i]); !ok {
+			return refusal
+		}
+	}
+	for i := range c.Items {
+		if no, ok := m.settleOne(g, c, &c.Items[i], e); !ok {
+			r.Status, r.Limit, r.Text = no.Status, no.Limit, no.Text
+			r.Offsets = append(r.Offsets, topic.Offset(i))
+		}
+	}
+	return r
+}
+
+// deliveringGroup finds the group that has delivered the records of a command. If ok is false, r is the answer.
+func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g *Group, r Result, ok bool) {
+	if g, r, ok = m.group(name); !ok {
+		return nil, r, false
+	}
+	if r.Version = g.Resets; id != g.ID || resets != g.Resets {
+		r.Status = StatusConflict
+		r.Text = fmt.Sprintf("group %s was reset or created again since these records were delivered", g.Name)
+		return nil, r, false
+	}
+	return g, r, true
+}
+
+// settleable reports whether a settlement makes sense.
+func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
+	part, end := m.parts[s.Partition], s.Offset+topic.Offset(s.Count)
+	switch {
+	case part == nil:
+	case !g.Spec.Matches(part.name):
+		return Result{Status: StatusInvalid,
+			Text: fmt.Sprintf("group %s does not consume topic %s", g.Name, part.name)}, false
+	case s.Offset >= part.next || end > part.next:
+		return Result{Status: StatusInvalid, Text: fmt.Sprintf("partition %d ends before offset %d", part.id, end)},
+			false
+	}
+	return Result{}, true
+}
+
+// settleRoom checks whether the state has room for a settlement. One that makes the state smaller always has room.
+func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, bool) {
+	cur, known := m.peek(g, part)
+	end, records, positions := s.Offset+topic.Offset(s.Count), 0, 0
+	if !known {
+		positions = positionBytes
+	}
+	parked := s.Op == SettleDead && m.deadLetterPartition(g, s.DeadLetter) == nil && !cur.Settled(s.Offset)
+	switch {
+	case end-cur.AckFloor > settledAheadMax:
+		return full(LimitGroupBytes, "record %d is not settled; at most %d records after it can be settled first",
+			cur.AckFloor, int64(settledAheadMax)), false
+	case parked && cur.ParkedCount() >= m.limits.GroupParked:
+		return full(LimitParked,
+			"at most %d records are parked for a group in a partition; replay or purge them, or give the group a "+
+				"dead-letter topic", m.limits.GroupParked), false
+	case parked:
+		records = ParkedRecord{Reason: s.DeadLetter.Reason}.size()
+	case s.Op == SettleRetry && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
+		records = int(s.Count) * Attempt{}.size()
+	}
+	if s.Op != SettleRetry && s.Offset > cur.AckFloor && cur.rangesIn(s.Offset, end) == 0 {
+		records += rangeBytes
+	}
+	return m.recordRoom(g, records, positions)
+}
+
+// settleOne applies a settlement that makes sense, if there is room for it.
+func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
+	part := m.parts[s.Partition]
+	if part == nil {
+		return Result{}, true
+	}
+	if r, ok := m.settleRoom(g, part, s); !ok {
+		return r, false
+	}
+	cur, end := m.cursor(g, part), s.Offset+topic.Offset(s.Count)
+	switch s.Op {
+	case SettleRetry:
+		for at := s.Offset; at < end; at++ {
+			cur.retried(at, s.Attempt, m.next.timeMs+int64(s.DelayMs))
+		}
+		return Result{}, true
+	case SettleDead:
+		if cur.Settled(s.Offset) {
+			return Result{}, true
+		}
+		m.appendDeadLetter(g, cur, c, s, e)
+	}
+	cur.settle(s.Offset, end)
+	cur.forget(s.Offset, end)
+	return Result{}, true
+}
+
+// deadLetterPartition returns the partition for a dead letter. It is nil if the topic was deleted, or if the group has
+// another dead-letter topic by now.
+func (m *Machine) deadLetterPartition(g *Group, l *DeadLetter) *partition {
+	if part := m.parts[l.Target]; part != nil && part.name == g.Spec.DeadLetterTopic() {
+		return part
+	}
+	return nil
+}
+
+// appendDeadLetter appends a dead letter to its topic, or parks the record. A dead letter has the id of its group in
+// place of an epoch, which tells the dead letters of several groups in one topic apart. It does not have the record's
+// time to live.
+func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settlement, e *Effects) {
+	cur.Dead++
+	target := m.deadLetterPartition(g, s.DeadLetter)
+	if target == nil {
+		cur.parked = cur.parked.with(cur.edit, s.Offset,
+			ParkedRecord{Count: s.Attempt, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
+		return
+	}
+	origin := s.DeadLetter.Origin
+	origin.Reason, origin.Count = s.DeadLetter.Reason, s.Attempt
+	m.store(target, &batch.Meta{Flags: s.DeadLetter.Info.Flags &^ batch.HasTTL, Count: s.DeadLetter.Info.Count,
+		Publisher: c.By, SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, Epoch: uint64(g.ID), Origin: &origin},
+		s.DeadLetter.Records, e)
+}

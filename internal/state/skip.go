@@ -1,0 +1,46 @@
+package state
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// Skipped is an entry that an operator told the node to skip, because it could not be applied. It stays in the state,
+// so that the state differs from that of a node which applied the entry.
+type Skipped struct {
+	Index uint64
+	Sum   [32]byte // SHA-256 of the entry
+}
+
+// Skip skips the entry at a raft index. It takes the place of Apply.
+func (m *Machine) Skip(index uint64, b []byte) error {
+	if index <= m.next.applied {
+		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
+	}
+	m.next.applied = index
+	m.next.skipped = append(slices.Clip(m.next.skipped), Skipped{index, sha256.Sum256(b)})
+	m.publishView()
+	return nil
+}
+
+// Skipped lists the skipped entries, in order. The result is read-only.
+func (v *View) Skipped() []Skipped { return v.skipped }
+
+func (s *Skipped) item(f *codec.Fields) {
+	codec.Uint(f, &s.Index)
+	f.Fixed(s.Sum[:])
+}
+
+func (r *restorer) skipped(c *codec.Cursor) error {
+	var s Skipped
+	v := &r.m.next
+	if last := len(v.skipped) - 1; read(c, s.item) &&
+		(s.Index == 0 || s.Index > v.applied || last >= 0 && s.Index <= v.skipped[last].Index) {
+		return checkpointError("entry %d was skipped, and it is out of order", s.Index)
+	}
+	v.skipped = append(v.skipped, s)
+	return nil
+}

@@ -1,0 +1,141 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// Whoever has a ticket key can forge TLS sessions. So the state holds ticket keys only in encrypted form: one copy for
+// each node, which that node alone can decrypt. Package identity encrypts and decrypts; here they are bytes.
+
+// TicketKeyTTL is the log time after which a ticket key is gone.
+const TicketKeyTTL = 24 * time.Hour
+
+// Limits of ticket keys.
+const (
+	TicketCopiesMax    = 64 // nodes that get a copy
+	ticketKeysMax      = 4
+	ciphertextBytesMax = 256
+)
+
+// EncryptionKey is the public key of a node (X25519), with which secrets for it are encrypted. Zero means that the node
+// has none.
+type EncryptionKey [32]byte
+
+// TicketKey encrypts the session tickets of the client port.
+type TicketKey struct {
+	Number uint64 // from 1; never used again
+	AtMs   int64  // log time of its entry, unix ms
+	Copies []TicketCopy
+}
+
+// TicketCopy is a ticket key, encrypted for one node.
+type TicketCopy struct {
+	Node       string
+	To         EncryptionKey // with which it was encrypted
+	Ciphertext []byte        // read-only
+}
+
+func (c *TicketCopy) fields(f *codec.Fields) {
+	codec.Str(f, &c.Node, nodeBytesMax)
+	f.Fixed(c.To[:])
+	f.Bin(&c.Ciphertext, ciphertextBytesMax)
+}
+
+// Copy returns the copy for a node.
+func (k *TicketKey) Copy(node string) (TicketCopy, bool) {
+	i := slices.IndexFunc(k.Copies, func(c TicketCopy) bool { return c.Node == node })
+	if i < 0 {
+		return TicketCopy{}, false
+	}
+	return k.Copies[i], true
+}
+
+// SetEncryptionKey sets the public key of a node. Repeating it changes nothing.
+type SetEncryptionKey struct {
+	Node string
+	Key  EncryptionKey
+}
+
+func (c *SetEncryptionKey) fields(f *codec.Fields) {
+	codec.Str(f, &c.Node, nodeBytesMax)
+	f.Fixed(c.Key[:])
+}
+
+// SetTicketKey adds a ticket key. It is a conflict unless Number is View.TicketNumber+1 and every copy is encrypted
+// with the current key of its node. Keys older than TicketKeyTTL are deleted.
+type SetTicketKey struct {
+	Number uint64
+	Copies []TicketCopy
+}
+
+func (c *SetTicketKey) fields(f *codec.Fields) {
+	codec.Uint(f, &c.Number)
+	codec.Packed(f, &c.Copies, TicketCopiesMax, (*TicketCopy).fields)
+}
+
+func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
+	old, there := m.next.members.Get([]byte(c.Node))
+	switch {
+	case !there:
+		return Result{Status: StatusNotFound, Text: fmt.Sprintf("node %q is not known", c.Node)}
+	case old.Removed:
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
+	case c.Key == EncryptionKey{}:
+		return Result{Status: StatusInvalid, Text: "the key is zero"}
+	case old.EncryptionKey == c.Key:
+		return Result{Status: StatusOK}
+	}
+	old.EncryptionKey = c.Key
+	m.putMember(old, e)
+	return Result{Status: StatusOK}
+}
+
+func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
+	r := Result{Version: m.next.ticketNumber}
+	switch {
+	case c.Number != m.next.ticketNumber+1:
+		r.Status, r.Text = StatusConflict, fmt.Sprintf("the last ticket key has number %d", m.next.ticketNumber)
+		return r
+	case len(c.Copies) == 0:
+		r.Status, r.Text = StatusInvalid, "nobody can open the ticket key"
+		return r
+	}
+	for i := range c.Copies {
+		encrypted := &c.Copies[i]
+		if member, _ := m.next.members.Get([]byte(encrypted.Node)); member.Removed ||
+			member.EncryptionKey == (EncryptionKey{}) || member.EncryptionKey != encrypted.To {
+			r.Status, r.Text = StatusConflict, fmt.Sprintf("node %q has no such key", encrypted.Node)
+			return r
+		}
+	}
+	keys := []TicketKey{{Number: c.Number, AtMs: m.next.timeMs, Copies: c.Copies}}
+	for _, k := range m.next.tickets {
+		if len(keys) < ticketKeysMax && m.next.timeMs-k.AtMs < TicketKeyTTL.Milliseconds() {
+			keys = append(keys, k)
+		}
+	}
+	m.next.ticketNumber, m.next.tickets = c.Number, keys
+	e.Change |= ChangedTickets
+	r.Version = c.Number
+	return r
+}
+
+// dropTickets deletes all ticket keys. It also raises the number, so that a key which a leader is proposing is refused.
+func (m *Machine) dropTickets(e *Effects) {
+	if m.next.ticketNumber == 0 {
+		return
+	}
+	m.next.ticketNumber++
+	m.next.tickets = nil
+	e.Change |= ChangedTickets
+}
+
+// TicketNumber is the number of the last ticket key, or 0 if there never was one. Removing a node raises it, too.
+func (v *View) TicketNumber() uint64 { return v.ticketNumber }
+
+// TicketKeys are the valid ticket keys, the newest first. The result is read-only.
+func (v *View) TicketKeys() []TicketKey { return v.tickets }

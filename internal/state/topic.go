@@ -1,0 +1,113 @@
+package state
+
+import (
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Spec holds the settings of a topic. When a topic is created, 0 partitions mean 1.
+type Spec protocol.TopicSpec
+
+func (s *Spec) fields(f *codec.Fields) {
+	codec.Uint(f, &s.Partitions)
+	codec.Uint(f, &s.MaxAgeMs)
+	codec.Uint(f, &s.MaxBytes)
+	codec.Uint(f, &s.MaxRecords)
+	f.Bool(&s.Compact)
+	codec.Uint(f, &s.MinAgeMs)
+	codec.Uint(f, &s.TombstoneAgeMs)
+}
+
+const tombstoneAgeMsDefault = 24 * 60 * 60 * 1000
+
+// complete sets the default age of tombstones, and reports settings that contradict each other.
+func (s *Spec) complete() error {
+	if s.Compact && s.TombstoneAgeMs == 0 {
+		s.TombstoneAgeMs = tombstoneAgeMsDefault
+	}
+	return protocol.TopicSpec(*s).Check()
+}
+
+// Topic is one incarnation of a topic. It never changes: altering a topic makes a new value.
+type Topic struct {
+	Name        topic.Name
+	Incarnation topic.Incarnation
+	CreatedMs   int64 // log time, unix ms
+	CreatedBy   string
+	Spec        Spec
+	Partitions  []topic.PartitionID // by number; read-only
+}
+
+// CreateTopic creates a topic. If a topic with the same name and settings exists, the command succeeds; with
+// IfNotExists the settings need not be equal.
+type CreateTopic struct {
+	Name          topic.Name
+	Spec          Spec
+	IfNotExists   bool
+	By            string
+	TopicsMax     uint64 // the proposing node's limit on topics; 0 = only the machine's
+	PartitionsMax uint64 // the same for partitions of all topics
+}
+
+func (c *CreateTopic) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	c.Spec.fields(f)
+	f.Bool(&c.IfNotExists)
+	codec.Str(f, &c.By, principalBytesMax)
+	codec.Uint(f, &c.TopicsMax)
+	codec.Uint(f, &c.PartitionsMax)
+}
+
+// CreateTopics creates the named topics that do not exist, in order, until a limit or an invalid name stops it. The
+// Result then says why. In any case, its Offsets are the positions in Names of the topics that were created.
+type CreateTopics struct {
+	Names         []topic.Name // at most protocol.FramePartitionsMax
+	Spec          Spec
+	By            string
+	TopicsMax     uint64 // as in CreateTopic
+	PartitionsMax uint64
+}
+
+func (c *CreateTopics) fields(f *codec.Fields) {
+	codec.List(f, &c.Names, protocol.FramePartitionsMax, func(f *codec.Fields, name *topic.Name) {
+		codec.Str(f, name, topic.MaxBytes)
+	})
+	c.Spec.fields(f)
+	codec.Str(f, &c.By, principalBytesMax)
+	codec.Uint(f, &c.TopicsMax)
+	codec.Uint(f, &c.PartitionsMax)
+}
+
+// AlterTopic changes the settings in Mask. The number of partitions can only grow; records with the same key may then
+// go to another partition.
+type AlterTopic struct {
+	Name          topic.Name
+	Incarnation   topic.Incarnation // 0 = any
+	Mask          uint8
+	Spec          Spec
+	By            string
+	PartitionsMax uint64 // as in CreateTopic
+}
+
+func (c *AlterTopic) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.Uint(f, &c.Incarnation)
+	codec.UintMax(f, &c.Mask, uint64(protocol.AlterTopicAll))
+	c.Spec.fields(f)
+	codec.Str(f, &c.By, principalBytesMax)
+	codec.Uint(f, &c.PartitionsMax)
+}
+
+// DeleteTopic removes a topic and its partitions for ever.
+type DeleteTopic struct {
+	Name        topic.Name
+	Incarnation topic.Incarnation // 0 = any
+	By          string
+}
+
+func (c *DeleteTopic) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.Uint(f, &c.Incarnation)
+	codec.Str(f, &c.By, principalBytesMax)
+}

@@ -1,0 +1,231 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
+	if _, err := topic.ParseName(string(c.Name)); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+	spec := c.Spec
+	spec.Partitions = max(spec.Partitions, 1)
+	if err := spec.complete(); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
+	if t, ok := m.next.Topic(c.Name); ok {
+		return existing(t, spec, c.IfNotExists)
+	}
+	if r, ok := m.room(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions); !ok {
+		return r
+	}
+	t := &Topic{
+		Name:        c.Name,
+		Incarnation: m.next.nextIncarnation,
+		CreatedMs:   m.next.timeMs,
+		CreatedBy:   c.By,
+		Spec:        spec,
+	}
+	m.next.nextIncarnation++
+	m.grow(t)
+	m.setTopic(t, e)
+	m.next.generation++
+	return Result{Status: StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
+}
+
+func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
+	one := CreateTopic{Spec: c.Spec, IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax, PartitionsMax: c.PartitionsMax}
+	created := make([]topic.Offset, 0, len(c.Names))
+	for i := range c.Names {
+		one.Name = c.Names[i]
+		switch r := m.onCreateTopic(&one, e); {
+		case r.Status != StatusOK:
+			r.Offsets = created
+			return r
+		case r.Created:
+			created = append(created, topic.Offset(i))
+		}
+	}
+	return Result{Offsets: created}
+}
+
+// existing answers a command that creates a topic which exists.
+func existing(t *Topic, want Spec, ifNotExists bool) Result {
+	r := Result{Status: StatusOK, Incarnation: t.Incarnation, Topic: t}
+	if !ifNotExists && t.Spec != want {
+		r.Status = StatusExists
+		r.Text = fmt.Sprintf("topic %s exists with other settings; alter it, or create it only if it does not exist",
+			t.Name)
+	}
+	return r
+}
+
+// onAlterTopic applies the fields in the mask to a copy of the topic.
+func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
+	old, r, ok := m.lookup(c.Name, c.Incarnation)
+	if !ok {
+		return r
+	}
+	t := *old
+	t.Spec = c.merge(old.Spec)
+	have := uint32(len(old.Partitions))
+	if err := cmp.Or(t.Spec.complete(), t.checkPartitions()); err != nil {
+		r.Status, r.Text = StatusInvalid, err.Error()
+		return r
+	}
+	if t.Spec == old.Spec {
+		r.Topic = old
+		return r
+	}
+	if t.Spec.Partitions > have {
+		if r, ok := m.room(old.CreatedBy, 0, 0, t.Spec.Partitions-have, c.PartitionsMax, t.Spec.Partitions); !ok {
+			return r
+		}
+		m.grow(&t)
+		m.next.generation++
+	}
+	m.setTopic(&t, e)
+	r.Topic = &t
+	return r
+}
+
+// checkPartitions reports whether a topic can get the number of partitions in its settings.
+func (t *Topic) checkPartitions() error {
+	switch have, want := uint32(len(t.Partitions)), t.Spec.Partitions; {
+	case want < have:
+		return fmt.Errorf("topic %s has %d partitions; they can grow, not shrink to %d", t.Name, have, want)
+	case want > have && t.Spec.Compact:
+		return fmt.Errorf("topic %s is compacted: with more partitions, keys would move and leave old values behind; "+
+			"copy it to a new topic", t.Name)
+	}
+	return nil
+}
+
+// merge returns old with the masked fields replaced.
+func (c *AlterTopic) merge(old Spec) Spec {
+	if c.Mask&protocol.AlterPartitions != 0 {
+		old.Partitions = c.Spec.Partitions
+	}
+	if c.Mask&protocol.AlterMaxAge != 0 {
+		old.MaxAgeMs = c.Spec.MaxAgeMs
+	}
+	if c.Mask&protocol.AlterMaxBytes != 0 {
+		old.MaxBytes = c.Spec.MaxBytes
+	}
+	if c.Mask&protocol.AlterMaxRecords != 0 {
+		old.MaxRecords = c.Spec.MaxRecords
+	}
+	if c.Mask&protocol.AlterCompact != 0 && old.Compact != c.Spec.Compact {
+		old.Compact, old.MinAgeMs, old.TombstoneAgeMs = c.Spec.Compact, 0, 0
+	}
+	if c.Mask&protocol.AlterMinAge != 0 {
+		old.MinAgeMs = c.Spec.MinAgeMs
+	}
+	if c.Mask&protocol.AlterTombstoneAge != 0 {
+		old.TombstoneAgeMs = c.Spec.TombstoneAgeMs
+	}
+	return old
+}
+
+func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
+	t, r, ok := m.lookup(c.Name, c.Incarnation)
+	if !ok {
+		return r
+	}
+	m.dropCommittedOffsets(t)
+	m.next.topics.delete(t.Name)
+	m.next.incarnations.set(t.Incarnation, nil)
+	m.usage.topics.add(t.CreatedBy, -1)
+	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
+	m.flushCursors()
+	cursors := m.next.cursors.Txn()
+	for _, id := range t.Partitions {
+		m.producers.dropPartition(m.parts[id])
+		delete(m.parts, id)
+		m.next.parts.delete(id)
+		m.next.nextOffsets.set(id, 0)
+		// also the groups' cursors in it
+		m.next.cursors.Root().WalkPrefix(partitionKey(id), func(key []byte, c *Cursor) bool {
+			m.usage.forget(readCursorKey(key), c)
+			cursors.Delete(key) // one by one: DeletePrefix miscounts what the transaction has touched
+			return false
+		})
+	}
+	m.next.cursors = cursors.CommitOnly()
+	m.next.generation++
+	e.Dropped = append(e.Dropped, t.Partitions...)
+	e.Change |= ChangedTopics
+	return r
+}
+
+// lookup finds the topic that a command names. If ok is false, r is the answer; otherwise r is an OK that the caller
+// completes.
+func (m *Machine) lookup(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
+	t, ok = m.next.Topic(name)
+	if !ok {
+		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
+	}
+	r.Incarnation = t.Incarnation
+	if want != 0 && want != t.Incarnation {
+		r.Status = StatusRecreated
+		r.Text = fmt.Sprintf("topic %s was deleted and recreated", name)
+		return nil, r, false
+	}
+	return t, r, true
+}
+
+// room checks the limits before an identity gets topics and partitions. perTopic is the number of partitions that one
+// topic would have. The tighter limit of the proposer's and the machine's counts.
+func (m *Machine) room(by string, topics int, topicsMax uint64, partitions uint32, partitionsMax uint64,
+	perTopic uint32) (Result, bool) {
+	all := tighter(m.limits.Topics, topicsMax)
+	if r, ok := m.usage.topics.check(by, topics, all, half(all), LimitTopics, "topics"); !ok {
+		return r, false
+	}
+	if int64(perTopic) > int64(m.limits.TopicPartitions) {
+		return full(LimitPartitions, "at most %d partitions in a topic", m.limits.TopicPartitions), false
+	}
+	all = tighter(m.limits.Partitions, partitionsMax)
+	return m.usage.partitions.check(by, int(partitions), all, half(all), LimitPartitions, "partitions in all topics")
+}
+
+// tighter returns the smaller limit; 0 means no limit.
+func tighter(ours int, theirs uint64) int {
+	if theirs == 0 || theirs > uint64(ours) {
+		return ours
+	}
+	return int(theirs)
+}
+
+// grow creates the partitions that t lacks. They count towards the limits of the identity that created the topic.
+func (m *Machine) grow(t *Topic) {
+	if len(t.Partitions) == 0 {
+		m.usage.topics.add(t.CreatedBy, 1)
+	}
+	m.usage.partitions.add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
+	ids := make([]topic.PartitionID, len(t.Partitions), t.Spec.Partitions)
+	copy(ids, t.Partitions)
+	for uint32(len(ids)) < t.Spec.Partitions {
+		part := &partition{
+			id:          m.next.nextPartition,
+			incarnation: t.Incarnation,
+			name:        t.Name,
+			index:       uint32(len(ids)),
+		}
+		m.next.nextPartition++
+		m.parts[part.id] = part
+		m.next.parts.set(part.id, part.snapshot())
+		ids = append(ids, part.id)
+	}
+	t.Partitions = ids
+}
+
+// setTopic stores t in the catalog.
+func (m *Machine) setTopic(t *Topic, e *Effects) {
+	m.next.putTopic(t)
+	e.Change |= ChangedTopics
+}

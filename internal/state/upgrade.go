@@ -1,0 +1,49 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
+)
+
+// FinalizeUpgrade raises the cluster version. From the next command on, every replica writes its formats. The leader
+// proposes it only if every member can read them. Repeating it changes nothing.
+//
+// Its encoding never changes, so that an older program learns why it cannot go on.
+type FinalizeUpgrade struct {
+	Version format.ClusterVersion
+}
+
+func (c *FinalizeUpgrade) fields(f *codec.Fields) { codec.Uint(f, &c.Version) }
+
+func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {
+	if c.Version < m.next.clusterVersion {
+		return Result{Status: StatusConflict, Text: fmt.Sprintf(
+			"the cluster version is %d and cannot go back to %d; restore a backup from before the upgrade",
+			m.next.clusterVersion, c.Version)}
+	}
+	m.next.clusterVersion = c.Version
+	e.Change |= ChangedMembers // links are checked again
+	return Result{}
+}
+
+// checkClusterVersion fails for a command that moves the cluster beyond this program.
+func checkClusterVersion(c command) error {
+	switch c := c.(type) {
+	case *Init:
+		return c.Version.Check()
+	case *FinalizeUpgrade:
+		return c.Version.Check()
+	}
+	return nil
+}
+
+// ClusterVersion decides which formats the cluster writes.
+func (v *View) ClusterVersion() format.ClusterVersion { return v.clusterVersion }
+
+// NeedsUpgrade reports whether a command is newer than the cluster version. It must not be proposed: a node may still
+// run the old program, or go back to it.
+func (v *View) NeedsUpgrade(cmd []byte) bool {
+	return len(cmd) > 0 && cmd[0] > format.Command.At(v.clusterVersion)
+}

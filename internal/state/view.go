@@ -1,0 +1,146 @@
+package state
+
+import (
+	"iter"
+
+	iradix "github.com/hashicorp/go-immutable-radix/v2"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// View is the state after one raft index. It is immutable: any goroutine may keep and read it, and nobody may change
+// what it returns.
+type View struct {
+	applied         uint64
+	timeMs          int64
+	advances        []Advance // the oldest first; never changed in place
+	clusterID       string
+	clusterNumber   uint16 // a restore or recovery changes the id, but not the number
+	clusterVersion  format.ClusterVersion
+	generation      uint64
+	segment         uint64
+	layout          plan.Layout
+	nextPartition   topic.PartitionID
+	nextIncarnation topic.Incarnation
+	topics          btree[topic.Name, *Topic]
+	incarnations    idTable[topic.Incarnation, *Topic]
+	parts           btree[topic.PartitionID, *Partition]     // without Next
+	nextOffsets     idTable[topic.PartitionID, topic.Offset] // apart, because every publish changes them
+	policy          PolicyDoc
+	revocations     *iradix.Tree[Revocation]
+	revVersion      uint64
+	tokens          *iradix.Tree[*Token]  // by hash
+	lineages        *iradix.Tree[Lineage] // by ID
+	members         *iradix.Tree[Member]
+	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
+	ticketNumber    uint64
+	nextGroup       GroupID
+	kafkaGroups     btree[topic.Name, *KafkaGroup]
+	groups          *iradix.Tree[*Group]
+	cursors         *iradix.Tree[*Cursor] // by cursorKey; a group has none in partitions that it never touched
+	tickets         []TicketKey           // newest first; never changed in place
+	skipped         []Skipped             // by index; never changed in place
+
+	scheduled         *iradix.Tree[*Scheduled] // by id
+	due               *iradix.Tree[*Scheduled] // by dueKey
+	scheduledByOffset *iradix.Tree[*Scheduled] // by At
+}
+
+// Partition is one partition and its readable range [Low, Next).
+type Partition struct {
+	ID          topic.PartitionID
+	Topic       topic.Name
+	Incarnation topic.Incarnation
+	Index       uint32       // its number in the topic, from 0
+	Low         topic.Offset // first readable offset
+	Next        topic.Offset // offset that the next record gets
+	Cleaning
+}
+
+// Applied is the raft index of the last applied entry.
+func (v *View) Applied() uint64 { return v.applied }
+
+// TimeMs is the log time: the highest time of an entry so far, unix ms.
+func (v *View) TimeMs() int64 { return v.timeMs }
+
+// ClusterID is the id that Init set, or "".
+func (v *View) ClusterID() string { return v.clusterID }
+
+// Generation changes whenever a topic or partition is created or deleted.
+func (v *View) Generation() uint64 { return v.generation }
+
+// Segment is the number of the active segment of the log, from 1.
+func (v *View) Segment() uint64 { return v.segment }
+
+// Topic finds a topic by name.
+func (v *View) Topic(name topic.Name) (*Topic, bool) { return v.topics.get(name) }
+
+// TopicByIncarnation finds a topic by its incarnation, or returns nil. Among many topics it is faster than Topic.
+func (v *View) TopicByIncarnation(id topic.Incarnation) *Topic { return v.incarnations.get(id) }
+
+// putTopic adds a topic, or replaces it.
+func (v *View) putTopic(t *Topic) {
+	v.topics.set(t.Name, t)
+	v.incarnations.set(t.Incarnation, t)
+}
+
+// TopicCount is the number of topics.
+func (v *View) TopicCount() int { return v.topics.len }
+
+// PartitionCount is the number of partitions of all topics.
+func (v *View) PartitionCount() int { return v.parts.len }
+
+// Topics yields the topics after the name from (exclusive; "" = all), in byte order of their names, until yield returns
+// false.
+func (v *View) Topics(from string, yield func(*Topic) bool) {
+	v.topics.ascend(topic.Name(from), func(t *Topic) bool {
+		return string(t.Name) == from || t.Name == scheduleTopic || yield(t)
+	})
+}
+
+// allTopics yields every topic, including the one that no client can see.
+func (v *View) allTopics(yield func(*Topic) bool) {
+	v.topics.ascend("", yield)
+}
+
+// Partition finds a partition by id.
+func (v *View) Partition(id topic.PartitionID) (Partition, bool) {
+	p, ok := v.parts.get(id)
+	if !ok {
+		return Partition{}, false
+	}
+	return v.withNext(*p), true
+}
+
+// NextOffset is the Next of a partition, or 0 if it does not exist. Among many partitions it is faster than Partition.
+func (v *View) NextOffset(id topic.PartitionID) topic.Offset { return v.nextOffsets.get(id) }
+
+func (v *View) withNext(p Partition) Partition {
+	p.Next = v.NextOffset(p.ID)
+	return p
+}
+
+// Partitions yields every partition, by id.
+func (v *View) Partitions() iter.Seq[*Partition] {
+	return func(yield func(*Partition) bool) {
+		v.parts.ascend(0, func(p *Partition) bool { return yield(new(v.withNext(*p))) })
+	}
+}
+
+// Policy is the current policy document; Version 0 means that there is none.
+func (v *View) Policy() PolicyDoc { return v.policy }
+
+// RevocationVersion grows with every change of the revocation list.
+func (v *View) RevocationVersion() uint64 { return v.revVersion }
+
+// Revocations lists the revocation list, sorted by kind, issuer and value. The caller owns the slice.
+func (v *View) Revocations() []Revocation {
+	list := make([]Revocation, 0, v.revocations.Len())
+	it := v.revocations.Root().Iterator()
+	for _, r, ok := it.Next(); ok; _, r, ok = it.Next() {
+		list = append(list, r)
+	}
+	return list
+}

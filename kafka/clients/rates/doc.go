@@ -1,4 +1,0 @@
-// Package rates compares franz-go with the native client on three brokers. It has only a benchmark, for Linux:
-//
-//	go test -C kafka/clients ./rates -bench Rates -benchtime 5x
-package rates

@@ -1,0 +1,97 @@
+package batch
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Expired reports whether the time to live of a record of this batch has ended at nowMs (unix ms). It starts at the
+// append time. The header of the batch decides whether records can expire at all: dead letters are copied unchanged,
+// but the publisher's time to live does not apply to them.
+func (m *Meta) Expired(r *Record, nowMs int64) bool {
+	return m.MinTTLMs > 0 && r.TTL > 0 && nowMs-m.TimeMs >= r.TTL.Milliseconds()
+}
+
+// RemoveExpired removes from b the batches in which every record has expired at nowMs, and those that were moved here
+// from a topic for which unwanted returns true (nil = none). b must hold complete batches; it is changed in place. A
+// batch with one live record stays complete. records counts what is left. Damaged bytes are an error.
+func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (left []byte, records uint32, err error) {
+	rest, kept := b, 0
+	for len(rest) > 0 {
+		size, count, drop, err := droppable(rest, nowMs, unwanted)
+		if err != nil {
+			return nil, 0, err
+		}
+		if !drop {
+			if at := len(b) - len(rest); at > kept {
+				copy(b[kept:], rest[:size])
+			}
+			kept += size
+			records += count
+		}
+		rest = rest[size:]
+	}
+	return b[:kept], records, nil
+}
+
+// droppable returns the size of the first batch of b and whether to remove it. For most batches the header is enough to
+// decide.
+func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, count uint32, drop bool, err error) {
+	if size, err = sizeOf(b); err != nil {
+		return 0, 0, false, err
+	}
+	m := Batch{}
+	c := codec.NewCursor(b[headerAt:size])
+	compacted := parseHeaderStart(&c, &m.Meta)
+	origin := skipToOrigin(&c)
+	if err := c.Err(); err != nil {
+		return 0, 0, false, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
+	}
+	if len(origin) > 0 && unwanted != nil && unwanted(origin) {
+		return size, m.Count, true, nil
+	}
+	mayExpire := m.MinTTLMs > 0 && nowMs-m.TimeMs >= int64(m.MinTTLMs)
+	if !mayExpire && !compacted {
+		return size, m.Count, false, nil
+	}
+	if _, err := Parse(b, &m); err != nil {
+		return 0, 0, false, err
+	}
+	if !compacted { // a client must see that records were removed, even if none is left
+		drop, err = m.allExpired(nowMs)
+	}
+	return size, m.Len(), drop, err
+}
+
+// skipToOrigin reads a header after parseHeaderStart, up to the topic of its origin; nil = it has none.
+func skipToOrigin(c *codec.Cursor) []byte {
+	c.Str(publisherBytesMax)
+	c.Bin(32)
+	c.Uint()
+	c.Bin(16)
+	c.Uint()
+	c.Uint()
+	if c.Nil() {
+		return nil
+	}
+	c.Array(originFields)
+	return c.Str(topic.MaxBytes)
+}
+
+// allExpired reports whether every record has expired, after the minimum time to live has ended. A compressed batch
+// is judged by its header alone; if it stays, the client skips its expired records.
+func (b *Batch) allExpired(nowMs int64) (bool, error) {
+	if IsCompressed(b.Records) {
+		return b.Flags&SameTTL != 0, nil
+	}
+	var r Record
+	c := Records(b.Records)
+	for c.Next(&r) {
+		if !b.Expired(&r, nowMs) {
+			return false, nil
+		}
+	}
+	return c.Err() == nil, c.Err()
+}

@@ -1,0 +1,49 @@
+package batch
+
+import (
+	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Meta is the header of a stored batch. The broker writes every field; clients cannot set any.
+type Meta struct {
+	Flags         Flags
+	Partition     topic.PartitionID
+	BaseOffset    topic.Offset // of record 0
+	Count         uint32       // of offsets; see Len
+	TimeMs        int64        // append time, unix ms, never decreasing within a partition
+	MinTTLMs      uint64       // shortest time to live; 0 = no record has one
+	Publisher     string       // verified principal
+	SPKI          [32]byte
+	PolicyVersion uint64 // the policy that allowed it
+	Producer      [16]byte
+	Epoch         uint64
+	BaseSequence  uint64 // of record 0
+	Origin        *Origin
+	Removed       Runs // the offsets whose records compaction has removed, counted from BaseOffset
+}
+
+// Origin is where a batch was before the broker moved it. Only dead letters and scheduled records have one.
+type Origin struct {
+	Topic     string
+	Partition uint32
+	Offset    topic.Offset
+	TimeMs    int64
+	Publisher string
+	SPKI      [32]byte
+	Reason    string
+	Count     uint64
+}
+
+// End is the offset after the last record.
+func (m *Meta) End() topic.Offset { return m.BaseOffset + topic.Offset(m.Count) }
+
+// Time is the append time.
+func (m *Meta) Time() time.Time { return time.UnixMilli(m.TimeMs) }
+
+// Limits of header fields.
+const (
+	publisherBytesMax = topic.PrincipalBytesMax
+	reasonBytesMax    = 1024
+)

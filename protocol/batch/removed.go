@@ -1,0 +1,150 @@
+package batch
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Len returns the number of records that compaction has left in the batch.
+func (m *Meta) Len() uint32 { return m.Count - uint32(m.Removed.Len()) }
+
+// Offsets returns the offsets of the batch's records.
+func (m *Meta) Offsets() Offsets { return Offsets{m.Removed.From(m.BaseOffset), m.BaseOffset} }
+
+// Offsets counts through the offsets of a batch, without the removed ones.
+type Offsets struct {
+	removed RunCursor
+	next    topic.Offset
+}
+
+// Next returns the offset of the next record. After the last one it returns the end of the batch.
+func (o *Offsets) Next() topic.Offset {
+	at := o.removed.NextOut(o.next)
+	o.next = at + 1
+	return at
+}
+
+// Each unpacks the batch and passes each record with its offset and encoding to visit, until that returns false.
+func (b *Batch) Each(visit func(at topic.Offset, r *Record, raw []byte) bool) error {
+	if err := b.Unpack(); err != nil {
+		return err
+	}
+	return b.eachOf(b.Records, visit)
+}
+
+// eachOf is Each for a plain blob.
+func (m *Meta) eachOf(blob []byte, visit func(at topic.Offset, r *Record, raw []byte) bool) error {
+	var r Record
+	records, offsets := Records(blob), m.Offsets()
+	for at := offsets.Next(); at < m.End(); at = offsets.Next() {
+		if !records.Next(&r) {
+			return fmt.Errorf("%w: record %d is missing or unreadable", ErrCorrupt, at)
+		}
+		raw := blob[:len(blob)-len(records.Rest())]
+		if blob = records.Rest(); !visit(at, &r, raw) {
+			break
+		}
+	}
+	return nil
+}
+
+// withoutRemoved takes the removed records out of a blob that was compressed, and so has all records. It works in
+// place.
+func (m *Meta) withoutRemoved(blob []byte) ([]byte, error) {
+	if m.Removed == "" {
+		return blob, nil
+	}
+	all, removed, kept := Meta{Count: m.Count}, m.Removed.From(0), blob[:0]
+	err := all.eachOf(blob, func(at topic.Offset, _ *Record, raw []byte) bool {
+		if !removed.Has(at) {
+			kept = append(kept, raw...)
+		}
+		return true
+	})
+	return kept, err
+}
+
+// emptyCountMax is the most offsets of one empty batch.
+const emptyCountMax = math.MaxInt32
+
+// Remover rewrites consecutive batches of a partition without some of their records. Adjacent batches that have no
+// record left become one. Its output is part of the segment format, because all replicas must write the same bytes.
+// That is why it never compresses: a compressed blob stays whole until its remaining records are smaller without it.
+type Remover struct {
+	// NextRemoved returns the first offset to remove from at on. Calls have ascending offsets.
+	NextRemoved func(at topic.Offset) topic.Offset
+
+	empty   Meta  // not written yet; Count 0 = none
+	version uint8 // of the last batch that went into empty
+}
+
+// Append appends the rewritten form of stored batches. Call Flush after the last ones.
+func (w *Remover) Append(dst, batches []byte) (_ []byte, err error) {
+	var b Batch
+	for len(batches) > 0 {
+		if batches, err = Parse(batches, &b); err != nil {
+			return nil, err
+		}
+		before := b.Removed
+		if w.NextRemoved(b.BaseOffset) < b.End() {
+			if err := w.remove(&b); err != nil {
+				return nil, err
+			}
+		}
+		switch {
+		case b.Len() == 0:
+			dst = w.addEmpty(dst, &b.Meta)
+			w.version = b.Version()
+		case b.Removed == before:
+			dst = append(w.Flush(dst), b.Raw...)
+		default:
+			dst = AppendVersion(w.Flush(dst), b.Version(), &b.Meta, b.Records)
+		}
+	}
+	return dst, nil
+}
+
+// remove changes b.Removed and b.Records.
+func (w *Remover) remove(b *Batch) error {
+	var kept []byte
+	unpacked, removed, next := *b, RunBuilder{Base: b.BaseOffset}, b.BaseOffset
+	err := unpacked.Each(func(at topic.Offset, _ *Record, raw []byte) bool {
+		if w.NextRemoved(at) != at {
+			removed.Add(next, at)
+			kept, next = append(kept, raw...), at+1
+		}
+		return true
+	})
+	removed.Add(next, b.End())
+	if b.Removed = removed.Runs(); len(kept) <= len(b.Records) {
+		b.Records = kept
+	}
+	return err
+}
+
+// addEmpty adds a batch to the empty one. That gets the latest time, so times still never decrease.
+func (w *Remover) addEmpty(dst []byte, m *Meta) []byte {
+	if m.BaseOffset != w.empty.End() || uint64(w.empty.Count)+uint64(m.Count) > emptyCountMax {
+		dst = w.Flush(dst)
+	}
+	if w.empty.Count == 0 {
+		w.empty = Meta{Partition: m.Partition, BaseOffset: m.BaseOffset}
+	}
+	w.empty.Count, w.empty.TimeMs = w.empty.Count+m.Count, m.TimeMs
+	return dst
+}
+
+// Flush appends the empty batch that Append has held back, if there is one.
+func (w *Remover) Flush(dst []byte) []byte {
+	if w.empty.Count == 0 {
+		return dst
+	}
+	var all RunBuilder
+	all.Add(0, topic.Offset(w.empty.Count))
+	w.empty.Removed = all.Runs()
+	dst = AppendVersion(dst, w.version, &w.empty, nil)
+	w.empty.Count = 0
+	return dst
+}

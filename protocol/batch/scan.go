@@ -1,0 +1,118 @@
+package batch
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// Flags tell readers what a batch contains, so that they need not decode its records.
+type Flags uint8
+
+// Flags. All others are invalid until a version defines them.
+const (
+	HasKeys Flags = 1 << iota
+	HasTTL
+	SameTTL // the blob came compressed, and all its records have the minimum time to live
+)
+
+// KnownFlags are the flags of this version.
+const KnownFlags = HasKeys | HasTTL | SameTTL
+
+// Info is the result of Scan.
+type Info struct {
+	Count    uint32
+	Flags    Flags
+	MinTTLMs uint64 // the shortest time to live in it; 0 = no record has one
+	Keys     uint32 // how many records have a key; commands do not carry this
+}
+
+// Scan validates a blob from a client, plain or compressed: complete records within lim, and headers with valid names.
+// The limits apply to the unpacked records. The error is a *LimitError or *FormatError. For a valid plain blob it
+// allocates nothing.
+func Scan(blob []byte, lim Limits) (Info, error) {
+	switch size := UnpackedLen(blob); {
+	case size == 0:
+		return Info{}, &FormatError{"the blob has no record", codec.ErrShort}
+	case size > lim.Bytes:
+		return Info{}, &LimitError{"batch bytes", size, lim.Bytes}
+	case IsCompressed(blob):
+		return scanCompressed(blob, &lim)
+	}
+	return scanPlain(blob, &lim)
+}
+
+func scanPlain(blob []byte, lim *Limits) (info Info, _ error) {
+	c := codec.NewCursor(blob)
+	for c.More() {
+		if int(info.Count) == lim.Records {
+			return info, &LimitError{"batch records", int(info.Count) + 1, lim.Records}
+		}
+		if err := info.scanRecord(&c, lim); err != nil {
+			return info, err
+		}
+		info.Count++
+	}
+	return info, nil
+}
+
+// scanRecord checks the next record and adds it to info.
+func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
+	start := c.Off()
+	timed := beginRecord(c)
+	if key := binOrNil(c); key != nil {
+		if len(key) > lim.KeyBytes {
+			return &LimitError{"key bytes", len(key), lim.KeyBytes}
+		}
+		info.Flags |= HasKeys
+		info.Keys++
+	}
+	if !c.Nil() {
+		if err := scanHeaders(c, lim); err != nil {
+			return err
+		}
+	}
+	binOrNil(c)
+	if !c.Nil() {
+		info.addTTL(c)
+	}
+	if timed {
+		c.Int()
+	}
+	if err := c.Err(); err != nil {
+		return &FormatError{fmt.Sprintf("record %d", info.Count), err}
+	}
+	if n := c.Off() - start; n > lim.RecordBytes {
+		return &LimitError{"record bytes", n, lim.RecordBytes}
+	}
+	return nil
+}
+
+// addTTL reads a time to live. 0 is invalid, because "none" is encoded as nil.
+func (info *Info) addTTL(c *codec.Cursor) {
+	ttl := c.UintMax(ttlMsMax)
+	if ttl == 0 {
+		c.Fail(codec.ErrRange)
+		return
+	}
+	if info.MinTTLMs == 0 || ttl < info.MinTTLMs {
+		info.MinTTLMs = ttl
+	}
+	info.Flags |= HasTTL
+}
+
+// scanHeaders checks a record's headers.
+func scanHeaders(c *codec.Cursor, lim *Limits) error {
+	n := beginHeaders(c)
+	if n > lim.HeaderCount {
+		return &LimitError{"headers", n, lim.HeaderCount}
+	}
+	bytes := 0
+	for range n {
+		bytes += len(c.Str(lim.Bytes)) + len(binOrNil(c))
+	}
+	if bytes > lim.HeaderBytes {
+		return &LimitError{"header bytes", bytes, lim.HeaderBytes}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package browsertest
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/pagetest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
+)
+
+// TestInChromium uses the page through the proxy, as a person would.
+func TestInChromium(t *testing.T) {
+	b := newBrowser(t)
+	s := pagetest.Start(t, webtest.Options{})
+	s.Publish("orders.eu", append(pagetest.Orders(3), hostile())...)
+	s.Group("billing", "orders.eu", "")
+	s.Reject("billing", pagetest.Attack)
+	p := s.Proxy("ops")
+	b.open(p.OneTimeURL())
+	b.audit("overview", nil)
+	findTopicByKeyboard(b, s)
+	readRecords(b, s)
+	changePolicy(b)
+	comeFromAnotherPort(b, p.URL())
+	replayWithoutScript(b, p.URL())
+}
+
+func hostile() client.Record {
+	attack := []byte(pagetest.Attack + "\u202e" + strings.Repeat("W", 200))
+	return client.Record{Key: attack, Body: attack, Headers: client.Headers{{Name: pagetest.Attack, Value: attack}}}
+}
+
+func findTopicByKeyboard(b *browser, s *pagetest.Site) {
+	b.press("?")
+	b.check(`$("#keys").checkVisibility()`)
+	b.load(chromedp.KeyEvent("2"))
+	b.pressSlash()
+	b.load(chromedp.KeyEvent("ord" + kb.Enter))
+	b.press("j")
+	s.Topic("orders.asia", client.TopicSpec{}) // it would take the place of the row that has the focus
+	b.check(`await update() && document.activeElement.textContent === "orders.eu"`)
+	b.pressSlash()
+	b.check(`await update() && all(".row").length === 2 && document.activeElement.value === "ord"`)
+	b.load(chromedp.KeyEvent(kb.Escape + "jj" + kb.Enter))
+}
+
+func readRecords(b *browser, s *pagetest.Site) {
+	b.press("j" + kb.Enter)
+	b.await("#panel .body", pagetest.Attack)
+	b.audit("hostile record", nil)
+	b.press("j")
+	b.await("#panel .json", `"id": 2`)
+	b.audit("record", nil)
+	s.Publish("orders.eu", pagetest.Orders(2)...)
+	b.await("#new", "2 new records")
+	b.press(kb.Escape)
+	b.check(`all(".row").length === 4 && document.activeElement.textContent === "2" && !panel.checkVisibility()`)
+	b.load(click("#new a"))
+	b.check(`all(".row").length === 6`)
+}
+
+func changePolicy(b *browser) {
+	b.load(chromedp.KeyEvent("5"))
+	b.load(click("[href=draft]"))
+	b.check(`$("textarea").value = $("textarea").value.replace("consume, manage]", "manage, consume]")`)
+	b.load(click("#check"))
+	b.load(chromedp.SendKeys(chromedp.CSS("[name=resource]"), "a"+kb.Enter)) // Enter asks, and does not apply
+	b.check(`$("#answer").textContent.includes("manage, consume]")`)
+	b.do(click("[href='#L5']"))
+	b.check(`getSelection().toString().trim() === "- {verbs: [observe, admin]}"`)
+	b.audit("draft", nil)
+	b.load(click("[name=apply]"))
+	b.check(`$("main h2").textContent === "Version 2"`)
+}
+
+func comeFromAnotherPort(b *browser, url string) {
+	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `<!doctype html><form method="post" action="%sdraft"><button>Win</button></form>`, url)
+	}))
+	defer other.Close()
+	b.open(other.URL)
+	b.load(click("button"))
+	b.check(`document.body.innerText.includes("other sites may not use this proxy")`)
+}
+
+func replayWithoutScript(b *browser, url string) {
+	b.must(chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled,
+		emulation.SetScriptExecutionDisabledParams{Value: true}))
+	b.open(url + "group?name=billing")
+	b.audit("group", nil)
+	b.load(click("#dead .row"))
+	b.load(click("[href$=replay]"))
+	b.load(click("button.primary"))
+	b.check(`typeof update === "undefined" && document.body.innerText.includes("Replayed 1 record.")`)
+}

@@ -1,0 +1,91 @@
+//go:build cgo
+
+// Confluent is the driver for confluent-kafka-go, which contains a current librdkafka.
+package main
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
+)
+
+func main() {
+	driver.Run(map[string]func(driver.Job) error{driver.Produce: produce, driver.Consume: read, driver.Join: read,
+		driver.Transact: transact})
+}
+
+func config(job driver.Job) *kafka.ConfigMap {
+	c := kafka.ConfigMap{"go.events.channel.size": 1000}
+	for key, value := range job.Librdkafka {
+		c[key] = value
+	}
+	return &c
+}
+
+func produce(job driver.Job) error {
+	p, err := kafka.NewProducer(config(job))
+	if err != nil {
+		return err
+	}
+	var printer, unanswered sync.WaitGroup
+	defer printer.Wait()
+	defer p.Close()
+	printer.Go(func() {
+		for event := range p.Events() {
+			switch e := event.(type) {
+			case *kafka.Message:
+				driver.PrintAnswer(e.Opaque.(int), int64(e.TopicPartition.Offset), e.TopicPartition.Error)
+				unanswered.Done()
+			case kafka.Error:
+				driver.PrintError(e)
+			}
+		}
+	})
+	for number, r := range driver.Input() {
+		unanswered.Add(1)
+		err := p.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &job.Topic}, Key: r.Key,
+			Value: r.Value, Headers: driver.Headers[kafka.Header](r.Headers), Timestamp: time.UnixMilli(r.TimeMs),
+			Opaque: number}, nil)
+		if err != nil {
+			return err
+		}
+	}
+	unanswered.Wait()
+	return nil
+}
+
+func read(job driver.Job) error {
+	c, err := kafka.NewConsumer(config(job))
+	if err != nil {
+		return err
+	}
+	if job.Action == driver.Join {
+		err = c.Subscribe(job.Topic, nil)
+	} else {
+		err = c.Assign([]kafka.TopicPartition{{Topic: &job.Topic, Offset: kafka.OffsetBeginning}})
+	}
+	if err != nil {
+		return err
+	}
+	for {
+		m, err := c.ReadMessage(-1)
+		if err != nil {
+			driver.PrintError(err)
+			continue
+		}
+		driver.PrintRead(m.TopicPartition.Partition, int64(m.TopicPartition.Offset), driver.Record{Key: m.Key,
+			Value: m.Value, Headers: driver.Headers[driver.Header](m.Headers), TimeMs: m.Timestamp.UnixMilli()})
+	}
+}
+
+func transact(job driver.Job) error {
+	p, err := kafka.NewProducer(config(job))
+	if err != nil {
+		return err
+	}
+	return p.InitTransactions(context.Background())
+}

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/IBM/sarama"
+
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
+)
+
+func saramaConfig(job driver.Job) *sarama.Config {
+	c := sarama.NewConfig()
+	c.Net.TLS.Enable, c.Net.TLS.Config = true, tlsConfig(job)
+	c.Net.DialTimeout, c.Net.ReadTimeout, c.Net.WriteTimeout = driver.Timeout, driver.Timeout, driver.Timeout
+	c.Net.MaxOpenRequests = 1
+	c.Metadata.Retry.Max, c.Producer.Retry.Max = driver.Retries, driver.Retries
+	c.Producer.RequiredAcks, c.Producer.Idempotent = sarama.WaitForAll, job.Idempotent
+	c.Producer.Return.Successes = true
+	c.Consumer.Offsets.Initial, c.Consumer.Offsets.AutoCommit.Interval = sarama.OffsetOldest, driver.Interval
+	c.Consumer.Group.Session.Timeout, c.Consumer.Group.Heartbeat.Interval = driver.SessionTimeout, driver.Interval
+	return c
+}
+
+func saramaProduce(job driver.Job) error {
+	config := saramaConfig(job)
+	if err := config.Producer.Compression.UnmarshalText([]byte(job.Compression)); err != nil {
+		return err
+	}
+	p, err := sarama.NewAsyncProducer(job.Brokers, config)
+	if err != nil {
+		return err
+	}
+	var unanswered sync.WaitGroup
+	go func() {
+		for m := range p.Successes() {
+			driver.PrintAnswer(m.Metadata.(int), m.Offset, nil)
+			unanswered.Done()
+		}
+	}()
+	go func() {
+		for e := range p.Errors() {
+			driver.PrintAnswer(e.Msg.Metadata.(int), 0, e.Err)
+			unanswered.Done()
+		}
+	}()
+	for number, r := range driver.Input() {
+		m := &sarama.ProducerMessage{Topic: job.Topic, Key: sarama.ByteEncoder(r.Key), Value: sarama.ByteEncoder(r.Value),
+			Timestamp: time.UnixMilli(r.TimeMs), Metadata: number}
+		for _, h := range r.Headers {
+			m.Headers = append(m.Headers, sarama.RecordHeader{Key: []byte(h.Key), Value: h.Value})
+		}
+		unanswered.Add(1)
+		p.Input() <- m
+	}
+	unanswered.Wait() // an idempotent producer that is closed drops the batches that it would retry
+	return p.Close()
+}
+
+func saramaConsume(job driver.Job) error {
+	c, err := sarama.NewConsumer(job.Brokers, saramaConfig(job))
+	if err != nil {
+		return err
+	}
+	for retry := time.Tick(driver.Interval); ; <-retry { // sarama leaves it to the program to wait for an election here
+		partition, err := c.ConsumePartition(job.Topic, 0, sarama.OffsetOldest)
+		if err != nil {
+			driver.PrintError(err)
+			continue
+		}
+		for m := range partition.Messages() {
+			saramaPrint(m)
+		}
+		return nil
+	}
+}
+
+func saramaJoin(job driver.Job) error {
+	group, err := sarama.NewConsumerGroup(job.Brokers, job.Topic, saramaConfig(job))
+	if err != nil {
+		return err
+	}
+	for retry := time.Tick(driver.Interval); ; <-retry { // Consume returns at every rebalance
+		driver.PrintError(group.Consume(context.Background(), []string{job.Topic}, saramaMember{}))
+	}
+}
+
+type saramaMember struct{}
+
+func (saramaMember) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (saramaMember) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+
+func (saramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for m := range claim.Messages() {
+		saramaPrint(m)
+		session.MarkMessage(m, "")
+	}
+	return nil
+}
+
+func saramaPrint(m *sarama.ConsumerMessage) {
+	r := driver.Record{Key: m.Key, Value: m.Value, TimeMs: m.Timestamp.UnixMilli()}
+	for _, h := range m.Headers {
+		r.Headers = append(r.Headers, driver.Header{Key: string(h.Key), Value: h.Value})
+	}
+	driver.PrintRead(m.Partition, m.Offset, r)
+}
+
+func saramaTransact(job driver.Job) error {
+	config := saramaConfig(job)
+	config.Producer.Transaction.ID = job.Topic
+	config.Metadata.Retry = sarama.NewConfig().Metadata.Retry
+	p, err := sarama.NewAsyncProducer(job.Brokers, config)
+	if err != nil {
+		return err
+	}
+	return p.BeginTxn()
+}

@@ -1,0 +1,64 @@
+package clients
+
+import (
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
+)
+
+// runFailover kills the leader once, while every client produces and consumes.
+func (m *matrix) runFailover(t *testing.T, all []library) {
+	var cells, starting sync.WaitGroup
+	killed := make(chan struct{})
+	defer cells.Wait()
+	defer close(killed)
+	for _, l := range all {
+		starting.Add(1)
+		started := sync.OnceFunc(starting.Done)
+		cells.Go(func() {
+			defer started() // the cell may be skipped or fail
+			m.run(t, l, row{"leader-killed", func(c *cell) { leaderKilled(c, started, killed) }})
+		})
+	}
+	starting.Wait()
+	if err := m.killLeader(t); err != nil {
+		t.Error(err)
+	}
+}
+
+// killLeader pauses the followers for the leader's last records. The followers find these in their sockets and commit
+// them, but nobody acknowledges them, so producers repeat records that are in the log.
+func (m *matrix) killLeader(t *testing.T) error {
+	leader, err := m.cluster.Leader(beforeTimeout(t), m.native)
+	if err != nil {
+		return err
+	}
+	for _, n := range m.cluster.Nodes {
+		if n != leader {
+			if err := n.Signal(syscall.SIGSTOP); err != nil {
+				return err
+			}
+			defer n.Signal(syscall.SIGCONT)
+		}
+	}
+	<-time.After(10 * pace) // the length of the fault: the test holds for any
+	leader.Kill()
+	return nil
+}
+
+func leaderKilled(c *cell, started func(), killed chan struct{}) {
+	c.create(c.topic, 1)
+	job := driver.Job{Action: driver.Produce, Idempotent: c.library.hasIdempotence()}
+	producer, consumer := c.start("producer", job, plain(0)), c.consumer()
+	c.produceUntil(producer, "a record was acknowledged and read", func() bool {
+		return producer.count(driver.Answer) > 0 && consumer.count(driver.Read) > 0
+	})
+	started()
+	c.produceUntil(producer, "the leader was killed", func() bool { return closed(killed) })
+	sent := len(producer.sent)
+	c.produceUntil(producer, "the new leader answered", func() bool { return producer.count(driver.Answer) > sent })
+	c.finish(producer, consumer, plain(-1))
+}

@@ -1,0 +1,123 @@
+package clients
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/brokers"
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
+)
+
+// library is a Kafka client: a column of the matrix.
+type library struct {
+	name    string
+	command []string          // the driver
+	lacks   map[string]string // the cells that the client cannot do with any broker, and why
+	missing string            // the Debian packages to install, if this machine cannot run the client
+	rereads bool              // it reads only in a group, so after an error it goes back to the committed offset
+}
+
+// python is the interpreter that sees Debian's packages.
+const python = "/usr/bin/python3"
+
+// libraries builds the drivers.
+func libraries(t *testing.T) []library {
+	dir := t.TempDir()
+	purego := filepath.Join(dir, "purego")
+	brokers.Go(t, nil, "build", "-ldflags=-s -w", "-o", dir, "./driver/purego")
+	gcc := unlessRuns("gcc", "gcc", "--version")
+	if gcc == "" {
+		brokers.Go(t, []string{"CGO_ENABLED=1"}, "build", "-ldflags=-s -w", "-o", dir, "./driver/confluent")
+	}
+	return []library{
+		{name: kcat, missing: unlessRuns("kcat", kcat, "-V"),
+			lacks: map[string]string{"timestamp": "kcat cannot set a timestamp"}},
+		{name: "confluent-kafka-python", command: []string{python, "-B", "driver/python/confluent.py"},
+			missing: unlessRuns("python3-confluent-kafka", python, "-c", "import confluent_kafka")},
+		{name: "kafka-python", command: []string{python, "-B", "driver/python/kafka_python.py"},
+			missing: unlessRuns("python3-kafka python3-snappy python3-lz4 python3-zstandard",
+				python, "-c", "import kafka, snappy, lz4, zstandard"),
+			lacks: map[string]string{
+				"idempotent":      "kafka-python 2.0 has no idempotent producer",
+				"denied-metadata": "kafka-python 2.0 drops the error of its only topic and waits for max_block_ms",
+				"transaction":     "kafka-python 2.0 has no transactions",
+				"null-header":     "kafka-python 2.0 refuses to send a header without a value"}},
+		{name: "franz-go", command: []string{purego, "franz-go"}},
+		{name: "sarama", command: []string{purego, "sarama"}},
+		{name: "kafka-go", command: []string{purego, "kafka-go"},
+			lacks: map[string]string{
+				"idempotent":      "the Writer of kafka-go is not idempotent",
+				"empty-value":     "the Reader of kafka-go returns nil for an empty value",
+				"denied-metadata": "the Writer of kafka-go reports a topic that it may not see as unknown",
+				"transaction":     "the Writer of kafka-go has no transactions"}},
+		{name: "confluent-kafka-go", command: []string{filepath.Join(dir, "confluent")}, missing: gcc},
+	}
+}
+
+// optionalLibraries are the clients that neither Debian nor Go provides. The environment says where they are.
+func optionalLibraries(t *testing.T) (list []library) {
+	if classpath := os.Getenv("KAFKA_CLASSPATH"); classpath != "" {
+		dir := t.TempDir()
+		out, err := exec.Command("javac", "-cp", classpath, "-d", dir, "driver/java/Driver.java").CombinedOutput()
+		if err != nil {
+			t.Fatalf("javac: %v\n%s", err, out)
+		}
+		list = append(list, library{name: "java", command: []string{"java", "-cp", dir + ":" + classpath, "Driver"}})
+	}
+	if modules := os.Getenv("KAFKA_NODE_PATH"); modules != "" {
+		const codec = "KafkaJS only has gzip"
+		list = append(list, library{name: "kafkajs", rereads: true,
+			command: []string{"env", "NODE_PATH=" + modules, "node", "driver/node/driver.js"},
+			lacks: map[string]string{"snappy": codec, "lz4": codec, "zstd": codec,
+				"null-header": "KafkaJS cannot send a header without a value",
+				"transaction": "KafkaJS retries every error of FindCoordinator and then reports one of its own"}})
+	}
+	return list
+}
+
+// unlessRuns returns packages if the command fails.
+func unlessRuns(packages, command string, args ...string) string {
+	if exec.Command(command, args...).Run() != nil {
+		return packages
+	}
+	return ""
+}
+
+func (l library) hasIdempotence() bool { return l.lacks["idempotent"] == "" }
+
+// need skips a cell that the client cannot run. In CI no client may be missing.
+func (l library) need(t *testing.T, cell string) {
+	switch {
+	case l.lacks[cell] != "":
+		t.Skip(l.lacks[cell])
+	case l.missing != "" && os.Getenv("CI") != "":
+		t.Fatalf(".ci/run must install %s", l.missing)
+	case l.missing != "":
+		t.Skipf("needs the Debian packages %s", l.missing)
+	}
+}
+
+// librdkafka returns the properties for a job.
+func librdkafka(job driver.Job) map[string]string {
+	timeout, interval := fmt.Sprint(driver.Timeout.Milliseconds()), fmt.Sprint(driver.Interval.Milliseconds())
+	p := map[string]string{"bootstrap.servers": strings.Join(job.Brokers, ","), "security.protocol": "ssl",
+		"ssl.ca.location": job.CA, "ssl.certificate.location": job.Cert, "ssl.key.location": job.Key,
+		"api.version.request.timeout.ms": timeout}
+	switch job.Action {
+	case driver.Produce:
+		p["compression.codec"], p["enable.idempotence"] = job.Compression, fmt.Sprint(job.Idempotent)
+	case driver.Consume:
+		p["group.id"], p["enable.auto.commit"] = job.Topic, "false" // the libraries need a group even to assign
+	case driver.Join:
+		p["group.id"], p["auto.offset.reset"] = job.Topic, "earliest"
+		p["session.timeout.ms"] = fmt.Sprint(driver.SessionTimeout.Milliseconds())
+		p["heartbeat.interval.ms"], p["auto.commit.interval.ms"] = interval, interval
+	case driver.Transact:
+		p["transactional.id"] = job.Topic
+	}
+	return p
+}

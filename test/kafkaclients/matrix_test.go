@@ -1,0 +1,150 @@
+package clients
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/brokers"
+	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+const matrixPolicy = `
+bindings:
+  - identity: spiffe://test.example/client/native
+    allow:
+      - {verbs: [publish, subscribe, manage], topics: [">"]}
+      - {verbs: [observe, admin]}
+  - identity: "spiffe://test.example/client/*"
+    allow:
+      - {verbs: [publish], topics: ["*", "write-only.*"]}
+      - {verbs: [subscribe], topics: ["*", "read-only.*"]}
+      - {verbs: [consume], topics: ["*"], groups: [">"]}
+`
+
+// row is what every client must be able to do.
+type row struct {
+	name string
+	test func(*cell)
+}
+
+var shortRows = []row{
+	{"produce", roundTrip(driver.Job{}, plain)},
+	{"idempotent", roundTrip(driver.Job{Idempotent: true}, plain)},
+	{"gzip", roundTrip(driver.Job{Compression: "gzip"}, compressible)},
+	{"snappy", roundTrip(driver.Job{Compression: "snappy"}, compressible)},
+	{"lz4", roundTrip(driver.Job{Compression: "lz4"}, compressible)},
+	{"zstd", roundTrip(driver.Job{Compression: "zstd"}, compressible)},
+	{"headers", roundTrip(driver.Job{}, withHeaders)},
+	{"null-header", roundTrip(driver.Job{}, withNullHeader)},
+	{"tombstone", roundTrip(driver.Job{}, tombstone)},
+	{"empty-value", roundTrip(driver.Job{}, emptyValue)},
+	{"timestamp", roundTrip(driver.Job{}, outOfOrder)},
+	{"denied-produce", denied(driver.Produce, "read-only")},
+	{"denied-consume", denied(driver.Consume, "write-only")},
+	{"denied-metadata", denied(driver.Produce, "hidden")},
+	{"transaction", transaction},
+}
+
+var longRows = []row{
+	{"member-killed", memberKilled},
+	{"revoked", revoked},
+}
+
+// TestMatrix runs every row with every client on one cluster. -run Matrix/sarama/zstd chooses cells. The cells mostly
+// wait, so more run at once than t.Parallel would allow.
+func TestMatrix(t *testing.T) {
+	lane.Slow(t)
+	all := append(libraries(t), optionalLibraries(t)...)
+	m := &matrix{cluster: brokers.Start(t, []byte(matrixPolicy))}
+	m.native = m.cluster.Dial(t, nativeName)
+	var cells sync.WaitGroup
+	for _, l := range all {
+		cells.Go(func() { m.run(t, l, shortRows...) })
+		for _, r := range longRows {
+			cells.Go(func() { m.run(t, l, r) })
+		}
+	}
+	cells.Wait()
+	m.runFailover(t, all)
+}
+
+// matrix is what the cells share.
+type matrix struct {
+	cluster *brokers.Cluster
+	native  *client.Client
+}
+
+// cell is one row with one client.
+type cell struct {
+	*testing.T
+	*matrix
+	library library
+	topic   string
+	ctx     context.Context
+	changed chan struct{} // gets a signal when a process of the cell has printed something or ended
+	history *history.Recorder
+}
+
+func (m *matrix) run(t *testing.T, l library, rows ...row) {
+	for _, r := range rows {
+		t.Run(l.name+"/"+r.name, func(t *testing.T) {
+			l.need(t, r.name)
+			r.test(&cell{T: t, matrix: m, library: l, topic: l.name + "-" + r.name, ctx: beforeTimeout(t),
+				changed: make(chan struct{}, 1), history: history.NewRecorder()})
+		})
+	}
+}
+
+// beforeTimeout ends shortly before go test gives up, so that a test that hangs can stop its processes and say why.
+func beforeTimeout(t *testing.T) context.Context {
+	deadline, ok := t.Deadline()
+	if !ok {
+		return t.Context()
+	}
+	ctx, cancel := context.WithDeadline(t.Context(), deadline.Add(-5*time.Second))
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// await waits until the output of the cell's processes meets a condition. It fails if p ends before.
+func (c *cell) await(p *process, what string, condition func() bool) {
+	c.Helper()
+	for ended := p.ended(); !condition(); ended = p.ended() {
+		if ended {
+			c.Fatalf("%s ended before %s", p.name, what)
+		}
+		<-c.changed
+	}
+}
+
+// pace is the time between two records of a steady producer.
+const pace = 20 * time.Millisecond
+
+// produceUntil feeds a producer steadily until a condition holds. kcat reports answers only while it gets input.
+func (c *cell) produceUntil(p *process, what string, condition func() bool) {
+	c.Helper()
+	for next := time.Tick(pace); !condition(); <-next {
+		if p.ended() {
+			c.Fatalf("%s ended before %s", p.name, what)
+		}
+		p.send(plain(len(p.sent)))
+	}
+}
+
+func (c *cell) create(topic string, partitions uint32) {
+	c.Helper()
+	_, err := c.native.Topics().Create(c.ctx, topic, client.TopicSpec{Partitions: partitions})
+	c.must(err)
+}
+
+func (c *cell) must(err error) {
+	c.Helper()
+	if err != nil {
+		c.Fatal(err)
+	}
+}
