@@ -2,14 +2,15 @@ package state
 
 import (
 	"cmp"
+	"encoding/binary"
+	"iter"
 	"slices"
 )
 
 // btreeWidth is the number of keys at which a node is split.
 const btreeWidth = 32
 
-// btree is an ordered map whose copies share their nodes. It holds topics and partitions, of which one entry may change
-// thousands: a radix tree would allocate several nodes for each. The zero value is empty.
+// btree is an ordered map whose copies share their nodes. The zero value is empty.
 //
 // Call freeze before you copy it. A change then copies the nodes on its path once, and the copy of the tree keeps the
 // old ones. Nodes are split when they are full, and removed when they are empty.
@@ -26,6 +27,11 @@ type btreeNode[K cmp.Ordered, V any] struct {
 	keys       []K // shared with older generations, unless it has spare capacity
 	values     []V
 	children   []*btreeNode[K, V]
+}
+
+// pairKey is a key that sorts by a, then by b.
+func pairKey(a, b uint64) string {
+	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), a), b))
 }
 
 func (t *btree[K, V]) freeze() { t.generation++ }
@@ -53,17 +59,37 @@ func (t *btree[K, V]) get(key K) (value V, ok bool) {
 	return value, false
 }
 
-// ascend yields the values from a key on, in order, until yield returns false.
-func (t *btree[K, V]) ascend(from K, yield func(V) bool) {
-	if t.root != nil {
-		t.root.ascend(from, yield)
+// first returns the value of the lowest key from a key on.
+func (t *btree[K, V]) first(from K) (value V, ok bool) {
+	for _, value := range t.entries(from) {
+		return value, true
 	}
+	return value, false
 }
 
-func (n *btreeNode[K, V]) ascend(from K, yield func(V) bool) (more bool) {
+// all yields the values in the order of their keys. No key is below the zero value.
+func (t *btree[K, V]) all() iter.Seq[V] { return t.from(*new(K)) }
+
+// from yields the values from a key on, in order.
+func (t *btree[K, V]) from(key K) iter.Seq[V] {
+	return func(yield func(V) bool) { t.root.ascend(key, func(_ K, v V) bool { return yield(v) }) }
+}
+
+// entries yields keys and values from a key on, in order. The tree must not change meanwhile.
+func (t *btree[K, V]) entries(from K) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { t.root.ascend(from, yield) }
+}
+
+func (n *btreeNode[K, V]) ascend(from K, yield func(K, V) bool) (more bool) {
+	if n == nil {
+		return true
+	}
 	if n.children == nil {
 		i, _ := slices.BinarySearch(n.keys, from)
-		return !slices.ContainsFunc(n.values[i:], func(v V) bool { return !yield(v) })
+		for i < len(n.keys) && yield(n.keys[i], n.values[i]) {
+			i++
+		}
+		return i == len(n.keys)
 	}
 	for _, child := range n.children[n.childFor(from):] {
 		if !child.ascend(from, yield) {
@@ -107,6 +133,13 @@ func (t *btree[K, V]) set(key K, value V) {
 	}
 }
 
+// append sets a key, and reports whether it comes after all others.
+func (t *btree[K, V]) append(key K, value V) bool {
+	_, later := t.first(key)
+	t.set(key, value)
+	return !later
+}
+
 // setIn sets a key below n. If n becomes full, it returns a node with the upper half.
 func (t *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V] {
 	if n.children != nil {
@@ -143,6 +176,17 @@ func (t *btree[K, V]) delete(key K) {
 	t.len--
 	if t.deleteIn(t.own(&t.root), key) {
 		t.root = nil
+	}
+}
+
+// deleteFunc deletes the values that drop selects.
+func (t *btree[K, V]) deleteFunc(drop func(V) bool) {
+	old := *t
+	t.freeze()
+	for key, value := range old.entries(*new(K)) {
+		if drop(value) {
+			t.delete(key)
+		}
 	}
 }
 

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -73,5 +75,40 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 	if !maps.Equal(got, ends) || !slices.Equal(names, slices.Sorted(maps.Keys(ends))) ||
 		v.TopicCount() != len(ends) || v.PartitionCount() != len(ends) {
 		t.Errorf("view %d differs: %d topics, %d partitions, want %d", v.Applied(), len(names), len(got), len(ends))
+	}
+}
+
+// TestEveryTreeOfAViewIsFrozen: a tree that View.freeze forgets would change under its readers.
+func TestEveryTreeOfAViewIsFrozen(t *testing.T) {
+	l, trees := newLog(t, state.Limits{}), 0
+	l.create("t", 1)
+	for field, value := range reflect.ValueOf(l.m.View()).Elem().Fields() {
+		if strings.HasPrefix(field.Type.Name(), "idTable[") {
+			value = value.FieldByName("pages")
+		}
+		if strings.HasPrefix(value.Type().Name(), "btree[") {
+			trees++
+			if value.FieldByName("generation").IsZero() {
+				t.Errorf("View.freeze leaves out %s", field.Name)
+			}
+		}
+	}
+	if trees == 0 {
+		t.Error("found no tree in a view")
+	}
+}
+
+// TestPreviewsDoNotChangeEachOther: a preview of a preview leaves the first as it was.
+func TestPreviewsDoNotChangeEachOther(t *testing.T) {
+	views := []*state.View{state.New(state.Limits{}).View()}
+	for i := range 3 {
+		revoke := &state.Revoke{Entry: state.Revocation{Kind: state.RevokeIdentity, Value: fmt.Sprint("id", i)}}
+		entry := state.AppendCommand(state.AppendEntryHeader(nil, 1), state.Encode(revoke))
+		views = append(views, views[i].PreviewRevocations(state.Limits{}, entry))
+	}
+	for want, v := range views {
+		if got := v.Revocations(); len(got) != want {
+			t.Errorf("preview %d has the revocations %v", want, got)
+		}
 	}
 }

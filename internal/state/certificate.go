@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -85,7 +86,7 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	if v.Revoked(&added[0]) || v.Revoked(&c.Certificate) {
 		return Result{Status: StatusRevoked, Text: RevokedLineage}
 	}
-	known, _ := v.lineages.Get([]byte(added.ID()))
+	known, _ := v.lineages.get(added.ID())
 	if slices.Contains(known, c.Certificate) {
 		return Result{}
 	}
@@ -116,7 +117,7 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 			l = append(l, c)
 		}
 	}
-	full := func() bool { return known == nil && m.next.lineages.Len() >= m.limits.Lineages }
+	full := func() bool { return known == nil && m.next.lineages.len >= m.limits.Lineages }
 	if full() {
 		m.dropExpiredLineages()
 	}
@@ -130,17 +131,17 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 		return Result{Status: StatusLimit, Limit: "certificates", Text: fmt.Sprintf("the cluster keeps track of %d "+
 			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.Lineages)}
 	}
-	m.next.lineages, _, _ = m.next.lineages.Insert([]byte(l.ID()), l)
+	m.next.lineages.set(l.ID(), l)
 	return Result{}
 }
 
 func (m *Machine) dropExpiredLineages() {
 	kept := func(c Certificate) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
-	m.next.lineages = without(m.next.lineages, func(l Lineage) bool { return !slices.ContainsFunc(l, kept) })
+	m.next.lineages.deleteFunc(func(l Lineage) bool { return !slices.ContainsFunc(l, kept) })
 }
 
 // Lineages yields the lineages in the order of their IDs, beginning at from.
-func (v *View) Lineages(from string) iter.Seq[Lineage] { return ascend(v.lineages, []byte(from)) }
+func (v *View) Lineages(from string) iter.Seq[Lineage] { return v.lineages.from(from) }
 
 // RevokedLineage is the answer to a certificate for which Revoked is true.
 const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
@@ -157,17 +158,21 @@ func (v *View) IdentityRevoked(principal string) bool {
 }
 
 func (v *View) listed(r Revocation) bool {
-	_, ok := v.revocations.Get(r.key())
+	_, ok := v.revocations.get(r.key())
 	return ok
 }
 
-func (v *View) lineageRevoked(c *Certificate) (found bool) {
+func (v *View) lineageRevoked(c *Certificate) bool {
 	prefix := Revocation{Kind: RevokeSerial, Issuer: c.Issuer, Value: lineage.ID(c.Serial)}
-	v.revocations.Root().WalkPrefix(prefix.key(), func(_ []byte, r Revocation) bool {
-		found = lineage.ID(r.Value) == prefix.Value
-		return found
-	})
-	return found
+	for key, r := range v.revocations.entries(prefix.key()) {
+		if !strings.HasPrefix(key, prefix.key()) {
+			break
+		}
+		if lineage.ID(r.Value) == prefix.Value {
+			return true
+		}
+	}
+	return false
 }
 
 // RevokedWith returns the entries that are added together with r. For a key, these are the serial numbers of its

@@ -5,8 +5,6 @@ import (
 	"iter"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -143,23 +141,23 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 			version: format.Checkpoint.At(c.view.clusterVersion)}
 		w.begin(chunkHead)
 		v := c.view
-		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.Len()),
-			uint64(len(c.producers)), uint64(len(c.windows)), uint64(v.members.Len())}))
+		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.len),
+			uint64(len(c.producers)), uint64(len(c.windows)), uint64(v.members.len)}))
 		w.begin(chunkPolicy)
 		w.put(v.policy.item)
 		w.begin(chunkTopics)
 		v.allTopics(func(t *Topic) bool { return w.add(t.item) })
 		c.parts(&w)
 		w.begin(chunkRevocations)
-		addAll(&w, chunkRevocations, ascend(v.revocations, nil), func(r Revocation) itemFields { return r.item })
+		addAll(&w, chunkRevocations, v.revocations.all(), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
-		addAll(&w, chunkMembers, ascend(v.members, nil), func(m Member) itemFields { return m.item })
+		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item })
 		c.tickets(&w)
 		c.groups(&w)
 		c.schedule(&w)
 		addAll(&w, chunkSkipped, slices.Values(v.skipped), func(s Skipped) itemFields { return s.item })
 		c.writeAdvances(&w)
-		addAll(&w, chunkTokens, ascend(v.tokens, nil), func(t *Token) itemFields { return t.fields })
+		addAll(&w, chunkTokens, v.tokens.all(), func(t *Token) itemFields { return t.fields })
 		addAll(&w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
 		c.layout(&w)
 		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
@@ -282,7 +280,7 @@ func (w *chunkWriter) flush() {
 // tombstones and its ticket keys.
 func (c *Checkpoint) OfCluster(id string) *Checkpoint {
 	view := *c.view
-	view.clusterID, view.members = id, iradix.New[Member]()
+	view.clusterID, view.members = id, btree[string, Member]{}
 	view.ticketNumber, view.tickets, view.kafkaAddresses = 0, nil, nil
 	return &Checkpoint{view: &view, producers: c.producers, windows: c.windows, keys: c.keys}
 }

@@ -29,11 +29,13 @@ func (c *Checkpoint) groups(w *chunkWriter) {
 		return
 	}
 	w.begin(chunkGroups)
-	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.Len())), new(uint64(v.cursors.Len()))))
+	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.len)), new(uint64(v.cursors.len))))
 	w.items = 0
 	addAll(w, chunkGroups, v.Groups(""), func(g *Group) itemFields { return g.item })
-	it := v.cursors.Root().Iterator()
-	for key, cur, ok := it.Next(); ok && !w.ended; key, cur, ok = it.Next() {
+	for key, cur := range v.cursors.entries("") {
+		if w.ended {
+			return
+		}
 		cur.items(w, readCursorKey(key))
 	}
 	w.put(numbers(new(uint64(countTag)), &w.items))

@@ -38,9 +38,9 @@ func (r *restorer) scheduled(c *codec.Cursor) error {
 	if !read(c, s.item) {
 		return nil
 	}
-	_, last, hasLast := v.scheduled.Root().Maximum()
-	_, taken := v.scheduledByOffset.Get(idKey(s.At))
-	if r.home == nil || hasLast && s.ID <= last.ID || future(s.ID, v.scheduleID(s.At+1)) || s.At < r.home.low ||
+	_, later := v.scheduled.first(s.ID)
+	_, taken := v.scheduledByOffset.get(s.At)
+	if r.home == nil || later || future(s.ID, v.scheduleID(s.At+1)) || s.At < r.home.low ||
 		s.At >= r.home.next || taken || s.By == "" {
 		return checkpointError("scheduled record %d is out of order, or is not stored in the schedule", s.ID)
 	}

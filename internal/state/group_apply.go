@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"iter"
@@ -17,27 +16,20 @@ type cursorKey struct {
 	group     GroupID
 }
 
-// bytes sorts cursors by partition, so that all cursors of a partition can be deleted at once.
-func (k cursorKey) bytes() []byte {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, 16), uint64(k.partition))
-	return binary.BigEndian.AppendUint64(b, uint64(k.group))
-}
+// inTree sorts cursors by partition, so that all cursors of a partition can be deleted at once.
+func (k cursorKey) inTree() string { return pairKey(uint64(k.partition), uint64(k.group)) }
 
-func readCursorKey(b []byte) cursorKey {
+func readCursorKey(key string) cursorKey {
+	b := []byte(key)
 	return cursorKey{topic.PartitionID(binary.BigEndian.Uint64(b)), GroupID(binary.BigEndian.Uint64(b[8:]))}
 }
 
-// before compares like the bytes of the keys.
-func (k cursorKey) before(o cursorKey) bool {
-	return cmp.Or(cmp.Compare(k.partition, o.partition), cmp.Compare(k.group, o.group)) < 0
-}
-
 // Group looks a group up by name.
-func (v *View) Group(name topic.Name) (*Group, bool) { return v.groups.Get([]byte(name)) }
+func (v *View) Group(name topic.Name) (*Group, bool) { return v.groups.get(name) }
 
 // Groups yields the groups after the name from (exclusive; "" = all), in byte order of their names.
 func (v *View) Groups(from string) iter.Seq[*Group] {
-	return ascend(v.groups, append([]byte(from), 0)) // the lowest key after from
+	return v.groups.from(topic.Name(from + "\x00")) // the lowest key after from
 }
 
 // Cursor returns the position of a group in a partition; ok is false if the partition does not exist. It does not check
@@ -47,7 +39,7 @@ func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	if c, ok = v.cursors.Get(cursorKey{id, g}.bytes()); !ok {
+	if c, ok = v.cursors.get(cursorKey{id, g}.inTree()); !ok {
 		c = &Cursor{} // never touched: from the first record on
 	}
 	return c.above(part.Low), true
@@ -201,7 +193,7 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 		return true
 	})
 	m.forgetDeadLetters(g)
-	m.next.groups, _, _ = m.next.groups.Delete([]byte(g.Name))
+	m.next.groups.delete(g.Name)
 	m.usage.dropGroup(g)
 	e.Change |= ChangedGroups
 	return r
@@ -209,14 +201,13 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 
 // forget drops the cursors of a group in a topic. The cursors of the current entry must be in the view.
 func (m *Machine) forget(g *Group, t *Topic) {
-	txn := m.next.cursors.Txn()
 	for _, id := range t.Partitions {
 		key := cursorKey{id, g.ID}
-		if c, ok := txn.Delete(key.bytes()); ok {
+		if c, ok := m.next.cursors.get(key.inTree()); ok {
+			m.next.cursors.delete(key.inTree())
 			m.usage.forget(key, c)
 		}
 	}
-	m.next.cursors = txn.CommitOnly()
 }
 
 // forgetDeadLetters drops the group's cursors in its dead-letter topic.
@@ -238,7 +229,7 @@ func (m *Machine) group(name topic.Name) (g *Group, r Result, ok bool) {
 }
 
 func (m *Machine) setGroup(g *Group, e *Effects) {
-	m.next.groups, _, _ = m.next.groups.Insert([]byte(g.Name), g)
+	m.next.groups.set(g.Name, g)
 	e.Change |= ChangedGroups
 }
 
@@ -266,7 +257,7 @@ func (m *Machine) peek(g *Group, part *partition) (c *Cursor, known bool) {
 	if c = m.changedCursors[key]; c != nil {
 		return c, true
 	}
-	if c, known = m.next.cursors.Get(key.bytes()); !known {
+	if c, known = m.next.cursors.get(key.inTree()); !known {
 		c = &Cursor{}
 	}
 	return c.above(part.low), known
@@ -289,11 +280,11 @@ func (m *Machine) flushCursors() {
 	if len(m.changedCursors) == 0 {
 		return
 	}
-	txn := m.next.cursors.Txn()
 	for key, c := range m.changedCursors {
-		old, _ := txn.Insert(key.bytes(), c)
+		at := key.inTree()
+		old, _ := m.next.cursors.get(at)
+		m.next.cursors.set(at, c)
 		m.usage.replace(key, old, c)
 	}
-	m.next.cursors = txn.CommitOnly()
 	clear(m.changedCursors)
 }

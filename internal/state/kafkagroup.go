@@ -151,9 +151,7 @@ func (o *CommittedOffset) Lag(p *Partition) uint64 {
 func (g *KafkaGroup) Offset(id topic.PartitionID) (*CommittedOffset, bool) { return g.offsets.get(id) }
 
 // Offsets yields the committed offsets, by partition id.
-func (g *KafkaGroup) Offsets() iter.Seq[*CommittedOffset] {
-	return func(yield func(*CommittedOffset) bool) { g.offsets.ascend(0, yield) }
-}
+func (g *KafkaGroup) Offsets() iter.Seq[*CommittedOffset] { return g.offsets.all() }
 
 // KafkaGroup looks a Kafka group up by name.
 func (v *View) KafkaGroup(name topic.Name) (*KafkaGroup, bool) { return v.kafkaGroups.get(name) }
@@ -163,9 +161,7 @@ func (v *View) KafkaGroupCount() int { return v.kafkaGroups.len }
 
 // KafkaGroups yields the Kafka groups after the name from (exclusive; "" = all), in byte order of their names.
 func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
-	return func(yield func(*KafkaGroup) bool) {
-		v.kafkaGroups.ascend(topic.Name(from), func(g *KafkaGroup) bool { return string(g.Name) == from || yield(g) })
-	}
+	return v.kafkaGroups.from(topic.Name(from + "\x00")) // the lowest key after from
 }
 
 // Expired returns the offsets of a group that have expired at a log time, and whether the whole group has.

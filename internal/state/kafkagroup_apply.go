@@ -119,7 +119,7 @@ func (m *Machine) dropCommittedOffsets(t *Topic) {
 	first, last := slices.Min(t.Partitions), slices.Max(t.Partitions)
 	for g := range m.next.KafkaGroups("") {
 		var dropped []*CommittedOffset
-		g.offsets.ascend(first, func(o *CommittedOffset) bool {
+		g.offsets.from(first)(func(o *CommittedOffset) bool {
 			if m.parts[o.Partition].name == t.Name {
 				dropped = append(dropped, o)
 			}

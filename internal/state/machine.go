@@ -1,11 +1,8 @@
 package state
 
 import (
-	"encoding/binary"
 	"fmt"
 	"sync/atomic"
-
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -52,20 +49,11 @@ func New(l Limits) *Machine {
 		usage:          newUsage(),
 		keys:           newIdempotencyKeys(),
 		next: View{
-			revocations:       iradix.New[Revocation](),
-			tokens:            iradix.New[*Token](),
-			lineages:          iradix.New[Lineage](),
-			members:           iradix.New[Member](),
-			groups:            iradix.New[*Group](),
-			cursors:           iradix.New[*Cursor](),
-			scheduled:         iradix.New[*Scheduled](),
-			due:               iradix.New[*Scheduled](),
-			scheduledByOffset: iradix.New[*Scheduled](),
-			clusterVersion:    format.First,
-			nextPartition:     1,
-			nextIncarnation:   1,
-			nextGroup:         1,
-			segment:           1,
+			clusterVersion:  format.First,
+			nextPartition:   1,
+			nextIncarnation: 1,
+			nextGroup:       1,
+			segment:         1,
 		},
 	}
 	m.producers = newProducers(m.limits)
@@ -144,11 +132,7 @@ func (m *Machine) flush() {
 
 // publishView makes the built view the current one.
 func (m *Machine) publishView() {
-	m.next.topics.freeze()
-	m.next.incarnations.freeze()
-	m.next.parts.freeze()
-	m.next.kafkaGroups.freeze()
-	m.next.nextOffsets.freeze()
+	m.next.freeze()
 	v := m.next
 	m.view.Store(&v)
 }
@@ -156,9 +140,4 @@ func (m *Machine) publishView() {
 func (p *partition) snapshot() *Partition {
 	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low,
 		Cleaning: p.cleaning}
-}
-
-// partitionKey sorts partitions by id.
-func partitionKey(id topic.PartitionID) []byte {
-	return binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(id))
 }

@@ -56,7 +56,7 @@ const (
 
 func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	next := c.Member
-	old, there := m.next.members.Get([]byte(next.Node))
+	old, there := m.next.members.get(next.Node)
 	switch {
 	case next.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -66,7 +66,7 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	case there && old.Disk != "" && old.Disk != next.Disk:
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("node %s joined with another disk: remove it, and join under a new id", next.Node)}
-	case !there && m.next.members.Len() >= membersMax:
+	case !there && m.next.members.len >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -79,13 +79,13 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 }
 
 func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
-	old, there := m.next.members.Get([]byte(c.Node))
+	old, there := m.next.members.get(c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
 	case there && old.Removed:
 		return Result{Status: StatusOK}
-	case !there && m.next.members.Len() >= membersMax:
+	case !there && m.next.members.len >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -97,12 +97,12 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 
 func (m *Machine) putMember(next Member, e *Effects) {
 	next.AtMs = m.next.timeMs
-	m.next.members, _, _ = m.next.members.Insert([]byte(next.Node), next)
+	m.next.members.set(next.Node, next)
 	e.Change |= ChangedMembers
 }
 
 // Member finds a node by id, also one that was removed.
-func (v *View) Member(node string) (Member, bool) { return v.members.Get([]byte(node)) }
+func (v *View) Member(node string) (Member, bool) { return v.members.get(node) }
 
 // Members lists all nodes by id, removed ones included. The caller owns the slice.
-func (v *View) Members() []Member { return slices.Collect(ascend(v.members, nil)) }
+func (v *View) Members() []Member { return slices.Collect(v.members.all()) }

@@ -12,7 +12,8 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 			m := &Machine{limits: l.withDefaults(), next: *v}
 			m.next.timeMs = max(m.next.timeMs, in.timeMs)
 			m.command(cmd, &Effects{})
-			v = &m.next
+			m.publishView()
+			v = m.View()
 		}
 	}
 	return v

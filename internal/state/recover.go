@@ -35,7 +35,7 @@ func IsRecovery(b []byte) bool {
 }
 
 func (m *Machine) onRecover(c *Recover, e *Effects) Result {
-	own, there := m.next.members.Get([]byte(c.Node))
+	own, there := m.next.members.get(c.Node)
 	switch {
 	case c.Cluster == "" || c.Node == "" || c.Cluster == c.From:
 		return Result{Status: StatusInvalid, Text: "a recovery needs a node and a new cluster id"}
@@ -46,7 +46,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 			Text: fmt.Sprintf("node %s was removed; its id cannot be used again", c.Node)}
 	}
 	lost, unknown := m.lost(c)
-	if m.next.members.Len()+unknown > membersMax {
+	if m.next.members.len+unknown > membersMax {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -68,7 +68,7 @@ func (m *Machine) lost(c *Recover) (list []Member, unknown int) {
 		}
 	}
 	for _, node := range c.Lost {
-		_, known := m.next.members.Get([]byte(node))
+		_, known := m.next.members.get(node)
 		if known || node == "" || node == c.Node ||
 			slices.ContainsFunc(list, func(o Member) bool { return o.Node == node }) {
 			continue

@@ -7,8 +7,6 @@ import (
 	"math"
 	"slices"
 
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
-
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -32,7 +30,6 @@ type restorer struct {
 	lastKeyNode string          // of the last encryption key
 	groups      *restoredGroups // nil = none yet
 	home        *partition      // partition of the schedule; nil = none
-	cursors     *iradix.Txn[*Cursor]
 	producer    *producer
 }
 
@@ -43,7 +40,6 @@ type optionalCounts struct{ nodeKeys, ticketKeys, groups, cursors, scheduled uin
 // inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them.
 func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	r := &restorer{m: New(l), homes: map[topic.PartitionID]*partition{}}
-	r.cursors = r.m.next.cursors.Txn()
 	var newer error
 	for b, err := range chunks {
 		if err != nil {
@@ -233,7 +229,7 @@ func (r *restorer) revocation(c *codec.Cursor) error {
 	if !read(c, v.item) {
 		return nil
 	}
-	if reason := v.problem(); reason != "" || !appendTo(&r.m.next.revocations, v.key(), v) {
+	if reason := v.problem(); reason != "" || !r.m.next.revocations.append(v.key(), v) {
 		return checkpointError("revocation of %q: %s; or it is out of order", v.Value, reason)
 	}
 	return nil
@@ -282,7 +278,7 @@ func (r *restorer) window(c *codec.Cursor) error {
 
 func (r *restorer) member(c *codec.Cursor) error {
 	var m Member
-	if read(c, m.item) && !appendTo(&r.m.next.members, []byte(m.Node), m) {
+	if read(c, m.item) && (m.Node == "" || !r.m.next.members.append(m.Node, m)) {
 		return checkpointError("node %q is out of order", m.Node)
 	}
 	return nil
@@ -308,7 +304,6 @@ func (r *restorer) end() error {
 		return err
 	}
 	v := &r.m.next
-	v.cursors = r.cursors.CommitOnly()
 	for id, part := range r.m.parts {
 		v.parts.set(id, part.snapshot())
 		v.nextOffsets.set(id, part.next)
@@ -326,13 +321,13 @@ func (r *restorer) checkCounts(v *View) error {
 	}{
 		{"topics", uint64(v.topics.len), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
 		{"partitions of topics", uint64(len(r.homes)), r.want.parts},
-		{"revocations", uint64(v.revocations.Len()), r.want.revocations},
+		{"revocations", uint64(v.revocations.len), r.want.revocations},
 		{"producers", uint64(len(ps.byKey)), r.want.producers}, {"windows", uint64(ps.windows.all), r.want.windows},
-		{"nodes", uint64(v.members.Len()), r.want.members},
+		{"nodes", uint64(v.members.len), r.want.members},
 		{"keys of nodes", uint64(len(v.membersWithKeys())), r.wantOptional.nodeKeys},
 		{"ticket keys", uint64(len(v.tickets)), r.wantOptional.ticketKeys},
-		{"groups", uint64(v.groups.Len()), r.wantOptional.groups},
-		{"cursors", uint64(v.cursors.Len()), r.wantOptional.cursors},
+		{"groups", uint64(v.groups.len), r.wantOptional.groups},
+		{"cursors", uint64(v.cursors.len), r.wantOptional.cursors},
 		{"scheduled records", uint64(v.ScheduleCount()), r.wantOptional.scheduled},
 	} {
 		if count.got != count.want {

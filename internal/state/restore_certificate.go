@@ -6,7 +6,7 @@ import (
 
 func (r *restorer) token(c *codec.Cursor) error {
 	t := new(Token)
-	if read(c, t.fields) && !appendTo(&r.m.next.tokens, t.Hash[:], t) {
+	if read(c, t.fields) && !r.m.next.tokens.append(string(t.Hash[:]), t) {
 		return checkpointError("the token of %q is out of order", t.Principal)
 	}
 	return nil
@@ -14,7 +14,7 @@ func (r *restorer) token(c *codec.Cursor) error {
 
 func (r *restorer) lineage(c *codec.Cursor) error {
 	var l Lineage
-	if read(c, l.fields) && (!l.valid() || !appendTo(&r.m.next.lineages, []byte(l.ID()), l)) {
+	if read(c, l.fields) && (!l.valid() || !r.m.next.lineages.append(l.ID(), l)) {
 		return checkpointError("a lineage of %d certificates is invalid or out of order", len(l))
 	}
 	return nil

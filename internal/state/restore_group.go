@@ -69,7 +69,7 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 	}
 	at := r.groups
 	if !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil || at.cursor != nil ||
-		!appendTo(&r.m.next.groups, []byte(g.Name), g) {
+		!r.m.next.groups.append(g.Name, g) {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
 	at.ids[g.ID] = g
@@ -84,12 +84,11 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 	at, part := r.groups, r.m.parts[key.partition]
 	g := at.ids[key.group]
 	if part == nil || g == nil || !g.Spec.Matches(part.name) && part.name != g.Spec.DeadLetterTopic() ||
-		cur.AckFloor > part.next || !at.lastKey.before(key) {
+		cur.AckFloor > part.next || !r.m.next.cursors.append(key.inTree(), cur) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
 	at.lastKey, at.cursor, at.settled = key, cur, cur.AckFloor
-	r.cursors.Insert(key.bytes(), cur)
 	return nil
 }
 

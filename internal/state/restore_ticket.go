@@ -32,7 +32,7 @@ func (r *restorer) nodeKey(c *codec.Cursor) error {
 		return checkpointError("a key of node %q, which is not there, or it is out of order", k.Node)
 	}
 	r.lastKeyNode, m.EncryptionKey = k.Node, k.Key
-	v.members, _, _ = v.members.Insert([]byte(k.Node), m)
+	v.members.set(k.Node, m)
 	return nil
 }
 

@@ -50,20 +50,20 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 		return Result{Status: StatusInvalid, Version: m.next.revVersion, Text: reason}
 	}
 	key := c.Entry.key()
-	_, there := m.next.revocations.Get(key)
+	_, there := m.next.revocations.get(key)
 	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
 	switch {
 	case there == !c.Remove:
 		return Result{Status: StatusOK, Version: m.next.revVersion}
 	case c.Remove:
-		m.next.revocations, _, _ = m.next.revocations.Delete(key)
-	case m.next.revocations.Len()+len(added) > m.limits.Revocations:
+		m.next.revocations.delete(key)
+	case m.next.revocations.len+len(added) > m.limits.Revocations:
 		return Result{Status: StatusLimit, Version: m.next.revVersion,
 			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
 	default:
 		for _, r := range added {
 			r.By, r.AtMs = c.By, m.next.timeMs
-			m.next.revocations, _, _ = m.next.revocations.Insert(r.key(), r)
+			m.next.revocations.set(r.key(), r)
 		}
 	}
 	m.next.revVersion++
@@ -94,13 +94,7 @@ func (r *Revocation) problem() string {
 
 // key orders the list by kind, issuer and value. An issuer has no byte 0 (see problem), so two
 // entries never share a key.
-func (r *Revocation) key() []byte {
-	key := make([]byte, 0, 2+len(r.Issuer)+len(r.Value))
-	key = append(key, byte(r.Kind))
-	key = append(key, r.Issuer...)
-	key = append(key, 0)
-	return append(key, r.Value...)
-}
+func (r *Revocation) key() string { return string([]byte{byte(r.Kind)}) + r.Issuer + "\x00" + r.Value }
 
 // isHex reports whether s is a non-empty run of lower-case hexadecimal digits.
 func isHex(s string) bool { return s != "" && strings.Trim(s, "0123456789abcdef") == "" }

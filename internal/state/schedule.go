@@ -1,7 +1,6 @@
 package state
 
 import (
-	"encoding/binary"
 	"fmt"
 	"iter"
 	"math"
@@ -138,21 +137,21 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 }
 
 // ScheduleCount is the number of scheduled records.
-func (v *View) ScheduleCount() int { return v.scheduled.Len() }
+func (v *View) ScheduleCount() int { return v.scheduled.len }
 
 // ScheduledRecord finds a scheduled record by id.
 func (v *View) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
-	return v.scheduled.Get(idKey(id))
+	return v.scheduled.get(id)
 }
 
 // Schedule yields the scheduled records from an id on.
 func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
-	return ascend(v.scheduled, idKey(from))
+	return v.scheduled.from(from)
 }
 
 // Due returns up to most records to publish at a time, the earliest first.
 func (v *View) Due(nowMs int64, most int) (list []*Scheduled) {
-	for s := range ascend(v.due, nil) {
+	for s := range v.due.all() {
 		if s.NextMs > nowMs || len(list) == most {
 			break
 		}
@@ -169,33 +168,29 @@ func (v *View) SchedulePartition() topic.PartitionID {
 	return 0
 }
 
-func idKey(id topic.Offset) []byte { return binary.BigEndian.AppendUint64(nil, uint64(id)) }
-
 // dueKey sorts by time, then by id.
-func (s *Scheduled) dueKey() []byte {
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(s.NextMs)), uint64(s.ID))
-}
+func (s *Scheduled) dueKey() string { return pairKey(uint64(s.NextMs), uint64(s.ID)) }
 
 // putScheduled adds or replaces a scheduled record.
 func (v *View) putScheduled(s *Scheduled) {
-	if old, there := v.scheduled.Get(idKey(s.ID)); there {
+	if old, there := v.scheduled.get(s.ID); there {
 		v.removeScheduled(old)
 	}
-	v.scheduledByOffset, _, _ = v.scheduledByOffset.Insert(idKey(s.At), s)
-	v.scheduled, _, _ = v.scheduled.Insert(idKey(s.ID), s)
-	v.due, _, _ = v.due.Insert(s.dueKey(), s)
+	v.scheduledByOffset.set(s.At, s)
+	v.scheduled.set(s.ID, s)
+	v.due.set(s.dueKey(), s)
 }
 
 // removeScheduled removes a scheduled record.
 func (v *View) removeScheduled(s *Scheduled) {
-	v.scheduled, _, _ = v.scheduled.Delete(idKey(s.ID))
-	v.due, _, _ = v.due.Delete(s.dueKey())
-	v.scheduledByOffset, _, _ = v.scheduledByOffset.Delete(idKey(s.At))
+	v.scheduled.delete(s.ID)
+	v.due.delete(s.dueKey())
+	v.scheduledByOffset.delete(s.At)
 }
 
 // oldestScheduled is the lowest offset of the schedule that must be kept.
 func (v *View) oldestScheduled() topic.Offset {
-	if _, s, ok := v.scheduledByOffset.Root().Minimum(); ok {
+	if s, ok := v.scheduledByOffset.first(0); ok {
 		return s.At
 	}
 	return math.MaxInt64
@@ -209,7 +204,7 @@ const scheduleSlack = 1_000
 func (v *View) StaleScheduled(most int) (list []*Scheduled) {
 	home, _ := v.Partition(v.SchedulePartition())
 	stale := int64(home.Next-home.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
-	for s := range ascend(v.scheduledByOffset, nil) {
+	for s := range v.scheduledByOffset.all() {
 		if int64(len(list)) >= min(stale, int64(most)) {
 			break
 		}

@@ -78,7 +78,7 @@ func (c *SetTicketKey) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
-	old, there := m.next.members.Get([]byte(c.Node))
+	old, there := m.next.members.get(c.Node)
 	switch {
 	case !there:
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("node %q is not known", c.Node)}
@@ -106,7 +106,7 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	}
 	for i := range c.Copies {
 		encrypted := &c.Copies[i]
-		if member, _ := m.next.members.Get([]byte(encrypted.Node)); member.Removed ||
+		if member, _ := m.next.members.get(encrypted.Node); member.Removed ||
 			member.EncryptionKey == (EncryptionKey{}) || member.EncryptionKey != encrypted.To {
 			r.Status, r.Text = StatusConflict, fmt.Sprintf("node %q has no such key", encrypted.Node)
 			return r

@@ -43,16 +43,16 @@ type CreateToken struct{ Token Token }
 func (c *CreateToken) fields(f *codec.Fields) { c.Token.fields(f) }
 
 func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
-	if old, ok := m.next.tokens.Get(c.Token.Hash[:]); ok {
+	if old, ok := m.next.tokens.get(string(c.Token.Hash[:])); ok {
 		if old.Principal != c.Token.Principal {
 			return Result{Status: StatusExists, Text: "a token for another identity has the same secret"}
 		}
 		return Result{TimeMs: old.ExpiresMs}
 	}
-	if m.next.tokens.Len() >= m.limits.Tokens {
+	if m.next.tokens.len >= m.limits.Tokens {
 		m.dropExpiredTokens()
 	}
-	if m.next.tokens.Len() >= m.limits.Tokens {
+	if m.next.tokens.len >= m.limits.Tokens {
 		return Result{Status: StatusLimit, Limit: "tokens",
 			Text: fmt.Sprintf("%d tokens have not expired yet, which is the limit; wait until some do", m.limits.Tokens)}
 	}
@@ -60,10 +60,10 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 	return Result{TimeMs: c.Token.ExpiresMs}
 }
 
-func (m *Machine) putToken(t Token) { m.next.tokens, _, _ = m.next.tokens.Insert(t.Hash[:], &t) }
+func (m *Machine) putToken(t Token) { m.next.tokens.set(string(t.Hash[:]), &t) }
 
 func (m *Machine) dropExpiredTokens() {
-	m.next.tokens = without(m.next.tokens, func(t *Token) bool { return t.ExpiresMs <= m.next.timeMs })
+	m.next.tokens.deleteFunc(func(t *Token) bool { return t.ExpiresMs <= m.next.timeMs })
 }
 
 // UnusableToken is the answer to every token that cannot be used.
@@ -72,6 +72,6 @@ const UnusableToken = "the token is unknown, used or expired, or its creator is 
 
 // UsableToken finds a token that is unused at the log time nowMs, and whose creator is not revoked.
 func (v *View) UsableToken(hash [32]byte, nowMs int64) (*Token, bool) {
-	t, ok := v.tokens.Get(hash[:])
+	t, ok := v.tokens.get(string(hash[:]))
 	return t, ok && !t.Used && nowMs < t.ExpiresMs && !v.Revoked(&t.Creator)
 }

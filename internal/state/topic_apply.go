@@ -142,20 +142,22 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
 	m.flushCursors()
-	cursors := m.next.cursors.Txn()
+	cursors := m.next.cursors // as they were, to walk through
+	m.next.cursors.freeze()
 	for _, id := range t.Partitions {
 		m.producers.dropPartition(m.parts[id])
 		delete(m.parts, id)
 		m.next.parts.delete(id)
 		m.next.nextOffsets.set(id, 0)
 		// also the groups' cursors in it
-		m.next.cursors.Root().WalkPrefix(partitionKey(id), func(key []byte, c *Cursor) bool {
+		for key, c := range cursors.entries(cursorKey{partition: id}.inTree()) {
+			if readCursorKey(key).partition != id {
+				break
+			}
 			m.usage.forget(readCursorKey(key), c)
-			cursors.Delete(key) // one by one: DeletePrefix miscounts what the transaction has touched
-			return false
-		})
+			m.next.cursors.delete(key)
+		}
 	}
-	m.next.cursors = cursors.CommitOnly()
 	m.next.generation++
 	e.Dropped = append(e.Dropped, t.Partitions...)
 	e.Change |= ChangedTopics

@@ -88,10 +88,9 @@ func (h *usage) count(v *View) {
 	for g := range v.KafkaGroups("") {
 		h.kafkaGroup(g, 1)
 	}
-	v.cursors.Root().Walk(func(key []byte, c *Cursor) bool {
+	for key, c := range v.cursors.entries("") {
 		h.replace(readCursorKey(key), nil, c)
-		return false
-	})
+	}
 	for s := range v.Schedule(0) {
 		h.schedule(s, 1)
 	}

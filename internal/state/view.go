@@ -2,8 +2,7 @@ package state
 
 import (
 	"iter"
-
-	iradix "github.com/hashicorp/go-immutable-radix/v2"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -29,23 +28,41 @@ type View struct {
 	parts           btree[topic.PartitionID, *Partition]     // without Next
 	nextOffsets     idTable[topic.PartitionID, topic.Offset] // apart, because every publish changes them
 	policy          PolicyDoc
-	revocations     *iradix.Tree[Revocation]
+	revocations     btree[string, Revocation]
 	revVersion      uint64
-	tokens          *iradix.Tree[*Token]  // by hash
-	lineages        *iradix.Tree[Lineage] // by ID
-	members         *iradix.Tree[Member]
+	tokens          btree[string, *Token]  // by hash
+	lineages        btree[string, Lineage] // by ID
+	members         btree[string, Member]
 	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
 	ticketNumber    uint64
 	nextGroup       GroupID
 	kafkaGroups     btree[topic.Name, *KafkaGroup]
-	groups          *iradix.Tree[*Group]
-	cursors         *iradix.Tree[*Cursor] // by cursorKey; a group has none in partitions that it never touched
-	tickets         []TicketKey           // newest first; never changed in place
-	skipped         []Skipped             // by index; never changed in place
+	groups          btree[topic.Name, *Group]
+	cursors         btree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
+	tickets         []TicketKey            // newest first; never changed in place
+	skipped         []Skipped              // by index; never changed in place
 
-	scheduled         *iradix.Tree[*Scheduled] // by id
-	due               *iradix.Tree[*Scheduled] // by dueKey
-	scheduledByOffset *iradix.Tree[*Scheduled] // by At
+	scheduled         btree[topic.Offset, *Scheduled] // by id
+	due               btree[string, *Scheduled]       // by dueKey
+	scheduledByOffset btree[topic.Offset, *Scheduled] // by At
+}
+
+// freeze lets v be copied: later changes of v or of the copy do not reach the other.
+func (v *View) freeze() {
+	v.topics.freeze()
+	v.incarnations.freeze()
+	v.parts.freeze()
+	v.nextOffsets.freeze()
+	v.revocations.freeze()
+	v.tokens.freeze()
+	v.lineages.freeze()
+	v.members.freeze()
+	v.kafkaGroups.freeze()
+	v.groups.freeze()
+	v.cursors.freeze()
+	v.scheduled.freeze()
+	v.due.freeze()
+	v.scheduledByOffset.freeze()
 }
 
 // Partition is one partition and its readable range [Low, Next).
@@ -95,14 +112,14 @@ func (v *View) PartitionCount() int { return v.parts.len }
 // Topics yields the topics after the name from (exclusive; "" = all), in byte order of their names, until yield returns
 // false.
 func (v *View) Topics(from string, yield func(*Topic) bool) {
-	v.topics.ascend(topic.Name(from), func(t *Topic) bool {
+	v.topics.from(topic.Name(from))(func(t *Topic) bool {
 		return string(t.Name) == from || t.Name == scheduleTopic || yield(t)
 	})
 }
 
 // allTopics yields every topic, including the one that no client can see.
 func (v *View) allTopics(yield func(*Topic) bool) {
-	v.topics.ascend("", yield)
+	v.topics.all()(yield)
 }
 
 // Partition finds a partition by id.
@@ -125,7 +142,7 @@ func (v *View) withNext(p Partition) Partition {
 // Partitions yields every partition, by id.
 func (v *View) Partitions() iter.Seq[*Partition] {
 	return func(yield func(*Partition) bool) {
-		v.parts.ascend(0, func(p *Partition) bool { return yield(new(v.withNext(*p))) })
+		v.parts.all()(func(p *Partition) bool { return yield(new(v.withNext(*p))) })
 	}
 }
 
@@ -137,10 +154,5 @@ func (v *View) RevocationVersion() uint64 { return v.revVersion }
 
 // Revocations lists the revocation list, sorted by kind, issuer and value. The caller owns the slice.
 func (v *View) Revocations() []Revocation {
-	list := make([]Revocation, 0, v.revocations.Len())
-	it := v.revocations.Root().Iterator()
-	for _, r, ok := it.Next(); ok; _, r, ok = it.Next() {
-		list = append(list, r)
-	}
-	return list
+	return slices.AppendSeq(make([]Revocation, 0, v.revocations.len), v.revocations.all())
 }

@@ -110,7 +110,6 @@ var owners = []owner{
 	{imports: "github.com/prometheus/client_golang/prometheus/promhttp", by: []string{"broker/internal/web"}},
 	{imports: "github.com/hashicorp/raft", by: []string{"cluster"}},
 	{imports: "github.com/hashicorp/raft-wal", by: []string{"cluster"}},
-	{imports: "github.com/hashicorp/go-immutable-radix", by: []string{"internal/state"}},
 	{imports: "github.com/RoaringBitmap/roaring", by: []string{"internal/state"}},
 	{imports: "github.com/dgraph-io/badger", by: []string{"storage"}},
 	{imports: "github.com/spiffe/go-spiffe", by: []string{"identity"}},
