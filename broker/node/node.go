@@ -18,6 +18,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
@@ -163,8 +164,9 @@ func (n *Node) serveHTTPS(background context.Context) {
 	if n.listeners.https == nil {
 		return
 	}
-	n.web = web.New(web.Options{NodeID: n.options.ID, Identity: n.identity, Policy: n.policy, Gatherer: n.registry,
-		Broker: n.serving.Load, Limits: n.options.Limits, Checks: n.checks(), Logger: n.log, Audit: n.audit.logger})
+	n.web = web.New(web.Options{NodeID: n.options.ID, Identity: n.identity, Monitors: session.NewMonitors(n.policy),
+		Gatherer: n.registry,
+		Broker:   n.serving.Load, Limits: n.options.Limits, Checks: n.checks(), Logger: n.log, Audit: n.audit.logger})
 	n.run("https", func() error { return n.web.Serve(background, n.listeners.https) })
 }
 

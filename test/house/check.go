@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -76,6 +77,9 @@ func checkFile(file string, src *ast.File) []string {
 	if !test {
 		problems = append(problems, checkSelectors(file, here, src)...)
 	}
+	if !test && allowed(here.path, frontEnds) {
+		problems = append(problems, checkFrontEnd(file, src)...)
+	}
 	return problems
 }
 
@@ -137,6 +141,27 @@ func checkSelectors(file string, here component, src *ast.File) []string {
 			if s.name == name && !allowed(here.path, s.components) {
 				problems = append(problems, fmt.Sprintf("%s: uses %s, which only %v may", file, name, s.components))
 			}
+		}
+		return true
+	})
+	return problems
+}
+
+// checkFrontEnd finds the ways around package session.
+func checkFrontEnd(file string, src *ast.File) (problems []string) {
+	ast.Inspect(src, func(n ast.Node) bool {
+		var name string
+		var back bool
+		switch n := n.(type) {
+		case *ast.ImportSpec:
+			name = strings.TrimPrefix(strings.Trim(n.Path.Value, `"`), Module+"/")
+			back = allowed(name, backPackages)
+		case *ast.SelectorExpr:
+			name = types.ExprString(n)
+			back = slices.Contains(backTypes, name) || slices.Contains(backMethods, n.Sel.Name)
+		}
+		if back {
+			problems = append(problems, fmt.Sprintf("%s: uses %s; a front end must ask session.Access", file, name))
 		}
 		return true
 	})

@@ -40,6 +40,12 @@ func TestHouseSeesFaults(t *testing.T) {
 			"uses time.Sleep"},
 		"test package": {"broker/x.go",
 			`package broker; import _ "github.com/waxwing-mq/waxwing/identity/identitytest"`, "outside a test"},
+		"front end imports the store": {"broker/internal/kafka/admin/x.go",
+			`package admin; import _ "github.com/waxwing-mq/waxwing/storage"`, "uses storage; a front end"},
+		"front end holds a caller": {"broker/internal/web/page/x.go", `package page; var c *session.Caller`,
+			"uses session.Caller; a front end"},
+		"front end asks the server": {"broker/internal/web/x.go", `package web; var p = server.Authority().Policy()`,
+			"uses server.Authority; a front end"},
 		"vague name": {"broker/util/x.go", `package util`, "says nothing"},
 	} {
 		t.Run(name, func(t *testing.T) {

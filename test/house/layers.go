@@ -147,6 +147,16 @@ var selectors = []struct {
 	{"time.Sleep", nil},
 }
 
+// frontEnds only translate messages. They ask a session.Access for everything else.
+var frontEnds = []string{"broker/internal/web", "broker/internal/kafka"}
+
+// What front ends must not use, because it leads to the replica, the store or the policy in force.
+var (
+	backPackages = []string{"cluster", "storage", "broker/internal/authority", "broker/internal/group"}
+	backTypes    = []string{"session.Caller", "session.Node", "broker.Session", "state.View"}
+	backMethods  = []string{"Authority", "Connect"} // of broker.Server
+)
+
 // vague are package names that say nothing.
 var vague = []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared"}
 

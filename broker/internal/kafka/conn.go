@@ -59,24 +59,10 @@ func (c *conn) run(ctx context.Context) {
 	close(c.queue)
 	writer.Wait()
 	c.Session.End(fail)
-	c.logEnd()
+	if why := request.As(context.Cause(c.Session.Context())); why != nil && why != request.ErrShutdown {
+		c.Caller().LogClosed(why, api.Temporary(why)) // the client only sees that the connection is closed
+	}
 	c.Session.Close(session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent})
-}
-
-// logEnd logs why the broker has ended the connection. The client only sees that it is closed.
-func (c *conn) logEnd() {
-	fail, caller := request.As(context.Cause(c.Session.Context())), c.Caller()
-	if fail == nil || fail == request.ErrShutdown {
-		return
-	}
-	if !api.Temporary(fail) {
-		caller.Node.NoteRefusal(&caller.Peer, fail.Text)
-	}
-	who := string(caller.Peer.Principal)
-	if skipped, ok := caller.Node.LogLimiter.Allow(who, "kafka "+fail.Code.String()); ok {
-		c.server.options.Logger.Warn("connection closed", "identity", who, "remote", caller.RemoteAddr,
-			"code", fail.Code.String(), "reason", session.Printable(fail.Text), "suppressed", skipped)
-	}
 }
 
 // deadline is when a frame of this size must have been read or written. It stops clients that send or read byte by

@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -119,7 +118,7 @@ func (c *conn) read(h header, e *exchange) error {
 	}
 	c.requests++
 	c.received += uint64(headerBytes + len(body))
-	c.Caller().Node.Metrics.Requests.WithLabelValues("KAFKA_" + h.key.Name()).Inc()
+	c.Caller().CountRequest("KAFKA_" + h.key.Name())
 	if !call.Supports(h.version) {
 		e.answer = unsupportedAPIVersions()
 		return nil
@@ -128,8 +127,8 @@ func (c *conn) read(h header, e *exchange) error {
 	if err != nil {
 		return err
 	}
-	if c.Session.StatusOnly() || !c.Caller().Node.Authority.Valid() {
-		return authority.ErrNoQuorum
+	if err := c.Session.CheckQuorum(); err != nil {
+		return err
 	}
 	c.start(call.Handler, e, q, entries)
 	return nil

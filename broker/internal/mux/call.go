@@ -36,7 +36,7 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 		return nil, err
 	}
 	defer s.unlock()
-	if s.Caller().Input.AwaitRoom() != nil || ctx.Err() != nil {
+	if s.inner.Caller().Input.AwaitRoom() != nil || ctx.Err() != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
 	id, p := s.lastID.Add(1), &Pending{s: s, answered: make(chan struct{})}

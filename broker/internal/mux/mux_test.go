@@ -85,7 +85,7 @@ func subscribe(t *testing.T, s *mux.Session) *mux.Stream {
 }
 
 func slowReaderIsBounded(t *testing.T, s *mux.Session) {
-	stalled, st, unsent := subscribe(t, s), subscribe(t, s), s.Caller().Account.Unsent
+	stalled, st, unsent := subscribe(t, s), subscribe(t, s), mux.Inner(s).Account.Unsent
 	if bytes := unsent.Add(0); bytes < 512<<10 || bytes > 2<<20 {
 		t.Errorf("%d bytes count against the identity", bytes)
 	}
@@ -101,13 +101,13 @@ func slowReaderIsBounded(t *testing.T, s *mux.Session) {
 		next = parts[len(parts)-1].Next
 	}
 	st.Close()
-	if bytes, open := unsent.Add(0), len(s.Caller().Streams()); bytes != 0 || open != 0 {
+	if bytes, open := unsent.Add(0), len(mux.Inner(s).Streams()); bytes != 0 || open != 0 {
 		t.Errorf("%d bytes and %d streams are left", bytes, open)
 	}
 }
 
 func reservationsShareTheBudget(t *testing.T, s, other *mux.Session) {
-	release, err := s.Reserve(t.Context(), s.Caller().Node.Limits.InFlightBytes)
+	release, err := s.Reserve(t.Context(), mux.Inner(s).Node.Limits.InFlightBytes)
 	if err != nil {
 		t.Fatal(err)
 	}

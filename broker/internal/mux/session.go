@@ -7,10 +7,14 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/activity"
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Options describe the connection of a session.
@@ -22,6 +26,7 @@ type Options struct {
 // Session is the session of one connection. Its methods may be called by many goroutines.
 type Session struct {
 	inner      *broker.Session
+	access     *session.Access
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	statusOnly bool
@@ -40,7 +45,8 @@ func Open(server *broker.Server, peer identity.Peer, o Options) (*Session, error
 		server.Refused(o.RemoteAddr, &peer, fail)
 		return nil, fail
 	}
-	s.Caller().Lifetime.Begin()
+	s.access = s.inner.Caller().Access()
+	s.inner.Caller().Lifetime.Begin()
 	return s, nil
 }
 
@@ -49,14 +55,22 @@ func (s *Session) connect(server *broker.Server, peer identity.Peer, o Options) 
 	if s.inner, fail = server.Connect(s.ctx, peer, t); fail != nil {
 		return fail
 	}
-	if fail = s.Caller().Lifetime.Admit(s.ctx, o.Client, s.statusOnly); fail != nil {
-		s.Caller().Lifetime.Disconnect()
+	if fail = s.inner.Caller().Lifetime.Admit(s.ctx, o.Client, s.statusOnly); fail != nil {
+		s.inner.Caller().Lifetime.Disconnect()
 	}
 	return fail
 }
 
-// Caller returns the caller of the session.
-func (s *Session) Caller() *session.Caller { return s.inner.Caller() }
+// Caller returns what a front end may use of the session's caller.
+func (s *Session) Caller() *session.Access { return s.access }
+
+// Activity is manage.Activity.
+func (s *Session) Activity() activity.Report { return manage.Activity(s.inner.Caller()) }
+
+// GroupLags is manage.GroupLags.
+func (s *Session) GroupLags(from string, match func(topic.Name) bool, yield func(manage.GroupLag) bool) {
+	manage.GroupLags(s.inner.Caller(), from, match, yield)
+}
 
 // Context ends with the session, and its cause says why. The front end must then close the connection.
 func (s *Session) Context() context.Context { return s.ctx }
@@ -64,6 +78,14 @@ func (s *Session) Context() context.Context { return s.ctx }
 // StatusOnly reports whether the session began on a node without a quorum. A lost quorum does not end such a session,
 // so use it only to ask for the status of the cluster.
 func (s *Session) StatusOnly() bool { return s.statusOnly }
+
+// CheckQuorum fails while the caller's rights may be outdated.
+func (s *Session) CheckQuorum() error {
+	if s.statusOnly || !s.inner.Caller().Node.Authority.Valid() {
+		return authority.ErrNoQuorum
+	}
+	return nil
+}
 
 // End ends the session's requests and streams with an error; nil means that the client left. It does not block.
 func (s *Session) End(fail *request.Error) {
@@ -79,13 +101,13 @@ func (s *Session) Close(t session.Traffic) {
 	s.End(nil)
 	s.sending <- struct{}{} // never released: no request may follow
 	s.inner.Finish(func() session.Traffic { return t })
-	s.Caller().Lifetime.Disconnect()
+	s.inner.Caller().Lifetime.Disconnect()
 }
 
 // Reserve waits until a request of this size fits the identity's budget. Call it before the memory is allocated, and
 // never while holding another reservation. ctx must end with the session.
 func (s *Session) Reserve(ctx context.Context, bytes int) (release func(), err error) {
-	if release, err = s.Caller().Input.Acquire(ctx, bytes); err != nil {
+	if release, err = s.inner.Caller().Input.Acquire(ctx, bytes); err != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
 	return release, nil
@@ -93,7 +115,7 @@ func (s *Session) Reserve(ctx context.Context, bytes int) (release func(), err e
 
 // CountUnsent counts bytes as not read by the client, until sent is called.
 func (s *Session) CountUnsent(bytes int) (sent func()) {
-	unsent := s.Caller().Account.Unsent
+	unsent := s.inner.Caller().Account.Unsent
 	unsent.Add(bytes)
 	return func() { unsent.Sent(bytes) }
 }

@@ -23,7 +23,7 @@ type Stream struct {
 
 // NewStream makes a stream with a new ID.
 func (s *Session) NewStream() *Stream {
-	st := &Stream{ID: s.lastID.Add(1), s: s, unsent: s.Caller().Account.Unsent, wake: make(chan struct{}, 1)}
+	st := &Stream{ID: s.lastID.Add(1), s: s, unsent: s.inner.Caller().Account.Unsent, wake: make(chan struct{}, 1)}
 	s.out.mu.Lock()
 	defer s.out.mu.Unlock()
 	s.out.streams[st.ID] = st
@@ -67,7 +67,7 @@ func (st *Stream) advance() []byte {
 	}
 	frame, wake := st.s.out.pop(st)
 	if wake {
-		st.s.Caller().WakeStreams()
+		st.s.inner.Caller().WakeStreams()
 	}
 	st.current = len(frame)
 	return frame
@@ -76,7 +76,7 @@ func (st *Stream) advance() []byte {
 // Credit lets a subscription deliver more bytes. It does not wait behind requests, which may themselves wait until this
 // stream is read.
 func (st *Stream) Credit(bytes int) {
-	st.s.Caller().Credit(0, &protocol.Credit{Sub: st.ID, Bytes: uint64(bytes)})
+	st.s.inner.Caller().Credit(0, &protocol.Credit{Sub: st.ID, Bytes: uint64(bytes)})
 }
 
 // Buffered returns how many messages Next can return without waiting.
@@ -92,10 +92,10 @@ func (st *Stream) Close() { st.CloseWith(&protocol.Unsubscribe{}) }
 // CloseWith is Close for a member that lists the records which it holds. It sets m.Sub.
 func (st *Stream) CloseWith(m *protocol.Unsubscribe) {
 	m.Sub = st.ID
-	st.s.Caller().CloseStream(m)
+	st.s.inner.Caller().CloseStream(m)
 	if st.opening != nil { // the stream may not be open yet
 		st.opening.wait(st.s.ctx)
-		st.s.Caller().CloseStream(m)
+		st.s.inner.Caller().CloseStream(m)
 	}
 	st.s.out.mu.Lock()
 	delete(st.s.out.streams, st.ID)

@@ -3,5 +3,5 @@
 // expires or is revoked, when the node loses its quorum, and when the disk hangs.
 //
 // The handlers in the packages manage and call take a Caller and ask it for each decision. A front end only accepts
-// connections and translates messages; broker.Session shows how.
+// connections and translates messages; broker.Session shows how. HTTPS and Kafka get an Access instead of the Caller.
 package session

@@ -89,7 +89,8 @@ func (f *fetching) Signal() { tick.Wake(f.wake) }
 func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 
 // Run fills in the outcomes. The output counts against the identity's budget until release frees it.
-func (m *Fetch) Run(c *Caller) (release func()) {
+func (m *Fetch) Run(a *Access) (release func()) {
+	c := a.caller
 	f := &fetching{Fetch: m, c: c, wake: make(chan struct{}, 1)}
 	if fail := f.run(); fail != nil {
 		f.discard()

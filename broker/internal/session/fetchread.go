@@ -33,7 +33,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 	for i := range f.Parts {
 		p := &f.Parts[i]
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
-			t, fail = ReadableTopic(f.c, p.Topic)
+			t, fail = f.c.readableTopic(p.Topic)
 		}
 		if p.Fetched = (Fetched{Fail: fail}); fail == nil {
 			p.Fail = f.readPart(t, p, buf)
@@ -48,7 +48,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 
 // readPart encodes the records of a part, as far as they fit. buf may be nil.
 func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.Error {
-	partition, fail := f.c.Node.Readable(t, p.Partition)
+	partition, fail := f.c.Node.readable(t, p.Partition)
 	if fail != nil {
 		return fail
 	}

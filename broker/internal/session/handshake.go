@@ -13,12 +13,13 @@ import (
 // HandshakeTimeout is how long a client may take for its part of the TLS handshake.
 const HandshakeTimeout = 5 * time.Second
 
-// NewStartingNode returns a Node that can only admit handshakes, for a port that answers before the broker exists.
-func NewStartingNode(source *identity.Source, l Limits, logger, auditLog *slog.Logger) *Node {
+// AdmitWhileStarting returns an AdmitHandshake for a port that answers before the broker exists.
+func AdmitWhileStarting(source *identity.Source, l Limits,
+	logger, auditLog *slog.Logger) func(net.Conn, identity.Port) *PendingConn {
 	n := &Node{Identity: source, Handshakes: NewHandshakeLimiter(l), Logger: logger, LogLimiter: &LogLimiter{},
 		Audit: auditLog}
 	n.Metrics = NewMetrics(nil, n)
-	return n
+	return n.AdmitHandshake
 }
 
 // AdmitHandshake applies the limits of handshakes to a connection that was just accepted. It does not block. At a limit

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -21,12 +22,12 @@ type KafkaGroup struct {
 }
 
 // OpenKafkaGroup checks the right to consume a group, which need not exist. A bad name is a *topic.SyntaxError.
-func OpenKafkaGroup(c *Caller, text string) (*KafkaGroup, error) {
+func OpenKafkaGroup(a *Access, text string) (*KafkaGroup, error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, err
 	}
-	g := &KafkaGroup{c, name, c.Node.Authority.Version()}
+	g := &KafkaGroup{a.caller, name, a.caller.Node.Authority.Version()}
 	if err := g.allowed(); err != nil {
 		return nil, err
 	}
@@ -114,7 +115,8 @@ func (g *KafkaGroup) Describe() (kafkagroup.Description, error) {
 }
 
 // ListKafkaGroups returns the Kafka groups that this node coordinates and the caller may consume, without members.
-func ListKafkaGroups(c *Caller) (list []kafkagroup.Description, err error) {
+func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
+	c := a.caller
 	if id, self := c.Node.Replica.Leader(); id == "" || !c.Node.Authority.Valid() {
 		return nil, authority.ErrNoQuorum
 	} else if !self {
@@ -132,4 +134,16 @@ func ListKafkaGroups(c *Caller) (list []kafkagroup.Description, err error) {
 		}
 	}
 	return list, nil
+}
+
+// KafkaGroupsMax is the most groups that ListKafkaGroups would return now. It is for reserving memory.
+func (a *Access) KafkaGroupsMax() int { return a.caller.Node.Replica.View().KafkaGroupCount() }
+
+// ManagesKafkaGroup checks the right to manage a name, and reports whether a Kafka group has it.
+func (a *Access) ManagesKafkaGroup(name topic.Name) (exists bool, _ *request.Error) {
+	if fail := a.Allowed(policy.Manage, name); fail != nil {
+		return false, fail
+	}
+	_, exists = a.caller.Node.Replica.View().KafkaGroup(name)
+	return exists, nil
 }

@@ -70,12 +70,14 @@ func (g *KafkaGroup) submit(cmd *state.CommitOffsets) *request.Error {
 	return fail
 }
 
-// Stored returns the group as a view has it. A missing group is an empty one.
-func (g *KafkaGroup) Stored(view *state.View) *state.KafkaGroup {
-	if stored, ok := view.KafkaGroup(g.name); ok {
-		return stored
+// Stored returns the group as this node has it, and its VisibleOffsets. A missing group is an empty one.
+func (g *KafkaGroup) Stored() (*state.KafkaGroup, iter.Seq2[state.Partition, *state.CommittedOffset]) {
+	view := g.caller.Node.Replica.View()
+	stored, ok := view.KafkaGroup(g.name)
+	if !ok {
+		stored = &state.KafkaGroup{Name: g.name}
 	}
-	return &state.KafkaGroup{Name: g.name}
+	return stored, VisibleOffsets(g.caller.Subject(), view, stored)
 }
 
 // VisibleOffsets yields the offsets of a Kafka group in the topics that a subject may see, by partition id.

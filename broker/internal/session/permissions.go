@@ -30,7 +30,7 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *requ
 	c.Node.Metrics.Denied.WithLabelValues(v.String()).Inc()
 	c.Audit("denied", "verb", v.String(), "resource", resource, "decision", "deny",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", d.Reason)
-	c.Node.NoteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+d.Reason)
+	c.Node.noteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+d.Reason)
 	who := string(c.Peer.Principal)
 	if skipped, ok := c.Node.LogLimiter.Allow(who, v.String()+" "+resource); ok {
 		c.Node.Logger.Warn("denied", "identity", who, "verb", v.String(), "resource", Printable(resource), "rule", d.Rule,
@@ -55,9 +55,19 @@ func MayUse(subject *policy.Subject, name topic.Name) bool {
 		subject.Decide(policy.Manage, name).Allow || subject.Decide(policy.Consume, name).Allow
 }
 
-// MonitoringDenied says why a client may not read metrics and health, or returns "". It needs no Caller, because a node
-// answers these requests even while it serves no sessions.
-func MonitoringDenied(p *policy.Policy, peer *identity.Peer) string {
+// Monitors decides who may read metrics and health. It needs no Caller, because a node answers these requests even
+// while it serves no sessions.
+type Monitors struct{ policy func() *policy.Policy }
+
+// NewMonitors decides by the policy that current returns, which is nil while the policy is unknown.
+func NewMonitors(current func() *policy.Policy) Monitors { return Monitors{current} }
+
+// Known reports whether Denied can be asked.
+func (m Monitors) Known() bool { return m.policy() != nil }
+
+// Denied says why a client may not read metrics and health, or returns "".
+func (m Monitors) Denied(peer *identity.Peer) string {
+	p := m.policy()
 	if _, fail := ValidUntil(p, peer); fail != nil {
 		return fail.Text
 	}

@@ -47,11 +47,11 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *request.E
 }
 
 // CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.
-func (n *Node) CheckRecord(t *state.Topic, r *batch.Record) *request.Error {
-	limits := n.Limits.Batch()
+func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *request.Error {
+	limits := a.Limits.Batch()
 	limits.RecordBytes = min(limits.RecordBytes, limits.Bytes)
 	if err := batch.Check(r, &limits); err != nil {
-		return request.From(n.Logger, err)
+		return a.RequestError(err)
 	}
 	info := batch.Info{Count: 1, MinTTLMs: uint64(r.TTL.Milliseconds())}
 	if r.Key != nil {

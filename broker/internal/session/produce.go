@@ -41,7 +41,8 @@ func (l *Limits) ProduceBytes() int {
 }
 
 // Produce is Caller.Publish for a Kafka producer. It calls done once, from any goroutine; done must not block.
-func Produce(c *Caller, b *ProduceBatch, done func(Produced)) {
+func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
+	c := a.caller
 	answer := func(p Produced) {
 		if p.Fail != nil {
 			c.Node.Metrics.Failed(p.Fail)

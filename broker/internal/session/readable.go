@@ -7,11 +7,12 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ReadableTopic checks the right to subscribe to a topic, and looks it up on this node.
-func ReadableTopic(c *Caller, text string) (*state.Topic, *request.Error) {
+// readableTopic checks the right to subscribe to a topic, and looks it up on this node.
+func (c *Caller) readableTopic(text string) (*state.Topic, *request.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, request.From(c.Node.Logger, err)
@@ -25,8 +26,8 @@ func ReadableTopic(c *Caller, text string) (*state.Topic, *request.Error) {
 	return nil, topicNotFound(name)
 }
 
-// Readable returns a partition of a topic, with the offsets that this node can read now.
-func (n *Node) Readable(t *state.Topic, partition uint32) (state.Partition, *request.Error) {
+// readable returns a partition of a topic, with the offsets that this node can read now.
+func (n *Node) readable(t *state.Topic, partition uint32) (state.Partition, *request.Error) {
 	if uint64(partition) < uint64(len(t.Partitions)) {
 		if p, ok := n.Replica.View().Partition(t.Partitions[partition]); ok {
 			p.Low, p.Next = max(p.Low, n.Store.LowOffset(p.ID)), n.Store.NextOffset(p.ID)
@@ -35,4 +36,48 @@ func (n *Node) Readable(t *state.Topic, partition uint32) (state.Partition, *req
 	}
 	return state.Partition{}, &request.Error{Code: protocol.CodeNotFound,
 		Text: fmt.Sprintf("topic %s has no partition %d", t.Name, partition)}
+}
+
+// ReadableTopic is a topic whose offsets the caller may ask for.
+type ReadableTopic struct {
+	caller *Caller
+	topic  *state.Topic
+}
+
+// ReadableTopic checks the right to subscribe to a topic, and looks it up on this node.
+func (a *Access) ReadableTopic(text string) (ReadableTopic, *request.Error) {
+	t, fail := a.caller.readableTopic(text)
+	return ReadableTopic{a.caller, t}, fail
+}
+
+// Partition returns a partition, with the offsets that this node can read now.
+func (t ReadableTopic) Partition(index uint32) (state.Partition, *request.Error) {
+	return t.caller.Node.readable(t.topic, index)
+}
+
+// First returns the offset at which a subscription would start in a partition, and the append time there. Both are -1
+// if there is no such record.
+func (t ReadableTopic) First(index uint32, start protocol.StartKind, value int64) (offset, timeMs int64,
+	_ *request.Error) {
+	n := t.caller.Node
+	p, fail := t.Partition(index)
+	if fail != nil {
+		return -1, -1, fail
+	}
+	at, fail := n.StartOf(start, value, p.ID, p)
+	if fail != nil {
+		return -1, -1, fail
+	}
+	stored, _, _, err := n.Store.Read(p.ID, at, 0, nil)
+	if err != nil { // it was trimmed meanwhile, or is being repaired
+		return -1, -1, errBehind
+	}
+	if len(stored) == 0 {
+		return -1, -1, nil
+	}
+	var b batch.Batch
+	if _, err := batch.Parse(stored, &b); err != nil {
+		return -1, -1, request.From(n.Logger, err)
+	}
+	return int64(at), b.TimeMs, nil
 }

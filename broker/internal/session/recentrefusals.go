@@ -29,8 +29,8 @@ type refusal struct {
 	text   string
 }
 
-// NoteRefusal remembers a refusal for RecentRefusals, if the peer has finished a handshake on the Kafka port.
-func (n *Node) NoteRefusal(peer *identity.Peer, text string) {
+// noteRefusal remembers a refusal for RecentRefusals, if the peer has finished a handshake on the Kafka port.
+func (n *Node) noteRefusal(peer *identity.Peer, text string) {
 	if peer.Port() != identity.KafkaPort {
 		return
 	}
@@ -48,11 +48,12 @@ func (n *Node) NoteRefusal(peer *identity.Peer, text string) {
 	r.byPrincipal[peer.Principal] = append(list, refusal{time.Now(), n.Authority.Policy().Version(), text})
 }
 
-// RecentRefusals returns the last refusals of an identity under the current policy, each with its age.
-func (n *Node) RecentRefusals(p identity.Principal) (lines []string) {
+// RecentRefusals returns the last refusals of the identity under the current policy, each with its age.
+func (a *Access) RecentRefusals() (lines []string) {
+	n := a.caller.Node
 	n.refusals.mu.Lock()
 	defer n.refusals.mu.Unlock()
-	for _, r := range n.refusals.byPrincipal[p] {
+	for _, r := range n.refusals.byPrincipal[a.Peer.Principal] {
 		if age := time.Since(r.at); age < refusalAgeMax && r.policy == n.Authority.Policy().Version() {
 			lines = append(lines, fmt.Sprintf("%v ago: %s", age.Round(time.Second), r.text))
 		}

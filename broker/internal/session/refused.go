@@ -33,7 +33,7 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) {
 	n.Metrics.Refused(fail.Code.String())
 	n.Metrics.Failed(fail)
-	n.NoteRefusal(peer, fail.Text)
+	n.noteRefusal(peer, fail.Text)
 	who := string(peer.Principal)
 	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
 		"code", fail.Code.String(), "reason", fail.Text)...)
@@ -53,4 +53,16 @@ func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
 		n.Logger.Warn("connection turned away", "limit", limit, "remote", remote, "suppressed", skipped)
 	}
 	raw.Close()
+}
+
+// LogClosed logs why the broker has ended a Kafka connection. If trying again does not help, RecentRefusals has it too.
+func (a *Access) LogClosed(fail *request.Error, temporary bool) {
+	n, who := a.caller.Node, string(a.Peer.Principal)
+	if !temporary {
+		n.noteRefusal(a.Peer, fail.Text)
+	}
+	if skipped, ok := n.LogLimiter.Allow(who, "kafka "+fail.Code.String()); ok {
+		n.Logger.Warn("connection closed", "listener", a.Peer.Port().String(), "identity", who,
+			"remote", a.caller.RemoteAddr, "code", fail.Code.String(), "reason", Printable(fail.Text), "suppressed", skipped)
+	}
 }

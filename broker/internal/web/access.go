@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
@@ -26,7 +25,7 @@ func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 			s.refuse(w, r, &peer, err.Error())
 			return
 		}
-		if peer.Role != identity.RoleBroker && s.options.Policy() == nil {
+		if peer.Role != identity.RoleBroker && !s.options.Monitors.Known() {
 			http.Error(w, "the node is starting, and does not know the policy yet; its own certificate may ask for /livez "+
 				"and /readyz", http.StatusServiceUnavailable)
 			return
@@ -47,7 +46,7 @@ func (s *Server) denied(need access, peer identity.Peer) string {
 		}
 		return "a node's own certificate may ask for /livez and /readyz only"
 	}
-	return session.MonitoringDenied(s.options.Policy(), &peer)
+	return s.options.Monitors.Denied(&peer)
 }
 
 // refuse answers 403 and logs it.

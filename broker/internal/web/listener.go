@@ -59,7 +59,7 @@ func (g *tlsListener) acceptLoop() {
 
 // admit starts a handshake unless a limit is reached.
 func (g *tlsListener) admit(raw net.Conn) {
-	admit := g.server.starting.AdmitHandshake
+	admit := g.server.admit
 	if b := g.server.options.Broker(); b != nil {
 		admit = b.AdmitHandshake
 	}

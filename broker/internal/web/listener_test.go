@@ -49,12 +49,14 @@ func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 	}
 	limits := session.DefaultLimits()
 	limits.HandshakesAtOnce = 32
-	server := web.New(web.Options{NodeID: "n1", Identity: s.pki.Source("n1"), Policy: func() *policy.Policy {
+	monitors := session.NewMonitors(func() *policy.Policy {
 		if s.unknown.Load() {
 			return nil
 		}
 		return p
-	}, Broker: func() *broker.Server { return nil }, Limits: limits, Checks: checks,
+	})
+	server := web.New(web.Options{NodeID: "n1", Identity: s.pki.Source("n1"), Monitors: monitors,
+		Broker: func() *broker.Server { return nil }, Limits: limits, Checks: checks,
 		Gatherer: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(&s.log, nil))})
 	done := make(chan error, 1)
 	go func() { done <- server.Serve(context.Background(), l) }()

@@ -17,7 +17,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 // Limits of one request. The server closes the connection of a client that exceeds them.
@@ -38,7 +37,7 @@ const (
 type Options struct {
 	NodeID   string // this node's own certificate may read health
 	Identity *identity.Source
-	Policy   func() *policy.Policy // returns nil while the policy is unknown
+	Monitors session.Monitors
 	Broker   func() *broker.Server // returns nil while the node starts
 	Limits   session.Limits        // of handshakes while the node starts; zero = the defaults
 	Gatherer prometheus.Gatherer
@@ -59,7 +58,7 @@ type Server struct {
 	http        *http.Server
 	router      http.Handler
 	refused     *refusalLog
-	starting    *session.Node // admits handshakes until there is a broker
+	admit       func(net.Conn, identity.Port) *session.PendingConn // until there is a broker
 	sessionless sessionlessConns
 	serving     sync.Mutex // held by Serve
 }
@@ -70,7 +69,7 @@ func New(o Options) *Server {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	s := &Server{options: o, refused: newRefusalLog()}
 	s.router = s.routes()
-	s.starting = session.NewStartingNode(o.Identity, cmp.Or(o.Limits, session.DefaultLimits()), o.Logger, o.Audit)
+	s.admit = session.AdmitWhileStarting(o.Identity, cmp.Or(o.Limits, session.DefaultLimits()), o.Logger, o.Audit)
 	s.sessionless.counts = map[identity.Principal]int{}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),

@@ -11,7 +11,7 @@ import (
 )
 
 // nodeCount is the number of replicas of every partition.
-func nodeCount(c *session.Caller) int { return 1 + len(c.Node.Replica.OtherNodes()) }
+func nodeCount(c *session.Access) int { return c.NodeCount() }
 
 func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterRequest,
 	a *kmsg.DescribeClusterResponse) {
@@ -22,7 +22,7 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 	}
 	r.Caller().After(protocol.AfterLinearizable) // if it fails, the node says what it knows
 	brokers := r.Brokers()
-	a.ClusterID, a.ControllerID = r.Caller().Node.Replica.View().ClusterID(), r.LeaderOf(brokers).ID
+	a.ClusterID, a.ControllerID = r.Caller().ClusterID(), r.LeaderOf(brokers).ID
 	for _, b := range brokers {
 		a.Brokers = append(a.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
 	}

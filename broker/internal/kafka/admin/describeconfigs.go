@@ -53,10 +53,10 @@ func configsOf(l *lookup, asked *kmsg.DescribeConfigsRequestResource) ([]config,
 	return nil, api.Errorf(api.InvalidRequest, "only topics and brokers have settings")
 }
 
-func topicConfigs(c *session.Caller, spec protocol.TopicSpec) []config {
+func topicConfigs(c *session.Access, spec protocol.TopicSpec) []config {
 	list := []config{
 		newConfig(cleanupPolicy, kmsg.ConfigTypeList, cleanupPolicyOf(spec), spec.Compact),
-		readOnly("max.message.bytes", kmsg.ConfigTypeInt, c.Node.Limits.BatchBytes),
+		readOnly("max.message.bytes", kmsg.ConfigTypeInt, c.Limits.BatchBytes),
 		readOnly("message.timestamp.type", kmsg.ConfigTypeString, "CreateTime"),
 		readOnly("min.insync.replicas", kmsg.ConfigTypeInt, nodeCount(c)/2+1),
 	}
@@ -68,15 +68,15 @@ func topicConfigs(c *session.Caller, spec protocol.TopicSpec) []config {
 }
 
 // brokerConfigs has what tools look for, and nothing that a native client does not learn when it connects.
-func brokerConfigs(c *session.Caller, names []string) []config {
+func brokerConfigs(c *session.Access, names []string) []config {
 	list := []config{
 		readOnly("default.replication.factor", kmsg.ConfigTypeInt, nodeCount(c)),
 		readOnly("delete.topic.enable", kmsg.ConfigTypeBoolean, true),
-		readOnly("message.max.bytes", kmsg.ConfigTypeInt, c.Node.Limits.BatchBytes),
+		readOnly("message.max.bytes", kmsg.ConfigTypeInt, c.Limits.BatchBytes),
 		readOnly("num.partitions", kmsg.ConfigTypeInt, 1),
 	}
 	if slices.Contains(names, probe.RefusalsConfig) {
-		lines := c.Node.RecentRefusals(c.Peer.Principal)
+		lines := c.RecentRefusals()
 		list = append(list, readOnly(probe.RefusalsConfig, kmsg.ConfigTypeString, strings.Join(lines, "\n")))
 	}
 	return list

@@ -6,7 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -20,17 +19,16 @@ func describeLogDirs(_ context.Context, r *api.Request, q *kmsg.DescribeLogDirsR
 	}
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = "/waxwing" // the real path is not the client's business
-	if c.Subject().Has(policy.Observe).Allow {
-		space := c.Node.Store.Space()
-		dir.TotalBytes, dir.UsableBytes = int64(space.Total), int64(space.Free)
+	if total, free, ok := c.DiskBytes(); ok {
+		dir.TotalBytes, dir.UsableBytes = total, free
 	}
 	wanted := wantedPartitions(q)
-	for t := range l.all {
+	for t := range c.Topics {
 		sizes := kmsg.DescribeLogDirsResponseDirTopic{Topic: string(t.Name)}
-		for i, id := range t.Partitions {
+		for i := range t.Partitions {
 			if q.Topics == nil || wanted[partition{sizes.Topic, int32(i)}] {
 				sizes.Partitions = append(sizes.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{
-					Partition: int32(i), Size: int64(c.Node.Store.PartitionBytes(id))})
+					Partition: int32(i), Size: c.PartitionBytes(t, i)})
 			}
 		}
 		if sizes.Partitions != nil {

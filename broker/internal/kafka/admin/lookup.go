@@ -12,7 +12,7 @@ import (
 
 // lookup finds the topics of one request. It never changes anything.
 type lookup struct {
-	caller  *session.Caller
+	caller  *session.Access
 	current bool  // catchUp has run
 	behind  error // its result
 	byID    map[[16]byte]*state.Topic
@@ -29,17 +29,9 @@ func (l *lookup) catchUp() error {
 	return l.behind
 }
 
-// all yields the topics that the caller may use.
-func (l *lookup) all(yield func(*state.Topic) bool) {
-	subject := l.caller.Subject()
-	l.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
-		return !session.MayUse(subject, t.Name) || yield(t)
-	})
-}
-
-// entries counts these topics and their partitions.
+// entries counts the topics that the caller may use, and their partitions.
 func (l *lookup) entries() (n int) {
-	for t := range l.all {
+	for t := range l.caller.Topics {
 		n += 1 + len(t.Partitions)
 	}
 	return n
@@ -55,7 +47,7 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 		return nil, fail
 	}
 	err = l.catchUp()
-	if t, ok := l.caller.Node.Replica.View().Topic(name); ok {
+	if t := l.caller.Topic(name); t != nil {
 		return t, nil
 	}
 	return nil, cmp.Or(err, errUnknownTopic)
@@ -81,7 +73,7 @@ func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
 	err := l.catchUp()
 	if l.byID == nil {
 		l.byID = map[[16]byte]*state.Topic{}
-		for t := range l.all {
+		for t := range l.caller.Topics {
 			l.byID[api.TopicID(t.Incarnation)] = t
 		}
 	}

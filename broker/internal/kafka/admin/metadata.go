@@ -40,11 +40,11 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 		return
 	}
 	if all {
-		for t := range l.all {
+		for t := range l.caller.Topics {
 			list = append(list, found{topic: t})
 		}
 	}
-	a.ClusterID = new(r.Caller().Node.Replica.View().ClusterID())
+	a.ClusterID = new(r.Caller().ClusterID())
 	partition := describeBrokers(r, a)
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
 	for i, f := range list {
@@ -78,7 +78,7 @@ func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataR
 
 // autoCreate creates a topic if an auto_create rule of the policy covers it.
 func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*state.Topic, error) {
-	if _, ok := r.Caller().Node.Authority.Policy().AutoCreate(topic.Name(name)); !ok {
+	if !r.Caller().AutoCreates(topic.Name(name)) {
 		return nil, errUnknownTopic // clients ask again and again, and each try would be a line in the audit log
 	}
 	if _, err := mux.Call[*protocol.Topic](ctx, r.Session, &protocol.TopicCreate{Name: name, Auto: true}); err != nil {
@@ -96,7 +96,7 @@ func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResp
 		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
 		p.ISR = append(p.ISR, b.ID)
 	}
-	for _, b := range r.Caller().Node.Replica.View().KafkaBrokers() {
+	for b := range r.Caller().KafkaBrokers {
 		if p.Replicas = append(p.Replicas, b.Number); !slices.Contains(p.ISR, b.Number) {
 			p.OfflineReplicas = append(p.OfflineReplicas, b.Number)
 		}

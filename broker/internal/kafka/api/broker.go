@@ -16,8 +16,8 @@ type Broker struct {
 // Brokers lists the nodes that serve Kafka clients, by number. It leaves out lost ones, because admin clients send
 // some requests to every broker.
 func (c *Conn) Brokers() (list []Broker) {
-	for _, b := range c.Caller().Node.Replica.View().KafkaBrokers() {
-		if c.Caller().Node.Lost(b.Node) {
+	for b, lost := range c.Caller().KafkaBrokers {
+		if lost {
 			continue
 		}
 		host, text, _ := net.SplitHostPort(b.Address)
@@ -32,13 +32,13 @@ func (c *Conn) Leader() Broker { return c.LeaderOf(c.Brokers()) }
 
 // LeaderOf returns the raft leader if it is in the list, or else this node, which forwards requests.
 func (c *Conn) LeaderOf(list []Broker) Broker {
-	n, self := c.Caller().Node, Broker{ID: -1}
-	leader, _ := n.Replica.Leader()
+	self := Broker{ID: -1}
+	node, leader := c.Caller().Nodes()
 	for _, b := range list {
 		switch b.Node {
 		case leader:
 			return b
-		case n.ID:
+		case node:
 			self = b
 		}
 	}

@@ -22,7 +22,7 @@ type Conn struct {
 }
 
 // Caller returns the caller of the session.
-func (c *Conn) Caller() *session.Caller { return c.Session.Caller() }
+func (c *Conn) Caller() *session.Access { return c.Session.Caller() }
 
 // ConnState returns the connection's one value of a type. It begins as zero.
 func ConnState[T any](r *Request) *T {
@@ -59,7 +59,7 @@ func (r *Request) ReserveFrame(bytes int) (err error) {
 // error the session has ended.
 func (r *Request) ReserveEntries(n int) (err error) {
 	release(&r.releaseEntries)
-	in := &r.Caller().Input
+	in := r.Caller().Input
 	r.entries += n
 	if bytes := r.entries * EntryBytes; bytes > freeBytes {
 		if r.releaseEntries, err = in.AcquireDecoded(r.Session.Context(), bytes); err != nil {

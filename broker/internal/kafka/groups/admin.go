@@ -11,7 +11,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -38,7 +37,7 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 
 // describeMembers shows no topic that the caller may not see. So bytes of an unknown format are shown only to the
 // member's own identity.
-func describeMembers(c *session.Caller, d *kafkagroup.Description) (list []kmsg.DescribeGroupsResponseGroupMember) {
+func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.DescribeGroupsResponseGroupMember) {
 	subject := c.Subject()
 	hidden := func(text string) bool {
 		name, err := topic.ParseName(text)
@@ -61,7 +60,7 @@ func describeMembers(c *session.Caller, d *kafkagroup.Description) (list []kmsg.
 
 // listGroups lists nothing on a follower, because clients ask every node and join the answers.
 func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsResponse) {
-	if r.ReserveEntries(len(q.StatesFilter)+r.Caller().Node.Replica.View().KafkaGroupCount()) != nil {
+	if r.ReserveEntries(len(q.StatesFilter)+r.Caller().KafkaGroupsMax()) != nil {
 		return
 	}
 	for i, phase := range q.StatesFilter {
@@ -95,10 +94,9 @@ func deleteGroup(ctx context.Context, r *api.Request, text string) int16 {
 	if err != nil {
 		return code(err)
 	}
-	if fail := r.Caller().Allowed(policy.Manage, name); fail != nil {
+	if exists, fail := r.Caller().ManagesKafkaGroup(name); fail != nil {
 		return code(fail)
-	}
-	if _, ok := r.Caller().Node.Replica.View().KafkaGroup(name); !ok {
+	} else if !exists {
 		return api.GroupIDNotFound
 	}
 	_, err = mux.Call[*protocol.OK](ctx, r.Session, &protocol.GroupDelete{Name: text})

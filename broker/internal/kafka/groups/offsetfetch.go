@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"iter"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,7 +21,7 @@ type (
 
 // offsetReader answers one OffsetFetch.
 type offsetReader struct {
-	caller      *session.Caller
+	caller      *session.Access
 	unconfirmed *request.Error // why the read is not linearizable
 	size        answerSize
 }
@@ -76,13 +77,13 @@ func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTo
 	if err != nil {
 		return nil, code(err)
 	}
-	view, topics := r.caller.Node.Replica.View(), make([]fetchedTopic, len(asked))
-	stored := g.Stored(view)
+	topics := make([]fetchedTopic, len(asked))
+	stored, visible := g.Stored()
 	for i, t := range asked {
 		topics[i] = r.topic(g, stored, t)
 	}
 	if asked == nil {
-		topics = r.allTopics(view, stored)
+		topics = r.allTopics(visible)
 	}
 	if r.size.tooLarge() {
 		return nil, api.InvalidRequest
@@ -105,9 +106,9 @@ func (r *offsetReader) topic(g *session.KafkaGroup, stored *state.KafkaGroup,
 	return t
 }
 
-func (r *offsetReader) allTopics(view *state.View, stored *state.KafkaGroup) (topics []fetchedTopic) {
+func (r *offsetReader) allTopics(visible iter.Seq2[state.Partition, *state.CommittedOffset]) (topics []fetchedTopic) {
 	index := map[topic.Name]int{}
-	for p, o := range session.VisibleOffsets(r.caller.Subject(), view, stored) {
+	for p, o := range visible {
 		if r.size.tooLarge() {
 			break
 		}

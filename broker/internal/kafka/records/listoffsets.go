@@ -7,11 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -26,16 +23,16 @@ const (
 func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsResponse) {
 	c := r.Caller()
 	behind := c.After(protocol.AfterLinearizable)
-	finder := offsetFinder{node: c.Node, searched: map[topic.PartitionID]bool{}}
+	searched := map[topic.PartitionID]bool{}
 	for _, asked := range q.Topics {
-		t, fail := session.ReadableTopic(c, asked.Topic)
+		t, fail := c.ReadableTopic(asked.Topic)
 		answers := make([]kmsg.ListOffsetsResponseTopicPartition, len(asked.Partitions))
 		for i, p := range asked.Partitions {
 			answer := &answers[i]
 			answer.Default()
 			answer.Partition, answer.ErrorCode = p.Partition, readCode(cmp.Or(behind, fail))
 			if answer.ErrorCode == 0 && ctx.Err() == nil {
-				answer.ErrorCode = finder.find(t, p.Timestamp, answer)
+				answer.ErrorCode = findOffset(t, p.Timestamp, searched, answer)
 			}
 			if answer.ErrorCode == api.OffsetNotAvailable && q.Version < 5 { // these clients do not know it
 				answer.ErrorCode = api.LeaderNotAvailable
@@ -45,51 +42,25 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 	}
 }
 
-// offsetFinder serves one request. A search reads from disk, so each partition gets only one.
-type offsetFinder struct {
-	node     *session.Node
-	searched map[topic.PartitionID]bool
-	buf      []byte
-}
-
-func (f *offsetFinder) find(t *state.Topic, ms int64, a *kmsg.ListOffsetsResponseTopicPartition) (code int16) {
-	p, fail := f.node.Readable(t, uint32(a.Partition))
+// findOffset fills in the answer for one partition. A search reads from disk, so each partition gets only one.
+func findOffset(t session.ReadableTopic, ms int64, searched map[topic.PartitionID]bool,
+	a *kmsg.ListOffsetsResponseTopicPartition) (code int16) {
+	p, fail := t.Partition(uint32(a.Partition))
 	switch {
 	case fail != nil:
 	case ms == timeLatest:
 		a.Offset = int64(p.Next)
 	case ms == timeEarliest:
 		a.Offset = int64(p.Low)
-	case ms < timeMax || f.searched[p.ID]:
+	case ms < timeMax || searched[p.ID]:
 		return api.InvalidRequest
 	default:
-		f.searched[p.ID] = true
-		fail = f.search(p, ms, a)
+		searched[p.ID] = true
+		start, value := protocol.StartTime, ms
+		if ms == timeMax {
+			start, value = protocol.StartTail, 1
+		}
+		a.Offset, a.Timestamp, fail = t.First(p.Index, start, value)
 	}
 	return readCode(fail)
-}
-
-// search fills in the offset and the append time of the first record from a time on, if there is one.
-func (f *offsetFinder) search(p state.Partition, ms int64, a *kmsg.ListOffsetsResponseTopicPartition) *request.Error {
-	start, value := protocol.StartTime, ms
-	if ms == timeMax {
-		start, value = protocol.StartTail, 1
-	}
-	at, fail := f.node.StartOf(start, value, p.ID, p)
-	if fail != nil {
-		return fail
-	}
-	stored, _, _, err := f.node.Store.Read(p.ID, at, 0, f.buf[:0])
-	if f.buf = stored; err != nil { // it was trimmed meanwhile, or is being repaired
-		return &request.Error{Code: protocol.CodeNotCaughtUp}
-	}
-	if len(stored) == 0 {
-		return nil
-	}
-	var b batch.Batch
-	if _, err := batch.Parse(stored, &b); err != nil {
-		return request.From(f.node.Logger, err)
-	}
-	a.Offset, a.Timestamp = int64(at), b.TimeMs
-	return nil
 }

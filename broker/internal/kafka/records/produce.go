@@ -20,7 +20,7 @@ var converters = sync.Pool{New: func() any { return new(recordbatch.Converter) }
 
 // producing is a Produce request until each of its batches has an outcome.
 type producing struct {
-	caller   *session.Caller
+	caller   *session.Access
 	oldest   *oldestBatches
 	outcomes chan outcome // has room for all batches, so that nobody waits to send
 }
@@ -76,7 +76,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		key = sequenceKey(&b)
 		b.Oldest = p.oldest.add(key, b.Sequence)
 	}
-	limits := &p.caller.Node.Limits
+	limits := p.caller.Limits
 	b.BytesMax = parsed.ConvertedBytes(limits.ProduceBytes())
 	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
 	var refusal error                    // it is reported only to those who may publish

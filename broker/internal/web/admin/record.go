@@ -9,7 +9,7 @@ import (
 
 // readRecord reads a body that is one record in JSON.
 func readRecord(r *api.Request) (*recordjson.Line, error) {
-	limits := &r.Session.Caller().Node.Limits
+	limits := r.Session.Caller().Limits
 	body, err := r.ReadBody(2 * limits.RecordBytes) // base64 and escapes make it longer
 	if err != nil {
 		return nil, err

@@ -3,7 +3,6 @@ package api
 import (
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -57,7 +56,7 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	case request.As(err) == nil && hr.Context().Err() != nil:
 		panic(http.ErrAbortHandler) // the connection has ended, which is no incident
 	default:
-		ProblemOf(request.From(r.Session.Caller().Node.Logger, err)).write(w, hr)
+		ProblemOf(r.Session.Caller().RequestError(err)).write(w, hr)
 	}
 }
 
@@ -71,8 +70,8 @@ func (rt *Router) admit(r *Request) (err error) {
 		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text)
 		return errCrossOrigin
 	}
-	if !r.call.NoQuorum && (r.Session.StatusOnly() || !caller.Node.Authority.Valid()) {
-		return authority.ErrNoQuorum
+	if err := r.Session.CheckQuorum(); err != nil && !r.call.NoQuorum {
+		return err
 	}
 	return r.parseQuery()
 }

@@ -27,7 +27,7 @@ func (r *Request) ParseToken(kind, text string) ([]byte, error) {
 	return decodeToken(r.clusterID(), kind, text)
 }
 
-func (r *Request) clusterID() string { return r.Session.Caller().Node.Replica.View().ClusterID() }
+func (r *Request) clusterID() string { return r.Session.Caller().ClusterID() }
 
 func encodeToken(clusterID, kind string, payload []byte) string {
 	b := make([]byte, 0, 2+len(clusterID)+len(payload)+crc32.Size)

@@ -83,7 +83,7 @@ func (p *draftPage) check(v *visit, current *policy.Policy) {
 	for _, failure := range next.Test() {
 		p.addError(failure.Line, "test fails: %v", failure)
 	}
-	if err := next.LocksOut(current, v.frame.Identity, session.Connection(&v.caller.Peer)); err != nil {
+	if err := next.LocksOut(current, v.frame.Identity, session.Connection(v.caller.Peer)); err != nil {
 		p.addError(0, "%v; only waxwing policy apply --force does that", err)
 	}
 	if len(p.Errors) == 0 {

@@ -56,14 +56,14 @@ func loadOverview(v *visit) (any, error) {
 	}
 	p := newOverview(v)
 	p.HasTopics = len(first.Topics) > 0
-	report := manage.Activity(v.caller)
+	report := v.Session.Activity()
 	if p.NodesProblem == nil {
 		p.Charts = charts(report.History, v.frame.Node)
 	}
 	for name, rate := range report.Rates {
 		p.Topics.add(name, rate)
 	}
-	manage.GroupLags(v.caller, "", matcher(""), func(g manage.GroupLag) bool {
+	v.Session.GroupLags("", matcher(""), func(g manage.GroupLag) bool {
 		p.Groups.add(topic.Name(g.Name), float64(g.Lag))
 		p.MoreGroups = !g.Complete
 		return g.Complete

@@ -34,7 +34,7 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 	defer stream.Close()
 	_, err := stream.Open(v.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		HasPartition: true, OnlyPartition: partition, CreditBytes: firstCreditBytes, CreditRecords: creditRecords,
-		After: v.caller.Node.Replica.View().Applied(), // a record is known before it is readable
+		After: v.caller.Applied(), // a record is known before it is readable
 		Cursors: []protocol.Cursor{{Topic: t.topic.Name, Partition: partition, Incarnation: t.topic.Incarnation,
 			Offset: from}}})
 	r := offsetRange{from, end, f}

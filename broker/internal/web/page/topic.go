@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/position"
@@ -50,7 +49,7 @@ func loadTopic(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &topicPage{topicFacts: factsOf(*reader.topic, manage.Activity(v.caller).Rates),
+	p := &topicPage{topicFacts: factsOf(*reader.topic, v.Session.Activity().Rates),
 		By: v.Query("by"), Search: v.Query("q"), Partition: v.Query("partition")}
 	v.frame.Title, v.frame.Live = p.Name, link("topic", "name", p.Name, "seen", p.Appended)
 	if v.Query("seen") != "" { // a live update leaves the list alone

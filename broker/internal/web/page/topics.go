@@ -3,7 +3,6 @@ package page
 import (
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -47,7 +46,7 @@ func factsOf(info protocol.TopicInfo, rates map[topic.Name]float64) topicFacts {
 func loadTopics(v *visit) (any, error) {
 	v.updateLive()
 	p := &list[topicFacts]{Search: v.Query("q")}
-	match, rates := matcher(p.Search), manage.Activity(v.caller).Rates
+	match, rates := matcher(p.Search), v.Session.Activity().Rates
 	for after := v.Query("after"); ; {
 		answer, err := call[*protocol.Topics](v, &protocol.TopicList{From: after})
 		if err != nil {

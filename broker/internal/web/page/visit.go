@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -24,7 +23,7 @@ const (
 type visit struct {
 	*api.Request
 	ctx    context.Context // of the request, with a time limit
-	caller *session.Caller
+	caller *session.Access
 	form   url.Values // the body of a POST
 	frame  frame
 }
@@ -41,10 +40,10 @@ type frame struct {
 
 func newVisit(ctx context.Context, r *api.Request, section string) *visit {
 	c := r.Session.Caller()
-	leader, _ := c.Node.Replica.Leader()
+	self, leader := c.Nodes()
 	return &visit{Request: r, ctx: ctx, caller: c, frame: frame{Title: section, Section: section,
-		Cluster: c.Node.Replica.View().ClusterID(), Node: c.Node.ID, Leader: leader,
-		Identity: string(c.Peer.Principal), ExpiresMs: c.Lifetime.ExpiresMs()}}
+		Cluster: c.ClusterID(), Node: self, Leader: leader,
+		Identity: string(c.Peer.Principal), ExpiresMs: c.ExpiresMs()}}
 }
 
 // load returns the data of a page.
@@ -72,8 +71,8 @@ func (v *visit) load(r route) (any, error) {
 // checkSession fails while the caller's rights may be outdated, and waits while it has too much left to read. It is for
 // the parts of pages that send no request of their own.
 func (v *visit) checkSession() error {
-	if v.Session.StatusOnly() {
-		return authority.ErrNoQuorum
+	if err := v.Session.CheckQuorum(); err != nil {
+		return err
 	}
 	_, err := call[*protocol.Identity](v, &protocol.WhoAmI{})
 	return err

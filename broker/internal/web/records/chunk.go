@@ -19,7 +19,7 @@ import (
 
 // chunk sorts the records of one PLAIN_PUBLISH into batches, and finds their offsets in the answer.
 type chunk struct {
-	node       *session.Node
+	caller     *session.Access
 	topic      *state.Topic
 	partitions uint32
 	keyless    uint32 // the partition of records without a key
@@ -44,7 +44,7 @@ type entry struct {
 // add adds a record, or notes why it is refused. A negative partition leaves the choice to the key.
 func (c *chunk) add(line int, r *batch.Record, partition int64) {
 	n, fail := c.choosePartition(r.Key, partition)
-	if fail = cmp.Or(fail, c.node.CheckRecord(c.topic, r)); fail != nil {
+	if fail = cmp.Or(fail, c.caller.CheckRecord(c.topic, r)); fail != nil {
 		c.refuse(line, fail)
 		return
 	}
@@ -58,7 +58,7 @@ func (c *chunk) add(line int, r *batch.Record, partition int64) {
 }
 
 func (c *chunk) refuse(line int, fail *request.Error) {
-	c.node.Metrics.Failed(fail)
+	c.caller.CountFailure(fail)
 	c.entries = append(c.entries, entry{line: line, fail: fail})
 }
 
@@ -78,7 +78,7 @@ func (c *chunk) choosePartition(key []byte, named int64) (uint32, *request.Error
 // batchFor returns the number of a batch of the partition that has room for size bytes.
 func (c *chunk) batchFor(partition uint32, size int) int {
 	i, ok := c.open[partition]
-	if !ok || c.sizes[i]+size > c.node.Limits.BatchBytes {
+	if !ok || c.sizes[i]+size > c.caller.Limits.BatchBytes {
 		i = len(c.batches)
 		c.batches, c.sizes = append(c.batches, protocol.PlainBatch{Partition: partition}), append(c.sizes, 0)
 		c.open[partition] = i

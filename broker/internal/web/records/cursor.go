@@ -13,8 +13,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -127,17 +125,11 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 
 // nameTopics fills in the topics of positions. For a pattern it drops those that are gone or that the caller may not
 // read, so a forged cursor reveals no name.
-func nameTopics(c *session.Caller, pattern topic.Pattern, list []protocol.Cursor) []protocol.Cursor {
-	names, subject := map[uint64]topic.Name{}, c.Subject()
+func nameTopics(c *session.Access, pattern topic.Pattern, list []protocol.Cursor) []protocol.Cursor {
+	var names map[uint64]topic.Name
 	literal, isLiteral := pattern.Literal()
 	if !isLiteral {
-		literal = ""
-		c.Node.Replica.View().Topics("", func(t *state.Topic) bool {
-			if pattern.Match(t.Name) && subject.Decide(policy.Subscribe, t.Name).Allow {
-				names[uint64(t.Incarnation)] = t.Name
-			}
-			return true
-		})
+		literal, names = "", c.ReadableNames(pattern)
 	}
 	for i := range list {
 		list[i].Topic = string(cmp.Or(literal, names[list[i].Incarnation]))

@@ -75,7 +75,7 @@ func (r *reader) wanted(b *batch.Batch, record *batch.Record) bool {
 	if r.key != nil && (record.Key == nil || !bytes.Equal(record.Key, r.key)) {
 		return false
 	}
-	return record.TTL == 0 || !b.Expired(record, r.Session.Caller().Node.Replica.LogTimeMs())
+	return !r.Session.Caller().Expired(&b.Meta, record)
 }
 
 // mayContinue is asked after each write. The subscription has checked the right, but a slow client can make a delivery

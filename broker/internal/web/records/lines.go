@@ -54,14 +54,14 @@ func (p *publication) readLines() ([]byte, error) {
 	if names := namesWithPrefix(p.Header, headerPrefix); len(names) > 0 {
 		return nil, request.Invalid("%.64s is for a single record; with NDJSON, set the field in each line", names[0])
 	}
-	body, err := p.ReadBody(max(linesBytesMax, 2*p.caller.Node.Limits.RecordBytes))
+	body, err := p.ReadBody(max(linesBytesMax, 2*p.caller.Limits.RecordBytes))
 	if err != nil {
 		return nil, err
 	}
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil, request.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
 	}
-	if p.caller.Account.Unsent.Full() { // the answers to bad lines are larger than the lines
+	if p.caller.UnsentFull() { // the answers to bad lines are larger than the lines
 		return nil, &request.Error{Code: protocol.CodeOverloaded,
 			Text: "clients of this identity have not read their responses; read them, and try again"}
 	}
@@ -101,11 +101,11 @@ func (l lines) all(yield func(int, []byte) bool) {
 
 func (l lines) fill(c *chunk) {
 	c.entries, c.encoded = make([]entry, 0, l.count), make([]byte, 0, min(len(l.text), chunkBytes))
-	d := recordjson.Decoder{HeadersMax: max(c.node.Limits.HeaderCount, 1)}
+	d := recordjson.Decoder{HeadersMax: max(c.caller.Limits.HeaderCount, 1)}
 	for n, text := range l.all {
 		switch line, err := d.Decode(text); {
 		case err != nil:
-			c.refuse(n, badRecord(c.node, err))
+			c.refuse(n, badRecord(c.caller, err))
 		case line.Expect >= 0:
 			c.refuse(n, request.Invalid("expect_offset needs the command line or the Go client"))
 		default:

@@ -28,7 +28,7 @@ const (
 // publication is one POST.
 type publication struct {
 	*api.Request
-	caller *session.Caller
+	caller *session.Access
 	name   topic.Name
 	topic  *state.Topic // after resolve
 	key    string       // idempotency key; "" = none
@@ -65,13 +65,12 @@ func (p *publication) begin() (err error) {
 
 // resolve finds the topic. Another node may just have created it, or an auto_create rule may cover it.
 func (p *publication) resolve() error {
-	replica := p.caller.Node.Replica
-	if p.topic, _ = replica.View().Topic(p.name); p.topic != nil {
+	if p.topic = p.caller.Topic(p.name); p.topic != nil {
 		return nil
 	}
 	_, err := mux.Call[*protocol.TopicsResolved](p.Context(), p.Session,
 		&protocol.TopicResolve{Names: []string{string(p.name)}, Create: true, After: protocol.AfterLinearizable})
-	if p.topic, _ = replica.View().Topic(p.name); p.topic == nil && err == nil {
+	if p.topic = p.caller.Topic(p.name); p.topic == nil && err == nil {
 		return &request.Error{Code: protocol.CodeNotFound, Text: "topic " + string(p.name) + " was deleted"}
 	}
 	return err
@@ -87,7 +86,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		keyless = binary.BigEndian.Uint32(m.Key[:])
 	}
 	build := func(partitions uint32) *chunk {
-		c := &chunk{node: p.caller.Node, topic: p.topic, partitions: partitions, keyless: keyless % partitions,
+		c := &chunk{caller: p.caller, topic: p.topic, partitions: partitions, keyless: keyless % partitions,
 			open: map[uint32]int{}}
 		fill(c)
 		return c
@@ -97,7 +96,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 	}
 	m.Batches, m.Memo = c.finish(), c.layout()
 	for i, compress := 0, true; compress && i < len(m.Batches); i++ {
-		m.Batches[i].Records, compress = p.caller.Node.Compressors.Compress(m.Batches[i].Records)
+		m.Batches[i].Records, compress = p.caller.Compress(m.Batches[i].Records)
 	}
 	stored, err := p.send(m)
 	if err != nil {
@@ -152,9 +151,9 @@ func rejected(err error) error {
 }
 
 // badRecord converts the error of a parser.
-func badRecord(n *session.Node, err error) *request.Error {
+func badRecord(c *session.Access, err error) *request.Error {
 	if _, tooLarge := errors.AsType[*batch.LimitError](err); tooLarge {
-		return request.From(n.Logger, err)
+		return c.RequestError(err)
 	}
 	return request.Invalid("%v", err)
 }

@@ -55,8 +55,7 @@ func (p *publication) publishSingle(w http.ResponseWriter, media string) error {
 }
 
 func (p *publication) readSingle(media string) (*single, error) {
-	n := p.caller.Node
-	most := n.Limits.RecordBytes
+	most := p.caller.Limits.RecordBytes
 	if media == mediaCloudEvent {
 		most *= 2 // for base64
 	}
@@ -64,9 +63,9 @@ func (p *publication) readSingle(media string) (*single, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &single{partition: -1, headersMax: max(n.Limits.HeaderCount, 1)}
+	s := &single{partition: -1, headersMax: max(p.caller.Limits.HeaderCount, 1)}
 	if err := cmp.Or(s.setContent(p.Header, media, body), s.setFields(p.Header)); err != nil {
-		return nil, badRecord(n, err)
+		return nil, badRecord(p.caller, err)
 	}
 	if s.Body == nil { // an empty body deletes no key
 		s.Body = []byte{}

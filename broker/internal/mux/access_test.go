@@ -1,0 +1,58 @@
+package mux_test
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+)
+
+var nodeParts = []string{"cluster.Replica", "storage.Log", "state.View", "authority.Authority", "policy.Policy"}
+
+// TestAccessLeadsNowhere: no field or result that a front end can reach from its session is a part of the node.
+func TestAccessLeadsNowhere(t *testing.T) {
+	if path := wayBack(reflect.TypeFor[*mux.Session](), map[reflect.Type]bool{}); path != "" {
+		t.Errorf("front ends reach mux.Session%s", path)
+	}
+	if wayBack(reflect.TypeFor[*broker.Session](), map[reflect.Type]bool{}) == "" {
+		t.Error("the search does not find the node behind a whole caller")
+	}
+}
+
+// wayBack follows exported fields and the results of methods until it finds a type that front ends must not use.
+func wayBack(t reflect.Type, seen map[reflect.Type]bool) string {
+	if seen[t] {
+		return ""
+	}
+	seen[t] = true
+	if slices.Contains(nodeParts, t.String()) {
+		return ", a " + t.String()
+	}
+	next := map[string]reflect.Type{}
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Map:
+		next[""] = t.Elem()
+	case reflect.Func:
+		for i := range t.NumOut() {
+			next[fmt.Sprintf("()[%d]", i)] = t.Out(i)
+		}
+	case reflect.Struct:
+		for _, f := range reflect.VisibleFields(t) {
+			if f.IsExported() {
+				next["."+f.Name] = f.Type
+			}
+		}
+	}
+	for m := range t.Methods() {
+		next["."+m.Name] = m.Type
+	}
+	for step, to := range next {
+		if path := wayBack(to, seen); path != "" {
+			return step + path
+		}
+	}
+	return ""
+}

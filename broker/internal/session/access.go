@@ -1,0 +1,146 @@
+package session
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Access is all that HTTPS and Kafka get of a caller, besides its requests. It does not lead to the replica, the store
+// or the policy, so a front end cannot forget a check.
+type Access struct {
+	Peer   *identity.Peer // read-only
+	Limits *Limits        // of the node; read-only
+	Input  *Input
+
+	caller *Caller
+}
+
+// Access returns the part of a caller that front ends may use.
+func (c *Caller) Access() *Access {
+	return &Access{Peer: &c.Peer, Limits: &c.Node.Limits, Input: &c.Input, caller: c}
+}
+
+// Subject is what the current policy says about the caller, and about nobody else.
+func (a *Access) Subject() *policy.Subject { return a.caller.Subject() }
+
+// Allowed is Caller.Allowed.
+func (a *Access) Allowed(v policy.Verb, name topic.Name) *request.Error {
+	return a.caller.Allowed(v, name)
+}
+
+// MayUse is Caller.MayUse.
+func (a *Access) MayUse(name topic.Name) *request.Error { return a.caller.MayUse(name) }
+
+// MayConsume is Caller.MayConsume.
+func (a *Access) MayConsume(name topic.Name) *request.Error { return a.caller.MayConsume(name) }
+
+// After is Caller.After.
+func (a *Access) After(index uint64) *request.Error { return a.caller.After(index) }
+
+// Audit is Caller.Audit.
+func (a *Access) Audit(event string, attributes ...any) { a.caller.Audit(event, attributes...) }
+
+// ExpiresMs is when the session ends at the latest, in Unix milliseconds.
+func (a *Access) ExpiresMs() int64 { return a.caller.Lifetime.ExpiresMs() }
+
+// UnsentFull reports whether the clients of the identity have too many bytes left to read.
+func (a *Access) UnsentFull() bool { return a.caller.Account.Unsent.Full() }
+
+// RequestError converts any error; see request.From.
+func (a *Access) RequestError(err error) *request.Error {
+	return request.From(a.caller.Node.Logger, err)
+}
+
+// CountRequest counts a request that is no message of package protocol.
+func (a *Access) CountRequest(kind string) {
+	a.caller.Node.Metrics.Requests.WithLabelValues(kind).Inc()
+}
+
+// CountFailure counts an error that the front end has found.
+func (a *Access) CountFailure(fail *request.Error) { a.caller.Node.Metrics.Failed(fail) }
+
+// Compress is Compressors.Compress.
+func (a *Access) Compress(records []byte) ([]byte, bool) {
+	return a.caller.Node.Compressors.Compress(records)
+}
+
+// Expired reports whether the time to live of a delivered record has ended by now.
+func (a *Access) Expired(b *batch.Meta, r *batch.Record) bool {
+	return r.TTL > 0 && b.Expired(r, a.caller.Node.Replica.LogTimeMs())
+}
+
+// Topic returns a topic as this node knows it, or nil if there is none that the caller may use.
+func (a *Access) Topic(name topic.Name) *state.Topic {
+	if t, ok := a.caller.Node.Replica.View().Topic(name); ok && MayUse(a.Subject(), name) {
+		return t
+	}
+	return nil
+}
+
+// Topics yields the topics that the caller may use.
+func (a *Access) Topics(yield func(*state.Topic) bool) {
+	subject := a.Subject()
+	a.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool { return !MayUse(subject, t.Name) || yield(t) })
+}
+
+// ReadableNames returns the topics of a pattern that the caller may subscribe to, by incarnation.
+func (a *Access) ReadableNames(pattern topic.Pattern) map[uint64]topic.Name {
+	names, subject := map[uint64]topic.Name{}, a.Subject()
+	a.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
+		if pattern.Match(t.Name) && subject.Decide(policy.Subscribe, t.Name).Allow {
+			names[uint64(t.Incarnation)] = t.Name
+		}
+		return true
+	})
+	return names
+}
+
+// AutoCreates reports whether an auto_create rule of the policy covers a name.
+func (a *Access) AutoCreates(name topic.Name) bool {
+	_, ok := a.caller.Node.Authority.Policy().AutoCreate(name)
+	return ok
+}
+
+// PartitionBytes is the size on this node's disk of a partition of a topic from Topic or Topics.
+func (a *Access) PartitionBytes(t *state.Topic, partition int) int64 {
+	return int64(a.caller.Node.Store.PartitionBytes(t.Partitions[partition]))
+}
+
+// DiskBytes returns the size of this node's disk and its free space. Only observers get them.
+func (a *Access) DiskBytes() (total, free int64, ok bool) {
+	if !a.Subject().Has(policy.Observe).Allow {
+		return 0, 0, false
+	}
+	space := a.caller.Node.Store.Space()
+	return int64(space.Total), int64(space.Free), true
+}
+
+// Every caller may know what follows.
+
+// ClusterID names the cluster.
+func (a *Access) ClusterID() string { return a.caller.Node.Replica.View().ClusterID() }
+
+// Nodes names this node, and the leader if it is known.
+func (a *Access) Nodes() (self, leader string) {
+	leader, _ = a.caller.Node.Replica.Leader()
+	return a.caller.Node.ID, leader
+}
+
+// NodeCount is the number of nodes in the cluster.
+func (a *Access) NodeCount() int { return 1 + len(a.caller.Node.Replica.OtherNodes()) }
+
+// Applied is the index of the last entry that this node has applied.
+func (a *Access) Applied() uint64 { return a.caller.Node.Replica.View().Applied() }
+
+// KafkaBrokers yields the nodes that serve Kafka clients, by number, and whether this node has lost its link to them.
+func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
+	for _, b := range a.caller.Node.Replica.View().KafkaBrokers() {
+		if !yield(b, a.caller.Node.Lost(b.Node)) {
+			return
+		}
+	}
+}
