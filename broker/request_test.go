@@ -345,7 +345,7 @@ func TestA05AnswerMeetsPolicy(t *testing.T) {
 		version := make(chan uint64, 1)
 		n.Replica.Propose(state.Encode(&state.SetPolicy{Expect: n.Replica.View().Policy().Version,
 			Document: fmt.Appendf(nil, denyPolicy, client, "consume", "secret")}),
-			func(r state.Result, _ uint64, _ error) { version <- r.Version })
+			func(r state.Result, _ uint64, _ error) { version <- r.PolicyVersion })
 		return version
 	}
 	for range 200 {

@@ -31,7 +31,7 @@ func resetPolicy(ctx context.Context, g *Replica) (done bool, err error) {
 		g.options.Logger.Warn("the policy was not reset yet; it is tried again", "error", err)
 		return false, nil
 	case r.Status.Done():
-		g.options.Logger.Warn("the policy was replaced by waxwing policy reset", "version", r.Version)
+		g.options.Logger.Warn("the policy was replaced by waxwing policy reset", "version", r.PolicyVersion)
 	default:
 		g.options.Logger.Error("the policy of waxwing policy reset is dropped", "reason", r.Text)
 	}

@@ -46,7 +46,7 @@ func TestSeveralAnyNode(t *testing.T) {
 			r, _, err = m.ask(t, propose.AuthVersion{Policy: uint64(i)},
 				state.Encode(&state.SetPolicy{Expect: uint64(i), Document: fmt.Append(nil, i),
 					By: "test"}))
-			if err != nil || r.Version != uint64(i+1) {
+			if err != nil || r.PolicyVersion != uint64(i+1) {
 				t.Fatalf("%s: policy: %+v, %v", id, r, err)
 			}
 		}

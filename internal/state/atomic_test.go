@@ -70,11 +70,11 @@ func TestAtomic(t *testing.T) {
 			t.Errorf("%s: %d batches stored", c.name, stored)
 		}
 	}
-	if r := l.apply(atomicOf(1, 3, both, 7, 3))[0]; r.Status != state.StatusConflict || r.Version != 0 ||
+	if r := l.apply(atomicOf(1, 3, both, 7, 3))[0]; r.Status != state.StatusConflict || r.FailedBatch != 0 ||
 		r.Offset != 8 {
 		t.Errorf("the first part is behind: %+v", r)
 	}
-	if r := l.apply(atomicOf(1, 3, both, 8, 4))[0]; r.Status != state.StatusConflict || r.Version != 1 ||
+	if r := l.apply(atomicOf(1, 3, both, 8, 4))[0]; r.Status != state.StatusConflict || r.FailedBatch != 1 ||
 		r.Offset != 3 {
 		t.Errorf("the second part is behind: %+v", r)
 	}

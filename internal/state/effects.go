@@ -7,17 +7,21 @@ type Result struct {
 	Status  Status
 	Created bool // create: this command made the topic
 	// publish: of the first record; with StatusConflict: the partition's next offset
-	Offset      topic.Offset
-	TimeMs      int64             // publish: append time, unix ms
-	Incarnation topic.Incarnation // of the topic that the command applied to
-	// policy or revocation version after the command; resets of a group; records replayed or purged; the number of the
-	// batch that made a publish fail
-	Version uint64
-	Text    string         // why not, when Status is not done
-	Limit   string         // StatusLimit: which one, as docs/limits.md names it
-	Topic   *Topic         // create and alter: the topic as it is now; read-only
-	Offsets []topic.Offset // positions in the command: of the items that Settle left out, or the topics created
-	Batches []BatchResult  // publish: one for each batch
+	Offset            topic.Offset
+	TimeMs            int64             // publish: append time, unix ms
+	Incarnation       topic.Incarnation // of the topic that the command applied to
+	PolicyVersion     uint64            // SetPolicy: after the command
+	RevocationVersion uint64            // Revoke: after the command
+	Resets            uint64            // of the group, after the command
+	Count             uint64            // records that were replayed or purged
+	FailedBatch       uint32            // publish: the number of the batch that made it fail
+	DueMs             int64             // Schedule: when the record is due, in log time
+	Memo              uint64            // PlainPublish: of the first command with the key
+	Text              string            // why not, when Status is not done
+	Limit             string            // StatusLimit: which one, as docs/limits.md names it
+	Topic             *Topic            // create and alter: the topic as it is now; read-only
+	Offsets           []topic.Offset    // positions in the command: of the items that Settle left out, or the topics created
+	Batches           []BatchResult     // publish: one for each batch
 }
 
 // BatchResult is the outcome of one batch of a Publish. Its fields are as in Result.

@@ -159,7 +159,7 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	if !ok {
 		return r
 	}
-	if r.Version = old.Resets; c.Resets != old.Resets {
+	if r.Resets = old.Resets; c.Resets != old.Resets {
 		r.Status = StatusConflict
 		r.Text = fmt.Sprintf("group %s was reset in the meantime; look at its positions again", c.Name)
 		return r
@@ -178,7 +178,7 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	m.dropDetachedLeases(&g)
 	m.place(&g, c.Starts)
 	m.setGroup(&g, e)
-	r.Version = g.Resets
+	r.Resets = g.Resets
 	return r
 }
 

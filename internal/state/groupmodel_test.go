@@ -213,7 +213,7 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 		}
 	}
 	if r := g.log.apply(state.Encode(&c))[0]; (r.Status == state.StatusOK) != fits ||
-		r.Version != count {
+		r.Count != count {
 		rt.Fatalf("%+v: %+v, model %d", c, r, count)
 	}
 }
@@ -231,7 +231,7 @@ func (g *naiveGroup) purge(rt *rapid.T) {
 	}
 	if r := g.log.apply(state.Encode(
 		&state.PurgeDead{Group: "g", ID: g.id, Items: []state.Span{s}}))[0]; r.Status != state.StatusOK ||
-		r.Version != count {
+		r.Count != count {
 		rt.Fatalf("%+v: %+v, model %d", s, r, count)
 	}
 }

@@ -20,7 +20,7 @@ func (l *log) newIDs(name string) [4]uint64 {
 	part := l.create(name, 1)[0]
 	r := l.apply(later(part, name, 0, l.at+1), later(part, name, 0, l.at+1),
 		state.Encode(&state.CreateGroup{Name: topic.Name(name), Spec: groupSpec(name), By: "test"}))
-	if r[1].Status != state.StatusDuplicate || r[1].Offset != r[0].Offset || r[1].Version != r[0].Version {
+	if r[1].Status != state.StatusDuplicate || r[1].Offset != r[0].Offset || r[1].DueMs != r[0].DueMs {
 		l.t.Errorf("scheduled as %+v, repeated as %+v", r[0], r[1])
 	}
 	p, _ := l.m.View().Partition(part)

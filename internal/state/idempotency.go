@@ -87,7 +87,7 @@ func (k *idempotencyKey) repeat(c *PlainPublish) Result {
 		return Result{Status: StatusConflict,
 			Text: "the idempotency key was used for a different request; use a new key for each request"}
 	}
-	r := Result{Status: StatusDuplicate, TimeMs: k.timeMs, Version: k.memo}
+	r := Result{Status: StatusDuplicate, TimeMs: k.timeMs, Memo: k.memo}
 	for _, at := range k.offsets {
 		r.Batches = append(r.Batches, BatchResult{Status: StatusDuplicate, Offset: at, TimeMs: k.timeMs})
 	}

@@ -40,7 +40,7 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 	}
 	m.noteRemovals(c.Removals)
 	m.next.layout, e.SegmentsMerged = layout, true
-	return Result{Version: layout.Generation}
+	return Result{}
 }
 
 // Layout says which sealed segments every replica should have.

@@ -9,7 +9,7 @@ import (
 // PlainPublish appends all its batches or none, for a client that is no producer: no sequence is checked or remembered,
 // and no offset is expected. Several batches may be for one partition.
 //
-// The Result has Batches and TimeMs, and the Memo in Version. For a repeat they are those of the first command.
+// The Result has Batches, TimeMs and Memo. For a repeat they are those of the first command.
 type PlainPublish struct {
 	Key     [16]byte // an idempotency key of the principal; zero = remember nothing
 	Digest  [16]byte // of the client's request; a repeat must have the same
@@ -74,5 +74,5 @@ func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
 		b := &p.Batches[i]
 		results[i].Offset, results[i].TimeMs = m.storeBatch(m.parts[b.Partition], p, b, e), m.next.timeMs
 	}
-	return Result{TimeMs: m.next.timeMs, Version: c.Memo, Batches: results}
+	return Result{TimeMs: m.next.timeMs, Memo: c.Memo, Batches: results}
 }

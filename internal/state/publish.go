@@ -17,7 +17,7 @@ import (
 // batch.Scan and has checked the policy for every topic.
 //
 // Result.Batches has the outcome of each batch. A command that is atomic or has one batch succeeds or fails as a whole:
-// the Result then also describes the first batch, or only the one that failed, whose number is in Version.
+// the Result then also describes the first batch, or only the one that failed, whose number is FailedBatch.
 type Publish struct {
 	Producer      [16]byte
 	Principal     string

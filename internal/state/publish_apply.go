@@ -105,7 +105,7 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 
 // result makes the outcome of batch number i that of the command. part may be nil.
 func (r *BatchResult) result(part *partition, i int) Result {
-	all := Result{Status: r.Status, Offset: r.Offset, TimeMs: r.TimeMs, Text: r.Text, Version: uint64(i)}
+	all := Result{Status: r.Status, Offset: r.Offset, TimeMs: r.TimeMs, Text: r.Text, FailedBatch: uint32(i)}
 	if part != nil {
 		all.Incarnation = part.incarnation
 	}

@@ -20,7 +20,7 @@ func (r *ReplayItem) fields(f *codec.Fields) {
 }
 
 // ReplayDead delivers dead records again, to this group only. It skips records that were replayed before or that are
-// deleted; Result.Version counts the others.
+// deleted; Result.Count counts the others.
 type ReplayDead struct {
 	Group topic.Name
 	ID    GroupID
@@ -47,7 +47,7 @@ func (s *Span) fields(f *codec.Fields) {
 }
 
 // PurgeDead forgets dead records for good: parked records, and dead letters of the group. Dead letters that no group
-// needs any more are deleted from the front of their topic. Result.Version counts the records.
+// needs any more are deleted from the front of their topic. Result.Count counts the records.
 type PurgeDead struct {
 	Group      topic.Name
 	ID         GroupID
@@ -98,10 +98,10 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	}
 	for i := range c.Items {
 		if m.replay(g, &c.Items[i]) {
-			r.Version++
+			r.Count++
 		}
 	}
-	if r.Version > 0 {
+	if r.Count > 0 {
 		e.Change |= ChangedGroups // members wait for it
 	}
 	return r
@@ -161,9 +161,9 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		switch {
 		case part == nil:
 		case g.Spec.Matches(part.name):
-			r.Version += m.cursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
+			r.Count += m.cursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
 		case part.name == c.DeadLetter:
-			r.Version += m.settleDeadLetters(g, part, s.Offset, s.Count)
+			r.Count += m.settleDeadLetters(g, part, s.Offset, s.Count)
 			m.trim(part, m.cursor(g, part).AckFloor, e)
 		}
 	}

@@ -12,8 +12,10 @@ import (
 // A result, on its way from the leader to the node that forwarded the command:
 //
 //	+---------+------------------------------------------------------------------+
-//	| version | msgpack array of 11: status, created, offset, time, incarnation, |
-//	| 0x01    | version, text, limit, topic: an array of 0 (none) or of a topic's |
+//	| version | msgpack array of 17: status, created, offset, time, incarnation, |
+//	| 0x01    | policy version, revocation version, resets, count, failed batch, |
+//	|         | due time, memo,                                                  |
+//	|         | text, limit, topic: an array of 0 (none) or of a topic's         |
 //	|         | fields, offsets: an array, batches: an array of arrays            |
 //	+---------+------------------------------------------------------------------+
 const (
@@ -37,7 +39,13 @@ func (r *Result) fields(f *codec.Fields) {
 	f.Int((*int64)(&r.Offset))
 	f.Int(&r.TimeMs)
 	codec.Uint(f, &r.Incarnation)
-	codec.Uint(f, &r.Version)
+	codec.Uint(f, &r.PolicyVersion)
+	codec.Uint(f, &r.RevocationVersion)
+	codec.Uint(f, &r.Resets)
+	codec.Uint(f, &r.Count)
+	codec.Uint(f, &r.FailedBatch)
+	f.Int(&r.DueMs)
+	codec.Uint(f, &r.Memo)
 	f.Text(&r.Text, resultTextBytes)
 	codec.Str(f, &r.Limit, limitNameBytes)
 	f.Exact(func(f *codec.Fields) {

@@ -35,7 +35,7 @@ func anyTopic(t *rapid.T) *state.Topic {
 
 // TestResult: a result comes back as it was, every field of it.
 func TestResult(t *testing.T) {
-	if n := reflect.TypeFor[state.Result]().NumField(); n != 11 {
+	if n := reflect.TypeFor[state.Result]().NumField(); n != 17 {
 		t.Fatalf("a result has %d fields; does the encoding have them all?", n)
 	}
 	if n := reflect.TypeFor[state.Topic]().NumField(); n != 6 {
@@ -44,11 +44,17 @@ func TestResult(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := state.Result{
 			Status: state.Status(rapid.Uint8().Draw(t, "status")), Created: rapid.Bool().Draw(t, "created"),
-			Offset:      topic.Offset(rapid.Int64().Draw(t, "offset")),
-			TimeMs:      rapid.Int64().Draw(t, "time"),
-			Incarnation: topic.Incarnation(rapid.Uint64().Draw(t, "incarnation")),
-			Version:     rapid.Uint64().Draw(t, "version"),
-			Text:        rapid.StringN(-1, -1, 4096).Draw(t, "text"),
+			Offset:            topic.Offset(rapid.Int64().Draw(t, "offset")),
+			TimeMs:            rapid.Int64().Draw(t, "time"),
+			Incarnation:       topic.Incarnation(rapid.Uint64().Draw(t, "incarnation")),
+			PolicyVersion:     rapid.Uint64().Draw(t, "policy"),
+			RevocationVersion: rapid.Uint64().Draw(t, "revocations"),
+			Resets:            rapid.Uint64().Draw(t, "resets"),
+			Count:             rapid.Uint64().Draw(t, "count"),
+			FailedBatch:       rapid.Uint32().Draw(t, "batch"),
+			DueMs:             rapid.Int64().Draw(t, "due"),
+			Memo:              rapid.Uint64().Draw(t, "memo"),
+			Text:              rapid.StringN(-1, -1, 4096).Draw(t, "text"),
 		}
 		if rapid.Bool().Draw(t, "with a topic") {
 			want.Topic = anyTopic(t)
@@ -83,7 +89,7 @@ func TestResultBounds(t *testing.T) {
 		large.Partitions = append(large.Partitions, 1<<64-1)
 	}
 	b := state.AppendResult(nil,
-		&state.Result{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62, Incarnation: 1<<64 - 1, Version: 1<<64 - 1,
+		&state.Result{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62, Incarnation: 1<<64 - 1, Memo: 1<<64 - 1,
 			Text: "x" + strings.Repeat("ü", 3000) + "\xff", Topic: &large,
 			Batches: slices.Repeat([]state.BatchResult{{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62,
 				Text: large.CreatedBy}}, protocol.FramePartitionsMax)})

@@ -47,18 +47,18 @@ func (c *Revoke) fields(f *codec.Fields) {
 
 func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	if reason := c.Entry.problem(); reason != "" {
-		return Result{Status: StatusInvalid, Version: m.next.revVersion, Text: reason}
+		return Result{Status: StatusInvalid, RevocationVersion: m.next.revVersion, Text: reason}
 	}
 	key := c.Entry.key()
 	_, there := m.next.revocations.get(key)
 	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
 	switch {
 	case there == !c.Remove:
-		return Result{Status: StatusOK, Version: m.next.revVersion}
+		return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
 	case c.Remove:
 		m.next.revocations.delete(key)
 	case m.next.revocations.len+len(added) > m.limits.Revocations:
-		return Result{Status: StatusLimit, Version: m.next.revVersion,
+		return Result{Status: StatusLimit, RevocationVersion: m.next.revVersion,
 			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
 	default:
 		for _, r := range added {
@@ -68,7 +68,7 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	}
 	m.next.revVersion++
 	e.Change |= ChangedRevocations
-	return Result{Status: StatusOK, Version: m.next.revVersion}
+	return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
 }
 
 // problem says why the entry is invalid, or returns "".

@@ -288,8 +288,14 @@ func (s *scenarioRun) describe(r state.Result) string {
 	if r.Incarnation != 0 {
 		w = append(w, fmt.Sprintf("inc=%d", r.Incarnation))
 	}
-	if r.Version != 0 {
-		w = append(w, fmt.Sprintf("version=%d", r.Version))
+	if version := max(r.PolicyVersion, r.RevocationVersion); version != 0 {
+		w = append(w, fmt.Sprintf("version=%d", version))
+	}
+	if r.Count != 0 {
+		w = append(w, fmt.Sprintf("count=%d", r.Count))
+	}
+	if r.Resets != 0 {
+		w = append(w, fmt.Sprintf("resets=%d", r.Resets))
 	}
 	if t := r.Topic; t != nil {
 		w = append(w, fmt.Sprintf("partitions=%v age=%d bytes=%d records=%d", t.Partitions, t.Spec.MaxAgeMs,

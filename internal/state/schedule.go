@@ -31,7 +31,7 @@ type Scheduled struct {
 }
 
 // Schedule stores one record until it is due. Publish names the target, but Producer, Epoch and Sequence count the
-// scheduled records of the producer. In the result, Offset is the id of the record and Version the time when it is due,
+// scheduled records of the producer. In the result, Offset is the id of the record and DueMs the time when it is due,
 // or 0 if this is a repeat and the record is no longer scheduled.
 type Schedule struct {
 	DueMs   int64  // log time; 0 = DelayMs counts

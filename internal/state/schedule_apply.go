@@ -21,7 +21,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 			m.producers.touch(p.producer, m.next.timeMs)
 			r.Offset = m.next.scheduleID(r.Offset)
 			if s, waits := m.next.ScheduledRecord(r.Offset); waits {
-				r.Version = uint64(s.DueMs)
+				r.DueMs = s.DueMs
 			}
 		}
 		return r, nil
@@ -53,7 +53,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		By: by, Bytes: len(b.Records), Target: target.id}
 	m.next.putScheduled(s)
 	m.usage.schedule(s, 1)
-	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, Version: uint64(c.dueMs)}, nil
+	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, DueMs: c.dueMs}, nil
 }
 
 // createSchedulePartition creates the topic of scheduled records. It is not reported as a change, because no client can

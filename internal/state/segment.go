@@ -19,7 +19,7 @@ func (c *RotateSegment) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
-	r := Result{Version: m.next.segment}
+	var r Result
 	switch {
 	case c.Segment > m.next.segment:
 		r.Status = StatusConflict
@@ -33,7 +33,6 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 		m.next.layout = m.next.layout.Rotated(m.next.segment)
 		m.next.segment++
 		m.rotatedAt = m.next.applied
-		r.Version = m.next.segment
 		e.SegmentRotated = true
 	}
 	return r

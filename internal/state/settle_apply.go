@@ -33,7 +33,7 @@ func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g
 	if g, r, ok = m.group(name); !ok {
 		return nil, r, false
 	}
-	if r.Version = g.Resets; id != g.ID || resets != g.Resets {
+	if r.Resets = g.Resets; id != g.ID || resets != g.Resets {
 		r.Status = StatusConflict
 		r.Text = fmt.Sprintf("group %s was reset or created again since these records were delivered", g.Name)
 		return nil, r, false

@@ -95,7 +95,7 @@ func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
 }
 
 func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
-	r := Result{Version: m.next.ticketNumber}
+	var r Result
 	switch {
 	case c.Number != m.next.ticketNumber+1:
 		r.Status, r.Text = StatusConflict, fmt.Sprintf("the last ticket key has number %d", m.next.ticketNumber)
@@ -120,7 +120,6 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	}
 	m.next.ticketNumber, m.next.tickets = c.Number, keys
 	e.Change |= ChangedTickets
-	r.Version = c.Number
 	return r
 }
 

@@ -27,14 +27,14 @@ func TestA06LostAdmin(t *testing.T) {
 	if err != nil || !r.Status.Done() {
 		t.Fatal(r, err)
 	}
-	id := mallory.Send(&protocol.PolicyApply{Expect: r.Version, Force: true, Document: []byte(brokertest.Policy)})
+	id := mallory.Send(&protocol.PolicyApply{Expect: r.PolicyVersion, Force: true, Document: []byte(brokertest.Policy)})
 	mallory.Request(&protocol.Ping{Payload: id}) // the request before it was dispatched
 	release()
 	held = false
 	if m := mallory.Receive(); brokertest.Code(m) != protocol.CodeDenied {
 		t.Errorf("a policy applied without admin: %#v", m)
 	}
-	if v := n.Replica.View().Policy().Version; v != r.Version {
-		t.Errorf("the policy has version %d, want %d", v, r.Version)
+	if v := n.Replica.View().Policy().Version; v != r.PolicyVersion {
+		t.Errorf("the policy has version %d, want %d", v, r.PolicyVersion)
 	}
 }

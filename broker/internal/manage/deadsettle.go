@@ -48,7 +48,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 	if fail != nil {
 		return nil, fail
 	}
-	return &protocol.DeadRecords{Applied: index, Count: r.Version}, nil
+	return &protocol.DeadRecords{Applied: index, Count: r.Count}, nil
 }
 
 func redeliveries(items []protocol.DeadItem) (list []state.ReplayItem) {

@@ -44,7 +44,7 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 		return nil, fail
 	}
 	c.Node.Logger.Info("group reset", "group", name, "by", c.Peer.Principal)
-	plan.Applied, plan.Resets = index, r.Version
+	plan.Applied, plan.Resets = index, r.Resets
 	return plan, nil
 }
 

@@ -38,9 +38,9 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 	if fail != nil {
 		return nil, fail
 	}
-	c.Node.Logger.Info("policy applied", "version", r.Version, "by", c.Peer.Principal, "forced", m.Force)
+	c.Node.Logger.Info("policy applied", "version", r.PolicyVersion, "by", c.Peer.Principal, "forced", m.Force)
 	c.Node.Authority.Sync()
-	return &protocol.Policy{Applied: index, Version: r.Version, ChangedBy: string(c.Peer.Principal),
+	return &protocol.Policy{Applied: index, Version: r.PolicyVersion, ChangedBy: string(c.Peer.Principal),
 		Document: m.Document}, nil
 }
 

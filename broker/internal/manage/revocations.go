@@ -31,7 +31,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 		return nil, fail
 	}
 	what := "revocation list changed"
-	if r.Version == before { // the entry existed already, or there was none to remove
+	if r.RevocationVersion == before { // the entry existed already, or there was none to remove
 		what = "revocation list unchanged"
 	}
 	c.Node.Logger.Info(what, "removed", m.Remove, "value", session.Printable(e.Value), "issuer",

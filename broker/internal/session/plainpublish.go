@@ -36,7 +36,7 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *request.E
 		return nil, fail
 	}
 	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == state.StatusDuplicate, TimeMs: r.TimeMs,
-		Memo: r.Version, Offsets: make([]int64, len(r.Batches))}
+		Memo: r.Memo, Offsets: make([]int64, len(r.Batches))}
 	for i := range r.Batches {
 		m.Offsets[i] = int64(r.Batches[i].Offset)
 	}

@@ -143,7 +143,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 		fail.Outcome = protocol.OutcomeUnknown
 	}
 	if fail != nil {
-		fail.Part, fail.Next = uint32(r.Version), int64(r.Offset)
+		fail.Part, fail.Next = r.FailedBatch, int64(r.Offset)
 		if len(p.counts) == len(p.targets) {
 			return nil, fail
 		}

@@ -20,7 +20,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 			return nil, fail
 		}
 		n.countPublished(c.Node.Metrics)
-		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: int64(r.Version),
+		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: r.DueMs,
 			Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
 	})
 }

@@ -252,7 +252,7 @@ func (w *fixture) replay(rt *rapid.T) {
 		delete(w.has, lease.Record{Partition: w.part, Offset: at}) // earlier deliveries no longer count
 	}
 	if res := w.apply(state.Encode(&c)); res.Status != state.StatusOK ||
-		res.Version != uint64(len(c.Items)) {
+		res.Count != uint64(len(c.Items)) {
 		rt.Fatalf("replay %d records: %+v", len(c.Items), res)
 	}
 	w.replayed += len(c.Items)
