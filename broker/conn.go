@@ -199,13 +199,13 @@ func frameError(err error) error {
 	var large *protocol.FrameTooLargeError
 	switch {
 	case errors.As(err, &large):
-		return &request.Error{Code: protocol.CodeTooLarge, Text: err.Error(), Limit: "frame_bytes"}
+		return request.New(protocol.CodeTooLarge, err.Error()).WithLimit("frame_bytes")
 	case errors.Is(err, protocol.ErrMalformed):
 		return malformed(err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &request.Error{Code: protocol.CodeTimeout,
-			Text: fmt.Sprintf("a frame was not complete within %v after its first byte; send whole frames",
-				frameTimeout)}
+		return request.New(protocol.CodeTimeout,
+			fmt.Sprintf("a frame was not complete within %v after its first byte; send whole frames",
+				frameTimeout))
 	}
 	return err
 }
@@ -290,8 +290,8 @@ func (c *conn) finish(fail *request.Error) {
 		c.cancel(io.EOF)
 		return
 	}
-	event := &protocol.Event{Type: protocol.EventClosing, Code: fail.Code, Text: fail.Text}
-	if fail.Code == protocol.CodeShutdown {
+	event := &protocol.Event{Type: protocol.EventClosing, Code: fail.Code(), Text: fail.Text()}
+	if fail.Code() == protocol.CodeShutdown {
 		c.out.finishWith(event)
 	} else {
 		c.out.endWith(event)

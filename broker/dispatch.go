@@ -42,5 +42,5 @@ func recycle(m *protocol.Publish) {
 }
 
 func malformed(err error) *request.Error {
-	return &request.Error{Code: protocol.CodeMalformed, Text: err.Error()}
+	return request.New(protocol.CodeMalformed, err.Error())
 }

@@ -57,7 +57,7 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 
 	entry := protocol.Revocation{What: protocol.RevokeIdentity, Value: string(peer.Principal)}
 	n.Dial(t, "admin").Request(&protocol.Revoke{Entry: entry})
-	if fail := request.As(context.Cause(ctx)); fail == nil || fail.Code != protocol.CodeRevoked {
+	if fail := request.As(context.Cause(ctx)); fail == nil || fail.Code() != protocol.CodeRevoked {
 		t.Fatalf("after the revocation the session has ended with %v", fail)
 	}
 	s.Finish(func() session.Traffic { return session.Traffic{} })

@@ -79,8 +79,8 @@ func refuseClient(ctx context.Context, raw net.Conn, source *identity.Source, i 
 		i.Serve(ctx, t, func() bool { return false })
 		return
 	}
-	fail := &request.Error{Code: protocol.CodeNoQuorum,
-		Text: fmt.Sprintf("this node does not serve clients yet: %v; connect to another node, or try again", why)}
+	fail := request.New(protocol.CodeNoQuorum,
+		fmt.Sprintf("this node does not serve clients yet: %v; connect to another node, or try again", why))
 	peer, err := source.Peer(t.ConnectionState())
 	if err != nil {
 		fail = request.FromIdentity(err)

@@ -68,11 +68,10 @@ func (c *Session) Handle(id uint64, m protocol.Message) error {
 // only brokers send ends the connection.
 func (c *Session) unknownKind(kind protocol.Kind, id uint64) error {
 	if kind.Known() {
-		return &request.Error{Code: protocol.CodeMalformed,
-			Text: fmt.Sprintf("clients must not send a %v frame", kind)}
+		return request.New(protocol.CodeMalformed, fmt.Sprintf("clients must not send a %v frame", kind))
 	}
-	c.caller.Answer(id, nil, &request.Error{Code: protocol.CodeUnsupported,
-		Text: fmt.Sprintf("protocol version %d has no frame kind %d", protocol.Version, kind)})
+	c.caller.Answer(id, nil, request.New(protocol.CodeUnsupported,
+		fmt.Sprintf("protocol version %d has no frame kind %d", protocol.Version, kind)))
 	return nil
 }
 

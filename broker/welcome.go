@@ -79,7 +79,7 @@ func (s *Server) refuse(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
 }
 
 func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
-	m := protocol.Refused{Code: fail.Code, Text: fail.Text, Identity: string(peer.Principal)}
+	m := protocol.Refused{Code: fail.Code(), Text: fail.Text(), Identity: string(peer.Principal)}
 	t.SetDeadline(time.Now().Add(refuseTimeout))
 	t.Write(protocol.AppendFrame(nil, &m, 0))
 	t.CloseWrite()
@@ -92,12 +92,12 @@ func (c *conn) hello() *request.Error {
 	defer c.noDeadline()
 	body, err := c.frames.Next()
 	if err != nil {
-		return &request.Error{Code: protocol.CodeMalformed,
-			Text: fmt.Sprintf("the first frame must be HELLO and arrive within %v: %v", helloTimeout, err)}
+		return request.New(protocol.CodeMalformed,
+			fmt.Sprintf("the first frame must be HELLO and arrive within %v: %v", helloTimeout, err))
 	}
 	if kind, _, err := protocol.Peek(body); err != nil || kind != protocol.KindHello {
-		return &request.Error{Code: protocol.CodeMalformed, Text: fmt.Sprintf("the first frame must be HELLO, not %v",
-			kind)}
+		return request.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v",
+			kind))
 	}
 	id, m, err := protocol.Decode(body)
 	if err != nil {
@@ -106,9 +106,9 @@ func (c *conn) hello() *request.Error {
 	hello := m.(*protocol.Hello)
 	version := format.Wire.Choose(hello.Versions...)
 	if version == 0 {
-		return &request.Error{Code: protocol.CodeUnsupported,
-			Text: fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
-				"supports it", format.Wire.Newest(), hello.Versions)}
+		return request.New(protocol.CodeUnsupported,
+			fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
+				"supports it", format.Wire.Newest(), hello.Versions))
 	}
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
 	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)

@@ -20,7 +20,7 @@ type Result struct {
 	Text              string            // why not, when Status is not done
 	Limit             string            // StatusLimit: which one, as docs/limits.md names it
 	Topic             *Topic            // create and alter: the topic as it is now; read-only
-	Offsets           []topic.Offset    // positions in the command: of the items that Settle left out, or the topics created
+	Offsets           []topic.Offset    // positions in the command: of items that Settle left out, or of topics created
 	Batches           []BatchResult     // publish: one for each batch
 }
 

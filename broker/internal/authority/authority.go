@@ -23,9 +23,9 @@ const (
 )
 
 // ErrNoQuorum is the answer to clients that the node must not serve now.
-var ErrNoQuorum = &request.Error{Code: protocol.CodeNoQuorum,
-	Text: "this node cannot tell whether its policy and revocation list are " +
-		"up to date, because it has no contact with a leader or is too far behind; connect to another node, or try again"}
+var ErrNoQuorum = request.New(protocol.CodeNoQuorum,
+	"this node cannot tell whether its policy and revocation list are "+
+		"up to date, because it has no contact with a leader or is too far behind; connect to another node, or try again")
 
 // Options configure an Authority. The functions are called one at a time.
 type Options struct {
@@ -95,7 +95,7 @@ func (a *Authority) Valid() bool {
 // Quorum is nil while this node serves clients. Otherwise it says why they are refused.
 func (a *Authority) Quorum() error {
 	if !a.Valid() {
-		return errors.New(ErrNoQuorum.Text)
+		return errors.New(ErrNoQuorum.Text())
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func (rt *Router) Client(c *session.Caller) *Client {
 // Request passes a request to a responder on this node or, if there is none, on another node. It does not block.
 func (c *Client) Request(id uint64, m *protocol.Request) error {
 	if fail := c.request(id, m); fail != nil {
-		fail.Outcome = protocol.OutcomeRejected
+		fail = fail.WithOutcome(protocol.OutcomeRejected)
 		c.router.node.Metrics.Calls.WithLabelValues(callResult(nil, fail)).Inc()
 		c.caller.Answer(id, nil, fail)
 	}
@@ -101,9 +101,9 @@ func (c *Client) reserveRequest() *request.Error {
 // requestLimitError returns the error for a limit of open requests. Its code is overloaded, because the limit is free
 // again when answers arrive.
 func requestLimitError(key, whose string, most int) *request.Error {
-	return &request.Error{Code: protocol.CodeOverloaded, Limit: key,
-		Text: fmt.Sprintf("this %s has %d unanswered requests, which is the limit; try again when some are answered",
-			whose, most)}
+	return request.New(protocol.CodeOverloaded,
+		fmt.Sprintf("this %s has %d unanswered requests, which is the limit; try again when some are answered",
+			whose, most)).WithLimit(key)
 }
 
 func (c *Client) releaseRequest() {
@@ -127,11 +127,10 @@ func (c *Client) reply(id uint64, name topic.Name, r *protocol.Reply, fail *requ
 // mayReceiveReply returns the reason why an answer is not sent to the requester, or nil.
 func (c *Client) mayReceiveReply(name topic.Name) *request.Error {
 	if !c.router.node.Authority.Valid() {
-		return unanswered(authority.ErrNoQuorum.Code, "%s", authority.ErrNoQuorum.Text)
+		return unanswered(authority.ErrNoQuorum.Code(), "%s", authority.ErrNoQuorum.Text())
 	}
 	if fail := c.caller.Allowed(policy.Publish, name); fail != nil {
-		fail.Outcome = protocol.OutcomeUnknown
-		return fail
+		return fail.WithOutcome(protocol.OutcomeUnknown)
 	}
 	if !c.caller.Output.Below(c.router.node.Limits.WindowBytes) || c.caller.Account.Unsent.Full() {
 		return unanswered(protocol.CodeOverloaded,
@@ -144,7 +143,7 @@ func (c *Client) mayReceiveReply(name topic.Name) *request.Error {
 func callResult(r *protocol.Reply, fail *request.Error) string {
 	switch {
 	case fail != nil:
-		return fail.Code.String()
+		return fail.Code().String()
 	case r.Failed:
 		return "failed"
 	}

@@ -172,10 +172,10 @@ func (a *peerRequester) reply(m protocol.Message) (*protocol.Reply, *request.Err
 		return m, nil
 	case *protocol.Error:
 		if m.Code == protocol.CodeNoResponders { // its responders just left; others may exist
-			return nil, &request.Error{Code: protocol.CodeOverloaded, Outcome: m.Outcome,
-				Text: fmt.Sprintf("the last responder on node %s has just disconnected; try again", a.node.ID)}
+			return nil, request.New(protocol.CodeOverloaded,
+				fmt.Sprintf("the last responder on node %s has just disconnected; try again", a.node.ID)).WithOutcome(m.Outcome)
 		}
-		return nil, &request.Error{Code: m.Code, Outcome: m.Outcome, Text: m.Text}
+		return nil, request.New(m.Code, m.Text).WithOutcome(m.Outcome)
 	}
 	return nil, unanswered(protocol.CodeUnknownOutcome,
 		"the connection to node %s was lost after it had received the request, which may have been handled there",

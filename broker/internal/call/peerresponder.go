@@ -75,8 +75,8 @@ func (l *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 	l.router.node.Authority.CatchUp()
 	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
 	if authVersion != l.router.node.Authority.Version() {
-		l.answer(id, nil, &request.Error{Code: protocol.CodeStale, Outcome: protocol.OutcomeRejected,
-			Text: "the nodes do not have the same policy and revocations yet; try again"})
+		l.answer(id, nil, request.Rejected(protocol.CodeStale,
+			"the nodes do not have the same policy and revocations yet; try again"))
 		return nil
 	}
 	timeout := min(time.Duration(m.TimeoutMs)*time.Millisecond, requestTimeoutMax)

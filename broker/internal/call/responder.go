@@ -139,8 +139,8 @@ func (rt *Router) Recheck() {
 		c := b.c
 		c.caller.RemoveStream(b.sub, b.responder)
 		fail := c.caller.Denied(policy.Consume, b.entry.Pattern.String(), b.decision)
-		c.caller.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: b.sub, Code: fail.Code,
-			Text: fail.Text}, 0)
+		c.caller.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: b.sub, Code: fail.Code(),
+			Text: fail.Text()}, 0)
 	}
 	for _, w := range rt.deniedRequests() {
 		rt.failReply(w, responderDenied(w.topic))

@@ -76,18 +76,18 @@ const assignedMax = 10_000
 
 // unanswered is the error for a request that a responder received and whose outcome is unknown.
 func unanswered(code protocol.Code, format string, args ...any) *request.Error {
-	return &request.Error{Code: code, Outcome: protocol.OutcomeUnknown, Text: fmt.Sprintf(format, args...)}
+	return request.Unknown(code, fmt.Sprintf(format, args...))
 }
 
 // noResponderError is the error for a request that no responder received.
 func noResponderError(name topic.Name, busy bool) *request.Error {
 	if busy {
-		return &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected,
-			Text: fmt.Sprintf("all responders for %s are busy; try again, or start more of them",
-				name)}
+		return request.Rejected(protocol.CodeOverloaded,
+			fmt.Sprintf("all responders for %s are busy; try again, or start more of them",
+				name))
 	}
-	return &request.Error{Code: protocol.CodeNoResponders, Outcome: protocol.OutcomeRejected,
-		Text: fmt.Sprintf("there is no responder for %s; to start one, run: waxwing reply %s", name, name)}
+	return request.Rejected(protocol.CodeNoResponders,
+		fmt.Sprintf("there is no responder for %s; to start one, run: waxwing reply %s", name, name))
 }
 
 // assign gives a request to a responder on this node. If it returns an error, no responder has the request.
@@ -152,9 +152,9 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *request.Error {
 	h, ok := c.assigned[m.Call]
 	if !ok {
 		rt.mu.Unlock()
-		return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
-			Text: fmt.Sprintf("this connection has no open request %d: it was answered already, or never sent to "+
-				"this connection", m.Call)}
+		return request.Rejected(protocol.CodeNotFound,
+			fmt.Sprintf("this connection has no open request %d: it was answered already, or never sent to "+
+				"this connection", m.Call))
 	}
 	delete(c.assigned, m.Call)
 	rt.responders.Done(h.entry)
@@ -164,8 +164,7 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *request.Error {
 	}
 	done := c.router.takeDone(h.awaitedReply)
 	if done == nil {
-		return &request.Error{Code: protocol.CodeTimeout, Outcome: protocol.OutcomeRejected,
-			Text: "the answer is too late: the requester is no longer waiting"}
+		return request.Rejected(protocol.CodeTimeout, "the answer is too late: the requester is no longer waiting")
 	}
 	c.router.node.Authority.CatchUp()
 	d := c.caller.Subject().Decide(policy.Consume, h.topic)

@@ -37,11 +37,11 @@ type coordinator struct {
 	times   settleTimes              // Guarded by mu.
 }
 
-var errNotCoordinator = &request.Error{Code: protocol.CodeNotLeader, Outcome: protocol.OutcomeRejected,
-	Text: "the coordinator of the group has moved to another node"}
+var errNotCoordinator = request.Rejected(protocol.CodeNotLeader,
+	"the coordinator of the group has moved to another node")
 
 // ErrReset ends the registrations of a group that was reset.
-var ErrReset = &request.Error{Code: protocol.CodeNotLeader, Text: "the group was reset; register again"}
+var ErrReset = request.New(protocol.CodeNotLeader, "the group was reset; register again")
 
 // group returns the current state of the group, or why it can have no coordinator here.
 func (l *coordinator) group(view *state.View) (*state.Group, *request.Error) {
@@ -120,8 +120,7 @@ func (l *coordinator) startLocked() {
 	l.signal()
 }
 
-var errReplaced = &request.Error{Code: protocol.CodeConflict,
-	Text: "the member has reconnected over another connection"}
+var errReplaced = request.New(protocol.CodeConflict, "the member has reconnected over another connection")
 
 // suspend leases no more records to the member. It keeps those that it holds.
 func (m *member) suspend() {

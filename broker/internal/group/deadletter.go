@@ -88,7 +88,7 @@ func (a *pendingProposals) expect() {
 func (a *pendingProposals) take(fail *request.Error, index uint64) {
 	a.mu.Lock()
 	a.index, a.open = max(a.index, index), a.open-1
-	if a.err == nil || fail != nil && fail.Outcome == protocol.OutcomeUnknown {
+	if a.err == nil || fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
 		a.err = fail
 	}
 	last := a.open == 0

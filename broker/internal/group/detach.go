@@ -15,9 +15,9 @@ import (
 // DetachedMax is how many detached leases an identity can have in one group.
 const DetachedMax = 10_000
 
-var errDetachedMax = &request.Error{Code: protocol.CodeLimit, Outcome: protocol.OutcomeRejected,
-	Limit: "leases_per_identity",
-	Text:  fmt.Sprintf("this identity has %d leases in the group, which is the limit; settle some first", DetachedMax)}
+var errDetachedMax = request.Rejected(protocol.CodeLimit,
+	fmt.Sprintf("this identity has %d leases in the group, which is the limit; settle some first", DetachedMax)).
+	WithLimit("leases_per_identity")
 
 // nameOf returns the name of a holder in the table. Members choose their own names, so they must not know this one.
 func (l *coordinator) nameOf(h state.Holder) (name lease.Member) {

@@ -16,8 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-var errLinkLost = &request.Error{Code: protocol.CodeNotLeader, Outcome: protocol.OutcomeUnknown,
-	Text: "the connection to the coordinator of the group was lost"}
+var errLinkLost = request.Unknown(protocol.CodeNotLeader, "the connection to the coordinator of the group was lost")
 
 // leaderLink is this node's link to the coordinators on the leader. All members that are connected to this node share
 // it.
@@ -181,7 +180,7 @@ func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 	case *protocol.LeaseEnd:
 		if r := l.take(m.Registration); r != nil {
 			r.Leave(nil) // the leader forgets its number
-			r.receiver.Ended(&request.Error{Code: m.Code, Text: m.Text})
+			r.receiver.Ended(request.New(m.Code, m.Text))
 		}
 	default:
 		return fmt.Errorf("the leader sent %v", m.Kind())

@@ -55,15 +55,15 @@ type Registration interface {
 // Moved reports whether an error means that the coordinator is moving to another node. The member then registers again,
 // and its client notices nothing.
 func Moved(fail *request.Error) bool {
-	return fail.Outcome == protocol.OutcomeUnknown || fail.Code == protocol.CodeNotLeader ||
-		fail.Code == protocol.CodeShutdown || fail.Code == protocol.CodeStale
+	return fail.Outcome() == protocol.OutcomeUnknown || fail.Code() == protocol.CodeNotLeader ||
+		fail.Code() == protocol.CodeShutdown || fail.Code() == protocol.CodeStale
 }
 
 // NotFound is the answer when there is no such group.
 func NotFound(name topic.Name) *request.Error {
-	return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
-		Text: fmt.Sprintf("group %s does not exist; to create it, run: waxwing group create %s --topic TOPIC", name,
-			name)}
+	return request.Rejected(protocol.CodeNotFound,
+		fmt.Sprintf("group %s does not exist; to create it, run: waxwing group create %s --topic TOPIC", name,
+			name))
 }
 
 // NotNative is NotFound, unless the view has a Kafka group of that name.

@@ -42,7 +42,7 @@ func (r remoteReceiver) Leased(ranges []lease.Range, index uint64) {
 
 // Ended implements Receiver.
 func (r remoteReceiver) Ended(fail *request.Error) {
-	r.link.Notify(&protocol.LeaseEnd{Registration: r.number, Code: fail.Code, Text: fail.Text})
+	r.link.Notify(&protocol.LeaseEnd{Registration: r.number, Code: fail.Code(), Text: fail.Text()})
 }
 
 // ServeNode serves the members that another node registers over a link, until the link ends. The members can then
@@ -110,8 +110,8 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	return nil
 }
 
-var errRevocationsBehind = &request.Error{Code: protocol.CodeStale, Outcome: protocol.OutcomeRejected,
-	Text: "this node has not applied the latest revocations yet; try again"}
+var errRevocationsBehind = request.Rejected(protocol.CodeStale,
+	"this node has not applied the latest revocations yet; try again")
 
 // join registers a member that is connected to the other node, or says why not.
 func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {

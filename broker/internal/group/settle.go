@@ -132,7 +132,7 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
 			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
 		l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *request.Error, _ uint64) {
-			if fail != nil && fail.Code == protocol.CodeLimit {
+			if fail != nil && fail.Code() == protocol.CodeLimit {
 				l.options.Failed(fail)
 			}
 		})

@@ -18,15 +18,15 @@ const AnswerTimeout = 15 * time.Second
 
 // Errors of requests that have waited for AnswerTimeout.
 var (
-	ErrUnreachable = &request.Error{Code: protocol.CodeNoQuorum, Outcome: protocol.OutcomeRejected,
-		Text: "the coordinator of the group cannot be reached; try again, or ask another node"}
-	ErrNoAnswer = &request.Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
-		Text: "the coordinator of the group has not confirmed the request; it is safe to repeat it"}
+	ErrUnreachable = request.Rejected(protocol.CodeNoQuorum,
+		"the coordinator of the group cannot be reached; try again, or ask another node")
+	ErrNoAnswer = request.Unknown(protocol.CodeUnknownOutcome,
+		"the coordinator of the group has not confirmed the request; it is safe to repeat it")
 )
 
 // errNotHeld is the same for every reason, so that a forged lease reveals nothing.
-var errNotHeld = &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
-	Text: "this identity does not hold the lease, or the lease has ended; the record may be delivered again"}
+var errNotHeld = request.Rejected(protocol.CodeConflict,
+	"this identity does not hold the lease, or the lease has ended; the record may be delivered again")
 
 // SettleDetached settles detached leases of a client, here or on the leader, and waits for the result.
 func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer,
@@ -67,7 +67,7 @@ func Await[T any](ctx context.Context, send func(done func(T, *request.Error))) 
 	send(func(answer T, fail *request.Error) { answered <- result{answer, fail} })
 	select {
 	case r := <-answered:
-		if r.fail == nil || r.fail.Outcome != protocol.OutcomeUnknown {
+		if r.fail == nil || r.fail.Outcome() != protocol.OutcomeUnknown {
 			return r.answer, r.fail
 		}
 	case <-ctx.Done():
@@ -173,7 +173,7 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 // onFailed gives the error of a proposal to the items that have not taken effect. A limit may refuse only some, and
 // dead letters may need several commands.
 func (s *detachedSettle) onFailed(fail *request.Error) {
-	if fail.Outcome == protocol.OutcomeUnknown {
+	if fail.Outcome() == protocol.OutcomeUnknown {
 		fail = ErrNoAnswer
 	}
 	view := s.coordinator.options.Replica.View()

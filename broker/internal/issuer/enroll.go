@@ -27,7 +27,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, m *protocol.CertRequ
 	authVersion, replica := a.Version(), i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
 	if !ok || !a.Policy().For(token.Creator.Principal).Has(policy.Admin).Allow {
-		return nil, &request.Error{Code: protocol.CodeDenied, Text: state.UnusableToken}
+		return nil, request.New(protocol.CodeDenied, state.UnusableToken)
 	}
 	done, fail := i.sign(requestOf(token), m.CSR)
 	if fail != nil {

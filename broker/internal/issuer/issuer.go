@@ -112,20 +112,20 @@ func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
 		if err == nil {
 			return request.FromResult(&r)
 		}
-		if fail := request.From(i.options.Logger, err); try == 1 && fail.Outcome != protocol.OutcomeUnknown {
+		if fail := request.From(i.options.Logger, err); try == 1 && fail.Outcome() != protocol.OutcomeUnknown {
 			return fail
 		}
 	}
-	return &request.Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
-		Text: "the leader did not confirm the certificate; try again, with a new token if this one counts as used"}
+	return request.Unknown(protocol.CodeUnknownOutcome,
+		"the leader did not confirm the certificate; try again, with a new token if this one counts as used")
 }
 
 // report counts a request and writes it into the audit log. attributes say who asked.
 func (i *Issuer) report(kind string, done *issued, fail *request.Error, attributes ...any) {
 	attributes = append(attributes, "request", kind)
 	if fail != nil {
-		i.requests.WithLabelValues(kind, fail.Code.String()).Inc()
-		i.options.Audit.Info("refused", append(attributes, "code", fail.Code.String(), "reason", fail.Text)...)
+		i.requests.WithLabelValues(kind, fail.Code().String()).Inc()
+		i.options.Audit.Info("refused", append(attributes, "code", fail.Code().String(), "reason", fail.Text())...)
 		return
 	}
 	c, until := &done.command.Certificate, done.chain[0].NotAfter.UTC().Format(time.RFC3339)

@@ -20,14 +20,13 @@ func (i *Issuer) allowWithoutQuorum(node string, c *state.IssueCertificate) *req
 		return request.From(i.options.Logger, err)
 	}
 	if member, _ := view.Member(node); member.Removed {
-		return &request.Error{Code: protocol.CodeIdentity,
-			Text: "node " + node + " was removed from the cluster; join under a new ID"}
+		return request.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join under a new ID")
 	}
 	if view.Revoked(&c.Previous) {
-		return &request.Error{Code: protocol.CodeRevoked, Text: state.RevokedLineage}
+		return request.New(protocol.CodeRevoked, state.RevokedLineage)
 	}
 	if own := Describe(i.options.Identity.Self().Principal, i.options.Identity.Leaf()); view.Revoked(&own) {
-		return &request.Error{Code: protocol.CodeNoQuorum, Text: "this node is revoked; ask another issuing node"}
+		return request.New(protocol.CodeNoQuorum, "this node is revoked; ask another issuing node")
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -35,8 +34,8 @@ func (i *Issuer) allowWithoutQuorum(node string, c *state.IssueCertificate) *req
 		return old.Certificate.ExpiresMs < time.Now().UnixMilli() || old.Certificate.SPKI == c.Certificate.SPKI
 	})
 	if len(valid) >= unrecordedMax {
-		return &request.Error{Code: protocol.CodeLimit,
-			Text: "node " + node + " was renewed too often without a quorum; check its clock and its disk"}
+		return request.New(protocol.CodeLimit,
+			"node "+node+" was renewed too often without a quorum; check its clock and its disk")
 	}
 	i.unrecorded[node] = append(valid, c)
 	return nil

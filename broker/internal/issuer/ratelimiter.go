@@ -34,6 +34,6 @@ func (l *rateLimiter) allow(key string) *request.Error {
 	if l.buckets[maphash.String(l.seed, key)%uint64(len(l.buckets))].Allow() {
 		return nil
 	}
-	return &request.Error{Code: protocol.CodeOverloaded,
-		Text: fmt.Sprintf("%s sends more than %d certificate requests a second; try again later", key, requestsPerSecond)}
+	return request.New(protocol.CodeOverloaded,
+		fmt.Sprintf("%s sends more than %d certificate requests a second; try again later", key, requestsPerSecond))
 }

@@ -43,7 +43,7 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 
 func readRequest(conn *tls.Conn) (*protocol.CertRequest, *request.Error) {
 	malformed := func(why any) *request.Error {
-		return &request.Error{Code: protocol.CodeMalformed, Text: fmt.Sprintf("expected one CERT_REQUEST: %v", why)}
+		return request.New(protocol.CodeMalformed, fmt.Sprintf("expected one CERT_REQUEST: %v", why))
 	}
 	frames := protocol.NewFrameReader(conn, protocol.HelloBytesMax)
 	defer frames.Release()
@@ -63,7 +63,7 @@ func readRequest(conn *tls.Conn) (*protocol.CertRequest, *request.Error) {
 
 func answer(done *issued, fail *request.Error) protocol.Message {
 	if fail != nil {
-		return &protocol.Refused{Code: fail.Code, Text: fail.Text}
+		return &protocol.Refused{Code: fail.Code(), Text: fail.Text()}
 	}
 	return &protocol.CertIssued{Chain: identity.CertificatesPEM(done.chain...)}
 }

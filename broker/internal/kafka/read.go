@@ -34,7 +34,7 @@ func (h header) String() string {
 
 // refuse returns the error with which a request ends its connection.
 func (h header) refuse(code protocol.Code, format string, args ...any) error {
-	return &request.Error{Code: code, Text: "Kafka request " + h.String() + ": " + fmt.Sprintf(format, args...)}
+	return request.New(code, "Kafka request "+h.String()+": "+fmt.Sprintf(format, args...))
 }
 
 // readLoop starts requests until the connection ends.

@@ -38,8 +38,8 @@ func (m *memory) add(who string, bytes int) int {
 }
 
 func limitReached(most int, what string) error {
-	return &request.Error{Code: protocol.CodeLimit, Outcome: protocol.OutcomeRejected, Limit: "kafka_members",
-		Text: fmt.Sprintf("limit reached: at most %d %s", most, what)}
+	return request.Rejected(protocol.CodeLimit,
+		fmt.Sprintf("limit reached: at most %d %s", most, what)).WithLimit("kafka_members")
 }
 
 // check refuses a join that no group accepts.

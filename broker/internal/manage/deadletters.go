@@ -32,9 +32,9 @@ func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.
 		return nil
 	}
 	if !auto && !c.Subject().Decide(policy.Manage, name).Allow {
-		return &request.Error{Code: protocol.CodeNotFound, Outcome: protocol.OutcomeRejected,
-			Text: fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
-				"ask an admin to create it, or choose another topic", name)}
+		return request.Rejected(protocol.CodeNotFound,
+			fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
+				"ask an admin to create it, or choose another topic", name))
 	}
 	_, _, fail := c.CreateTopic(j, name, state.Spec(spec), true)
 	return fail

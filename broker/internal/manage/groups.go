@@ -64,9 +64,7 @@ func missingTopic(c *session.Caller, groupName topic.Name, spec *protocol.GroupS
 	for _, text := range spec.Topics {
 		name, err := topic.ParseName(text)
 		if _, exists := view.Topic(name); err == nil && !exists && session.MayUse(c.Subject(), name) {
-			fail := topicNotFound(name)
-			fail.Outcome = protocol.OutcomeRejected
-			return fail
+			return topicNotFound(name).WithOutcome(protocol.OutcomeRejected)
 		}
 	}
 	return nil
@@ -116,9 +114,9 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 }
 
 func tooManyPositions() *request.Error {
-	return &request.Error{Code: protocol.CodeLimit, Limit: "group_partitions",
-		Text: fmt.Sprintf("more than %d partitions would start at their own position; start at the earliest or latest "+
-			"record, and then reset one topic at a time", state.PositionsMax)}
+	return request.New(protocol.CodeLimit,
+		fmt.Sprintf("more than %d partitions would start at their own position; start at the earliest or latest "+
+			"record, and then reset one topic at a time", state.PositionsMax)).WithLimit("group_partitions")
 }
 
 // GetGroup shows a group and its positions.

@@ -47,7 +47,7 @@ func FinalizeUpgrade(c *session.Caller, m *protocol.UpgradeFinalize) (protocol.M
 func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Message, *request.Error) {
 	index, err := c.Node.Replica.ChangeMembers(c.Context(), c.Node.Authority.Version(), m)
 	if refused, ok := errors.AsType[*cluster.ChangeError](err); ok {
-		return nil, &request.Error{Code: refused.Code, Outcome: protocol.OutcomeRejected, Text: refused.Text}
+		return nil, request.Rejected(refused.Code, refused.Text)
 	}
 	if err != nil {
 		c.Node.Authority.Sync() // this node may have used an old policy

@@ -30,8 +30,7 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 		return nil, fail
 	}
 	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
-		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
-			Text: err.Error() + "; use force to apply it nevertheless"}
+		return nil, request.Rejected(protocol.CodeLockout, err.Error()+"; use force to apply it nevertheless")
 	}
 	r, index, fail := c.Do(j, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
 		By: string(c.Peer.Principal)}))
@@ -53,9 +52,9 @@ func policyAt(c *session.Caller, version uint64) (*policy.Policy, *request.Error
 	}
 	p := c.Node.Authority.Policy()
 	if p.Version() != version {
-		return nil, &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
-			Text: fmt.Sprintf("the policy has version %d, but the change is for version %d; check what has changed, and "+
-				"apply it again", p.Version(), version)}
+		return nil, request.Rejected(protocol.CodeConflict,
+			fmt.Sprintf("the policy has version %d, but the change is for version %d; check what has changed, and "+
+				"apply it again", p.Version(), version))
 	}
 	if d := p.For(string(c.Peer.Principal)).Has(policy.Admin); !d.Allow {
 		return nil, c.Denied(policy.Admin, "", d)
@@ -67,8 +66,7 @@ func policyAt(c *session.Caller, version uint64) (*policy.Policy, *request.Error
 func checkPolicy(doc []byte, version uint64) (*policy.Policy, *request.Error) {
 	p, err := policy.Compile(doc, version)
 	if err != nil {
-		return nil, &request.Error{Code: protocol.CodePolicyInvalid, Outcome: protocol.OutcomeRejected,
-			Text: err.Error()}
+		return nil, request.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 	failures := p.Test()
 	if len(failures) == 0 {
@@ -78,8 +76,8 @@ func checkPolicy(doc []byte, version uint64) (*policy.Policy, *request.Error) {
 	for _, f := range failures {
 		lines = append(lines, f.String())
 	}
-	return nil, &request.Error{Code: protocol.CodePolicyInvalid, Outcome: protocol.OutcomeRejected,
-		Text: fmt.Sprintf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; "))}
+	return nil, request.Rejected(protocol.CodePolicyInvalid,
+		fmt.Sprintf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; ")))
 }
 
 // ExplainPolicy returns a decision of the policy and its reason. Only admins may ask about other identities.

@@ -18,15 +18,15 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 	entry := state.Revocation{Kind: e.What, Value: e.Value, Issuer: e.Issuer, Reason: e.Reason}
 	self := func(r state.Revocation) bool { return isSelf(c, &r) }
 	if !m.Remove && !m.Force && slices.ContainsFunc(append(c.Node.Replica.View().RevokedWith(&entry), entry), self) {
-		return nil, &request.Error{Code: protocol.CodeLockout, Outcome: protocol.OutcomeRejected,
-			Text: "this would revoke the certificate of this connection; use force to do it nevertheless"}
+		return nil, request.Rejected(protocol.CodeLockout,
+			"this would revoke the certificate of this connection; use force to do it nevertheless")
 	}
 	cmd := state.Encode(&state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry})
 	before := c.Node.Replica.View().RevocationVersion()
 	r, index, fail := c.Do(j, cmd)
 	if fail != nil {
-		if fail.Code == protocol.CodeLimit {
-			fail.Limit = "revocations"
+		if fail.Code() == protocol.CodeLimit {
+			fail = fail.WithLimit("revocations")
 		}
 		return nil, fail
 	}

@@ -57,9 +57,9 @@ func (t *Snapshots) Open(_ uint64, _ *protocol.SnapshotOpen) (protocol.Message, 
 	select {
 	case c.Node.Snapshots <- struct{}{}:
 	default:
-		return nil, &request.Error{Code: protocol.CodeLimit, Limit: "snapshots",
-			Text: fmt.Sprintf("the node has %d open snapshots, which is the limit; try again when one has ended",
-				SnapshotsMax)}
+		return nil, request.New(protocol.CodeLimit,
+			fmt.Sprintf("the node has %d open snapshots, which is the limit; try again when one has ended",
+				SnapshotsMax)).WithLimit("snapshots")
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), snapshotOpenTimeout)
 	defer cancel()
@@ -107,9 +107,9 @@ func (t *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 	c := t.caller
 	s := t.find(m.Token)
 	if s == nil {
-		return nil, &request.Error{Code: protocol.CodeNotFound,
-			Text: fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
-				"not read for %v; open a new one", m.Token, snapshotIdle)}
+		return nil, request.New(protocol.CodeNotFound,
+			fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
+				"not read for %v; open a new one", m.Token, snapshotIdle))
 	}
 	last, err := s.send(c, id, m)
 	switch {
@@ -199,16 +199,16 @@ func snapshotError(c *session.Caller, err error) *request.Error {
 	switch {
 	case errors.Is(err, storage.ErrCorrupt):
 		c.Node.Logger.Error("snapshot met damaged data", "error", err)
-		return &request.Error{Code: protocol.CodeCorrupt,
-			Text: "stored data is damaged, so the snapshot is incomplete; the broker's log has the location"}
+		return request.New(protocol.CodeCorrupt,
+			"stored data is damaged, so the snapshot is incomplete; the broker's log has the location")
 	case errors.Is(err, storage.ErrInstalled):
-		return &request.Error{Code: protocol.CodeNotCaughtUp, Text: storage.ErrInstalled.Error()}
+		return request.New(protocol.CodeNotCaughtUp, storage.ErrInstalled.Error())
 	case errors.Is(err, storage.ErrClosed), c.Context().Err() != nil:
 		return request.ErrShutdown
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown:
-		return &request.Error{Code: protocol.CodeTimeout,
-			Text: fmt.Sprintf("the active segment was not sealed within %v; nothing was changed; try again",
-				snapshotOpenTimeout)}
+		return request.New(protocol.CodeTimeout,
+			fmt.Sprintf("the active segment was not sealed within %v; nothing was changed; try again",
+				snapshotOpenTimeout))
 	}
 	return request.From(c.Node.Logger, err)
 }

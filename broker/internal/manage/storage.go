@@ -91,8 +91,7 @@ func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *requ
 // storageError converts errors of requests about segments.
 func storageError(c *session.Caller, err error) *request.Error {
 	if errors.Is(err, storage.ErrNoSegment) {
-		return &request.Error{Code: protocol.CodeNotFound,
-			Text: err.Error() + "; to list the segments, run: waxwing storage status"}
+		return request.New(protocol.CodeNotFound, err.Error()+"; to list the segments, run: waxwing storage status")
 	}
 	return request.From(c.Node.Logger, err)
 }

@@ -145,6 +145,6 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 }
 
 func topicNotFound(name topic.Name) *request.Error {
-	return &request.Error{Code: protocol.CodeNotFound,
-		Text: fmt.Sprintf("topic %s does not exist; to create it, run: waxwing topic create %s", name, name)}
+	return request.New(protocol.CodeNotFound,
+		fmt.Sprintf("topic %s does not exist; to create it, run: waxwing topic create %s", name, name))
 }

@@ -53,8 +53,8 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 func checked(m protocol.Message) (protocol.Message, error) {
 	decoded, err := decode(encode(m))
 	if err != nil {
-		return nil, &request.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
-			Text: fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err)}
+		return nil, request.Rejected(protocol.CodeInvalid,
+			fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err))
 	}
 	return decoded, nil
 }

@@ -125,13 +125,13 @@ func endDropsQueuedRecords(t *testing.T, s *mux.Session) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.End(&request.Error{Code: protocol.CodeRevoked})
+	s.End(request.New(protocol.CodeRevoked, ""))
 	_, next := st.Next(t.Context())
 	_, before := mux.Wait[protocol.Message](t.Context(), waiting)
 	_, after := s.Send(t.Context(), &protocol.WhoAmI{})
 	for want, err := range map[protocol.Outcome]error{protocol.OutcomeNone: next, protocol.OutcomeUnknown: before,
 		protocol.OutcomeRejected: after} {
-		if fail := request.As(err); fail == nil || fail.Code != protocol.CodeRevoked || fail.Outcome != want {
+		if fail := request.As(err); fail == nil || fail.Code() != protocol.CodeRevoked || fail.Outcome() != want {
 			t.Errorf("%#v, want revoked with the outcome %v", fail, want)
 		}
 	}

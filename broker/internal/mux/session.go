@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -123,12 +124,10 @@ func (s *Session) CountUnsent(bytes int) (sent func()) {
 // interrupted returns the error of a call that stopped waiting, because ctx or the session has ended. It wraps a
 // *request.Error and the error of ctx.
 func (s *Session) interrupted(ctx context.Context, outcome protocol.Outcome) error {
-	fail := request.Error{Code: protocol.CodeTimeout, Text: "the request was cancelled, or its time ran out"}
-	if cause := request.As(context.Cause(s.ctx)); cause != nil {
-		fail = *cause
-	} else if outcome == protocol.OutcomeUnknown {
-		fail.Code = protocol.CodeUnknownOutcome
+	code := protocol.CodeTimeout
+	if outcome == protocol.OutcomeUnknown {
+		code = protocol.CodeUnknownOutcome
 	}
-	fail.Outcome = outcome
-	return errors.Join(&fail, ctx.Err())
+	fail := cmp.Or(request.As(context.Cause(s.ctx)), request.New(code, "the request was cancelled, or its time ran out"))
+	return errors.Join(fail.WithOutcome(outcome), ctx.Err())
 }

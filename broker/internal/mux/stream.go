@@ -46,7 +46,7 @@ func (st *Stream) Next(ctx context.Context) (protocol.Message, error) {
 		if frame := st.advance(); frame != nil {
 			m, err := decode(frame)
 			if e, ok := m.(*protocol.Event); ok && e.Type == protocol.EventSubClosed {
-				return nil, &request.Error{Code: e.Code, Text: e.Text}
+				return nil, request.New(e.Code, e.Text)
 			}
 			return m, err
 		}

@@ -17,38 +17,85 @@ import (
 
 // Only this file converts the errors of other packages into protocol error codes.
 
-// Error is the error that a client gets for its request.
+// Error is the error that a client gets for its request. It never changes, so requests may share one. The methods that
+// begin with With return a copy.
 type Error struct {
-	Code     protocol.Code
-	Outcome  protocol.Outcome
-	Text     string
-	Limit    string // key of the limit, for the metric
-	Decision policy.Decision
+	code     protocol.Code
+	outcome  protocol.Outcome
+	text     string
+	limit    string
+	decision policy.Decision
 	incident string
-	Part     uint32 // the batch of a publish that failed
-	Next     int64  // the offset that it would get, if it expects another one
+	part     uint32
+	next     int64
 }
 
-func (fail *Error) Error() string { return fail.Code.String() + ": " + fail.Text }
+// New returns an error that does not say whether the request took effect.
+func New(code protocol.Code, text string) *Error { return &Error{code: code, text: text} }
 
-var ErrShutdown = &Error{Code: protocol.CodeShutdown,
-	Text: "the node is stopping; connect to another node, or try again"}
+// Rejected returns the error of a request that has no effect.
+func Rejected(code protocol.Code, text string) *Error {
+	return &Error{code: code, outcome: protocol.OutcomeRejected, text: text}
+}
+
+// Unknown returns the error of a request that may have taken effect.
+func Unknown(code protocol.Code, text string) *Error {
+	return &Error{code: code, outcome: protocol.OutcomeUnknown, text: text}
+}
+
+func (fail *Error) Error() string             { return fail.code.String() + ": " + fail.text }
+func (fail *Error) Code() protocol.Code       { return fail.code }
+func (fail *Error) Outcome() protocol.Outcome { return fail.outcome }
+func (fail *Error) Text() string              { return fail.text }
+func (fail *Error) Limit() string             { return fail.limit }
+func (fail *Error) Decision() policy.Decision { return fail.decision }
+
+// WithOutcome says whether the request took effect.
+func (fail *Error) WithOutcome(outcome protocol.Outcome) *Error {
+	with := *fail
+	with.outcome = outcome
+	return &with
+}
+
+// WithLimit names the key of the limit that is reached, for the metric.
+func (fail *Error) WithLimit(key string) *Error {
+	with := *fail
+	with.limit = key
+	return &with
+}
+
+// WithDecision names the decision of the policy that refused.
+func (fail *Error) WithDecision(d policy.Decision) *Error {
+	with := *fail
+	with.decision = d
+	return &with
+}
+
+// WithPart names the batch of a publish that failed, and the offset that it would get if it expects another one.
+func (fail *Error) WithPart(part uint32, next topic.Offset) *Error {
+	with := *fail
+	with.part, with.next = part, int64(next)
+	return &with
+}
+
+var ErrShutdown = &Error{code: protocol.CodeShutdown,
+	text: "the node is stopping; connect to another node, or try again"}
 
 func Invalid(format string, args ...any) *Error {
-	return &Error{Code: protocol.CodeInvalid, Text: fmt.Sprintf(format, args...)}
+	return &Error{code: protocol.CodeInvalid, text: fmt.Sprintf(format, args...)}
 }
 
 // Message returns the error as an ERROR frame.
 func (fail *Error) Message() *protocol.Error {
-	return &protocol.Error{Code: fail.Code, Outcome: fail.Outcome, Text: fail.Text, Incident: fail.incident,
-		Rule: fail.Decision.Rule, Line: uint64(fail.Decision.Line), PolicyVer: fail.Decision.Version, Part: fail.Part,
-		Next: fail.Next, Retry: fail.Code.Retryable()}
+	return &protocol.Error{Code: fail.code, Outcome: fail.outcome, Text: fail.text, Incident: fail.incident,
+		Rule: fail.decision.Rule, Line: uint64(fail.decision.Line), PolicyVer: fail.decision.Version, Part: fail.part,
+		Next: fail.next, Retry: fail.code.Retryable()}
 }
 
 // FromMessage is the reverse of Message.
 func FromMessage(m *protocol.Error) *Error {
-	return &Error{Code: m.Code, Outcome: m.Outcome, Text: m.Text, incident: m.Incident, Part: m.Part, Next: m.Next,
-		Decision: policy.Decision{Rule: m.Rule, Line: int(m.Line), Version: m.PolicyVer}}
+	return &Error{code: m.Code, outcome: m.Outcome, text: m.Text, incident: m.Incident, part: m.Part, next: m.Next,
+		decision: policy.Decision{Rule: m.Rule, Line: int(m.Line), Version: m.PolicyVer}}
 }
 
 // From converts any error. For an unexpected error, the client only gets an incident number, and the details go to the
@@ -67,7 +114,7 @@ func From(log *slog.Logger, err error) *Error {
 	case errors.As(err, &outcome):
 		return fromOutcome(outcome)
 	case errors.As(err, &limit):
-		return &Error{Code: protocol.CodeTooLarge, Text: limit.Error(), Limit: recordLimits[limit.What]}
+		return &Error{code: protocol.CodeTooLarge, text: limit.Error(), limit: recordLimits[limit.What]}
 	case errors.As(err, &format):
 		return Invalid("the records are malformed: %v", format)
 	case errors.As(err, &syntax):
@@ -75,8 +122,8 @@ func From(log *slog.Logger, err error) *Error {
 	}
 	incident := rand.Text()[:12]
 	log.Error("internal error", "incident", incident, "error", err)
-	return &Error{Code: protocol.CodeInternal,
-		Text: "internal error; the broker's log has the details of incident " + incident, incident: incident}
+	return &Error{code: protocol.CodeInternal,
+		text: "internal error; the broker's log has the details of incident " + incident, incident: incident}
 }
 
 // recordLimits maps the names of limits in package batch to their configuration keys.
@@ -88,27 +135,27 @@ var recordLimits = map[string]string{
 // fromOutcome distinguishes commands that were rejected from those whose outcome is unknown.
 func fromOutcome(e *cluster.OutcomeError) *Error {
 	if e.Outcome == cluster.Unknown {
-		return &Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
-			Text: e.Error() + "; to find out, send it again with the same producer, epoch and sequence"}
+		return &Error{code: protocol.CodeUnknownOutcome, outcome: protocol.OutcomeUnknown,
+			text: e.Error() + "; to find out, send it again with the same producer, epoch and sequence"}
 	}
-	fail := &Error{Outcome: protocol.OutcomeRejected, Text: e.Error()}
+	fail := &Error{outcome: protocol.OutcomeRejected, text: e.Error()}
 	switch {
 	case errors.Is(e, cluster.ErrNotLeader):
-		fail.Code = protocol.CodeNotLeader
+		fail.code = protocol.CodeNotLeader
 	case errors.Is(e, cluster.ErrNoLeader):
-		fail.Code = protocol.CodeNoQuorum
+		fail.code = protocol.CodeNoQuorum
 	case errors.Is(e, cluster.ErrStaleAuth):
-		fail.Code = protocol.CodeStale
+		fail.code = protocol.CodeStale
 	case errors.Is(e, cluster.ErrDiskFull):
-		fail.Code = protocol.CodeFull
+		fail.code = protocol.CodeFull
 	case errors.Is(e, state.ErrVersion), errors.Is(e, cluster.ErrMixedVersions):
-		fail.Code = protocol.CodeUnsupported
+		fail.code = protocol.CodeUnsupported
 	case errors.Is(e, cluster.ErrRefused), errors.Is(e, state.ErrMalformed):
-		fail.Code = protocol.CodeInvalid
+		fail.code = protocol.CodeInvalid
 	case errors.Is(e, cluster.ErrShutdown):
-		fail.Code = protocol.CodeShutdown
+		fail.code = protocol.CodeShutdown
 	default:
-		fail.Code = protocol.CodeOverloaded
+		fail.code = protocol.CodeOverloaded
 	}
 	return fail
 }
@@ -140,7 +187,7 @@ func FromResult(r *state.Result) *Error {
 	if text == "" {
 		text = r.Status.String()
 	}
-	return &Error{Code: code, Outcome: protocol.OutcomeRejected, Text: text, Limit: r.Limit}
+	return &Error{code: code, outcome: protocol.OutcomeRejected, text: text, limit: r.Limit}
 }
 
 // RefusedCode returns the error code for a refused certificate.
@@ -158,15 +205,15 @@ func RefusedCode(e *identity.RefusedError) protocol.Code {
 func FromIdentity(err error) *Error {
 	var refused *identity.RefusedError
 	if !errors.As(err, &refused) {
-		return &Error{Code: protocol.CodeIdentity, Text: err.Error()}
+		return &Error{code: protocol.CodeIdentity, text: err.Error()}
 	}
-	return &Error{Code: RefusedCode(refused), Text: refused.Error()}
+	return &Error{code: RefusedCode(refused), text: refused.Error()}
 }
 
 // LimitReached returns the error for a configured limit that is reached.
 func LimitReached(key string, most int) *Error {
-	return &Error{Code: protocol.CodeLimit, Limit: key,
-		Text: fmt.Sprintf("the limit limits.%s (%d) is reached; close something first, or ask the operator to "+
+	return &Error{code: protocol.CodeLimit, limit: key,
+		text: fmt.Sprintf("the limit limits.%s (%d) is reached; close something first, or ask the operator to "+
 			"raise the limit", key, most)}
 }
 

@@ -20,7 +20,7 @@ func (l *Lifetime) auditEnd(t Traffic) {
 	reason := "the client left"
 	code := ""
 	if fail, ok := errors.AsType[*request.Error](context.Cause(c.ctx)); ok {
-		reason, code = fail.Text, fail.Code.String()
+		reason, code = fail.Text(), fail.Code().String()
 	} else if err := context.Cause(c.ctx); !errors.Is(err, io.EOF) {
 		reason = err.Error()
 	}
@@ -74,10 +74,10 @@ func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail
 	}
 	outcome, reason := "ok", ""
 	if fail != nil {
-		outcome, reason = fail.Code.String(), fail.Text
+		outcome, reason = fail.Code().String(), fail.Text()
 	}
 	auto, _ := m.(*protocol.TopicCreate)
-	if fail != nil && fail.Code == protocol.CodeDenied || auto != nil && auto.Auto { // those have lines of their own
+	if fail != nil && fail.Code() == protocol.CodeDenied || auto != nil && auto.Auto { // those have lines of their own
 		return
 	}
 	resource, detail := describeChange(m)

@@ -79,8 +79,8 @@ func (n *Node) EndWithoutQuorum() {
 	}
 }
 
-var errStalled = &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected,
-	Text: "the disk of this node does not answer; connect to another node"}
+var errStalled = request.Rejected(protocol.CodeOverloaded,
+	"the disk of this node does not answer; connect to another node")
 
 // EndIfStalled ends all sessions while the disk hangs. The node has closed its links then, and other nodes can serve.
 func (n *Node) EndIfStalled() {

@@ -23,14 +23,12 @@ func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *r
 		return r, index, request.From(c.Node.Logger, err)
 	}
 	if fail := c.After(index); fail != nil {
-		fail.Outcome = protocol.OutcomeUnknown // or clients would repeat it
-		fail.Text = "the leader has made the change, but this node has not applied it in time; check the result later, or " +
-			"ask the leader"
 		if err != nil {
-			fail.Outcome, fail.Text = protocol.OutcomeRejected,
-				"this node is behind the leader; try again, or ask the leader"
+			return r, index, request.Rejected(fail.Code(), "this node is behind the leader; try again, or ask the leader")
 		}
-		return r, index, fail
+		return r, index, request.Unknown(fail.Code(), // or clients would repeat it
+			"the leader has made the change, but this node has not applied it in time; check the result later, or "+
+				"ask the leader")
 	}
 	if err != nil {
 		return r, index, request.From(c.Node.Logger, err)
@@ -56,8 +54,8 @@ func (c *Caller) After(index uint64) *request.Error {
 		}
 	}
 	if err := c.Node.Replica.WaitApplied(ctx, index); err != nil {
-		return &request.Error{Code: protocol.CodeNotCaughtUp,
-			Text: "this node has not applied the index in the request yet; try again, or ask the leader"}
+		return request.New(protocol.CodeNotCaughtUp,
+			"this node has not applied the index in the request yet; try again, or ask the leader")
 	}
 	c.Node.Authority.CatchUp()
 	return nil
@@ -74,7 +72,7 @@ func (n *Node) unconfirmed(err error) *request.Error {
 	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request stopped waiting for it
 		err = cluster.ErrUnconfirmed
 	}
-	return &request.Error{Code: protocol.CodeNoQuorum,
-		Text: fmt.Sprintf("no linearizable answer within %v: %v; try again, connect to another node, "+
-			"or read the local state of this node", afterTimeout, err)}
+	return request.New(protocol.CodeNoQuorum,
+		fmt.Sprintf("no linearizable answer within %v: %v; try again, connect to another node, "+
+			"or read the local state of this node", afterTimeout, err))
 }

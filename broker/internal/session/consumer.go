@@ -114,8 +114,8 @@ func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
 	return g, nil
 }
 
-var errHeldBeforeReset = &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeRejected,
-	Text: "the group was reset after these records were delivered; discard them, and register again"}
+var errHeldBeforeReset = request.Rejected(protocol.CodeConflict,
+	"the group was reset after these records were delivered; discard them, and register again")
 
 // Signal implements Stream.
 func (k *consumer) Signal() { tick.Wake(k.wake) }
@@ -138,10 +138,10 @@ func (k *consumer) loop() {
 	defer k.c.Node.Replica.WatchCommits()()
 	for {
 		if fail := k.runOnce(); fail != nil {
-			if fail.Code != protocol.CodeConflict { // else the member has come back over another connection
+			if fail.Code() != protocol.CodeConflict { // else the member has come back over another connection
 				k.c.Node.Metrics.Failed(fail)
-				k.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: k.sub, Code: fail.Code,
-					Text: fail.Text}, 0)
+				k.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: k.sub, Code: fail.Code(),
+					Text: fail.Text()}, 0)
 			}
 			return
 		}
@@ -365,5 +365,5 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 	return nil
 }
 
-var errNotMember = &request.Error{Code: protocol.CodeNotLeader, Outcome: protocol.OutcomeRejected,
-	Text: "this connection is no longer a member of the group; register again, and repeat the settlement"}
+var errNotMember = request.Rejected(protocol.CodeNotLeader,
+	"this connection is no longer a member of the group; register again, and repeat the settlement")

@@ -56,7 +56,7 @@ func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error
 	if topics == 0 {
 		return nil
 	}
-	ended := &request.Error{Code: protocol.CodeShutdown, Text: "the session has ended"}
+	ended := request.New(protocol.CodeShutdown, "the session has ended")
 	if c.Account.creations.Acquire(c.ctx, topics) != nil {
 		return ended
 	}
@@ -132,9 +132,9 @@ func awaitCreations(c *Caller, list []*creation) (fail *request.Error) {
 	if behind := c.After(last); behind != nil {
 		return behind
 	}
-	if fail != nil && fail.Outcome == protocol.OutcomeUnknown {
-		return &request.Error{Code: protocol.CodeStale,
-			Text: "it is unknown whether a topic was created; no records were published; try again"}
+	if fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
+		return request.New(protocol.CodeStale,
+			"it is unknown whether a topic was created; no records were published; try again")
 	}
 	return fail
 }
@@ -149,8 +149,7 @@ func (cr *creation) fillTargets(ts targets, view *state.View) {
 		switch t.topic, _ = view.Topic(t.name); {
 		case t.topic != nil:
 		case t.created || cr.result.Status.Done():
-			t.fail = &request.Error{Code: protocol.CodeStale,
-				Text: "topic " + string(t.name) + " was deleted just now; try again"}
+			t.fail = request.New(protocol.CodeStale, "topic "+string(t.name)+" was deleted just now; try again")
 		default:
 			t.fail = request.FromResult(&cr.result)
 		}
@@ -177,7 +176,7 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 }
 
 func topicNotFound(name topic.Name) *request.Error {
-	return &request.Error{Code: protocol.CodeNotFound,
-		Text: fmt.Sprintf("topic %s does not exist, and the policy has no auto_create rule for it; create it first",
-			name)}
+	return request.New(protocol.CodeNotFound,
+		fmt.Sprintf("topic %s does not exist, and the policy has no auto_create rule for it; create it first",
+			name))
 }

@@ -96,7 +96,7 @@ func (s *subscription) cancelWaiters() {
 // close tells the client that the subscription ended, and why.
 func (s *subscription) close(fail *request.Error) {
 	s.c.Node.Metrics.Failed(fail)
-	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code, Text: fail.Text}, 0)
+	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text()}, 0)
 }
 
 // partOverheadBytes is the most that a part of a DELIVER takes besides its topic's name and its batches.
@@ -286,8 +286,8 @@ func (s *subscription) join(view *state.View) {
 	if leftOut > s.leftOut {
 		fail := request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
 		s.c.Node.Metrics.Failed(fail)
-		s.c.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut), Code: fail.Code,
-			Text: fail.Text}, 0)
+		s.c.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut), Code: fail.Code(),
+			Text: fail.Text()}, 0)
 	}
 	s.leftOut = leftOut
 }

@@ -47,6 +47,6 @@ func (n *Node) countDelivered(cost credit) {
 func (n *Node) corrupt(name topic.Name, partition uint32, at topic.Offset, err error) *request.Error {
 	n.Logger.Error("delivery stopped: stored data is damaged", "topic", name, "partition", partition, "offset", at,
 		"error", err)
-	return &request.Error{Code: protocol.CodeCorrupt, Text: "stored records of " + string(name) +
-		" are damaged; no record was skipped; the broker's log has the location"}
+	return request.New(protocol.CodeCorrupt, "stored records of "+string(name)+
+		" are damaged; no record was skipped; the broker's log has the location")
 }

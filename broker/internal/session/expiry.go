@@ -33,7 +33,7 @@ func (n *Node) EnforceRequirements(p *policy.Policy) {
 
 func (l *Lifetime) enforceRequirements() {
 	if fail := l.scheduleExpiry(); fail != nil {
-		l.refuse(fail, fail.Code.String(), fail.Text)
+		l.refuse(fail, fail.Code().String(), fail.Text())
 	}
 }
 

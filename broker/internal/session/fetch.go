@@ -152,7 +152,7 @@ func (f *fetching) poll(ctx context.Context) *request.Error {
 
 // mayBeStale reports whether the part has an error that a node with a newer state might not give.
 func (p FetchPart) mayBeStale() bool {
-	return p.Fail != nil && (p.Fail.Code == protocol.CodeOutOfRange || p.Fail.Code == protocol.CodeNotFound)
+	return p.Fail != nil && (p.Fail.Code() == protocol.CodeOutOfRange || p.Fail.Code() == protocol.CodeNotFound)
 }
 
 // enough reports whether waiting would not improve the answer.

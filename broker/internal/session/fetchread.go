@@ -14,9 +14,9 @@ import (
 )
 
 var (
-	errOutOfRange = &request.Error{Code: protocol.CodeOutOfRange, Text: "the offset is outside the partition"}
-	errBehind     = &request.Error{Code: protocol.CodeNotCaughtUp,
-		Text: "this node does not have the offset, and may be behind; try again, or ask the leader"}
+	errOutOfRange = request.New(protocol.CodeOutOfRange, "the offset is outside the partition")
+	errBehind     = request.New(protocol.CodeNotCaughtUp,
+		"this node does not have the offset, and may be behind; try again, or ask the leader")
 )
 
 var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}

@@ -103,7 +103,7 @@ func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Se
 		return
 	}
 	k.pending = slices.DeleteFunc(k.pending, func(o *pendingSettlement) bool { return o == w })
-	if fail == nil || fail.Code == protocol.CodeLimit { // the member also loses records that a limit refused
+	if fail == nil || fail.Code() == protocol.CodeLimit { // the member also loses records that a limit refused
 		k.releaseHeldLocked(w.items)
 	}
 	k.mu.Unlock()

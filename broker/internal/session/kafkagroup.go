@@ -89,10 +89,10 @@ func (g *KafkaGroup) logRefusal(fail *request.Error) {
 	}
 	n, who := g.caller.Node, string(g.caller.Peer.Principal)
 	n.Metrics.Failed(fail)
-	switch fail.Code {
+	switch fail.Code() {
 	case protocol.CodeLimit, protocol.CodeExists, protocol.CodeInvalid:
 		if skipped, ok := n.LogLimiter.Allow(who, "Kafka group "+string(g.name)); ok {
-			n.Logger.Warn("request to a Kafka group refused", "identity", who, "group", g.name, "reason", fail.Text,
+			n.Logger.Warn("request to a Kafka group refused", "identity", who, "group", g.name, "reason", fail.Text(),
 				"suppressed", skipped)
 		}
 	}

@@ -48,9 +48,9 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	switch fail := g.submit(&cmd); {
 	case fail == nil:
 		return nil
-	case fail.Code == protocol.CodeFenced:
+	case fail.Code() == protocol.CodeFenced:
 		return kafkagroup.ErrRebalancing
-	case fail.Code == protocol.CodeConflict:
+	case fail.Code() == protocol.CodeConflict:
 		return kafkagroup.ErrUnknownMember
 	default:
 		g.logRefusal(fail)
@@ -60,8 +60,9 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 
 func (g *KafkaGroup) submit(cmd *state.CommitOffsets) *request.Error {
 	if len(cmd.Offsets) > state.PositionsMax {
-		return &request.Error{Code: protocol.CodeLimit, Limit: "group_partitions",
-			Text: fmt.Sprintf("one commit can have %d offsets; commit fewer at a time", state.PositionsMax)}
+		return request.New(protocol.CodeLimit,
+			fmt.Sprintf("one commit can have %d offsets; commit fewer at a time", state.PositionsMax)).
+			WithLimit("group_partitions")
 	}
 	r, _, fail := g.caller.Do(g.version, state.Encode(cmd))
 	if r.Created {

@@ -85,8 +85,8 @@ func (m *Metrics) Refused(reason string) { m.Refusals.WithLabelValues(reason).In
 
 // Failed counts a request error.
 func (m *Metrics) Failed(fail *request.Error) {
-	m.Errors.WithLabelValues(fail.Code.String()).Inc()
-	if fail.Limit != "" {
-		m.Limits.WithLabelValues(fail.Limit).Inc()
+	m.Errors.WithLabelValues(fail.Code().String()).Inc()
+	if fail.Limit() != "" {
+		m.Limits.WithLabelValues(fail.Limit()).Inc()
 	}
 }

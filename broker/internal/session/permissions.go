@@ -36,8 +36,7 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *requ
 		c.Node.Logger.Warn("denied", "identity", who, "verb", v.String(), "resource", Printable(resource), "rule", d.Rule,
 			"line", d.Line, "policy", d.Version, "reason", d.Reason, "suppressed", skipped)
 	}
-	return &request.Error{Code: protocol.CodeDenied, Outcome: protocol.OutcomeRejected, Decision: d,
-		Text: d.Reason + "; ask an admin for the right"}
+	return request.Rejected(protocol.CodeDenied, d.Reason+"; ask an admin for the right").WithDecision(d)
 }
 
 // MayUse is nil if the caller has any right that lets it see a topic.
@@ -69,7 +68,7 @@ func (m Monitors) Known() bool { return m.policy() != nil }
 func (m Monitors) Denied(peer *identity.Peer) string {
 	p := m.policy()
 	if _, fail := ValidUntil(p, peer); fail != nil {
-		return fail.Text
+		return fail.Text()
 	}
 	if subject := p.For(string(peer.Principal)); subject.Has(policy.Observe).Allow || subject.Has(policy.Admin).Allow {
 		return ""

@@ -50,9 +50,7 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 		done(p)
 	}
 	if fail := produce(c, b, answer); fail != nil {
-		fail = new(*fail) // it may be shared
-		fail.Outcome = protocol.OutcomeRejected
-		answer(Produced{Fail: fail})
+		answer(Produced{Fail: fail.WithOutcome(protocol.OutcomeRejected)})
 	}
 }
 
@@ -97,7 +95,7 @@ func (b *ProduceBatch) check(c *Caller, j cluster.AuthVersion) (cmd state.Publis
 	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
 		PolicyVersion: ts.find(c)}
 	if err := c.Node.Replica.CheckSpace(); err != nil {
-		ts.failRest(&request.Error{Code: protocol.CodeFull, Text: err.Error()})
+		ts.failRest(request.New(protocol.CodeFull, err.Error()))
 	}
 	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
 		return cmd, fail

@@ -62,7 +62,7 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
 	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c)
 	if err := c.Node.Replica.CheckSpace(); err != nil {
-		p.targets.failRest(&request.Error{Code: protocol.CodeFull, Text: err.Error()})
+		p.targets.failRest(request.New(protocol.CodeFull, err.Error()))
 	}
 	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
 		return cmd, fail
@@ -113,11 +113,11 @@ func checkPublishSize(n *Node, m *protocol.Publish) *request.Error {
 func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *request.Error) {
 	switch {
 	case m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation:
-		return b, &request.Error{Code: protocol.CodeRecreated,
-			Text: "topic " + m.Topic + " was deleted and created again; request its description again"}
+		return b, request.New(protocol.CodeRecreated,
+			"topic "+m.Topic+" was deleted and created again; request its description again")
 	case uint64(m.Partition) >= uint64(len(t.Partitions)):
-		return b, &request.Error{Code: protocol.CodeNotFound,
-			Text: "topic " + m.Topic + " has no such partition; request its description again"}
+		return b, request.New(protocol.CodeNotFound,
+			"topic "+m.Topic+" has no such partition; request its description again")
 	case m.Expects && m.Expect < 0:
 		return b, request.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
 	}
@@ -140,10 +140,10 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 func (p *publication) answer(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
 	if fail == nil && len(r.Batches) != len(p.counts) {
 		fail = request.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
-		fail.Outcome = protocol.OutcomeUnknown
+		fail = fail.WithOutcome(protocol.OutcomeUnknown)
 	}
 	if fail != nil {
-		fail.Part, fail.Next = r.FailedBatch, int64(r.Offset)
+		fail = fail.WithPart(r.FailedBatch, r.Offset)
 		if len(p.counts) == len(p.targets) {
 			return nil, fail
 		}
@@ -162,8 +162,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 			sum.records += p.counts[next].records
 			sum.bytes += p.counts[next].bytes
 		} else {
-			t.fail = request.FromResult(&state.Result{Status: b.Status, Text: b.Text})
-			t.fail.Next = int64(b.Offset)
+			t.fail = request.FromResult(&state.Result{Status: b.Status, Text: b.Text}).WithPart(uint32(i), b.Offset)
 		}
 		next++
 	}
@@ -186,14 +185,13 @@ func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) 
 	}
 	authVersion := c.Node.Authority.Version()
 	cmd, fail := command(authVersion)
-	for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < StaleTries; tries++ {
+	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
 		authVersion = c.Node.Authority.Version()
 		cmd, fail = command(authVersion)
 	}
 	if fail != nil {
 		c.window.release(size)
-		fail.Outcome = protocol.OutcomeRejected
-		c.Answer(id, nil, fail)
+		c.Answer(id, nil, fail.WithOutcome(protocol.OutcomeRejected))
 		return nil
 	}
 	done := func(r state.Result, index uint64, err error) {
@@ -217,5 +215,5 @@ func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) 
 func overBudget(c *Caller) *request.Error {
 	text := fmt.Sprintf("publishes of %s without an answer take up limits.in_flight_bytes (%d) on node %s; "+
 		"try again later, or ask the operator to raise it", c.Peer.Principal, c.Account.publishes.max, c.Node.ID)
-	return &request.Error{Code: protocol.CodeOverloaded, Outcome: protocol.OutcomeRejected, Text: text}
+	return request.Rejected(protocol.CodeOverloaded, text)
 }

@@ -34,8 +34,8 @@ func (n *Node) readable(t *state.Topic, partition uint32) (state.Partition, *req
 			return p, nil
 		}
 	}
-	return state.Partition{}, &request.Error{Code: protocol.CodeNotFound,
-		Text: fmt.Sprintf("topic %s has no partition %d", t.Name, partition)}
+	return state.Partition{}, request.New(protocol.CodeNotFound,
+		fmt.Sprintf("topic %s has no partition %d", t.Name, partition))
 }
 
 // ReadableTopic is a topic whose offsets the caller may ask for.

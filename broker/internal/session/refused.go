@@ -31,15 +31,15 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 
 // Refused counts, audits and logs a peer that was refused after its handshake.
 func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) {
-	n.Metrics.Refused(fail.Code.String())
+	n.Metrics.Refused(fail.Code().String())
 	n.Metrics.Failed(fail)
-	n.noteRefusal(peer, fail.Text)
+	n.noteRefusal(peer, fail.Text())
 	who := string(peer.Principal)
 	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
-		"code", fail.Code.String(), "reason", fail.Text)...)
-	if skipped, ok := n.LogLimiter.Allow(who, fail.Code.String()); ok {
+		"code", fail.Code().String(), "reason", fail.Text())...)
+	if skipped, ok := n.LogLimiter.Allow(who, fail.Code().String()); ok {
 		n.Logger.Warn("connection refused", "identity", Printable(who), "remote", remote,
-			"code", fail.Code.String(), "reason", Printable(fail.Text), "suppressed", skipped)
+			"code", fail.Code().String(), "reason", Printable(fail.Text()), "suppressed", skipped)
 	}
 }
 
@@ -59,10 +59,10 @@ func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
 func (a *Access) LogClosed(fail *request.Error, temporary bool) {
 	n, who := a.caller.Node, string(a.Peer.Principal)
 	if !temporary {
-		n.noteRefusal(a.Peer, fail.Text)
+		n.noteRefusal(a.Peer, fail.Text())
 	}
-	if skipped, ok := n.LogLimiter.Allow(who, "kafka "+fail.Code.String()); ok {
+	if skipped, ok := n.LogLimiter.Allow(who, "kafka "+fail.Code().String()); ok {
 		n.Logger.Warn("connection closed", "listener", a.Peer.Port().String(), "identity", who,
-			"remote", a.caller.RemoteAddr, "code", fail.Code.String(), "reason", Printable(fail.Text), "suppressed", skipped)
+			"remote", a.caller.RemoteAddr, "code", fail.Code().String(), "reason", Printable(fail.Text()), "suppressed", skipped)
 	}
 }

@@ -41,8 +41,7 @@ func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
 	if allowedWithoutQuorum[kind] || c.Node.Authority.Valid() {
 		return true
 	}
-	c.Answer(id, nil, &request.Error{Code: authority.ErrNoQuorum.Code, Outcome: protocol.OutcomeRejected,
-		Text: authority.ErrNoQuorum.Text})
+	c.Answer(id, nil, authority.ErrNoQuorum.WithOutcome(protocol.OutcomeRejected))
 	return false
 }
 
@@ -57,7 +56,7 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 	c.work.Go(func() {
 		defer func() { <-c.requests }()
 		answer, d, fail := r.handle(c, m, h)
-		for tries := 1; fail != nil && fail.Code == protocol.CodeStale && tries < StaleTries; tries++ {
+		for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
 			answer, d, fail = r.handle(c, m, h)
 		}
 		r.auditChange(c, m, d, fail)

@@ -21,11 +21,11 @@ func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *request.Erro
 	r, end := p.For(string(peer.Principal)).Requirements(), peer.NotAfter
 	switch err := r.Check(Connection(peer)); {
 	case !time.Now().Before(end):
-		return end, &request.Error{Code: protocol.CodeExpired, Text: "the certificate has expired; renew it and reconnect"}
+		return end, request.New(protocol.CodeExpired, "the certificate has expired; renew it and reconnect")
 	case errors.Is(err, policy.ErrCertificateAge): // clients try again, because a renewal may be under way
-		return end, &request.Error{Code: protocol.CodeExpired, Text: err.Error()}
+		return end, request.New(protocol.CodeExpired, err.Error())
 	case err != nil:
-		return end, &request.Error{Code: protocol.CodeDenied, Text: err.Error()}
+		return end, request.New(protocol.CodeDenied, err.Error())
 	}
 	if tooOld := peer.Leaf.NotBefore.Add(r.MaxAge()); r.MaxAge() != 0 && tooOld.Before(end) {
 		return tooOld, nil

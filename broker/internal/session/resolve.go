@@ -40,8 +40,7 @@ func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) 
 		Topics: make([]protocol.ResolvedTopic, len(ts))}
 	for i := range ts {
 		if t := &ts[i]; t.missing() {
-			t.fail = &request.Error{Code: protocol.CodeNotFound,
-				Text: "topic " + string(t.name) + " does not exist; create it first"}
+			t.fail = request.New(protocol.CodeNotFound, "topic "+string(t.name)+" does not exist; create it first")
 		} else if t.fail == nil {
 			answer.Topics[i] = protocol.ResolvedTopic{Incarnation: uint64(t.topic.Incarnation),
 				Spec: protocol.TopicSpec(t.topic.Spec)}
@@ -107,13 +106,13 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *req
 		}
 		if !caughtUp { // the topic may be too new for this node
 			if fail := c.After(protocol.AfterLinearizable); fail != nil {
-				return new(*fail) // it may be shared, and the caller sets its outcome
+				return fail
 			}
 			caughtUp = true
 		}
 		if t.topic, _ = c.Node.Replica.View().Topic(t.name); t.topic == nil {
-			t.fail = &request.Error{Code: protocol.CodeRecreated,
-				Text: "topic " + string(t.name) + " was deleted; request its description again"}
+			t.fail = request.New(protocol.CodeRecreated,
+				"topic "+string(t.name)+" was deleted; request its description again")
 		}
 	}
 	return nil
@@ -132,8 +131,7 @@ func (ts targets) failRest(fail *request.Error) {
 func (ts targets) firstError() *request.Error {
 	for i := range ts {
 		if fail := ts[i].fail; fail != nil {
-			fail.Part = uint32(i)
-			return fail
+			return fail.WithPart(uint32(i), 0)
 		}
 	}
 	return nil

@@ -91,8 +91,8 @@ func (n *Node) StartOf(start protocol.StartKind, value int64, id topic.Partition
 		return max(p.Low, at), nil
 	case protocol.StartOffset:
 		if at := topic.Offset(value); at < 0 || at > end {
-			return 0, &request.Error{Code: protocol.CodeOutOfRange,
-				Text: fmt.Sprintf("offset %d is outside the partition, which has offsets %d to %d", value, p.Low, end)}
+			return 0, request.New(protocol.CodeOutOfRange,
+				fmt.Sprintf("offset %d is outside the partition, which has offsets %d to %d", value, p.Low, end))
 		}
 		return topic.Offset(value), nil
 	}

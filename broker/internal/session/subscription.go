@@ -90,8 +90,8 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 	view := s.c.Node.Replica.View()
 	if s.ahead(view, m.Cursors) {
 		if !s.c.Node.Replica.IsLeader() {
-			return &request.Error{Code: protocol.CodeNotCaughtUp,
-				Text: "this node has not applied the position of a cursor yet; try again, or ask the leader"}
+			return request.New(protocol.CodeNotCaughtUp,
+				"this node has not applied the position of a cursor yet; try again, or ask the leader")
 		}
 		view = s.c.Node.Replica.View()
 	}
@@ -118,9 +118,9 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 				return false
 			}
 		} else if end := s.c.Node.Store.NextOffset(id); at < 0 || at > end {
-			fail = &request.Error{Code: protocol.CodeOutOfRange,
-				Text: fmt.Sprintf("the cursor for %s has offset %d, which is beyond the end of the partition, %d",
-					key.name, at, end)}
+			fail = request.New(protocol.CodeOutOfRange,
+				fmt.Sprintf("the cursor for %s has offset %d, which is beyond the end of the partition, %d",
+					key.name, at, end))
 			return false
 		}
 		s.add(key, id, at)

@@ -22,11 +22,11 @@ import (
 const lastAnswerTimeout = time.Second
 
 var (
-	errStarting = &request.Error{Code: protocol.CodeNoQuorum,
-		Text: "the node is starting, and does not serve clients yet; connect to another node, or try again"}
-	errNodeCertificate = &request.Error{Code: protocol.CodeIdentity,
-		Text: "a node's certificate has no client rights; use a client certificate"}
-	errClosed = &request.Error{Code: protocol.CodeShutdown, Text: "the connection is closed"}
+	errStarting = request.New(protocol.CodeNoQuorum,
+		"the node is starting, and does not serve clients yet; connect to another node, or try again")
+	errNodeCertificate = request.New(protocol.CodeIdentity,
+		"a node's certificate has no client rights; use a client certificate")
+	errClosed = request.New(protocol.CodeShutdown, "the connection is closed")
 )
 
 // conn is one connection, below TLS.

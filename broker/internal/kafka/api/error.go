@@ -65,10 +65,10 @@ func Code(err error) int16 {
 	switch fail := request.As(err); {
 	case fail == nil:
 		return UnknownServerError
-	case fail.Outcome == protocol.OutcomeUnknown:
+	case fail.Outcome() == protocol.OutcomeUnknown:
 		return NotEnoughReplicasAfterAppend
 	default:
-		return cmp.Or(codes[fail.Code], UnknownServerError)
+		return cmp.Or(codes[fail.Code()], UnknownServerError)
 	}
 }
 
@@ -106,11 +106,11 @@ func Text(err error) *string {
 	switch fail := request.As(err); {
 	case fail == nil:
 		text = err.Error()
-	case fail.Decision.Rule != "":
-		d := fail.Decision
-		text = fmt.Sprintf("%s (rule %q, line %d of policy version %d)", fail.Text, d.Rule, d.Line, d.Version)
+	case fail.Decision().Rule != "":
+		d := fail.Decision()
+		text = fmt.Sprintf("%s (rule %q, line %d of policy version %d)", fail.Text(), d.Rule, d.Line, d.Version)
 	default:
-		text = fail.Text
+		text = fail.Text()
 	}
 	return new(strings.ToValidUTF8(text[:min(len(text), textBytesMax)], "?"))
 }

@@ -32,8 +32,8 @@ func code(err error) int16 {
 	if _, badName := errors.AsType[*topic.SyntaxError](err); badName {
 		return api.InvalidGroupID
 	}
-	if fail := request.As(err); fail != nil && requestCodes[fail.Code] != 0 {
-		return requestCodes[fail.Code]
+	if fail := request.As(err); fail != nil && requestCodes[fail.Code()] != 0 {
+		return requestCodes[fail.Code()]
 	}
 	for known, c := range coordinatorCodes {
 		if errors.Is(err, known) {

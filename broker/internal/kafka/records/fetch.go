@@ -60,7 +60,7 @@ func readCode(fail *request.Error) int16 {
 	switch {
 	case api.Temporary(fail):
 		return api.OffsetNotAvailable
-	case fail != nil && fail.Code == protocol.CodeInvalid:
+	case fail != nil && fail.Code() == protocol.CodeInvalid:
 		return api.InvalidTopic
 	}
 	return api.Code(fail)

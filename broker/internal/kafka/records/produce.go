@@ -135,9 +135,9 @@ func produceCode(err error) int16 {
 		return api.CorruptMessage
 	case errors.Is(err, recordbatch.ErrTransactional):
 		return api.TransactionalIDAuthorizationFailed
-	case malformed, fail != nil && fail.Code == protocol.CodeInvalid:
+	case malformed, fail != nil && fail.Code() == protocol.CodeInvalid:
 		return api.InvalidRecord
-	case fail != nil && fail.Code == protocol.CodeConflict:
+	case fail != nil && fail.Code() == protocol.CodeConflict:
 		return api.UnknownProducerID
 	}
 	return api.Code(err)

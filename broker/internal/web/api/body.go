@@ -44,8 +44,8 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 }
 
 func bodyTooLarge(most int) error {
-	return &request.Error{Code: protocol.CodeTooLarge, Outcome: protocol.OutcomeRejected,
-		Text: fmt.Sprintf("the body has more than %d bytes, which is the limit of this call; send less", most)}
+	return request.Rejected(protocol.CodeTooLarge,
+		fmt.Sprintf("the body has more than %d bytes, which is the limit of this call; send less", most))
 }
 
 func (r *Request) releaseBody() {

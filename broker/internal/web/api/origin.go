@@ -7,8 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-var errCrossOrigin = &request.Error{Code: protocol.CodeDenied,
-	Text: "a browser sent this request for another website, which may only link to the web page"}
+var errCrossOrigin = request.New(protocol.CodeDenied,
+	"a browser sent this request for another website, which may only link to the web page")
 
 // refusesOrigin reports whether a browser has sent a request for another website, other than a link to a page. Reads
 // are refused, too. The website could not see the answer, but it could time it: a read with key and wait ends at once

@@ -61,13 +61,13 @@ var statuses = map[protocol.Code]int{
 // ProblemOf converts an error. An unknown outcome is 504, whatever caused it.
 func ProblemOf(err error) Problem {
 	fail := request.From(slog.Default(), err)
-	p := Problem{Status: cmp.Or(statuses[fail.Code], http.StatusInternalServerError), Detail: fail.Text,
-		Code: fail.Code.String(), Retryable: fail.Code.Retryable(), Rule: fail.Decision.Rule, Line: fail.Decision.Line,
-		PolicyVersion: fail.Decision.Version}
+	p := Problem{Status: cmp.Or(statuses[fail.Code()], http.StatusInternalServerError), Detail: fail.Text(),
+		Code: fail.Code().String(), Retryable: fail.Code().Retryable(), Rule: fail.Decision().Rule,
+		Line: fail.Decision().Line, PolicyVersion: fail.Decision().Version}
 	switch {
-	case fail.Outcome == protocol.OutcomeUnknown:
-		p.Status, p.Outcome, p.Retryable = http.StatusGatewayTimeout, fail.Outcome.String(), false
-	case fail.Outcome == protocol.OutcomeRejected, p.Status < http.StatusInternalServerError:
+	case fail.Outcome() == protocol.OutcomeUnknown:
+		p.Status, p.Outcome, p.Retryable = http.StatusGatewayTimeout, fail.Outcome().String(), false
+	case fail.Outcome() == protocol.OutcomeRejected, p.Status < http.StatusInternalServerError:
 		p.Outcome = protocol.OutcomeRejected.String()
 	}
 	p.Title = http.StatusText(p.Status)
@@ -79,7 +79,7 @@ func (p Problem) write(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet { // a read has no outcome
 		code, _ := protocol.ParseCode(p.Code)
 		if p.Status == http.StatusGatewayTimeout {
-			p = ProblemOf(&request.Error{Code: code, Text: p.Detail})
+			p = ProblemOf(request.New(code, p.Detail))
 		}
 		p.Outcome = ""
 	}

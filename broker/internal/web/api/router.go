@@ -67,7 +67,7 @@ func (rt *Router) admit(r *Request) (err error) {
 	}
 	caller := r.Session.Caller()
 	if rt.refusesOrigin(r) {
-		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text)
+		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text())
 		return errCrossOrigin
 	}
 	if err := r.Session.CheckQuorum(); err != nil && !r.call.NoQuorum {
@@ -78,8 +78,7 @@ func (rt *Router) admit(r *Request) (err error) {
 
 // noRoute answers 404, or 405 if the path has other methods.
 func (rt *Router) noRoute(w http.ResponseWriter, r *http.Request) {
-	p := ProblemOf(&request.Error{Code: protocol.CodeNotFound,
-		Text: "there is no such call; GET " + documentPath + " lists the calls"})
+	p := ProblemOf(request.New(protocol.CodeNotFound, "there is no such call; GET "+documentPath+" lists the calls"))
 	for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE"} {
 		if _, pattern := rt.routes.Handler(&http.Request{Method: method, URL: r.URL}); pattern != "/" {
 			w.Header().Add("Allow", method)

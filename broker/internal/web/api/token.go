@@ -44,9 +44,9 @@ func decodeToken(clusterID, kind, text string) ([]byte, error) {
 	}
 	start := 2 + int(b[1])
 	if from := string(b[2:start]); from != clusterID {
-		return nil, &request.Error{Code: protocol.CodeWrongCluster,
-			Text: fmt.Sprintf("the %s is from cluster %q, but this is cluster %q; start again without it", kind, from,
-				clusterID)}
+		return nil, request.New(protocol.CodeWrongCluster,
+			fmt.Sprintf("the %s is from cluster %q, but this is cluster %q; start again without it", kind, from,
+				clusterID))
 	}
 	return b[start:end], nil
 }

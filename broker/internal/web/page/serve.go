@@ -50,15 +50,15 @@ func problemOf(err error) *problem {
 	p := &problem{Title: http.StatusText(a.Status), Text: a.Detail, status: a.Status}
 	switch fail := request.As(err); {
 	case fail == nil:
-	case fail.Code == protocol.CodeDenied:
-		p.Title, p.Denied, p.Decision = "The policy denies this", true, fail.Decision
-	case fail.Outcome == protocol.OutcomeUnknown:
+	case fail.Code() == protocol.CodeDenied:
+		p.Title, p.Denied, p.Decision = "The policy denies this", true, fail.Decision()
+	case fail.Outcome() == protocol.OutcomeUnknown:
 		p.Title = "The outcome is unknown"
 	}
 	return p
 }
 
-func notFound(text string) error { return &request.Error{Code: protocol.CodeNotFound, Text: text} }
+func notFound(text string) error { return request.New(protocol.CodeNotFound, text) }
 
 func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 	setSecurityHeaders(w.Header())

@@ -65,8 +65,8 @@ func (c *chunk) refuse(line int, fail *request.Error) {
 func (c *chunk) choosePartition(key []byte, named int64) (uint32, *request.Error) {
 	switch {
 	case named >= int64(c.partitions):
-		return 0, &request.Error{Code: protocol.CodeNotFound,
-			Text: fmt.Sprintf("there is no partition %d, the topic has %d; partitions count from 0", named, c.partitions)}
+		return 0, request.New(protocol.CodeNotFound,
+			fmt.Sprintf("there is no partition %d, the topic has %d; partitions count from 0", named, c.partitions))
 	case named >= 0:
 		return uint32(named), nil
 	case key != nil:

@@ -90,8 +90,8 @@ func (c *cursor) token(r *api.Request) (string, error) {
 		b, previous = binary.AppendUvarint(b, uint64(p.next)), p.incarnation
 	}
 	if len(b) > cursorBytesMax || len(c.sorted) > protocol.CursorsMax {
-		return "", &request.Error{Code: protocol.CodeTooLarge, Text: fmt.Sprintf(
-			"%d partitions are too many for a cursor or an event id; use a narrower pattern", len(c.sorted))}
+		return "", request.New(protocol.CodeTooLarge, fmt.Sprintf(
+			"%d partitions are too many for a cursor or an event id; use a narrower pattern", len(c.sorted)))
 	}
 	return r.Token(cursorKind, b), nil
 }

@@ -62,8 +62,8 @@ func (p *publication) readLines() ([]byte, error) {
 		return nil, request.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
 	}
 	if p.caller.UnsentFull() { // the answers to bad lines are larger than the lines
-		return nil, &request.Error{Code: protocol.CodeOverloaded,
-			Text: "clients of this identity have not read their responses; read them, and try again"}
+		return nil, request.New(protocol.CodeOverloaded,
+			"clients of this identity have not read their responses; read them, and try again")
 	}
 	if p.key != "" {
 		p.digest = digestOf(string(p.name), body)
@@ -117,11 +117,10 @@ func (l lines) fill(c *chunk) {
 // unsent answers the lines after a chunk that has failed.
 func (l lines) unsent(failed error) (dst []byte) {
 	code := protocol.CodeNoQuorum
-	if fail := request.As(failed); fail != nil && fail.Outcome == protocol.OutcomeRejected {
-		code = fail.Code
+	if fail := request.As(failed); fail != nil && fail.Outcome() == protocol.OutcomeRejected {
+		code = fail.Code()
 	}
-	problem := api.ProblemOf(&request.Error{Code: code, Outcome: protocol.OutcomeRejected,
-		Text: "not tried, because the lines before it have failed"})
+	problem := api.ProblemOf(request.Rejected(code, "not tried, because the lines before it have failed"))
 	for n := range l.all {
 		dst = append(appendJSON(dst, FailedLine{n, problem}), '\n')
 	}

@@ -71,7 +71,7 @@ func (p *publication) resolve() error {
 	_, err := mux.Call[*protocol.TopicsResolved](p.Context(), p.Session,
 		&protocol.TopicResolve{Names: []string{string(p.name)}, Create: true, After: protocol.AfterLinearizable})
 	if p.topic = p.caller.Topic(p.name); p.topic == nil && err == nil {
-		return &request.Error{Code: protocol.CodeNotFound, Text: "topic " + string(p.name) + " was deleted"}
+		return request.New(protocol.CodeNotFound, "topic "+string(p.name)+" was deleted")
 	}
 	return err
 }
@@ -106,8 +106,8 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		c = build(partitionsOf(stored.Memo))
 	}
 	if stored.Memo != c.layout() || len(stored.Offsets) != len(c.batches) {
-		return c, &request.Error{Code: protocol.CodeConflict, Outcome: protocol.OutcomeUnknown,
-			Text: "an earlier attempt was stored under other limits, so the offsets are unknown; read the topic"}
+		return c, request.Unknown(protocol.CodeConflict,
+			"an earlier attempt was stored under other limits, so the offsets are unknown; read the topic")
 	}
 	c.stored = stored
 	return c, nil
@@ -120,11 +120,11 @@ func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, 
 		switch fail := request.As(err); {
 		case err == nil:
 			return stored, nil
-		case fail == nil || fail.Outcome != protocol.OutcomeRejected:
-			return nil, &request.Error{Code: protocol.CodeUnknownOutcome, Outcome: protocol.OutcomeUnknown,
-				Text: "the node has lost the leader or is stopping, so the records may or may not be stored; " +
-					"a request with an Idempotency-Key can be repeated safely"}
-		case fail.Code != protocol.CodeStale || tries == session.StaleTries ||
+		case fail == nil || fail.Outcome() != protocol.OutcomeRejected:
+			return nil, request.Unknown(protocol.CodeUnknownOutcome,
+				"the node has lost the leader or is stopping, so the records may or may not be stored; "+
+					"a request with an Idempotency-Key can be repeated safely")
+		case fail.Code() != protocol.CodeStale || tries == session.StaleTries ||
 			p.caller.After(protocol.AfterLinearizable) != nil:
 			return nil, err
 		}
@@ -142,12 +142,10 @@ func digestOf(label string, content []byte) [16]byte {
 // rejected gives an outcome to an error that came before anything was sent. The errors of send have their own.
 func rejected(err error) error {
 	fail := request.As(err)
-	if fail == nil || fail.Outcome != protocol.OutcomeNone {
+	if fail == nil || fail.Outcome() != protocol.OutcomeNone {
 		return err
 	}
-	own := *fail
-	own.Outcome = protocol.OutcomeRejected
-	return &own
+	return fail.WithOutcome(protocol.OutcomeRejected)
 }
 
 // badRecord converts the error of a parser.

@@ -74,7 +74,7 @@ func (r *reader) subscribe() error {
 		if m.HasPartition {
 			what = fmt.Sprintf("partition %d of %s", r.partition, what)
 		}
-		return &request.Error{Code: protocol.CodeNotFound, Text: what + " does not exist"}
+		return request.New(protocol.CodeNotFound, what+" does not exist")
 	}
 	return nil
 }

@@ -1,0 +1,28 @@
+package request_test
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// TestErrorNeverChanges: requests share errors, so no field can be set and no method changes its receiver.
+func TestErrorNeverChanges(t *testing.T) {
+	for f := range reflect.TypeFor[request.Error]().Fields() {
+		if f.IsExported() {
+			t.Errorf("other packages can set %s", f.Name)
+		}
+	}
+	shared := request.Invalid("why")
+	before := *shared
+	shared.WithOutcome(protocol.OutcomeUnknown)
+	shared.WithLimit("topics")
+	shared.WithDecision(policy.Decision{Rule: "r"})
+	shared.WithPart(1, 2)
+	if *shared != before {
+		t.Errorf("got %+v, want %+v", *shared, before)
+	}
+}
