@@ -19,11 +19,14 @@ ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards2551
 RACE       := $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
 RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
-.PHONY: build check lint background test race modules kafka-clients tidy nightly mutants
+.PHONY: build man check lint background test race modules kafka-clients tidy nightly mutants
 .PHONY: fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
+
+man: ## the man pages
+	$(GO) run ./cmd/internal/man $(VERSION) $(BIN)/man1
 
 check: fmt ## everything a merge needs
 	$(MAKE) -j2 race background

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/root"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 )
 
@@ -31,10 +32,10 @@ func signals() (context.Context, context.CancelFunc) {
 
 // run runs one command line and returns its exit code.
 func run(ctx context.Context, a *cli.App, args []string) int {
-	root := newRoot(a)
-	root.SetArgs(args)
-	root.SetIn(a.Stdin)
-	root.SetOut(a.Stdout)
-	root.SetErr(a.Stderr)
-	return a.Report(ctx, root.ExecuteContext(ctx))
+	c := root.NewCommand(a)
+	c.SetArgs(args)
+	c.SetIn(a.Stdin)
+	c.SetOut(a.Stdout)
+	c.SetErr(a.Stderr)
+	return a.Report(ctx, c.ExecuteContext(ctx))
 }

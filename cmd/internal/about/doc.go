@@ -1,2 +1,2 @@
-// Package about has the commands that describe the caller and the program: whoami, version and man.
+// Package about has the commands that describe the caller and the program: whoami and version.
 package about

@@ -1,4 +1,4 @@
-package main
+package root
 
 import (
 	"io"
@@ -14,7 +14,7 @@ import (
 // TestGlobalFlagsMeanOneThing checks that no command reuses the name of a global flag. pub once had a --key for the
 // record's key, so that nobody could pass a private key. Only cert issue has its own --output, the folder.
 func TestGlobalFlagsMeanOneThing(t *testing.T) {
-	root := newRoot(&cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard,
+	root := NewCommand(&cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: io.Discard,
 		Env: func(string) string { return "" }})
 	checked := 0
 	var check func(*cobra.Command)

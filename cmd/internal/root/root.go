@@ -1,4 +1,4 @@
-package main
+package root
 
 import (
 	"slices"
@@ -25,8 +25,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// newRoot assembles the command tree.
-func newRoot(a *cli.App) *cobra.Command {
+// NewCommand assembles the command tree.
+func NewCommand(a *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "waxwing",
 		Short: "A message broker in which the certificate is the account",
@@ -86,7 +86,7 @@ Exit codes:
 		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a))
 	add("cert", cert.NewPKICommand(a), cert.NewCertCommand(a), cert.NewTokenCommand(a),
 		handshake.NewCommand(a), doctor.NewCommand(a))
-	root.AddCommand(about.NewVersionCommand(a), about.NewManCommand(a))
+	root.AddCommand(about.NewVersionCommand(a))
 	root.AddCommand(dev.NewDemoServiceCommands(a)...)
 	root.AddCommand(bench.NewBaselineCommand(a))
 	addCompletions(a, root)
