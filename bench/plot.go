@@ -1,130 +1,102 @@
 package bench
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"gonum.org/v1/plot"
-	"gonum.org/v1/plot/plotter"
-	"gonum.org/v1/plot/plotutil"
-	"gonum.org/v1/plot/vg"
+
+	"github.com/waxwing-mq/waxwing/internal/chart"
 )
 
-// Size of plots.
-const (
-	plotWidth  = 8 * vg.Inch
-	plotHeight = 4.5 * vg.Inch
-)
-
-// WritePlot draws the latencies by percentile into a .svg or .png file.
+// WritePlot draws the latencies by percentile into an SVG file.
 func (r *Result) WritePlot(file string) error {
-	format := strings.TrimPrefix(filepath.Ext(file), ".")
-	if format != "svg" && format != "png" {
-		return fmt.Errorf("plot %s: the name must end in .svg or .png", file)
+	c := plotLatency(fmt.Sprintf("waxwing bench %s: latency", r.Scenario), r.histograms())
+	if len(c.Lines) == 0 {
+		return errors.New("plot: there are no latencies")
 	}
-	p, err := plotLatency(fmt.Sprintf("waxwing bench %s: latency", r.Scenario), r.histograms())
-	if err != nil {
-		return err
-	}
-	picture, err := render(p, format)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(file, picture, 0o644)
+	return os.WriteFile(file, []byte(c.SVG()), 0o644)
 }
 
-func render(p *plot.Plot, format string) ([]byte, error) {
-	w, err := p.WriterTo(plotWidth, plotHeight, format)
-	if err != nil {
-		return nil, fmt.Errorf("plot: %w", err)
+// plotLatency draws one line for each histogram. Each step of the horizontal axis is ten times as rare.
+func plotLatency(title string, all map[string]*hdrhistogram.Histogram) chart.Chart {
+	c := chart.Chart{Title: title, X: chart.Axis{Name: "percentile", Max: 1,
+		Ticks: []chart.Tick{{Label: "0"}, {At: math.Log10(2), Label: "p50"}}}}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		line, h := chart.Line{Name: name}, all[name]
+		for step := range int(20*math.Log10(float64(h.TotalCount()))) + 1 {
+			x := float64(step) / 20
+			ns := max(h.ValueAtQuantile(100-100*math.Pow(10, -x)), h.Min(), latencyMin)
+			line.Points, c.X.Max = append(line.Points, chart.Point{X: x, Y: millis(ns)}), max(c.X.Max, math.Ceil(x))
+		}
+		c.Lines = append(c.Lines, line)
 	}
-	var b bytes.Buffer
-	if _, err := w.WriteTo(&b); err != nil {
-		return nil, fmt.Errorf("plot: %w", err)
+	for x := 1.0; x <= c.X.Max; x++ {
+		c.X.Ticks = append(c.X.Ticks, chart.Tick{At: x, Label: fmt.Sprintf("p%.10g", 100-100*math.Pow(10, -x))})
 	}
-	return b.Bytes(), nil
+	c.Y = logAxis("ms", c.Lines)
+	return c
 }
 
-// newPlot creates a plot with a grid and named axes.
-func newPlot(title, x, y string) *plot.Plot {
-	p := plot.New()
-	p.Title.Text, p.X.Label.Text, p.Y.Label.Text = title, x, y
-	p.Add(plotter.NewGrid())
-	p.Legend.Top, p.Legend.Left = true, true
-	return p
+// logAxis returns a vertical axis that covers the lines.
+func logAxis(unit string, lines []chart.Line) chart.Axis {
+	var values []float64
+	for _, line := range lines {
+		for _, p := range line.Points {
+			values = append(values, p.Y)
+		}
+	}
+	if len(values) == 0 {
+		return chart.Axis{}
+	}
+	return chart.Logarithmic(unit, slices.Min(values), slices.Max(values))
 }
 
-// percentiles are the ticks of latency plots. The axis is logarithmic in 1 / (1 - percentile).
-var percentiles = []struct {
-	at   float64
-	name string
-}{{0, "0"}, {50, "p50"}, {90, "p90"}, {99, "p99"}, {99.9, "p99.9"}, {99.99, "p99.99"}, {99.999, "p99.999"}}
-
-// rarity returns the position of a percentile on that axis.
-func rarity(percentile float64) float64 { return 1 / (1 - percentile/100) }
-
-// plotLatency draws one line for each histogram.
-func plotLatency(title string, all map[string]*hdrhistogram.Histogram) (*plot.Plot, error) {
-	p := newPlot(title, "percentile", "ms")
-	p.X.Scale, p.Y.Scale = plot.LogScale{}, plot.LogScale{}
-	p.Y.Tick.Marker = plot.LogTicks{Prec: -1}
-	var ticks []plot.Tick
-	for _, t := range percentiles {
-		ticks = append(ticks, plot.Tick{Value: rarity(t.at), Label: t.name})
+// plotSizes draws a value over the payload size, one line each for Pub and Sub.
+func plotSizes(title, unit string, results []*Result, value func(size float64, row *spreadRow) float64) chart.Chart {
+	c := chart.Chart{Title: title, X: chart.Axis{Name: "bytes of a payload", Log: true,
+		Min: float64(slices.Min(reportSizes)), Max: float64(slices.Max(reportSizes))}}
+	for _, size := range reportSizes {
+		c.X.Ticks = append(c.X.Ticks, chart.Tick{At: float64(size), Label: fmt.Sprint(size)})
 	}
-	p.X.Tick.Marker = plot.ConstantTicks(ticks)
-	for i, name := range slices.Sorted(maps.Keys(all)) {
-		h := all[name]
-		var line plotter.XYs
-		for x := 0.0; ; x += 0.05 { // in powers of ten
-			at := 100 * (1 - math.Pow(10, -x))
-			if rarity(at) > float64(h.TotalCount()) && x > 0 {
-				break
+	for _, s := range []Scenario{Pub, Sub} {
+		line := chart.Line{Name: string(s)}
+		for _, r := range results {
+			var size float64
+			if _, err := fmt.Sscanf(r.Conditions.Payload, "%g B", &size); err != nil || r.Scenario != s {
+				continue
 			}
-			line = append(line, plotter.XY{X: rarity(at), Y: millis(max(h.ValueAtQuantile(at), latencyMin))})
+			for _, row := range r.spreads() {
+				if v := value(size, row); v > 0 {
+					line.Points = append(line.Points, chart.Point{X: size, Y: v})
+				}
+			}
 		}
-		if err := addLine(p, name, i, line); err != nil {
-			return nil, err
+		if len(line.Points) > 0 {
+			c.Lines = append(c.Lines, line)
 		}
 	}
-	if len(all) == 0 {
-		return nil, fmt.Errorf("plot: there are no latencies")
-	}
-	return p, nil
+	c.Y = logAxis(unit, c.Lines)
+	return c
 }
 
-func addLine(p *plot.Plot, name string, i int, points plotter.XYs) error {
-	l, dots, err := plotter.NewLinePoints(points)
-	if err != nil {
-		return fmt.Errorf("plot %s: %w", name, err)
+// plotRows draws a bar for each row that has the figure.
+func plotRows(title string, r *Result, figure string) chart.Chart {
+	var names []string
+	var values []float64
+	unit := ""
+	for _, row := range r.spreads() {
+		if s := row.find(figure); s != nil && s.Median > 0 && !strings.HasSuffix(row.name, " conn") {
+			names, values, unit = append(names, row.name+": "+number(s.Median)), append(values, s.Median), s.Unit
+		}
 	}
-	l.Color, l.Width = plotutil.Color(i), vg.Points(1.5)
-	dots.Color, dots.Radius = plotutil.Color(i), vg.Points(1)
-	p.Add(l, dots)
-	p.Legend.Add(name, l)
-	return nil
-}
-
-// plotBars draws one bar for each name.
-func plotBars(title, unit string, names []string, values []float64) (*plot.Plot, error) {
-	p := newPlot(title, "", unit)
-	bars, err := plotter.NewBarChart(plotter.Values(values), vg.Points(18))
-	if err != nil {
-		return nil, fmt.Errorf("plot %s: %w", title, err)
+	if len(names) == 0 {
+		return chart.Chart{}
 	}
-	bars.Color, bars.LineStyle.Width = plotutil.Color(2), 0
-	p.Add(bars)
-	p.NominalX(names...)
-	p.X.Min, p.X.Max = -0.5, float64(len(names))-0.5
-	p.X.Tick.Label.Rotation = math.Pi / 7
-	p.X.Tick.Label.XAlign, p.X.Tick.Label.YAlign = -1, -0.5
-	p.Y.Min = 0
-	return p, nil
+	return chart.Bars(title, unit, names, values)
 }

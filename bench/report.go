@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"gonum.org/v1/plot"
-	"gonum.org/v1/plot/plotter"
+
+	"github.com/waxwing-mq/waxwing/internal/chart"
 )
 
 // Files of a report.
@@ -64,12 +64,6 @@ func Plan(base Options, nodes int) (list []Options) {
 	return list
 }
 
-// reportPlot is a plot with its title.
-type reportPlot struct {
-	Title string
-	SVG   template.HTML
-}
-
 // WriteReport writes a self-contained HTML page and the raw results beside it.
 func WriteReport(dir string, results []*Result) error {
 	if len(results) == 0 {
@@ -79,16 +73,12 @@ func WriteReport(dir string, results []*Result) error {
 	if err != nil {
 		return err
 	}
-	pictures, err := draw(results)
-	if err != nil {
-		return err
-	}
 	type section struct{ Title, Text string }
 	page := struct {
 		Conditions [][2]string
-		Pictures   []reportPlot
+		Pictures   []chart.Chart
 		Sections   []section
-	}{Conditions: results[0].Conditions.lines(), Pictures: pictures}
+	}{Conditions: results[0].Conditions.lines(), Pictures: draw(results)}
 	for _, r := range results {
 		var b strings.Builder
 		if err := r.WriteTable(&b); err != nil {
@@ -106,44 +96,29 @@ func WriteReport(dir string, results []*Result) error {
 }
 
 // draw draws the plots for which there are results.
-func draw(results []*Result) (list []reportPlot, err error) {
-	add := func(title string, p *plot.Plot, e error) {
-		if e != nil || p == nil {
-			err = errors.Join(err, e)
-			return
-		}
-		svg, e := render(p, "svg")
-		if i := bytes.Index(svg, []byte("<svg")); i >= 0 {
-			svg = svg[i:] // the lines before are only for separate files
-		}
-		list, err = append(list, reportPlot{title, template.HTML(svg)}), errors.Join(err, e)
-	}
-	p, e := plotSizes("throughput by payload", "MB/s", results, func(size float64, row *spreadRow) float64 {
-		return cmp.Or(row.median("publish rate"), row.median("read rate")) * size / 1e6
-	})
-	add("Throughput by payload", p, e)
-	p, e = plotSizes("server CPU by payload", "CPU-seconds per million records", results,
-		func(_ float64, row *spreadRow) float64 { return row.median("server CPU") })
-	add("Server CPU by payload", p, e)
+func draw(results []*Result) []chart.Chart {
 	latencies := map[string]*hdrhistogram.Histogram{}
 	for _, r := range results {
 		if slices.Contains([]Scenario{Latency, E2E, Failover}, r.Scenario) {
 			maps.Copy(latencies, r.histograms())
 		}
 	}
-	if len(latencies) > 0 {
-		p, e = plotLatency("latency by percentile", latencies)
-		add("Latency by percentile", p, e)
+	list := []chart.Chart{
+		plotSizes("Throughput by payload", "MB/s", results, func(size float64, row *spreadRow) float64 {
+			return cmp.Or(row.median("publish rate"), row.median("read rate")) * size / 1e6
+		}),
+		plotSizes("Server CPU by payload", "CPU-seconds per million records", results,
+			func(_ float64, row *spreadRow) float64 { return row.median("server CPU") }),
+		plotLatency("Latency by percentile", latencies),
 	}
 	for _, r := range results {
 		if r.Scenario == Handshake {
 			for _, f := range []string{"handshake rate", "server CPU", "bytes received"} {
-				p, e = plotRows(r, f)
-				add("Handshakes: "+f, p, e)
+				list = append(list, plotRows("Handshakes: "+f, r, f))
 			}
 		}
 	}
-	return list, err
+	return slices.DeleteFunc(list, func(c chart.Chart) bool { return len(c.Lines) == 0 })
 }
 
 // median returns the median of a figure, or 0 if the row does not have it.
@@ -154,68 +129,19 @@ func (r *spreadRow) median(name string) float64 {
 	return 0
 }
 
-// plotSizes draws throughput over payload size, one line each for Pub and Sub; nil = no data.
-func plotSizes(title, unit string, results []*Result, value func(size float64, row *spreadRow) float64) (
-	*plot.Plot, error) {
-	lines := map[Scenario]plotter.XYs{}
-	for _, r := range results {
-		var size float64
-		if n, err := fmt.Sscanf(r.Conditions.Payload, "%g B", &size); n != 1 || err != nil || r.Scenario != Pub &&
-			r.Scenario != Sub {
-			continue
-		}
-		for _, row := range r.spreads() {
-			if v := value(size, row); v > 0 {
-				lines[r.Scenario] = append(lines[r.Scenario], plotter.XY{X: size, Y: v})
-			}
-		}
-	}
-	if len(lines) == 0 {
-		return nil, nil
-	}
-	p := newPlot(title, "bytes of a payload", unit)
-	p.X.Scale, p.Y.Scale = plot.LogScale{}, plot.LogScale{}
-	p.X.Tick.Marker, p.Y.Tick.Marker = plot.LogTicks{Prec: -1}, plot.LogTicks{Prec: -1}
-	for i, s := range []Scenario{Pub, Sub} {
-		if len(lines[s]) == 0 {
-			continue
-		}
-		if err := addLine(p, string(s), i, lines[s]); err != nil {
-			return nil, err
-		}
-	}
-	return p, nil
-}
-
-// plotRows draws a bar for each row that has the figure; nil = no data.
-func plotRows(r *Result, figure string) (*plot.Plot, error) {
-	var names []string
-	var values []float64
-	unit := ""
-	for _, row := range r.spreads() {
-		if s := row.find(figure); s != nil && s.Median > 0 && !strings.HasSuffix(row.name, " conn") {
-			names, values, unit = append(names, row.name), append(values, s.Median), s.Unit
-		}
-	}
-	if len(names) == 0 {
-		return nil, nil
-	}
-	return plotBars(figure, unit, names, values)
-}
-
 var reportPage = template.Must(template.New("").Parse(`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><title>waxwing bench</title>
 <style>body{font:16px/1.5 sans-serif;max-width:70em;margin:2em auto;padding:0 1em}
 pre{overflow-x:auto;background:#f4f4f4;padding:1em;font-size:13px}
-td{padding:0 1em 0 0;vertical-align:top}svg{max-width:100%;height:auto}</style></head><body>
+td{padding:0 1em 0 0;vertical-align:top}figure>svg{max-width:100%;height:auto}</style></head><body>
 <h1>waxwing bench</h1>
 <p>Every record of every run was verified: figures of a run in which one was lost, doubled, out of order or changed are
 marked as no result. All of it is in raw.json.</p>
 <h2>Conditions</h2>
 <table>{{range .Conditions}}<tr><th scope="row" align="left">{{index . 0}}</th>
 <td>{{index . 1}}</td></tr>{{end}}</table>
-{{range .Pictures}}<h2>{{.Title}}</h2>
-<figure>{{.SVG}}</figure>
+<h2>Charts</h2>
+{{range .Pictures}}<figure>{{.SVG}}</figure>
 {{end}}{{range .Sections}}<h2>{{.Title}}</h2>
 <pre>{{.Text}}</pre>
 {{end}}</body></html>

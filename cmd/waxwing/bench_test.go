@@ -177,7 +177,7 @@ func TestBenchContext(t *testing.T) {
 		"duration 0s":                     {"--duration", "0s"},
 		"no such file":                    {"--against", "dev1", "--dir", d.path("nowhere")},
 		"bench has table":                 {"--against", "dev", "-o", "raw"},
-		"end in .svg or .png":             {"--against", "dev", "--plot", "x.gif"},
+		"end in .svg":                     {"--against", "dev", "--plot", "x.gif"},
 	} {
 		if out, code := d.run(append([]string{"bench", "pub"}, list...)...); code != cli.ExitUsage &&
 			code != cli.ExitNotFound || !strings.Contains(out, want) {
@@ -348,8 +348,8 @@ func TestBenchReport(t *testing.T) {
 	}
 	d.hasProfiles("profiles", "client", "dev")
 	page, err := os.ReadFile(d.path("out/report.html"))
-	if err != nil || strings.Count(string(page), "<svg") < 6 || strings.Contains(string(page), "NO RESULT") {
-		t.Errorf("%v, %d plots", err, strings.Count(string(page), "<svg"))
+	if err != nil || strings.Count(string(page), `class="picture`) < 6 || strings.Contains(string(page), "NO RESULT") {
+		t.Errorf("%v, %d plots", err, strings.Count(string(page), `class="picture`))
 	}
 	for _, foreign := range []string{"src=", "http-equiv", "<script", "<link"} {
 		if strings.Contains(string(page), foreign) {

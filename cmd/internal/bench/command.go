@@ -73,7 +73,7 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 	if s != bench.Sub && s != bench.Group && s != bench.Compression {
 		c.Flags().StringVar(&f.hgrm, "hgrm", "",
 			"write the latencies to `FILE.hgrm`; several histograms go to separate files")
-		c.Flags().StringVar(&f.plot, "plot", "", "plot the latencies by percentile to `FILE` (.svg or .png)")
+		c.Flags().StringVar(&f.plot, "plot", "", "plot the latencies by percentile to `FILE` (.svg)")
 	}
 	addBenchOptions(c.Flags(), &o, &f)
 	return c
@@ -201,8 +201,8 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 	if err := o.Check(); err != nil {
 		return cli.UsageError("%w", err)
 	}
-	if ext := filepath.Ext(f.plot); f.plot != "" && ext != ".svg" && ext != ".png" {
-		return cli.UsageError("--plot %s: the name must end in .svg or .png", f.plot)
+	if f.plot != "" && filepath.Ext(f.plot) != ".svg" {
+		return cli.UsageError("--plot %s: the name must end in .svg", f.plot)
 	}
 	if err := checkOutput(a); err != nil {
 		return err

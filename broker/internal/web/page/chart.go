@@ -1,59 +1,48 @@
 package page
 
 import (
-	"fmt"
 	"math"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/activity"
+	"github.com/waxwing-mq/waxwing/internal/chart"
 )
 
-// chart is drawn in an SVG of 100 by 100 units.
-type chart struct {
-	Title   string
-	Top     float64 // of the vertical axis
-	Minutes float64 // of the horizontal axis, which grows with the history
-	Lines   []chartLine
+// historyChart shows the last minutes. Its horizontal axis grows with the history.
+type historyChart struct {
+	chart.Chart
+	Latest []float64 // of each line
 }
 
-type chartLine struct {
-	Name   string
-	Latest float64
-	Points string
-	value  func(activity.Sample) float64
+// series is a line of a historyChart.
+type series struct {
+	name  string
+	value func(activity.Sample) float64
 }
 
-func charts(history []activity.Sample, node string) []chart {
-	return []chart{
-		newChart("Records per second", history,
-			chartLine{Name: "in", value: func(s activity.Sample) float64 { return s.In }},
-			chartLine{Name: "out (" + node + ")", value: func(s activity.Sample) float64 { return s.Out }}),
-		newChart("Consumer lag", history,
-			chartLine{Name: "records", value: func(s activity.Sample) float64 { return float64(s.Lag) }}),
+func charts(history []activity.Sample, node string) []historyChart {
+	return []historyChart{
+		newChart("Records per second", history, series{"in", func(s activity.Sample) float64 { return s.In }},
+			series{"out (" + node + ")", func(s activity.Sample) float64 { return s.Out }}),
+		newChart("Consumer lag", history, series{"records", func(s activity.Sample) float64 { return float64(s.Lag) }}),
 	}
 }
 
-func newChart(title string, history []activity.Sample, lines ...chartLine) chart {
-	c := chart{Title: title, Top: 10, Minutes: 1, Lines: lines}
-	if len(history) == 0 {
-		return c
+func newChart(title string, history []activity.Sample, all ...series) (c historyChart) {
+	var last activity.Sample
+	minutes, most := 1.0, 10.0
+	if len(history) > 0 {
+		last = history[len(history)-1]
+		minutes = max(1, math.Ceil(last.Time.Sub(history[0].Time).Round(5*time.Second).Minutes()))
 	}
-	last := history[len(history)-1]
-	c.Minutes = max(1, math.Ceil(last.Time.Sub(history[0].Time).Round(5*time.Second).Minutes()))
-	for _, line := range lines {
+	for _, one := range all {
+		line := chart.Line{Name: one.name}
 		for _, s := range history {
-			c.Top = max(c.Top, line.value(s))
+			line.Points = append(line.Points, chart.Point{X: minutes - last.Time.Sub(s.Time).Minutes(), Y: one.value(s)})
+			most = max(most, one.value(s))
 		}
+		c.Lines, c.Latest = append(c.Lines, line), append(c.Latest, one.value(last))
 	}
-	step := math.Pow(10, math.Floor(math.Log10(c.Top)))
-	c.Top = math.Ceil(c.Top/step) * step
-	for i, line := range lines {
-		var points []byte
-		for _, s := range history {
-			points = fmt.Appendf(points, "%.1f,%.1f ", 100-100*last.Time.Sub(s.Time).Minutes()/c.Minutes,
-				100-100*line.value(s)/c.Top)
-		}
-		lines[i].Latest, lines[i].Points = line.value(last), string(points)
-	}
+	c.Title, c.X, c.Y = title, chart.Axis{Max: minutes}, chart.Linear("", most)
 	return c
 }

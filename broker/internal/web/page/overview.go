@@ -20,7 +20,7 @@ type overviewPage struct {
 	Unhealthy      int
 	NodesProblem   *problem
 	Unavailable    *problem // why there is nothing but the nodes
-	Charts         []chart
+	Charts         []historyChart
 	HasTopics      bool
 	Topics, Groups ranking
 	MoreGroups     bool // some were not measured
