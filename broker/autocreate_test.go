@@ -3,7 +3,6 @@ package broker_test
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -17,7 +16,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // TestO05CreationsOfIdentity: while the disk is slow, an identity cannot fill the memory with new topics, nor with the
@@ -64,9 +62,7 @@ func floodWithCreations(t *testing.T, names []string) {
 func TestAutoCreateOfLeavingClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		network := new(memnet.Network)
-		n := brokertest.Start(t, brokertest.Options{Audit: &audit.Options{Writer: &out}, Dial: network.DialContext,
-			Listen: func() (net.Listener, error) { return network.Listen(bubbleAddress) }})
+		n := brokertest.Start(t, brokertest.Options{Audit: &audit.Options{Writer: &out}, Memory: true})
 		c := n.Dial(t, "admin")
 		failpoint.Arm("raft.append", failpoint.Hang, 1)
 		defer failpoint.Disarm()
@@ -118,10 +114,9 @@ func TestAutoCreateOfDeletedTopic(t *testing.T) {
 // TestAutoCreateOfManyNames: each name of a request gets the settings of its rule, or an error of its own.
 func TestAutoCreateOfManyNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, limits := new(memnet.Network), session.DefaultLimits()
+		limits := session.DefaultLimits()
 		limits.Topics = 4
-		n := brokertest.Start(t, brokertest.Options{Dial: network.DialContext, Policy: manyNamesPolicy, Limits: limits,
-			Listen: func() (net.Listener, error) { return network.Listen(bubbleAddress) }})
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Policy: manyNamesPolicy, Limits: limits})
 		c := n.Dial(t, "admin")
 		c.Request(&protocol.TopicCreate{Name: "two.old", Spec: protocol.TopicSpec{Partitions: 5}})
 		m := c.Request(&protocol.TopicResolve{Create: true,

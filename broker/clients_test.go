@@ -37,7 +37,7 @@ func TestClients(t *testing.T) {
 		s.Kill(ids[2])
 		busy.Connect(t, s.PKI.Client("without-hello"))
 		admin := s.PKI.Client("admin")
-		c, err := client.Dial(t.Context(), client.Options{Servers: []string{asked.Addr}, Dialer: asked.DialContext,
+		c, err := client.Dial(t.Context(), client.Options{Servers: []string{asked.Addr}, Dialer: s.DialContext,
 			ServerName: "localhost", CertPEM: admin.CertPEM, KeyPEM: admin.KeyPEM, CAPEM: s.PKI.RootsPEM()})
 		if err != nil {
 			t.Fatal(err)

@@ -11,7 +11,8 @@ import (
 
 // withCluster runs a test with three whole nodes in a bubble.
 func withCluster(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
-	synctest.Test(t, func(t *testing.T) { test(t, brokertest.StartCluster(t, "n1", "n2", "n3")) })
+	o := brokertest.Options{Nodes: 3, Memory: true}
+	synctest.Test(t, func(t *testing.T) { test(t, brokertest.StartCluster(t, o)) })
 }
 
 // TestSeveralAnyNode: each node serves every request; a client reads on its node what it wrote through it; WELCOME

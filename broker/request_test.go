@@ -61,7 +61,8 @@ func errorOf(t *testing.T, m protocol.Message) (protocol.Code, protocol.Outcome)
 
 // withNode runs a test with one node in a bubble.
 func withNode(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
-	synctest.Test(t, func(t *testing.T) { test(t, brokertest.StartCluster(t, "n1")) })
+	o := brokertest.Options{Nodes: 1, Memory: true}
+	synctest.Test(t, func(t *testing.T) { test(t, brokertest.StartCluster(t, o)) })
 }
 
 // TestRequestReply: responder and requester learn each other's identity, and neither can choose its own.

@@ -19,7 +19,7 @@ func dial(t testing.TB, n *brokertest.Node, name string) *client.Client {
 	t.Helper()
 	cert := n.PKI.Client(name)
 	c, err := client.Dial(t.Context(), client.Options{Servers: []string{n.Addr}, CertPEM: cert.CertPEM,
-		KeyPEM: cert.KeyPEM, CAPEM: n.PKI.RootsPEM(), ServerName: "localhost", Dialer: n.DialContext,
+		KeyPEM: cert.KeyPEM, CAPEM: n.PKI.RootsPEM(), ServerName: "localhost", Dialer: n.Cluster.DialContext,
 		DisableCompression: true}) // its bodies repeat, and must keep their size
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,6 @@ package broker_test
 
 import (
 	"bytes"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // publishOne publishes a record and fails the test if it is not acknowledged.
@@ -122,10 +120,7 @@ func TestSnapshotLosesRight(t *testing.T) {
 // lives on.
 func TestSnapshotIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := new(memnet.Network)
-		n := brokertest.Start(t, brokertest.Options{
-			Listen: func() (net.Listener, error) { return network.Listen("localhost:7420") },
-			Dial:   network.DialContext})
+		n := brokertest.Start(t, brokertest.Options{Memory: true})
 		c := n.Dial(t, "ops")
 		read, idle := openSnapshot(t, c), openSnapshot(t, c)
 		for i := range 3 {

@@ -27,16 +27,15 @@ import (
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
-const bubbleAddress = "n1.test:7420"
+var bubbleAddress = brokertest.Address("n1")
 
 // inBubble starts a whole node in a synctest bubble, behind a network in memory: its deadlines cost no time.
 func inBubble(t *testing.T, change func(*session.Limits)) (*brokertest.Node, *memnet.Network) {
 	t.Helper()
-	network, limits := new(memnet.Network), session.DefaultLimits()
+	limits := session.DefaultLimits()
 	change(&limits)
-	return brokertest.Start(t, brokertest.Options{Limits: limits,
-			Listen: func() (net.Listener, error) { return network.Listen(bubbleAddress) }, Dial: network.DialContext}),
-		network
+	n := brokertest.Start(t, brokertest.Options{Limits: limits, Memory: true})
+	return n, &n.Cluster.Clients
 }
 
 // short is a connection that sends a limited number of bytes and drops the rest.

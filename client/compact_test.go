@@ -344,7 +344,8 @@ func TestCompactedCompressed(t *testing.T) {
 		cert, want := n.PKI.Client("orders"), "1:b="+long+" 3:a=3"
 		wantLog(t, c, client.Earliest(), want)
 		wantLog(t, dialNode(t, client.Options{Servers: []string{n.Addr}, CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
-			CAPEM: n.PKI.RootsPEM(), Dialer: n.DialContext, DisableCompression: true}), client.Earliest(), want)
+			CAPEM: n.PKI.RootsPEM(), ServerName: "localhost", Dialer: n.Cluster.DialContext, DisableCompression: true}),
+			client.Earliest(), want)
 		spec := client.GroupSpec{Topics: []string{"orders"}}
 		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
@@ -38,7 +39,8 @@ func withCluster(t *testing.T, test func(t *testing.T, s *testCluster)) { withCl
 // withClusterAt is withCluster with a clock that all nodes have.
 func withClusterAt(t *testing.T, wall func() time.Time, test func(t *testing.T, s *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &testCluster{Cluster: brokertest.StartClusterAt(t, wall, "n1", "n2", "n3"), t: t,
+		o := brokertest.Options{Nodes: 3, Memory: true, Change: func(o *node.Options) { o.Replica.WallClock = wall }}
+		s := &testCluster{Cluster: brokertest.StartCluster(t, o), t: t,
 			events: make(chan client.Event, 10_000),
 			down:   map[string]bool{}, held: map[string]bool{}, dials: map[string]int{}, conns: map[string][]net.Conn{}}
 		s.pass = sync.NewCond(&s.mu)

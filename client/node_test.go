@@ -356,8 +356,7 @@ func TestNodeRefusesBrokerCertificate(t *testing.T) {
 // The node stops and comes back on the same data while records flow: the client sends
 // again what was unanswered, and the rebuilt node still knows which it has.
 func TestNodeRestart(t *testing.T) {
-	dir, pki := t.TempDir(), identitytest.New(t)
-	first := brokertest.Start(t, brokertest.Options{Dir: dir, PKI: pki})
+	first := brokertest.Start(t, brokertest.Options{})
 	opts := nodeOptions(first, "orders")
 	opts.BatchBytes, opts.WindowBytes = 4<<10, 64<<10
 	c := dialNode(t, opts)
@@ -369,8 +368,7 @@ func TestNodeRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Close()
-	brokertest.Start(t, brokertest.Options{Dir: dir, PKI: pki,
-		Listen: func() (net.Listener, error) { return net.Listen("tcp", first.Addr) }})
+	first.Cluster.Start("n1")
 	publishOne(t, dialNode(t, nodeOptions(first, "witness")), "elsewhere") // the node is back before the load ends
 	if err := readInOrder(t.Context(), sub, 10_000, load.stop()); err != nil {
 		t.Error(err)

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"errors"
-	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // memoryNode starts a whole node on a network in memory, for a bubble, and dials it.
@@ -21,14 +19,10 @@ func memoryNode(t *testing.T) (*brokertest.Node, *client.Client) {
 
 func memoryNodeIn(t *testing.T, dir string) (*brokertest.Node, *client.Client) {
 	t.Helper()
-	network := new(memnet.Network)
-	n := brokertest.Start(t, brokertest.Options{Dir: dir, Dial: network.DialContext, Listen: func() (net.Listener,
-		error) {
-		return network.Listen("localhost:1")
-	}})
+	n := brokertest.Start(t, brokertest.Options{Dir: dir, Memory: true})
 	cert := n.PKI.Client("orders") // files would be watched, and a bubble cannot wait for that
 	return n, dialNode(t, client.Options{Servers: []string{n.Addr}, CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
-		CAPEM: n.PKI.RootsPEM(), Dialer: network.DialContext})
+		CAPEM: n.PKI.RootsPEM(), ServerName: "localhost", Dialer: n.Cluster.DialContext})
 }
 
 // publishEach publishes records in one batch each, with a time to live (0 = none).

@@ -45,7 +45,7 @@ func TestCommitIndexOfAnotherLog(t *testing.T) {
 }
 
 func testCommitIndexOfAnotherLog(t *testing.T) {
-	s := brokertest.StartCluster(t, "n1", "n2", "n3", "n4", "n5")
+	s := brokertest.StartCluster(t, brokertest.Options{Nodes: 5, Memory: true})
 	time.Sleep(3 * time.Second)
 	leader, others := leaderOf(s)
 	follower, majority := others[0], others[1:]

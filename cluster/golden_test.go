@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -21,12 +20,10 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 var update = flag.Bool("update", false, "write the golden data of the latest cluster version again")
@@ -86,20 +83,15 @@ type goldenNode struct {
 }
 
 func startGolden(t *testing.T, dir string) *goldenNode {
-	pki, network := identitytest.New(t), new(memnet.Network)
-	n := must(node.Start(t.Context(), node.Options{ID: "n1", DataDir: dir, Version: "golden", Source: pki.Source("n1"),
-		Listen:      node.Addresses{Client: "localhost:1"},
-		NewListener: func(_, address string) (net.Listener, error) { return network.Listen(address) },
-		Storage:     storage.Options{SegmentBytes: smallSegment, GuardBytes: storage.GuardMin(smallSegment)},
-		Replica:     cluster.Options{SegmentBytes: smallSegment, LogFileBytes: 1 << 20},
-		FirstPolicy: func() ([]byte, error) { return []byte(brokertest.Policy), nil },
-		OnFatal:     func(err error) { t.Errorf("fail-stop: %v", err) }}))
-	cert := pki.Client("golden")
-	g := &goldenNode{t: t, c: must(client.Dial(t.Context(), client.Options{Servers: []string{n.ClientAddr()},
-		CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: pki.RootsPEM(), Dialer: network.DialContext}))}
+	n := brokertest.Start(t, brokertest.Options{Dir: dir, Memory: true, Change: func(o *node.Options) {
+		o.Version = "golden"
+		o.Storage = storage.Options{SegmentBytes: smallSegment, GuardBytes: storage.GuardMin(smallSegment)}
+		o.Replica = cluster.Options{SegmentBytes: smallSegment, LogFileBytes: 1 << 20}
+	}})
+	g := &goldenNode{t: t, c: n.Cluster.Native("golden")}
 	g.store, _, _ = n.Parts()
 	t.Cleanup(func() {
-		if err := errors.Join(g.c.Close(context.Background()), n.Stop()); err != nil {
+		if err := g.c.Close(context.Background()); err != nil {
 			t.Error(err)
 		}
 	})

@@ -91,7 +91,7 @@ func runHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Dur
 	synctest.Test(t, func(t *testing.T) {
 		s.t, s.random = t, rand.New(rand.NewPCG(uint64(seed), 0))
 		s.recorder = history.NewRecorder() // its clock is the bubble's
-		s.Cluster = brokertest.StartCluster(t, "n1", "n2", "n3")
+		s.Cluster = brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
 		s.play(what, uint64(seed), rounds)
 	})
 	return s.check(t, seed)

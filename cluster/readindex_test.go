@@ -14,7 +14,7 @@ import (
 // reach each node, so nothing is proposed any more but by the test.
 func inCluster(t *testing.T, test func(t *testing.T, s *brokertest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := brokertest.StartCluster(t, "n1", "n2", "n3")
+		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
 		time.Sleep(3 * time.Second)
 		c := s.Leader().Dial(t, "orders")
 		if m, ok := c.Request(&protocol.TopicCreate{Name: "orders"}).(*protocol.Topic); !ok {

@@ -12,14 +12,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
@@ -29,9 +27,8 @@ const day = 24 * time.Hour
 type issuingCluster struct {
 	t       *testing.T
 	pki     *identitytest.PKI
-	network memnet.Network
-	ids     []string
-	dir     string
+	nodes   *brokertest.Cluster
+	network *memnet.Network
 	files   map[string]identitytest.Files
 
 	cancel  []context.CancelFunc
@@ -41,11 +38,16 @@ type issuingCluster struct {
 // withCluster runs a test in virtual time. The certificates of the nodes have the given lifetime.
 func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*testing.T, *issuingCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &issuingCluster{t: t, pki: identitytest.New(t), ids: ids, dir: t.TempDir(),
+		o := brokertest.Options{Memory: true, Policy: string(policy.Dev(identitytest.TrustDomain))}
+		if len(ids) > 1 {
+			o.Nodes = len(ids)
+		}
+		nodes := brokertest.NewCluster(t, o)
+		c := &issuingCluster{t: t, pki: nodes.PKI, nodes: nodes, network: &nodes.Clients,
 			files: map[string]identitytest.Files{}}
 		for _, id := range ids {
-			c.files[id] = c.pki.Save(id, c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker, DNS: []string{id},
-				TTL: lifetime}))
+			c.files[id] = c.pki.Save(id+"-own", c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker,
+				DNS: []string{id}, TTL: lifetime}))
 		}
 		t.Cleanup(c.stop)
 		c.start(ids...)
@@ -55,35 +57,25 @@ func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*
 
 var one, three = []string{"n1"}, []string{"n1", "n2", "n3"}
 
-func baseOptions(t *testing.T, id, dir string, f identitytest.Files) node.Options {
-	return node.Options{ID: id, DataDir: dir,
-		Identity: identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert, KeyFile: f.Key,
-			CAFile: f.CA},
-		Storage:     storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
-		Replica:     cluster.Options{LogFileBytes: 4 << 20, StallReject: time.Hour, StallEnd: time.Hour},
-		FirstPolicy: func() ([]byte, error) { return policy.Dev(identitytest.TrustDomain), nil },
-		OnFatal:     func(err error) { t.Errorf("%s failed: %v", id, err) }}
+func identityOf(f identitytest.Files) identity.Options {
+	return identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA}
 }
 
-func (c *issuingCluster) startNode(ctx context.Context, id string) (n *node.Node, err error) {
-	o := baseOptions(c.t, id, filepath.Join(c.dir, id), c.files[id])
-	o.Listen.Client = id + ":7420"
-	o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
+func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertest.Node, err error) {
+	o := c.nodes.NodeOptions(id)
+	o.Listen.Client, o.Identity = id+":7420", identityOf(c.files[id])
 	if o.Issuer = c.pki.Authority; id == "n3" {
 		o.Issuer, o.IssuingNodes = nil, []string{"n1:7420"}
 	}
-	if len(c.ids) > 1 {
-		o.Listen.Peer = id + ":7421"
-		o.Peers = &cluster.PeerOptions{BootstrapExpect: len(c.ids), Dial: c.network.DialContext}
-		for _, other := range c.ids {
-			o.Peers.Join = append(o.Peers.Join, cluster.Node{ID: other, Address: other + ":7421"})
-		}
+	if o.Peers != nil { // one network, because a node renews its certificate at the client port of another
+		o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
+		o.Peers.Dial = c.network.DialContext
 	}
 	o.Identity.Issues, o.Identity.Renews = o.Issuer != nil, true
 	if o.Source, err = identity.Open(o.Identity); err != nil {
 		return nil, err
 	}
-	return node.Start(ctx, o)
+	return c.nodes.Open(ctx, o)
 }
 
 // launch runs a node until stop. The channel gets the result of its start.

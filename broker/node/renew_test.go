@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -130,11 +131,9 @@ func TestClusterOutlivesItsCertificates(t *testing.T) {
 func TestClientRenewsItself(t *testing.T) {
 	lane.Slow(t)
 	pki := identitytest.New(t)
-	o := baseOptions(t, "n1", t.TempDir(), pki.Save("n1", pki.Broker("n1")))
-	o.Listen.Client, o.Issuer = "127.0.0.1:0", pki.Authority
-	n, err := node.Start(t.Context(), o)
-	wantError(t, err, nil)
-	defer n.Stop()
+	n := brokertest.Start(t, brokertest.Options{PKI: pki, Change: func(o *node.Options) {
+		o.Source, o.Identity, o.Issuer = nil, identityOf(pki.Save("n1", pki.Broker("n1"))), pki.Authority
+	}})
 	f := pki.Save("orders", pki.Must(ca.Request{Name: "orders", TTL: 3 * time.Second}))
 	options := client.Options{Servers: []string{n.ClientAddr()}, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA,
 		Renew: true}

@@ -8,7 +8,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -52,19 +51,16 @@ func TestCancelledOpen(t *testing.T) {
 // TestStopWithHungDisk: Shutdown gives up, and keeps the data folder locked.
 func TestStopWithHungDisk(t *testing.T) {
 	lane.Slow(t)
-	o := node.Options{ID: "n1", DataDir: t.TempDir(), Source: identitytest.New(t).Source("n1"),
-		FirstPolicy: func() ([]byte, error) { return []byte(brokertest.Policy), nil },
-		OnFatal:     func(err error) { t.Errorf("fail-stop: %v", err) }}
-	o.Listen.Client, o.Storage.GuardBytes = "127.0.0.1:0", storage.GuardMin(storage.SegmentBytesDefault)
-	o.Replica.StallEnd = clustertest.Patience
-	n, err := node.Start(t.Context(), o)
+	c := brokertest.NewCluster(t, brokertest.Options{})
+	o := c.NodeOptions("n1")
+	o.Replica.StallReject = 0 // the default
+	n, err := c.Open(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	failpoint.Arm("raft.append", failpoint.Hang, 1)
 	defer failpoint.Disarm()
-	store, _, _ := n.Parts()
-	_, _, err = store.Replica.ProposeAndWait(t.Context(), state.Encode(&state.CreateTopic{Name: "a"}))
+	_, _, err = n.Replica.ProposeAndWait(t.Context(), state.Encode(&state.CreateTopic{Name: "a"}))
 	if !errors.Is(err, cluster.ErrStalled) {
 		t.Fatal(err)
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
 )
 
 // TestDevKcat runs the two kcat commands exactly as dev prints them.
@@ -37,22 +37,23 @@ roles:
 bindings:
   - {identity: "spiffe://test.example/client/{name}", roles: [app]}
 `
-	d, c := newCommandLine(t), kafkatest.Start(t, kafkatest.Options{Policy: rules})
+	d, c := newCommandLine(t), brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Policy: rules})
 	want := func(name, address string, wantCode int, text string) {
 		t.Helper()
 		f := c.PKI.ClientFiles(name)
-		out, code := d.run("doctor", "-s", c.Nodes[0].ClientAddr(), "--cert", f.Cert, "--key", f.Key, "--ca", f.CA,
+		out, code := d.run("doctor", "-s", c.Nodes["n1"].ClientAddr(), "--cert", f.Cert, "--key", f.Key, "--ca", f.CA,
 			"--kafka", address)
 		if code != wantCode || !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
 			t.Errorf("exit code %d, want %d and %q: %s", code, wantCode, text, out)
 		}
 	}
-	kafkatest.Do[kmsg.Response](c.Client(0, "a"), &kmsg.DeleteTopicsRequest{TopicNames: []string{"orders"}})
-	want("a", c.Nodes[0].KafkaAddr(), 1, "manage orders was denied")
-	want("b", c.Nodes[0].KafkaAddr(), 0, "no recent refusals")
-	want("b", c.Nodes[0].ClientAddr(), 1, "listen.kafka")
-	c = kafkatest.Start(t, kafkatest.Options{Change: func(_ *nodetest.Cluster, o *node.Options) {
+	kafkatest.Do[kmsg.Response](kafkatest.Dial(t, c.Nodes["n1"], "a"),
+		&kmsg.DeleteTopicsRequest{TopicNames: []string{"orders"}})
+	want("a", c.Nodes["n1"].KafkaAddr(), 1, "manage orders was denied")
+	want("b", c.Nodes["n1"].KafkaAddr(), 0, "no recent refusals")
+	want("b", c.Nodes["n1"].ClientAddr(), 1, "listen.kafka")
+	c = brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Change: func(o *node.Options) {
 		o.AdvertiseKafka = "127.0.0.1:1"
 	}})
-	want("b", c.Nodes[0].KafkaAddr(), 1, "advertises 127.0.0.1:1")
+	want("b", c.Nodes["n1"].KafkaAddr(), 1, "advertises 127.0.0.1:1")
 }

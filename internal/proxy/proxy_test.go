@@ -10,12 +10,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/proxy"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 func TestProxy(t *testing.T) {
-	s := pagetest.Start(t, webtest.Options{})
+	s := pagetest.New(t, brokertest.Options{})
 	p := s.Proxy("billing", "127.0.0.1:1") // the first broker is down
 	u, _ := url.Parse(p.URL())
 	origin := "http://" + u.Host
@@ -59,7 +59,7 @@ func TestProxy(t *testing.T) {
 	if _, err := s.Ops.Revocations().Add(t.Context(), entry, false); err != nil {
 		t.Fatal(err)
 	}
-	_, err := proxy.Open(t.Context(), proxy.Options{Brokers: []string{s.Nodes[0].HTTPSAddr()},
+	_, err := proxy.Open(t.Context(), proxy.Options{Brokers: []string{s.Nodes["n1"].HTTPSAddr()},
 		Identity: s.Identity("shop")})
 	if !errors.Is(err, proxy.ErrRefused) {
 		t.Errorf("a revoked identity gets %v", err)

@@ -53,7 +53,7 @@ func (n *Node) ConnectWith(t testing.TB, conf *tls.Config) *Raw {
 func (n *Node) TryConnect(t testing.TB, conf *tls.Config) (*Raw, error) { return n.connect(t, conf) }
 
 func (n *Node) connect(t testing.TB, conf *tls.Config) (*Raw, error) {
-	raw, err := n.dial(t.Context(), "tcp", n.Addr)
+	raw, err := n.Cluster.DialContext(t.Context(), "tcp", n.Addr)
 	if err != nil {
 		return nil, err
 	}

@@ -12,14 +12,14 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // TestInChromium uses the page through the proxy, as a person would.
 func TestInChromium(t *testing.T) {
 	b := newBrowser(t)
-	s := pagetest.Start(t, webtest.Options{})
+	s := pagetest.New(t, brokertest.Options{})
 	s.Publish("orders.eu", append(pagetest.Orders(3), hostile())...)
 	s.Group("billing", "orders.eu", "")
 	s.Reject("billing", pagetest.Attack)

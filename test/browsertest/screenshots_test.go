@@ -13,8 +13,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 var folder = flag.String("screenshots", "", "save screenshots of every page in this folder")
@@ -26,7 +26,7 @@ func TestScreenshots(t *testing.T) {
 	}
 	b := newBrowser(t)
 	b.must(nil, os.MkdirAll(*folder, 0o755))
-	s := pagetest.Start(t, webtest.Options{Nodes: 3})
+	s := pagetest.New(t, brokertest.Options{Nodes: 3})
 	url := s.Proxy("ops").URL()
 	b.visit(url, "empty-overview", "", "empty-topics", "topics", "empty-groups", "groups")
 	s.Topic("orders.eu", client.TopicSpec{Partitions: 3, MaxAge: 7 * 24 * time.Hour})
@@ -54,7 +54,7 @@ func TestScreenshots(t *testing.T) {
 
 	s.ManyTopics(10_000)
 	s.Group("telemetry", "devices.>", "")
-	s.Stop(2)
+	s.Stop("n3")
 	b.visit(url, "many-topics", "topics", "many-group", "group?name=telemetry", "many-overview", "")
 }
 

@@ -1,4 +1,4 @@
-// Package kafkatest runs whole nodes for tests, and has a client that sends single Kafka requests.
+// Package kafkatest has a client for tests that sends single Kafka requests.
 package kafkatest
 
 import (
@@ -11,26 +11,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/probe"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
-
-// Options change a cluster.
-type Options = nodetest.Options
-
-// Cluster is one node or several in this process.
-type Cluster struct {
-	*nodetest.Cluster
-	t testing.TB
-}
-
-// Start starts the nodes and waits until they serve clients. They stop when the test ends.
-func Start(t testing.TB, o Options) *Cluster {
-	t.Helper()
-	return &Cluster{nodetest.Start(t, o), t}
-}
-
-// For returns the same cluster for the clients of a subtest.
-func (c *Cluster) For(t testing.TB) *Cluster { return &Cluster{c.Cluster, t} }
 
 // Client is one connection. One goroutine may send while another receives.
 type Client struct {
@@ -41,21 +23,23 @@ type Client struct {
 	expected chan int32
 }
 
-// Client connects to node i as spiffe://test.example/client/NAME.
-func (c *Cluster) Client(i int, name string) *Client { return c.ClientWith(i, c.PKI.Client(name)) }
+// Dial connects to a node as spiffe://test.example/client/NAME.
+func Dial(t testing.TB, n *brokertest.Node, name string) *Client {
+	return DialWith(t, n, n.PKI.Client(name))
+}
 
-// ClientWith is Client with any certificate. If the broker refuses it, the first Receive fails.
-func (c *Cluster) ClientWith(i int, cert *ca.Issued) *Client {
-	c.t.Helper()
-	raw, err := c.Dial(c.t.Context(), "tcp", c.Nodes[i].KafkaAddr())
+// DialWith is Dial with any certificate. If the broker refuses it, the first Receive fails.
+func DialWith(t testing.TB, n *brokertest.Node, cert *ca.Issued) *Client {
+	t.Helper()
+	raw, err := n.Cluster.DialContext(t.Context(), "tcp", n.KafkaAddr())
 	if err != nil {
-		c.t.Fatal(err)
+		t.Fatal(err)
 	}
-	c.t.Cleanup(func() { raw.Close() })
-	conn := tls.Client(raw, c.TLS(cert))
-	conn.HandshakeContext(c.t.Context()) // Send and Receive return its error
+	t.Cleanup(func() { raw.Close() })
+	conn := tls.Client(raw, n.PKI.ClientConfig(cert))
+	conn.HandshakeContext(t.Context()) // Send and Receive return its error
 	const unansweredMax = 1 << 14
-	return &Client{Conn: conn, t: c.t, expected: make(chan int32, unansweredMax)}
+	return &Client{Conn: conn, t: t, expected: make(chan int32, unansweredMax)}
 }
 
 // Frame encodes a request in the version that it has.

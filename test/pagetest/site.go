@@ -1,4 +1,4 @@
-// Package pagetest prepares a cluster for the tests of the web page, with and without a browser.
+// Package pagetest fills a cluster with data for the tests of the web page, with and without a browser.
 package pagetest
 
 import (
@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/proxy"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
@@ -41,18 +42,21 @@ const Attack = `"'></textarea></title><img id=attack src=x onerror=alert(1)><scr
 
 // Site is a cluster with Policy.
 type Site struct {
-	*webtest.Cluster
+	*brokertest.Cluster
 	Ops *client.Client
 
 	t testing.TB
 }
 
-// Start starts the cluster.
-func Start(t testing.TB, o webtest.Options) *Site {
-	o.Policy = Policy
-	c := webtest.Start(t, o)
+// New asks brokertest for a cluster with Policy and all ports, and connects as ops.
+func New(t testing.TB, o brokertest.Options) *Site {
+	o.Policy, o.AllPorts = Policy, true
+	c := brokertest.StartCluster(t, o)
 	return &Site{Cluster: c, Ops: c.Native("ops"), t: t}
 }
+
+// Client returns an HTTPS client of the first node.
+func (s *Site) Client(name string) *webtest.Client { return webtest.Dial(s.t, s.Nodes["n1"], name) }
 
 func (s *Site) must(err error) {
 	s.t.Helper()
@@ -124,7 +128,7 @@ func (s *Site) Identity(name string) *identity.ClientSource {
 // Proxy runs a proxy for a client until the test ends. It tries other addresses before the first node.
 func (s *Site) Proxy(name string, others ...string) *proxy.Proxy {
 	p, err := proxy.Open(s.t.Context(),
-		proxy.Options{Brokers: append(others, s.Nodes[0].HTTPSAddr()), Identity: s.Identity(name)})
+		proxy.Options{Brokers: append(others, s.Nodes["n1"].HTTPSAddr()), Identity: s.Identity(name)})
 	s.must(err)
 	var running sync.WaitGroup
 	s.t.Cleanup(running.Wait)

@@ -1,3 +1,4 @@
+// Package webtest has HTTPS clients for tests. They check every response against the OpenAPI document.
 package webtest
 
 import (
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // Client calls the API of one node.
@@ -20,21 +22,25 @@ type Client struct {
 	t testing.TB
 }
 
-// Client returns an HTTP/2 client of node i for spiffe://test.example/client/NAME.
-func (c *Cluster) Client(i int, name string) *Client {
-	h := c.ClientHTTP1(i, name)
+// Dial returns an HTTP/2 client of a node for spiffe://test.example/client/NAME.
+func Dial(t testing.TB, n *brokertest.Node, name string) *Client {
+	h := DialHTTP1(t, n, name)
 	h.Transport.ForceAttemptHTTP2 = true
 	return h
 }
 
-// ClientHTTP1 is Client with HTTP/1.1, and without ALPN.
-func (c *Cluster) ClientHTTP1(i int, name string) *Client { return c.ClientWith(i, c.PKI.Client(name)) }
+// DialHTTP1 is Dial with HTTP/1.1, and without ALPN.
+func DialHTTP1(t testing.TB, n *brokertest.Node, name string) *Client {
+	return DialWith(t, n, n.PKI.Client(name))
+}
 
-// ClientWith is ClientHTTP1 with any certificate.
-func (c *Cluster) ClientWith(i int, cert *ca.Issued) *Client {
-	transport := &http.Transport{DialContext: c.Dial, MaxIdleConnsPerHost: 64, TLSClientConfig: c.TLS(cert)}
-	c.t.Cleanup(transport.CloseIdleConnections)
-	return &Client{URL: c.URL(i), Transport: transport, HTTP: &http.Client{Transport: Checked(c.t, transport)}, t: c.t}
+// DialWith is DialHTTP1 with any certificate.
+func DialWith(t testing.TB, n *brokertest.Node, cert *ca.Issued) *Client {
+	transport := &http.Transport{DialContext: n.Cluster.DialContext, MaxIdleConnsPerHost: 64,
+		TLSClientConfig: n.PKI.ClientConfig(cert)}
+	t.Cleanup(transport.CloseIdleConnections)
+	return &Client{URL: "https://" + n.HTTPSAddr(), Transport: transport,
+		HTTP: &http.Client{Transport: Checked(t, transport)}, t: t}
 }
 
 // For returns the same client for a subtest.

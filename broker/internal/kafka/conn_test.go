@@ -17,15 +17,16 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // inBubble runs a test with virtual time.
-func inBubble(t *testing.T, o kafkatest.Options, f func(*testing.T, *kafkatest.Cluster)) {
+func inBubble(t *testing.T, o brokertest.Options, f func(*testing.T, *brokertest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		o.Memory = true
-		f(t, kafkatest.Start(t, o))
+		o.Memory, o.AllPorts = true, true
+		f(t, brokertest.StartCluster(t, o))
 	})
 }
 
@@ -39,8 +40,8 @@ func wantClosed(t *testing.T, k *kafkatest.Client, within time.Duration) {
 }
 
 func TestAnswersKeepTheirOrder(t *testing.T) {
-	inBubble(t, kafkatest.Options{}, func(t *testing.T, c *kafkatest.Cluster) {
-		k := c.Client(0, "a")
+	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
+		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 		create, find := sample(kmsg.Metadata, 3, 1, 1), sample(kmsg.Metadata, 12, 1, 1)
 		for _, q := range []kmsg.Request{&kmsg.ApiVersionsRequest{Version: 99}, find, create, find} {
 			k.Send(q)
@@ -59,7 +60,7 @@ func TestAnswersKeepTheirOrder(t *testing.T) {
 
 func TestBadRequestsAreLogged(t *testing.T) {
 	var log brokerLog
-	inBubble(t, kafkatest.Options{Change: log.attach}, func(t *testing.T, c *kafkatest.Cluster) {
+	inBubble(t, brokertest.Options{Change: log.attach}, func(t *testing.T, c *brokertest.Cluster) {
 		frame := func(q kmsg.Request) string { return string(kafkatest.Frame(q, 1)) }
 		whole := frame(&kmsg.MetadataRequest{})
 		for want, sent := range map[string]string{
@@ -70,13 +71,13 @@ func TestBadRequestsAreLogged(t *testing.T) {
 			"longer than the request":      whole[:len(whole)-1] + "\x01",
 			"more than 32768":              frame(&kmsg.DeleteTopicsRequest{Version: 5, TopicNames: make([]string, 32769)}),
 		} {
-			k := c.Client(0, "a")
+			k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 			io.WriteString(k.Conn, sent)
 			wantClosed(t, k, time.Second)
 			log.want(t, "client/a.*"+want)
 		}
 		for _, part := range []string{whole[:1], whole[:13]} {
-			k := c.Client(0, "a")
+			k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 			io.WriteString(k.Conn, part)
 			wantClosed(t, k, 31*time.Second)
 		}
@@ -87,10 +88,10 @@ func TestSessionsEnd(t *testing.T) {
 	var log brokerLog
 	limits := session.DefaultLimits()
 	limits.ConnectionsPerIdentity = 1
-	inBubble(t, kafkatest.Options{Change: log.attach, Limits: limits}, func(t *testing.T, c *kafkatest.Cluster) {
-		thief := c.Client(0, "thief")
+	inBubble(t, brokertest.Options{Change: log.attach, Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
+		thief := kafkatest.Dial(t, c.Nodes["n1"], "thief")
 		createSampleTopic(thief)
-		wantClosed(t, c.Client(0, "thief"), time.Second)
+		wantClosed(t, kafkatest.Dial(t, c.Nodes["n1"], "thief"), time.Second)
 		log.want(t, "refused.*thief.*connections_per_identity")
 		entry := client.Revocation{Identity: "spiffe://test.example/client/thief"}
 		if _, err := c.Native("root").Revocations().Add(t.Context(), entry, false); err != nil {
@@ -98,13 +99,14 @@ func TestSessionsEnd(t *testing.T) {
 		}
 		wantClosed(t, thief, time.Second)
 		log.want(t, "connection closed.*thief.*revoked")
-		wantClosed(t, c.Client(0, "thief"), time.Second)
+		wantClosed(t, kafkatest.Dial(t, c.Nodes["n1"], "thief"), time.Second)
 		log.want(t, "handshake refused.*kafka.*thief.*revoked")
-		wantClosed(t, c.ClientWith(0, c.PKI.Broker("n1")), time.Second)
+		wantClosed(t, kafkatest.DialWith(t, c.Nodes["n1"], c.PKI.Broker("n1")), time.Second)
 		log.want(t, "no client rights")
-		wantClosed(t, c.ClientWith(0, identitytest.New(t).Client("stranger")), time.Second)
+		wantClosed(t, kafkatest.DialWith(t, c.Nodes["n1"], identitytest.New(t).Client("stranger")), time.Second)
 		log.want(t, "handshake refused.*kafka")
-		wantClosed(t, c.ClientWith(0, c.PKI.Must(ca.Request{Name: "brief", TTL: 20 * time.Second})), time.Minute)
+		brief := c.PKI.Must(ca.Request{Name: "brief", TTL: 20 * time.Second})
+		wantClosed(t, kafkatest.DialWith(t, c.Nodes["n1"], brief), time.Minute)
 		log.want(t, "connection closed.*brief.*expired")
 	})
 }
@@ -113,16 +115,16 @@ func TestSessionsEnd(t *testing.T) {
 func TestLargeRequestsWaitForTheBudget(t *testing.T) {
 	limits := session.DefaultLimits()
 	limits.InFlightBytes = limits.WindowBytes
-	inBubble(t, kafkatest.Options{Limits: limits}, func(t *testing.T, c *kafkatest.Cluster) {
+	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
 		large := sample(kmsg.Metadata, 4, 32000, 1)
 		frame, cert := kafkatest.Frame(large, 1), c.PKI.Client("a")
 		for range limits.InFlightBytes / len(frame) {
-			c.ClientWith(0, cert).Conn.Write(frame[:12])
+			kafkatest.DialWith(t, c.Nodes["n1"], cert).Conn.Write(frame[:12])
 		}
 		synctest.Wait()
 		waits := func(name string, q kmsg.Request) bool {
 			began := time.Now()
-			kafkatest.Do[kmsg.Response](c.Client(0, name), q)
+			kafkatest.Do[kmsg.Response](kafkatest.Dial(t, c.Nodes["n1"], name), q)
 			return time.Since(began) > 10*time.Second
 		}
 		other, small, own := waits("b", large), waits("a", &kmsg.MetadataRequest{}), waits("a", large)
@@ -135,8 +137,8 @@ func TestLargeRequestsWaitForTheBudget(t *testing.T) {
 func TestClientThatDoesNotReadIsClosed(t *testing.T) {
 	lane.Slow(t)
 	var log brokerLog
-	inBubble(t, kafkatest.Options{Change: log.attach}, func(t *testing.T, c *kafkatest.Cluster) {
-		k := c.Client(0, "a")
+	inBubble(t, brokertest.Options{Change: log.attach}, func(t *testing.T, c *brokertest.Cluster) {
+		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 		frame := kafkatest.Frame(sample(kmsg.Produce, 9, 100, 1), 1)
 		k.Conn.SetWriteDeadline(time.Now().Add(time.Minute))
 		for sent := 0; ; sent += len(frame) {
@@ -154,10 +156,10 @@ func TestClientThatDoesNotReadIsClosed(t *testing.T) {
 
 func TestBrokersOfACluster(t *testing.T) {
 	lane.Slow(t)
-	inBubble(t, kafkatest.Options{Nodes: 3}, func(t *testing.T, c *kafkatest.Cluster) {
+	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
 		numbers := map[string]int32{}
-		check := func(i, brokers int) {
-			a := kafkatest.Do[*kmsg.MetadataResponse](c.Client(i, "a"), sample(kmsg.Metadata, 3, 1, 1))
+		check := func(n *brokertest.Node, brokers int) {
+			a := kafkatest.Do[*kmsg.MetadataResponse](kafkatest.Dial(t, n, "a"), sample(kmsg.Metadata, 3, 1, 1))
 			for _, b := range a.Brokers {
 				address := fmt.Sprint(b.Host, ":", b.Port)
 				if numbers[address] = cmp.Or(numbers[address], b.NodeID); numbers[address] != b.NodeID {
@@ -165,22 +167,21 @@ func TestBrokersOfACluster(t *testing.T) {
 				}
 			}
 			if p := a.Topics[0].Partitions[0]; len(a.Brokers) != brokers || len(p.ISR) != brokers || len(p.Replicas) != 3 ||
-				p.Leader != numbers[c.Nodes[c.Leader()].KafkaAddr()] {
-				t.Errorf("node %d: %s", i, asText(a))
+				p.Leader != numbers[c.AwaitLeader().KafkaAddr()] {
+				t.Errorf("%s: %s", n.ID, asText(a))
 			}
 		}
-		for i := range c.Nodes {
-			check(i, 3)
+		for _, n := range c.Nodes {
+			check(n, 3)
 		}
-		first := c.Leader()
-		second, last := (first+1)%3, (first+2)%3
-		c.Stop(first)
+		second, last := c.Followers()[0], c.Followers()[1]
+		c.Stop(c.Leader().ID)
 		time.Sleep(5 * time.Second)
 		check(last, 2)
-		k := c.Client(last, "a")
-		c.Stop(second)
+		k := kafkatest.Dial(t, last, "a")
+		c.Stop(second.ID)
 		wantClosed(t, k, time.Minute)
-		k = c.Client(last, "a")
+		k = kafkatest.Dial(t, last, "a")
 		k.Send(&kmsg.MetadataRequest{})
 		wantClosed(t, k, time.Second)
 	})

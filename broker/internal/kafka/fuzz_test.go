@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
@@ -30,24 +31,24 @@ func TestLayoutsMatchKmsg(t *testing.T) {
 
 // meter measures what a node allocates for a request.
 type meter struct {
-	log     brokerLog
-	cluster *kafkatest.Cluster
-	cert    *ca.Issued
+	log  brokerLog
+	node *brokertest.Node
+	cert *ca.Issued
 }
 
 func newMeter(t testing.TB) *meter {
 	m, limits := new(meter), session.DefaultLimits()
 	limits.Topics, limits.Partitions = 16, 256 // some answers list them all
 	limits.ConnectsPerSecond, limits.HandshakesPerSecond = 100_000, 100_000
-	m.cluster = kafkatest.Start(t, kafkatest.Options{Limits: limits, Change: m.log.attach})
-	m.cert = m.cluster.PKI.Client("a")
+	m.node = brokertest.Start(t, brokertest.Options{AllPorts: true, Limits: limits, Change: m.log.attach})
+	m.cert = m.node.PKI.Client("a")
 	return m
 }
 
 // allocated sends a frame on a new connection. It leaves after the answer or after patience (0 = never), and waits
 // until the session has ended. So it hangs if a handler does.
 func (m *meter) allocated(t *testing.T, frame []byte, patience time.Duration) int {
-	k := m.cluster.For(t).ClientWith(0, m.cert)
+	k := kafkatest.DialWith(t, m.node, m.cert)
 	createSampleTopic(k)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -10,8 +10,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
 )
 
 // Revoked Kafka clients reconnect without end. One of them must not hide the others of its host in the log.
@@ -22,7 +22,7 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer file.Close()
-		c := kafkatest.Start(t, kafkatest.Options{Memory: true, Change: func(_ *nodetest.Cluster, o *node.Options) {
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true, Change: func(o *node.Options) {
 			o.Logger = slog.New(slog.NewTextHandler(file, nil))
 		}})
 		for _, name := range []string{"orders", "billing"} {
@@ -32,7 +32,7 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 3 {
-				if _, err := c.Client(0, name).Conn.Read(make([]byte, 1)); err == nil {
+				if _, err := kafkatest.Dial(t, c.Nodes["n1"], name).Conn.Read(make([]byte, 1)); err == nil {
 					t.Fatal("a revoked client got an answer")
 				}
 			}

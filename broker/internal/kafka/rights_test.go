@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 )
 
@@ -45,13 +46,13 @@ var (
 )
 
 func TestNoRequestWorksWithoutItsRight(t *testing.T) {
-	inBubble(t, kafkatest.Options{Policy: rightsPolicy()}, func(t *testing.T, c *kafkatest.Cluster) {
-		root, outsider := c.Client(0, "no-nothing"), c.Client(0, "outsider")
+	inBubble(t, brokertest.Options{Policy: rightsPolicy()}, func(t *testing.T, c *brokertest.Cluster) {
+		root, outsider := kafkatest.Dial(t, c.Nodes["n1"], "no-nothing"), kafkatest.Dial(t, c.Nodes["n1"], "outsider")
 		lacking := map[policy.Verb]*kafkatest.Client{}
 		for v := policy.Publish; v <= policy.Manage; v++ {
-			lacking[v] = c.Client(0, "no-"+v.String())
+			lacking[v] = kafkatest.Dial(t, c.Nodes["n1"], "no-"+v.String())
 		}
-		store, _, _ := c.Nodes[0].Parts()
+		store, _, _ := c.Nodes["n1"].Parts()
 		for call, version := range versions {
 			createSampleTopic(root)
 			q, before := sample(call.Key, version, 1, 1), store.Replica.View().Applied()
@@ -79,8 +80,8 @@ func TestNoRequestWorksWithoutItsRight(t *testing.T) {
 
 func TestHiddenTopicsStayHidden(t *testing.T) {
 	var log brokerLog
-	inBubble(t, kafkatest.Options{Policy: rightsPolicy(), Change: log.attach}, func(t *testing.T, c *kafkatest.Cluster) {
-		root, outsider := c.Client(0, "no-nothing"), c.Client(0, "outsider")
+	inBubble(t, brokertest.Options{Policy: rightsPolicy(), Change: log.attach}, func(t *testing.T, c *brokertest.Cluster) {
+		root, outsider := kafkatest.Dial(t, c.Nodes["n1"], "no-nothing"), kafkatest.Dial(t, c.Nodes["n1"], "outsider")
 		byName := sample(kmsg.Metadata, 12, 1, 1)
 		missing := asText(kafkatest.Do[kmsg.Response](outsider, byName))
 		log.want(t, "denied.*outsider.*orders.*reason=")

@@ -18,7 +18,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
 )
 
 // sampleName is in every string of a sample: topic, group, member and protocol.
@@ -96,7 +95,7 @@ type brokerLog struct {
 	gone  chan struct{}
 }
 
-func (l *brokerLog) attach(_ *nodetest.Cluster, o *node.Options) {
+func (l *brokerLog) attach(o *node.Options) {
 	l.gone = make(chan struct{}, 1)
 	o.Logger = slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }

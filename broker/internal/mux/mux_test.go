@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -16,7 +15,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
 // open opens a session with the certificate of a client.
@@ -43,8 +41,7 @@ func open(t *testing.T, n *brokertest.Node) *mux.Session {
 
 func TestSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := brokertest.Start(t, brokertest.Options{
-			Listen: func() (net.Listener, error) { return new(memnet.Network).Listen("n1:1") }})
+		n := brokertest.Start(t, brokertest.Options{Memory: true})
 		s := open(t, n)
 		sendsKeepTheirOrder(t, s)
 		slowReaderIsBounded(t, s)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
@@ -33,13 +34,13 @@ func TestHTTPPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := webtest.Start(t, webtest.Options{Nodes: 3})
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3})
 	echo := func(_ context.Context, call *client.Call) (client.Record, error) { return call.Record, nil }
 	if _, err := c.Native("prices").Respond(t.Context(), "prices", client.RespondOptions{}, echo); err != nil {
 		t.Fatal(err)
 	}
 	var used sync.Map
-	proxy := checkingProxy(t, c.Client(0, "dev"), &used)
+	proxy := checkingProxy(t, webtest.Dial(t, c.Nodes["n1"], "dev"), &used)
 	var script strings.Builder
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, -1) {
 		fmt.Fprintf(&script, "%sAPI=%s\n", block[1], proxy)
@@ -47,7 +48,8 @@ func TestHTTPPage(t *testing.T) {
 	const pki = "$PWD/.waxwing-dev/pki/"
 	f := c.PKI.ClientFiles("dev")
 	shell := exec.CommandContext(t.Context(), "bash", "-exo", "pipefail", "-c", strings.NewReplacer(
-		"https://localhost:7422", c.URL(0), pki+"me.crt", f.Cert, pki+"me.key", f.Key, pki+"roots.crt", f.CA,
+		"https://localhost:7422", "https://"+c.Nodes["n1"].HTTPSAddr(),
+		pki+"me.crt", f.Cert, pki+"me.key", f.Key, pki+"roots.crt", f.CA,
 	).Replace(script.String()))
 	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir()}
 	if out, err := shell.CombinedOutput(); err != nil {

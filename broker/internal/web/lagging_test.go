@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
@@ -31,23 +31,22 @@ func (c lossyConn) Write(p []byte) (int, error) {
 func TestChangeOnALaggingNode(t *testing.T) {
 	lane.Slow(t)
 	var lagging atomic.Value // a peer address
-	var addresses []string
-	change := func(c *nodetest.Cluster, o *node.Options) {
-		addresses = append(addresses, o.Listen.Peer)
+	change := func(o *node.Options) {
+		dial := o.Peers.Dial
 		o.Peers.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := c.Dial(ctx, network, address)
+			conn, err := dial(ctx, network, address)
 			if err != nil {
 				return nil, err
 			}
 			return lossyConn{conn, func() bool { return lagging.Load() == address }}, nil
 		}
 	}
-	inBubble(t, webtest.Options{Nodes: 3, Change: change}, func(t *testing.T, c *webtest.Cluster) {
-		i := (c.Leader() + 1) % 3
-		leader, follower := c.Client(c.Leader(), "root"), c.Client(i, "root")
+	inBubble(t, brokertest.Options{Nodes: 3, Change: change}, func(t *testing.T, c *brokertest.Cluster) {
+		n := c.Followers()[0]
+		leader, follower := webtest.Dial(t, c.Leader(), "root"), webtest.Dial(t, n, "root")
 		follower.Do("PUT", "/v1/topics/a", "").Want(200)
 		time.Sleep(time.Second)
-		lagging.Store(addresses[i])
+		lagging.Store(n.PeerAddr())
 		defer lagging.Store("")
 		noise := make([]byte, 50_000)
 		rand.Read(noise)

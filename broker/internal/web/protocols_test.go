@@ -4,14 +4,16 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // TestProtocols calls with HTTP/2, and without ALPN. Each connection is one session.
 func TestProtocols(t *testing.T) {
-	c := webtest.Start(t, webtest.Options{})
-	for proto, h := range map[string]*webtest.Client{"HTTP/2.0": c.Client(0, "a"), "HTTP/1.1": c.ClientHTTP1(0, "a")} {
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
+	for proto, h := range map[string]*webtest.Client{"HTTP/2.0": webtest.Dial(t, c.Nodes["n1"], "a"),
+		"HTTP/1.1": webtest.DialHTTP1(t, c.Nodes["n1"], "a")} {
 		h.Do("GET", "/v1/openapi.json", "").Want(200, `"openapi":"3.1.0"`)
 		h.Do("GET", "/v1/openapi.json?x=1", "").Want(400, `unknown parameter \"x\"`)
 		h.Do("PUT", "/v1/openapi.json", "").Want(405)
@@ -21,8 +23,8 @@ func TestProtocols(t *testing.T) {
 			t.Errorf("got %s with ALPN %q, want %s", answer.Proto, alpn, proto)
 		}
 	}
-	c.Client(0, "a").Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 3\n")
-	self := c.ClientWith(0, c.PKI.Broker("n1"))
+	webtest.Dial(t, c.Nodes["n1"], "a").Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 3\n")
+	self := webtest.DialWith(t, c.Nodes["n1"], c.PKI.Broker("n1"))
 	self.Do("GET", "/readyz", "").Want(200)
 	self.Do("GET", "/v1/openapi.json", "").Want(403, `"code":"identity"`)
 }
@@ -30,8 +32,8 @@ func TestProtocols(t *testing.T) {
 // TestStreamsOfAConnection: the client needs a second HTTP/2 connection for the 33rd open request.
 func TestStreamsOfAConnection(t *testing.T) {
 	lane.Slow(t)
-	inBubble(t, webtest.Options{}, func(t *testing.T, c *webtest.Cluster) {
-		h := c.Client(0, "a")
+	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
+		h := webtest.Dial(t, c.Nodes["n1"], "a")
 		for range 31 {
 			openStream(t, h)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
@@ -44,11 +45,11 @@ func sendExample(h *webtest.Client, call api.Call, headers ...string) webtest.Re
 // TestEveryCallNeedsItsRight sends the example of each call without any right, with all other rights, with its own,
 // with a node's certificate, and from another website.
 func TestEveryCallNeedsItsRight(t *testing.T) {
-	c := webtest.Start(t, webtest.Options{Policy: rightsPolicy()})
-	clients := map[string]*webtest.Client{"node": c.ClientWith(0, c.PKI.Broker("n1"))}
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Policy: rightsPolicy()})
+	clients := map[string]*webtest.Client{"node": webtest.DialWith(t, c.Nodes["n1"], c.PKI.Broker("n1"))}
 	as := func(t *testing.T, name string) *webtest.Client {
 		if clients[name] == nil {
-			clients[name] = c.Client(0, name)
+			clients[name] = webtest.Dial(t, c.Nodes["n1"], name)
 		}
 		return clients[name].For(t)
 	}

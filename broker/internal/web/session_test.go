@@ -15,15 +15,16 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // inBubble runs a test with virtual time.
-func inBubble(t *testing.T, o webtest.Options, f func(*testing.T, *webtest.Cluster)) {
+func inBubble(t *testing.T, o brokertest.Options, f func(*testing.T, *brokertest.Cluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		o.Memory = true
-		f(t, webtest.Start(t, o))
+		o.Memory, o.AllPorts = true, true
+		f(t, brokertest.StartCluster(t, o))
 	})
 }
 
@@ -41,34 +42,36 @@ func openStream(t *testing.T, h *webtest.Client) (wantEnd func(code string)) {
 }
 
 func TestSessionsEnd(t *testing.T) {
-	inBubble(t, webtest.Options{}, func(t *testing.T, c *webtest.Cluster) {
-		root, idle := c.ClientHTTP1(0, "root"), c.Client(0, "thief")
+	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
+		root, idle := webtest.DialHTTP1(t, c.Nodes["n1"], "root"), webtest.Dial(t, c.Nodes["n1"], "thief")
 		idle.Do("GET", "/v1/whoami", "").Want(200)
-		h2, h1 := openStream(t, c.Client(0, "thief")), openStream(t, c.ClientHTTP1(0, "thief"))
+		h2 := openStream(t, webtest.Dial(t, c.Nodes["n1"], "thief"))
+		h1 := openStream(t, webtest.DialHTTP1(t, c.Nodes["n1"], "thief"))
 		root.Do("POST", "/v1/revocations", `{"identity":"spiffe://test.example/client/thief"}`).Want(200, `"seen":true`)
 		root.Do("POST", "/v1/topics/orders/records", "secret").Want(200)
 		idle.Do("GET", "/v1/openapi.json", "").Want(403, `"code":"revoked"`)
 		h2("revoked")
 		h1("revoked")
 
-		openStream(t, c.ClientWith(0, c.PKI.Must(ca.Request{Name: "brief", TTL: 20 * time.Second})))("expired")
+		brief := c.PKI.Must(ca.Request{Name: "brief", TTL: 20 * time.Second})
+		openStream(t, webtest.DialWith(t, c.Nodes["n1"], brief))("expired")
 		time.Sleep(2 * time.Second)
 		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 1\n", "\nwaxwing_subscriptions 0\n")
 
 		last := openStream(t, root)
-		c.Stop(0)
+		c.Stop("n1")
 		last("shutdown")
 	})
 }
 
 func TestWithoutQuorum(t *testing.T) {
 	lane.Slow(t)
-	inBubble(t, webtest.Options{Nodes: 3}, func(t *testing.T, c *webtest.Cluster) {
-		h := c.Client(0, "root")
+	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
+		h := webtest.Dial(t, c.Nodes["n1"], "root")
 		wantEnd := openStream(t, h)
-		c.Client(1, "root").Do("GET", "/v1/clients", "").Want(200, `"node":"n1"`, `"node":"n2"`)
-		c.Stop(1)
-		c.Stop(2)
+		webtest.Dial(t, c.Nodes["n2"], "root").Do("GET", "/v1/clients", "").Want(200, `"node":"n1"`, `"node":"n2"`)
+		c.Stop("n2")
+		c.Stop("n3")
 		wantEnd("no_quorum")
 		time.Sleep(2 * time.Second)
 		h.Do("GET", "/livez", "").Want(200)
@@ -85,15 +88,15 @@ func TestConnectionsCountAgainstTheirIdentity(t *testing.T) {
 	lane.Slow(t)
 	limits := session.DefaultLimits()
 	limits.ConnectionsPerIdentity = 260
-	inBubble(t, webtest.Options{Limits: limits}, func(t *testing.T, c *webtest.Cluster) {
+	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
 		c.Native("many")
 		cert := c.PKI.Client("many")
 		for range 259 {
-			c.ClientWith(0, cert).Do("GET", "/v1/whoami", "").Want(200)
+			webtest.DialWith(t, c.Nodes["n1"], cert).Do("GET", "/v1/whoami", "").Want(200)
 		}
-		c.ClientWith(0, cert).Do("GET", "/v1/whoami", "").Want(429, "connections_per_identity")
+		webtest.DialWith(t, c.Nodes["n1"], cert).Do("GET", "/v1/whoami", "").Want(429, "connections_per_identity")
 
-		other := c.Client(0, "other")
+		other := webtest.Dial(t, c.Nodes["n1"], "other")
 		var first, second struct {
 			Items []any
 			Next  string
@@ -115,13 +118,13 @@ func TestConnectionsCountAgainstTheirIdentity(t *testing.T) {
 	})
 }
 
-func dialTLS(t *testing.T, c *webtest.Cluster, cert *ca.Issued) net.Conn {
-	raw, err := c.Dial(t.Context(), "tcp", c.Nodes[0].HTTPSAddr())
+func dialTLS(t *testing.T, c *brokertest.Cluster, cert *ca.Issued) net.Conn {
+	raw, err := c.DialContext(t.Context(), "tcp", c.Nodes["n1"].HTTPSAddr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { raw.Close() })
-	conn := tls.Client(raw, c.ClientWith(0, cert).Transport.TLSClientConfig)
+	conn := tls.Client(raw, webtest.DialWith(t, c.Nodes["n1"], cert).Transport.TLSClientConfig)
 	if err := conn.Handshake(); err != nil {
 		t.Fatal(err)
 	}
@@ -140,16 +143,16 @@ func wantClosedAfter(t *testing.T, conn net.Conn, want time.Duration) {
 // TestStalledClients stops sending a body, and stops reading a response.
 func TestStalledClients(t *testing.T) {
 	lane.Slow(t)
-	inBubble(t, webtest.Options{}, func(t *testing.T, c *webtest.Cluster) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
 		for _, call := range []string{"PUT /v1/topics/a", "GET /v1/whoami", "GET /v1/openapi.json"} {
 			conn := dialTLS(t, c, c.PKI.Client("slow"))
 			fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{", call)
 			wantClosedAfter(t, conn, 30*time.Second)
 		}
-		root, h2 := c.Client(0, "root"), c.Client(0, "slow")
+		root, h2 := webtest.Dial(t, c.Nodes["n1"], "root"), webtest.Dial(t, c.Nodes["n1"], "slow")
 		h2.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		openStream(t, h2)
-		openStream(t, c.ClientHTTP1(0, "slow"))
+		openStream(t, webtest.DialHTTP1(t, c.Nodes["n1"], "slow"))
 		root.Do("POST", "/v1/topics/orders/records", strings.Repeat("\x01", 500_000)).Want(200)
 		time.Sleep(29 * time.Second)
 		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_subscriptions 2\n")

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 )
 
@@ -69,9 +70,9 @@ func (c console) describe() string {
 }
 
 func TestLifeOfATopic(t *testing.T) {
-	cluster := kafkatest.Start(t, kafkatest.Options{})
-	store, _, _ := cluster.Nodes[0].Parts()
-	k := cluster.Client(0, "a")
+	cluster := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
+	store, _, _ := cluster.Nodes["n1"].Parts()
+	k := kafkatest.Dial(t, cluster.Nodes["n1"], "a")
 	c, dry := console{k, "orders", false}, console{k, "orders", true}
 	var spec state.Spec
 	var described string
@@ -122,11 +123,12 @@ func TestLifeOfATopic(t *testing.T) {
 }
 
 func TestLogDirsHaveSizes(t *testing.T) {
-	c := kafkatest.Start(t, kafkatest.Options{})
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
 	if _, err := c.Native("a").Publish(t.Context(), "orders", client.Record{Body: make([]byte, 1000)}); err != nil {
 		t.Fatal(err)
 	}
-	dir := kafkatest.Do[*kmsg.DescribeLogDirsResponse](c.Client(0, "a"), &kmsg.DescribeLogDirsRequest{Version: 4}).Dirs[0]
+	k := kafkatest.Dial(t, c.Nodes["n1"], "a")
+	dir := kafkatest.Do[*kmsg.DescribeLogDirsResponse](k, &kmsg.DescribeLogDirsRequest{Version: 4}).Dirs[0]
 	if size := dir.Topics[0].Partitions[0].Size; size < 1000 || size > 1500 || dir.TotalBytes <= 0 {
 		t.Errorf("a record of 1000 bytes: %+v", dir)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -14,11 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 const rights = `
@@ -38,9 +37,9 @@ bindings:
 `
 
 // start makes the topics orders and secret, with three records each.
-func start(t *testing.T, nodes int, auditLog io.Writer) (*kafkatest.Cluster, *client.Client) {
-	c := kafkatest.Start(t, kafkatest.Options{Nodes: nodes, Policy: rights, Memory: true,
-		Change: func(_ *nodetest.Cluster, o *node.Options) { o.Audit = &audit.Options{Writer: auditLog} }})
+func start(t *testing.T, nodes int, auditLog io.Writer) (*brokertest.Cluster, *client.Client) {
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: nodes, Policy: rights, Memory: true,
+		Audit: &audit.Options{Writer: auditLog}})
 	ops := c.Native("ops")
 	for _, name := range slices.Repeat([]string{"orders", "secret"}, 3) {
 		_, err := ops.Topics().Create(t.Context(), name, client.TopicSpec{})
@@ -55,14 +54,14 @@ func start(t *testing.T, nodes int, auditLog io.Writer) (*kafkatest.Cluster, *cl
 func TestGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var auditLog strings.Builder
-		c, ops := start(t, 1, &auditLog)
-		for _, step := range []func(*testing.T, *kafkatest.Cluster, *client.Client){
+		c, ops := start(t, 0, &auditLog)
+		for _, step := range []func(*testing.T, *brokertest.Cluster, *client.Client){
 			everyVersion, onlyOwnRights, refusals, bothKinds, overHTTPS, staticMember, revokedMember,
 			rightLostWhileJoining,
 		} {
 			step(t, c, ops)
 		}
-		c.Stop(0)
+		c.Stop("n1")
 		for _, text := range []string{`"GROUP_CREATE","resource":"static"`, `"GROUP_CREATE","resource":"large"`,
 			`"GROUP_DELETE","resource":"g"`, `"consume","resource":"group:g","decision":"deny"`} {
 			if !strings.Contains(auditLog.String(), text) {
@@ -72,8 +71,8 @@ func TestGroups(t *testing.T) {
 	})
 }
 
-func everyVersion(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
-	m, denied := connect(c, 0, "ops", "g"), connect(c, 0, "app", "g")
+func everyVersion(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
+	m, denied := connect(t, c.Nodes["n1"], "ops", "g"), connect(t, c.Nodes["n1"], "app", "g")
 	for version := range int16(newest + 1) {
 		m.version, denied.version, m.id = version, version, ""
 		want(t, m.join("orders"), 0)
@@ -96,8 +95,8 @@ func everyVersion(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
 }
 
 // onlyOwnRights leaves the group billing without members.
-func onlyOwnRights(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
-	m, app := connect(c, 0, "ops", "billing"), connect(c, 0, "app", "billing")
+func onlyOwnRights(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
+	m, app := connect(t, c.Nodes["n1"], "ops", "billing"), connect(t, c.Nodes["n1"], "app", "billing")
 	want(t, m.join("orders", "secret")|m.commit("orders", 1, "")|m.commit("secret", 2, ""), 0)
 	want(t, m.offsets()+m.list("Empty"), "orders=1 secret=2")
 	want(t, app.offsets(), "orders=1")
@@ -119,8 +118,8 @@ func onlyOwnRights(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
 	want(t, app.delete(), api.GroupAuthorizationFailed)
 }
 
-func refusals(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
-	m := connect(c, 0, "ops", "large")
+func refusals(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
+	m := connect(t, c.Nodes["n1"], "ops", "large")
 	_, code := m.find(1)
 	want(t, code, api.TransactionalIDAuthorizationFailed)
 	want(t, m.commit("missing", 0, ""), api.UnknownTopicOrPartition)
@@ -131,7 +130,7 @@ func refusals(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
 	want(t, m.join(), api.InvalidGroupID)
 }
 
-func bothKinds(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
+func bothKinds(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
 	ctx, groups, spec := t.Context(), ops.Groups(), client.GroupSpec{Topics: []string{"orders"}}
 	_, _, err := groups.Create(ctx, "billing", spec, client.Earliest())
 	want(t, errors.Is(err, client.ErrExists), true)
@@ -139,7 +138,7 @@ func bothKinds(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
 	want(t, strings.Contains(fmt.Sprint(err), "is a Kafka group"), true)
 	_, _, err = groups.Create(ctx, "jobs", spec, client.Earliest())
 	want(t, err, nil)
-	m := connect(c, 0, "ops", "jobs")
+	m := connect(t, c.Nodes["n1"], "ops", "jobs")
 	want(t, fmt.Sprint(m.join(), m.commit("orders", 0, ""), m.delete()), "23 23 69")
 
 	var list []any
@@ -163,9 +162,8 @@ func bothKinds(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
 	want(t, m.offsets(), "orders=0")
 }
 
-func overHTTPS(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
-	h := http.Client{Transport: &http.Transport{DialContext: c.Dial, TLSClientConfig: c.TLS(c.PKI.Client("ops"))}}
-	defer h.CloseIdleConnections()
+func overHTTPS(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
+	h := webtest.DialHTTP1(t, c.Nodes["n1"], "ops")
 	for path, texts := range map[string][]string{
 		"/v1/groups":          {`"kind":"kafka"`, `"kind":"native"`},
 		"/v1/groups/billing":  {`"kind":"kafka"`, `"lag":{"records":3`},
@@ -173,21 +171,13 @@ func overHTTPS(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
 		"/group?name=billing": {">Kafka<", "<dt>Lag</dt><dd>3<", "</html>"},
 		"/metrics":            {`waxwing_group_pending_records{group="billing"} 3`},
 	} {
-		r, err := h.Get("https://" + c.Nodes[0].HTTPSAddr() + path)
-		want(t, err, nil)
-		body, err := io.ReadAll(r.Body)
-		want(t, errors.Join(err, r.Body.Close()), nil)
-		for _, text := range texts {
-			if !strings.Contains(string(body), text) {
-				t.Errorf("%s lacks %s: %.3000s", path, text, body)
-			}
-		}
+		h.Do("GET", path, "").Want(200, texts...)
 	}
 }
 
 // staticMember restarts with other user data, and then with other topics.
-func staticMember(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
-	m := connect(c, 0, "ops", "static")
+func staticMember(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
+	m := connect(t, c.Nodes["n1"], "ops", "static")
 	m.instance = new("host-1")
 	want(t, m.join("orders"), 0)
 	old := *m
@@ -200,9 +190,9 @@ func staticMember(t *testing.T, c *kafkatest.Cluster, _ *client.Client) {
 	want(t, m.generation, old.generation+1)
 }
 
-func revokedMember(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
-	m := connect(c, 0, "ops", "billing")
-	want(t, connect(c, 0, "stolen", "billing").join("orders"), 0)
+func revokedMember(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
+	m := connect(t, c.Nodes["n1"], "ops", "billing")
+	want(t, connect(t, c.Nodes["n1"], "stolen", "billing").join("orders"), 0)
 	time.Sleep(6 * time.Second)
 	want(t, m.describe().State, "Stable")
 	_, err := ops.Revocations().Add(t.Context(),
@@ -212,8 +202,8 @@ func revokedMember(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
 	want(t, m.describe().State, "Empty")
 }
 
-func rightLostWhileJoining(t *testing.T, c *kafkatest.Cluster, ops *client.Client) {
-	m, app := connect(c, 0, "ops", "billing"), connect(c, 0, "app", "billing")
+func rightLostWhileJoining(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
+	m, app := connect(t, c.Nodes["n1"], "ops", "billing"), connect(t, c.Nodes["n1"], "app", "billing")
 	want(t, m.join("orders"), 0)
 	q := app.joinRequest("orders")
 	want(t, app.Send(q), nil)
@@ -234,19 +224,19 @@ func rightLostWhileJoining(t *testing.T, c *kafkatest.Cluster, ops *client.Clien
 func TestFailoverDoesNotRebalance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := start(t, 3, io.Discard)
-		leader := c.Leader()
-		m, follower := connect(c, leader, "app", "billing"), connect(c, (leader+1)%3, "app", "billing")
+		leader, other := c.AwaitLeader(), c.Followers()[0]
+		m, follower := connect(t, leader, "app", "billing"), connect(t, other, "app", "billing")
 		want(t, follower.join("orders"), api.NotCoordinator)
 		want(t, m.join("orders"), 0)
 		for offset := range int64(10) {
 			want(t, m.commit("orders", offset, ""), 0)
 			want(t, follower.offsets()+follower.list(), fmt.Sprint("orders=", offset))
 		}
-		c.Stop(leader)
+		c.Stop(leader.ID)
 		time.Sleep(5 * time.Second)
-		port, _ := connect(c, (leader+1)%3, "app", "billing").find(0)
-		want(t, strings.HasSuffix(c.Nodes[c.Leader()].KafkaAddr(), fmt.Sprint(":", port)), true)
-		m.Client = c.Client(c.Leader(), "app")
+		address, _ := connect(t, other, "app", "billing").find(0)
+		want(t, address, c.AwaitLeader().KafkaAddr())
+		m.Client = kafkatest.Dial(t, c.AwaitLeader(), "app")
 		want(t, m.offsets(), "orders=9")
 		want(t, m.heartbeat()|m.commit("orders", 1, ""), 0)
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/groups"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 )
 
@@ -24,8 +25,8 @@ type member struct {
 
 const newest = 8
 
-func connect(c *kafkatest.Cluster, node int, identity, group string) *member {
-	return &member{Client: c.Client(node, identity), version: newest, group: group, generation: -1}
+func connect(t *testing.T, n *brokertest.Node, identity, group string) *member {
+	return &member{Client: kafkatest.Dial(t, n, identity), version: newest, group: group, generation: -1}
 }
 
 func do[A kmsg.Response](m *member, q kmsg.Request) A {
@@ -43,13 +44,13 @@ func want[T comparable](t *testing.T, got, want T) {
 	}
 }
 
-func (m *member) find(keyType int8) (port int32, code int16) {
+func (m *member) find(keyType int8) (address string, code int16) {
 	a := do[*kmsg.FindCoordinatorResponse](m, &kmsg.FindCoordinatorRequest{CoordinatorKey: m.group,
 		CoordinatorKeys: []string{m.group}, CoordinatorType: keyType})
 	if a.Version < 4 {
-		return a.Port, a.ErrorCode
+		return fmt.Sprint(a.Host, ":", a.Port), a.ErrorCode
 	}
-	return a.Coordinators[0].Port, a.Coordinators[0].ErrorCode
+	return fmt.Sprint(a.Coordinators[0].Host, ":", a.Coordinators[0].Port), a.Coordinators[0].ErrorCode
 }
 
 func (m *member) joinRequest(topics ...string) *kmsg.JoinGroupRequest {

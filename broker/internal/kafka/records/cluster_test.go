@@ -12,24 +12,22 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
 )
 
 // links can isolate one node from the others.
 type links struct {
-	mu        sync.Mutex
-	addresses []string
-	conns     map[string][]net.Conn // by the address of either end
-	isolated  string
+	mu       sync.Mutex
+	conns    map[string][]net.Conn // by the address of either end
+	isolated string
 }
 
-func (l *links) install(c *nodetest.Cluster, o *node.Options) {
-	from := o.Listen.Peer
-	l.addresses = append(l.addresses, from)
+func (l *links) install(o *node.Options) {
+	from, dial := o.Listen.Peer, o.Peers.Dial
 	o.Peers.Dial = func(ctx context.Context, network, to string) (net.Conn, error) {
-		conn, err := c.Dial(ctx, network, to)
+		conn, err := dial(ctx, network, to)
 		if err != nil {
 			return nil, err
 		}
@@ -58,10 +56,10 @@ func TestLeaderIsLost(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
-		c := kafkatest.Start(t, kafkatest.Options{Nodes: 3, Memory: true, Change: l.install})
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
 		defer l.isolate("")
-		leader := c.Leader()
-		old, other := c.Client(leader, "a"), c.Client((leader+1)%3, "a")
+		leader := c.AwaitLeader()
+		old, other := kafkatest.Dial(t, leader, "a"), kafkatest.Dial(t, c.Followers()[0], "a")
 		send := func(k *kafkatest.Client, from, end int32) (answers []kmsg.ProduceResponseTopicPartition) {
 			for i := from; i < end; i++ {
 				must(t, k.Send(produceRequest("t", numbered(1, i, kmsg.Record{Value: []byte{byte(i)}}))))
@@ -74,7 +72,7 @@ func TestLeaderIsLost(t *testing.T) {
 			return answers
 		}
 		send(old, 0, 2)
-		l.isolate(l.addresses[leader])
+		l.isolate(leader.PeerAddr())
 		if a := send(old, 2, 3)[0]; a.ErrorCode != api.NotEnoughReplicasAfterAppend && a.ErrorCode != api.NotEnoughReplicas {
 			t.Errorf("without a majority: %+v", a)
 		}

@@ -18,23 +18,22 @@ import (
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
 	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
 )
 
 // scene is one node in a bubble, with a client of each protocol.
 type scene struct {
-	*kafkatest.Cluster
+	*brokertest.Cluster
 	t      *testing.T
 	kafka  *kafkatest.Client
 	native *client.Client
 }
 
-func inBubble(t *testing.T, o kafkatest.Options, test func(*testing.T, *scene)) {
+func inBubble(t *testing.T, o brokertest.Options, test func(*testing.T, *scene)) {
 	synctest.Test(t, func(t *testing.T) {
-		o.Memory = true
-		c := kafkatest.Start(t, o)
-		test(t, &scene{c, t, c.Client(0, "kafka"), c.Native("native")})
+		o.Memory, o.AllPorts = true, true
+		c := brokertest.StartCluster(t, o)
+		test(t, &scene{c, t, kafkatest.Dial(t, c.Nodes["n1"], "kafka"), c.Native("native")})
 	})
 }
 
@@ -62,7 +61,7 @@ func (s *scene) poll(minBytes int32, offset int64, names ...string) func() ([]pa
 }
 
 func TestOneStoredFormat(t *testing.T) {
-	inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		natives := []client.Record{
 			{},
 			{Key: []byte{}, Body: []byte{}, EventTime: time.UnixMilli(0)},
@@ -106,7 +105,7 @@ func TestOneStoredFormat(t *testing.T) {
 }
 
 func TestPublisherHeaderCannotBeForged(t *testing.T) {
-	o := kafkatest.Options{Change: func(_ *nodetest.Cluster, o *node.Options) { o.Kafka.PublisherHeader = true }}
+	o := brokertest.Options{Change: func(o *node.Options) { o.Kafka.PublisherHeader = true }}
 	inBubble(t, o, func(t *testing.T, s *scene) {
 		s.publish("t", client.Record{Headers: client.Headers{{Name: "waxwing-publisher", Value: []byte("x")}, {Name: "a"}}})
 		want := []kmsg.Header{{Key: "a"}, {Key: "waxwing-publisher", Value: []byte("spiffe://test.example/client/native")}}
@@ -117,7 +116,7 @@ func TestPublisherHeaderCannotBeForged(t *testing.T) {
 }
 
 func TestFetchLimitsAndWaits(t *testing.T) {
-	inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		produce(s.kafka, "a", plain(values(10, 1000)...))
 		produce(s.kafka, "b", plain(values(10, 1000)...))
 		for _, c := range []struct{ each, all, a, b int }{
@@ -151,7 +150,7 @@ func TestFetchLimitsAndWaits(t *testing.T) {
 }
 
 func TestFetchPassesExpiredRecords(t *testing.T) {
-	inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		brief := client.Record{TTL: time.Second}
 		s.publish("t", brief)
 		s.publish("t", brief, client.Record{}, brief)
@@ -168,7 +167,7 @@ func TestFetchPassesExpiredRecords(t *testing.T) {
 
 func TestFetchOfACompactedTopic(t *testing.T) {
 	lane.Slow(t)
-	o := kafkatest.Options{Change: func(_ *nodetest.Cluster, o *node.Options) {
+	o := brokertest.Options{Change: func(o *node.Options) {
 		o.Replica.SegmentAge, o.Replica.RetainEvery = time.Second, time.Second
 	}}
 	inBubble(t, o, func(t *testing.T, s *scene) {
@@ -192,7 +191,7 @@ func TestFetchOfACompactedTopic(t *testing.T) {
 }
 
 func TestRightsEndWhileAFetchWaits(t *testing.T) {
-	inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		ctx := t.Context()
 		s.publish("secret", client.Record{})
 		s.publish("dead", client.Record{})
@@ -236,13 +235,13 @@ func TestRightsEndWhileAFetchWaits(t *testing.T) {
 
 func TestSlowReadersStayWithinTheirBudget(t *testing.T) {
 	lane.Slow(t)
-	o := kafkatest.Options{Limits: session.DefaultLimits()}
+	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.InFlightBytes, o.Limits.WindowBytes = 8<<20, 4<<20
 	inBubble(t, o, func(t *testing.T, s *scene) {
 		produce(s.kafka, "t", plain(values(30, 100<<10)...))
 		var slow []*kafkatest.Client
 		for range 20 {
-			slow = append(slow, s.Client(0, "kafka"))
+			slow = append(slow, kafkatest.Dial(t, s.Nodes["n1"], "kafka"))
 		}
 		for _, k := range slow {
 			must(t, k.Send(fetchRequest(0, 8<<20, "t")))
@@ -251,7 +250,7 @@ func TestSlowReadersStayWithinTheirBudget(t *testing.T) {
 		if held := s.deliveredBytes(); held == 0 || held > 2*o.Limits.InFlightBytes {
 			t.Errorf("the broker has read %d bytes for clients that do not read", held)
 		}
-		if p := fetch(t, s.Client(0, "other"), "t", 0); len(p.records) != 30 {
+		if p := fetch(t, kafkatest.Dial(t, s.Nodes["n1"], "other"), "t", 0); len(p.records) != 30 {
 			t.Errorf("another identity got %d records", len(p.records))
 		}
 		answer := s.poll(1, 0, "t")
@@ -265,7 +264,7 @@ func TestSlowReadersStayWithinTheirBudget(t *testing.T) {
 }
 
 func (s *scene) deliveredBytes() int {
-	_, _, registry := s.Nodes[0].Parts()
+	_, _, registry := s.Nodes["n1"].Parts()
 	families, err := registry.Gather()
 	must(s.t, err)
 	for _, f := range families {
@@ -283,14 +282,14 @@ func listOffset(k *kafkatest.Client, name string, ms int64) kmsg.ListOffsetsResp
 }
 
 func TestOffsetsOfATrimmedPartition(t *testing.T) {
-	inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		var ms []int64
 		for i := range int64(4) {
 			s.publish("t", client.Record{})
 			ms = append(ms, fetch(t, s.kafka, "t", i).records[0].TimeMs)
 			time.Sleep(100 * time.Millisecond)
 		}
-		store, _, _ := s.Nodes[0].Parts()
+		store, _, _ := s.Nodes["n1"].Parts()
 		topic, _ := store.Replica.View().Topic("t")
 		_, _, err := store.Replica.ProposeAndWait(t.Context(),
 			state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: topic.Partitions[0], Low: 1}}}))

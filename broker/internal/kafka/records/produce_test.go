@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
 )
@@ -20,8 +21,8 @@ func compressed(records ...kmsg.Record) []byte {
 }
 
 func TestProduce(t *testing.T) {
-	c := kafkatest.Start(t, kafkatest.Options{})
-	k, two := c.Client(0, "a"), values(2, 1)
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
+	k, two := kafkatest.Dial(t, c.Nodes["n1"], "a"), values(2, 1)
 	with := func(b kmsg.RecordBatch) []byte { return recordbatchtest.Encode(b, nil, two...) }
 	damaged := numbered(4, 0, two...)
 	damaged[len(damaged)-2]++
@@ -65,7 +66,7 @@ func TestProduce(t *testing.T) {
 			t.Errorf("%s: %+v, want code %d and offset %d", step.name, a, step.code, step.offset)
 		}
 	}
-	if a := produce(c.Client(0, "b"), "t", numbered(4, 0, two...)); a.BaseOffset != 70_018 {
+	if a := produce(kafkatest.Dial(t, c.Nodes["n1"], "b"), "t", numbered(4, 0, two...)); a.BaseOffset != 70_018 {
 		t.Errorf("the same producer id of another identity: %+v", a)
 	}
 	if a := produce(k, "no name", plain(two...)); a.ErrorCode != api.InvalidTopic {
@@ -91,11 +92,12 @@ func TestProduce(t *testing.T) {
 // TestStoredCompression: records are stored compressed if their producer had compressed them, and only then.
 func TestStoredCompression(t *testing.T) {
 	const valueBytes = 64 << 10
-	c := kafkatest.Start(t, kafkatest.Options{})
-	k := c.Client(0, "a")
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
+	k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 	produce(k, "compressed", compressed(values(1, valueBytes)...))
 	produce(k, "plain", plain(values(1, valueBytes)...))
-	if small, full := c.StoredBytes("compressed"), c.StoredBytes("plain"); small == 0 || small > valueBytes/10 ||
+	n := c.Nodes["n1"]
+	if small, full := n.StoredBytes("compressed"), n.StoredBytes("plain"); small == 0 || small > valueBytes/10 ||
 		full < valueBytes {
 		t.Errorf("a value of %d bytes takes %d if it came compressed, and %d if not", valueBytes, small, full)
 	}
@@ -105,7 +107,7 @@ func TestStoredCompression(t *testing.T) {
 // crash the process.
 func TestNodesShareNoCompressor(t *testing.T) {
 	for range 4 {
-		inBubble(t, kafkatest.Options{}, func(t *testing.T, s *scene) {
+		inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 			s.publish("t", client.Record{})
 			for range 8 {
 				produce(s.kafka, "t", compressed(kmsg.Record{Value: make([]byte, 8<<10)}))

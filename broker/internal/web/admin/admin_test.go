@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/nodetest"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
@@ -44,10 +44,10 @@ func walk(h *webtest.Client, path string) (names []string) {
 
 func TestCalls(t *testing.T) {
 	auditFile := filepath.Join(t.TempDir(), "audit.log")
-	c := webtest.Start(t, webtest.Options{Change: func(_ *nodetest.Cluster, o *node.Options) {
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Change: func(o *node.Options) {
 		o.Audit = &audit.Options{File: auditFile}
 	}})
-	h := c.Client(0, "root")
+	h := webtest.Dial(t, c.Nodes["n1"], "root")
 	t.Run("topics", func(t *testing.T) { topics(t, h.For(t)) })
 	t.Run("groups", func(t *testing.T) { groups(t, h.For(t)) })
 	t.Run("dead letters", func(t *testing.T) { deadLetters(t, h.For(t)) })
@@ -57,7 +57,7 @@ func TestCalls(t *testing.T) {
 	t.Run("backup", func(t *testing.T) { backup(t, h.For(t)) })
 	t.Run("policy", func(t *testing.T) { policyAndRevocations(h.For(t)) })
 	h.Transport.CloseIdleConnections()
-	c.Stop(0)
+	c.Stop("n1")
 	text, err := os.ReadFile(auditFile)
 	for _, event := range []string{"connect", "change", "denied", "disconnect"} {
 		if !regexp.MustCompile(`"` + event + `".*"port":"https".*client/root`).Match(text) {

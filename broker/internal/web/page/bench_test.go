@@ -5,20 +5,20 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // BenchmarkPages loads pages over HTTPS from three nodes with 10,000 topics. One group consumes all topics, and 100
 // groups one each. The overview should take less than 50 ms.
 func BenchmarkPages(b *testing.B) {
-	s := pagetest.Start(b, webtest.Options{Nodes: 3})
+	s := pagetest.New(b, brokertest.Options{Nodes: 3})
 	s.ManyTopics(10_000)
 	s.Group("all", ">", "")
 	for i := range 100 {
 		s.Group(fmt.Sprint("g", i), fmt.Sprintf("devices.d%05d", i), "")
 	}
-	ops := s.Client(0, "ops")
+	ops := s.Client("ops")
 	for !strings.Contains(get(ops, "").Want(200).Body, "devices.d00000") { // until a sample has found them busy
 		s.ManyTopics(10_000)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
@@ -18,8 +19,8 @@ import (
 // TestPages runs its steps in order on one broker, in a bubble so that it can wait for samples.
 func TestPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := pagetest.Start(t, webtest.Options{Memory: true})
-		ops := s.Client(0, "ops")
+		s := pagetest.New(t, brokertest.Options{Memory: true})
+		ops := s.Client("ops")
 		for _, step := range []func(*testing.T, *pagetest.Site, *webtest.Client){
 			emptyPagesTeach, ratesAndLag, onlyOwnRights, otherSites, topicList, recordPaging, recordSearch, hostileRecords,
 			badInput, confirmation, simulator, drafts, revoked,
@@ -78,7 +79,7 @@ func ratesAndLag(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 }
 
 func onlyOwnRights(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
-	billing := s.Client(0, "billing")
+	billing := s.Client("billing")
 	see(t, get(billing, ""), 200, "needs the right observe", "orders.eu 2", "billing 10 ", "!secret", "!audit", "!22 in")
 	see(t, get(billing, "topics"), 200, "orders.eu", "!secret")
 	see(t, get(billing, "groups"), 200, "(parked) 10 ", "!audit")
@@ -94,7 +95,7 @@ func onlyOwnRights(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 	for _, path := range []string{"topic?name=missing", "group?name=audit", "draft", "policy?identity=other"} {
 		see(t, get(billing, path), 403, "Default deny")
 	}
-	see(t, get(s.Client(0, "shop"), "record?topic=orders.eu"), 403)
+	see(t, get(s.Client("shop"), "record?topic=orders.eu"), 403)
 	see(t, billing.Do("POST", "/confirm?group=billing&op=purge", "items=1.0.0.0"), 403)
 }
 
@@ -173,7 +174,7 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 }
 
 func revoked(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
-	billing := s.Client(0, "billing")
+	billing := s.Client("billing")
 	get(billing, "groups").Want(200)
 	entry := client.Revocation{Identity: "spiffe://test.example/client/billing"}
 	if _, err := s.Ops.Revocations().Add(t.Context(), entry, false); err != nil {
@@ -190,18 +191,18 @@ func revoked(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 func TestOverviewShowsLostNodes(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		s := pagetest.Start(t, webtest.Options{Memory: true, Nodes: 3})
+		s := pagetest.New(t, brokertest.Options{Memory: true, Nodes: 3})
 		s.Publish("orders.eu", pagetest.Orders(1)...)
 		s.Group("billing", "orders.eu", "")
-		ops := s.Client(0, "ops")
-		get(s.Client(1, "shop"), "").Want(200)
+		ops := s.Client("ops")
+		get(webtest.Dial(t, s.Nodes["n2"], "shop"), "").Want(200)
 		time.Sleep(time.Second)
 		see(t, get(ops, "clients"), 200, "client/shop")
-		s.Stop(2)
+		s.Stop("n3")
 		time.Sleep(5 * time.Second)
 		see(t, get(ops, ""), 200, "1 of 3 nodes unhealthy", "n3 No answer", "billing")
 		see(t, get(ops, "clients"), 200, "No answer from n3")
-		s.Stop(1)
+		s.Stop("n2")
 		time.Sleep(20 * time.Second)
 		see(t, get(ops, ""), 200, "n1 No leader", "n2 No answer", "!billing")
 		see(t, get(ops, "groups"), 503, "!billing")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
@@ -88,10 +89,10 @@ func hostileRecords(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 func TestSearchContinuesAfterItsLimit(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) { // so that a slow machine does not reach the time limit of a page
-		s := pagetest.Start(t, webtest.Options{Memory: true})
+		s := pagetest.New(t, brokertest.Options{Memory: true})
 		s.Publish("large", client.Record{Key: []byte("first")})
 		s.Publish("large", slices.Repeat([]client.Record{{Body: bytes.Repeat([]byte("a"), 1e6)}}, 70)...)
-		ops := s.Client(0, "ops")
+		ops := s.Client("ops")
 		page := see(t, get(ops, "topic?name=large&by=key&q=first"), 200, "read as much as it may")
 		see(t, get(ops, find(page, `id="older" href="(.*?)"`)[0]), 200, "0 first client/ops")
 	})

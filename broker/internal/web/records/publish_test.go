@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/records"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
@@ -25,16 +26,16 @@ import (
 type fixture struct {
 	*webtest.Client
 	t       *testing.T
-	cluster *webtest.Cluster
+	cluster *brokertest.Cluster
 	native  *client.Client
 }
 
 // inBubble runs steps against one cluster, with a network and a clock of its own.
-func inBubble(t *testing.T, o webtest.Options, steps ...func(*fixture)) {
+func inBubble(t *testing.T, o brokertest.Options, steps ...func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		o.Memory = true
-		c := webtest.Start(t, o)
-		f := &fixture{c.Client(0, "app"), t, c, c.Native("admin")}
+		o.Memory, o.AllPorts = true, true
+		c := brokertest.StartCluster(t, o)
+		f := &fixture{webtest.Dial(t, c.Nodes["n1"], "app"), t, c, c.Native("admin")}
 		for _, step := range steps {
 			step(f)
 		}
@@ -120,7 +121,7 @@ func (f *fixture) wantNumbered(name string, n int, answers []line) {
 func TestPublish(t *testing.T) {
 	limits := session.DefaultLimits()
 	limits.RecordBytes, limits.BatchBytes, limits.KeyBytes, limits.HeaderBytes = 2<<10, 2<<10, 512, 512
-	inBubble(t, webtest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats,
+	inBubble(t, brokertest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats,
 		failedChunk)
 }
 
@@ -209,7 +210,8 @@ func repeats(f *fixture) {
 	f.post("once", "y", "Idempotency-Key", "b").Want(409)
 	f.post("once", "x", "Idempotency-Key", "b", "Waxwing-Key", "k").Want(409)
 	f.post("many", "x", "Idempotency-Key", "b").Want(409)
-	f.cluster.Client(0, "other").Do("POST", pathOf("once"), "x", "Idempotency-Key", "b").Want(200, `"offset":1`)
+	webtest.Dial(f.t, f.cluster.Nodes["n1"], "other").Do("POST", pathOf("once"), "x", "Idempotency-Key", "b").
+		Want(200, `"offset":1`)
 	f.post("once", "x").Want(200, `"offset":2`)
 	f.post("once", "x").Want(200, `"offset":3`)
 }
@@ -218,7 +220,8 @@ func repeats(f *fixture) {
 func failedChunk(f *fixture) {
 	const n = 5 << 10
 	name := strings.Repeat("long-name.", 8) + "t"
-	response := f.cluster.ClientHTTP1(0, "app").Open("POST", pathOf(name), numbered(n), "Content-Type", api.MediaNDJSON)
+	response := webtest.DialHTTP1(f.t, f.cluster.Nodes["n1"], "app").Open("POST", pathOf(name), numbered(n),
+		"Content-Type", api.MediaNDJSON)
 	synctest.Wait()
 	info, err := f.native.Topics().Get(f.t.Context(), name)
 	f.must(nil, cmp.Or(err, f.native.Topics().Delete(f.t.Context(), name)))
@@ -234,36 +237,35 @@ func failedChunk(f *fixture) {
 // outcome is unknown.
 func TestOtherNodesContinue(t *testing.T) {
 	lane.Slow(t)
-	inBubble(t, webtest.Options{Nodes: 3}, func(f *fixture) {
+	inBubble(t, brokertest.Options{Nodes: 3}, func(f *fixture) {
 		f.create("t", 3)
-		leader := f.cluster.Leader()
-		f.Client = f.cluster.Client(leader, "app")
+		leader := f.cluster.AwaitLeader()
+		f.Client = webtest.Dial(f.t, leader, "app")
 		f.postLines("t", numbered(9), "Idempotency-Key", "a").Want(200)
 		cursor := f.lines(f.get("t", "limit=4&cursor="))[4].Cursor
-		f.cluster.Stop(leader)
-		f.cluster.Leader()
+		f.cluster.Stop(leader.ID)
+		f.cluster.AwaitLeader()
 		time.Sleep(time.Second)
-		for i := range 2 {
-			f.Client = f.cluster.Client((leader+1+i)%3, "app")
+		for _, n := range f.cluster.Nodes {
+			f.Client = webtest.Dial(f.t, n, "app")
 			f.wantNumbered("t", 9, f.lines(f.postLines("t", numbered(9), "Idempotency-Key", "a")))
 			if rest := f.lines(f.get("t", "cursor="+cursor)); len(rest) != 5+1 {
 				f.t.Errorf("after the cursor: %+v", rest)
 			}
 		}
-		leader, stopped := f.cluster.Leader(), leader
-		f.Client = f.cluster.Client(leader, "app")
-		f.cluster.Stop(3 - leader - stopped)
+		f.Client = webtest.Dial(f.t, f.cluster.AwaitLeader(), "app")
+		f.cluster.Stop(f.cluster.Followers()[0].ID)
 		f.post("t", "no majority").Want(504, `"outcome":"unknown"`)
 	})
 }
 
 // TestStoredCompression: the node compresses large records before it stores them.
 func TestStoredCompression(t *testing.T) {
-	inBubble(t, webtest.Options{}, func(f *fixture) {
+	inBubble(t, brokertest.Options{}, func(f *fixture) {
 		body := strings.Repeat("waxwing ", 8<<10)
 		f.create("t", 1)
 		f.post("t", body)
-		if n := f.cluster.StoredBytes("t"); n == 0 || n > uint64(len(body)/10) {
+		if n := f.cluster.Nodes["n1"].StoredBytes("t"); n == 0 || n > uint64(len(body)/10) {
 			f.t.Errorf("a body of %d bytes takes %d", len(body), n)
 		}
 	})

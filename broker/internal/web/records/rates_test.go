@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
@@ -29,10 +30,11 @@ const (
 
 // BenchmarkRates compares HTTPS with the Go client at the leader of three nodes. They take turns in each round.
 func BenchmarkRates(b *testing.B) {
-	c := webtest.Start(b, webtest.Options{Nodes: 3})
+	c := brokertest.StartCluster(b, brokertest.Options{AllPorts: true, Nodes: 3})
 	native := c.Native("bench")
 	for _, content := range []string{"json", "random"} {
-		for i, h := range []*webtest.Client{c.ClientHTTP1(c.Leader(), "bench"), c.Client(c.Leader(), "bench")} {
+		for i, h := range []*webtest.Client{webtest.DialHTTP1(b, c.AwaitLeader(), "bench"),
+			webtest.Dial(b, c.AwaitLeader(), "bench")} {
 			b.Run(fmt.Sprintf("%s/http%d", content, i+1), func(b *testing.B) {
 				w := &workload{b: b, native: native, https: h, topic: fmt.Sprint(content, i)}
 				w.generate(content)

@@ -18,7 +18,7 @@ import (
 )
 
 func TestRead(t *testing.T) {
-	inBubble(t, webtest.Options{}, starts, longPoll, cursors, forgedCursors, eventStream, gap)
+	inBubble(t, brokertest.Options{}, starts, longPoll, cursors, forgedCursors, eventStream, gap)
 }
 
 // wantRead checks the bodies and events of a read, and returns its cursor.
@@ -140,7 +140,7 @@ func eventStream(f *fixture) {
 }
 
 func (f *fixture) deliveredRecords() float64 {
-	_, _, registry := f.cluster.Nodes[0].Parts()
+	_, _, registry := f.cluster.Nodes["n1"].Parts()
 	families, err := registry.Gather()
 	f.must(nil, err)
 	for _, m := range families {
@@ -154,7 +154,7 @@ func (f *fixture) deliveredRecords() float64 {
 // TestSlowReader: the broker reads little ahead of a client. A client that loses its right does not get even that.
 func TestSlowReader(t *testing.T) {
 	const batches, each = 5, 100
-	inBubble(t, webtest.Options{}, func(f *fixture) {
+	inBubble(t, brokertest.Options{}, func(f *fixture) {
 		// A batch has 300,000 bytes, and six times as much in JSON.
 		body := `{"body_base64":"` + strings.Repeat("A", 4_000) + "\"}\n"
 		for range batches {
@@ -162,7 +162,7 @@ func TestSlowReader(t *testing.T) {
 		}
 		stop := func(code string, change func()) {
 			before := f.deliveredRecords()
-			response := f.cluster.ClientHTTP1(0, code).Open("GET", pathOf("big"), "")
+			response := webtest.DialHTTP1(f.t, f.cluster.Nodes["n1"], code).Open("GET", pathOf("big"), "")
 			synctest.Wait()
 			if n := f.deliveredRecords() - before; n != 2*each {
 				f.t.Errorf("%v records were read for a client that takes none", n)

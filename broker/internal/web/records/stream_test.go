@@ -13,12 +13,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 func TestStreams(t *testing.T) {
-	inBubble(t, webtest.Options{}, filteredStreamIsNotSilent, resumeManyPartitions, stalledReadBlocksNoOther)
+	inBubble(t, brokertest.Options{}, filteredStreamIsNotSilent, resumeManyPartitions, stalledReadBlocksNoOther)
 }
 
 func filteredStreamIsNotSilent(f *fixture) {
@@ -63,7 +64,7 @@ func stalledReadBlocksNoOther(f *fixture) {
 	for range 2 {
 		f.post("large", strings.Repeat("x", 600_000)).Want(200)
 	}
-	h := f.cluster.Client(0, "stalls")
+	h := webtest.Dial(f.t, f.cluster.Nodes["n1"], "stalls")
 	h.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 	h.Do("PUT", "/v1/groups/g", `{"topics":["busy"]}`).Want(200)
 	defer h.Open("GET", pathOf("large"), "").Body.Close()
@@ -80,11 +81,11 @@ func stalledReadBlocksNoOther(f *fixture) {
 func TestWaitingRequestBlocksNoRead(t *testing.T) {
 	limits := session.DefaultLimits()
 	limits.InFlightBytes, limits.WindowBytes = limits.BatchBytes, limits.BatchBytes
-	inBubble(t, webtest.Options{Limits: limits}, func(f *fixture) {
+	inBubble(t, brokertest.Options{Limits: limits}, func(f *fixture) {
 		for range 2 {
 			f.post("t", strings.Repeat("x", 200_000)).Want(200)
 		}
-		h := f.cluster.Client(0, "reader")
+		h := webtest.Dial(f.t, f.cluster.Nodes["n1"], "reader")
 		h.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		read := h.Open("GET", pathOf("t"), "")
 		synctest.Wait()
@@ -112,7 +113,7 @@ func TestWaitingRequestBlocksNoRead(t *testing.T) {
 // A pattern can grow beyond the partitions that a read can resume. It must not return a cursor that is useless.
 func TestCursorOfTooManyPartitions(t *testing.T) {
 	lane.Slow(t)
-	inBubble(t, webtest.Options{}, func(f *fixture) {
+	inBubble(t, brokertest.Options{}, func(f *fixture) {
 		for i := range 10 {
 			f.create(fmt.Sprint("w.", i), 1_000)
 		}

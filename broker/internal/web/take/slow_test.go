@@ -19,8 +19,8 @@ func TestSlowReader(t *testing.T) {
 		return strings.Replace(brokertest.Policy, "bindings:", "    deny: [{verbs: [consume], "+what+"}]\nbindings:", 1)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := webtest.Start(t, webtest.Options{Memory: true})
-		admin, line := c.Client(0, "admin"), `{"body_base64":"`+strings.Repeat("A", 4_000)+"\"}\n"
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
+		admin, line := webtest.Dial(t, c.Nodes["n1"], "admin"), `{"body_base64":"`+strings.Repeat("A", 4_000)+"\"}\n"
 		admin.Do("POST", "/v1/topics/t/records", strings.Repeat(line, records), "Content-Type", api.MediaNDJSON).Want(200)
 		for _, loss := range []struct{ name, method, path, body string }{
 			{"revoked", "POST", "/v1/revocations", `{"identity":"spiffe://test.example/client/revoked"}`},
@@ -28,7 +28,8 @@ func TestSlowReader(t *testing.T) {
 			{"topic", "PUT", "/v1/policy?expect=2", deny("topics: [t]")},
 		} {
 			admin.Do("PUT", "/v1/groups/"+loss.name, `{"topics":["t"]}`).Want(200)
-			answer := c.ClientHTTP1(0, loss.name).Open("POST", "/v1/groups/"+loss.name+"/take?max=100&wait=1m", "")
+			answer := webtest.DialHTTP1(t, c.Nodes["n1"], loss.name).Open("POST",
+				"/v1/groups/"+loss.name+"/take?max=100&wait=1m", "")
 			synctest.Wait()
 			admin.Do(loss.method, loss.path, loss.body).Want(200)
 			synctest.Wait()

@@ -15,25 +15,26 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // fixture is a group with a topic of the same name.
 type fixture struct {
 	*testing.T
-	cluster *webtest.Cluster
+	cluster *brokertest.Cluster
 	native  *client.Client
 	user    *webtest.Client
 	name    string
 }
 
 func TestTakeAndSettle(t *testing.T) {
-	c := webtest.Start(t, webtest.Options{Nodes: 1})
+	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
 	native := c.Native("orders")
 	for name, test := range map[string]func(fixture){"actions": testActions, "bad-requests": testBadRequests,
 		"cancelled": testCancelled} {
 		t.Run(name, func(t *testing.T) {
-			f := fixture{t, c, native, c.Client(0, "user"), name}
+			f := fixture{t, c, native, webtest.Dial(t, c.Nodes["n1"], "user"), name}
 			f.create(name+"-dead", "")
 			f.create(name, name+"-dead")
 			test(f)
@@ -103,11 +104,11 @@ func testActions(f fixture) {
 	d := append(f.take("", "a/1"), f.take("?max=9", "b/1", "c/1", "d/1", "ff/1")...)
 	ack := take.Settlement{Lease: d[0].Lease, Action: "ack"}
 	other, dead := f, f
-	other.user, dead.name = f.cluster.Client(0, "other"), f.name+"-dead"
+	other.user, dead.name = webtest.Dial(f, f.cluster.Nodes["n1"], "other"), f.name+"-dead"
 	other.settle("rejected:conflict", ack)
 	dead.settle("rejected:conflict", ack)
 
-	f.user = f.cluster.ClientHTTP1(0, "user")
+	f.user = webtest.DialHTTP1(f, f.cluster.Nodes["n1"], "user")
 	f.settle("rejected:invalid done rejected:conflict done done done done",
 		take.Settlement{Lease: d[0].Lease[1:], Action: "ack"}, ack,
 		take.Settlement{Lease: d[0].Lease, Action: "nack"},
@@ -139,7 +140,7 @@ func testBadRequests(f fixture) {
 
 // A long poll that its client has cancelled takes no record.
 func testCancelled(f fixture) {
-	for _, h := range []*webtest.Client{f.user, f.cluster.ClientHTTP1(0, "user")} {
+	for _, h := range []*webtest.Client{f.user, webtest.DialHTTP1(f, f.cluster.Nodes["n1"], "user")} {
 		ctx, cancel := context.WithCancel(f.Context())
 		r, _ := http.NewRequestWithContext(ctx, http.MethodPost, h.URL+"/v1/groups/"+f.name+"/take?wait=1m", nil)
 		var polling sync.WaitGroup
