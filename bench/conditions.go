@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -50,28 +51,18 @@ type Conditions struct {
 	Seed       uint64  `json:"seed"`
 }
 
-// conditions collects the conditions of a run.
+// conditions collects the conditions of a run. Without c, what only the broker knows is left to the caller of Run.
 func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (Conditions, error) {
-	state, _ := c.ConnectionState()
-	broker := c.Welcome().Broker
 	k := Conditions{
-		Target: t.Name, Broker: broker, Commit: commit(broker), SameMachine: t.SameMachine, Notes: t.Notes,
+		Target: t.Name, Commit: commit(""), SameMachine: t.SameMachine, Notes: t.Notes,
 		Cores: runtime.NumCPU(), CPU: firstOf("/proc/cpuinfo", "model name"), Load: loadAverage(), Kernel: kernel(),
-		Go:  runtime.Version(),
-		TLS: tls.VersionName(state.Version), Cipher: tls.CipherSuiteName(state.CipherSuite),
-		Group: state.CurveID.String(),
+		Go:    runtime.Version(),
 		Conns: o.Conns, Members: o.Members, Window: o.Window, Batch: o.BatchBytes, Topics: o.Topics,
 		Partitions: o.Partitions, Rate: o.Rate, Seed: o.Seed,
 		Measured: o.Duration.String(), Warmup: o.Warmup.String(),
 	}
-	if o.sequential() { // the measured connections use other TLS settings than this one
-		k.Group = groupsOf(o.Kex)
-	}
 	if o.grouped() {
 		k.Hold = o.Hold
-	}
-	if k.Batch == 0 {
-		k.Batch = client.DefaultBatchBytes
 	}
 	if o.Messages > 0 {
 		k.Measured = fmt.Sprintf("%d messages", o.Messages)
@@ -90,7 +81,22 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 	if o.openLoop() {
 		k.Loop = fmt.Sprintf("open: %g records a second, latency from when each was due", o.Rate)
 	}
+	if c == nil {
+		return k, nil
+	}
+	state, _ := c.ConnectionState()
+	k.SetTLS(state)
+	if o.sequential() { // the measured connections use other TLS settings than this one
+		k.Group = groupsOf(o.Kex)
+	}
+	k.Broker, k.Batch = c.Welcome().Broker, cmp.Or(k.Batch, client.DefaultBatchBytes)
+	k.Commit = commit(k.Broker)
 	return k, k.ask(ctx, c)
+}
+
+// SetTLS notes the settings of a connection.
+func (k *Conditions) SetTLS(s tls.ConnectionState) {
+	k.TLS, k.Cipher, k.Group = tls.VersionName(s.Version), tls.CipherSuiteName(s.CipherSuite), s.CurveID.String()
 }
 
 // groupsOf returns the TLS groups of the key exchanges. Each row is named after its own.
@@ -202,6 +208,10 @@ func (k *Conditions) lines() [][2]string {
 	if k.Hold > 0 {
 		audience = fmt.Sprintf("members of one group %d, each with up to %d records", k.Members, k.Hold)
 	}
+	window := fmt.Sprintf("%d records a connection", k.Window)
+	if k.Batch > 0 {
+		window += fmt.Sprintf(", batches up to %d B", k.Batch)
+	}
 	lines := [][2]string{
 		{"target", k.Target + ", broker " + k.Broker + ", measured by commit " + k.Commit},
 		{"durability", k.Durability},
@@ -210,7 +220,7 @@ func (k *Conditions) lines() [][2]string {
 		{"TLS", fmt.Sprintf("%s, %s, %s, mutual", k.TLS, k.Cipher, k.Group)},
 		{"payload", fmt.Sprintf("%s, seed %d", k.Payload, k.Seed)},
 		{"connections", fmt.Sprintf("%d, %s, %d topics of %d partitions", k.Conns, audience, k.Topics, k.Partitions)},
-		{"window", fmt.Sprintf("%d records a connection, batches up to %d B", k.Window, k.Batch)},
+		{"window", window},
 		{"loop", k.Loop},
 		{"measured", fmt.Sprintf("%s after a warm-up of %s", k.Measured, k.Warmup)},
 	}

@@ -11,5 +11,5 @@
 //   - Every result contains its conditions.
 //
 // The package starts no brokers: a Target has them. It knows a broker only through the client, its process and its
-// metrics.
+// metrics. Another maker's broker can take its place as a Broker.
 package bench

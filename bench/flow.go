@@ -50,7 +50,7 @@ func (f *flow) connect(ctx, interrupted context.Context) error {
 		if err != nil {
 			return err
 		}
-		r, err := openReader(ctx, c, f.pattern, false, newVerifier(f.run, f.streams), f.epoch)
+		r, err := f.openReader(ctx, c, false)
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,9 @@ func (f *flow) connectGroup(ctx, interrupted context.Context) error {
 		return err
 	}
 	f.readers, f.received = []*reader{f.workload.reader}, []*recorder{f.workload.recorder}
-	return f.workload.join(ctx, conns)
+	err = f.workload.join(ctx, conns)
+	f.workload.start(ctx)
+	return err
 }
 
 // measure runs the warm-up and the measured phase.

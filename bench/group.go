@@ -59,6 +59,7 @@ func (r *retainedRun) groupPass(ctx context.Context, sum *passTotals) error {
 // consume resumes the group and waits until everything is acknowledged.
 func (c *groupWorkload) consume(ctx context.Context, sum *passTotals) error {
 	began := time.Now()
+	c.start(ctx)
 	if _, err := c.pause(ctx, false); err != nil {
 		return err
 	}

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/client"
 )
 
 // groupWorkload runs the members of one consumer group, each on its own connection. The embedded reader verifies what
@@ -17,24 +17,22 @@ type groupWorkload struct {
 	run   *job
 	group string
 
-	members []*client.Consumer
+	members []Member
 	working sync.WaitGroup
 	ending  sync.Once
-	mu      sync.Mutex // guards reader.verifier
+	mu      sync.Mutex    // guards reader.verifier and reader.notify
+	acked   atomic.Uint64 // records that the members have acknowledged, each counted once
 }
 
-const (
-	fetchMax   = 512                    // records that a member fetches at once
-	quietAfter = 500 * time.Millisecond // without a record; then check at the brokers whether more will come
-)
+// quietAfter is the time without a record after which the brokers are asked whether more will come.
+const quietAfter = 500 * time.Millisecond
 
 // newGroupWorkload creates a group that starts at the first record of all topics.
 func (j *job) newGroupWorkload(ctx context.Context, latencies *recorder) (*groupWorkload, error) {
 	c := &groupWorkload{reader: newReader(newVerifier(j.run, j.streams), j.epoch), run: j,
 		group: fmt.Sprintf("%s%016x.group%d", topicPrefix, j.run, len(j.groups))}
 	c.verifier.shared, c.recorder, c.stop = true, latencies, c.closeMembers
-	if _, _, err := j.admin.Groups().Create(ctx, c.group, client.GroupSpec{Topics: []string{j.pattern}},
-		client.Earliest()); err != nil {
+	if err := j.broker.CreateGroup(ctx, c.group); err != nil {
 		return nil, fmt.Errorf("make group %s: %w", c.group, err)
 	}
 	j.groups = append(j.groups, c.group)
@@ -42,42 +40,55 @@ func (j *job) newGroupWorkload(ctx context.Context, latencies *recorder) (*group
 }
 
 // join adds a member on each connection. After an error, close ends those that joined.
-func (c *groupWorkload) join(ctx context.Context, conns []*client.Client) error {
+func (c *groupWorkload) join(ctx context.Context, conns []Conn) error {
 	for _, conn := range conns {
-		k, err := conn.OpenConsumer(ctx, c.group, client.ConsumeOptions{Window: c.run.o.Hold})
+		k, err := conn.Join(ctx, c.group, c.run.o.Hold)
 		if err != nil {
 			return err
 		}
 		c.members = append(c.members, k)
-		c.working.Go(func() { c.consumeLoop(ctx, k) })
 	}
 	return nil
 }
 
-// consumeLoop checks and acknowledges the records of a member until it ends.
-func (c *groupWorkload) consumeLoop(ctx context.Context, k *client.Consumer) {
-	for {
-		list, err := k.Fetch(ctx, fetchMax, time.Hour)
-		if err != nil {
-			if !errors.Is(err, client.ErrClosed) {
+// start lets the members fetch.
+func (c *groupWorkload) start(ctx context.Context) {
+	for _, k := range c.members {
+		c.working.Go(func() {
+			if err := c.consumeLoop(ctx, k); !errors.Is(err, io.EOF) {
 				c.end(fmt.Errorf("consume: %w", err))
 			}
-			return
-		}
-		c.checkAndAck(list)
+		})
 	}
 }
 
-// checkAndAck checks and acknowledges records. It notifies last, so that a waiter that then flushes
-// also waits for these acknowledgements.
-func (c *groupWorkload) checkAndAck(list []*client.Delivery) {
+// consumeLoop checks and acknowledges the records of a member until it ends. It counts them last, so that a waiter
+// that then flushes also waits for these acknowledgements.
+func (c *groupWorkload) consumeLoop(ctx context.Context, k Member) (err error) {
+	for list := []Delivery(nil); ; {
+		if list, err = k.Fetch(ctx, list[:0]); err != nil {
+			return err
+		}
+		n := c.checkAll(list)
+		if err := k.Ack(ctx); err != nil {
+			return err
+		}
+		c.mu.Lock()
+		c.notify(c.acked.Add(n))
+		c.mu.Unlock()
+	}
+}
+
+// checkAll checks records, and returns how many of them have not arrived before.
+func (c *groupWorkload) checkAll(list []Delivery) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	seen := &c.verifier.seen
+	before := seen.Received + seen.Corrupt
 	for _, d := range list {
-		c.check(&d.Message, d.Attempt > 1)
-		d.Ack()
+		c.check(d.Body, d.Again)
 	}
-	c.notify(c.verifier.seen.Received + c.verifier.seen.Corrupt)
+	return seen.Received + seen.Corrupt - before
 }
 
 // end ends the workload. Only the first call counts.
@@ -105,10 +116,10 @@ func (c *groupWorkload) finish(ctx context.Context, published []uint64, patience
 		if err := c.awaitMarkers(ctx, count, quietAfter); err != nil {
 			return err
 		}
-		if seen := c.received(); seen.Received+seen.Corrupt >= count {
+		if c.acked.Load() >= count {
 			break
 		}
-		left, err := c.unsettled(ctx)
+		left, err := c.pause(ctx, false)
 		if err != nil {
 			return err
 		}
@@ -140,25 +151,14 @@ func (c *groupWorkload) closeMembers() error {
 // verify compares the received records with the published ones, and with what the brokers report as settled.
 func (c *groupWorkload) verify(ctx context.Context, published []uint64) (v Verification, err error) {
 	v = c.verifier.finish(published)
-	v.Unsettled, err = c.unsettled(ctx)
+	v.Unsettled, err = c.pause(ctx, false)
 	return v, err
 }
 
-// unsettled returns how many records nobody has acknowledged.
-func (c *groupWorkload) unsettled(ctx context.Context) (n uint64, err error) {
-	info, err := c.pause(ctx, false)
-	for _, p := range info.Positions {
-		n += p.Pending + p.Parked + p.Lost
+// pause pauses or resumes the group, and returns how many records nobody has acknowledged.
+func (c *groupWorkload) pause(ctx context.Context, paused bool) (unsettled uint64, err error) {
+	if unsettled, err = c.run.broker.Pause(ctx, c.group, paused); err != nil {
+		return 0, fmt.Errorf("pause group %s, or let it go on: %w", c.group, err)
 	}
-	return n, err
-}
-
-// pause pauses or resumes the group and returns its positions. The command is part of the log, so the answer includes
-// everything published and settled before.
-func (c *groupWorkload) pause(ctx context.Context, paused bool) (client.GroupInfo, error) {
-	info, err := c.run.admin.Groups().Pause(ctx, c.group, paused)
-	if err != nil {
-		return info, fmt.Errorf("pause group %s, or let it go on: %w", c.group, err)
-	}
-	return info, nil
+	return unsettled, nil
 }

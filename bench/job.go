@@ -20,11 +20,11 @@ type job struct {
 	epoch  time.Time
 	stop   <-chan struct{} // closed when the run should end early
 
-	admin      *client.Client
-	clients    []*client.Client
+	broker     Broker
+	admin      *client.Client // nil = the broker is not Waxwing
+	clients    []Conn         // the first one reads back
 	topics     []string
 	groups     []string
-	pattern    string // matches all topics
 	publishers []*publisher
 	streams    int
 	phases     uint64 // published so far
@@ -40,15 +40,23 @@ const deleteTimeout = 100 * time.Millisecond
 func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, err error) {
 	j := &job{o: o, target: t, run: rand.Uint64(), epoch: time.Now(), stop: interrupted.Done()}
 	prefix := fmt.Sprintf("%s%016x.", topicPrefix, j.run)
-	j.pattern = prefix + "*"
+	if t.Other != nil {
+		j.broker, j.topics = t.Other, []string{prefix + "0"}
+		_, err = j.dial(interrupted)
+		return j, err
+	}
+	w := &waxwing{options: t.Client, pattern: prefix + "*"}
+	w.options.BatchBytes, w.options.DisableCompression, w.options.Name = o.BatchBytes, o.DisableCompression,
+		"waxwing bench"
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, j.close(ctx))
 		}
 	}()
-	if j.admin, err = j.dial(interrupted); err != nil {
+	if w.client, err = client.Dial(interrupted, w.options); err != nil {
 		return nil, err
 	}
+	j.broker, j.admin, j.clients = w, w.client, []Conn{w}
 	for i := range o.Topics {
 		name := fmt.Sprint(prefix, i)
 		if _, err := j.admin.Topics().Create(interrupted, name,
@@ -64,10 +72,8 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 const topicPrefix = "bench."
 
 // dial opens a connection.
-func (j *job) dial(ctx context.Context) (*client.Client, error) {
-	o := j.target.Client
-	o.BatchBytes, o.DisableCompression, o.Name = j.o.BatchBytes, j.o.DisableCompression, "waxwing bench"
-	c, err := client.Dial(ctx, o)
+func (j *job) dial(ctx context.Context) (Conn, error) {
+	c, err := j.broker.Dial(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +82,7 @@ func (j *job) dial(ctx context.Context) (*client.Client, error) {
 }
 
 // dialMany opens several connections.
-func (j *job) dialMany(ctx context.Context, n int) (list []*client.Client, err error) {
+func (j *job) dialMany(ctx context.Context, n int) (list []Conn, err error) {
 	for range n {
 		c, err := j.dial(ctx)
 		if err != nil {
@@ -154,7 +160,7 @@ func (j *job) acknowledged() []uint64 {
 
 // readBack reads everything again and verifies it.
 func (j *job) readBack(ctx context.Context, acknowledged []uint64) (Verification, error) {
-	_, _, v, err := j.readAll(ctx, j.admin, acknowledged)
+	_, _, v, err := j.readAll(ctx, j.clients[0], acknowledged)
 	return v, err
 }
 
@@ -163,6 +169,9 @@ func (j *job) close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx),
 		closeTimeout+time.Duration(len(j.topics))*deleteTimeout)
 	defer cancel()
+	if j.admin == nil { // the other broker is thrown away
+		j.groups, j.topics = nil, nil
+	}
 	var errs []error
 	for _, name := range j.groups {
 		if err := j.admin.Groups().Delete(ctx, name); err != nil {

@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"sync"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/client"
 )
 
 // publisher is one publishing connection. In a phase only publishLoop publishes, and each stream has a collectLoop that
 // waits for the acknowledgements in order.
 type publisher struct {
-	conn     *client.Client
+	conn     Conn
 	run      uint64
 	streams  []*stream
 	payloads *payloadSource
@@ -36,7 +34,7 @@ type stream struct {
 
 // inFlight is a record that is not acknowledged yet.
 type inFlight struct {
-	future *client.Future
+	future Future
 	due    time.Time
 	marker bool
 }
@@ -100,14 +98,14 @@ func (p *publisher) acquireSlot(ctx context.Context, t *pacer) bool {
 func (p *publisher) send(ctx context.Context, t *pacer, s *stream, due time.Time, kind uint8) {
 	st := stamp{run: p.run, stream: s.id, kind: kind, number: s.next, due: int64(due.Sub(t.epoch))}
 	s.next++
-	f := p.conn.PublishAsync(ctx, s.topic, client.Record{Body: p.payloads.next(&st)}, client.ToPartition(s.partition))
+	f := p.conn.Publish(ctx, s.topic, s.partition, p.payloads.next(&st))
 	s.flying <- inFlight{f, due, kind == kindMarker} // collectLoop receives until the channel is closed
 }
 
 // collectLoop waits for the acknowledgements of a stream, and returns the first error.
 func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) (first error) {
 	for f := range s.flying {
-		_, err := f.future.Wait(ctx)
+		err := f.future.Wait(ctx)
 		if err == nil {
 			s.acked++
 			if p.gap != nil {

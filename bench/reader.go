@@ -7,15 +7,13 @@ import (
 	"io"
 	"sync/atomic"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/client"
 )
 
 // reader verifies the records of one subscription or of one group. For a subscription, readLoop owns the verifier until
 // it has ended; for a group, groupWorkload.mu guards it.
 type reader struct {
-	sub      *client.Subscription // nil = of a group
-	stop     func() error         // closes the subscription or the members
+	sub      Subscription // nil = of a group
+	stop     func() error // closes the subscription or the members
 	epoch    time.Time
 	verifier *verifier
 	recorder *recorder // from the due time to the arrival; nil = not measured
@@ -28,16 +26,13 @@ type reader struct {
 	err     error // valid once ended is closed
 }
 
-// openReader subscribes to the topics of a pattern. With toEnd it reads everything acknowledged so far, on any node,
-// and ends.
-func openReader(ctx context.Context, c *client.Client, pattern string, toEnd bool, v *verifier,
-	epoch time.Time) (*reader, error) {
-	sub, err := c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{pattern}, From: client.Earliest(),
-		StopAtEnd: toEnd})
+// openReader subscribes to the topics of the run.
+func (j *job) openReader(ctx context.Context, c Conn, toEnd bool) (*reader, error) {
+	sub, err := c.Subscribe(ctx, toEnd)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
-	r := newReader(v, epoch)
+	r := newReader(newVerifier(j.run, j.streams), j.epoch)
 	r.sub, r.stop = sub, sub.Close
 	return r, nil
 }
@@ -50,15 +45,15 @@ func newReader(v *verifier, epoch time.Time) *reader {
 func (r *reader) readLoop(ctx context.Context) {
 	defer close(r.ended)
 	for {
-		m, err := r.sub.Next(ctx)
+		body, err := r.sub.Next(ctx)
 		switch {
-		case errors.Is(err, io.EOF), errors.Is(err, client.ErrClosed):
+		case errors.Is(err, io.EOF):
 			return
 		case err != nil:
 			r.err = fmt.Errorf("read: %w", err)
 			return
 		}
-		if r.check(m, false) {
+		if r.check(body, false) {
 			r.notify(r.verifier.markers)
 		}
 	}
@@ -74,8 +69,8 @@ func (r *reader) notify(n uint64) {
 }
 
 // check verifies a record and reports whether it is a marker. again = the broker has marked it as redelivered.
-func (r *reader) check(m *client.Message, again bool) (marker bool) {
-	s, ok := r.verifier.check(m.Body, again)
+func (r *reader) check(body []byte, again bool) (marker bool) {
+	s, ok := r.verifier.check(body, again)
 	if !ok {
 		return false
 	}
@@ -87,7 +82,7 @@ func (r *reader) check(m *client.Message, again bool) (marker bool) {
 		r.recorder.record(at - time.Duration(s.due))
 	}
 	r.got.Add(1)
-	r.bytes.Add(uint64(len(m.Body)))
+	r.bytes.Add(uint64(len(body)))
 	r.last.Store(int64(at))
 	return false
 }

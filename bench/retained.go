@@ -6,8 +6,6 @@ import (
 	"errors"
 	"sync"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/client"
 )
 
 // Default amount of data for readers: retainedRecords records or retainedBytes bytes of payload, whichever is less.
@@ -48,7 +46,7 @@ func (j *job) retain(ctx, interrupted context.Context, readers int) (*retainedRu
 // retainedRun reads records that were published before.
 type retainedRun struct {
 	*job
-	conns    []*client.Client // of the readers, or of the members of a group
+	conns    []Conn // of the readers, or of the members of a group
 	verified Verification
 }
 
@@ -95,7 +93,7 @@ func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) 
 	began := time.Now()
 	acknowledged := r.acknowledged()
 	var mu sync.Mutex // guards sum and r.verified
-	errs := inParallel(r.conns, func(_ int, c *client.Client) error {
+	errs := inParallel(r.conns, func(_ int, c Conn) error {
 		for {
 			n, size, v, err := r.readAll(ctx, c, acknowledged)
 			mu.Lock()
@@ -113,9 +111,9 @@ func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) 
 }
 
 // readAll reads and verifies everything once.
-func (j *job) readAll(ctx context.Context, c *client.Client, acknowledged []uint64) (records, bytes uint64,
+func (j *job) readAll(ctx context.Context, c Conn, acknowledged []uint64) (records, bytes uint64,
 	v Verification, err error) {
-	reader, err := openReader(ctx, c, j.pattern, true, newVerifier(j.run, j.streams), j.epoch)
+	reader, err := j.openReader(ctx, c, true)
 	if err != nil {
 		return 0, 0, v, err
 	}

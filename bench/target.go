@@ -2,9 +2,14 @@ package bench
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
 // Target is what a bench measures.
@@ -16,6 +21,9 @@ type Target struct {
 	SameMachine bool           // the brokers run on this machine
 	OneProcess  bool           // the broker runs in this process
 	Notes       []string       // how the brokers differ from the defaults
+	// Other is measured instead of Waxwing; nil = Client counts. It has one empty topic with one partition, whatever
+	// name a run gives it, and serves one run of Pub, Sub, E2E, Latency, Fanout or Group.
+	Other Broker
 	// StartBaseline starts handshake.ServeBaseline with a broker's certificate in its own process; nil = there is no
 	// such certificate.
 	StartBaseline func(context.Context) (addr string, usage func(context.Context) (Usage, error), stop func() error,
@@ -48,4 +56,28 @@ type Usage struct {
 	Resident uint64 // current bytes of memory, including mapped files
 	Peak     uint64 // highest value of Resident; 0 = not known
 	Private  uint64 // current bytes without pages of files, which the kernel can drop; 0 = not known
+}
+
+// ProcessUsage reads the usage of a process on this machine from /proc.
+func ProcessUsage(pid int) (u Usage, err error) {
+	if u.CPU, err = launch.CPUTime(pid); err != nil {
+		return u, err
+	}
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return u, err
+	}
+	for line := range strings.Lines(string(status)) {
+		key, value, _ := strings.Cut(line, ":")
+		kib, _ := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(value), " kB"), 10, 64)
+		switch key {
+		case "VmHWM":
+			u.Peak = kib << 10
+		case "VmRSS":
+			u.Resident = kib << 10
+		case "RssAnon":
+			u.Private = kib << 10
+		}
+	}
+	return u, nil
 }

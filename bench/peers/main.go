@@ -1,6 +1,6 @@
-// Command peers runs the same jobs against Waxwing and against other brokers, in turn, on this machine, and prints one
-// table. All use mutual TLS, and each row says how durable an acknowledgement is. It is a module of its own, so that no
-// other broker's client becomes a dependency of Waxwing.
+// Command peers runs scenarios of package bench against Waxwing and against other brokers, in turn, on this machine,
+// and compares the results. All use mutual TLS, and each result says how durable an acknowledgement is. It is a module
+// of its own, so that no other broker's client becomes a dependency of Waxwing.
 //
 //	go run . -rounds 5
 //
@@ -9,6 +9,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -20,6 +21,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/bench"
 )
 
 func main() {
@@ -42,8 +45,8 @@ func exit(err error) {
 // settings are the flags.
 type settings struct {
 	rounds  int
-	records int
-	slow    int
+	records uint64
+	slow    uint64
 	steady  time.Duration
 	size    int
 	systems string
@@ -55,11 +58,11 @@ type settings struct {
 func (s *settings) parse(args []string, stderr io.Writer) error {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(stderr)
-	f.IntVar(&s.rounds, "rounds", 3, "how often each system does each job; the table has medians")
-	f.IntVar(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
-	f.IntVar(&s.slow, "slow", 2_000, "records of the job that sends one at a time")
+	f.IntVar(&s.rounds, "rounds", 3, "how often each system does each job; the tables have medians")
+	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
+	f.Uint64Var(&s.slow, "slow", 2_000, "records of the job that sends one at a time")
 	f.DurationVar(&s.steady, "steady", 5*time.Second, "how long 1,000 records a second are published and read")
-	f.IntVar(&s.size, "size", 256, "bytes of a record's body, at least 16; random")
+	f.IntVar(&s.size, "size", 256, "bytes of a record's body, at least 40; random")
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
@@ -68,9 +71,8 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if s.size < 16 || s.rounds < 1 || s.records < 8 || s.slow < 1 || f.NArg() > 0 {
-		return errors.New("-size is at least 16, -rounds and -slow at least 1, -records at least 8; there are no arguments " +
-			"besides flags")
+	if s.rounds < 1 || s.records < 8 || s.slow < 1 || f.NArg() > 0 {
+		return errors.New("-rounds and -slow are at least 1, -records at least 8; there are no arguments besides flags")
 	}
 	return nil
 }
@@ -94,7 +96,7 @@ func choose[T fmt.Stringer](flagName, text string, all []T) (chosen []T, _ error
 	return chosen, nil
 }
 
-// run starts every system once, lets them do the jobs in turn, and prints the table.
+// run lets the systems do the jobs in turn, and prints the tables.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
 	var s settings
 	if err := s.parse(args, stderr); err != nil {
@@ -126,42 +128,78 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 			return err
 		}
 	}
-	t := newTable(&s, chosen, jobs, missing)
+	results := make([][]*bench.Result, len(chosen)) // by system and job
 	for round := range s.rounds {
-		for _, j := range jobs {
-			for _, k := range chosen {
+		for n, j := range jobs {
+			for i, k := range chosen {
 				fmt.Fprintf(stderr, "round %d of %d: %s on %s\n", round+1, s.rounds, j.name, k.name)
 				r, err := s.once(ctx, dir, k, j)
 				if err != nil {
 					return fmt.Errorf("%s on %s: %w", j.name, k.name, err)
 				}
-				t.add(k, j, r)
+				if round == 0 {
+					results[i] = append(results[i], r)
+				} else {
+					results[i][n].Runs = append(results[i][n].Runs, r.Runs...)
+				}
 			}
 		}
 	}
-	return t.print(stdout)
+	defer fmt.Fprintln(stdout, strings.Join(missing, "\n"))
+	return write(stdout, results)
+}
+
+// write prints each result, and then compares the main figures of the first system with those of each other one.
+func write(w io.Writer, results [][]*bench.Result) error {
+	for _, r := range slices.Concat(results...) {
+		if err := r.WriteTable(w); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+	for _, other := range results[1:] {
+		figures := slices.DeleteFunc(bench.Compare(results[0], other), func(c bench.Comparison) bool {
+			return c.Unit != "messages/s" && !slices.Contains([]string{"server CPU", "deliver p50", "deliver p99"}, c.Figure)
+		})
+		if err := bench.WriteComparison(w, results[0], other, figures); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+	return nil
 }
 
 // once runs a job on fresh servers, which are gone afterwards: no system pays for another's data or background work.
-func (s *settings) once(ctx context.Context, dir string, k kind, j job) (r result, err error) {
+func (s *settings) once(ctx context.Context, dir string, k kind, j job) (_ *bench.Result, err error) {
 	at, err := os.MkdirTemp(dir, k.name+"-")
 	if err != nil {
-		return result{}, err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(at)) }()
 	var running servers
 	defer running.stop()
 	if err := running.prepare(at, k.nodes); err != nil {
-		return result{}, err
+		return nil, err
 	}
 	starting, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	sys, err := k.start(starting, s, &running)
 	if err != nil {
-		return result{}, err
+		return nil, err
 	}
-	before := running.cpu()
-	r, err = j.runOn(ctx, s, sys)
-	r.cpu = (running.cpu() - before).Seconds()
-	return r, err
+	r, err := bench.Run(ctx, &bench.Target{Name: k.name, Client: sys.client, Other: sys.other, Nodes: running.measured(),
+		Own: true, SameMachine: true}, j.options(s))
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		return nil, err
+	}
+	r.Runs[0].Rows[0].Name, r.Conditions.Durability = j.name, k.durability
+	if sys.other != nil {
+		state, err := running.handshake(ctx)
+		if err != nil {
+			return nil, err
+		}
+		r.Conditions.Broker = sys.version
+		r.Conditions.SetTLS(state)
+	}
+	return r, nil
 }

@@ -27,7 +27,8 @@ func runPeers(t *testing.T, args ...string) (table, log string, err error) {
 	return stdout.String(), stderr.String(), err
 }
 
-// TestEveryJob runs every job on one node of each system: each row names what an acknowledgement means.
+// TestEveryJob runs every job on one node of each system: each result is verified, and names what an acknowledgement
+// means.
 func TestEveryJob(t *testing.T) {
 	systems := []string{"waxwing-1", "nats-1"}
 	if _, err := exec.LookPath("redis-server"); err == nil {
@@ -41,26 +42,38 @@ func TestEveryJob(t *testing.T) {
 	}
 	for _, j := range allJobs {
 		for _, name := range systems {
-			chosen, err := choose("-systems", name, kinds)
-			if err != nil {
-				t.Fatal(err)
+			if !hasResult(t, table, j.name, name) {
+				t.Errorf("no result %q of %s with its durability in\n%s", j.name, name, table)
 			}
-			if !hasRow(table, j.name, name, chosen[0].durability) {
-				t.Errorf("no row %q of %s with its durability in\n%s", j.name, name, table)
-			}
+		}
+		if n := strings.Count(table, "  "+j.name+"  "); n < len(systems)-1 {
+			t.Errorf("%d lines compare %q", n, j.name)
 		}
 	}
 }
 
-func hasRow(table string, cells ...string) bool {
-	for line := range strings.Lines(table) {
-		rest, ok := line, true
-		for _, c := range cells {
-			if ok {
-				_, rest, ok = strings.Cut(rest, c+"  ")
-			}
-		}
-		if ok {
+// TestThreeNodes also has the fast batches of NATS, and two rounds.
+func TestThreeNodes(t *testing.T) {
+	systems, jobs := []string{"waxwing-3", "nats-3-fast"}, []job{allJobs[0], allJobs[6]}
+	table, log, err := runPeers(t, "-rounds", "2", "-systems", strings.Join(systems, ","), "-jobs",
+		strings.Join(names(jobs), ","))
+	if err != nil {
+		t.Fatalf("%v\n%s", err, log)
+	}
+	if got := strings.Count(table, "medians of 2 runs"); got != len(systems)*len(jobs) {
+		t.Errorf("%d results have both rounds in\n%s", got, table)
+	}
+}
+
+func hasResult(t *testing.T, table, job, system string) bool {
+	t.Helper()
+	chosen, err := choose("-systems", system, kinds)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for result := range strings.SplitSeq(table, "\ntarget ") {
+		if strings.HasPrefix(strings.TrimSpace(result), system+",") && strings.Contains(result, chosen[0].durability) &&
+			strings.Contains(result, "\n"+job+"\n") && strings.Contains(result, " records came ") {
 			return true
 		}
 	}
@@ -83,7 +96,7 @@ func TestWithoutRedis(t *testing.T) {
 			t.Errorf("nothing says that redis-1 is missing:\n%s", text)
 		}
 	}
-	if !hasRow(table, "one at a time", "waxwing-1", "fsynced on 1 node") {
+	if !hasResult(t, table, "one at a time", "waxwing-1") {
 		t.Errorf("the other system has no row:\n%s", table)
 	}
 	if _, _, err := runPeers(t, "-waxwing", binary, "-systems", "redis-1"); err == nil ||

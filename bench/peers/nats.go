@@ -1,39 +1,53 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
+	"math"
 	"os"
+	"strings"
+	"sync"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/jetstreamext"
 
+	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// asyncPending is how many records a connection of NATS keeps in flight: as many of 256 bytes as Waxwing's client does
-// with its 64 batches. 512 made NATS a third slower.
-const asyncPending = 16384
+const (
+	streamName = "peers" // the one stream of a run: its servers are fresh
+	subject    = streamName
+	readMax    = 4096 // records that a subscriber asks for at once
+)
 
 // natsServers is one nats-server process, or three: this program again, which embeds it.
 type natsServers struct {
 	*servers
-	fast bool
+	fast   bool
+	leader launch.Node // of the stream
+	admin  *natsConn   // ends with the servers
 }
 
 func natsKind(always, fast bool) func(context.Context, *settings, *servers) (system, error) {
 	return func(ctx context.Context, _ *settings, s *servers) (system, error) {
-		n := &natsServers{s, fast}
+		n := &natsServers{servers: s, fast: fast}
 		for _, node := range s.nodes {
 			if err := n.start(node, always); err != nil {
-				return nil, err
+				return system{}, err
 			}
 		}
-		return n, n.await(ctx)
+		if err := n.await(ctx); err != nil {
+			return system{}, err
+		}
+		return system{other: n, version: "NATS " + server.VERSION}, n.createStream(ctx)
 	}
 }
 
@@ -78,213 +92,235 @@ func retry(ctx context.Context, step func() error) (err error) {
 
 func (n *natsServers) connect(node launch.Node) (*nats.Conn, error) {
 	return nats.Connect("tls://"+node.Client, nats.ClientCert(n.client.Cert, n.client.Key), nats.RootCAs(n.client.CA),
-		nats.DontRandomize(), nats.IgnoreDiscoveredServers(), nats.TLSHandshakeFirst())
+		nats.DontRandomize(), nats.IgnoreDiscoveredServers(), nats.TLSHandshakeFirst(), nats.NoReconnect())
 }
 
-// topic makes a stream of one subject.
-func (n *natsServers) topic(ctx context.Context, name string) error {
-	return retry(ctx, func() error { // a cluster needs its meta leader first
-		c, err := n.dialAt(n.nodes[0], name)
-		if err != nil {
+// createStream creates the stream, and finds the server that leads it.
+func (n *natsServers) createStream(ctx context.Context) error {
+	n.leader = n.nodes[0]
+	return retry(ctx, func() (err error) { // a cluster needs its meta leader first
+		if n.admin, err = n.dial(); err != nil {
 			return err
 		}
-		defer c.close()
-		_, err = c.js.CreateStream(ctx, jetstream.StreamConfig{Name: name, Subjects: []string{name},
-			Storage: jetstream.FileStorage, Replicas: len(n.nodes), AllowBatchPublish: n.fast})
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // until then it may not answer
+		defer cancel()
+		stream, err := n.admin.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: streamName,
+			Subjects: []string{subject}, Storage: jetstream.FileStorage, Replicas: len(n.nodes), AllowBatchPublish: n.fast})
+		if err == nil {
+			at := stream.CachedInfo().Cluster
+			for _, node := range n.nodes {
+				if len(n.nodes) == 1 || at != nil && at.Leader == node.ID {
+					n.leader = node
+					return nil
+				}
+			}
+			err = errors.New("the stream has no leader yet")
+		}
+		n.admin.c.Close()
 		return err
 	})
 }
 
-// dial connects to the server that leads the stream.
-func (n *natsServers) dial(ctx context.Context, topic string) (c conn, err error) {
-	err = retry(ctx, func() error {
-		leader, err := n.leader(ctx, topic)
-		if err != nil {
-			return err
-		}
-		c, err = n.dialAt(leader, topic)
-		return err
-	})
-	return c, err
-}
+func (n *natsServers) Dial(context.Context) (bench.Conn, error) { return n.dial() }
 
-func (n *natsServers) leader(ctx context.Context, topic string) (none launch.Node, _ error) {
-	if len(n.nodes) == 1 {
-		return n.nodes[0], nil
-	}
-	c, err := n.dialAt(n.nodes[0], topic)
-	if err != nil {
-		return none, err
-	}
-	defer c.close()
-	stream, err := c.js.Stream(ctx, topic)
-	if err != nil {
-		return none, err
-	}
-	for _, node := range n.nodes {
-		if at := stream.CachedInfo().Cluster; at != nil && at.Leader == node.ID {
-			return node, nil
-		}
-	}
-	return none, errors.New("the stream has no leader yet")
-}
-
-func (n *natsServers) dialAt(node launch.Node, topic string) (*natsConn, error) {
-	c, err := n.connect(node)
+func (n *natsServers) dial() (*natsConn, error) {
+	c, err := n.connect(n.leader)
 	if err != nil {
 		return nil, err
 	}
-	js, err := jetstream.New(c, jetstream.WithPublishAsyncMaxPending(asyncPending),
+	// The bench limits what is in flight, and adds a marker.
+	js, err := jetstream.New(c, jetstream.WithPublishAsyncMaxPending(2*inFlight),
 		jetstream.WithPublishAsyncTimeout(startWait))
 	if err != nil {
 		c.Close()
 		return nil, err
 	}
-	return &natsConn{c: c, js: js, topic: topic, fast: n.fast}, nil
+	conn := &natsConn{c: c, js: js}
+	if n.fast {
+		conn.fast.send = conn.sendFast
+	}
+	return conn, nil
+}
+
+// CreateGroup makes a durable pull consumer, the NATS equivalent of a consumer group, with as many copies of its state
+// as the stream has.
+func (n *natsServers) CreateGroup(ctx context.Context, name string) error {
+	_, err := n.admin.js.CreateConsumer(ctx, streamName, jetstream.ConsumerConfig{Durable: durable(name),
+		DeliverPolicy: jetstream.DeliverAllPolicy, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1})
+	return err
+}
+
+// durable returns the name of a group's consumer, which cannot have dots.
+func durable(group string) string { return strings.ReplaceAll(group, ".", "-") }
+
+func (n *natsServers) Pause(ctx context.Context, group string, _ bool) (uint64, error) {
+	return n.admin.unsettled(ctx, group)
 }
 
 type natsConn struct {
-	c     *nats.Conn
-	js    jetstream.JetStream
-	topic string
-	fast  bool
-
-	batch   jetstreamext.FastPublisher // under way
-	last    []byte                     // of batch, kept back for its commit
-	pending []jetstream.PubAckFuture
+	c    *nats.Conn
+	js   jetstream.JetStream
+	fast pipeline // used if it can send
 }
 
-func (c *natsConn) publish(ctx context.Context, body []byte) error {
-	_, err := c.js.Publish(ctx, c.topic, body)
-	return err
-}
-
-func (c *natsConn) send(ctx context.Context, body []byte) error {
-	if c.fast {
-		return c.sendFast(body)
-	}
-	// by default it gives up when the window stays full for 0.2 s
-	f, err := c.js.PublishAsync(c.topic, body, jetstream.WithStallWait(time.Minute))
-	if err != nil {
-		return err
-	}
-	if c.pending = append(c.pending, f); len(c.pending) >= 4*asyncPending {
-		return c.settle(ctx, len(c.pending)/2)
-	}
-	return nil
-}
-
-// settle checks the oldest n acknowledgements.
-func (c *natsConn) settle(ctx context.Context, n int) error {
-	for _, f := range c.pending[:n] {
-		select {
-		case <-f.Ok():
-		case err := <-f.Err():
-			return err
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	c.pending = append(c.pending[:0], c.pending[n:]...)
-	return nil
-}
-
-func (c *natsConn) sendFast(body []byte) (err error) {
-	if c.batch == nil {
-		if c.batch, err = jetstreamext.NewFastPublisher(c.js,
-			jetstreamext.FastPublishFlowControl{AckTimeout: startWait}); err != nil {
-			return err
-		}
-	}
-	if c.last != nil {
-		if _, err := c.batch.Add(c.topic, c.last); err != nil {
-			return err
-		}
-	}
-	c.last = body
-	return nil
-}
-
-func (c *natsConn) flush(ctx context.Context) error {
-	if c.batch != nil {
-		_, err := c.batch.Commit(ctx, c.topic, c.last)
-		c.batch, c.last = nil, nil
-		return err
-	}
-	return c.settle(ctx, len(c.pending))
-}
-
-// read takes an ordered consumer: nothing is acknowledged.
-func (c *natsConn) read(ctx context.Context, n int, ready chan<- struct{}, each func([]byte)) error {
-	consumer, err := c.js.OrderedConsumer(ctx, c.topic,
-		jetstream.OrderedConsumerConfig{DeliverPolicy: jetstream.DeliverAllPolicy})
-	if err != nil {
-		return err
-	}
-	messages, err := consumer.Messages(jetstream.PullMaxMessages(4096))
-	if err != nil {
-		return err
-	}
-	defer messages.Stop()
-	stop := context.AfterFunc(ctx, messages.Stop)
-	defer stop()
-	if ready != nil {
-		close(ready)
-	}
-	for ; n > 0; n-- {
-		m, err := messages.Next()
-		if err != nil {
-			return err
-		}
-		each(m.Data())
-	}
-	return nil
-}
-
-// group makes a durable pull consumer, the NATS equivalent of a consumer group, with as many copies of its state as the
-// stream has.
-func (c *natsConn) group(ctx context.Context) error {
-	_, err := c.js.CreateConsumer(ctx, c.topic,
-		jetstream.ConsumerConfig{Durable: groupName, DeliverPolicy: jetstream.DeliverAllPolicy,
-			AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1})
-	return err
-}
-
-// share sends acknowledgements without waiting: they have no answer.
-func (c *natsConn) share(ctx context.Context, each func([]byte)) error {
-	group, err := c.js.Consumer(ctx, c.topic, groupName)
-	if err != nil {
-		return unlessOver(ctx, err)
-	}
-	messages, err := group.Messages(jetstream.PullMaxMessages(sharedWindow))
-	if err != nil {
-		return unlessOver(ctx, err)
-	}
-	defer messages.Stop()
-	stop := context.AfterFunc(ctx, messages.Stop)
-	defer stop()
-	for {
-		m, err := messages.Next()
-		if errors.Is(err, jetstream.ErrMsgIteratorClosed) {
-			return c.c.Flush()
-		}
-		if err != nil {
-			return err
-		}
-		each(m.Data())
-		if err := m.Ack(); err != nil {
-			return err
-		}
-	}
-}
-
-func (c *natsConn) unsettled(ctx context.Context) (int, error) {
-	group, err := c.js.Consumer(ctx, c.topic, groupName)
+func (c *natsConn) unsettled(ctx context.Context, group string) (uint64, error) {
+	consumer, err := c.js.Consumer(ctx, streamName, durable(group))
 	if err != nil {
 		return 0, err
 	}
-	info := group.CachedInfo()
-	return int(info.NumPending) + info.NumAckPending, nil
+	info := consumer.CachedInfo()
+	return info.NumPending + uint64(info.NumAckPending), nil
 }
 
-func (c *natsConn) close() { c.c.Close() }
+func (c *natsConn) Publish(ctx context.Context, topic string, partition uint32, body []byte) bench.Future {
+	if c.fast.send != nil {
+		return c.fast.Publish(ctx, topic, partition, body)
+	}
+	f, err := c.js.PublishAsync(subject, bytes.Clone(body))
+	return &natsFuture{f, err}
+}
+
+type natsFuture struct {
+	future jetstream.PubAckFuture
+	err    error // it was not sent
+}
+
+func (f *natsFuture) Wait(ctx context.Context) error {
+	if f.err != nil {
+		return f.err
+	}
+	select {
+	case <-f.future.Ok():
+		return nil
+	case err := <-f.future.Err():
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// sendFast sends several records as one fast batch.
+func (c *natsConn) sendFast(ctx context.Context, bodies [][]byte) error {
+	last := len(bodies) - 1
+	if last == 0 {
+		_, err := c.js.Publish(ctx, subject, bodies[0])
+		return err
+	}
+	batch, err := jetstreamext.NewFastPublisher(c.js, jetstreamext.FastPublishFlowControl{AckTimeout: startWait})
+	if err != nil {
+		return err
+	}
+	for _, body := range bodies[:last] {
+		if _, err := batch.Add(subject, body); err != nil {
+			return err
+		}
+	}
+	_, err = batch.Commit(ctx, subject, bodies[last])
+	return err
+}
+
+// Subscribe takes an ordered consumer: nothing is acknowledged.
+func (c *natsConn) Subscribe(ctx context.Context, toEnd bool) (bench.Subscription, error) {
+	consumer, err := c.js.OrderedConsumer(ctx, streamName,
+		jetstream.OrderedConsumerConfig{DeliverPolicy: jetstream.DeliverAllPolicy})
+	if err != nil {
+		return nil, err
+	}
+	r := &natsReader{left: math.MaxUint64}
+	if toEnd {
+		r.left = consumer.CachedInfo().NumPending
+	}
+	r.pull(consumer, readMax)
+	return r, nil
+}
+
+// natsReader pulls the records of a consumer, from the first call of next on.
+type natsReader struct {
+	messages func() (jetstream.MessagesContext, error)
+	left     uint64
+}
+
+func (r *natsReader) pull(consumer jetstream.Consumer, most int) {
+	r.messages = sync.OnceValues(func() (jetstream.MessagesContext, error) {
+		return consumer.Messages(jetstream.PullMaxMessages(most))
+	})
+}
+
+func (r *natsReader) next() (jetstream.Msg, error) {
+	messages, err := r.messages()
+	if err != nil {
+		return nil, err
+	}
+	m, err := messages.Next()
+	if errors.Is(err, jetstream.ErrMsgIteratorClosed) {
+		return nil, io.EOF
+	}
+	return m, err
+}
+
+func (r *natsReader) Next(context.Context) ([]byte, error) {
+	if r.left == 0 {
+		return nil, io.EOF
+	}
+	r.left--
+	m, err := r.next()
+	if err != nil {
+		return nil, err
+	}
+	return m.Data(), nil
+}
+
+func (r *natsReader) Close() error {
+	messages, err := r.messages()
+	if err == nil {
+		messages.Stop()
+	}
+	return err
+}
+
+func (c *natsConn) Join(ctx context.Context, group string, hold int) (bench.Member, error) {
+	consumer, err := c.js.Consumer(ctx, streamName, durable(group))
+	if err != nil {
+		return nil, err
+	}
+	m := &natsMember{conn: c, group: group}
+	m.pull(consumer, hold)
+	return m, nil
+}
+
+type natsMember struct {
+	natsReader
+	conn    *natsConn
+	group   string
+	fetched jetstream.Msg
+}
+
+func (m *natsMember) Fetch(_ context.Context, list []bench.Delivery) (_ []bench.Delivery, err error) {
+	if m.fetched, err = m.next(); err != nil {
+		return nil, err
+	}
+	meta, err := m.fetched.Metadata()
+	if err != nil {
+		return nil, err
+	}
+	return append(list, bench.Delivery{Body: m.fetched.Data(), Again: meta.NumDelivered > 1}), nil
+}
+
+func (m *natsMember) Ack(context.Context) error { return m.fetched.Ack() }
+
+// Flush asks until nothing is left, because acknowledgements have no answer.
+func (m *natsMember) Flush(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	for {
+		if left, err := m.conn.unsettled(ctx, m.group); err != nil || left == 0 {
+			return err
+		}
+	}
+}
+
+func (c *natsConn) Close(context.Context) error {
+	c.c.Close()
+	c.fast.sending.Wait()
+	return nil
+}

@@ -1,24 +1,27 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"os/exec"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
-// redisPipeline is how many XADDs a connection sends at once, and how many may wait meanwhile: together as many as NATS
-// has in flight.
-const redisPipeline = asyncPending / 2
-
-// redisServer is one redis-server of this machine, with a stream for each topic.
-type redisServer struct{ *servers }
+// redisServer is one redis-server of this machine.
+type redisServer struct {
+	*servers
+	admin *redis.Client // the first connection of the run
+}
 
 // needRedis says whether there is a redis-server.
 func needRedis() error {
@@ -32,7 +35,7 @@ func needRedis() error {
 func startRedis(ctx context.Context, _ *settings, s *servers) (system, error) {
 	node := s.nodes[0]
 	if err := s.site.IssueNode(node); err != nil {
-		return nil, err
+		return system{}, err
 	}
 	f := s.site.FilesOf(node.ID)
 	args := []string{"--bind", "127.0.0.1", "--port", "0", "--tls-port", fmt.Sprint(port(node.Client)),
@@ -41,17 +44,21 @@ func startRedis(ctx context.Context, _ *settings, s *servers) (system, error) {
 		"--tls-protocols", "TLSv1.3",
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"}
 	if err := s.spawn(launch.Options{Binary: "redis-server", Args: args}); err != nil {
-		return nil, err
+		return system{}, err
 	}
-	r := &redisServer{s}
-	return r, retry(ctx, func() error {
+	r := &redisServer{servers: s}
+	sys := system{other: r}
+	err := retry(ctx, func() error {
 		c, err := r.connect()
 		if err != nil {
 			return err
 		}
 		defer c.Close()
-		return c.Ping(ctx).Err()
+		info := c.InfoMap(ctx, "server")
+		sys.version = "Redis " + info.Item("Server", "redis_version")
+		return info.Err()
 	})
+	return sys, err
 }
 
 func (r *redisServer) connect() (*redis.Client, error) {
@@ -63,129 +70,137 @@ func (r *redisServer) connect() (*redis.Client, error) {
 		ReadTimeout: startWait}), nil
 }
 
-// topic does nothing: the first XADD creates the stream.
-func (r *redisServer) topic(context.Context, string) error { return nil }
-
-func (r *redisServer) dial(ctx context.Context, topic string) (conn, error) {
-	c, err := r.connect()
-	if err != nil {
+func (r *redisServer) Dial(ctx context.Context) (_ bench.Conn, err error) {
+	c := new(redisConn)
+	if c.c, err = r.connect(); err != nil {
 		return nil, err
 	}
-	conn := &redisConn{c: c, topic: topic, queue: make(chan []byte, redisPipeline)}
-	conn.loop.Go(conn.sendLoop)
-	return conn, c.Ping(ctx).Err()
+	c.send, r.admin = c.add, cmp.Or(r.admin, c.c)
+	return c, c.c.Ping(ctx).Err()
 }
 
-type redisConn struct {
-	c     *redis.Client
-	topic string
-
-	queue chan []byte // for sendLoop; closed by close
-	loop  sync.WaitGroup
-	sent  sync.WaitGroup // records that have no answer yet
-	err   error          // of sendLoop, valid while sent is zero
+func (r *redisServer) CreateGroup(ctx context.Context, name string) error {
+	return r.admin.XGroupCreateMkStream(ctx, streamName, name, "0").Err()
 }
 
-func (c *redisConn) publish(ctx context.Context, body []byte) error {
-	return c.c.XAdd(ctx, c.add(body)).Err()
-}
-
-func (c *redisConn) add(body []byte) *redis.XAddArgs {
-	return &redis.XAddArgs{Stream: c.topic, Values: []any{"b", body}}
-}
-
-func (c *redisConn) send(ctx context.Context, body []byte) error {
-	c.sent.Add(1)
-	select {
-	case c.queue <- body:
-		return nil
-	case <-ctx.Done():
-		c.sent.Done()
-		return context.Cause(ctx)
-	}
-}
-
-// sendLoop sends what is queued in one pipeline, and what has come meanwhile in the next: no record waits for others to
-// come.
-func (c *redisConn) sendLoop() {
-	for body := range c.queue {
-		p := c.c.Pipeline()
-		p.XAdd(context.Background(), c.add(body))
-		for range min(len(c.queue), redisPipeline-1) {
-			p.XAdd(context.Background(), c.add(<-c.queue))
-		}
-		n := p.Len()
-		if c.err == nil {
-			_, c.err = p.Exec(context.Background())
-		}
-		c.sent.Add(-n)
-	}
-}
-
-func (c *redisConn) flush(context.Context) error {
-	c.sent.Wait()
-	return c.err
-}
-
-func (c *redisConn) read(ctx context.Context, n int, ready chan<- struct{}, each func([]byte)) error {
-	if ready != nil {
-		close(ready)
-	}
-	for last := "0"; n > 0; {
-		got, err := c.c.XRead(ctx, &redis.XReadArgs{Streams: []string{c.topic, last}, Count: 4096,
-			Block: startWait / 2}).Result()
-		if err != nil {
-			return err
-		}
-		for _, m := range got[0].Messages {
-			body, _ := m.Values["b"].(string)
-			each([]byte(body))
-			if last = m.ID; n > 0 {
-				n--
-			}
-		}
-	}
-	return nil
-}
-
-func (c *redisConn) group(ctx context.Context) error {
-	return c.c.XGroupCreateMkStream(ctx, c.topic, groupName, "0").Err()
-}
-
-func (c *redisConn) share(ctx context.Context, each func([]byte)) error {
-	member := fmt.Sprintf("%p", c)
-	for ctx.Err() == nil {
-		got, err := c.c.XReadGroup(ctx, &redis.XReadGroupArgs{Group: groupName, Consumer: member,
-			Streams: []string{c.topic, ">"}, Count: sharedWindow, Block: 10 * time.Millisecond}).Result()
-		if errors.Is(err, redis.Nil) {
-			continue
-		}
-		if err != nil {
-			return unlessOver(ctx, err)
-		}
-		var ids []string
-		for _, m := range got[0].Messages {
-			body, _ := m.Values["b"].(string)
-			each([]byte(body))
-			ids = append(ids, m.ID)
-		}
-		if err := c.c.XAck(context.WithoutCancel(ctx), c.topic, groupName, ids...).Err(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *redisConn) unsettled(ctx context.Context) (int, error) {
-	groups, err := c.c.XInfoGroups(ctx, c.topic).Result()
+func (r *redisServer) Pause(ctx context.Context, _ string, _ bool) (uint64, error) {
+	groups, err := r.admin.XInfoGroups(ctx, streamName).Result()
 	if err != nil || len(groups) != 1 {
 		return 0, fmt.Errorf("%d groups: %w", len(groups), err)
 	}
-	return int(groups[0].Pending + groups[0].Lag), nil
+	return uint64(groups[0].Pending + groups[0].Lag), nil
 }
 
-func (c *redisConn) close() {
-	close(c.queue)
-	c.loop.Wait()
-	c.c.Close()
+type redisConn struct {
+	pipeline
+	c *redis.Client
 }
+
+// add sends records as one pipeline. The first XADD creates the stream.
+func (c *redisConn) add(ctx context.Context, bodies [][]byte) error {
+	p := c.c.Pipeline()
+	for _, body := range bodies {
+		p.XAdd(ctx, &redis.XAddArgs{Stream: streamName, Values: []any{"b", body}})
+	}
+	_, err := p.Exec(ctx)
+	return err
+}
+
+func (c *redisConn) Close(context.Context) error {
+	defer c.sending.Wait()
+	return c.c.Close()
+}
+
+// redisBlock is how long a read waits before its reader checks whether it was closed.
+const redisBlock = 10 * time.Millisecond
+
+// redisReader is what a subscription and a member share.
+type redisReader struct {
+	c      *redis.Client
+	closed atomic.Bool
+	got    []redis.XMessage
+}
+
+// fill repeats a read until it has records.
+func (r *redisReader) fill(read func() *redis.XStreamSliceCmd) error {
+	for !r.closed.Load() {
+		streams, err := read().Result()
+		if err == nil {
+			r.got = streams[0].Messages
+		}
+		if !errors.Is(err, redis.Nil) {
+			return err
+		}
+	}
+	return io.EOF
+}
+
+func (r *redisReader) Close() error {
+	r.closed.Store(true)
+	return nil
+}
+
+func bodyOf(m redis.XMessage) []byte {
+	body, _ := m.Values["b"].(string)
+	return []byte(body)
+}
+
+func (c *redisConn) Subscribe(ctx context.Context, toEnd bool) (_ bench.Subscription, err error) {
+	s := &redisSubscription{redisReader: redisReader{c: c.c}, last: "0", left: math.MaxInt64}
+	if toEnd {
+		s.left, err = c.c.XLen(ctx, streamName).Result()
+	}
+	return s, err
+}
+
+type redisSubscription struct {
+	redisReader
+	last string // id
+	left int64
+}
+
+func (s *redisSubscription) Next(ctx context.Context) ([]byte, error) {
+	if s.left == 0 {
+		return nil, io.EOF
+	}
+	if len(s.got) == 0 {
+		args := &redis.XReadArgs{Streams: []string{streamName, s.last}, Count: readMax, Block: redisBlock}
+		if err := s.fill(func() *redis.XStreamSliceCmd { return s.c.XRead(ctx, args) }); err != nil {
+			return nil, err
+		}
+	}
+	m := s.got[0]
+	s.got, s.last, s.left = s.got[1:], m.ID, s.left-1
+	return bodyOf(m), nil
+}
+
+func (c *redisConn) Join(_ context.Context, group string, hold int) (bench.Member, error) {
+	return &redisMember{redisReader{c: c.c}, redis.XReadGroupArgs{Group: group, Consumer: fmt.Sprintf("%p", c),
+		Streams: []string{streamName, ">"}, Count: int64(hold), Block: redisBlock}}, nil
+}
+
+type redisMember struct {
+	redisReader
+	args redis.XReadGroupArgs
+}
+
+func (m *redisMember) Fetch(ctx context.Context, list []bench.Delivery) ([]bench.Delivery, error) {
+	if err := m.fill(func() *redis.XStreamSliceCmd { return m.c.XReadGroup(ctx, &m.args) }); err != nil {
+		return nil, err
+	}
+	for _, got := range m.got {
+		list = append(list, bench.Delivery{Body: bodyOf(got)})
+	}
+	return list, nil
+}
+
+func (m *redisMember) Ack(ctx context.Context) error {
+	var ids []string
+	for _, got := range m.got {
+		ids = append(ids, got.ID)
+	}
+	return m.c.XAck(ctx, streamName, m.args.Group, ids...).Err()
+}
+
+// Flush has nothing to wait for: Ack has the answer.
+func (m *redisMember) Flush(context.Context) error { return nil }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
+	"crypto/tls"
 	"net/netip"
-	"time"
 
+	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
@@ -40,13 +42,27 @@ func (s *servers) spawn(o launch.Options) error {
 	return err
 }
 
-// cpu is the processor time that the servers have used.
-func (s *servers) cpu() (sum time.Duration) {
-	for _, p := range s.processes {
-		used, _ := launch.CPUTime(p.PID()) // the job reports a server that has ended
-		sum += used
+// measured returns the processes as nodes of a bench.
+func (s *servers) measured() (list []bench.Node) {
+	for i, p := range s.processes {
+		list = append(list, bench.Node{ID: s.nodes[i].ID,
+			Usage: func(context.Context) (bench.Usage, error) { return bench.ProcessUsage(p.PID()) }})
 	}
-	return sum
+	return list
+}
+
+// handshake returns the TLS settings that a client gets from the first server.
+func (s *servers) handshake(ctx context.Context) (state tls.ConnectionState, _ error) {
+	config, err := s.client.PlainTLS()
+	if err != nil {
+		return state, err
+	}
+	c, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", s.nodes[0].Client)
+	if err != nil {
+		return state, err
+	}
+	defer c.Close()
+	return c.(*tls.Conn).ConnectionState(), nil
 }
 
 func (s *servers) stop() {

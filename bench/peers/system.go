@@ -4,42 +4,16 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+
+	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/client"
 )
 
 // system is a running broker or cluster.
-type system interface {
-	// topic makes a log of its own for a job; it returns when records can be published to it.
-	topic(ctx context.Context, name string) error
-
-	// dial connects to the node that leads a topic.
-	dial(ctx context.Context, topic string) (conn, error)
-}
-
-// conn is one client connection. One goroutine uses it.
-type conn interface {
-	// publish sends a record and waits until it is acknowledged.
-	publish(ctx context.Context, body []byte) error
-
-	// send sends a record without waiting, as far as the client's own limit allows; flush waits until all are
-	// acknowledged.
-	send(ctx context.Context, body []byte) error
-	flush(ctx context.Context) error
-
-	// read delivers the first n records, and then those to come, in order. ready is closed when the subscription is
-	// open.
-	read(ctx context.Context, n int, ready chan<- struct{}, each func(body []byte)) error
-
-	// group makes the topic's one group, which begins with the first record.
-	group(ctx context.Context) error
-
-	// share makes the connection a member of the group. each sees a record before it is acknowledged. When ctx ends,
-	// share sends the pending acknowledgements and returns nil.
-	share(ctx context.Context, each func(body []byte)) error
-
-	// unsettled asks the broker how many records the group has not acknowledged.
-	unsettled(ctx context.Context) (int, error)
-
-	close()
+type system struct {
+	other   bench.Broker   // nil = Waxwing
+	client  client.Options // of Waxwing
+	version string         // of another broker
 }
 
 // kind is a system that can be started.

@@ -43,7 +43,7 @@ func startBaseline(a *cli.App, files *dev.Files, node string) func(context.Conte
 		if err != nil {
 			return "", nil, nil, err
 		}
-		usage := func(context.Context) (bench.Usage, error) { return processUsage(p.PID()) }
+		usage := func(context.Context) (bench.Usage, error) { return bench.ProcessUsage(p.PID()) }
 		return p.Ready.Client, usage, func() error { p.Kill(); return nil }, nil
 	}
 }

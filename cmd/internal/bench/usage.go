@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"runtime"
 	"strconv"
 	"strings"
@@ -128,29 +127,5 @@ func usageOf(pid int, m *metrics) func(context.Context) (bench.Usage, error) {
 	if runtime.GOOS != "linux" {
 		return m.usage
 	}
-	return func(context.Context) (bench.Usage, error) { return processUsage(pid) }
-}
-
-// processUsage reads /proc.
-func processUsage(pid int) (u bench.Usage, err error) {
-	if u.CPU, err = launch.CPUTime(pid); err != nil {
-		return u, err
-	}
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return u, err
-	}
-	for line := range strings.Lines(string(status)) {
-		key, value, _ := strings.Cut(line, ":")
-		kib, _ := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(value), " kB"), 10, 64)
-		switch key {
-		case "VmHWM":
-			u.Peak = kib << 10
-		case "VmRSS":
-			u.Resident = kib << 10
-		case "RssAnon":
-			u.Private = kib << 10
-		}
-	}
-	return u, nil
+	return func(context.Context) (bench.Usage, error) { return bench.ProcessUsage(pid) }
 }
