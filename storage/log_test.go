@@ -201,6 +201,36 @@ func TestDamage(t *testing.T) {
 	}
 }
 
+// TestOnlyTheDamagedBatchIsRefused damages each batch of a value in turn, and reads and finds all the others.
+func TestOnlyTheDamagedBatchIsRefused(t *testing.T) {
+	const batches = 7
+	l := open(t, storage.Options{TailBytes: 1})
+	raw := fill(t, l, 1, batches, 100)
+	flush(t, l)
+	for bad := range batches {
+		value := bytes.Join(raw, nil)
+		value[len(bytes.Join(raw[:bad+1], nil))-1] ^= 1
+		if err := l.SetValue(1, 0, value); err != nil {
+			t.Fatal(err)
+		}
+		for i := range batches {
+			want := raw[i:]
+			if i <= bad {
+				want = raw[i:bad]
+			}
+			got, _, _, err := l.Read(1, topic.Offset(2*i), 1<<20, nil)
+			if !bytes.Equal(got, bytes.Join(want, nil)) || errors.Is(err, storage.ErrCorrupt) != (i == bad) {
+				t.Errorf("batch %d is damaged, read of %d: %d bytes, %v; want %d batches", bad, i, len(got), err, len(want))
+			}
+			unknown := i == bad || i == bad+1 // the damaged batch may have this time
+			at, err := l.OffsetAt(1, int64(i))
+			if errors.Is(err, storage.ErrCorrupt) != unknown || !unknown && at != topic.Offset(2*i) {
+				t.Errorf("batch %d is damaged, time of %d: offset %d, %v", bad, i, at, err)
+			}
+		}
+	}
+}
+
 // TestGapAfterGoodValue reads up to a gap, and then gets an error: nothing is skipped.
 func TestGapAfterGoodValue(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})

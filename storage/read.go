@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -13,8 +14,8 @@ import (
 
 // Read appends stored batches to dst, starting with the one that contains offset from. It returns about maxBytes, but
 // at least one batch if there is one. next is the offset after the last batch, and records is the number of offsets in
-// them. At the end of the partition, Read returns no batches and no error. Errors wrap ErrTrimmed, ErrRange, ErrCorrupt
-// or ErrClosed.
+// them. At the end of the partition, Read returns no batches and no error. It stops before a damaged batch, and fails
+// only if that contains from. Errors wrap ErrTrimmed, ErrRange, ErrCorrupt or ErrClosed.
 func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []byte) (out []byte, next topic.Offset,
 	records uint32, err error) {
 	p := l.part(id)
@@ -28,7 +29,7 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 	}
 	if !hot {
 		l.metrics.cold()
-		return l.readCold(p, from, maxBytes, dst)
+		return l.readCold(id, from, maxBytes, dst)
 	}
 	next = from
 	for i := range bs {
@@ -39,25 +40,29 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 }
 
 // readCold reads from the segment that contains the offset.
-func (l *Log) readCold(p *part, from topic.Offset, maxBytes int, dst []byte) (out []byte, next topic.Offset,
-	records uint32, err error) {
-	s, db, extent, err := l.enter(p.id, from)
+func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, dst []byte) (out []byte,
+	next topic.Offset, records uint32, err error) {
+	s, db, extent, err := l.enter(id, from)
 	if err != nil {
 		return dst, from, 0, err
 	}
 	defer s.leave()
-	r := coldRead{part: p.id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst),
+	r := coldRead{part: id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst),
 		publishers: s.publishers()}
 	err = guarded(s.markCorrupt, func() error {
 		txn := db.NewTransactionAt(timestamp, false)
 		defer txn.Discard()
 		return r.run(txn)
 	})
-	if err != nil {
-		return dst, from, 0, fmt.Errorf("read partition %d at %d, in segment %s: %w", p.id, r.next, s.name(),
-			l.noteDamage(s, err))
+	if err = cmp.Or(r.damage, err); err != nil {
+		err = fmt.Errorf("read partition %d at %d, in segment %s: %w", id, r.next, s.name(), l.noteDamage(s, err))
+		if r.records == 0 { // else the next read reports it
+			return dst, from, 0, err
+		}
 	}
-	s.readSome(len(r.out) - r.start)
+	if maxBytes > 0 { // else it is a step of a search, and no reason to read ahead
+		s.readSome(len(r.out) - r.start)
+	}
 	return r.out, r.next, r.records, nil
 }
 
@@ -105,6 +110,7 @@ type coldRead struct {
 	next     topic.Offset
 	records  uint32
 	full     bool
+	damage   error // of the last batch that could not be parsed
 
 	publishers batch.Publishers // of the segment
 	batch      batch.Batch
@@ -126,9 +132,6 @@ func (r *coldRead) run(txn *badger.Txn) error {
 		}
 		item, err = txn.Get(key(r.part, r.next))
 	}
-	if errors.Is(err, badger.ErrKeyNotFound) && r.records > 0 {
-		return nil // return what was found; the next read reports the missing record
-	}
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return fmt.Errorf("%w: no value contains this offset", ErrCorrupt)
 	}
@@ -143,10 +146,12 @@ func (r *coldRead) collect(value []byte) error {
 	readAhead(value)
 	for b := &r.batch; len(value) > 0; {
 		rest, err := r.publishers.Parse(value, b)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrCorrupt, err)
+		if value = rest; err != nil {
+			if r.damage = fmt.Errorf("%w: %w", ErrCorrupt, err); r.records > 0 {
+				return r.damage
+			}
+			continue // from may be in a later batch; docs/decisions/0420 says why only the length leads there
 		}
-		value = rest
 		if b.End() <= r.from {
 			continue
 		}
@@ -159,6 +164,9 @@ func (r *coldRead) collect(value []byte) error {
 		}
 		r.out = append(r.out, b.Raw...)
 		r.next, r.records = b.End(), r.records+b.Count
+		if r.full = len(r.out)-r.start >= r.maxBytes; r.full {
+			return nil
+		}
 	}
 	return nil
 }

@@ -1,10 +1,8 @@
 package storage
 
 import (
-	"fmt"
+	"errors"
 	"sort"
-
-	"github.com/dgraph-io/badger/v4"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -40,8 +38,7 @@ func (p *part) searchTail(timeMs int64) (low, first topic.Offset, found bool) {
 // searchCold returns the first batch in [low, behind) that was appended at or after timeMs, or behind.
 func (l *Log) searchCold(id topic.PartitionID, low, behind topic.Offset, timeMs int64) (topic.Offset, error) {
 	for low < behind {
-		middle := low + (behind-low)/2
-		b, err := l.batchAt(id, middle)
+		b, err := l.batchBetween(id, low, behind)
 		if err != nil {
 			return 0, err
 		}
@@ -54,40 +51,20 @@ func (l *Log) searchCold(id topic.PartitionID, low, behind topic.Offset, timeMs 
 	return behind, nil
 }
 
-// batchAt reads the header of the batch that contains offset from its segment.
-func (l *Log) batchAt(id topic.PartitionID, offset topic.Offset) (m batch.Meta, err error) {
-	s, db, _, err := l.enter(id, offset)
-	if err != nil {
-		return m, err
-	}
-	defer s.leave()
-	err = s.view(db, func(txn *badger.Txn) error {
-		item, err := find(txn, id, offset)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrCorrupt, err)
+// batchBetween reads the batch in the middle of [low, behind). If that is damaged, it tries others towards both ends.
+func (l *Log) batchBetween(id topic.PartitionID, low, behind topic.Offset) (b batch.Batch, err error) {
+	for step := (behind - low) / 2; ; step /= 2 {
+		for _, at := range [...]topic.Offset{low + step, behind - 1 - step} {
+			var raw []byte
+			if raw, _, _, err = l.readCold(id, at, 0, nil); err == nil {
+				_, err = batch.Parse(raw, &b)
+			}
+			if !errors.Is(err, ErrCorrupt) {
+				return b, err
+			}
 		}
-		return item.Value(func(value []byte) (err error) { m, err = s.batchIn(value, id, offset); return err })
-	})
-	if err != nil {
-		return m, fmt.Errorf("read partition %d at %d, in segment %s: %w", id, offset, s.name(), l.noteDamage(s, err))
-	}
-	return m, nil
-}
-
-// batchIn returns the batch in a value that contains offset.
-func (s *segment) batchIn(value []byte, id topic.PartitionID, offset topic.Offset) (batch.Meta, error) {
-	var b batch.Batch
-	for publishers := s.publishers(); ; {
-		rest, err := publishers.Parse(value, &b)
-		if err != nil {
-			return batch.Meta{}, fmt.Errorf("%w: %w", ErrCorrupt, err)
+		if step == 0 {
+			return b, err
 		}
-		if b.Partition != id || b.BaseOffset > offset {
-			return batch.Meta{}, fmt.Errorf("%w: batch of partition %d at %d", ErrCorrupt, b.Partition, b.BaseOffset)
-		}
-		if b.End() > offset {
-			return b.Meta, nil
-		}
-		value = rest
 	}
 }

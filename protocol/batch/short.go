@@ -109,13 +109,19 @@ func skipToPublisher(c *codec.Cursor) {
 	c.SkipInts(fieldsBeforePublisher)
 }
 
-// Parse is the function Parse for a batch that may be short. The slices in out are valid until it is used again.
+// Parse is the function Parse for a batch that may be short. The slices in out are valid until it is used again. After
+// an error, rest is what follows according to the length of the batch, or empty if that is impossible.
 func (p Publishers) Parse(b []byte, out *Batch) (rest []byte, err error) {
-	if !isShort(b) {
-		return Parse(b, out)
+	if isShort(b) {
+		if out.restored, rest, err = p.restoreOne(out.restored[:0], b); err == nil {
+			_, err = Parse(out.restored, out)
+		}
+		return rest, err
 	}
-	if out.restored, rest, err = p.restoreOne(out.restored[:0], b); err == nil {
-		_, err = Parse(out.restored, out)
+	if rest, err = Parse(b, out); err != nil {
+		if size, _ := sizeOf(b); size > 0 {
+			rest = b[size:]
+		}
 	}
 	return rest, err
 }
