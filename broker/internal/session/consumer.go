@@ -1,7 +1,6 @@
 package session
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -13,7 +12,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -24,17 +22,12 @@ import (
 // It registers with the coordinator of its group, wherever that is, and registers again when the coordinator moves.
 // Its loop is one goroutine.
 type consumer struct {
-	c           *Caller
-	sub         uint64
+	stream
 	group       topic.Name
-	id          state.GroupID
+	groupID     state.GroupID
 	name        lease.Member
 	window      int
-	resets      uint64 // the group's reset count when this member joined
-	ctx         context.Context
-	cancel      context.CancelCauseFunc
-	wake        chan struct{} // cap 1
-	done        chan struct{} // closed when the loop has ended
+	resets      uint64        // the group's reset count when this member joined
 	settleSlots chan struct{} // one per SETTLE without an answer
 
 	emit func(*protocol.Leased) // gets the records, which are valid until it returns
@@ -80,25 +73,22 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 	if len(m.Held) > 0 && m.Resets != g.Resets {
 		return nil, errHeldBeforeReset
 	}
-	k := newConsumer(c, m.Sub, name, m.Window)
-	k.id, k.resets, k.name, k.emit = g.ID, g.Resets, m.Member, k.push
+	k := newConsumer(name, m.Window)
+	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, m.Member, k.push
 	until := time.Now().Add(g.Spec.AckWait)
 	for _, h := range m.Held {
 		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
 	}
-	if fail := c.AddStream(k.sub, k); fail != nil {
+	if fail := k.open(c, m.Sub, k); fail != nil {
 		return nil, fail
 	}
 	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
-	c.work.Go(k.loop)
+	k.start(k.loop)
 	return nil, nil
 }
 
-func newConsumer(c *Caller, sub uint64, name topic.Name, window uint32) *consumer {
-	k := &consumer{c: c, sub: sub, group: name, window: int(window),
-		wake: make(chan struct{}, 1), done: make(chan struct{}), settleSlots: make(chan struct{}, settlesMax)}
-	k.ctx, k.cancel = context.WithCancelCause(c.ctx)
-	return k
+func newConsumer(name topic.Name, window uint32) *consumer {
+	return &consumer{group: name, window: int(window), settleSlots: make(chan struct{}, settlesMax)}
 }
 
 func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
@@ -117,39 +107,20 @@ func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
 var errHeldBeforeReset = request.Rejected(protocol.CodeConflict,
 	"the group was reset after these records were delivered; discard them, and register again")
 
-// Signal implements Stream.
-func (k *consumer) Signal() { tick.Wake(k.wake) }
-
 // Unsubscribe implements Stream.
 func (k *consumer) Unsubscribe(m *protocol.Unsubscribe) {
 	if m.HasHeld {
 		k.clientLeaves(m.Held)
 	}
-	k.cancel(errUnsubscribed)
-	<-k.done
+	k.stream.Unsubscribe(m)
 }
 
 // loop sends leased records until the membership or its connection ends.
 func (k *consumer) loop() {
-	defer close(k.done)
-	defer k.c.RemoveStream(k.sub, k)
 	defer k.close()
-	defer k.cancel(errUnsubscribed)
-	defer k.c.Node.Replica.WatchCommits()()
-	for {
-		if fail := k.runOnce(); fail != nil {
-			if fail.Code() != protocol.CodeConflict { // else the member has come back over another connection
-				k.c.Node.Metrics.Failed(fail)
-				k.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: k.sub, Code: fail.Code(),
-					Text: fail.Text()}, 0)
-			}
-			return
-		}
-		select {
-		case <-k.wake:
-		case <-k.ctx.Done():
-			return
-		}
+	// After a conflict the member has come back over another connection.
+	if fail := k.repeat(k.runOnce); fail != nil && fail.Code() != protocol.CodeConflict {
+		k.report(fail)
 	}
 }
 
@@ -159,7 +130,7 @@ func (k *consumer) runOnce() *request.Error {
 		return fail
 	}
 	k.sendSettlements()
-	for k.ctx.Err() == nil && !k.full && k.c.Node.Authority.Valid() && k.c.hasRoom() {
+	for !k.full && k.mayDeliver() {
 		if fail := k.c.MayConsume(k.group); fail != nil {
 			return fail
 		}
@@ -278,7 +249,7 @@ func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Range) {
 // compaction has removed, are settled instead.
 func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	var expired []protocol.Settlement
-	m := protocol.Leased{Sub: k.sub, Topic: string(part.Topic), Partition: part.Index,
+	m := protocol.Leased{Sub: k.id, Topic: string(part.Topic), Partition: part.Index,
 		Incarnation: uint64(part.Incarnation), ID: uint64(part.ID),
 		Attempt: g.Attempt, TimeMs: b.TimeMs, Publisher: b.Publisher, SPKI: b.SPKI[:], PolicyVer: b.PolicyVersion,
 		Resets:    k.resets,
@@ -297,7 +268,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	var r batch.Record
 	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
 	now := k.c.Node.Replica.LogTimeMs()
-	known, _ := k.c.Node.Replica.View().Cursor(k.id, part.ID)
+	known, _ := k.c.Node.Replica.View().Cursor(k.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
 	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
 		at = min(removed.NextOut(at), g.Offset)

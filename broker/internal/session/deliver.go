@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// start queues SUBSCRIBED, the answer to a request, and then starts the loop.
-func (s *subscription) start(id uint64) {
+// answer queues SUBSCRIBED.
+func (s *subscription) answer(id uint64) {
 	c := s.c
 	answer := &protocol.Subscribed{}
 	for key, cur := range s.cursors {
@@ -28,40 +28,28 @@ func (s *subscription) start(id uint64) {
 			Value: p.Incarnation, Code: protocol.CodeRecreated, Text: "the topic was deleted"}, 0)
 	}
 	s.staleCursors = nil
-	c.work.Go(s.loop)
 }
 
 // loop delivers until the subscription or its connection ends.
 func (s *subscription) loop() {
-	defer s.c.Node.Replica.WatchCommits()()
-	defer close(s.done)
-	defer s.c.Node.Metrics.Subscriptions.Dec()
-	defer s.c.RemoveStream(s.id, s)
-	defer func() {
-		s.cancelWaiters()
-		s.c.Account.unfollow(len(s.cursors))
-	}()
 	for _, cur := range s.cursors {
 		s.await(cur)
 	}
-	for {
-		if fail := s.runOnce(); fail != nil {
-			s.close(fail)
-			return
-		}
-		select {
-		case <-s.wake:
-		case <-s.ctx.Done():
-			return
-		}
+	if fail := s.repeat(s.runOnce); fail != nil {
+		s.report(fail)
 	}
+	for _, cur := range s.cursors {
+		s.c.Node.Store.RemoveWaiter(&cur.waiter)
+	}
+	s.c.Account.unfollow(len(s.cursors))
+	s.c.Node.Metrics.Subscriptions.Dec()
 }
 
 // runOnce applies changes of policy and topics, and delivers records as long as the outbox has space. A client that
 // does not read gets neither records nor events. The rights are checked against the current policy before each
 // delivery.
 func (s *subscription) runOnce() *request.Error {
-	for s.ctx.Err() == nil && s.c.Node.Authority.Valid() && s.c.hasRoom() {
+	for s.mayDeliver() {
 		fail := s.refresh()
 		if fail != nil {
 			return fail
@@ -85,18 +73,6 @@ func (s *subscription) await(cur *cursor) {
 	if !s.c.Node.Store.AddWaiter(&cur.waiter) {
 		s.enqueue(cur)
 	}
-}
-
-func (s *subscription) cancelWaiters() {
-	for _, cur := range s.cursors {
-		s.c.Node.Store.RemoveWaiter(&cur.waiter)
-	}
-}
-
-// close tells the client that the subscription ended, and why.
-func (s *subscription) close(fail *request.Error) {
-	s.c.Node.Metrics.Failed(fail)
-	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text()}, 0)
 }
 
 // partOverheadBytes is the most that a part of a DELIVER takes besides its topic's name and its batches.

@@ -68,10 +68,9 @@ type FetchEncoder interface {
 // fetching is a Fetch while it runs. It is a Stream, so that it learns of a new policy and of room in the budget.
 type fetching struct {
 	*Fetch
-	c         *Caller
-	wake      chan struct{} // cap 1
-	confirmed bool          // this node has tried to catch up since the fetch began
-	behind    bool          // and has failed
+	stream
+	confirmed bool // this node has tried to catch up since the fetch began
+	behind    bool // and has failed
 
 	// Of the current attempt.
 	policy  *policy.Policy
@@ -82,16 +81,13 @@ type fetching struct {
 	names   batch.Names
 }
 
-// Signal implements Stream.
-func (f *fetching) Signal() { tick.Wake(f.wake) }
-
 // Unsubscribe implements Stream. No client knows the number of a fetch.
 func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 
 // Run fills in the outcomes. The output counts against the identity's budget until release frees it.
 func (m *Fetch) Run(a *Access) (release func()) {
 	c := a.caller
-	f := &fetching{Fetch: m, c: c, wake: make(chan struct{}, 1)}
+	f := &fetching{Fetch: m, stream: stream{c: c}}
 	if fail := f.run(); fail != nil {
 		f.discard()
 		for i := range f.Parts {
@@ -116,12 +112,11 @@ func (f *fetching) run() *request.Error {
 		return request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
 	}
 	defer c.Account.unfollow(len(f.Parts))
-	id := rand.Uint64()
-	if fail := c.AddStream(id, f); fail != nil {
+	if fail := f.open(c, rand.Uint64(), f); fail != nil {
 		return fail
 	}
-	defer c.RemoveStream(id, f)
-	ctx, cancel := context.WithTimeout(c.ctx, min(f.Wait, fetchWaitMax))
+	defer f.release()
+	ctx, cancel := context.WithTimeout(f.ctx, min(f.Wait, fetchWaitMax))
 	defer cancel()
 	return f.poll(ctx)
 }

@@ -57,7 +57,7 @@ func (k *consumer) register() *request.Error {
 		return nil
 	}
 	k.registerAfter = time.Now().Add(group.RetryDelay)
-	g, fail := group.Current(k.c.Node.Replica.View(), k.group, k.id, k.resets)
+	g, fail := group.Current(k.c.Node.Replica.View(), k.group, k.groupID, k.resets)
 	if fail != nil { // the client must learn that its leases have ended
 		return fail
 	}

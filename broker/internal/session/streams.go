@@ -1,10 +1,12 @@
 package session
 
 import (
+	"context"
 	"maps"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -15,6 +17,79 @@ type Stream interface {
 	Signal()
 	// Unsubscribe ends the stream at the client's request, and returns once it has ended.
 	Unsubscribe(m *protocol.Unsubscribe)
+}
+
+// stream is the life cycle of a Stream that reads records. Only open derives a context from the connection's, and
+// whatever follows it ends in release, so that no request leaves anything behind.
+type stream struct {
+	c      *Caller
+	id     uint64
+	self   Stream
+	ctx    context.Context
+	cancel context.CancelFunc
+	wake   chan struct{} // cap 1
+	done   chan struct{} // closed when the work of start has ended
+}
+
+// open registers self, which contains s. Unless it fails, start or release must follow.
+func (s *stream) open(c *Caller, id uint64, self Stream) *request.Error {
+	*s = stream{c: c, id: id, self: self, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	s.ctx, s.cancel = context.WithCancel(c.ctx)
+	fail := c.AddStream(id, self)
+	if fail != nil {
+		s.cancel()
+	}
+	return fail
+}
+
+// release frees the context and the number. It may be called again.
+func (s *stream) release() {
+	s.cancel()
+	s.c.RemoveStream(s.id, s.self)
+}
+
+// start runs the work of the stream in the background, and then releases the stream.
+func (s *stream) start(work func()) {
+	s.c.work.Go(func() {
+		defer close(s.done)
+		defer s.release()
+		defer s.c.Node.Replica.WatchCommits()()
+		work()
+	})
+}
+
+// repeat calls step now and after each signal, until it fails or the stream ends.
+func (s *stream) repeat(step func() *request.Error) *request.Error {
+	for {
+		if fail := step(); fail != nil {
+			return fail
+		}
+		select {
+		case <-s.wake:
+		case <-s.ctx.Done():
+			return nil
+		}
+	}
+}
+
+// mayDeliver reports whether records may be sent now. If not, a signal follows when they may.
+func (s *stream) mayDeliver() bool {
+	return s.ctx.Err() == nil && s.c.Node.Authority.Valid() && s.c.hasRoom()
+}
+
+// report tells the client why the broker has ended the stream.
+func (s *stream) report(fail *request.Error) {
+	s.c.Node.Metrics.Failed(fail)
+	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text()}, 0)
+}
+
+// Signal implements Stream.
+func (s *stream) Signal() { tick.Wake(s.wake) }
+
+// Unsubscribe implements Stream.
+func (s *stream) Unsubscribe(*protocol.Unsubscribe) {
+	s.cancel()
+	<-s.done
 }
 
 // AddStream registers a stream under its number.

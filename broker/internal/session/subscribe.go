@@ -26,12 +26,13 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 	if !c.Account.follow(len(s.cursors)) {
 		return nil, request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
 	}
-	if fail := c.AddStream(s.id, s); fail != nil {
+	if fail := s.open(c, m.Sub, s); fail != nil {
 		c.Account.unfollow(len(s.cursors))
 		return nil, fail
 	}
 	c.Node.Metrics.Subscriptions.Inc()
-	s.start(id)
+	s.answer(id)
+	s.start(s.loop)
 	return nil, nil
 }
 

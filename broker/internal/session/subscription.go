@@ -1,8 +1,6 @@
 package session
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -11,13 +9,10 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
-
-var errUnsubscribed = errors.New("unsubscribed")
 
 // deliverBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
 const deliverBytes = 256 << 10
@@ -25,14 +20,9 @@ const deliverBytes = 256 << 10
 // subscription delivers the records of its partitions, as far as its credit goes. Its loop is one
 // goroutine; what it waits for (records, credit, room, changes) arrives as a signal.
 type subscription struct {
-	c             *Caller
-	id            uint64
+	stream
 	patterns      []topic.Pattern
 	onlyPartition int64 // only this partition of each topic, or -1
-	ctx           context.Context
-	cancel        context.CancelCauseFunc
-	wake          chan struct{} // cap 1
-	done          chan struct{} // closed when the loop has ended
 
 	// Owned by loop.
 	cursors      map[cursorKey]*cursor
@@ -70,15 +60,13 @@ type cursor struct {
 
 func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern) *subscription {
 	s := &subscription{
-		c: c, id: m.Sub, patterns: patterns, onlyPartition: -1,
-		wake: make(chan struct{}, 1), done: make(chan struct{}),
+		stream: stream{c: c}, patterns: patterns, onlyPartition: -1,
 		cursors: map[cursorKey]*cursor{},
 		bytes:   clampCredit(m.CreditBytes), records: clampCredit(m.CreditRecords),
 	}
 	if m.HasPartition {
 		s.onlyPartition = int64(m.OnlyPartition)
 	}
-	s.ctx, s.cancel = context.WithCancelCause(c.ctx)
 	return s
 }
 
@@ -234,15 +222,6 @@ func (s *subscription) enqueue(cur *cursor) {
 	}
 	s.mu.Unlock()
 	s.Signal()
-}
-
-// Signal implements Stream.
-func (s *subscription) Signal() { tick.Wake(s.wake) }
-
-// Unsubscribe implements Stream.
-func (s *subscription) Unsubscribe(*protocol.Unsubscribe) {
-	s.cancel(errUnsubscribed)
-	<-s.done
 }
 
 // grant adds credit.

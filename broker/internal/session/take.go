@@ -36,10 +36,10 @@ func (c *Caller) Take(id uint64, m *protocol.Take) error {
 		return nil
 	}
 	wait := time.Duration(m.WaitMs) * time.Millisecond
-	c.work.Go(func() {
-		defer close(t.done)
+	t.start(func() {
 		fail := t.run(wait)
-		c.Answer(id, &protocol.Taken{GroupID: uint64(t.id), Parts: t.parts}, fail)
+		t.release() // the client may use the number again once it has the answer
+		c.Answer(id, &protocol.Taken{GroupID: uint64(t.groupID), Parts: t.parts}, fail)
 		c.Account.Unsent.Sent(t.bytes)
 	})
 	return nil
@@ -65,27 +65,20 @@ func newTake(c *Caller, m *protocol.Take) (*take, *request.Error) {
 		return nil, request.Invalid("cannot wait %d ms for %d records; take 1 to %d, and wait at most %d ms",
 			m.WaitMs, m.Max, protocol.TakeMax, protocol.TakeWaitMsMax)
 	}
-	t := &take{consumer: newConsumer(c, m.Sub, name, m.Max)}
+	t := &take{consumer: newConsumer(name, m.Max)}
 	t.emit = t.add
 	rand.Read(t.name[:])
-	if fail := c.AddStream(t.sub, t); fail != nil {
-		t.cancel(fail)
-		return nil, fail
-	}
-	return t, nil
+	return t, t.open(c, m.Sub, t)
 }
 
 // run leaves the records for the answer in parts. Other records that it was leased do not count as delivered.
 func (t *take) run(wait time.Duration) *request.Error {
-	defer t.c.RemoveStream(t.sub, t)
 	defer t.close()
-	defer t.cancel(errUnsubscribed)
-	defer t.c.Node.Replica.WatchCommits()()
 	g, fail := findGroup(t.c, t.group)
 	if fail != nil {
 		return fail
 	}
-	t.id, t.resets = g.ID, g.Resets
+	t.groupID, t.resets = g.ID, g.Resets
 	if fail := t.collect(wait); fail != nil || len(t.parts) == 0 {
 		return fail
 	}
