@@ -119,5 +119,8 @@ func (s *Subscription) awaitOpen(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.running { // if it has ended since, Next returns its records before the error
+		return nil
+	}
 	return s.err
 }
