@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -71,6 +72,9 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 	if err != nil {
 		l.options.Logger.Error("records of a group cannot be read", "group", l.name, "partition", r.Partition, "offset",
 			r.Offset, "error", err)
+		if errors.Is(err, storage.ErrCorrupt) {
+			l.reportDamage(r.Partition)
+		}
 		return time.Now().Add(lookaheadRetry)
 	}
 	l.mu.Lock()
@@ -82,6 +86,21 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 		a.buf = nil
 	}
 	return time.Time{}
+}
+
+// reportDamage ends the members that wait for a damaged partition and hold no records.
+func (l *coordinator) reportDamage(id topic.PartitionID) {
+	view := l.options.Replica.View()
+	part, _ := view.Partition(id)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for name, m := range l.members {
+		if may := l.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && l.table.Held(name) == 0 {
+			delete(l.members, name)
+			l.table.Leave(name)
+			m.Receiver.Ended(request.Corrupt(part.Topic))
+		}
+	}
 }
 
 // skipRemoved skips in one step a long run of offsets from r on whose records compaction has removed, if there is one.

@@ -28,7 +28,7 @@ type deadLetterPage struct {
 	node    *session.Node
 	view    *state.View
 	group   *state.Group
-	subject *policy.Subject
+	reader  session.Reader
 	records group.RecordReader
 
 	answer *protocol.DeadRecords
@@ -51,11 +51,11 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	if fail := c.After(view.Applied()); fail != nil { // a record is known before it is readable
 		return nil, fail
 	}
-	p := &deadLetterPage{node: c.Node, view: view, group: g, subject: c.Subject(),
+	p := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
 		records: group.RecordReader{Log: c.Node.Store},
 		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies}
 	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
-		if pattern, err := topic.ParsePattern(text); err != nil || !p.subject.DecidePattern(policy.Consume, pattern).Allow {
+		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
 			p.answer.Hidden = true
 		}
 	}
@@ -67,11 +67,14 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		case uint64(id) == m.ID:
 			from = topic.Offset(m.Offset)
 		}
-		if more, err := p.partition(id, from); err != nil {
-			return nil, request.From(c.Node.Logger, err)
+		if more, fail := p.partition(id, from); fail != nil {
+			return nil, fail
 		} else if more {
 			break
 		}
+	}
+	if !p.reader.InForce() {
+		return nil, request.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
 	}
 	return p.answer, nil
 }
@@ -87,14 +90,14 @@ func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
 }
 
 // partition adds a partition's dead records, and reports whether the page is full.
-func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, err error) {
+func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, fail *request.Error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
 	deadLetters := part.Topic == p.group.Spec.DeadLetterTopic()
 	switch {
 	case !deadLetters && cur.ParkedCount() == 0:
 		return false, nil
-	case !p.subject.Decide(policy.Consume, part.Topic).Allow:
+	case !p.reader.May(part.Topic):
 		return false, nil
 	case deadLetters:
 		return p.addDeadLetters(&part, cur, max(from, cur.AckFloor))
@@ -109,7 +112,7 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 		} else if errors.Is(err, group.ErrCompacted) {
 			b = new(batch.Batch) // it is listed, so that it can be purged
 		} else if err != nil {
-			return false, err
+			return p.refuse(id, at, p.node.ReadError(id, at, err))
 		}
 		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, ID: uint64(id), Offset: int64(at),
 			Attempts: parked.Count, TimeMs: parked.AtMs, Reason: parked.Reason,
@@ -120,29 +123,29 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 
 // addDeadLetters adds the group's own dead letters of a partition.
 func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor,
-	from topic.Offset) (full bool, err error) {
-	var buf []byte
+	from topic.Offset) (full bool, fail *request.Error) {
+	var buf, rest []byte
 	for seen := 0; from < part.Next; {
 		if seen > deadScanBytes {
 			return p.stop(part.ID, from), nil
 		}
-		buf, _, _, err = p.node.Store.Read(part.ID, from, deadReadBytes, buf[:0])
-		if errors.Is(err, storage.ErrTrimmed) || len(buf) == 0 {
+		buf = buf[:0]
+		rest, _, fail = p.reader.Read(part.ID, from, deadReadBytes, &buf)
+		if fail != nil && fail.Code() != protocol.CodeTrimmed {
+			return p.refuse(part.ID, from, fail)
+		} else if len(rest) == 0 {
 			return false, nil // trimmed just now: the next request sees it
-		} else if err != nil {
-			return false, err
 		}
-		seen += len(buf)
-		for rest := buf; len(rest) > 0; {
+		for seen += len(rest); len(rest) > 0; {
 			var b batch.Batch
-			if rest, err = batch.Parse(rest, &b); err != nil {
-				return false, err
+			if rest, fail = p.reader.Parse(rest, &b); fail != nil {
+				return false, fail
 			}
 			if from = b.BaseOffset; p.full() {
 				return p.stop(part.ID, from), nil
 			}
 			if from = b.End(); group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
-				!cur.Settled(b.BaseOffset) {
+				!cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
 				p.addDeadLetter(part, &b)
 			}
 		}
@@ -150,12 +153,8 @@ func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor
 	return false, nil
 }
 
-// addDeadLetter adds a dead letter, if the client may see where it comes from.
 func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 	o := b.Origin
-	if !p.subject.Decide(policy.Consume, topic.Name(o.Topic)).Allow {
-		return
-	}
 	r := &protocol.DeadRecord{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), Attempts: o.Count,
 		TimeMs: b.TimeMs, Reason: o.Reason, PublishedMs: o.TimeMs,
 		Publisher: o.Publisher, SPKI: slices.Clone(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
@@ -188,6 +187,14 @@ func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
 
 func (p *deadLetterPage) full() bool {
 	return len(p.answer.Records) >= p.most || p.bytes >= deadBodiesMax
+}
+
+// refuse ends the page before a record that cannot be read. Only a page that begins there fails.
+func (p *deadLetterPage) refuse(id topic.PartitionID, at topic.Offset, fail *request.Error) (bool, *request.Error) {
+	if len(p.answer.Records) > 0 {
+		return p.stop(id, at), nil
+	}
+	return false, fail
 }
 
 // stop says where the next page begins.

@@ -217,6 +217,12 @@ func LimitReached(key string, most int) *Error {
 			"raise the limit", key, most)}
 }
 
+// Corrupt returns the error for a read of damaged records.
+func Corrupt(name topic.Name) *Error {
+	return New(protocol.CodeCorrupt, "stored records of "+string(name)+
+		" are damaged; no record was skipped; the broker's log has the location")
+}
+
 // As returns the Error in err, or nil if there is none, for example because the client disconnected.
 func As(err error) *Error {
 	fail, _ := errors.AsType[*Error](err)

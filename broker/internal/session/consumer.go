@@ -1,7 +1,6 @@
 package session
 
 import (
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // consumer is a member of a consumer group on its connection. It reads the records that it was leased and sends them.
@@ -33,6 +31,7 @@ type consumer struct {
 	emit func(*protocol.Leased) // gets the records, which are valid until it returns
 
 	// Owned by loop.
+	reader        Reader
 	full          bool      // emit accepts no more records
 	registerAfter time.Time // earliest time of the next registration
 
@@ -131,6 +130,7 @@ func (k *consumer) runOnce() *request.Error {
 	}
 	k.sendSettlements()
 	for !k.full && k.mayDeliver() {
+		k.reader = k.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
 		if fail := k.c.MayConsume(k.group); fail != nil {
 			return fail
 		}
@@ -142,7 +142,6 @@ func (k *consumer) runOnce() *request.Error {
 			registration.GiveBack(g.Range, 0)
 			return nil
 		}
-		k.c.Node.Authority.CatchUp()
 		buf := k.c.acquireBuffer(k.ctx)
 		if buf == nil {
 			k.putBack(g, registration)
@@ -193,56 +192,58 @@ func (k *consumer) ackWait() time.Duration {
 
 // deliver sends the first records of a lease, as many as one read returns, and removes them from it.
 func (k *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *request.Error {
-	giveBack := func(after time.Duration) {
-		registration.GiveBack(*g, after)
-		g.Count = 0
+	giveBack := func(count uint32, after time.Duration) {
+		first := *g
+		first.Count = min(count, g.Count)
+		g.Offset += topic.Offset(first.Count)
+		g.Count -= first.Count
+		registration.GiveBack(first, after)
 	}
 	part, ok := k.c.Node.Replica.View().Partition(g.Partition)
-	if !ok || !k.c.Subject().Decide(policy.Consume, part.Topic).Allow {
-		giveBack(group.RetryDelay)
+	if !ok || !k.reader.May(part.Topic) {
+		giveBack(g.Count, group.RetryDelay)
 		return nil
 	}
-	from := g.Offset
-	buf, next, _, err := k.c.Node.Store.Read(g.Partition, from, deliverBytes, (*buffer)[:0])
-	*buffer = buf
+	*buffer = (*buffer)[:0]
+	stored, _, fail := k.reader.Read(g.Partition, g.Offset, deliverBytes, buffer)
 	switch {
-	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will say that they are lost
-		giveBack(group.RetryDelay)
+	case !k.reader.InForce():
+		giveBack(g.Count, 0)
 		return nil
-	case err != nil:
-		return request.From(k.c.Node.Logger, err)
-	case k.c.Node.Authority.CatchUp(): // a right may have ended: look again
-		giveBack(0)
+	case fail == errTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
+		giveBack(g.Count, group.RetryDelay)
 		return nil
-	}
-	for unpacked := 0; len(buf) > 0 && g.Count > 0 && unpacked < deliverBytes; {
-		var b batch.Batch
-		if buf, err = batch.Parse(buf, &b); err != nil {
-			return request.From(k.c.Node.Logger, err)
+	case fail != nil && fail.Code() == protocol.CodeCorrupt:
+		if giveBack(1, refusedDelay); g.Count > 0 || k.busy() { // an error now would end the leases of intact records
+			return nil
 		}
-		if group.MovedFrom(&b, part.Topic) && !k.c.Subject().Decide(policy.Consume, topic.Name(b.Origin.Topic)).Allow {
-			leaveOut(registration, &b, g)
+	}
+	var b batch.Batch
+	for unpacked := 0; len(stored) > 0 && g.Count > 0 && unpacked < deliverBytes; {
+		if stored, fail = k.reader.Parse(stored, &b); fail != nil {
+			break
+		}
+		if k.reader.Hides(&b.Meta) { // another member may read it
+			giveBack(uint32(b.End()-g.Offset), refusedDelay)
 			continue
 		}
-		if err := k.c.Node.unpacked.Unpack(&b); err != nil {
-			return request.From(k.c.Node.Logger, err)
+		if fail = k.reader.unpack(&b); fail != nil {
+			break
 		}
 		unpacked += len(b.Records)
 		k.send(&part, &b, g)
 	}
-	if next <= from && g.Count > 0 { // nothing to read, although the state has it
-		giveBack(group.RetryDelay)
-	}
-	return nil
+	return fail
 }
 
-// leaveOut gives back the leased records of a batch that this member may not read. Another member may.
-func leaveOut(registration group.Registration, b *batch.Batch, g *lease.Range) {
-	hidden := *g
-	hidden.Count = min(g.Count, uint32(b.End()-g.Offset))
-	g.Offset += topic.Offset(hidden.Count)
-	g.Count -= hidden.Count
-	registration.GiveBack(hidden, time.Second)
+// refusedDelay is when a record that this member could not get is leased again.
+const refusedDelay = time.Second
+
+// busy reports whether the member has leases, sent or not.
+func (k *consumer) busy() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.leases) > 0 || k.held.Len() > 0
 }
 
 // send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
@@ -267,7 +268,6 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	records := batch.Records(b.Records)
 	var r batch.Record
 	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
-	now := k.c.Node.Replica.LogTimeMs()
 	known, _ := k.c.Node.Replica.View().Cursor(k.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
 	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
@@ -281,7 +281,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 		}
 		g.Offset++
 		g.Count--
-		if gone || b.Expired(&r, now) && !(known != nil && known.Redelivered(at)) {
+		if gone || k.reader.expired(b, &r) && !(known != nil && known.Redelivered(at)) {
 			flush()
 			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
 				Offset: int64(at), Count: 1, Attempt: g.Attempt})

@@ -1,15 +1,12 @@
 package session
 
 import (
-	"errors"
-
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // answer queues SUBSCRIBED.
@@ -99,10 +96,10 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 		if served = true; cur.removed {
 			continue
 		}
-		part, err := s.read(cur, min(most, deliverBytes-len(*buffer)), buffer)
-		if err != nil {
+		part, fail := s.read(cur, min(most, deliverBytes-len(*buffer)), buffer)
+		if fail != nil {
 			s.send(&d)
-			return true, s.readError(cur, err)
+			return true, s.onReadError(cur, fail)
 		}
 		if part.Next <= int64(cur.next) {
 			s.await(cur)
@@ -122,19 +119,22 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 }
 
 // read appends the next batches of a partition to buffer.
-func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, error) {
-	log, start := s.c.Node.Store, len(*buffer)
-	buf, next, records, err := log.Read(cur.id, cur.next, most, *buffer)
-	if err == nil && !s.c.ReadsZstd {
-		buf, next, err = s.unpack(buf, start, most, next)
+func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, *request.Error) {
+	var stored []byte
+	var next topic.Offset
+	var records uint32
+	var fail *request.Error
+	if s.c.ReadsZstd {
+		stored, next, fail = s.reader.Read(cur.id, cur.next, most, buffer)
+	} else {
+		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, most, buffer)
 	}
-	*buffer, buf = buf, buf[start:]
-	if err == nil && records > 0 {
-		buf, records, err = deliverable(s.c, s.policy, buf)
+	if fail == nil { // if nothing is left, the client still learns the next offset
+		stored, records, fail = s.reader.deliverable(stored)
 	}
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
-		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(log.NextOffset(cur.id)),
-		Records: records, Batches: buf}, err
+		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.Store.NextOffset(cur.id)),
+		Records: records, Batches: stored}, fail
 }
 
 // send sends a frame, and puts its partitions at the end of the queue. If the right to the records may have ended since
@@ -144,7 +144,7 @@ func (s *subscription) send(d *delivery) {
 		return
 	}
 	n := s.c.Node
-	if n.stillInForce(s.policy) {
+	if s.reader.InForce() {
 		m := &protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts}
 		if s.c.ReadsShort && d.cost.records > 1 {
 			shorten(m)
@@ -171,13 +171,13 @@ func shorten(m *protocol.Deliver) {
 	m.Publishers = s.Publishers
 }
 
-// readError decides what a failed read means for the subscription.
-func (s *subscription) readError(cur *cursor, err error) *request.Error {
-	switch {
-	case errors.Is(err, storage.ErrClosed):
+// onReadError returns the error of a read if it ends the subscription.
+func (s *subscription) onReadError(cur *cursor, fail *request.Error) *request.Error {
+	switch fail {
+	case errGone:
 		s.leave(cur)
 		return nil
-	case errors.Is(err, storage.ErrTrimmed):
+	case errTrimmed:
 		p, _ := s.c.Node.Replica.View().Partition(cur.id)
 		if p.Low = max(p.Low, s.c.Node.Store.LowOffset(cur.id)); p.Low <= cur.next {
 			break
@@ -187,10 +187,8 @@ func (s *subscription) readError(cur *cursor, err error) *request.Error {
 		cur.next = p.Low
 		s.await(cur)
 		return nil
-	case errors.Is(err, storage.ErrCorrupt):
-		return s.c.Node.corrupt(cur.key.name, cur.key.partition, cur.next, err)
 	}
-	return request.From(s.c.Node.Logger, err)
+	return fail
 }
 
 // leave drops a partition whose topic is gone.
@@ -203,9 +201,9 @@ func (s *subscription) leave(cur *cursor) {
 
 // refresh applies changes of the policy and the topics.
 func (s *subscription) refresh() *request.Error {
-	view, p := s.c.Node.Replica.View(), s.c.Node.Authority.Policy()
-	if s.policy != p {
-		s.policy = p
+	view, current := s.c.Node.Replica.View(), s.c.NewReader(policy.Subscribe)
+	if s.reader.policy != current.policy {
+		s.reader = current
 		if fail := s.recheck(); fail != nil {
 			return fail
 		}
@@ -220,7 +218,7 @@ func (s *subscription) refresh() *request.Error {
 
 // recheck checks patterns and partitions against a new policy.
 func (s *subscription) recheck() *request.Error {
-	subject := s.policy.For(string(s.c.Peer.Principal))
+	subject := s.reader.subject()
 	for _, pattern := range s.patterns {
 		if d := subject.DecidePattern(policy.Subscribe, pattern); !d.Allow {
 			return s.c.Denied(policy.Subscribe, pattern.String(), d)

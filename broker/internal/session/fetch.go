@@ -8,7 +8,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -73,7 +72,7 @@ type fetching struct {
 	behind    bool // and has failed
 
 	// Of the current attempt.
-	policy  *policy.Policy
+	reader  Reader
 	cost    credit // its bytes count as unsent
 	scanned int
 	batch   batch.Batch
@@ -126,7 +125,7 @@ func (f *fetching) poll(ctx context.Context) *request.Error {
 	c := f.c
 	for {
 		hadRoom := f.attempt()
-		inForce := c.Node.stillInForce(f.policy)
+		inForce := f.reader.InForce()
 		switch {
 		case c.ctx.Err() != nil:
 			return request.ErrShutdown

@@ -1,23 +1,17 @@
 package session
 
 import (
-	"errors"
-	"fmt"
 	"math"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
-var (
-	errOutOfRange = request.New(protocol.CodeOutOfRange, "the offset is outside the partition")
-	errBehind     = request.New(protocol.CodeNotCaughtUp,
-		"this node does not have the offset, and may be behind; try again, or ask the leader")
-)
+var errOutOfRange = request.New(protocol.CodeOutOfRange, "the offset is outside the partition")
 
 var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
@@ -27,7 +21,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 	if buf != nil {
 		defer f.c.releaseBuffer(buf)
 	}
-	f.policy = f.c.Node.Authority.Policy()
+	f.reader = f.c.NewReader(policy.Subscribe)
 	var t *state.Topic
 	var fail *request.Error
 	for i := range f.Parts {
@@ -58,9 +52,8 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.
 	}
 	p.From = f.Encoder.Len()
 	most := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
-	var err error
-	for fits := buf != nil; fits && err == nil && p.next < p.End && f.mayRead(most); {
-		fits, err = f.read(p, buf, most)
+	for fits := buf != nil; fits && fail == nil && p.next < p.End && f.mayRead(most); {
+		fits, fail = f.read(p, buf, most)
 		f.countUnsent()
 	}
 	if f.Encoder.Len() == 0 {
@@ -69,10 +62,10 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.
 	f.Encoder.EndPart(p.Offset, p.next, most)
 	f.countUnsent()
 	p.To, p.End = f.Encoder.Len(), max(p.End, p.next)
-	if err != nil && p.next == p.Offset { // else the next fetch meets the error
-		return f.readError(t, p, err)
+	if p.next > p.Offset { // the next fetch meets the error
+		return nil
 	}
-	return nil
+	return fail
 }
 
 // mayRead reports whether the limits allow another read.
@@ -87,24 +80,22 @@ func (f *fetching) countUnsent() {
 }
 
 // read encodes the next stored batches of a part, and reports whether all of them did fit.
-func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, err error) {
-	stored, next, _, err := f.c.Node.Store.Read(p.id, p.next, min(most-f.Encoder.Len(), deliverBytes), (*buf)[:0])
-	if err != nil || next <= p.next {
-		return false, err
+func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *request.Error) {
+	*buf = (*buf)[:0]
+	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), deliverBytes), buf)
+	if next <= p.next {
+		return false, fail
 	}
-	*buf = stored
 	f.scanned += len(stored)
-	if stored, _, err = deliverable(f.c, f.policy, stored); err != nil {
-		return false, err
+	if stored, _, fail = f.reader.deliverable(stored); fail != nil {
+		return false, fail
 	}
-	for nowMs := f.c.Node.Replica.LogTimeMs(); len(stored) > 0; {
-		if stored, err = batch.Parse(stored, &f.batch); err == nil {
-			fits, err = f.encodeBatch(p, most, nowMs)
+	for len(stored) > 0 {
+		if stored, fail = f.reader.Parse(stored, &f.batch); fail != nil {
+			return false, fail
 		}
-		if err != nil {
-			return false, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
-		} else if !fits {
-			return false, nil
+		if fits, fail = f.encodeBatch(p, most); !fits || fail != nil {
+			return false, fail
 		}
 	}
 	p.next = next
@@ -112,26 +103,26 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, err err
 }
 
 // encodeBatch encodes the records of f.batch from p.next on that have not expired.
-func (f *fetching) encodeBatch(p *FetchPart, most int, nowMs int64) (fits bool, err error) {
+func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *request.Error) {
 	b, r := &f.batch, &f.record
 	size := batch.UnpackedLen(b.Records)
 	switch {
 	case f.Encoder.Len()+size <= most:
 		buf := unpackBuffers.Get().(*[]byte)
 		defer unpackBuffers.Put(buf)
-		err = b.UnpackInto(buf)
+		fail = f.reader.damaged(b.UnpackInto(buf))
 	case p.next > p.Offset: // the next fetch takes it whole
 		return false, nil
 	default: // the next fetch needs it again
-		err = f.c.Node.unpacked.Unpack(b)
+		fail = f.reader.unpack(b)
 	}
-	if f.scanned += max(size-len(b.Raw), 0); err != nil {
-		return false, err
+	if f.scanned += max(size-len(b.Raw), 0); fail != nil {
+		return false, fail
 	}
 	records, offsets := f.names.Records(b.Records), b.Offsets()
 	for records.Next(r) {
 		at, limit := offsets.Next(), most
-		if at < p.next || b.Expired(r, nowMs) {
+		if at < p.next || f.reader.expired(b, r) {
 			continue
 		}
 		if f.cost.records == 0 {
@@ -143,17 +134,5 @@ func (f *fetching) encodeBatch(p *FetchPart, most int, nowMs int64) (fits bool, 
 		p.next = at + 1
 		f.cost.records++
 	}
-	return true, records.Err()
-}
-
-func (f *fetching) readError(t *state.Topic, p *FetchPart, err error) *request.Error {
-	switch {
-	case errors.Is(err, storage.ErrTrimmed):
-		return errOutOfRange
-	case errors.Is(err, storage.ErrClosed), errors.Is(err, storage.ErrRange):
-		return errBehind
-	case errors.Is(err, storage.ErrCorrupt):
-		return f.c.Node.corrupt(t.Name, p.Partition, p.next, err)
-	}
-	return request.From(f.c.Node.Logger, err)
+	return true, f.reader.damaged(records.Err())
 }

@@ -59,25 +59,25 @@ func (t ReadableTopic) Partition(index uint32) (state.Partition, *request.Error)
 // if there is no such record.
 func (t ReadableTopic) First(index uint32, start protocol.StartKind, value int64) (offset, timeMs int64,
 	_ *request.Error) {
-	n := t.caller.Node
 	p, fail := t.Partition(index)
 	if fail != nil {
 		return -1, -1, fail
 	}
-	at, fail := n.StartOf(start, value, p.ID, p)
+	at, fail := t.caller.Node.StartOf(start, value, p.ID, p)
 	if fail != nil {
 		return -1, -1, fail
 	}
-	stored, _, _, err := n.Store.Read(p.ID, at, 0, nil)
-	if err != nil { // it was trimmed meanwhile, or is being repaired
-		return -1, -1, errBehind
+	r := t.caller.NewReader(policy.Subscribe)
+	stored, _, fail := r.Read(p.ID, at, 0, new([]byte))
+	if fail == errTrimmed { // just now; the client must ask again
+		fail = errBehind
 	}
 	if len(stored) == 0 {
-		return -1, -1, nil
+		return -1, -1, fail
 	}
 	var b batch.Batch
-	if _, err := batch.Parse(stored, &b); err != nil {
-		return -1, -1, request.From(n.Logger, err)
+	if _, fail := r.Parse(stored, &b); fail != nil {
+		return -1, -1, fail
 	}
 	return int64(at), b.TimeMs, nil
 }

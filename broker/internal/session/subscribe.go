@@ -87,7 +87,7 @@ func (n *Node) StartOf(start protocol.StartKind, value int64, id topic.Partition
 		}
 		at, err := log.OffsetAt(id, value)
 		if err != nil {
-			return 0, request.From(n.Logger, err)
+			return 0, n.ReadError(id, p.Low, err)
 		}
 		return max(p.Low, at), nil
 	case protocol.StartOffset:

@@ -27,7 +27,7 @@ type subscription struct {
 	// Owned by loop.
 	cursors      map[cursorKey]*cursor
 	generation   uint64            // of topics, as last seen
-	policy       *policy.Policy    // as last seen
+	reader       Reader            // with the policy as last seen
 	staleCursors []protocol.Cursor // cursors of SUBSCRIBE whose partition is gone
 	leftOut      int               // partitions left out by the identity's limit
 
@@ -83,7 +83,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 		}
 		view = s.c.Node.Replica.View()
 	}
-	s.generation, s.policy = view.Generation(), s.c.Node.Authority.Policy()
+	s.generation, s.reader = view.Generation(), s.c.NewReader(policy.Subscribe)
 	pinned := map[cursorKey]topic.Offset{}
 	for _, p := range m.Cursors {
 		pinned[keyOf(p)] = topic.Offset(p.Offset)
@@ -146,7 +146,7 @@ func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
 
 // eachPartition calls f for the partitions that patterns match and the policy allows.
 func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.PartitionID) bool) {
-	subject := s.policy.For(string(s.c.Peer.Principal))
+	subject := s.reader.subject()
 	visit := func(t *state.Topic) bool {
 		if !subject.Decide(policy.Subscribe, t.Name).Allow {
 			return true

@@ -95,7 +95,10 @@ func (t *take) run(wait time.Duration) *request.Error {
 func (t *take) collect(wait time.Duration) *request.Error {
 	waited, timeout := time.After(wait), time.After(wait+group.AnswerTimeout)
 	for {
-		if fail := t.runOnce(); fail != nil || len(t.parts) > 0 {
+		switch fail := t.runOnce(); {
+		case len(t.parts) > 0 && (fail == nil || fail.Code() == protocol.CodeCorrupt): // a later take meets the damage
+			return nil
+		case fail != nil:
 			return fail
 		}
 		if _, idle := t.current(); idle && waited == nil {

@@ -3,6 +3,7 @@ package page
 import (
 	"errors"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -37,7 +38,7 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 		After: v.caller.Applied(), // a record is known before it is readable
 		Cursors: []protocol.Cursor{{Topic: t.topic.Name, Partition: partition, Incarnation: t.topic.Incarnation,
 			Offset: from}}})
-	r := offsetRange{from, end, f}
+	r := offsetRange{v.caller, from, end, f}
 	for extra := creditBytes; err == nil && r.from < r.end; extra = 0 {
 		if t.bytes >= readBytesMax {
 			return errReadLimit
@@ -56,6 +57,7 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 
 // offsetRange is what a read still waits for.
 type offsetRange struct {
+	caller    *session.Access
 	from, end int64
 	f         recordFunc
 }
@@ -70,7 +72,7 @@ func (r *offsetRange) take(m protocol.Message) (used int, err error) {
 		r.from = max(r.from, int64(m.Value))
 	case *protocol.Deliver:
 		for _, part := range m.Parts {
-			if err := r.takeBatches(part.Batches, m.TimeMs); err != nil {
+			if err := r.takeBatches(part.Batches); err != nil {
 				return 0, err
 			}
 			used += len(part.Batches)
@@ -80,7 +82,7 @@ func (r *offsetRange) take(m protocol.Message) (used int, err error) {
 	return used, nil
 }
 
-func (r *offsetRange) takeBatches(batches []byte, nowMs int64) (err error) {
+func (r *offsetRange) takeBatches(batches []byte) (err error) {
 	var b batch.Batch
 	for len(batches) > 0 && r.from < r.end && err == nil {
 		if batches, err = batch.Parse(batches, &b); err != nil {
@@ -88,7 +90,7 @@ func (r *offsetRange) takeBatches(batches []byte, nowMs int64) (err error) {
 		}
 		err = b.Each(func(offset topic.Offset, record *batch.Record, _ []byte) bool {
 			at := int64(offset)
-			if at >= r.end || at >= r.from && !b.Expired(record, nowMs) && !r.f(at, &b.Meta, record) {
+			if at >= r.end || at >= r.from && !r.caller.Expired(&b.Meta, record) && !r.f(at, &b.Meta, record) {
 				r.from = r.end
 			}
 			return r.from < r.end

@@ -59,7 +59,7 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 			continue
 		}
 		if checkedAt != r.out.writes {
-			if err := r.mayContinue(name); err != nil {
+			if hidden, err := r.recheck(name, b); hidden || err != nil {
 				return err
 			}
 			checkedAt = r.out.writes
@@ -78,14 +78,15 @@ func (r *reader) wanted(b *batch.Batch, record *batch.Record) bool {
 	return !r.Session.Caller().Expired(&b.Meta, record)
 }
 
-// mayContinue is asked after each write. The subscription has checked the right, but a slow client can make a delivery
+// recheck is asked after each write. The subscription has checked the rights, but a slow client can make a delivery
 // wait long after that.
-func (r *reader) mayContinue(name topic.Name) error {
+func (r *reader) recheck(name topic.Name, b *batch.Batch) (hidden bool, err error) {
 	if err := cmp.Or(context.Cause(r.Session.Context()), r.out.err); err != nil {
-		return err
+		return false, err
 	}
-	if fail := r.Session.Caller().Allowed(policy.Subscribe, name); fail != nil {
-		return fail
+	hidden, fail := r.Session.Caller().Recheck(policy.Subscribe, name, &b.Meta)
+	if fail != nil {
+		return false, fail
 	}
-	return nil
+	return hidden, nil
 }

@@ -43,6 +43,9 @@ func read(w http.ResponseWriter, req *api.Request) error {
 	r.out = newOutput(w, req, r.cursor, q.eventStream)
 	r.out.writeID() // a client that loses the connection before the first record continues here
 	if err := r.run(); err != nil {
+		if r.sent > 0 { // the records before the error must arrive
+			r.out.flush()
+		}
 		return r.out.fail(err)
 	}
 	return r.out.end(q.wantsCursor)

@@ -73,11 +73,17 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	out, comma := []byte(`{"records":[`), ""
 	for i := range m.Parts {
 		p := &m.Parts[i]
-		encoder.Begin(p.Topic, p.Partition, metaOf(p))
+		meta := metaOf(p)
+		encoder.Begin(p.Topic, p.Partition, meta)
 		records := batch.Records(p.Records)
 		for at := p.Offset; records.Next(&record); at++ {
-			if err := cmp.Or(err, mayContinue(r, p)); err != nil {
+			if err != nil {
 				return err
+			}
+			if hidden, fail := recheck(r, p, meta); fail != nil {
+				return fail
+			} else if hidden {
+				break
 			}
 			l := lease{m.GroupID, p.Resets, p.ID, uint64(at), p.Attempt}
 			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
@@ -89,13 +95,13 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	return err
 }
 
-// mayContinue checks the rights again, because a slow client can make an answer last for minutes.
-func mayContinue(r *api.Request, p *protocol.Leased) error {
-	c, group := r.Session.Caller(), topic.Name(r.PathValue("group"))
-	if fail := cmp.Or(c.MayConsume(group), c.Allowed(policy.Consume, topic.Name(p.Topic))); fail != nil {
-		return fail
+// recheck checks the rights again, because a slow client can make an answer last for minutes.
+func recheck(r *api.Request, p *protocol.Leased, meta *batch.Meta) (hidden bool, _ *request.Error) {
+	c := r.Session.Caller()
+	if fail := c.MayConsume(topic.Name(r.PathValue("group"))); fail != nil {
+		return false, fail
 	}
-	return nil
+	return c.Recheck(policy.Consume, topic.Name(p.Topic), meta)
 }
 
 func metaOf(p *protocol.Leased) *batch.Meta {

@@ -1,0 +1,165 @@
+package session
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+var (
+	errTrimmed = request.New(protocol.CodeTrimmed, "retention has deleted the records at this offset")
+	errGone    = request.New(protocol.CodeNotCaughtUp, "the topic was deleted, or the node is stopping; try again")
+	errBehind  = request.New(protocol.CodeNotCaughtUp,
+		"this node does not have the offset, and may be behind; try again, or ask the leader")
+)
+
+// Reader is how stored records get to a caller, whoever delivers them. It judges by the policy that was in force when
+// it was made, so records may only be sent if InForce still holds after they were read. One goroutine uses it.
+type Reader struct {
+	c      *Caller
+	verb   policy.Verb
+	policy *policy.Policy
+
+	// Of the last read.
+	partition topic.PartitionID
+	from      topic.Offset
+	nowMs     int64 // log time
+}
+
+// NewReader returns a reader for a caller that reads with the right subscribe or consume.
+func (c *Caller) NewReader(v policy.Verb) Reader {
+	return Reader{c: c, verb: v, policy: c.Node.Authority.Policy()}
+}
+
+func (r *Reader) subject() *policy.Subject { return r.policy.For(string(r.c.Peer.Principal)) }
+
+// May reports whether the caller may read the records of a topic.
+func (r *Reader) May(name topic.Name) bool { return r.subject().Decide(r.verb, name).Allow }
+
+// Hides reports whether a batch is a dead letter from a topic that the caller may not read.
+func (r *Reader) Hides(b *batch.Meta) bool {
+	return b.Origin != nil && b.Origin.Topic != "" && !r.May(topic.Name(b.Origin.Topic))
+}
+
+// InForce reports whether the records that were read may be sent. If not, the right to them may have ended since.
+func (r *Reader) InForce() bool {
+	a := r.c.Node.Authority
+	return !a.CatchUp() && a.Policy() == r.policy
+}
+
+// Read appends batches to *buf and returns them, with the offset at which to continue; see storage.Log.Read.
+func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (stored []byte,
+	next topic.Offset, fail *request.Error) {
+	n, start := r.c.Node, len(*buf)
+	var err error
+	if *buf, next, _, err = n.Store.Read(id, from, most, *buf); err != nil {
+		return nil, from, n.ReadError(id, from, err)
+	}
+	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
+	return (*buf)[start:], next, nil
+}
+
+// Parse is batch.Parse for what Read has returned.
+func (r *Reader) Parse(stored []byte, b *batch.Batch) (rest []byte, _ *request.Error) {
+	rest, err := batch.Parse(stored, b)
+	return rest, r.damaged(err)
+}
+
+// unpack decompresses a batch through the cache of the node.
+func (r *Reader) unpack(b *batch.Batch) *request.Error { return r.damaged(r.c.Node.unpacked.Unpack(b)) }
+
+// expired reports whether the time to live of a record had ended when it was read.
+func (r *Reader) expired(b *batch.Batch, record *batch.Record) bool {
+	return b.Expired(record, r.nowMs)
+}
+
+// deliverable removes, in place, the batches that Hides hides and those in which every record has expired. It mostly
+// reads only their headers. The rest is in a format that the caller knows.
+func (r *Reader) deliverable(stored []byte) (left []byte, records uint32, _ *request.Error) {
+	left, records, err := batch.RemoveExpired(stored, r.nowMs, func(from []byte) bool { return !r.May(topic.Name(from)) })
+	if err == nil {
+		left, err = batch.Downgrade(left, r.c.BatchVersion)
+	}
+	return left, records, r.damaged(err)
+}
+
+// readUnpacked is Read for a client without compression.
+func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (_ []byte,
+	next topic.Offset, fail *request.Error) {
+	start := len(*buf)
+	rest, next, fail := r.Read(id, from, most, buf)
+	var b batch.Batch
+	out, inPlace := (*buf)[:start], true
+	for len(rest) > 0 {
+		if rest, fail = r.Parse(rest, &b); fail != nil {
+			break
+		}
+		if inPlace && !batch.IsCompressed(b.Records) {
+			out = out[:len(out)+len(b.Raw)]
+			continue
+		}
+		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
+		if len(out) > start && len(out)-start+size > most {
+			next = b.BaseOffset
+			break
+		}
+		if fail = r.unpack(&b); fail != nil {
+			break
+		}
+		if inPlace { // out is about to overwrite the rest
+			rest, inPlace = bytes.Clone(rest), false
+		}
+		out = batch.AppendVersion(out, b.Version(), &b.Meta, b.Records)
+	}
+	*buf = out
+	return out[start:], next, fail
+}
+
+// damaged converts an error of package batch about the last read. It returns nil for nil.
+func (r *Reader) damaged(err error) *request.Error {
+	if err == nil {
+		return nil
+	}
+	return r.c.Node.ReadError(r.partition, r.from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err))
+}
+
+// ReadError converts an error of the store for a caller. Damage is logged with its location.
+func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *request.Error {
+	switch {
+	case errors.Is(err, storage.ErrTrimmed):
+		return errTrimmed
+	case errors.Is(err, storage.ErrClosed):
+		return errGone
+	case errors.Is(err, storage.ErrRange):
+		return errBehind
+	case !errors.Is(err, storage.ErrCorrupt):
+		return request.From(n.Logger, err)
+	}
+	p, _ := n.Replica.View().Partition(id)
+	if skipped, ok := n.LogLimiter.Allow(string(p.Topic), fmt.Sprint("corrupt ", p.Index)); ok {
+		n.Logger.Error("delivery stopped: stored data is damaged", "topic", p.Topic, "partition", p.Index, "offset", at,
+			"error", err, "suppressed", skipped)
+	}
+	return request.Corrupt(p.Topic)
+}
+
+// Recheck is for a front end whose slow client has made a delivered batch wait. It fails if the right to the topic has
+// ended, and reports whether the batch must be left out by now.
+func (a *Access) Recheck(v policy.Verb, name topic.Name, b *batch.Meta) (hidden bool, _ *request.Error) {
+	r := a.caller.NewReader(v)
+	return r.Hides(b), a.Allowed(v, name)
+}
+
+// countDelivered counts records that are sent to a caller.
+func (n *Node) countDelivered(cost credit) {
+	n.Metrics.Delivered.Add(float64(cost.records))
+	n.Metrics.DeliveredBytes.Add(float64(cost.bytes))
+	n.Activity.Delivered.Add(cost.records)
+}
