@@ -38,7 +38,7 @@ func BenchmarkFailover(b *testing.B) {
 		for _, c := range clients {
 			c.mark(kill)
 		}
-		s.nodes[leader].Kill()
+		s.Kill(s.IDs[leader])
 		for i, c := range clients {
 			gap := c.gap()
 			gaps[i] = append(gaps[i], gap)
@@ -49,8 +49,7 @@ func BenchmarkFailover(b *testing.B) {
 		for _, c := range clients {
 			c.verify()
 		}
-		s.spawn(leader)
-		s.await(leader)
+		s.Start(s.IDs[leader])
 		leader = s.leader()
 	}
 	b.ReportMetric(0, "ns/op")
@@ -82,7 +81,7 @@ type acknowledged struct {
 func (s *threeNodes) publish(node int) *acknowledged {
 	s.b.Helper()
 	s.topics++
-	a := &acknowledged{s: s, c: s.dial(s.b, node), topic: fmt.Sprint("bench.failover.", s.topics),
+	a := &acknowledged{s: s, c: dialProcess(s.b, s.Cluster, node), topic: fmt.Sprint("bench.failover.", s.topics),
 		end: make(chan struct{}), ended: make(chan struct{})}
 	a.changed = sync.NewCond(&a.mu)
 	go a.run()
@@ -187,7 +186,7 @@ func (a *acknowledged) stop() {
 // verify reads the acknowledged records back from the leader, because a follower may be slightly behind.
 func (a *acknowledged) verify() {
 	a.s.b.Helper()
-	c := a.s.dial(a.s.b, a.s.leader())
+	c := dialProcess(a.s.b, a.s.Cluster, a.s.leader())
 	defer c.Close(a.s.b.Context())
 	sub, err := c.Subscribe(a.s.b.Context(), client.SubscribeOptions{Topics: []string{a.topic}, From: client.Earliest(),
 		StopAtEnd: true})

@@ -47,7 +47,7 @@ func (s *replicated) compare(b *testing.B, records int, work func(c *client.Clie
 	for b.Loop() {
 		var rates [2]float64
 		for i := range rates {
-			c := s.dial(b, (s.lead+i)%3)
+			c := dialProcess(b, s.Cluster, (s.lead+i)%3)
 			name := s.newTopic(b, c)
 			for range records {
 				c.PublishAsync(b.Context(), name, client.Record{Key: []byte("one"), Body: make([]byte, recordBytes)})

@@ -1,13 +1,9 @@
 package bench_test
 
 import (
-	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // Sizes. The defaults suit a small machine; BENCHMARKS.md has the values behind the published figures.
@@ -33,9 +29,9 @@ var (
 
 // site is what the brokers of a benchmark share: program, certificates, policy and a folder with enough space.
 type site struct {
-	pki    *identitytest.PKI
-	binary string
-	dir    string
+	authority *ca.Authority
+	binary    string
+	dir       string
 }
 
 // newSite builds the program. It skips the benchmark if less than needMiB are free.
@@ -58,59 +54,26 @@ func newSite(b *testing.B, needMiB int64) *site {
 			b.Error(err)
 		}
 	})
-	s := &site{pki: identitytest.New(b), dir: dir, binary: filepath.Join(dir, "waxwing")}
-	if *program != "" {
-		s.binary = *program
-	} else if out, err := exec.Command("go", "build", "-o", s.binary,
-		"github.com/waxwing-mq/waxwing/cmd/waxwing").CombinedOutput(); err != nil {
-		b.Fatalf("build the broker: %v: %s", err, out)
+	s := &site{authority: identitytest.New(b).Authority, dir: dir, binary: *program}
+	if s.binary == "" {
+		s.binary = processtest.Build(b)
 	}
 	return s
 }
 
-// config writes a broker's configuration with additional lines and returns its path.
-func (s *site) config(b *testing.B, dataDir, more string) string {
+// prepare writes the files of brokers; 0 nodes = one that is alone, on the folder data.
+func (s *site) prepare(b *testing.B, nodes int, settings map[string]string) *processtest.Cluster {
 	b.Helper()
-	files := s.pki.Save("n1", s.pki.Broker("n1"))
-	policyFile, name := filepath.Join(s.dir, "policy.yaml"), filepath.Join(s.dir, "broker.yaml")
-	text := fmt.Sprintf("node: {id: n1, data_dir: %q}\ntrust_domain: %s\n"+
-		"listen: {client: \"127.0.0.1:0\", peer: \"\", https: \"\"}\ntls: {cert: %q, key: %q, ca: %q}\npolicy: {file: %q}\n"+
-		"%s\n",
-		dataDir, identitytest.TrustDomain, files.Cert, files.Key, files.CA, policyFile, more)
-	if err := errors.Join(os.WriteFile(policyFile, policy.Dev(identitytest.TrustDomain), 0o600),
-		os.WriteFile(name, []byte(text), 0o600)); err != nil {
-		b.Fatal(err)
-	}
-	return name
+	return processtest.New(b, processtest.Options{Nodes: nodes, Binary: s.binary, Dir: s.dir, Authority: s.authority,
+		Settings: settings})
 }
 
-// start starts a broker process, waits until it serves, and returns how long that took.
-func (s *site) start(b *testing.B, config string) (*launch.Process, time.Duration) {
+// dialProcess connects a client that prefers a node.
+func dialProcess(b *testing.B, c *processtest.Cluster, node int) *client.Client {
 	b.Helper()
-	begin := time.Now()
-	p, err := launch.Start(b.Context(), launch.Options{Binary: s.binary, Args: []string{"serve", "-c", config}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(p.Kill)
-	return p, time.Since(begin)
-}
-
-// dial connects a client to a process.
-func (s *site) dial(b *testing.B, p *launch.Process) *client.Client {
-	b.Helper()
-	f := s.pki.ClientFiles("bench")
-	c, err := client.Dial(b.Context(), client.Options{Servers: []string{p.Ready.Client}, CertFile: f.Cert,
-		KeyFile: f.Key, CAFile: f.CA, ServerName: "localhost", DisableCompression: true}) // its bodies are zeros
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		c.Close(ctx)
-	})
-	return c
+	o := c.ClientOptions("bench", node)
+	o.RequestTimeout, o.DisableCompression = trioWait, true // its bodies repeat, and must keep their size
+	return c.Dial(b, o)
 }
 
 // rssAnon returns the anonymous memory of a process in MiB, which the kernel cannot free by dropping cached files.

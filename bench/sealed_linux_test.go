@@ -38,25 +38,27 @@ func BenchmarkSealed(b *testing.B) {
 	s := newSite(b, *sealedMiB*3/2+4*segmentMiB)
 	data := filepath.Join(s.dir, "data")
 	fill(b, data)
-	config := s.config(b, data, "log: {format: json}")
+	config := map[string]string{"log.format": "json"}
 	b.Run("start", func(b *testing.B) { s.benchmarkStart(b, config, func() {}) })
 	b.Run("startcold", func(b *testing.B) { s.benchmarkStart(b, config, func() { forget(b, data) }) })
 	b.Run("memory", func(b *testing.B) { s.benchmarkMemory(b, config) })
 }
 
 // benchmarkStart measures repeated starts after kill -9.
-func (s *site) benchmarkStart(b *testing.B, config string, prepare func()) {
+func (s *site) benchmarkStart(b *testing.B, config map[string]string, prepare func()) {
 	var took []time.Duration
 	var replayed string
+	broker := s.prepare(b, 0, config)
 	for b.Loop() {
 		b.StopTimer()
 		prepare()
 		b.StartTimer()
-		p, d := s.start(b, config)
-		took = append(took, d)
+		begin := time.Now()
+		broker.Start("n1")
+		took = append(took, time.Since(begin))
 		b.StopTimer()
-		replayed = logLine(p.Log(), "log replayed")
-		p.Kill()
+		replayed = logLine(broker.Process("n1").Log(), "log replayed")
+		broker.Kill("n1")
 		b.StartTimer()
 	}
 	b.Log(replayed)
@@ -66,9 +68,10 @@ func (s *site) benchmarkStart(b *testing.B, config string, prepare func()) {
 
 // benchmarkMemory reads one topic from all segments, so that all are open, and then publishes 256-byte records at full
 // speed.
-func (s *site) benchmarkMemory(b *testing.B, config string) {
-	p, _ := s.start(b, config)
-	c := s.dial(b, p)
+func (s *site) benchmarkMemory(b *testing.B, config map[string]string) {
+	broker := s.prepare(b, 0, config)
+	broker.Start("n1")
+	p, c := broker.Process("n1"), dialProcess(b, broker, 0)
 	read := 0
 	err := c.SubscribeFunc(b.Context(), client.SubscribeOptions{Topics: []string{fillTopic(0)}, From: client.Earliest(),
 		StopAtEnd: true}, func(*client.Message) error { read++; return nil })

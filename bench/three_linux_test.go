@@ -1,7 +1,6 @@
 package bench_test
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -36,13 +35,8 @@ type replicated struct {
 // dialLeader connects a client to the leader until the benchmark ends.
 func (s *replicated) dialLeader(b *testing.B) *client.Client {
 	b.Helper()
-	c := s.dial(b, s.lead)
-	b.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		c.Close(ctx)
-	})
-	if at := c.Welcome().Leader; at != s.address(s.lead, 17420) {
+	c := dialProcess(b, s.Cluster, s.lead)
+	if at := c.Welcome().Leader; at != s.Address(s.IDs[s.lead]).Client {
 		b.Fatalf("leadership has moved to %s", at)
 	}
 	return c
@@ -62,7 +56,7 @@ func (s *replicated) newTopic(b *testing.B, c *client.Client) string {
 // cpuSeconds returns the CPU time of all nodes.
 func (s *replicated) cpuSeconds(b *testing.B) (sum float64) {
 	b.Helper()
-	for _, p := range s.nodes {
+	for _, p := range s.Processes() {
 		sum += processSeconds(b, p.PID())
 	}
 	return sum

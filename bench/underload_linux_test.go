@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -62,18 +61,18 @@ func (f *flow) report(b *testing.B, which string) {
 // publishBesides measures one broker on an empty folder, which it then deletes.
 func (s *site) publishBesides(b *testing.B, besides bool) load {
 	b.Helper()
-	data := filepath.Join(s.dir, "pair")
-	storage, spec := "storage: {segment_bytes: 1073741824, segment_age: 24h, retention_interval: 24h}",
-		client.TopicSpec{}
+	settings, spec := map[string]string{"storage.segment_bytes": "1073741824", "storage.segment_age": "24h",
+		"storage.retention_interval": "24h"}, client.TopicSpec{}
 	if besides {
-		storage = fmt.Sprintf("storage: {segment_bytes: %d, retention_interval: 1s, scrub_interval: 1s, "+
-			"scrub_bytes_per_second: 33554432}", *pairMiB<<20/4)
+		settings = map[string]string{"storage.segment_bytes": fmt.Sprint(*pairMiB << 20 / 4),
+			"storage.retention_interval": "1s", "storage.scrub_interval": "1s", "storage.scrub_bytes_per_second": "33554432"}
 		spec.MaxBytes = uint64(*pairMiB << 20 / 4)
 	}
-	p, _ := s.start(b, s.config(b, data, storage))
-	defer os.RemoveAll(data)
-	defer p.Kill()
-	c := s.dial(b, p)
+	alone := s.prepare(b, 0, settings)
+	alone.Start("n1")
+	defer os.RemoveAll(alone.File("data"))
+	defer alone.Kill("n1")
+	p, c := alone.Process("n1"), dialProcess(b, alone, 0)
 	if _, err := c.Topics().Create(b.Context(), "bench.besides", spec); err != nil {
 		b.Fatal(err)
 	}

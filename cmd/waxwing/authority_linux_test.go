@@ -20,11 +20,8 @@ func TestPausedNodeServesNobodyRevoked(t *testing.T) {
 	lane.Need(t, 3, "T-06")
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
-	leader := s.leader()
+	s.Start(threeNames...)
+	leader := s.Leader()
 	follower := (slices.Index(threeNames, leader) + 1) % len(threeNames)
 	s.issue(ca.Request{Name: "victim"})
 	s.must("topic", "create", "orders")
@@ -46,7 +43,7 @@ func TestPausedNodeServesNobodyRevoked(t *testing.T) {
 		})
 	}
 	time.Sleep(time.Second) // their first bytes wait in its sockets
-	if err := s.nodes[threeNames[follower]].Signal(syscall.SIGCONT); err != nil {
+	if err := s.Process(threeNames[follower]).Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	back := time.Now()

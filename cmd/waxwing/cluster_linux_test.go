@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,119 +13,34 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
-// threeNodes is a cluster of three broker processes. Each has its own loopback address, so that ports can be fixed:
-// they must be known before the start.
-type threeNodes struct {
-	*brokerProcess
-	network string // "127.x.y."
-	nodes   map[string]*launch.Process
-}
+// threeNodes is a cluster of three broker processes.
+type threeNodes struct{ *brokerProcess }
 
 var threeNames = []string{"n1", "n2", "n3"}
 
-// threeShared is a host name in all three certificates. Clients that use it may resume a TLS session on another node.
-const threeShared = "waxwing.test"
-
 func newThreeNodes(t *testing.T) *threeNodes {
 	t.Helper()
-	authority, err := ca.New(siteTrustDomain)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &threeNodes{brokerProcess: &brokerProcess{t: t, dir: t.TempDir(), ca: authority},
-		network: fmt.Sprintf("127.%d.%d.",
-			1+rand.IntN(250), rand.IntN(256)), nodes: map[string]*launch.Process{}}
-	s.write("roots.crt", authority.RootsPEM())
-	s.write("policy.yaml", policy.Dev(siteTrustDomain))
-	for i, name := range threeNames {
-		s.configure(name, i+1, 3, s.join())
-	}
-	t.Cleanup(func() {
-		for name := range s.nodes {
-			s.kill(name)
-		}
-	})
-	return s
-}
-
-// configure writes a node's files. number is the last part of its address.
-func (s *threeNodes) configure(name string, number, expect int, join string) {
-	s.t.Helper()
-	ip := net.ParseIP(fmt.Sprint(s.network, number))
-	s.issue(ca.Request{Name: name, Role: identity.RoleBroker, IPs: []net.IP{ip}, DNS: []string{threeShared}})
-	s.write(name+".yaml", fmt.Appendf(nil, `node: {id: %s, data_dir: %q}
-trust_domain: %s
-listen: {client: %q, peer: %q, https: ""}
-cluster:
-  bootstrap_expect: %d
-  join: [%s]
-tls: {cert: %q, key: %q, ca: %q}
-policy: {file: %q}
-storage: {segment_bytes: 1048576, guard_bytes: %d}
-`, name, s.path("data-"+name), siteTrustDomain, ip.String()+":17420", ip.String()+":17421", expect, join,
-		s.path(name+".crt"), s.path(name+".key"), s.path("roots.crt"), s.path("policy.yaml"),
-		storage.GuardMin(storage.SegmentBytesMin)))
-}
-
-func (s *threeNodes) join() (list string) {
-	for i, name := range threeNames {
-		list += fmt.Sprintf("%s@%s%d:17421, ", name, s.network, i+1)
-	}
-	return list[:len(list)-2]
+	return &threeNodes{newProcesses(t, processtest.Options{Nodes: 3})}
 }
 
 // client returns a node's address for clients.
-func (s *threeNodes) client(i int) string { return fmt.Sprintf("%s%d:17420", s.network, i+1) }
+func (s *threeNodes) client(i int) string { return s.Address(fmt.Sprint("n", i+1)).Client }
 
-// spawn starts a node without waiting.
-func (s *threeNodes) spawn(name string, env ...string) {
-	s.t.Helper()
-	p, err := launch.Spawn(launch.Options{Args: []string{"serve", "-c", s.path(name + ".yaml")},
-		Env: append(env, asProgram+"=1"), Stderr: s.log})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.nodes[name] = p
-}
-
-// await waits until nodes are ready.
-func (s *threeNodes) await(names ...string) {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Minute)
-	defer cancel()
-	var waiting sync.WaitGroup
-	for _, name := range names {
-		waiting.Go(func() {
-			if err := s.nodes[name].AwaitReady(ctx); err != nil {
-				s.t.Errorf("%s: %v", name, err)
-			}
-		})
-	}
-	waiting.Wait()
-	if s.t.Failed() {
-		s.t.FailNow()
-	}
-}
-
-// kill kills a node like kill -9.
-func (s *threeNodes) kill(name string) { s.nodes[name].Kill() }
+// member returns a node as cluster join names it.
+func (s *threeNodes) member(name string) string { return name + "@" + s.Address(name).Peer }
 
 // pause pauses a node's process and waits until all its threads have stopped, because the signal alone returns earlier.
 func (s *threeNodes) pause(name string) {
 	s.t.Helper()
-	if err := s.nodes[name].Signal(syscall.SIGSTOP); err != nil {
+	if err := s.Process(name).Signal(syscall.SIGSTOP); err != nil {
 		s.t.Fatal(err)
 	}
 	for still := false; !still; {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.nodes[name].PID()))
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.Process(name).PID()))
 		if err != nil || len(threads) == 0 {
 			s.t.Fatalf("threads of %s: %d, %v", name, len(threads), err)
 		}
@@ -138,61 +51,16 @@ func (s *threeNodes) pause(name string) {
 	}
 }
 
-// dial connects a client that knows all nodes.
-func (s *threeNodes) dial(name string) *client.Client { return s.dialFrom(name, 0) }
-
 // dialFrom is dial with a preferred node.
 func (s *threeNodes) dialFrom(name string, first int) *client.Client {
 	s.t.Helper()
-	return s.dialTo(name, first, (first+1)%len(threeNames), (first+2)%len(threeNames))
+	return s.Dial(s.t, s.options(name, first))
 }
 
 // dialOnly connects a client that knows only one node.
 func (s *threeNodes) dialOnly(name string, node int) *client.Client {
 	s.t.Helper()
-	return s.dialTo(name, node)
-}
-
-func (s *threeNodes) dialTo(name string, nodes ...int) *client.Client {
-	s.t.Helper()
-	if _, err := os.Stat(s.path(name + ".crt")); err != nil {
-		s.issue(ca.Request{Name: name})
-	}
-	o := client.Options{CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key"), CAFile: s.path("roots.crt"),
-		RequestTimeout: -1, DisableCompression: true} // its bodies repeat, and must keep their size
-	for _, i := range nodes {
-		o.Servers = append(o.Servers, s.client(i))
-	}
-	c, err := client.Dial(s.t.Context(), o)
-	for err != nil && s.t.Context().Err() == nil { // an election may be in progress
-		c, err = client.Dial(s.t.Context(), o)
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		c.Close(ctx)
-	})
-	return c
-}
-
-// leader returns the leader as the nodes report it to clients.
-func (s *threeNodes) leader() string {
-	s.t.Helper()
-	for s.t.Context().Err() == nil {
-		c := s.dial("watch")
-		address := c.Welcome().Leader
-		c.Close(s.t.Context())
-		for i, name := range threeNames {
-			if address == s.client(i) {
-				return name
-			}
-		}
-	}
-	s.t.Fatal("no node knows who leads")
-	return ""
+	return s.dial(name, func(o *client.Options) { o.Servers = []string{s.client(node)} })
 }
 
 // TestC01KillNineOfThree kills the leader of three nodes repeatedly while a client publishes. Another node takes over,
@@ -202,21 +70,17 @@ func TestC01KillNineOfThree(t *testing.T) {
 	t.Parallel()
 	kills := lane.Pick(0, 2, 50)
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
 	for kill := range kills {
 		j.some(500)
-		leader := s.leader()
+		leader := s.Leader()
 		start := time.Now()
-		s.kill(leader)
+		s.Kill(leader)
 		<-j.acked
 		j.some(1)
 		t.Logf("kill %d of %s: acknowledged again after %v", kill, leader, time.Since(start).Round(time.Millisecond))
-		s.spawn(leader)
-		s.await(leader)
+		s.Start(leader)
 	}
 	published := j.end()
 	j.verify(s.brokerProcess, published)
@@ -230,10 +94,7 @@ func TestR02StoppedLeader(t *testing.T) {
 	lane.Need(t, 2, "R-02")
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	first := s.dial("orders")
 	load := newLoad(t, s.dial("load"))
 	defer load.end()
@@ -261,7 +122,7 @@ func TestR02StoppedLeader(t *testing.T) {
 		read := make(chan error, 1)
 		go func() { read <- showsAtLeast(t.Context(), reader, journalTopic, next+2) }()
 		late := first.PublishAsync(t.Context(), journalTopic, client.Record{Body: journalBody(next + 2)})
-		if err := s.nodes[old].Signal(syscall.SIGCONT); err != nil {
+		if err := s.Process(old).Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
 		if ack, err := late.Wait(t.Context()); err != nil || ack.Offset != next+2 {
@@ -321,12 +182,9 @@ func TestR03PlannedStop(t *testing.T) {
 	lane.Need(t, 2, "R-03")
 	stops := lane.Pick(0, 1, 40)
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	for stop := range stops {
-		leader := s.leader()
+		leader := s.Leader()
 		var publishing sync.WaitGroup
 		var journals []*journal
 		var published [3]int64
@@ -346,7 +204,7 @@ func TestR03PlannedStop(t *testing.T) {
 			}
 		}
 		some(500)
-		if err := s.nodes[leader].Signal(syscall.SIGTERM); err != nil {
+		if err := s.Process(leader).Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
 		for _, j := range journals { // the clients must not block on this test
@@ -355,11 +213,10 @@ func TestR03PlannedStop(t *testing.T) {
 				}
 			}()
 		}
-		if err := s.nodes[leader].Wait(); err != nil {
+		if err := s.Process(leader).Wait(); err != nil {
 			t.Errorf("%s ended with %v", leader, err)
 		}
-		s.spawn(leader)
-		s.await(leader)
+		s.Start(leader)
 		for _, j := range journals {
 			close(j.stop)
 		}
@@ -381,14 +238,14 @@ func TestC04BeginningCutShort(t *testing.T) {
 		"raft.append=crash-after@2"} {
 		t.Run(at, func(t *testing.T) {
 			s := newThreeNodes(t)
-			s.spawn("n1", "WAXWING_TEST_FAULT="+at)
-			s.spawn("n2")
-			s.spawn("n3")
-			if err := s.nodes["n1"].Wait(); err == nil {
+			s.Spawn("n1", "WAXWING_TEST_FAULT="+at)
+			s.Spawn("n2")
+			s.Spawn("n3")
+			if err := s.Process("n1").Wait(); err == nil {
 				t.Fatal("it ended well")
 			}
-			s.spawn("n1")
-			s.await(threeNames...)
+			s.Spawn("n1")
+			s.Await(threeNames...)
 			c := s.dial("orders")
 			if _, err := c.Publish(t.Context(), "begun", client.Record{Body: []byte("first")}); err != nil {
 				t.Error(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // commandLine runs the program as a user would, with its own folders for contexts and temporary files.
@@ -89,12 +90,8 @@ func (d *commandLine) dev(list ...string) (*launch.Process, []string) {
 	}
 	defer out.Close()
 	list = append([]string{"--listen", "127.0.0.1:0"}, list...) // tests run side by side
-	p, err := launch.Start(d.t.Context(), launch.Options{Args: append([]string{"dev"}, list...), Env: d.env(),
-		Dir: d.dir, Stdout: out})
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	d.t.Cleanup(p.Kill)
+	p := processtest.Launch(d.t, launch.Options{Args: append([]string{"dev"}, list...), Env: d.env(), Dir: d.dir,
+		Stdout: out})
 	text, err := os.ReadFile(out.Name())
 	if err != nil {
 		d.t.Fatal(err)

@@ -49,21 +49,11 @@ func needStrace(t *testing.T, row string) string {
 func (s *brokerProcess) underStrace(row, inject, log string, more ...string) *launch.Process {
 	s.t.Helper()
 	strace := needStrace(s.t, row)
-	self, err := os.Executable()
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	calls, _, _ := strings.Cut(inject, ":")
 	// With -D the broker stays our child, so we see its exit code.
-	args := []string{"-D", "-f", "-qq", "-y", "-ttt", "-o", log, "--seccomp-bpf", "-e", "trace=" + calls, "-e",
+	under := []string{strace, "-D", "-f", "-qq", "-y", "-ttt", "-o", log, "--seccomp-bpf", "-e", "trace=" + calls, "-e",
 		"inject=" + inject}
-	args = append(append(args, more...), self, "serve", "-c", s.path("broker.yaml"))
-	p, err := launch.Spawn(launch.Options{Binary: strace, Args: args, Env: []string{asProgram + "=1"}, Stderr: s.log})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.setBroker(p)
-	return p
+	return s.SpawnWith("n1", launch.Options{Under: append(under, more...)})
 }
 
 // injectedFault is the first failed call in a log.
@@ -149,7 +139,7 @@ func failDisk(t *testing.T, call string, nth int) (reached bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	j := &ackJournal{}
-	if p.AwaitReady(ctx) == nil {
+	if s.AwaitReady(ctx, "n1") == nil {
 		publishing, stop := context.WithCancel(ctx)
 		defer stop()
 		go func() { <-p.Done(); stop() }()
@@ -276,7 +266,7 @@ func TestD01Stall(t *testing.T) {
 	strace := needStrace(t, "D-01")
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
 	s := newBrokerProcess(t)
-	s.log = book
+	s.Log = book
 	hang := func() (gone <-chan struct{}, release func()) {
 		cmd := exec.Command(strace, "-f", "-qq", "-o", filepath.Join(t.TempDir(), "log"), "-e", "trace=fsync", "-e",
 			"inject=fsync:delay_enter=600000000", "-p", strconv.Itoa(s.process().PID()))

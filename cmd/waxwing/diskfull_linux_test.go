@@ -92,17 +92,13 @@ func (s *brokerProcess) free() uint64 {
 // startFails starts the broker, which must fail, and returns its exit code and the end of its log.
 func (s *brokerProcess) startFails() (code int, words string) {
 	s.t.Helper()
-	return s.commandFails("serve", "-c", s.path("broker.yaml"))
+	return s.commandFails("serve", "-c", s.path("n1.yaml"))
 }
 
 // commandFails is startFails for any command that runs a broker.
 func (s *brokerProcess) commandFails(args ...string) (code int, words string) {
 	s.t.Helper()
-	p, err := launch.Spawn(launch.Options{Args: args, Env: []string{asProgram + "=1"}, Stderr: s.log})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.setBroker(p)
+	p := s.SpawnWith("n1", launch.Options{Args: args})
 	var exit *exec.ExitError
 	if err := p.Wait(); !errors.As(err, &exit) {
 		s.t.Fatalf("the broker ended with %v", err)
@@ -122,12 +118,7 @@ func newFullDisk(t *testing.T, kind string, bytes int64) *fullDisk {
 	t.Helper()
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", kind, bytes)
-	config, err := os.ReadFile(s.path("broker.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.write("broker.yaml", []byte(strings.Replace(string(config), "storage: {", "storage: {retention_interval: 1s, ",
-		1)))
+	s.Set(map[string]string{"storage.retention_interval": "1s"})
 	s.start()
 	return &fullDisk{s, s.dial("orders"), map[string]int64{}}
 }
@@ -341,18 +332,13 @@ func TestD07TooSmall(t *testing.T) {
 
 	s = newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 192<<20)
-	config, err := os.ReadFile(s.path("broker.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	guard := regexp.MustCompile(`guard_bytes: \d+`)
-	s.write("broker.yaml", guard.ReplaceAll(config, []byte("guard_bytes: 190000000")))
+	s.Set(map[string]string{"storage.guard_bytes": "190000000"})
 	code, words = s.startFails()
 	advice := regexp.MustCompile(`set storage\.guard_bytes to (\d+) or less`).FindStringSubmatch(words)
 	if code != cli.ExitUsage || advice == nil {
 		t.Fatalf("exit code %d, without a setting\n%s", code, words)
 	}
-	s.write("broker.yaml", guard.ReplaceAll(config, []byte("guard_bytes: "+advice[1])))
+	s.Set(map[string]string{"storage.guard_bytes": advice[1]})
 	s.start()
 	d := &fullDisk{s, s.dial("orders"), map[string]int64{}}
 	if err := d.publish("keep", 16); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // testedCommands says which test runs which commands of the documentation. A block that no test can run has a comment
@@ -253,12 +254,8 @@ func (w *pageCommands) fillIn() {
 // serve starts the configured broker, on free ports.
 func (w *pageCommands) serve() {
 	w.t.Helper()
-	p, err := launch.Start(w.t.Context(), launch.Options{Args: []string{"serve", "-c", "waxwing.yaml", "--listen-client",
+	p := processtest.Launch(w.t, launch.Options{Args: []string{"serve", "-c", "waxwing.yaml", "--listen-client",
 		"127.0.0.1:0", "--listen-peer", "", "--listen-https", "127.0.0.1:0"}, Env: w.env(), Dir: w.dir})
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	w.t.Cleanup(p.Kill)
 	p.Ready.Client = strings.Replace(p.Ready.Client, "127.0.0.1", "localhost", 1) // as the pages dial it
 	w.broker = p
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 const pythonService, nodeService, shellService = "python/service.py", "node/service.mjs", "shell/service.sh"
@@ -31,16 +31,8 @@ func TestExampleServices(t *testing.T) {
 		}
 	}
 	t.Parallel()
-	s := newThreeNodes(t)
-	for i, name := range threeNames {
-		config, err := os.ReadFile(s.path(name + ".yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.write(name+".yaml", bytes.Replace(config, []byte(`https: ""`), fmt.Appendf(nil, "https: %q", s.https(i)), 1))
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}
+	s.Start(threeNames...)
 	c := s.dial("orders")
 	t.Run("node to shell", func(t *testing.T) { exchangeRecords(t, s, c, "first", nodeService, shellService) })
 	t.Run("shell to python", func(t *testing.T) { exchangeRecords(t, s, c, "second", shellService, pythonService) })
@@ -64,7 +56,7 @@ func exchangeRecords(t *testing.T, s *threeNodes, c *client.Client, name, from, 
 func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
 	const name, records, ahead = "failover", 200, 50
 	createTopicAndGroup(t, c, name, 2*time.Second)
-	leader := slices.Index(threeNames, s.leader())
+	leader := slices.Index(threeNames, s.Leader())
 	publisher := startService(t, s, leader, pythonService, "publish", name)
 	consumer := startService(t, s, leader, nodeService, "consume", name)
 	for i := range ahead {
@@ -79,7 +71,7 @@ func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
 			t.Fatalf("acknowledgement %d is for %q", i, acked)
 		}
 		if i == records/2 {
-			s.kill(threeNames[leader])
+			s.Kill(threeNames[leader])
 		}
 	}
 	awaitSettled(t, c, name)
@@ -119,9 +111,6 @@ func awaitSettled(t *testing.T, c *client.Client, name string) {
 	t.Fatalf("group %s has not settled all records", name)
 }
 
-// https returns a node's address for HTTPS.
-func (s *threeNodes) https(i int) string { return fmt.Sprintf("%s%d:17422", s.network, i+1) }
-
 // exampleService is a running example.
 type exampleService struct {
 	t    *testing.T
@@ -134,7 +123,7 @@ type exampleService struct {
 func startService(t *testing.T, s *threeNodes, first int, file string, args ...string) *exampleService {
 	var urls []string
 	for i := range threeNames {
-		urls = append(urls, "https://"+s.https((first+i)%len(threeNames)))
+		urls = append(urls, "https://"+s.Address(threeNames[(first+i)%len(threeNames)]).HTTPS)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)

@@ -42,7 +42,7 @@ func (m *members) start(node int) *exec.Cmd {
 		"WAXWING_SERVER="+servers.String()[:len(servers.String())-1],
 		"WAXWING_CERT="+m.path("member.crt"), "WAXWING_KEY="+m.path("member.key"), "WAXWING_CA="+m.path("roots.crt"),
 		"WAXWING_TIMEOUT=60s")
-	cmd.Stdout, cmd.Stderr = out, m.log
+	cmd.Stdout, cmd.Stderr = out, m.Log
 	if err := cmd.Start(); err != nil {
 		m.t.Fatal(err)
 	}
@@ -79,10 +79,7 @@ func (m *members) printed(seen *history.GroupRecorder) {
 func TestG01KillNine(t *testing.T) {
 	lane.Need(t, 2, "G-01")
 	m := &members{threeNodes: newThreeNodes(t)}
-	for _, name := range threeNames {
-		m.spawn(name)
-	}
-	m.await(threeNames...)
+	m.Start(threeNames...)
 	m.issue(ca.Request{Name: "member"})
 	admin := m.dial("admin")
 	if _, err := admin.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
@@ -130,13 +127,13 @@ func TestG01KillNine(t *testing.T) {
 	settled(100)
 	for round := range lane.Pick(0, 1, 20) {
 		publish(1000)
-		leader := m.leader()
-		m.kill(leader)
+		leader := m.Leader()
+		m.Kill(leader)
 		publish(1000)
 		victim := running[round%len(running)]
 		victim.Process.Kill()
 		victim.Wait()
-		m.spawn(leader)
+		m.Spawn(leader)
 		running[round%len(running)] = m.start(round)
 		zombie := running[(round+1)%len(running)]
 		publish(100)
@@ -147,7 +144,7 @@ func TestG01KillNine(t *testing.T) {
 		if err := zombie.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
-		m.await(leader)
+		m.Await(leader)
 	}
 	publish(1000)
 	settled(published)

@@ -132,14 +132,14 @@ func (l *logLines) wait(from int, words ...string) (line string, end int) {
 func TestRefusalsAreLogged(t *testing.T) {
 	s := newBrokerProcess(t)
 	lines := newLogLines()
-	s.log = lines
+	s.Log = lines
 	s.issue(ca.Request{Name: "orders"})
 	s.start()
 	other, err := ca.New(siteTrustDomain)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.ca = other
+	s.Authority = other
 	s.issue(ca.Request{Name: "stranger"})
 	for what, port := range map[string]struct{ message, address, alpn string }{
 		"client": {`"msg":"handshake refused","remote"`, s.process().Ready.Client, identity.ALPNClient},
@@ -214,7 +214,7 @@ func plain(address string) error {
 func TestDeniedPagesAreLogged(t *testing.T) {
 	s := newBrokerProcess(t)
 	lines := newLogLines()
-	s.log = lines
+	s.Log = lines
 	s.write("policy.yaml", []byte(observerPolicy))
 	s.issue(ca.Request{Name: "orders"})
 	s.start()

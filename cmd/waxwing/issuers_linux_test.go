@@ -17,16 +17,16 @@ import (
 func TestIssuersAtReload(t *testing.T) {
 	s := newBrokerProcess(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
-	s.log = book
+	s.Log = book
 	s.start()
 	s.dial("orders")
-	conf, err := os.ReadFile(s.path("broker.yaml"))
+	conf, err := os.ReadFile(s.path("n1.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.write("broker.yaml", fmt.Appendf(conf,
+	s.write("n1.yaml", fmt.Appendf(conf,
 		"identity: {issuers: [{spki: %x, identities: [\"spiffe://%s/broker/*\"]}]}\n",
-		identity.SPKIHash(s.ca.Issuer()), siteTrustDomain))
+		identity.SPKIHash(s.Authority.Issuer()), siteTrustDomain))
 	if err := s.process().Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}

@@ -1,35 +1,25 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
-// brokerProcess runs a broker as a real process, with its own certificates, configuration and data folder.
+// brokerProcess is a broker process that is alone, with what the tests of this package do to it.
 type brokerProcess struct {
-	t   *testing.T
-	dir string
-	ca  *ca.Authority
-	log io.Writer // also receives the broker's log; may be nil
-
-	mu     sync.Mutex
-	broker *launch.Process // Guarded by mu.
+	*processtest.Cluster
+	t *testing.T
 }
 
 const siteTrustDomain = "site.example"
@@ -37,31 +27,22 @@ const siteTrustDomain = "site.example"
 // newBrokerProcess prepares the files; start runs the broker.
 func newBrokerProcess(t *testing.T) *brokerProcess {
 	t.Helper()
-	authority, err := ca.New(siteTrustDomain)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &brokerProcess{t: t, dir: t.TempDir(), ca: authority}
-	s.write("roots.crt", authority.RootsPEM())
-	s.issue(ca.Request{Name: "n1", Role: identity.RoleBroker, DNS: []string{"localhost"},
-		IPs: []net.IP{net.IPv4(127, 0, 0, 1)}})
-	s.write("policy.yaml", policy.Dev(siteTrustDomain))
-	s.write("broker.yaml", fmt.Appendf(nil,
-		"node: {id: n1, data_dir: %q}\ntrust_domain: %s\nlisten: {client: \"127.0.0.1:0\", peer: \"127.0.0.1:0\", https: "+
-			"\"127.0.0.1:0\"}\ntls: {cert: %q, key: %q, ca: %q}\npolicy: {file: %q}\n"+
-			"storage: {segment_bytes: 1048576, guard_bytes: %d}\n",
-		s.path("data"), siteTrustDomain, s.path("n1.crt"), s.path("n1.key"), s.path("roots.crt"), s.path("policy.yaml"),
-		storage.GuardMin(storage.SegmentBytesMin)))
-	t.Cleanup(func() {
-		if p := s.process(); p != nil && t.Failed() {
-			t.Logf("the broker's log ends:\n%s", p.Log())
-		}
-		s.kill()
-	})
-	return s
+	return newProcesses(t, processtest.Options{HTTPS: true})
 }
 
-func (s *brokerProcess) path(name string) string { return filepath.Join(s.dir, name) }
+// newProcesses makes the test binary the broker, with small segments.
+func newProcesses(t *testing.T, o processtest.Options) *brokerProcess {
+	t.Helper()
+	var err error
+	if o.Authority, err = ca.New(siteTrustDomain); err != nil {
+		t.Fatal(err)
+	}
+	o.Env, o.Settings = []string{asProgram + "=1"}, map[string]string{"storage.segment_bytes": "1048576",
+		"storage.guard_bytes": fmt.Sprint(storage.GuardMin(storage.SegmentBytesMin))}
+	return &brokerProcess{processtest.New(t, o), t}
+}
+
+func (s *brokerProcess) path(name string) string { return s.File(name) }
 
 func (s *brokerProcess) write(name string, text []byte) {
 	s.t.Helper()
@@ -72,78 +53,40 @@ func (s *brokerProcess) write(name string, text []byte) {
 
 func (s *brokerProcess) issue(r ca.Request) {
 	s.t.Helper()
-	i, err := s.ca.Issue(r)
-	if err != nil {
+	if err := s.Issue(r); err != nil {
 		s.t.Fatal(err)
 	}
-	s.write(r.Name+".crt", i.CertPEM)
-	s.write(r.Name+".key", i.KeyPEM)
 }
 
 // start starts the broker's process and waits until it serves.
 func (s *brokerProcess) start(env ...string) {
 	s.t.Helper()
-	p, err := launch.Start(s.t.Context(), launch.Options{Args: []string{"serve", "-c", s.path("broker.yaml")},
-		Env: append(env, asProgram+"=1"), Stderr: s.log})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.setBroker(p)
+	s.Spawn("n1", env...)
+	s.Await("n1")
 }
 
-func (s *brokerProcess) setBroker(p *launch.Process) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.broker = p
+func (s *brokerProcess) process() *launch.Process { return s.Process("n1") }
+
+func (s *brokerProcess) kill() { s.Kill("n1") }
+
+func (s *brokerProcess) options(name string, first int) client.Options {
+	o := s.ClientOptions(name, first)
+	o.DisableCompression = true // its bodies repeat, and must keep their size
+	return o
 }
 
-// process returns the broker's process, or nil.
-func (s *brokerProcess) process() *launch.Process {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.broker
-}
-
-// kill kills the broker like kill -9.
-func (s *brokerProcess) kill() {
-	if p := s.process(); p != nil {
-		p.Kill()
-	}
-}
-
-// dial connects a client that follows the broker to its current port.
 func (s *brokerProcess) dial(name string, change ...func(*client.Options)) *client.Client {
 	s.t.Helper()
-	c, err := s.tryDial(name, change...)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return c
-}
-
-// tryDial is dial for a broker that may end.
-func (s *brokerProcess) tryDial(name string, change ...func(*client.Options)) (*client.Client, error) {
-	s.t.Helper()
-	s.issue(ca.Request{Name: name})
-	o := client.Options{Servers: []string{"localhost:1"}, CertFile: s.path(name + ".crt"),
-		KeyFile: s.path(name + ".key"), CAFile: s.path("roots.crt"), RequestTimeout: -1,
-		DisableCompression: true, // its bodies repeat, and must keep their size
-		Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, s.process().Ready.Client)
-		}}
+	o := s.options(name, 0)
 	for _, f := range change {
 		f(&o)
 	}
-	c, err := client.Dial(s.t.Context(), o)
-	if err != nil {
-		return nil, err
-	}
-	s.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		defer cancel()
-		c.Close(ctx)
-	})
-	return c, nil
+	return s.Dial(s.t, o)
+}
+
+// tryDial is dial for a broker that may end.
+func (s *brokerProcess) tryDial(name string) (*client.Client, error) {
+	return processtest.TryDial(s.t, s.options(name, 0))
 }
 
 // TestC01KillNine kills the broker at random moments while a client publishes. The test keeps the acknowledgements

@@ -24,23 +24,17 @@ func TestC01KillAllOfThree(t *testing.T) {
 	lane.Need(t, 2, "C-01")
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
 	kills := lane.Pick(0, 3, 30)
 	for range kills {
 		j.some(500)
 		var killing sync.WaitGroup
 		for _, name := range threeNames {
-			killing.Go(func() { s.kill(name) })
+			killing.Go(func() { s.Kill(name) })
 		}
 		killing.Wait()
-		for _, name := range threeNames {
-			s.spawn(name)
-		}
-		s.await(threeNames...)
+		s.Start(threeNames...)
 	}
 	published := j.end()
 	s.verifyEach(j, published, 0, 1, 2)
@@ -53,41 +47,36 @@ func TestR04MembersAndKills(t *testing.T) {
 	lane.Need(t, 2, "R-04")
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
 	rounds := lane.Pick(0, 1, 8)
 	for round := range rounds {
-		name, number := fmt.Sprint("n", 4+round), 4+round
-		s.configure(name, number, 0, fmt.Sprintf("%s, %s@%s%d:17421", s.join(), name, s.network, number))
-		s.spawn(name)
+		name := fmt.Sprint("n", 4+round)
+		s.Add(name, threeNames...)
+		s.Spawn(name)
 		j.some(100)
-		s.must("cluster", "join", fmt.Sprintf("%s@%s%d:17421", name, s.network, number))
-		victim := []string{name, s.leader(), "n2"}[round%3]
-		s.kill(victim)
+		s.must("cluster", "join", s.member(name))
+		victim := []string{name, s.Leader(), "n2"}[round%3]
+		s.Kill(victim)
 		j.some(100)
-		s.spawn(victim)
-		s.await(victim)
+		s.Start(victim)
 		if victim != name {
-			s.await(name)
+			s.Await(name)
 		}
 		s.status(name+" votes", func(c *adminjson.Cluster) bool {
 			return role(c, name) == "follower" ||
 				role(c, name) == "leader"
 		})
-		victim = []string{s.leader(), "n1", "n3"}[round%3]
+		victim = []string{s.Leader(), "n1", "n3"}[round%3]
 		if victim == name {
 			victim = "n1"
 		}
-		s.kill(victim)
+		s.Kill(victim)
 		s.must("cluster", "remove", name, "-y")
-		if code := exitCodeOf(s.nodes[name].Wait()); code != cli.ExitRemoved {
+		if code := exitCodeOf(s.Process(name).Wait()); code != cli.ExitRemoved {
 			t.Errorf("%s was removed and ended with %d", name, code)
 		}
-		s.spawn(victim)
-		s.await(victim)
+		s.Start(victim)
 		j.some(100)
 	}
 	published := j.end()

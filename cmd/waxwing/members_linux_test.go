@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
@@ -12,7 +11,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
@@ -20,12 +18,10 @@ import (
 // waxwing runs a command as an admin who knows all nodes.
 func (s *threeNodes) waxwing(list ...string) (string, int) {
 	s.t.Helper()
-	if _, err := os.Stat(s.path("admin.crt")); err != nil {
-		s.issue(ca.Request{Name: "admin"})
-	}
+	admin := s.ClientFiles("admin")
 	var servers []string
 	for i := range 4 {
-		servers = append(servers, fmt.Sprintf("%s%d:17420", s.network, i+1))
+		servers = append(servers, s.client(i))
 	}
 	self, err := os.Executable()
 	if err != nil {
@@ -34,7 +30,7 @@ func (s *threeNodes) waxwing(list ...string) (string, int) {
 	cmd := exec.CommandContext(s.t.Context(), self, list...)
 	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+s.path("config"),
 		"WAXWING_SERVER="+strings.Join(servers, ","),
-		"WAXWING_CERT="+s.path("admin.crt"), "WAXWING_KEY="+s.path("admin.key"), "WAXWING_CA="+s.path("roots.crt"),
+		"WAXWING_CERT="+admin.Cert, "WAXWING_KEY="+admin.Key, "WAXWING_CA="+admin.CA,
 		"WAXWING_TIMEOUT=60s")
 	var words strings.Builder
 	cmd.Stderr = &words
@@ -97,7 +93,7 @@ func (s *threeNodes) readmeCluster() map[string][]string {
 	text, _, _ := strings.Cut(string(page), "### When the majority is lost permanently")
 	commands := map[string][]string{}
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing (cluster [^#\n]*)`).FindAllStringSubmatch(text, -1) {
-		list := strings.Fields(strings.ReplaceAll(m[1], "HOST:7421", s.network+"4:17421"))
+		list := strings.Fields(strings.ReplaceAll(m[1], "HOST:7421", s.Address("n4").Peer))
 		commands[list[1]] = list
 	}
 	if len(commands) != 5 {
@@ -112,29 +108,26 @@ func TestR04Processes(t *testing.T) {
 	lane.Need(t, 2, "R-04")
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
 	some := func() { j.some(300) }
 	some()
 	readme := s.readmeCluster()
 
-	s.configure("n4", 4, 0, fmt.Sprintf("n1@%[1]s1:17421, n4@%[1]s4:17421", s.network))
-	s.spawn("n4")
+	s.Add("n4", "n1")
+	s.Spawn("n4")
 	s.must(append(readme["join"], "--wait")...)
 	if role(s.status("any status", func(*adminjson.Cluster) bool { return true }), "n4") == "learner" {
 		t.Error("cluster join --wait returned before the node could vote")
 	}
-	s.await("n4")
+	s.Await("n4")
 	some()
 	c := s.status("n4 votes", func(c *adminjson.Cluster) bool {
 		return role(c, "n4") == "follower" ||
 			role(c, "n4") == "leader"
 	})
 	for _, m := range c.Members {
-		if m.Error != "" || *m.PID != s.nodes[m.ID].PID() || *m.Term == 0 || *m.Applied == 0 || *m.Version != version ||
+		if m.Error != "" || *m.PID != s.Process(m.ID).PID() || *m.Term == 0 || *m.Applied == 0 || *m.Version != version ||
 			*m.DiskFree == 0 || m.Contact == nil {
 			t.Errorf("%+v", m)
 		}
@@ -143,21 +136,21 @@ func TestR04Processes(t *testing.T) {
 		t.Errorf("%d members", len(c.Members))
 	}
 
-	s.kill(c.Leader)
+	s.Kill(c.Leader)
 	some()
-	s.spawn(c.Leader)
-	s.await(c.Leader)
+	s.Spawn(c.Leader)
+	s.Await(c.Leader)
 
 	s.must(readme["transfer-leader"]...)
 	s.status("n4 leads", func(c *adminjson.Cluster) bool { return c.Leader == "n4" })
 	some()
 	s.must(readme["remove"]...)
-	if code := exitCodeOf(s.nodes["n2"].Wait()); code != cli.ExitRemoved {
+	if code := exitCodeOf(s.Process("n2").Wait()); code != cli.ExitRemoved {
 		t.Errorf("the removed node ended with %d", code)
 	}
 	some()
-	s.spawn("n2")
-	if code := exitCodeOf(s.nodes["n2"].Wait()); code != cli.ExitRemoved {
+	s.Spawn("n2")
+	if code := exitCodeOf(s.Process("n2").Wait()); code != cli.ExitRemoved {
 		t.Errorf("the removed node, started again, ended with %d", code)
 	}
 	s.must(readme["members"]...)
@@ -186,18 +179,15 @@ func TestStatusWithoutQuorum(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	s.must("topic", "create", "orders")
 	reads := [][]string{{"topic", "ls"}, {"topic", "show", "orders"}, {"policy", "show"},
 		{"sub", "orders", "--stop-at-end"}}
 	for _, read := range reads {
 		s.must(read...)
 	}
-	s.kill("n2")
-	s.kill("n3")
+	s.Kill("n2")
+	s.Kill("n3")
 	for _, read := range reads {
 		for end := time.Now().Add(2 * time.Minute); ; { // a slow start may use up a command's time limit
 			out, code := s.waxwing(append(read, "--timeout", "8s")...)

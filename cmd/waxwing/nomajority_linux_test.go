@@ -14,7 +14,7 @@ import (
 func TestNoMajorityYet(t *testing.T) {
 	lane.Need(t, 2, "R-05")
 	s := newThreeNodes(t)
-	s.spawn("n1")
+	s.Spawn("n1")
 	c, err := net.Dial("tcp", s.client(0))
 	for end := time.Now().Add(2 * time.Minute); err != nil && time.Now().Before(end); { // the node may not listen yet
 		c, err = net.Dial("tcp", s.client(0))
@@ -26,8 +26,8 @@ func TestNoMajorityYet(t *testing.T) {
 	if _, code := s.waxwing("-s", s.client(0), "--timeout", "30s", "topic", "ls"); code != cli.ExitNoQuorum {
 		t.Errorf("exit code %d, want %d", code, cli.ExitNoQuorum)
 	}
-	s.spawn("n2")
-	s.spawn("n3")
-	s.await(threeNames...)
+	s.Spawn("n2")
+	s.Spawn("n3")
+	s.Await(threeNames...)
 	s.must("-s", s.client(0), "topic", "ls")
 }

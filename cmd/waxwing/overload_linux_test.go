@@ -45,10 +45,10 @@ func TestO04Overload(t *testing.T) {
 	t.Parallel()
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
-		s.spawn(name, fmt.Sprint("WAXWING_LIMITS_IN_FLIGHT_BYTES=", overloadInFlight()),
+		s.Spawn(name, fmt.Sprint("WAXWING_LIMITS_IN_FLIGHT_BYTES=", overloadInFlight()),
 			fmt.Sprint("WAXWING_LIMITS_WINDOW_BYTES=", overloadInFlight()))
 	}
-	s.await(threeNames...)
+	s.Await(threeNames...)
 	c := s.dial("load")
 	var spent [2]time.Duration
 	var acked [2]int64
@@ -71,7 +71,7 @@ func TestO04Overload(t *testing.T) {
 	wake.Go(func() {
 		<-o.overloaded
 		for _, name := range still {
-			if err := s.nodes[name].Signal(syscall.SIGCONT); err != nil {
+			if err := s.Process(name).Signal(syscall.SIGCONT); err != nil {
 				t.Error(err)
 			}
 		}
@@ -310,7 +310,7 @@ func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
 
 // measureMemory records the brokers' highest memory use.
 func (o *overload) measureMemory() {
-	for _, p := range o.s.nodes {
+	for _, p := range o.s.Processes() {
 		bytes := anonymousMemory(p.PID())
 		for old := o.peak.Load(); bytes > old && !o.peak.CompareAndSwap(old, bytes); old = o.peak.Load() {
 		}

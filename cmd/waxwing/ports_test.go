@@ -28,7 +28,7 @@ func TestT03EveryPort(t *testing.T) {
 	t.Parallel() // it waits for the broker's deadlines
 	s := newBrokerProcess(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
-	s.log = book
+	s.Log = book
 	s.start()
 	ready := s.process().Ready
 	stranger, err := ca.New("stranger.example")

@@ -1,32 +1,23 @@
 package main
 
 import (
-	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // TestHealthBeforeReady: a node that waits for its cluster reports that it is alive, not ready, and why. Once the other
 // nodes run, it is ready.
 func TestHealthBeforeReady(t *testing.T) {
 	lane.Need(t, 2, "R-02")
-	s := newThreeNodes(t)
-	for i, name := range threeNames {
-		conf, err := os.ReadFile(s.path(name + ".yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.write(name+".yaml", []byte(strings.Replace(string(conf), `https: ""`, fmt.Sprintf(`https: "%s%d:17422"`,
-			s.network, i+1), 1)))
-	}
+	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}
 	ask := func(name, page string) (string, error) {
 		return s.program(name, nil, "healthcheck", "-c", s.path(name+".yaml"), "--page", page)
 	}
-	s.spawn("n1")
+	s.Spawn("n1")
 	for lives := false; !lives; {
 		_, err := ask("n1", "/livez")
 		if lives = err == nil; !lives && t.Context().Err() != nil {
@@ -41,9 +32,9 @@ func TestHealthBeforeReady(t *testing.T) {
 		waits = strings.Contains(words, "503") && strings.Contains(words, "waits for the others of cluster.join") &&
 			strings.Contains(words, "clients are not served yet")
 	}
-	s.spawn("n2")
-	s.spawn("n3")
-	s.await(threeNames...)
+	s.Spawn("n2")
+	s.Spawn("n3")
+	s.Await(threeNames...)
 	for _, name := range threeNames {
 		for {
 			words, err := ask(name, "/readyz")

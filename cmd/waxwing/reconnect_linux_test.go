@@ -29,11 +29,11 @@ func TestO02ReconnectStorm(t *testing.T) {
 	count := lane.Pick(0, 200, 2000)
 	s := newThreeNodes(t)
 	for _, name := range threeNames {
-		s.spawn(name, fmt.Sprint("WAXWING_LIMITS_HANDSHAKES_AT_ONCE=", stormHandshakes))
+		s.Spawn(name, fmt.Sprint("WAXWING_LIMITS_HANDSHAKES_AT_ONCE=", stormHandshakes))
 	}
-	s.await(threeNames...)
+	s.Await(threeNames...)
 	s.share(s.keepsSession("visitor"))
-	leader := s.leader()
+	leader := s.Leader()
 	lost := slices.Index(threeNames, leader)
 
 	j := beginJournal(t, s.dialFrom("orders", lost+1), "")
@@ -45,7 +45,7 @@ func TestO02ReconnectStorm(t *testing.T) {
 	h.checkDelivery(t, publisher, "before")
 	var peak atomic.Int64
 	measureMemory := func() {
-		for name, p := range s.nodes {
+		for name, p := range s.Processes() {
 			if name != leader {
 				peak.Store(max(peak.Load(), anonymousMemory(p.PID())))
 			}
@@ -53,7 +53,7 @@ func TestO02ReconnectStorm(t *testing.T) {
 	}
 	measureMemory()
 	start := time.Now()
-	s.kill(leader)
+	s.Kill(leader)
 	resumed := h.back(t, leader)
 	took := time.Since(start)
 	measureMemory()
@@ -92,7 +92,7 @@ func newSubscriberSet(s *threeNodes, count, first int) *subscriberSet {
 	for i := range count {
 		name := fmt.Sprint("storm-", i%stormIdentities)
 		o := client.Options{CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key"),
-			CAFile: s.path("roots.crt"), ServerName: threeShared, RequestTimeout: -1, DialTimeout: time.Minute}
+			CAFile: s.path("roots.crt"), ServerName: "localhost", RequestTimeout: -1, DialTimeout: time.Minute}
 		for n := range threeNames { // half of the clients continue with each of the others
 			o.Servers = append(o.Servers, s.client((first+n*(1+i%2))%len(threeNames)))
 		}

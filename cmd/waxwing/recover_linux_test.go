@@ -33,7 +33,7 @@ func (s *threeNodes) runbook() (list [][]string) {
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing ([^#\n]*)`).FindAllStringSubmatch(text, -1) {
 		line := strings.ReplaceAll(m[1], "n1.yaml", s.path("n1.yaml"))
 		for _, number := range []string{"4", "5"} {
-			line = strings.ReplaceAll(line, "n"+number+"@HOST:7421", "n"+number+"@"+s.network+number+":17421")
+			line = strings.ReplaceAll(line, "n"+number+"@HOST:7421", s.member("n"+number))
 		}
 		list = append(list, strings.Fields(line))
 	}
@@ -140,11 +140,8 @@ func TestB04Processes(t *testing.T) {
 func loseTheMajority(t *testing.T, some int) {
 	s := newThreeNodes(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
-	s.log = book
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Log = book
+	s.Start(threeNames...)
 	reader, err := s.dial("reader").Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{journalTopic},
 		From: client.Earliest()})
 	if err != nil {
@@ -156,11 +153,11 @@ func loseTheMajority(t *testing.T, some int) {
 	byAll := s.publishEverywhere(orders, some)
 	load := newSender(orders, byAll)
 	acked := load.acked(t, byAll, some)
-	s.kill("n1")
+	s.Kill("n1")
 	most := acked + senderAhead
 	acked = load.acked(t, acked, some+senderAhead)
-	s.kill("n2")
-	s.kill("n3")
+	s.Kill("n2")
+	s.Kill("n3")
 	if err := errors.Join(os.Rename(s.path("data-n2"), s.path("aside")), os.RemoveAll(s.path("data-n3"))); err != nil {
 		t.Fatal(err)
 	}
@@ -178,8 +175,7 @@ func loseTheMajority(t *testing.T, some int) {
 	if !slices.Equal(steps[2], []string{"serve", "-c", s.path("n1.yaml")}) {
 		t.Fatalf("the runbook starts the node with %v", steps[2])
 	}
-	s.spawn("n1")
-	s.await("n1")
+	s.Start("n1")
 	if c := s.status("n1 leads", func(c *adminjson.Cluster) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
 		len(c.Removed) != 2 || c.Cluster == look.Cluster {
 		t.Errorf("%+v", c)
@@ -245,8 +241,8 @@ func (s *threeNodes) recoverOnce(steps [][]string, look *cluster.SurvivorJSON) {
 		t.Fatalf("it was to be killed: exit code %d: %s", code, out)
 	}
 	t.Setenv("WAXWING_TEST_FAULT", "")
-	s.spawn("n1")
-	if code := exitCodeOf(s.nodes["n1"].Wait()); code != cli.ExitFailure {
+	s.Spawn("n1")
+	if code := exitCodeOf(s.Process("n1").Wait()); code != cli.ExitFailure {
 		t.Errorf("a node on a recovery that had not ended ended with %d", code)
 	}
 	unfinished := s.recover(steps[0])
@@ -270,26 +266,26 @@ func (s *threeNodes) grow(steps [][]string, book *logBuffer) {
 	j := beginJournal(s.t, s.dial("orders"), journalTopic+".after")
 	some := func() { j.some(300) }
 	for i, name := range []string{"n4", "n5"} {
-		s.configure(name, 4+i, 0, fmt.Sprintf("n1@%[1]s1:17421, %[2]s@%[1]s%[3]d:17421", s.network, name, 4+i))
-		s.spawn(name)
+		s.Add(name, "n1")
+		s.Spawn(name)
 		s.must(steps[3+i]...)
-		s.await(name)
+		s.Await(name)
 	}
 	before := s.status("both vote", func(c *adminjson.Cluster) bool { return voters(c) == 3 })
 	if err := os.Rename(s.path("aside"), s.path("data-n2")); err != nil {
 		s.t.Fatal(err)
 	}
-	s.spawn("n2")
+	s.Spawn("n2")
 	book.await(s.t, "the other node refuses this node's certificate")
 	some()
 	after := s.status("nothing has changed", func(c *adminjson.Cluster) bool { return voters(c) == 3 })
 	if after.Leader != before.Leader || *after.Members[0].Term != *before.Members[0].Term || role(after, "n2") != "" {
 		s.t.Errorf("with n2: %+v, before: %+v", after, before)
 	}
-	if out, code := s.waxwing("cluster", "join", "n2@"+s.network+"2:17421"); code != cli.ExitFailure {
+	if out, code := s.waxwing("cluster", "join", s.member("n2")); code != cli.ExitFailure {
 		s.t.Errorf("n2 may join again: exit code %d: %s", code, out)
 	}
-	s.kill("n4")
+	s.Kill("n4")
 	some()
 	j.verify(s.brokerProcess, j.end())
 }
@@ -331,11 +327,11 @@ func (s *threeNodes) refusesDamage(step []string) {
 	}
 	bad := bytes.Clone(good)
 	bad[len(bad)/2] ^= 1
-	s.write(strings.TrimPrefix(files[0], s.dir), bad)
+	s.write(strings.TrimPrefix(files[0], s.Dir), bad)
 	if out, code := s.waxwing(slices.Concat(step, []string{"-y"})...); code != cli.ExitFailure {
 		s.t.Errorf("a damaged segment: exit code %d: %s", code, out)
 	}
-	s.write(strings.TrimPrefix(files[0], s.dir), good)
+	s.write(strings.TrimPrefix(files[0], s.Dir), good)
 }
 
 // readAnew continues a subscription that lived through the recovery: it receives an event and then starts at the first

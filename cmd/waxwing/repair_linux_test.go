@@ -25,10 +25,7 @@ import (
 func TestD03DamagedNodeOfThree(t *testing.T) {
 	lane.Need(t, 2, "D-03")
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	s.issue(ca.Request{Name: "ops"})
 	c, records := s.dial("orders"), int64(0)
 	for round := range 3 { // a rotation in each round
@@ -45,18 +42,17 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 		}
 		s.awaitSealed("n1", round+1)
 	}
-	node := threeNames[(slices.Index(threeNames, s.leader())+1)%3]
+	node := threeNames[(slices.Index(threeNames, s.Leader())+1)%3]
 	sealed := s.awaitSealed(node, 3)
-	if err := s.nodes[node].Signal(syscall.SIGTERM); err != nil {
+	if err := s.Process(node).Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.nodes[node].Wait(); err != nil {
+	if err := s.Process(node).Wait(); err != nil {
 		t.Fatalf("%s did not end well: %v", node, err)
 	}
 	flipByte(t, filepath.Join(sealed[0].Dir, "000001.vlog"), 100_000)
 	flipByte(t, filepath.Join(sealed[1].Dir, "SEALED"), 30)
-	s.spawn(node)
-	s.await(node)
+	s.Start(node)
 	if _, err := s.run(node, "storage", "scrub", "--wait", "--timeout", "1m"); err != nil {
 		t.Logf("scrub: %v", err) // exit code 1: it found damage
 	}
@@ -65,7 +61,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 		t.Errorf("segments after the repair: %+v, before: %+v", after[:2], sealed[:2])
 	}
 	s.readsFrom(node, records)
-	if log := s.nodes[node].Log(); strings.Count(log, "segments repaired") != 2 || !strings.Contains(log,
+	if log := s.Process(node).Log(); strings.Count(log, "segments repaired") != 2 || !strings.Contains(log,
 		"cannot be read and is left out") || !strings.Contains(log, "a segment is damaged") {
 		t.Errorf("the log does not say what happened:\n%s", log)
 	}
@@ -113,7 +109,7 @@ func (s *threeNodes) run(node string, list ...string) ([]byte, error) {
 	cmd := exec.CommandContext(s.t.Context(), os.Args[0], list...)
 	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+s.path("config"),
 		"WAXWING_CERT="+s.path("ops.crt"), "WAXWING_KEY="+s.path("ops.key"), "WAXWING_CA="+s.path("roots.crt"),
-		"WAXWING_SERVER="+s.nodes[node].Ready.Client)
+		"WAXWING_SERVER="+s.Process(node).Ready.Client)
 	var out, words bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &words
 	if err := cmd.Run(); err != nil {
@@ -126,7 +122,7 @@ func (s *threeNodes) run(node string, list ...string) ([]byte, error) {
 func (s *threeNodes) readsFrom(node string, records int64) {
 	s.t.Helper()
 	c, err := client.Dial(s.t.Context(), client.Options{CertFile: s.path("orders.crt"), KeyFile: s.path("orders.key"),
-		CAFile: s.path("roots.crt"), Servers: []string{s.nodes[node].Ready.Client}})
+		CAFile: s.path("roots.crt"), Servers: []string{s.Process(node).Ready.Client}})
 	if err != nil {
 		s.t.Fatal(err)
 	}

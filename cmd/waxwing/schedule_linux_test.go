@@ -16,10 +16,7 @@ func TestScheduleKillNine(t *testing.T) {
 	lane.Need(t, 2, "R-03")
 	t.Parallel()
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	c := s.dial("orders")
 	const records, writers = 900, 3
 	kills := lane.Pick(0, 3, 8)
@@ -54,10 +51,9 @@ func TestScheduleKillNine(t *testing.T) {
 			seen[i] = true
 		}
 		if every := records / (kills + 1); (n+1)%every == 0 && n+1 < records {
-			leader := s.leader()
-			s.kill(leader)
-			s.spawn(leader)
-			s.await(leader)
+			leader := s.Leader()
+			s.Kill(leader)
+			s.Start(leader)
 		}
 	}
 	work.Wait()

@@ -74,7 +74,7 @@ func brokerRuns(ts *testscript.TestScript, s *brokerProcess) {
 	ts.Setenv("WAXWING_SERVER", r.Client)
 	ts.Setenv("PEER", r.Peer)
 	ts.Setenv("HTTPS", r.HTTPS)
-	ts.Setenv("SITE", s.dir)
+	ts.Setenv("SITE", s.Dir)
 }
 
 // scriptBrokerOn starts the script's broker on another data folder: broker-on DIR.

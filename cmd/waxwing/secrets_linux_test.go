@@ -39,13 +39,9 @@ func TestA11Secrets(t *testing.T) {
 	lane.Need(t, 2, "A-11")
 	s := newBrokerProcess(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
-	s.log = book
+	s.Log = book
 	s.write("policy.yaml", []byte(secretsPolicy))
-	conf, err := os.ReadFile(s.path("broker.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.write("broker.yaml", append(conf, "log: {level: debug}\n"...))
+	s.Set(map[string]string{"log.level": "debug"})
 	s.start()
 	c := s.dial("orders")
 	record := client.Record{Key: []byte("marker-key"), Body: []byte("marker-body"), Headers: client.Headers{

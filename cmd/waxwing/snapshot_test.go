@@ -25,7 +25,7 @@ func (s *brokerProcess) program(name string, env []string, list ...string) (stde
 	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, os.Args[0], list...)
-	c.Dir = s.dir
+	c.Dir = s.Dir
 	c.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+s.path("config"),
 		"WAXWING_CERT="+s.path(name+".crt"), "WAXWING_KEY="+s.path(name+".key"), "WAXWING_CA="+s.path("roots.crt"))
 	if p := s.process(); p != nil {

@@ -21,10 +21,7 @@ const soakRound = 20 * time.Second
 func TestS02Soak(t *testing.T) {
 	lane.Need(t, 3, "S-02")
 	s := newThreeNodes(t)
-	for _, name := range threeNames {
-		s.spawn(name)
-	}
-	s.await(threeNames...)
+	s.Start(threeNames...)
 	total, start := int64(0), time.Now()
 	for round := 0; time.Since(start) < *soakTime; round++ {
 		var journals []*journal

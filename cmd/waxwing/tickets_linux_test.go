@@ -14,7 +14,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,16 +33,15 @@ func (s *threeNodes) keepsSession(name string) *tls.Config {
 	s.t.Helper()
 	s.issue(ca.Request{Name: name})
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(s.ca.RootsPEM())
-	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: threeShared,
+	roots.AppendCertsFromPEM(s.Authority.RootsPEM())
+	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: "localhost",
 		NextProtos: []string{identity.ALPNClient}, Certificates: []tls.Certificate{*s.certificate(name)},
 		ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 }
 
 // visit connects to a node and returns whether the session was resumed. Both ends must agree.
 func (s *threeNodes) visit(node string, conf *tls.Config) (resumed bool, err error) {
-	address := fmt.Sprintf("%s%d:17420", s.network, slices.Index(threeNames, node)+1)
-	c, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", address, conf)
+	c, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", s.Address(node).Client, conf)
 	if err != nil {
 		return false, err
 	}
@@ -103,30 +101,17 @@ func TestT07ThreeProcesses(t *testing.T) {
 	t.Parallel()
 	s := newThreeNodes(t)
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
-	s.log = book
-	for _, name := range threeNames {
-		conf, err := os.ReadFile(s.path(name + ".yaml"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.write(name+".yaml", append(conf, "log: {level: debug}\n"...))
-	}
-	start := func(names ...string) {
-		t.Helper()
-		for _, name := range names {
-			s.spawn(name)
-		}
-		s.await(names...)
-	}
-	start(threeNames...)
+	s.Log = book
+	s.Set(map[string]string{"log.level": "debug"})
+	s.Start(threeNames...)
 	conf := s.keepsSession("orders")
 	s.share(conf)
 
-	dead := s.leader()
+	dead := s.Leader()
 	if _, err := s.visit(dead, conf); err != nil {
 		t.Fatal(err)
 	}
-	s.kill(dead)
+	s.Kill(dead)
 	for _, node := range threeNames {
 		if node == dead {
 			continue
@@ -135,11 +120,11 @@ func TestT07ThreeProcesses(t *testing.T) {
 			t.Errorf("on %s, after %s was killed: resumed %t, %v", node, dead, resumed, err)
 		}
 	}
-	start(dead)
+	s.Start(dead)
 	for _, node := range threeNames {
-		s.kill(node)
+		s.Kill(node)
 	}
-	start(threeNames...)
+	s.Start(threeNames...)
 	for _, node := range threeNames {
 		if resumed, err := s.visit(node, conf); err != nil || !resumed {
 			t.Errorf("on %s, after all were killed and started: resumed %t, %v", node, resumed, err)
@@ -156,7 +141,7 @@ func TestT07ThreeProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, node := range threeNames {
-		s.kill(node)
+		s.Kill(node)
 	}
 	s.scanForTickets(backup, book.String())
 }
@@ -180,7 +165,7 @@ func (s *threeNodes) scanForTickets(backup, log string) {
 			}
 		}
 	}
-	err := filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}

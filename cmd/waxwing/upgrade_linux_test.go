@@ -50,13 +50,13 @@ func TestU01RollingUpgrade(t *testing.T) {
 	u.expect(cli.ExitOK, "", u.next, finalize...)
 	u.expect(cli.ExitFailure, "cannot go back", u.next, "cluster", "finalize-upgrade", fmt.Sprint(before), "-y")
 	u.work("n3")
-	u.kill("n3")
+	u.Kill("n3")
 	u.oldProgramIsRefused("n3")
 	u.start(u.next, "n3")
-	u.await("n3")
+	u.Await("n3")
 	u.start(u.next, "n4") // on the folder with which the old program was refused
-	u.expect(cli.ExitOK, "", u.next, "cluster", "join", "n4@"+u.network+"4:17421")
-	u.await("n4")
+	u.expect(cli.ExitOK, "", u.next, "cluster", "join", u.member("n4"))
+	u.Await("n4")
 	u.expect(cli.ExitNewer, "data folder format version", u.old, "storage", "verify", "data-n4")
 	u.work("n3")
 	u.load.check()
@@ -98,7 +98,7 @@ func newUpgrade(t *testing.T) *upgrade {
 	for _, name := range threeNames {
 		u.start(u.old, name)
 	}
-	u.await(threeNames...)
+	u.Await(threeNames...)
 	u.load = startRecordedLoad(u.threeNodes)
 	u.work("n1")
 	return u
@@ -106,18 +106,13 @@ func newUpgrade(t *testing.T) *upgrade {
 
 func (u *upgrade) start(program, name string) {
 	u.t.Helper()
-	p, err := launch.Spawn(launch.Options{Binary: program, Args: []string{"serve", "-c", u.path(name + ".yaml")},
-		Env: []string{asProgram + "=1"}})
-	if err != nil {
-		u.t.Fatal(err)
-	}
-	u.nodes[name] = p
+	u.SpawnWith(name, launch.Options{Binary: program})
 }
 
 func (u *upgrade) stop(name string) {
 	u.t.Helper()
-	if err := u.nodes[name].Stop(u.t.Context()); err != nil {
-		u.t.Fatalf("%s ended with %v\n%s", name, err, u.nodes[name].Log())
+	if err := u.Process(name).Stop(u.t.Context()); err != nil {
+		u.t.Fatalf("%s ended with %v\n%s", name, err, u.Process(name).Log())
 	}
 }
 
@@ -128,7 +123,7 @@ func (u *upgrade) restart(program string, names ...string) {
 		u.stop(name)
 		u.load.some()
 		u.start(program, name)
-		u.await(name)
+		u.Await(name)
 		u.expect(cli.ExitOK, "", program, "cluster", "transfer-leader", name)
 		u.work(name)
 	}
@@ -139,7 +134,7 @@ func (u *upgrade) work(name string) {
 	u.t.Helper()
 	u.load.some()
 	os.Remove(u.path("backup"))
-	u.expect(cli.ExitOK, "", u.next, "snapshot", "save", "backup", "--server", u.nodes[name].Ready.Client)
+	u.expect(cli.ExitOK, "", u.next, "snapshot", "save", "backup", "--server", u.Process(name).Ready.Client)
 }
 
 // expect runs a command, by default through n1, and compares exit code and output.
@@ -147,7 +142,7 @@ func (u *upgrade) expect(code int, text, program string, args ...string) {
 	u.t.Helper()
 	u.eventually(func(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, program, args...)
-		cmd.Dir = u.dir
+		cmd.Dir = u.Dir
 		cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR=config", "WAXWING_SERVER="+u.client(0),
 			"WAXWING_CERT=load0.crt", "WAXWING_KEY=load0.key", "WAXWING_CA=roots.crt")
 		out, err := cmd.CombinedOutput()
@@ -172,8 +167,8 @@ func (u *upgrade) eventually(step func(context.Context) error) {
 		u.t.Log(err)
 		for _, name := range threeNames {
 			select {
-			case <-u.nodes[name].Done():
-				u.t.Fatalf("%s has ended:\n%s", name, u.nodes[name].Log())
+			case <-u.Process(name).Done():
+				u.t.Fatalf("%s has ended:\n%s", name, u.Process(name).Log())
 			default:
 			}
 		}
@@ -211,7 +206,7 @@ func (u *upgrade) oldProgramIsRefused(name string) {
 		format.TrialField))
 	u.expect(cli.ExitUsage, "configuration format version", u.old, "serve", "-c", name+".yaml")
 
-	u.configure("n4", 4, 0, fmt.Sprintf("%s, n4@%s4:17421", u.join(), u.network))
+	u.Add("n4", threeNames...)
 	u.expect(cli.ExitNewer, "the program of node n4 knows "+strconv.Itoa(int(format.Latest)), u.old, "serve", "-c",
 		"n4.yaml")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 	"github.com/waxwing-mq/waxwing/test/workloadtest"
 )
 
@@ -30,11 +31,7 @@ tls: {workload_api: %q}`, ofNode.Address)
 		t.Fatal(err)
 	}
 	d.must("config", "check", "n1.yaml")
-	p, err := launch.Start(t.Context(), launch.Options{Args: []string{"serve", "-c", "n1.yaml"}, Env: d.env(), Dir: d.dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.Kill()
+	p := processtest.Launch(t, launch.Options{Args: []string{"serve", "-c", "n1.yaml"}, Env: d.env(), Dir: d.dir})
 	d.must("healthcheck", "-c", "n1.yaml", "--listen-https", strings.TrimPrefix(p.Ready.HTTPS, "127.0.0.1"))
 
 	f := pki.ClientFiles("from-file")

@@ -73,12 +73,13 @@ func (s *Site) Configure(nodes []Node, more map[string]string) error {
 	}
 	errs := []error{os.WriteFile(s.File("policy.yaml"), document, 0o600)}
 	for _, n := range nodes {
-		errs = append(errs, s.configure(n, nodes, more))
+		errs = append(errs, s.ConfigureNode(n, nodes, more))
 	}
 	return errors.Join(errs...)
 }
 
-func (s *Site) configure(n Node, all []Node, more map[string]string) error {
+// ConfigureNode is Configure for one node of all, without the policy.
+func (s *Site) ConfigureNode(n Node, all []Node, more map[string]string) error {
 	f, settings := s.FilesOf(n.ID), n.Settings(all)
 	settings["trust_domain"], settings["policy.file"] = s.Authority.TrustDomain, s.File("policy.yaml")
 	settings["tls.cert"], settings["tls.key"], settings["tls.ca"] = f.Cert, f.Key, f.CA

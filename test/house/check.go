@@ -74,9 +74,7 @@ func checkFile(file string, src *ast.File) []string {
 		}
 		problems = append(problems, checkImport(file, here, path, test)...)
 	}
-	if !test {
-		problems = append(problems, checkSelectors(file, here, src)...)
-	}
+	problems = append(problems, checkSelectors(file, here, src, test)...)
 	if !test && allowed(here.path, frontEnds) {
 		problems = append(problems, checkFrontEnd(file, src)...)
 	}
@@ -123,8 +121,8 @@ func checkLayers(file string, here component, to string, test bool) []string {
 		here.layer, there.path, there.layer)}
 }
 
-// checkSelectors finds uses of names that have an owner.
-func checkSelectors(file string, here component, src *ast.File) []string {
+// checkSelectors finds uses of names that have an owner. In tests only the starters have one.
+func checkSelectors(file string, here component, src *ast.File, test bool) []string {
 	imported := importNames(src)
 	var problems []string
 	ast.Inspect(src, func(n ast.Node) bool {
@@ -137,8 +135,11 @@ func checkSelectors(file string, here component, src *ast.File) []string {
 			return true
 		}
 		name := pkg.Name + "." + sel.Sel.Name
+		if owners := starters[name]; test && owners != nil && !allowed(file, owners) {
+			problems = append(problems, fmt.Sprintf("%s: uses %s; start brokers through %s", file, name, owners[0]))
+		}
 		for _, s := range selectors {
-			if s.name == name && !allowed(here.path, s.components) {
+			if !test && s.name == name && !allowed(here.path, s.components) {
 				problems = append(problems, fmt.Sprintf("%s: uses %s, which only %v may", file, name, s.components))
 			}
 		}

@@ -35,6 +35,8 @@ func TestHouseSeesFaults(t *testing.T) {
 			"only storage may"},
 		"owner below": {"broker/x.go", `package broker; import _ "github.com/hashicorp/raft-wal/verifier"`,
 			"only cluster may"},
+		"own harness": {"client/x_test.go", `package client; import "` + Module + `/broker/node"; var f = node.Start`,
+			"start brokers through test/brokertest"},
 		"selector": {"broker/x.go", `package broker; import "os"; func f() { os.Exit(1) }`, "uses os.Exit"},
 		"sleep": {"cluster/x.go", `package cluster; import "time"; func f() { time.Sleep(1) }`,
 			"uses time.Sleep"},

@@ -157,6 +157,14 @@ var (
 	backMethods  = []string{"Authority", "Connect"} // of broker.Server
 )
 
+// starters are the functions that start a broker, with the folders whose test code may call them. The first is
+// the harness that all other tests use.
+var starters = map[string][]string{
+	"node.Start":   {"test/brokertest", "waxwingtest"},
+	"launch.Start": {"test/processtest", "internal/launch"},
+	"launch.Spawn": {"test/processtest", "internal/launch"},
+}
+
 // vague are package names that say nothing.
 var vague = []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared"}
 

@@ -1,11 +1,13 @@
 package clients
 
 import (
+	"context"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
 
@@ -29,14 +31,30 @@ func (m *matrix) runFailover(t *testing.T, all []library) {
 	}
 }
 
+// leader returns the node that leads, and waits for one during an election.
+func (m *matrix) leader(ctx context.Context) (*launch.Process, error) {
+	for {
+		if _, err := m.native.Policy().Get(ctx); err != nil { // only answered with a leader
+			return nil, err
+		}
+		status, err := m.native.Cluster().Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if p := m.cluster.Process(status.Leader); p != nil {
+			return p, nil
+		}
+	}
+}
+
 // killLeader pauses the followers for the leader's last records. The followers find these in their sockets and commit
 // them, but nobody acknowledges them, so producers repeat records that are in the log.
 func (m *matrix) killLeader(t *testing.T) error {
-	leader, err := m.cluster.Leader(beforeTimeout(t), m.native)
+	leader, err := m.leader(beforeTimeout(t))
 	if err != nil {
 		return err
 	}
-	for _, n := range m.cluster.Nodes {
+	for _, n := range m.cluster.Processes() {
 		if n != leader {
 			if err := n.Signal(syscall.SIGSTOP); err != nil {
 				return err

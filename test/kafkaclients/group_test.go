@@ -13,7 +13,8 @@ import (
 // must take over at the committed offset.
 func memberKilled(c *cell) {
 	c.create(c.topic, 2)
-	observer, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.Kafka...), kgo.DialTLSConfig(c.cluster.TLS(nativeName)))
+	observer, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.KafkaAddresses()...),
+		kgo.DialTLSConfig(c.cluster.TLS(nativeName)))
 	c.must(err)
 	defer observer.Close()
 

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/kafkaclients/brokers"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // kgoExcluded are the tests of franz-go that cannot pass, and why. Those for SASL, share groups and the groups of
@@ -36,14 +36,14 @@ func TestKgo(t *testing.T) {
 	lane.Slow(t)
 	const kgo = "github.com/twmb/franz-go/pkg/kgo"
 	binary := filepath.Join(t.TempDir(), "kgo.test")
-	brokers.Go(t, nil, "test", "-c", "-ldflags=-s -w", "-o", binary, kgo)
-	cluster := brokers.Start(t, nil)
-	files := cluster.PKI.ClientFiles("kgo")
+	processtest.Go(t, nil, "test", "-c", "-ldflags=-s -w", "-o", binary, kgo)
+	cluster := processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t)})
+	files := cluster.ClientFiles("kgo")
 
 	suite := exec.CommandContext(beforeTimeout(t), binary, "-test.v", "-test.parallel=4",
 		"-test.skip="+anyOf(slices.Collect(maps.Keys(kgoExcluded))), "-test.run="+lane.Pick("", anyOf(kgoShort), ""))
-	suite.Dir = brokers.Go(t, nil, "list", "-f", "{{.Dir}}", kgo)
-	suite.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.Kafka, ","), "KGO_LOG_LEVEL=none",
+	suite.Dir = processtest.Go(t, nil, "list", "-f", "{{.Dir}}", kgo)
+	suite.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.KafkaAddresses(), ","), "KGO_LOG_LEVEL=none",
 		fmt.Sprintf("KGO_TEST_TLS=ca:%s,cert:%s,key:%s", files.CA, files.Cert, files.Key))
 	out, err := suite.CombinedOutput()
 	t.Logf("%s", regexp.MustCompile(`(?m)^(=== |.*: deleting (topic|group) ).*\n`).ReplaceAll(out, nil))

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/kafkaclients/brokers"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // library is a Kafka client: a column of the matrix.
@@ -28,10 +28,10 @@ const python = "/usr/bin/python3"
 func libraries(t *testing.T) []library {
 	dir := t.TempDir()
 	purego := filepath.Join(dir, "purego")
-	brokers.Go(t, nil, "build", "-ldflags=-s -w", "-o", dir, "./driver/purego")
+	processtest.Go(t, nil, "build", "-ldflags=-s -w", "-o", dir, "./driver/purego")
 	gcc := unlessRuns("gcc", "gcc", "--version")
 	if gcc == "" {
-		brokers.Go(t, []string{"CGO_ENABLED=1"}, "build", "-ldflags=-s -w", "-o", dir, "./driver/confluent")
+		processtest.Go(t, []string{"CGO_ENABLED=1"}, "build", "-ldflags=-s -w", "-o", dir, "./driver/confluent")
 	}
 	return []library{
 		{name: kcat, missing: unlessRuns("kcat", kcat, "-V"),

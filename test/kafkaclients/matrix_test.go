@@ -8,9 +8,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/history"
-	"github.com/waxwing-mq/waxwing/test/kafkaclients/brokers"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 const matrixPolicy = `
@@ -60,8 +60,9 @@ var longRows = []row{
 func TestMatrix(t *testing.T) {
 	lane.Slow(t)
 	all := append(libraries(t), optionalLibraries(t)...)
-	m := &matrix{cluster: brokers.Start(t, []byte(matrixPolicy))}
-	m.native = m.cluster.Dial(t, nativeName)
+	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
+		Policy: []byte(matrixPolicy)})}
+	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))
 	var cells sync.WaitGroup
 	for _, l := range all {
 		cells.Go(func() { m.run(t, l, shortRows...) })
@@ -75,7 +76,7 @@ func TestMatrix(t *testing.T) {
 
 // matrix is what the cells share.
 type matrix struct {
-	cluster *brokers.Cluster
+	cluster *processtest.Cluster
 	native  *client.Client
 }
 

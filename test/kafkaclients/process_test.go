@@ -55,8 +55,8 @@ type process struct {
 // start starts the cell's client with a certificate of its own. The records to produce are like the sample.
 func (c *cell) start(role string, job driver.Job, sample driver.Record) *process {
 	p := &process{name: c.topic + "-" + role, done: make(chan struct{}), events: map[string][]driver.Event{}}
-	files := c.cluster.PKI.ClientFiles(p.name)
-	job.Brokers, job.CA, job.Cert, job.Key = c.cluster.Kafka, files.CA, files.Cert, files.Key
+	files := c.cluster.ClientFiles(p.name)
+	job.Brokers, job.CA, job.Cert, job.Key = c.cluster.KafkaAddresses(), files.CA, files.Cert, files.Key
 	job.Topic, job.Compression = cmp.Or(job.Topic, c.topic), cmp.Or(job.Compression, "none")
 	job.Librdkafka = librdkafka(job)
 	argument, err := json.Marshal(job)

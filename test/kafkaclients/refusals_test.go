@@ -80,7 +80,7 @@ func revoked(c *cell) {
 
 // refusalIsLogged reports whether a broker has refused a new connection, or any of a client that then gave up.
 func (c *cell) refusalIsLogged(p *process) bool {
-	for _, n := range c.cluster.Nodes {
+	for _, n := range c.cluster.Processes() {
 		for line := range strings.Lines(n.Log()) {
 			if strings.Contains(line, identityOf(p.name)) && strings.Contains(line, "is revoked") &&
 				(strings.Contains(line, "handshake refused") || p.ended()) {

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/kafkaclients/brokers"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 const (
@@ -35,7 +35,7 @@ func jsonBody(body []byte) []byte {
 
 // BenchmarkRates lets both clients, with their default settings, write and read a new topic in each round.
 func BenchmarkRates(b *testing.B) {
-	c := brokers.Start(b, nil)
+	c := processtest.Start(b, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(b)})
 	b.Run("random", func(b *testing.B) { compare(b, c, randomBody) })
 	b.Run("json", func(b *testing.B) { compare(b, c, jsonBody) })
 }
@@ -43,7 +43,7 @@ func BenchmarkRates(b *testing.B) {
 // comparison has the measurements of all rounds.
 type comparison struct {
 	b       *testing.B
-	cluster *brokers.Cluster
+	cluster *processtest.Cluster
 	native  *client.Client
 	bodies  [16384][]byte
 	samples map[string][]sample
@@ -52,8 +52,9 @@ type comparison struct {
 // sample is records a second, CPU per record of brokers and client, and their memory afterwards.
 type sample [5]float64
 
-func compare(b *testing.B, cluster *brokers.Cluster, grow func([]byte) []byte) {
-	c := &comparison{b: b, cluster: cluster, native: cluster.Dial(b, "native"), samples: map[string][]sample{}}
+func compare(b *testing.B, cluster *processtest.Cluster, grow func([]byte) []byte) {
+	c := &comparison{b: b, cluster: cluster, native: cluster.Dial(b, cluster.ClientOptions("native", 0)),
+		samples: map[string][]sample{}}
 	for i := range c.bodies {
 		for len(c.bodies[i]) < recordBytes {
 			c.bodies[i] = grow(c.bodies[i])
@@ -96,7 +97,8 @@ func (c *comparison) nativeRound(name string) {
 func (c *comparison) kafkaRound(name string) {
 	b, ctx := c.b, c.b.Context()
 	connect := func(o kgo.Opt) *kgo.Client {
-		k, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.Kafka...), kgo.DialTLSConfig(c.cluster.TLS("kafka")), o)
+		k, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.KafkaAddresses()...),
+			kgo.DialTLSConfig(c.cluster.TLS("kafka")), o)
 		must(b, err)
 		return k
 	}
@@ -122,7 +124,7 @@ func (c *comparison) kafkaRound(name string) {
 
 func (c *comparison) measure(name string, work func()) {
 	var nodes []int
-	for _, n := range c.cluster.Nodes {
+	for _, n := range c.cluster.Processes() {
 		nodes = append(nodes, n.PID())
 	}
 	debug.FreeOSMemory()
