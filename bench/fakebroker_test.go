@@ -146,7 +146,7 @@ func (c *doubleConn) onMessage(id uint64, m protocol.Message) {
 	case *protocol.TopicGet:
 		c.describe(id, m.Name)
 	case *protocol.TopicResolve:
-		one := []protocol.ResolvedTopic{{Incarnation: 1, Spec: protocol.TopicSpec{Partitions: 1}}}
+		one := []protocol.ResolvedTopic{{Incarnation: 1, Partitions: 1}}
 		c.send(id, &protocol.TopicsResolved{Topics: slices.Repeat(one, len(m.Names))})
 	case *protocol.Publish:
 		answer := &protocol.Published{}
@@ -170,8 +170,8 @@ func (c *doubleConn) onMessage(id uint64, m protocol.Message) {
 
 func (c *doubleConn) describe(id uint64, name string) {
 	p := c.parts[name]
-	c.send(id, &protocol.Topic{Info: protocol.TopicInfo{Name: name, Incarnation: 1, Spec: protocol.TopicSpec{
-		Partitions: 1}, Partitions: []protocol.PartitionInfo{{Next: p.next}}}})
+	c.send(id, &protocol.Topic{Info: protocol.TopicInfo{Name: name, Incarnation: 1, TopicSpec: protocol.TopicSpec{
+		Partitions: 1}, Offsets: []protocol.PartitionInfo{{Next: p.next}}}})
 }
 
 func (c *doubleConn) publish(producer [16]byte, m *protocol.PublishBatch) protocol.PublishedBatch {

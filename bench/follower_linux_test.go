@@ -103,7 +103,7 @@ func readOwn(b *testing.B, c *client.Client, topic string, records int, topics *
 		if err != nil {
 			b.Fatal(err)
 		}
-		if info, err := topics.Get(ctx, topic); err != nil || info.Partitions[0].Next <= int64(ack.Offset) {
+		if info, err := topics.Get(ctx, topic); err != nil || info.Offsets[0].Next <= int64(ack.Offset) {
 			b.Fatal(fmt.Errorf("the topic is %+v behind record %d: %w", info, ack.Offset, err))
 		}
 	}

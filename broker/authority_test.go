@@ -24,7 +24,7 @@ func dialStatusOnly(t *testing.T, n *brokertest.Node, name string) *brokertest.R
 // revoke revokes an identity.
 func revoke(t *testing.T, admin *brokertest.Raw, id string) {
 	t.Helper()
-	entry := protocol.Revocation{What: protocol.RevokeIdentity, Value: id}
+	entry := protocol.Revocation{Identity: id}
 	if m := admin.Request(&protocol.Revoke{Entry: entry}); m.Kind() != protocol.KindRevoked {
 		t.Fatalf("%#v", m)
 	}

@@ -124,7 +124,7 @@ func TestAutoCreateOfManyNames(t *testing.T) {
 		}).(*protocol.TopicsResolved)
 		var got []string
 		for _, resolved := range m.Topics {
-			got = append(got, fmt.Sprint(resolved.Spec.Partitions))
+			got = append(got, fmt.Sprint(resolved.Partitions))
 		}
 		for _, e := range m.Errors {
 			got[e.Part] = e.Code.String()

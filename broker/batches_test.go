@@ -63,7 +63,7 @@ func TestBatchesHaveOwnOutcomes(t *testing.T) {
 		t.Errorf("a.x has %d records, secret has %d", x, secret)
 	}
 	m, ok := c.Request(&protocol.TopicResolve{Names: []string{"a.x", "secret", "missing"}}).(*protocol.TopicsResolved)
-	if !ok || m.Topics[0].Spec.Partitions != 1 || m.Topics[1] != m.Topics[2] || len(m.Errors) != 2 ||
+	if !ok || m.Topics[0].Partitions != 1 || m.Topics[1] != m.Topics[2] || len(m.Errors) != 2 ||
 		m.Errors[0].Code != protocol.CodeDenied || m.Errors[0].Text != m.Errors[1].Text {
 		t.Errorf("resolve: %+v", m)
 	}

@@ -17,7 +17,7 @@ func TestClusterStatus(t *testing.T) {
 			c := n.Dial(t, "admin")
 			got, ok := c.Request(&protocol.ClusterStatus{}).(*protocol.Cluster)
 			if !ok || got.Node != id || got.Leader == "" || len(got.Members) != 3 || got.Members[0].Error != "" ||
-				got.Members[2].Figures.Applied == 0 {
+				got.Members[2].Applied == 0 {
 				t.Errorf("%s: %+v", id, got)
 			}
 			for _, bad := range []string{"", "a/b", "ü", "n 4"} {

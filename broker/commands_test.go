@@ -18,7 +18,7 @@ import (
 // commandFrames are frames that become commands, at least one of each kind, in an order in which each takes effect. r
 // is connected to a new cluster.
 func commandFrames(r *brokertest.Raw) []protocol.Message {
-	first := r.Request(&protocol.TopicCreate{Name: "first"}).(*protocol.Topic).Info.Partitions[0].ID // of the cluster
+	first := r.Request(&protocol.TopicCreate{Name: "first"}).(*protocol.Topic).Info.Offsets[0].ID // of the cluster
 	id := first + 1
 	one := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: []byte("b")})
 	spec := protocol.GroupSpec{Topics: []string{"orders"}, AckWait: time.Hour, MaxDeliver: 1 << 20,
@@ -29,7 +29,7 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 	nack := protocol.Settlement{Op: protocol.SettleNack, ID: id, Count: 1, Attempt: 1, HasDelay: true,
 		DelayMs: 3_600_000} // a redelivery of record 1 would make the next settlement stale
 	return []protocol.Message{
-		&protocol.TopicCreate{Name: "orders", Spec: protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1 << 40,
+		&protocol.TopicCreate{Name: "orders", Spec: protocol.TopicSpec{Partitions: 1, MaxAge: 1 << 60,
 			MaxBytes: 1 << 40, MaxRecords: 1 << 40}},
 		&protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "orders", Count: 1,
 			Records: one}}},
@@ -40,24 +40,24 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 			Batches: []protocol.PublishBatch{{Topic: "orders", Count: 1, Records: one}}},
 		&protocol.PlainPublish{Topic: "first", Key: [16]byte{1}, Batches: []protocol.PlainBatch{{Count: 1, Records: one}}},
 		&protocol.Schedule{Topic: "orders", Producer: [16]byte{3}, DelayMs: 1 << 30, Records: one},
-		&protocol.TopicAlter{Name: "orders", Mask: protocol.AlterMaxAge,
-			Spec: protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1 << 41}},
+		&protocol.TopicAlter{Name: "orders",
+			Spec: protocol.TopicSpec{Partitions: 1, MaxAge: 1 << 61}},
 		&protocol.GroupCreate{Name: "filtered", Spec: spec, Start: protocol.StartEarliest},
 		&protocol.GroupCreate{Name: "billing", Spec: all, Start: protocol.StartEarliest},
 		&protocol.Consume{Sub: 1, Group: "billing", Member: [16]byte{1}, Window: 9},
 		&protocol.Settle{Sub: 1, Items: []protocol.Settlement{nack}},
 		&protocol.Settle{Sub: 1, Items: []protocol.Settlement{{Op: protocol.SettleTerm, ID: id, Offset: 1, Count: 1,
 			Attempt: 1, Reason: "bad"}}},
-		&protocol.GroupAlter{Name: "filtered", Mask: protocol.AlterBackoff, Spec: spec},
+		&protocol.GroupAlter{Name: "filtered", Spec: spec},
 		&protocol.GroupPause{Name: "filtered", Paused: true},
 		&protocol.DeadSettle{Group: "billing", Op: protocol.DeadReplay,
 			Items: []protocol.DeadItem{{ID: id, Offset: 1}}},
 		&protocol.DeadSettle{Group: "billing", Op: protocol.DeadPurge, Items: []protocol.DeadItem{{ID: id, Offset: 1}}},
 		&protocol.GroupReset{Name: "filtered", Topic: "orders", Start: protocol.StartEarliest},
-		&protocol.TokenCreate{Identity: "n9", Broker: true, Hosts: []string{"n9"}, TTLMs: 60_000, LifetimeMs: 60_000},
-		&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-			Value: "spiffe://test.example/client/x", Reason: "lost"}},
-		&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeSerial, Value: "0a", Issuer: "CN=x",
+		&protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "n9", Broker: true, Hosts: []string{"n9"}}},
+		&protocol.Revoke{Entry: protocol.Revocation{
+			Identity: "spiffe://test.example/client/x", Reason: "lost"}},
+		&protocol.Revoke{Entry: protocol.Revocation{Serial: "0a", Issuer: "CN=x",
 			Reason: "lost"}},
 		&protocol.PolicyApply{Expect: 1, Document: []byte(brokertest.Policy)},
 		&protocol.ScheduleCancel{ID: first},

@@ -98,7 +98,7 @@ func subscribeToDamage(t *testing.T, n *brokertest.Node) {
 func consumeDamage(t *testing.T, n *brokertest.Node) {
 	for order, want := range map[protocol.Order][]int64{protocol.OrderNone: {0, 1, 2, 3, 4, 6, 7, 8},
 		protocol.OrderKey: {0, 1, 2, 3, 4}} {
-		name := fmt.Sprint("order", uint8(order))
+		name := "order-" + string(order)
 		createGroup(t, n, name, client.GroupSpec{Topics: []string{"t"}, Order: order})
 		k, err := n.Cluster.Native("member").OpenConsumer(t.Context(), name, client.ConsumeOptions{})
 		var got []int64

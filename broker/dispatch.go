@@ -1,9 +1,11 @@
 package broker
 
 import (
+	"errors"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -24,6 +26,10 @@ func (c *conn) dispatch(body []byte) error {
 	} else {
 		return c.session.unknownKind(kind, id)
 	}
+	if wrong, ok := errors.AsType[*codec.FieldError](err); ok { // the frame itself is sound, so the connection can go on
+		c.caller.Answer(id, nil, badField(wrong))
+		return nil
+	}
 	if err != nil {
 		return malformed(err)
 	}
@@ -43,4 +49,11 @@ func recycle(m *protocol.Publish) {
 
 func malformed(err error) *request.Error {
 	return request.New(protocol.CodeMalformed, err.Error())
+}
+
+func badField(wrong *codec.FieldError) *request.Error {
+	if errors.Is(wrong, codec.ErrUnknownField) {
+		return request.Rejected(protocol.CodeUnsupported, wrong.Error()+"; leave it out, or upgrade the broker")
+	}
+	return request.Invalid("%v", wrong)
 }

@@ -55,7 +55,7 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 	expect(brokertest.PublishOf("mine", 0, "x"), protocol.CodeDenied)
 	expect(&protocol.PolicyGet{}, protocol.CodeDenied)
 
-	entry := protocol.Revocation{What: protocol.RevokeIdentity, Value: string(peer.Principal)}
+	entry := protocol.Revocation{Identity: string(peer.Principal)}
 	n.Dial(t, "admin").Request(&protocol.Revoke{Entry: entry})
 	if fail := request.As(context.Cause(ctx)); fail == nil || fail.Code() != protocol.CodeRevoked {
 		t.Fatalf("after the revocation the session has ended with %v", fail)
@@ -90,7 +90,7 @@ func TestRefusedSessionIsLoggedOnce(t *testing.T) {
 	}
 	defer s.Caller().Lifetime.Disconnect()
 	n.Dial(t, "admin").Request(&protocol.Revoke{
-		Entry: protocol.Revocation{What: protocol.RevokeIdentity, Value: string(peer.Principal)}})
+		Entry: protocol.Revocation{Identity: string(peer.Principal)}})
 	broker.Node(n.Broker).Recheck()
 	if lines := strings.Count(log.String(), `"remote":"slow"`); lines != 1 {
 		t.Errorf("%d lines for one connection:\n%s", lines, log.String())

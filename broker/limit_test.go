@@ -167,7 +167,7 @@ func TestO05Topics(t *testing.T) {
 	reached(t, n, r.Request(&protocol.TopicCreate{Name: "b", Spec: protocol.TopicSpec{Partitions: 5}}),
 		protocol.CodeLimit, "partitions", "5 partitions")
 	r.Request(&protocol.TopicCreate{Name: "b"})
-	reached(t, n, r.Request(&protocol.TopicAlter{Name: "b", Mask: protocol.AlterPartitions,
+	reached(t, n, r.Request(&protocol.TopicAlter{Name: "b",
 		Spec: protocol.TopicSpec{Partitions: 5}}), protocol.CodeLimit, "partitions", "5 partitions")
 	reached(t, n, r.Request(&protocol.TopicCreate{Name: "c"}), protocol.CodeLimit, "topics", "2 topics")
 	reached(t, n, r.Publish("d", 0, "x"), protocol.CodeLimit, "topics", "2 topics")
@@ -376,8 +376,8 @@ func TestListsComeInPages(t *testing.T) {
 	const entries = 1100
 	for i := range entries {
 		r.Send(&protocol.TopicCreate{Name: fmt.Sprint("t", i)})
-		r.Send(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-			Value: fmt.Sprint("spiffe://test.example/client/gone-", i)}})
+		r.Send(&protocol.Revoke{Entry: protocol.Revocation{
+			Identity: fmt.Sprint("spiffe://test.example/client/gone-", i)}})
 		for range 2 {
 			if m := r.Receive(); brokertest.Code(m) != 0 {
 				t.Fatalf("%#v", m)

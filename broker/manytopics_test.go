@@ -39,7 +39,7 @@ func TestO06Topics(t *testing.T) {
 	}
 	for _, m := range []protocol.Message{
 		admin.Publish("one.more", 0, "x"),
-		admin.Request(&protocol.TopicAlter{Name: "one.more", Mask: protocol.AlterPartitions,
+		admin.Request(&protocol.TopicAlter{Name: "one.more",
 			Spec: protocol.TopicSpec{Partitions: 3}}),
 		admin.Request(&protocol.TopicDelete{Name: "one.more"}),
 	} {

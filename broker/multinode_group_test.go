@@ -35,7 +35,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 			return &protocol.PolicyApply{Expect: 2, Document: []byte(brokertest.PolicyFor("user", "publish", `">"`))}
 		},
 		"certificate": func(cert string) protocol.Message {
-			return &protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity, Value: cert}}
+			return &protocol.Revoke{Entry: protocol.Revocation{Identity: cert}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

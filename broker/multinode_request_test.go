@@ -225,8 +225,8 @@ func TestT06RevokedResponder(t *testing.T) {
 		nextCall(t, prices)
 		began := time.Now()
 		if m := s.Nodes[ids[0]].Dial(t, "admin").Request(&protocol.Revoke{
-			Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-				Value: cert.ID}}); m.Kind() != protocol.KindRevoked {
+			Entry: protocol.Revocation{
+				Identity: cert.ID}}); m.Kind() != protocol.KindRevoked {
 			t.Fatalf("%#v", m)
 		}
 		if code, outcome := errorOf(t, next(t, shop)); code != protocol.CodeUnknownOutcome ||

@@ -112,8 +112,8 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 				for _, id := range ids {
 					s.Peers.Hold(id, lags)
 				}
-				if m := admin.Request(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-					Value: cert.ID}}); m.Kind() != protocol.KindRevoked {
+				if m := admin.Request(&protocol.Revoke{Entry: protocol.Revocation{
+					Identity: cert.ID}}); m.Kind() != protocol.KindRevoked {
 					t.Fatalf("%#v", m)
 				}
 				revoked := time.Now()
@@ -310,7 +310,7 @@ func TestA06PublishOnALaggingNode(t *testing.T) {
 			t.Errorf("%#v", m)
 		}
 		got, ok := admin.Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic)
-		if !ok || got.Info.Partitions[0].Next != 1 {
+		if !ok || got.Info.Offsets[0].Next != 1 {
 			t.Errorf("the log has it: %#v", got)
 		}
 	})

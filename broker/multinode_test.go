@@ -211,7 +211,7 @@ func TestSeveralCursorAhead(t *testing.T) {
 		}
 		second := c.Publish("orders", 1, "second").(*protocol.Published)
 		three := uint32(3)
-		c.Request(&protocol.TopicAlter{Name: "orders", Mask: protocol.AlterPartitions,
+		c.Request(&protocol.TopicAlter{Name: "orders",
 			Spec: protocol.TopicSpec{Partitions: three}})
 		born := c.Request(&protocol.TopicCreate{Name: "born"}).(*protocol.Topic)
 		subscribe := func(n *brokertest.Node, p protocol.Cursor) protocol.Message {

@@ -40,7 +40,7 @@ func TestT07AcrossCluster(t *testing.T) {
 			t.Helper()
 			admin := leader.Dial(t, "admin")
 			defer admin.Close()
-			entry := protocol.Revocation{What: protocol.RevokeIdentity, Value: "spiffe://test.example/client/" + name}
+			entry := protocol.Revocation{Identity: "spiffe://test.example/client/" + name}
 			ok, done := admin.Request(&protocol.Revoke{Entry: entry}).(*protocol.Revoked)
 			if !done {
 				t.Fatal("not revoked")

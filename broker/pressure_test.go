@@ -261,7 +261,7 @@ func TestT17BrokerRotation(t *testing.T) {
 	ended.Store(true)
 	wg.Wait()
 	info, ok := n.Dial(t, "admin").Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic)
-	if !ok || info.Info.Partitions[0].Next != int64(published) || published == 0 {
+	if !ok || info.Info.Offsets[0].Next != int64(published) || published == 0 {
 		t.Errorf("%d published, %+v", published, info)
 	}
 	if who, err := c.WhoAmI(t.Context()); err != nil || !strings.HasSuffix(string(who.Principal), "/orders") {

@@ -104,8 +104,8 @@ func TestG02WindowOutlives(t *testing.T) {
 					}
 				}
 				if info := c.Request(&protocol.TopicGet{Name: topic,
-					After: protocol.AfterLinearizable}).(*protocol.Topic).Info; info.Partitions[0].Next != sent {
-					t.Errorf("%s: %s: %d records, want %d", when, topic, info.Partitions[0].Next, sent)
+					After: protocol.AfterLinearizable}).(*protocol.Topic).Info; info.Offsets[0].Next != sent {
+					t.Errorf("%s: %s: %d records, want %d", when, topic, info.Offsets[0].Next, sent)
 				}
 			}
 		}

@@ -52,7 +52,7 @@ func TestRequireKeyExchange(t *testing.T) {
 		}
 		synctest.Wait()
 		for _, r := range []*brokertest.Raw{hybrid, other} {
-			if m, ok := r.Request(&protocol.WhoAmI{}).(*protocol.Identity); !ok || m.Require.HybridKex != (r == hybrid) {
+			if m, ok := r.Request(&protocol.WhoAmI{}).(*protocol.Identity); !ok || (len(m.Require) == 1) != (r == hybrid) {
 				t.Errorf("%#v", m)
 			}
 		}

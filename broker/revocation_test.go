@@ -26,13 +26,13 @@ func TestT05T06Revoked(t *testing.T) {
 	each := lane.Pick(3, 33, 33) // connections per sort and way: about 100 together in lane 2
 	for name, entry := range map[string]func(c *ca.Issued) protocol.Revocation{
 		"identity": func(c *ca.Issued) protocol.Revocation {
-			return protocol.Revocation{What: protocol.RevokeIdentity, Value: c.ID}
+			return protocol.Revocation{Identity: c.ID}
 		},
 		"key": func(c *ca.Issued) protocol.Revocation {
-			return protocol.Revocation{What: protocol.RevokeSPKI, Value: spkiOf(c)}
+			return protocol.Revocation{SPKI: spkiOf(c)}
 		},
 		"serial": func(c *ca.Issued) protocol.Revocation {
-			return protocol.Revocation{What: protocol.RevokeSerial, Value: serialOf(c), Issuer: c.Leaf.Issuer.String()}
+			return protocol.Revocation{Serial: serialOf(c), Issuer: c.Leaf.Issuer.String()}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,8 +169,8 @@ func TestT05RevokedAtOnce(t *testing.T) {
 			victim := n.PKI.Client(fmt.Sprintf("victim-%d-%d", round, i))
 			victims[victim.ID] = victim
 			wg.Go(func() {
-				if m := admin.Request(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-					Value: victim.ID}}); m.Kind() != protocol.KindRevoked {
+				if m := admin.Request(&protocol.Revoke{Entry: protocol.Revocation{
+					Identity: victim.ID}}); m.Kind() != protocol.KindRevoked {
 					t.Errorf("%#v", m)
 				}
 			})
@@ -230,7 +230,7 @@ func TestT06Within(t *testing.T) {
 		time.Sleep(time.Second)
 		start := time.Now()
 		admin.Write(protocol.AppendFrame(nil,
-			&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity, Value: cert.ID}}, 1))
+			&protocol.Revoke{Entry: protocol.Revocation{Identity: cert.ID}}, 1))
 		if m := admin.frame(); m.Kind() != protocol.KindRevoked {
 			t.Fatalf("%#v", m)
 		}

@@ -26,16 +26,16 @@ func TestRevokedUnseen(t *testing.T) {
 			entry protocol.Revocation
 			seen  bool
 		}{
-			{protocol.Revocation{What: protocol.RevokeIdentity, Value: cert.ID + "s"}, false},
-			{protocol.Revocation{What: protocol.RevokeSPKI, Value: hex.EncodeToString(key[1:]) + "00"}, false},
-			{protocol.Revocation{What: protocol.RevokeSerial, Value: "abc", Issuer: cert.Leaf.Issuer.String()}, false},
-			{protocol.Revocation{What: protocol.RevokeIdentity, Value: cert.ID}, true},
-			{protocol.Revocation{What: protocol.RevokeSPKI, Value: hex.EncodeToString(key[:])}, true},
-			{protocol.Revocation{What: protocol.RevokeSerial, Value: identity.SerialText(cert.Leaf.SerialNumber),
+			{protocol.Revocation{Identity: cert.ID + "s"}, false},
+			{protocol.Revocation{SPKI: hex.EncodeToString(key[1:]) + "00"}, false},
+			{protocol.Revocation{Serial: "abc", Issuer: cert.Leaf.Issuer.String()}, false},
+			{protocol.Revocation{Identity: cert.ID}, true},
+			{protocol.Revocation{SPKI: hex.EncodeToString(key[:])}, true},
+			{protocol.Revocation{Serial: identity.SerialText(cert.Leaf.SerialNumber),
 				Issuer: cert.Leaf.Issuer.String()}, true},
 		} {
 			m, ok := admin.Request(&protocol.Revoke{Entry: c.entry}).(*protocol.Revoked)
-			if !ok || m.Seen != c.seen || m.Silent != nil {
+			if !ok || m.Seen != c.seen || len(m.Silent) > 0 {
 				t.Errorf("%+v: %+v", c.entry, m)
 			}
 		}

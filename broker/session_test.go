@@ -77,7 +77,7 @@ func TestP07Pieces(t *testing.T) {
 			r.WaitEnd()
 		}
 		topicInfo, ok := n.Dial(t, "c").Request(&protocol.TopicGet{Name: "pieces"}).(*protocol.Topic)
-		if !ok || topicInfo.Info.Partitions[0].Next != records {
+		if !ok || topicInfo.Info.Offsets[0].Next != records {
 			t.Errorf("%+v, want %d records", topicInfo, records)
 		}
 	})

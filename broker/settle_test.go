@@ -79,7 +79,7 @@ func TestSettleNobodyHolds(t *testing.T) {
 		MaxDeliver: 3}, Start: protocol.StartEarliest}); m.Kind() != protocol.KindGroup {
 		t.Fatalf("%#v", m)
 	}
-	id := r.Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic).Info.Partitions[0].ID
+	id := r.Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic).Info.Offsets[0].ID
 	r.Send(&protocol.Consume{Sub: 1, Group: "billing", Member: [16]byte{1}, Window: 1,
 		Held: []protocol.HeldRecord{{ID: id, Offset: 3, Attempt: math.MaxUint64}}})
 	if first := lease(t, r); first.Offset != 0 || first.Attempt != 1 {

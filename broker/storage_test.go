@@ -40,10 +40,11 @@ func TestStorageRequests(t *testing.T) {
 	var list []protocol.SegmentInfo
 	for after := uint64(0); ; {
 		page, ok := c.Request(&protocol.StorageStatus{After: after, Max: 2}).(*protocol.Storage)
-		if !ok || len(page.Segments) > 2 || page.Space.Free == 0 || page.LogLast == 0 || page.Scrub.Sealed != segments {
+		if !ok || len(page.Info.Segments) > 2 || page.Info.Free == 0 || page.Info.LogLast == 0 ||
+			page.Info.Scrub.Sealed != segments {
 			t.Fatalf("%+v", page)
 		}
-		list = append(list, page.Segments...)
+		list = append(list, page.Info.Segments...)
 		after = list[len(list)-1].Last
 		if !page.More {
 			break

@@ -32,7 +32,7 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 	case protocol.KindTopicGet:
 		return &protocol.TopicGet{Name: topicName}
 	case protocol.KindTopicAlter:
-		return &protocol.TopicAlter{Name: topicName, Mask: protocol.AlterMaxRecords,
+		return &protocol.TopicAlter{Name: topicName,
 			Spec: protocol.TopicSpec{MaxRecords: 5}}
 	case protocol.KindTopicDelete:
 		return &protocol.TopicDelete{Name: topicName}
@@ -46,7 +46,7 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 	case protocol.KindGroupDelete:
 		return &protocol.GroupDelete{Name: topicName}
 	case protocol.KindGroupAlter:
-		return &protocol.GroupAlter{Name: topicName, Mask: protocol.AlterMaxDeliver}
+		return &protocol.GroupAlter{Name: topicName, Reset: []string{"max_deliver"}}
 	case protocol.KindGroupReset:
 		return &protocol.GroupReset{Name: topicName, Start: protocol.StartEarliest, Dry: true}
 	case protocol.KindDeadList:
@@ -68,10 +68,10 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 	case protocol.KindPolicyExplain:
 		return &protocol.PolicyExplain{Action: "publish", Resource: topicName}
 	case protocol.KindTokenCreate:
-		return &protocol.TokenCreate{Identity: "new", TTLMs: 60_000, LifetimeMs: 60_000}
+		return &protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "new"}}
 	case protocol.KindRevoke:
-		return &protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-			Value: "spiffe://test.example/client/gone"}}
+		return &protocol.Revoke{Entry: protocol.Revocation{
+			Identity: "spiffe://test.example/client/gone"}}
 	}
 	return protocol.New(k)
 }

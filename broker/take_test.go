@@ -292,8 +292,8 @@ func TestTakeSettleOnALaggingNode(t *testing.T) {
 		user := s.Nodes[ids[2]].Dial(t, "user")
 		s.Peers.Hold(ids[0], ids[2])
 		// The answer would wait for the lagging node, which meanwhile gives up its leader.
-		admin.node.Dial(t, "admin").Send(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-			Value: s.PKI.Client("user").ID}})
+		admin.node.Dial(t, "admin").Send(&protocol.Revoke{Entry: protocol.Revocation{
+			Identity: s.PKI.Client("user").ID}})
 		time.Sleep(50 * time.Millisecond)
 		leases[0].Settlement.Op = protocol.SettleAck
 		user.Send(&protocol.TakeSettle{Group: "orders", Items: leases})

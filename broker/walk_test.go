@@ -176,9 +176,9 @@ func (w *walker) request(k protocol.Kind) {
 	case protocol.KindTopicGet:
 		w.ask(&protocol.TopicGet{Name: name}, code, protocol.KindTopic)
 	case protocol.KindTopicAlter:
-		m := &protocol.TopicAlter{Name: name, Mask: protocol.AlterMaxAge, Spec: protocol.TopicSpec{MaxAgeMs: 1 << 40}}
+		m := &protocol.TopicAlter{Name: name, Spec: protocol.TopicSpec{MaxAge: 1 << 60}}
 		if w.random.IntN(3) == 0 && (code == 0 || code == protocol.CodeNotFound) {
-			m.Mask, code = 0x80, protocol.CodeInvalid
+			m.Reset, code = []string{"colour"}, protocol.CodeInvalid
 		}
 		if code == 0 {
 			w.spec[name] = true
@@ -336,8 +336,8 @@ func (w *walker) compare() {
 		w.t.Fatalf("%+v, want %v", list, w.topics)
 	}
 	for _, info := range list.Topics {
-		if records, ok := w.topics[info.Name]; !ok || info.Partitions[0].Next != int64(records) {
-			w.t.Errorf("%s has %d records, want %d", info.Name, info.Partitions[0].Next, records)
+		if records, ok := w.topics[info.Name]; !ok || info.Offsets[0].Next != int64(records) {
+			w.t.Errorf("%s has %d records, want %d", info.Name, info.Offsets[0].Next, records)
 		}
 	}
 }

@@ -24,7 +24,7 @@ import (
 func createCompacted(t *testing.T, c *client.Client) {
 	t.Helper()
 	spec := client.TopicSpec{Compact: true, TombstoneAge: 30 * time.Second}
-	if info, err := c.Topics().Create(t.Context(), "orders", spec); err != nil || !info.Spec.Compact {
+	if info, err := c.Topics().Create(t.Context(), "orders", spec); err != nil || !info.Compact {
 		t.Fatal(info, err)
 	}
 }
@@ -215,7 +215,7 @@ func TestCompactedGroups(t *testing.T) {
 		drain("filtered", open("filtered", client.GroupSpec{Filters: []client.HeaderFilter{{Name: "x"}}}, 1))
 
 		// Retention by age still applies if it is set, and is a gap.
-		if _, err := c.Topics().Alter(t.Context(), "orders", client.TopicChange{MaxAge: new(30 * time.Second)}); err != nil {
+		if _, err := c.Topics().Alter(t.Context(), "orders", client.TopicSpec{MaxAge: 30 * time.Second}); err != nil {
 			t.Fatal(err)
 		}
 		put(t, c, "d=1")
@@ -290,7 +290,7 @@ func TestCompactedWhileTableReads(t *testing.T) {
 		}
 
 		// Retention by size counts the bytes that are left.
-		if _, err := c.Topics().Alter(t.Context(), "orders", client.TopicChange{MaxBytes: new(uint64(1 << 20))}); err != nil {
+		if _, err := c.Topics().Alter(t.Context(), "orders", client.TopicSpec{MaxBytes: 1 << 20}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(11 * time.Second)

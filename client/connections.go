@@ -4,24 +4,12 @@ import (
 	"context"
 	"runtime/debug"
 	"sync"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Connection is a client's connection to a node.
-type Connection struct {
-	Node        string
-	Principal   string
-	Serial      string // of the certificate, lower-case hex
-	RemoteAddr  string
-	Name        string // Options.Name of the client; not verified
-	Group       string // key exchange
-	PostQuantum bool
-	Resumed     bool // the TLS session was resumed
-	Connected   time.Time
-	Expires     time.Time // when the certificate expires, or becomes too old for the policy
-}
+type Connection = protocol.ClientInfo
 
 // Clients lists the client connections of all nodes. It also returns the nodes that did not answer, whose connections
 // are missing. It needs the right "observe".
@@ -42,11 +30,7 @@ func (m *Cluster) Clients(ctx context.Context) (list []Connection, silent []stri
 				todo = append(todo, protocol.ClientList{Node: node})
 			}
 		}
-		for _, c := range page.Clients {
-			list = append(list, Connection{Node: page.Node, Principal: c.Principal, Serial: c.Serial,
-				RemoteAddr: c.RemoteAddr, Name: c.Client, Group: c.Group, PostQuantum: c.PostQuantum, Resumed: c.Resumed,
-				Connected: when(c.ConnectedMs), Expires: when(c.ExpiresMs)})
-		}
+		list = append(list, page.Clients...)
 	}
 	return list, silent, nil
 }

@@ -84,7 +84,7 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 func callWith(ctx context.Context, f reflect.Value) error {
 	samples := []any{ctx, "orders", time.Hour, io.Discard, client.SubscribeOptions{Topics: []string{"orders"}},
 		client.AtomicRecord{Topic: "orders"}, &client.DeadRecord{}, &client.ResetPlan{},
-		client.TopicChange{MaxBytes: new(uint64(1 << 20))}}
+		client.TopicSpec{MaxBytes: 1 << 20}}
 	var args []reflect.Value
 	for in := range f.Type().Ins() {
 		if in.Kind() == reflect.Slice { // variadic

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -15,25 +14,8 @@ import (
 // DeadRecord is a record that the group does not get any more, because it was delivered too often or a member rejected
 // it. It is parked in its topic, or copied to the group's dead-letter topic.
 type DeadRecord struct {
-	Topic     string // where it was consumed from, like the next fields
-	Partition uint32
-	Offset    int64
-	Published time.Time
-	Publisher string
-	// PublisherSPKI is the SHA-256 of the publisher's public key.
-	PublisherSPKI [32]byte
-
-	Died     time.Time
-	Reason   string
-	Attempts uint64 // deliveries
-	// DeadLetterTopic is the topic with the copy of the record; "" = it is parked.
-	DeadLetterTopic string
-	// Gone says that the record is not in its topic any more, so it cannot be replayed.
-	Gone bool
-
+	protocol.DeadRecord
 	Record // only PeekDeadRecords sets it
-
-	item protocol.DeadItem
 }
 
 // ErrHidden ends a list of dead records that is incomplete, because the caller may not consume all topics of the group.
@@ -76,18 +58,12 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 }
 
 func deadRecord(m *protocol.DeadRecord, body bool) (*DeadRecord, error) {
-	compacted := m.DeadLetterTopic == "" && m.PublishedMs == 0 // only its place is left
-	r := &DeadRecord{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Published: when(m.PublishedMs),
-		Publisher: m.Publisher, Died: when(m.TimeMs), Reason: m.Reason,
-		Attempts: m.Attempts, DeadLetterTopic: m.DeadLetterTopic, Gone: m.ID == 0 || compacted,
-		item: protocol.DeadItem{ID: m.ID, Offset: m.Offset, DeadLetterID: m.DeadLetterID,
-			DeadLetterOffset: m.DeadLetterOffset}}
-	copy(r.PublisherSPKI[:], m.SPKI)
-	if !body || compacted {
+	r := &DeadRecord{DeadRecord: *m}
+	if !body || m.Published.IsZero() { // of a compacted record only its place is left
 		return r, nil
 	}
 	var record batch.Record
-	if records := batch.Records(m.Record); !records.Next(&record) {
+	if records := batch.Records(m.Encoded); !records.Next(&record) {
 		return nil, fmt.Errorf("dead record %d of %q: %w", m.Offset, m.Topic, errors.Join(ErrCorrupt, records.Err()))
 	}
 	r.Record = Record(record)
@@ -114,7 +90,7 @@ func (g *Groups) settleDead(ctx context.Context, op, name string, what uint8,
 	for part := range slices.Chunk(records, deadItems) {
 		m := &protocol.DeadSettle{Group: name, Op: what}
 		for _, r := range part {
-			m.Items = append(m.Items, r.item)
+			m.Items = append(m.Items, r.Item)
 		}
 		answer, err := call[*protocol.DeadRecords](ctx, g.c, op, name, again, m)
 		if err != nil {

@@ -111,8 +111,8 @@ func TestDeadLetter(t *testing.T) {
 	if list := deadOf(t, admin); len(list) != 0 {
 		t.Errorf("%+v", list)
 	}
-	if topic, err := admin.Topics().Get(t.Context(), "orders.dead"); err != nil || topic.Partitions[0].Low != 3 ||
-		topic.Partitions[0].Next != 3 {
+	if topic, err := admin.Topics().Get(t.Context(), "orders.dead"); err != nil || topic.Offsets[0].Low != 3 ||
+		topic.Offsets[0].Next != 3 {
 		t.Errorf("%+v, %v", topic, err)
 	}
 }

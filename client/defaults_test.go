@@ -75,11 +75,11 @@ func TestMissingTopic(t *testing.T) {
 // TestCreateIfMissing: a service starts after an operator has altered its group, and the change stays.
 func TestCreateIfMissing(t *testing.T) {
 	_, c := groupFixture(t, 0, client.GroupSpec{})
-	check(t, errOf(c.Groups().Alter(t.Context(), "billing", client.GroupSpec{MaxDeliver: 9}, client.AlterMaxDeliver)))
+	check(t, errOf(c.Groups().Alter(t.Context(), "billing", client.GroupSpec{MaxDeliver: 9})))
 	spec := client.GroupSpec{Topics: []string{"orders"}}
 	for name, most := range map[string]uint64{"billing": 9, "new": 0} {
 		info, created, err := c.Groups().CreateIfMissing(t.Context(), name, spec, client.Start{})
-		if err != nil || created != (name == "new") || info.Spec.MaxDeliver != most {
+		if err != nil || created != (name == "new") || info.MaxDeliver != most {
 			t.Errorf("%s: %+v, %t, %v", name, info, created, err)
 		}
 	}

@@ -68,6 +68,13 @@
 // Request sends a request to a responder of a topic and waits for the reply. Respond handles requests. Both sides learn
 // the verified identity of the other. One responder gets the request, at most once, and it is never stored.
 //
+// # Management
+//
+// [Client.Topics] and [Client.Groups] create, show and change topics and groups. In a [TopicSpec] or a [GroupSpec],
+// zero stands for the default. MaxBytes and MaxRecords are limits per partition. Alter changes the settings that are
+// not zero, and resets those that it gets by name. The structs are those of package protocol, and their JSON is that of
+// the HTTPS API.
+//
 // # Contexts
 //
 // A context limits the call that it is passed to, and never what that call has opened. A Client, Subscription,

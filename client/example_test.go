@@ -193,7 +193,7 @@ func ExampleClient_Topics() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(info.Name, "has", len(info.Partitions), "partitions")
+	fmt.Println(info.Name, "has", len(info.Offsets), "partitions")
 	_, err = c.Topics().Get(ctx, "refunds")
 	fmt.Println(errors.Is(err, client.ErrNotFound))
 	// Output:

@@ -257,9 +257,9 @@ func (b *fakeBroker) describe(c *fakeConn, id uint64, name string) {
 		return
 	}
 	info := protocol.TopicInfo{Name: name, Incarnation: t.inc,
-		Spec: protocol.TopicSpec{Partitions: uint32(len(t.parts))}}
+		TopicSpec: protocol.TopicSpec{Partitions: uint32(len(t.parts))}}
 	for _, p := range t.parts {
-		info.Partitions = append(info.Partitions, protocol.PartitionInfo{Low: p.low, Next: p.next})
+		info.Offsets = append(info.Offsets, protocol.PartitionInfo{Low: p.low, Next: p.next})
 	}
 	c.send(id, &protocol.Topic{Info: info})
 }
@@ -276,7 +276,7 @@ func (b *fakeBroker) resolve(c *fakeConn, id uint64, m *protocol.TopicResolve) {
 			b.createLocked(name, 1)
 		}
 		if t := b.topics[name]; t != nil {
-			answer.Topics[i].Incarnation, answer.Topics[i].Spec.Partitions = t.inc, uint32(len(t.parts))
+			answer.Topics[i].Incarnation, answer.Topics[i].Partitions = t.inc, uint32(len(t.parts))
 		} else {
 			answer.Errors = append(answer.Errors, fakeError(i, protocol.CodeNotFound))
 		}

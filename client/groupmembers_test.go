@@ -33,8 +33,8 @@ func TestGroupMembers(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := info.Positions[0]
-			if !info.LeasesKnown || info.InFlight != 8 || info.MemberCount != 2 || len(info.Members) != 2 ||
-				info.Members[0].Held != 5 || info.Members[1].Held != 3 {
+			if !info.Members.Known || info.Members.InFlight != 8 || info.Members.Count != 2 || len(info.Members.List) != 2 ||
+				info.Members.List[0].Held != 5 || info.Members.List[1].Held != 3 {
 				t.Errorf("%s: %+v", id, info)
 			}
 			if age := published.Sub(p.Oldest); p.Pending != 20 || age < 0 || age > time.Second {
@@ -47,7 +47,7 @@ func TestGroupMembers(t *testing.T) {
 			}
 		}
 		time.Sleep(3 * time.Second) // until it knows that it is alone
-		if info, err := other.Groups().Local().Get(t.Context(), "billing"); err != nil || info.LeasesKnown ||
+		if info, err := other.Groups().Local().Get(t.Context(), "billing"); err != nil || info.Members.Known ||
 			info.Positions[0].Pending != 20 {
 			t.Errorf("without a leader: %+v, %v", info, err)
 		}

@@ -108,7 +108,7 @@ func TestGroupKeyOrder(t *testing.T) {
 		defer k.Close()
 	}
 	l.left.Wait()
-	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Spec.Order != client.OrderKey ||
+	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Order != client.OrderKey ||
 		info.Positions[0].Pending != 0 {
 		t.Errorf("%+v, %v", info, err)
 	}

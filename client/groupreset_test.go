@@ -18,7 +18,7 @@ func TestGroupReset(t *testing.T) {
 	k.Close()
 	groups := c.Groups()
 	plan, err := groups.PlanReset(t.Context(), "billing", client.GroupReset{To: client.AtOffset(1)})
-	if want := []client.ResetMove{{Topic: "orders", From: 4, To: 1, End: 5}}; err != nil ||
+	if want := []client.ResetMove{{Topic: "orders", From: 4, To: 1, End: 5, Again: 3}}; err != nil ||
 		!slices.Equal(plan.Moves, want) {
 		t.Fatalf("%+v, %v", plan, err)
 	}
@@ -86,10 +86,9 @@ func TestGroupAlter(t *testing.T) {
 	most, dead, backoff := uint64(2), "orders.dead", []time.Duration{time.Millisecond}
 	held := next(t, k)
 	info, err := c.Groups().Alter(t.Context(), "billing",
-		client.GroupSpec{MaxDeliver: most, DeadLetter: dead, Backoff: backoff},
-		client.AlterMaxDeliver|client.AlterDeadLetter|client.AlterBackoff)
-	if err != nil || info.Spec.MaxDeliver != most || info.Spec.DeadLetter != dead || len(info.Spec.Backoff) != 1 ||
-		info.Spec.AckWait != 30*time.Second {
+		client.GroupSpec{MaxDeliver: most, DeadLetter: dead, Backoff: backoff})
+	if err != nil || info.MaxDeliver != most || info.DeadLetter != dead || len(info.Backoff) != 1 ||
+		info.AckWait != 30*time.Second {
 		t.Fatalf("%+v, %v", info, err)
 	}
 	held.Nack()
@@ -97,7 +96,7 @@ func TestGroupAlter(t *testing.T) {
 	if list := deadOf(t, c); len(list) != 1 || list[0].DeadLetterTopic != dead || list[0].Attempts != 2 {
 		t.Errorf("%+v", list)
 	}
-	if _, err := c.Groups().Alter(t.Context(), "billing", client.GroupSpec{}, 0); err == nil {
+	if _, err := c.Groups().Alter(t.Context(), "billing", client.GroupSpec{}); err == nil {
 		t.Error("nothing to change: no error")
 	}
 }

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -21,28 +19,12 @@ type HeaderFilter = protocol.HeaderFilter
 // redeliveries.
 const OrderKey = protocol.OrderKey
 
-// The settings that Groups.Alter can change.
-const (
-	AlterAckWait     = protocol.AlterAckWait
-	AlterMaxDeliver  = protocol.AlterMaxDeliver
-	AlterBackoff     = protocol.AlterBackoff
-	AlterDeadLetter  = protocol.AlterDeadLetter
-	AlterMaxInFlight = protocol.AlterMaxInFlight
-)
-
 // GroupPosition is the position of a group in a partition.
 type GroupPosition = protocol.GroupPosition
 
-// GroupInfo describes a group. List leaves out the positions.
-type GroupInfo struct {
-	protocol.GroupInfo
-
-	// Only Get sets these fields: it asks the leader. LeasesKnown is false if a local Get could not ask the leader.
-	LeasesKnown bool
-	InFlight    uint64        // records that members hold
-	MemberCount uint64        // how many members there are
-	Members     []GroupMember // at most 500, those that hold most
-}
+// GroupInfo describes a group. List leaves out the positions, and only Get sets Lag and Members. Members.Known is false
+// if a local Get could not ask the leader.
+type GroupInfo = protocol.GroupInfo
 
 // GroupMember is a member of a group.
 type GroupMember = protocol.GroupMember
@@ -66,9 +48,6 @@ func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
 //
 // If a topic is missing, the error is ErrNotFound. A pattern may match nothing yet.
 func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool, error) {
-	if err := checkDurations("create group", name, &spec); err != nil {
-		return GroupInfo{}, false, err
-	}
 	m := &protocol.GroupCreate{Name: name, Spec: spec}
 	m.Start, m.Value = cmp.Or(from, Earliest()).wire()
 	return g.call(ctx, "create group", name, m)
@@ -85,34 +64,19 @@ func (g *Groups) CreateIfMissing(ctx context.Context, name string, spec GroupSpe
 	return info, created, err
 }
 
-// checkDurations refuses durations that would get another meaning as unsigned milliseconds.
-func checkDurations(op, name string, spec *GroupSpec) error {
-	for _, d := range append([]time.Duration{spec.AckWait}, spec.Backoff...) {
-		if d != 0 && d < time.Millisecond {
-			return &RejectedError{Op: op, Resource: name, Code: protocol.CodeInvalid,
-				Text: fmt.Sprintf("an acknowledgement time or backoff of %v; give at least 1ms, or 0", d)}
-		}
-	}
-	return nil
-}
-
 // call sends a request that is answered with a group, and reports whether the group is new.
 func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) (GroupInfo, bool, error) {
 	answer, err := call[*protocol.ConsumerGroup](ctx, g.c, op, name, again, m)
 	if err != nil {
 		return GroupInfo{}, false, err
 	}
-	l := &answer.Leases
-	return GroupInfo{answer.Info, l.Known, l.InFlight, l.Count, l.Members}, answer.Created, nil
+	return answer.Info, answer.Created, nil
 }
 
-// Alter copies from spec the settings selected by which, such as AlterAckWait|AlterBackoff. They apply to the members
-// at once. It returns the group with its new settings.
-func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, which uint8) (GroupInfo, error) {
-	if err := checkDurations("alter group", name, &spec); err != nil {
-		return GroupInfo{}, err
-	}
-	info, _, err := g.call(ctx, "alter group", name, &protocol.GroupAlter{Name: name, Mask: which, Spec: spec})
+// Alter changes the settings that are not zero in spec. Other settings that reset names, such as "max_deliver", get
+// their defaults. They apply to the members at once. It returns the group with its new settings.
+func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, reset ...string) (GroupInfo, error) {
+	info, _, err := g.call(ctx, "alter group", name, &protocol.GroupAlter{Name: name, Spec: spec, Reset: reset})
 	return info, err
 }
 
@@ -136,7 +100,7 @@ func (g *Groups) List(ctx context.Context) iter.Seq2[GroupInfo, error] {
 			}
 			for i := range page.Groups {
 				from = page.Groups[i].Name
-				if !yield(GroupInfo{GroupInfo: page.Groups[i]}, nil) {
+				if !yield(page.Groups[i], nil) {
 					return
 				}
 			}

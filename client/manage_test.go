@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,16 +18,14 @@ import (
 // Every management call sends one request and returns its answer as Go types.
 func TestManagementCalls(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_123)
-	info := protocol.TopicInfo{Name: "orders", Incarnation: 3, CreatedMs: at.UnixMilli(),
-		CreatedBy:  "spiffe://test/client/a",
-		Spec:       protocol.TopicSpec{Partitions: 1, MaxAgeMs: 1000},
-		Partitions: []protocol.PartitionInfo{{ID: 9, Low: 1, Next: 5}}}
-	wantInfo := client.TopicInfo{Name: "orders", Incarnation: 3, Created: at, CreatedBy: "spiffe://test/client/a",
-		Spec:       client.TopicSpec{Partitions: 1, MaxAge: time.Second},
-		Partitions: []client.PartitionInfo{{ID: 9, Low: 1, Next: 5}}}
-	age := time.Minute
-	revoked := protocol.Revocation{What: protocol.RevokeSerial, Value: "0a", Issuer: "CN=x", Reason: "lost",
-		ByWhom: "me", AtMs: at.UnixMilli()}
+	info := client.TopicInfo{Name: "orders", Incarnation: 3, Created: at, CreatedBy: "spiffe://test/client/a",
+		TopicSpec: client.TopicSpec{Partitions: 1, MaxAge: time.Second},
+		Offsets:   []client.PartitionInfo{{ID: 9, Low: 1, Next: 5}}}
+	storage := client.StorageInfo{Node: "n1", Free: 3, Scrub: client.ScrubInfo{Segment: "1-1", Asked: at},
+		Segments: []client.SegmentInfo{{Name: "1-1", State: client.SegmentDamaged, Checked: at,
+			Files: []client.SegmentFile{{Name: "x", Size: 1, CRC: "02"}}}}}
+	revoked := protocol.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost",
+		By: "me", At: at}
 	for name, tt := range map[string]struct {
 		call   func(ctx context.Context, c *client.Client) (any, error)
 		sent   protocol.Message
@@ -39,21 +38,21 @@ func TestManagementCalls(t *testing.T) {
 					client.TopicSpec{Partitions: 2, MaxAge: time.Second, MaxBytes: 3, MaxRecords: 4})
 			},
 			&protocol.TopicCreate{Name: "orders",
-				Spec: protocol.TopicSpec{Partitions: 2, MaxAgeMs: 1000, MaxBytes: 3, MaxRecords: 4}},
-			&protocol.Topic{Info: info}, wantInfo,
+				Spec: protocol.TopicSpec{Partitions: 2, MaxAge: time.Second, MaxBytes: 3, MaxRecords: 4}},
+			&protocol.Topic{Info: info}, info,
 		},
 		"topic get": {
 			func(ctx context.Context, c *client.Client) (any, error) { return c.Topics().Get(ctx, "orders") },
 			&protocol.TopicGet{Name: "orders", After: protocol.AfterLinearizable}, &protocol.Topic{Info: info},
-			wantInfo,
+			info,
 		},
 		"topic alter": {
 			func(ctx context.Context, c *client.Client) (any, error) {
-				return c.Topics().Alter(ctx, "orders", client.TopicChange{MaxAge: &age})
+				return c.Topics().Alter(ctx, "orders", client.TopicSpec{MaxAge: time.Minute}, "max_bytes")
 			},
-			&protocol.TopicAlter{Name: "orders", Mask: protocol.AlterMaxAge,
-				Spec: protocol.TopicSpec{MaxAgeMs: 60_000}},
-			&protocol.Topic{Info: info}, wantInfo,
+			&protocol.TopicAlter{Name: "orders",
+				Spec: protocol.TopicSpec{MaxAge: time.Minute}, Reset: []string{"max_bytes"}},
+			&protocol.Topic{Info: info}, info,
 		},
 		"topic delete": {
 			func(ctx context.Context, c *client.Client) (any, error) { return nil, c.Topics().Delete(ctx, "orders") },
@@ -62,16 +61,16 @@ func TestManagementCalls(t *testing.T) {
 		"policy get": {
 			func(ctx context.Context, c *client.Client) (any, error) { return c.Policy().Get(ctx) },
 			&protocol.PolicyGet{After: protocol.AfterLinearizable},
-			&protocol.Policy{Version: 4, ChangedBy: "me", ChangedMs: at.UnixMilli(), Document: []byte("roles:")},
-			client.PolicyDocument{Version: 4, ChangedBy: "me", Changed: at, Document: []byte("roles:")},
+			&protocol.Policy{Version: 4, ChangedBy: "me", Changed: at, Document: "roles:"},
+			client.PolicyDocument{Version: 4, ChangedBy: "me", Changed: at, Document: "roles:"},
 		},
 		"policy apply": {
 			func(ctx context.Context, c *client.Client) (any, error) {
 				return c.Policy().Apply(ctx, client.PolicyChange{Document: []byte("x"), Expect: 4, Force: true})
 			},
 			&protocol.PolicyApply{Expect: 4, Force: true, Document: []byte("x")},
-			&protocol.Policy{Version: 5, Document: []byte("x")},
-			client.PolicyDocument{Version: 5, Document: []byte("x")},
+			&protocol.Policy{Version: 5, Document: "x"},
+			client.PolicyDocument{Version: 5, Document: "x"},
 		},
 		"policy explain": {
 			func(ctx context.Context, c *client.Client) (any, error) {
@@ -88,34 +87,20 @@ func TestManagementCalls(t *testing.T) {
 				return nil, err
 			},
 			&protocol.Revoke{Force: true,
-				Entry: protocol.Revocation{What: protocol.RevokeSerial, Value: "0a", Issuer: "CN=x", Reason: "lost"}},
+				Entry: protocol.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost"}},
 			&protocol.Revoked{}, nil,
 		},
 		"revoke an identity no longer": {
 			func(ctx context.Context, c *client.Client) (any, error) {
 				return nil, c.Revocations().Remove(ctx, client.Revocation{Identity: "dns:x"})
 			},
-			&protocol.Revoke{Remove: true, Entry: protocol.Revocation{What: protocol.RevokeIdentity, Value: "dns:x"}},
+			&protocol.Revoke{Remove: true, Entry: protocol.Revocation{Identity: "dns:x"}},
 			&protocol.Revoked{}, nil,
 		},
 		"storage status": {
 			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().Status(ctx) },
 			&protocol.StorageStatus{},
-			&protocol.Storage{Node: "n1", Space: protocol.StorageSpace{Free: 3, Total: 4, Guard: 2}, LogFirst: 5,
-				LogLast: 6,
-				Scrub: protocol.ScrubInfo{Segment: "1-1", Asked: at, Oldest: at, Due: 1,
-					DueBytes: 2, Sealed: 3, Damaged: 4, BytesPerSecond: 5, Interval: 6 * time.Second},
-				Segments: []protocol.SegmentInfo{{Name: "1-1", Dir: "/d", State: protocol.SegmentDamaged, First: 1,
-					Last: 2, From: 3, Index: 4, Partitions: 5, Values: 6, Batches: 7, Records: 8, Bytes: 9,
-					DiskBytes: 10, Digest: "d", Checked: at, Error: "f",
-					Files: []protocol.SegmentFile{{Name: "x", Size: 1, Sum: 2}}}}},
-			client.StorageInfo{Node: "n1", Free: 3, Total: 4, Guard: 2, LogFirst: 5, LogLast: 6,
-				Scrub: client.ScrubInfo{Segment: "1-1", Asked: at, Oldest: at, Due: 1, DueBytes: 2, Sealed: 3,
-					Damaged: 4, BytesPerSecond: 5, Interval: 6 * time.Second},
-				Segments: []client.SegmentInfo{{Name: "1-1", Dir: "/d", State: client.SegmentDamaged, First: 1, Last: 2,
-					From: 3, Index: 4, Partitions: 5, Values: 6, Batches: 7, Records: 8, Bytes: 9, DiskBytes: 10,
-					Digest: "d", Checked: at, Error: "f",
-					Files: []client.SegmentFile{{Name: "x", Size: 1, Sum: 2}}}}},
+			&protocol.Storage{Info: storage}, storage,
 		},
 		"storage extents": {
 			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().Extents(ctx, "1-1") },
@@ -156,10 +141,10 @@ func TestManagementCalls(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if diff := cmp.Diff(tt.sent, sent); diff != "" {
+				if diff := cmp.Diff(tt.sent, sent, cmpopts.EquateEmpty()); diff != "" {
 					t.Errorf("request (-want +got):\n%s", diff)
 				}
-				if diff := cmp.Diff(tt.want, got); diff != "" {
+				if diff := cmp.Diff(tt.want, got, cmpopts.EquateEmpty()); diff != "" {
 					t.Errorf("answer (-want +got):\n%s", diff)
 				}
 			})
@@ -207,8 +192,8 @@ func TestStoragePages(t *testing.T) {
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			switch m := m.(type) {
 			case *protocol.StorageStatus:
-				fc.send(id, &protocol.Storage{Segments: []protocol.SegmentInfo{{First: m.After + 1, Last: m.After + 2}},
-					More: m.After < 4})
+				fc.send(id, &protocol.Storage{More: m.After < 4,
+					Info: protocol.StorageInfo{Segments: []protocol.SegmentInfo{{First: m.After + 1, Last: m.After + 2}}}})
 			case *protocol.StorageExtents:
 				fc.send(id, &protocol.Extents{Extents: []protocol.ExtentInfo{{Partition: m.From + 10}},
 					More: m.From < 20})
@@ -234,7 +219,7 @@ func TestRevocationPages(t *testing.T) {
 		var skips []uint32
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			skips = append(skips, m.(*protocol.RevokeList).Skip)
-			entry := protocol.Revocation{What: protocol.RevokeIdentity, Value: "dns:x"}
+			entry := protocol.Revocation{Identity: "dns:x"}
 			fc.send(id, &protocol.Revocations{Entries: []protocol.Revocation{entry, entry}, More: len(skips) < 3})
 			return true
 		}

@@ -191,7 +191,7 @@ func (p *producer) onResolved(s *session, topics []*topicState, needed bool, ans
 		case t.err != nil, failure != nil && !needed:
 		case failure != nil:
 			p.resolveFailedLocked(t, failure)
-		case m.Topics[i].Spec.Partitions == 0 || m.Topics[i].Spec.Partitions > partitionsMax:
+		case m.Topics[i].Partitions == 0 || m.Topics[i].Partitions > partitionsMax:
 			return false
 		default:
 			p.describeLocked(t, &m.Topics[i])
@@ -227,7 +227,7 @@ func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
 	t.used = t.used || t.refreshing // a call may still wait for this answer
 	t.refreshing = false
 	t.retry.reset()
-	n := int(m.Spec.Partitions)
+	n := int(m.Partitions)
 	for len(t.parts) > n {
 		last := t.parts[len(t.parts)-1]
 		t.parts = t.parts[:len(t.parts)-1]

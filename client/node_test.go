@@ -236,7 +236,7 @@ func TestNodeManagement(t *testing.T) {
 	c := dialNode(t, nodeOptions(n, "admin"))
 	ctx := t.Context()
 	info, err := c.Topics().Create(ctx, "orders", client.TopicSpec{Partitions: 3, MaxAge: time.Hour})
-	if err != nil || len(info.Partitions) != 3 || info.Spec.MaxAge != time.Hour {
+	if err != nil || len(info.Offsets) != 3 || info.MaxAge != time.Hour {
 		t.Fatalf("create: %+v, %v", info, err)
 	}
 	if _, err := c.Topics().Create(ctx, "orders", client.TopicSpec{Partitions: 4}); !errors.Is(err, client.ErrExists) {
@@ -246,8 +246,8 @@ func TestNodeManagement(t *testing.T) {
 		t.Errorf("create if missing: %t, %v", created, err)
 	}
 	five := uint32(5)
-	if info, err = c.Topics().Alter(ctx, "orders", client.TopicChange{Partitions: &five}); err != nil ||
-		len(info.Partitions) != 5 {
+	if info, err = c.Topics().Alter(ctx, "orders", client.TopicSpec{Partitions: five}); err != nil ||
+		len(info.Offsets) != 5 {
 		t.Errorf("alter: %+v, %v", info, err)
 	}
 	var names []string
@@ -265,7 +265,7 @@ func TestNodeManagement(t *testing.T) {
 		t.Fatalf("policy: %+v, %v", doc, err)
 	}
 	if _, err := c.Policy().Apply(ctx,
-		client.PolicyChange{Document: doc.Document, Expect: doc.Version + 5}); !errors.Is(err, client.ErrConflict) {
+		client.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version + 5}); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("apply for another version: %v", err)
 	}
 	if _, err := c.Policy().Apply(ctx,
@@ -277,7 +277,7 @@ func TestNodeManagement(t *testing.T) {
 		client.ErrLockout) {
 		t.Errorf("apply a lock-out: %v", err)
 	}
-	next, err := c.Policy().Apply(ctx, client.PolicyChange{Document: doc.Document, Expect: doc.Version})
+	next, err := c.Policy().Apply(ctx, client.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version})
 	if err != nil || next.Version != doc.Version+1 {
 		t.Errorf("apply: %+v, %v", next, err)
 	}

@@ -25,7 +25,7 @@ func TestReadsUpToNow(t *testing.T) {
 				if n := readToEnd(t, c); n != stored {
 					t.Errorf("%s: a subscription ends behind %d records of %d", id, n, stored)
 				}
-				if info, err := c.Topics().Get(t.Context(), "orders"); err != nil || info.Partitions[0].Next != stored {
+				if info, err := c.Topics().Get(t.Context(), "orders"); err != nil || info.Offsets[0].Next != stored {
 					t.Errorf("%s: the topic is %+v, %v; it has %d records", id, info, err, stored)
 				}
 				if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Positions[0].End != stored {

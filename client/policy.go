@@ -2,18 +2,12 @@ package client
 
 import (
 	"context"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// PolicyDocument is the policy in force.
-type PolicyDocument struct {
-	Version   uint64
-	ChangedBy string
-	Changed   time.Time
-	Document  []byte // YAML, byte for byte as it was applied
-}
+// PolicyDocument is a version of the policy.
+type PolicyDocument = protocol.Policy
 
 // PolicyChange replaces the policy document.
 type PolicyChange struct {
@@ -28,8 +22,8 @@ type PolicyChange struct {
 // Decision is what the policy says and which rule says so.
 type Decision = protocol.Decision
 
-// Requirements are what the policy requires of every connection of an identity.
-type Requirements = protocol.Requirements
+// Requirement is one thing that the policy requires of every connection of an identity.
+type Requirement = protocol.Requirement
 
 // Policy reads and changes who may do what. Get it from Client.Policy.
 type Policy struct {
@@ -46,11 +40,7 @@ func (p *Policy) Local() *Policy { return &Policy{p.c, true} }
 // Get returns the policy in force, with every change that was acknowledged before the call; see Local.
 func (p *Policy) Get(ctx context.Context) (PolicyDocument, error) {
 	m := &protocol.PolicyGet{After: p.c.after(p.local)}
-	answer, err := call[*protocol.Policy](ctx, p.c, "get policy", "", again, m)
-	if err != nil {
-		return PolicyDocument{}, err
-	}
-	return policyDocument(answer), nil
+	return value(call[*protocol.Policy](ctx, p.c, "get policy", "", again, m))
 }
 
 // Apply replaces the policy. It needs the right "admin", compiles the document and
@@ -58,11 +48,7 @@ func (p *Policy) Get(ctx context.Context) (PolicyDocument, error) {
 // ErrPolicy, ErrLockout, ErrDenied.
 func (p *Policy) Apply(ctx context.Context, change PolicyChange) (PolicyDocument, error) {
 	m := &protocol.PolicyApply{Expect: change.Expect, Force: change.Force, Document: change.Document}
-	answer, err := call[*protocol.Policy](ctx, p.c, "apply policy", "", once, m)
-	if err != nil {
-		return PolicyDocument{}, err
-	}
-	return policyDocument(answer), nil
+	return value(call[*protocol.Policy](ctx, p.c, "apply policy", "", once, m))
 }
 
 // Explain asks what the policy says about an action ("publish", "subscribe",
@@ -71,13 +57,5 @@ func (p *Policy) Apply(ctx context.Context, change PolicyChange) (PolicyDocument
 // one needs the right "admin".
 func (p *Policy) Explain(ctx context.Context, identity, action, resource string) (Decision, error) {
 	m := &protocol.PolicyExplain{Identity: identity, Action: action, Resource: resource}
-	answer, err := call[*protocol.Decision](ctx, p.c, "explain "+action, resource, again, m)
-	if err != nil {
-		return Decision{}, err
-	}
-	return *answer, nil
-}
-
-func policyDocument(m *protocol.Policy) PolicyDocument {
-	return PolicyDocument{Version: m.Version, ChangedBy: m.ChangedBy, Changed: when(m.ChangedMs), Document: m.Document}
+	return value(call[*protocol.Decision](ctx, p.c, "explain "+action, resource, again, m))
 }

@@ -36,6 +36,14 @@ func call[T protocol.Message](ctx context.Context, c *Client, op, resource strin
 	return t, nil
 }
 
+// value returns the answer of call as a value.
+func value[T any](answer *T, err error) (none T, _ error) {
+	if err != nil {
+		return none, err
+	}
+	return *answer, nil
+}
+
 // change is call for a request whose answer is OK.
 func (c *Client) change(ctx context.Context, op, resource string, r repeat, m protocol.Message) error {
 	_, err := call[*protocol.OK](ctx, c, op, resource, r, m)

@@ -32,14 +32,7 @@ type SegmentExtent = protocol.ExtentInfo
 type ScrubInfo = protocol.ScrubInfo
 
 // StorageInfo is what a node has on its disk.
-type StorageInfo struct {
-	Node              string
-	Free, Total       uint64 // of the file system
-	Guard             uint64 // publishes are refused while Free is below it
-	LogFirst, LogLast uint64 // of the raft log; 0 = it is empty
-	Scrub             ScrubInfo
-	Segments          []SegmentInfo // oldest first
-}
+type StorageInfo = protocol.StorageInfo
 
 // Storage inspects the log of the node that the client is connected to. Get it from Client.Storage.
 type Storage struct{ c *Client }
@@ -49,23 +42,19 @@ func (c *Client) Storage() *Storage { return &Storage{c} }
 
 // Status lists the node's segments. It needs the right "observe".
 func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
-	var info StorageInfo
+	info := StorageInfo{Segments: []SegmentInfo{}}
 	for after := uint64(0); ; {
 		page, err := call[*protocol.Storage](ctx, s.c, "storage status", "", again,
 			&protocol.StorageStatus{After: after})
 		if err != nil {
 			return info, err
 		}
-		segments := info.Segments
-		info = StorageInfo{Node: page.Node, Free: page.Space.Free, Total: page.Space.Total, Guard: page.Space.Guard,
-			LogFirst: page.LogFirst, LogLast: page.LogLast, Scrub: page.Scrub, Segments: segments}
-		for i := range page.Segments {
-			info.Segments = append(info.Segments, page.Segments[i])
-			after = page.Segments[i].Last
-		}
-		if !page.More || len(page.Segments) == 0 {
+		page.Info.Segments = append(info.Segments, page.Info.Segments...)
+		more := page.More && len(page.Info.Segments) > len(info.Segments)
+		if info = page.Info; !more {
 			return info, nil
 		}
+		after = info.Segments[len(info.Segments)-1].Last
 	}
 }
 

@@ -148,8 +148,8 @@ func (t *Table) behind(info *TopicInfo) (<-chan struct{}, error) {
 	case info.Incarnation != t.incarnation:
 		return nil, &RecreatedEvent{Topic: t.topic}
 	}
-	t.tombstoneAge = info.Spec.TombstoneAge
-	for _, p := range info.Partitions {
+	t.tombstoneAge = info.TombstoneAge
+	for _, p := range info.Offsets {
 		if t.positions[p.Partition].next < p.Next {
 			return t.progress, nil
 		}

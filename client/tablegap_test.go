@@ -19,7 +19,7 @@ func TestTableGap(t *testing.T) {
 		s.cut(away.Addr)
 		put(t, c, "a")
 		put(t, c, "c=1")
-		_, err := c.Topics().Alter(t.Context(), "orders", client.TopicChange{MaxRecords: new(uint64(1))})
+		_, err := c.Topics().Alter(t.Context(), "orders", client.TopicSpec{MaxRecords: 1})
 		time.Sleep(11 * time.Second)
 		s.hold(away.Addr, false)
 		check(t, err)

@@ -14,9 +14,5 @@ type Identity = protocol.Identity
 
 // WhoAmI asks the broker how it sees this connection.
 func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
-	m, err := call[*protocol.Identity](ctx, c, "whoami", "", again, &protocol.WhoAmI{})
-	if err != nil {
-		return Identity{}, err
-	}
-	return *m, nil
+	return value(call[*protocol.Identity](ctx, c, "whoami", "", again, &protocol.WhoAmI{}))
 }

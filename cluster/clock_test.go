@@ -60,7 +60,7 @@ func TestClockOfOneNode(t *testing.T) {
 				f.lead("n1")
 				leader := f.nodes["n1"]
 				p := createLimited(t, leader.Replica, "day",
-					state.Spec{MaxAgeMs: uint64((24 * time.Hour).Milliseconds())})
+					state.Spec{MaxAge: 24 * time.Hour})
 				leader.fill(t, p, 0, 5)
 				time.Sleep(time.Minute)
 				for _, id := range f.ids {
@@ -71,8 +71,8 @@ func TestClockOfOneNode(t *testing.T) {
 				}
 				for _, m := range f.nodes["n2"].Replica.Members(t.Context()).Members {
 					if off := time.Duration(
-						m.Figures.AheadMs)*time.Millisecond - f.wall[m.Node].ahead(); off.Abs() > 100*time.Millisecond {
-						t.Errorf("status: the clock of %s is %d ms ahead", m.Node, m.Figures.AheadMs)
+						m.AheadMs)*time.Millisecond - f.wall[m.ID].ahead(); off.Abs() > 100*time.Millisecond {
+						t.Errorf("status: the clock of %s is %d ms ahead", m.ID, m.AheadMs)
 					}
 				}
 			})
@@ -88,7 +88,7 @@ func TestClocksAfterAStop(t *testing.T) {
 		f := newTestCluster(t, "n1", "n2", "n3")
 		f.startAll()
 		leader := f.ready(f.ids...)
-		p := createLimited(t, leader.Replica, "brief", state.Spec{MaxAgeMs: uint64((10 * time.Minute).Milliseconds())})
+		p := createLimited(t, leader.Replica, "brief", state.Spec{MaxAge: 10 * time.Minute})
 		leader.fill(t, p, 0, 5)
 		f.settle()
 		f.stopAll()
@@ -149,7 +149,7 @@ func TestClockOfALoneNode(t *testing.T) {
 			}
 		}
 		n := start()
-		p := createLimited(t, n.Replica, "day", state.Spec{MaxAgeMs: uint64((24 * time.Hour).Milliseconds())})
+		p := createLimited(t, n.Replica, "day", state.Spec{MaxAge: 24 * time.Hour})
 		fillTopic(t, n, p, 0, 5)
 		wall.by.Store(int64(5 * year))
 		time.Sleep(10 * time.Minute)

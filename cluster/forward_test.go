@@ -274,7 +274,7 @@ func TestForward(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		cmd := state.Encode(
-			&state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 4096, MaxAgeMs: 5}, By: "test"})
+			&state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 4096, MaxAge: time.Hour}, By: "test"})
 		created := follower.ask(propose.AuthVersion{}, cmd)
 		want, _ := p.nodes[leader.id].Replica.View().Topic("orders")
 		if d := cmp.Diff(want, created.result.Topic); created.err != nil || !created.result.Created || d != "" {

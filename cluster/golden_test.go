@@ -118,10 +118,10 @@ func (g *goldenNode) describe() (b []byte) {
 }
 
 func (g *goldenNode) describeTopic(b []byte, info client.TopicInfo) []byte {
-	s := &info.Spec
+	s := &info.TopicSpec
 	b = fmt.Appendln(b, "topic", info.Name, info.Incarnation, info.CreatedBy, s.MaxAge, s.MaxBytes, s.MaxRecords,
 		s.Compact, s.MinAge, s.TombstoneAge)
-	for _, p := range info.Partitions {
+	for _, p := range info.Offsets {
 		b = fmt.Appendf(b, " partition %d, id %d, from %d to %d\n", p.Partition, p.ID, p.Low, p.Next)
 		sub := must(g.c.Subscribe(g.t.Context(), client.SubscribeOptions{Topics: []string{info.Name},
 			Partition: &p.Partition, From: client.Earliest(), StopAtEnd: true}))
@@ -139,7 +139,7 @@ func (g *goldenNode) describeTopic(b []byte, info client.TopicInfo) []byte {
 }
 
 func (g *goldenNode) describeGroup(b []byte, info client.GroupInfo) []byte {
-	s := &info.Spec
+	s := &info.GroupSpec
 	b = fmt.Appendln(b, "group", info.Name, info.Paused, s.Topics, s.AckWait, s.MaxDeliver, s.Backoff, s.MaxInFlight,
 		s.DeadLetter, s.Order == client.OrderKey)
 	for _, f := range s.Filters {

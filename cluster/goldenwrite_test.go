@@ -86,7 +86,7 @@ func (g *goldenNode) fill(prefix string) {
 			client.AtomicRecord{Topic: table, Record: client.Record{Key: fmt.Append(nil, i), Body: smallBody(i)}}))
 	}
 	must(g.c.Publish(ctx, table, client.Record{Key: []byte("1")}))
-	must(topics.Alter(ctx, trimmed, client.TopicChange{Partitions: new(uint32(2))}))
+	must(topics.Alter(ctx, trimmed, client.TopicSpec{Partitions: 2}))
 	g.check(topics.Delete(ctx, prefix+".deleted"))
 
 	g.consume(prefix+".parks", client.GroupSpec{Topics: []string{fields}, MaxDeliver: 5, MaxInFlight: 100})

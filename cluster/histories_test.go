@@ -255,7 +255,7 @@ func (s *historyRun) tail(c *client.Client, name string) {
 	for p, end := range ends {
 		next := int64(0)
 		if err == nil {
-			next = info.Partitions[p].Next
+			next = info.Offsets[p].Next
 		}
 		end(next, err)
 	}

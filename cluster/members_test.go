@@ -519,26 +519,26 @@ func TestMembersStatus(t *testing.T) {
 		f.settle()
 		for _, id := range f.ids {
 			c := f.nodes[id].Replica.Members(t.Context())
-			if c.Node != id || c.Leader != string(leader.id) || c.Cluster == "" || len(c.Members) != 5 {
+			if c.Node != id || c.Leader != string(leader.id) || c.ID == "" || len(c.Members) != 4 || len(c.Removed) != 1 {
 				t.Fatalf("%s: %+v", id, c)
 			}
 			for _, m := range c.Members[:3] {
 				role := protocol.MemberFollower
-				if m.Node == c.Leader {
+				if m.ID == c.Leader {
 					role = protocol.MemberLeader
 				}
-				n := &m.Figures
+				n := &m.NodeFigures
 				if m.Role != role || !m.Voter || m.Error != "" || n.Leader != c.Leader || n.Term == 0 ||
 					n.Applied == 0 || n.Last < n.Applied || n.Lag > 1 || n.ContactMs < 0 || n.ContactMs > 1000 ||
-					n.Software != "test" || n.PID != 7 || n.CertUntilMs == 0 || n.DiskFree == 0 ||
-					n.DiskTotal < n.DiskFree || m.Peer != f.address(m.Node) || m.Client == "" || m.Disk == "" {
-					t.Errorf("%s on %s: %+v", id, m.Node, m)
+					n.Version != "test" || n.PID != 7 || n.CertUntil.IsZero() || n.DiskFree == 0 ||
+					n.DiskTotal < n.DiskFree || m.Peer != f.address(m.ID) || m.Client == "" || m.Disk == "" {
+					t.Errorf("%s on %s: %+v", id, m.ID, m)
 				}
 			}
-			if m := c.Members[3]; m.Node != "n4" || m.Role != protocol.MemberLearner || m.Voter || m.Error == "" {
+			if m := c.Members[3]; m.ID != "n4" || m.Role != protocol.MemberLearner || m.Voter || m.Error == "" {
 				t.Errorf("%s on a node that is not there: %+v", id, m)
 			}
-			if m := c.Members[4]; m.Node != "n5" || m.Role != protocol.MemberRemoved || m.Voter || m.ChangedMs == 0 {
+			if m := c.Removed[0]; m.ID != "n5" || m.Removed.IsZero() {
 				t.Errorf("%s on a removed node: %+v", id, m)
 			}
 		}
@@ -558,8 +558,8 @@ func TestMembersStatus(t *testing.T) {
 			t.Errorf("alone: %+v", c)
 		}
 		for _, m := range c.Members[:3] {
-			if (m.Error == "") != (m.Node == string(left.id)) {
-				t.Errorf("alone, of %s: %+v", m.Node, m)
+			if (m.Error == "") != (m.ID == string(left.id)) {
+				t.Errorf("alone, of %s: %+v", m.ID, m)
 			}
 		}
 	})
@@ -583,7 +583,7 @@ func TestMembersAlone(t *testing.T) {
 	}
 	c := g.Members(t.Context())
 	if len(c.Members) != 1 || c.Leader != "n1" || c.Members[0].Role != protocol.MemberLeader || !c.Members[0].Voter ||
-		c.Members[0].Figures.Applied == 0 {
+		c.Members[0].Applied == 0 {
 		t.Errorf("%+v", c)
 	}
 	for _, a := range []protocol.MemberAction{protocol.ActionJoin, protocol.ActionRemove, protocol.ActionTransfer} {

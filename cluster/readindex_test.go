@@ -34,7 +34,7 @@ func linearizable(name string) *protocol.TopicGet {
 // nextOf returns the end of partition 0 from an answer; -1 = the answer has none.
 func nextOf(m protocol.Message) int64 {
 	if topic, ok := m.(*protocol.Topic); ok {
-		return topic.Info.Partitions[0].Next
+		return topic.Info.Offsets[0].Next
 	}
 	return -1
 }
@@ -79,7 +79,7 @@ func TestLinearizableRead(t *testing.T) {
 			}
 			if list, ok := clients[at].Request(&protocol.TopicList{Pattern: "orders",
 				After: protocol.AfterLinearizable}).(*protocol.Topics); !ok ||
-				list.Topics[0].Partitions[0].Next != n+1 {
+				list.Topics[0].Offsets[0].Next != n+1 {
 				t.Errorf("%s lists %+v, %d were acknowledged", at, list, n+1)
 			}
 			sub, ok := clients[at].Request(&protocol.Subscribe{Sub: uint64(n), Patterns: []string{"orders"},

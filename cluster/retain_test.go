@@ -69,7 +69,7 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 func TestRetainAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
-		p := createLimited(t, n.Replica, "brief", state.Spec{MaxAgeMs: uint64(24 * time.Minute.Milliseconds())})
+		p := createLimited(t, n.Replica, "brief", state.Spec{MaxAge: 24 * time.Minute})
 		for i := range 10 {
 			fillTopic(t, n, p, i, i+1)
 			time.Sleep(time.Minute)
@@ -123,15 +123,14 @@ func TestDiskStaysBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		n := clustertest.StartWith(t, dir, smallSegment)
-		minute := uint64(time.Minute.Milliseconds())
 		tenants := []*tenant{
 			{name: "pins", records: 2, body: 500},
 			{name: "keeps", records: 2, body: 32 << 10},
 			{name: "bytes", spec: state.Spec{MaxBytes: 2 << 20}, records: 30, body: 32 << 10},
 			{name: "more-bytes", spec: state.Spec{MaxBytes: 6 << 20}, records: 10, body: 64 << 10},
 			{name: "records", spec: state.Spec{MaxRecords: 10}, records: 20, body: 16 << 10},
-			{name: "age", spec: state.Spec{MaxAgeMs: 10 * minute}, records: 8, body: 16 << 10},
-			{name: "all-three", spec: state.Spec{MaxAgeMs: 30 * minute, MaxBytes: 1 << 20, MaxRecords: 1000},
+			{name: "age", spec: state.Spec{MaxAge: 10 * time.Minute}, records: 8, body: 16 << 10},
+			{name: "all-three", spec: state.Spec{MaxAge: 30 * time.Minute, MaxBytes: 1 << 20, MaxRecords: 1000},
 				records: 100, body: 2000},
 		}
 		for _, w := range tenants {

@@ -49,8 +49,8 @@ func (g *Replica) figures() protocol.NodeFigures {
 	f := protocol.NodeFigures{Leader: status.Leader, Term: status.Term, Applied: status.Applied, Last: status.Last,
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
 		ClockMs: g.options.WallClock().UnixMilli()}
-	f.Version, f.VersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
-	f.ToFetch, f.ToFetchSize = g.installer.Missing()
+	f.ClusterVersion, f.ClusterVersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
+	f.ToFetch, f.ToFetchBytes = g.installer.Missing()
 	switch last := g.node.Raft().LastContact(); {
 	case status.Leader == status.Node:
 		f.ContactMs = 0
@@ -59,7 +59,7 @@ func (g *Replica) figures() protocol.NodeFigures {
 	}
 	if g.options.NodeInfo != nil {
 		facts := g.options.NodeInfo()
-		f.Software, f.PID, f.CertUntilMs = facts.Software, uint64(facts.PID), facts.CertUntil.UnixMilli()
+		f.Version, f.PID, f.CertUntil = facts.Software, facts.PID, facts.CertUntil
 	}
 	return f
 }

@@ -1,7 +1,7 @@
 package protocol
 
 import (
-	"fmt"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
@@ -17,12 +17,12 @@ const (
 )
 
 var certificateKinds = []kindInfo{
-	kindOf[TokenCreate]("TOKEN_CREATE"),
-	kindOf[TokenCreated]("TOKEN_CREATED"),
+	requestOf[TokenCreate]("TOKEN_CREATE"),
+	answerOf[TokenCreated]("TOKEN_CREATED"),
 	kindOf[CertRequest]("CERT_REQUEST"),
 	kindOf[CertIssued]("CERT_ISSUED"),
-	kindOf[CertList]("CERT_LIST"),
-	kindOf[Certs]("CERTS"),
+	requestOf[CertList]("CERT_LIST"),
+	answerOf[Certs]("CERTS"),
 }
 
 // Limits of a token.
@@ -35,46 +35,51 @@ const (
 const (
 	csrBytes   = 4 << 10
 	chainBytes = 32 << 10
-	certsMax   = 5_000
 )
+
+// TokenSpec says which certificate an enrolment token is for.
+type TokenSpec struct {
+	Identity string   `json:"identity" max:"2048" doc:"A name, such as orders, or a SPIFFE ID."`
+	Broker   bool     `json:"broker,omitempty" doc:"The certificate is for a node."`
+	Hosts    []string `json:"hosts,omitempty" max:"16,253" doc:"DNS names and IP addresses of a node."`
+
+	TTL      time.Duration `json:"ttl,omitempty" doc:"How long the token can be used: by default 10m, at most 24h."`
+	Lifetime time.Duration `json:"cert_ttl,omitempty" doc:"Of the certificate and each renewal: 30d, or 5s to 366d."`
+}
+
+// MarshalJSON writes durations as text.
+func (s TokenSpec) MarshalJSON() ([]byte, error) { return marshal(&s, nil) }
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (s *TokenSpec) UnmarshalJSON(b []byte) error { return unmarshal(b, s, true) }
+
+// Token allows one enrolment.
+type Token struct {
+	Text     string    `json:"token" doc:"A secret."`
+	Identity string    `json:"identity"`
+	Expires  time.Time `json:"expires"`
+}
 
 // TokenCreate registers an enrolment token. The client chooses the secret, so a repeat changes nothing.
 type TokenCreate struct {
-	Hash       [32]byte // SHA-256 of the secret
-	Identity   string   // a SPIFFE ID, or NAME for spiffe://TRUST-DOMAIN/client/NAME (or /broker/NAME)
-	Broker     bool     // the identity is that of a node
-	Hosts      []string // DNS names and IP addresses of a node
-	TTLMs      uint64   // how long the token can be used
-	LifetimeMs uint64   // of the certificate and its renewals
+	Hash [32]byte  `json:"hash"` // SHA-256 of the secret
+	Spec TokenSpec `json:"spec"`
 }
 
 func (*TokenCreate) Kind() Kind { return KindTokenCreate }
-func (m *TokenCreate) fields(f *codec.Fields) {
-	f.Fixed(m.Hash[:])
-	codec.Str(f, &m.Identity, identityBytes)
-	f.Bool(&m.Broker)
-	codec.List(f, &m.Hosts, TokenHostsMax, func(f *codec.Fields, s *string) { codec.Str(f, s, HostBytesMax) })
-	codec.Uint(f, &m.TTLMs)
-	codec.Uint(f, &m.LifetimeMs)
-}
 
 func (m *TokenCreate) AuditDetail() (resource, detail string) {
-	return m.Identity, fmt.Sprintf("broker %v, hosts %q, valid for %d ms", m.Broker, m.Hosts, m.TTLMs)
+	return m.Spec.Identity, describe(&m.Spec, nil)
 }
 
 // TokenCreated answers TokenCreate.
 type TokenCreated struct {
-	Identity  string   // the whole SPIFFE ID
-	Root      [32]byte // SHA-256 of the root certificate of this node
-	ExpiresMs int64    // log time, unix ms
+	Identity string    `json:"identity"` // the whole SPIFFE ID
+	Root     [32]byte  `json:"root"`     // SHA-256 of the root certificate of this node
+	Expires  time.Time `json:"expires"`  // log time
 }
 
 func (*TokenCreated) Kind() Kind { return KindTokenCreated }
-func (m *TokenCreated) fields(f *codec.Fields) {
-	codec.Str(f, &m.Identity, identityBytes)
-	f.Fixed(m.Root[:])
-	f.Int(&m.ExpiresMs)
-}
 
 // CertRequest asks an issuing node for a certificate.
 type CertRequest struct {
@@ -98,45 +103,28 @@ func (m *CertIssued) fields(f *codec.Fields) { f.Bin(&m.Chain, chainBytes) }
 
 // CertList asks for the certificates that nodes have issued or renewed.
 type CertList struct {
-	After uint64
-	From  string // Next of the previous page; "" = the first page
+	After uint64 `json:"after"`
+	From  string `json:"from" max:"128"` // Next of the previous page; "" = the first page
 }
 
 func (*CertList) Kind() Kind { return KindCertList }
-func (m *CertList) fields(f *codec.Fields) {
-	codec.Uint(f, &m.After)
-	codec.Str(f, &m.From, fingerprintBytes)
-}
 
 func (m *CertList) AfterIndex() uint64 { return m.After }
 
-// CertInfo describes an issued certificate.
+// CertInfo describes a certificate that a broker has issued or renewed.
 type CertInfo struct {
-	Identity  string
-	Serial    string // lower-case hex
-	Issuer    string // RFC 2253
-	SPKI      string // SHA-256 of the public key, lower-case hex
-	ExpiresMs int64  // unix ms
-	Revoked   bool
-}
-
-func (c *CertInfo) fields(f *codec.Fields) {
-	codec.Str(f, &c.Identity, identityBytes)
-	codec.Str(f, &c.Serial, fingerprintBytes)
-	codec.Str(f, &c.Issuer, issuerBytes)
-	codec.Str(f, &c.SPKI, fingerprintBytes)
-	f.Int(&c.ExpiresMs)
-	f.Bool(&c.Revoked)
+	Identity string    `json:"identity"`
+	Serial   string    `json:"serial" doc:"In lower-case hexadecimal."`
+	Issuer   string    `json:"issuer" doc:"As in RFC 2253."`
+	SPKI     string    `json:"spki_sha256" doc:"SHA-256 of the public key, in lower-case hexadecimal."`
+	NotAfter time.Time `json:"not_after"`
+	Revoked  bool      `json:"revoked"`
 }
 
 // Certs answers CertList.
 type Certs struct {
-	Entries []CertInfo
-	Next    string // "" = this is the last page
+	Entries []CertInfo `json:"entries"`
+	Next    string     `json:"next"` // "" = this is the last page
 }
 
 func (*Certs) Kind() Kind { return KindCerts }
-func (m *Certs) fields(f *codec.Fields) {
-	codec.Structs(f, &m.Entries, certsMax, (*CertInfo).fields)
-	codec.Str(f, &m.Next, fingerprintBytes)
-}

@@ -3,6 +3,7 @@ package protocol
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
@@ -26,151 +27,113 @@ const (
 )
 
 var clusterKinds = []kindInfo{
-	kindOf[ClusterStatus]("CLUSTER_STATUS"),
-	kindOf[Cluster]("CLUSTER"),
-	kindOf[MemberJoin]("MEMBER_JOIN"),
-	kindOf[MemberRemove]("MEMBER_REMOVE"),
-	kindOf[LeaderTransfer]("LEADER_TRANSFER"),
-	kindOf[ClockAccept]("CLOCK_ACCEPT"),
+	requestOf[ClusterStatus]("CLUSTER_STATUS"),
+	answerOf[Cluster]("CLUSTER"),
+	requestOf[MemberJoin]("MEMBER_JOIN"),
+	requestOf[MemberRemove]("MEMBER_REMOVE"),
+	requestOf[LeaderTransfer]("LEADER_TRANSFER"),
+	requestOf[ClockAccept]("CLOCK_ACCEPT"),
 	kindOf[NodeStatus]("NODE_STATUS"),
-	kindOf[NodeState]("NODE_STATE"),
+	answerOf[NodeState]("NODE_STATE"),
 	kindOf[MemberChange]("MEMBER_CHANGE"),
 	kindOf[ReadIndex]("READ_INDEX"),
 	kindOf[ReadPoint]("READ_POINT"),
 	kindOf[NodeFull]("NODE_FULL"),
-	kindOf[UpgradeFinalize]("UPGRADE_FINALIZE"),
+	requestOf[UpgradeFinalize]("UPGRADE_FINALIZE"),
 }
-
-// membersMax is the most members of one message, removed ones included.
-const membersMax = 1_000 // removed ones included
 
 // ClusterStatus asks for the nodes of the cluster. The answering node waits at most 2 s for the figures of the others.
 type ClusterStatus struct{}
 
-func (*ClusterStatus) Kind() Kind           { return KindClusterStatus }
-func (*ClusterStatus) fields(*codec.Fields) {}
+func (*ClusterStatus) Kind() Kind { return KindClusterStatus }
 
-// Cluster answers ClusterStatus.
+// Cluster answers ClusterStatus. It is the cluster as one node sees it.
 type Cluster struct {
-	Cluster string // id; "" = it has none yet
-	Node    string // that answers
-	Leader  string // "" = the answering node knows of none
-	Members []MemberInfo
+	ID      string          `json:"cluster" doc:"Empty if the cluster has no id yet."`
+	Node    string          `json:"node" doc:"The node that answers."`
+	Leader  string          `json:"leader" doc:"Empty if that node knows of none."`
+	Members []MemberInfo    `json:"members" doc:"By id."`
+	Removed []RemovedMember `json:"removed" doc:"Their ids are never used again."`
 }
 
 func (*Cluster) Kind() Kind { return KindCluster }
-func (m *Cluster) fields(f *codec.Fields) {
-	codec.Str(f, &m.Cluster, nameBytes)
-	codec.Str(f, &m.Node, nameBytes)
-	codec.Str(f, &m.Leader, nameBytes)
-	codec.Structs(f, &m.Members, membersMax, (*MemberInfo).fields)
-}
 
 // MemberRole is a node's role in the cluster.
-type MemberRole uint8
+type MemberRole string
 
 // Roles.
 const (
-	MemberLeader   MemberRole = 1
-	MemberFollower MemberRole = 2 // it votes
-	MemberLearner  MemberRole = 3 // it does not vote yet, or it is not even there yet
-	MemberRemoved  MemberRole = 4 // its id is never used again
+	MemberLeader   MemberRole = "leader"
+	MemberFollower MemberRole = "follower" // it votes
+	MemberLearner  MemberRole = "learner"  // it does not vote yet, or it is not even there yet
 )
 
-// MemberInfo describes a node.
+// MemberInfo describes a node: what the node that was asked knows, and what the node itself reports.
 type MemberInfo struct {
-	Node      string
-	Role      MemberRole
-	Voter     bool   // its vote counts
-	Peer      string // HOST:PORT for other nodes
-	Client    string // HOST:PORT for clients
-	Disk      string // incarnation of its data folder; "" = not known yet
-	ChangedMs int64  // log time of the last change, unix ms; 0 = never
-	Error     string // why the figures are missing; "" = they are current
-	Figures   NodeFigures
+	ID      string     `json:"id"`
+	Role    MemberRole `json:"role" enum:"leader,follower,learner"`
+	Voter   bool       `json:"voter" doc:"Its vote counts."`
+	Peer    string     `json:"peer" doc:"HOST:PORT for other nodes."`
+	Client  string     `json:"client" doc:"HOST:PORT for clients; empty if it is not known yet."`
+	Disk    string     `json:"disk" doc:"Incarnation of its data folder; empty if it is not known yet."`
+	Changed time.Time  `json:"changed,omitzero" doc:"Log time of the last change of these fields."`
+	Error   string     `json:"error" doc:"Why the node's own figures are missing; empty if they are current."`
+	NodeFigures
 }
 
-func (i *MemberInfo) fields(f *codec.Fields) {
-	codec.Str(f, &i.Node, nameBytes)
-	codec.Uint(f, &i.Role)
-	f.Bool(&i.Voter)
-	codec.Str(f, &i.Peer, addressBytes)
-	codec.Str(f, &i.Client, addressBytes)
-	codec.Str(f, &i.Disk, nameBytes)
-	f.Int(&i.ChangedMs)
-	f.Text(&i.Error, textBytes)
-	f.Struct(i.Figures.fields)
+// MarshalJSON leaves out the figures of a node that did not answer, so that nobody takes their zeros for values.
+func (m MemberInfo) MarshalJSON() ([]byte, error) {
+	return marshal(&m, func(f *jsonField) bool { return m.Error != "" && f.embedded() })
+}
+
+// RemovedMember is a node that was removed from the cluster.
+type RemovedMember struct {
+	ID      string    `json:"id"`
+	Removed time.Time `json:"removed,omitzero" doc:"Log time."`
 }
 
 // NodeFigures is what a node reports about itself.
 type NodeFigures struct {
-	Leader      string // the leader that it follows, or itself; "" = none
-	Term        uint64
-	Applied     uint64 // raft index
-	Last        uint64 // last index of its raft log
-	Lag         uint64 // entries that it is behind the most advanced node; the node that answers a client sets it
-	ContactMs   int64  // since the last contact with the leader; -1 = there was none
-	Software    string
-	PID         uint64
-	CertUntilMs int64 // when its certificate expires, unix ms
-	DiskFree    uint64
-	DiskTotal   uint64
-	DiskGuard   uint64 // with less free space the node does not take publishes
-	ToFetch     uint64 // segments to fetch from other nodes before it can follow the log
-	ToFetchSize uint64 // their bytes
-	ClockMs     int64  // its wall clock, unix ms
-	AheadMs     int64  // its clock minus log time; the node that asked sets it
-	Version     uint8  // the cluster version as far as it has applied the log
-	VersionMax  uint8  // the highest cluster version that its program can work in
-}
+	Leader    string    `json:"leader" doc:"The leader that it follows, or itself; empty if there is none."`
+	Term      uint64    `json:"term"`
+	Applied   uint64    `json:"applied" doc:"The last raft index that it has applied."`
+	Last      uint64    `json:"last" doc:"The last index of its raft log."`
+	Lag       uint64    `json:"lag" doc:"Entries that the furthest node has and this one has not applied."`
+	ContactMs int64     `json:"last_contact_ms" doc:"Since the last contact with the leader; -1 if there was none."`
+	Version   string    `json:"version" doc:"Of its program."`
+	PID       int       `json:"pid"`
+	CertUntil time.Time `json:"cert_not_after,omitzero" doc:"When its certificate expires."`
 
-func (r *NodeFigures) fields(f *codec.Fields) {
-	codec.Str(f, &r.Leader, nameBytes)
-	codec.Uint(f, &r.Term)
-	codec.Uint(f, &r.Applied)
-	codec.Uint(f, &r.Last)
-	codec.Uint(f, &r.Lag)
-	f.Int(&r.ContactMs)
-	f.Text(&r.Software, nameBytes)
-	codec.Uint(f, &r.PID)
-	f.Int(&r.CertUntilMs)
-	codec.Uint(f, &r.DiskFree)
-	codec.Uint(f, &r.DiskTotal)
-	codec.Uint(f, &r.DiskGuard)
-	codec.Uint(f, &r.ToFetch)
-	codec.Uint(f, &r.ToFetchSize)
-	f.Int(&r.ClockMs)
-	f.Int(&r.AheadMs)
-	codec.Uint(f, &r.Version)
-	codec.Uint(f, &r.VersionMax)
+	DiskFree     uint64 `json:"disk_free_bytes"`
+	DiskTotal    uint64 `json:"disk_total_bytes"`
+	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"With less free space the node takes no publishes."`
+	ToFetch      uint64 `json:"to_fetch_segments" doc:"Segments to fetch before it can follow the log."`
+	ToFetchBytes uint64 `json:"to_fetch_bytes" doc:"Their size."`
+
+	ClockMs           int64 `json:"clock_ms" doc:"Its wall clock, in Unix milliseconds."`
+	AheadMs           int64 `json:"clock_ahead_ms" doc:"Its clock minus log time."`
+	ClusterVersion    uint8 `json:"cluster_version" doc:"Decides which formats it writes."`
+	ClusterVersionMax uint8 `json:"cluster_version_max" doc:"The highest that its program can work in."`
 }
 
 // MemberJoin adds a node to the cluster, or changes the address of a member. A new node votes once it has caught up.
 // Repeating it changes nothing.
 type MemberJoin struct {
-	Node    string
-	Address string // HOST:PORT of its peer port
+	Node    string `json:"node" max:"128"`
+	Address string `json:"address" max:"512"` // HOST:PORT of its peer port
 }
 
 func (*MemberJoin) Kind() Kind { return KindMemberJoin }
-func (m *MemberJoin) fields(f *codec.Fields) {
-	codec.Str(f, &m.Node, nameBytes)
-	codec.Str(f, &m.Address, addressBytes)
-}
 
 func (m *MemberJoin) AuditDetail() (resource, detail string) { return m.Node, m.Address }
 
 // MemberRemove removes a node from the cluster permanently. Repeating it changes nothing.
 type MemberRemove struct {
-	Node  string
-	Force bool // even if the cluster then stops until others are back
+	Node  string `json:"node" max:"128"`
+	Force bool   `json:"force"` // even if the cluster then stops until others are back
 }
 
 func (*MemberRemove) Kind() Kind { return KindMemberRemove }
-func (m *MemberRemove) fields(f *codec.Fields) {
-	codec.Str(f, &m.Node, nameBytes)
-	f.Bool(&m.Force)
-}
 
 func (m *MemberRemove) AuditDetail() (resource, detail string) {
 	return m.Node, fmt.Sprintf("forced %v", m.Force)
@@ -178,11 +141,10 @@ func (m *MemberRemove) AuditDetail() (resource, detail string) {
 
 // LeaderTransfer transfers leadership to another node.
 type LeaderTransfer struct {
-	Node string // "" = the node with the most complete log
+	Node string `json:"node" max:"128"` // "" = the node with the most complete log
 }
 
-func (*LeaderTransfer) Kind() Kind               { return KindLeaderTransfer }
-func (m *LeaderTransfer) fields(f *codec.Fields) { codec.Str(f, &m.Node, nameBytes) }
+func (*LeaderTransfer) Kind() Kind { return KindLeaderTransfer }
 
 func (m *LeaderTransfer) AuditDetail() (resource, detail string) {
 	return cmp.Or(m.Node, "any node"), ""
@@ -191,17 +153,17 @@ func (m *LeaderTransfer) AuditDetail() (resource, detail string) {
 // ClockAccept advances log time to the time of the nodes' clocks, however far they are ahead.
 type ClockAccept struct{}
 
-func (*ClockAccept) Kind() Kind           { return KindClockAccept }
-func (*ClockAccept) fields(*codec.Fields) {}
+func (*ClockAccept) Kind() Kind { return KindClockAccept }
 
 func (*ClockAccept) AuditDetail() (resource, detail string) { return "clock", "" }
 
 // UpgradeFinalize raises the cluster version: the nodes write its formats, and older programs are refused. Repeating it
 // changes nothing.
-type UpgradeFinalize struct{ Version uint8 }
+type UpgradeFinalize struct {
+	Version uint8 `json:"version"`
+}
 
-func (*UpgradeFinalize) Kind() Kind               { return KindUpgradeFinalize }
-func (m *UpgradeFinalize) fields(f *codec.Fields) { codec.Uint(f, &m.Version) }
+func (*UpgradeFinalize) Kind() Kind { return KindUpgradeFinalize }
 func (m *UpgradeFinalize) AuditDetail() (resource, detail string) {
 	return "cluster", fmt.Sprintf("version %d", m.Version)
 }
@@ -224,25 +186,16 @@ func (m *NodeFull) fields(f *codec.Fields) { f.Bool(&m.Full) }
 
 // NodeState answers NodeStatus.
 type NodeState struct {
-	Figures NodeFigures
-	Members []NodeAddress // of raft's newest configuration there
+	Figures NodeFigures   `json:"figures"`
+	Members []NodeAddress `json:"members"` // of raft's newest configuration there
 }
 
 func (*NodeState) Kind() Kind { return KindNodeState }
-func (m *NodeState) fields(f *codec.Fields) {
-	f.Struct(m.Figures.fields)
-	codec.Structs(f, &m.Members, membersMax, (*NodeAddress).fields)
-}
 
 // NodeAddress is a node with the address of its peer port.
 type NodeAddress struct {
-	Node    string
-	Address string
-}
-
-func (a *NodeAddress) fields(f *codec.Fields) {
-	codec.Str(f, &a.Node, nameBytes)
-	codec.Str(f, &a.Address, addressBytes)
+	Node    string `json:"node"`
+	Address string `json:"address"`
 }
 
 // MemberAction is what a MemberChange is about.

@@ -10,35 +10,53 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// row is a field in a table of PROTOCOL.md.
-type row struct{ name, kind string }
+// row is a field in a table of PROTOCOL.md, or a key of a management message.
+type row struct {
+	name, kind string
+	key        bool
+}
 
 var (
 	heading  = regexp.MustCompile(`^### (?:(\d+) )?(\w+)$`)
-	tableRow = regexp.MustCompile(`^\| ([a-z_]+) \| ([^|]+) \|`)
+	tableRow = regexp.MustCompile(`^\| ([a-z][a-z0-9_]*|\.\.\.) \| ([^|]+) \|`)
+	shortKey = regexp.MustCompile("`(\\w+)` \\(([^;)]+)")
 	size     = regexp.MustCompile(`^(str|text|bin) ([≤=]) (\d+)$`)
-	listOf   = regexp.MustCompile(`^list ≤ (\d+) of (.+)$`)
+	listOf   = regexp.MustCompile(`^list (?:≤ (\d+) )?of (.+)$`)
 )
 
-// document reads the field tables of PROTOCOL.md, by heading ("16 PUBLISH", "TopicSpec").
+// document reads the field tables of PROTOCOL.md, by heading ("16 PUBLISH", "TopicSpec"). A paragraph that begins
+// with "Keys:" stands for a table.
 func document(t *testing.T) map[string][]row {
 	t.Helper()
 	text, err := os.ReadFile("../PROTOCOL.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	tables, at := map[string][]row{}, ""
+	tables, at, keys, short := map[string][]row{}, "", false, false
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		if h := heading.FindStringSubmatch(line); h != nil {
 			at = strings.TrimSpace(h[1] + " " + h[2])
+			if _, twice := tables[at]; twice {
+				t.Errorf("PROTOCOL.md has two sections %q", at)
+			}
 			tables[at] = nil
 		}
-		if r := tableRow.FindStringSubmatch(line); r != nil && r[1] != "field" && r[2] != "name" {
-			tables[at] = append(tables[at], row{r[1], strings.TrimSpace(r[2])})
+		if short = strings.HasPrefix(line, "Keys:") || short && line != ""; short {
+			for _, k := range shortKey.FindAllStringSubmatch(line, -1) {
+				tables[at] = append(tables[at], row{k[1], k[2], true})
+			}
+		}
+		switch r := tableRow.FindStringSubmatch(line); {
+		case r == nil || r[2] == "name":
+		case r[2] == "type":
+			keys = r[1] == "key"
+		default:
+			tables[at] = append(tables[at], row{r[1], strings.TrimSpace(r[2]), keys})
 		}
 	}
 	tables["Error"] = tables["4 ERROR"] // also a part of other answers
@@ -76,8 +94,17 @@ func (d documented) fields(title string, v reflect.Value, whole func() protocol.
 	}
 	for i, r := range rows {
 		f := v.Type().Field(i)
-		if r.name != wireName(f) {
-			d.t.Errorf("%s: field %d is %s in the table, %s in the code", title, i, r.name, f.Name)
+		name := wireName(f)
+		if f.Anonymous {
+			name = "..."
+		} else if d.kind.Management() {
+			name = codec.TagName(f)
+		}
+		if r.name != name || r.key != d.kind.Management() {
+			d.t.Errorf("%s: field %d is %s (a key: %v) in the table, %s in the code", title, i, r.name, r.key, name)
+		}
+		if limited := f.Tag.Get("max") != ""; r.key && limited != strings.Contains(r.kind, "≤") {
+			d.t.Errorf("%s.%s is %q in the table, and has max %q in the code", title, name, r.kind, f.Tag.Get("max"))
 		}
 		d.value(title+"."+r.name, r.kind, v.Field(i), whole)
 	}
@@ -86,29 +113,40 @@ func (d documented) fields(title string, v reflect.Value, whole func() protocol.
 // value compares the type of one field, and tries its limit.
 func (d documented) value(place, kind string, v reflect.Value, whole func() protocol.Message) {
 	list := listOf.FindStringSubmatch(kind)
-	blob := strings.HasPrefix(kind, "bin")
-	ok := false
-	switch v = onWire(v); v.Kind() {
-	case reflect.Struct:
-		name := v.Type().Name()
-		if ok = kind == "array "+name || kind == name; ok {
+	s, management, ok := size.FindStringSubmatch(kind), d.kind.Management(), false
+	if !management {
+		v = onWire(v)
+	} else if v.Kind() == reflect.Pointer {
+		v.Set(reflect.New(v.Type().Elem()))
+		v = v.Elem()
+	}
+	switch name := v.Type().Name(); {
+	case v.Type().PkgPath() == "time":
+		ok = kind == strings.ToLower(name)
+	case v.Kind() == reflect.Struct:
+		if ok = kind == "array "+name && !management || kind == name; ok {
 			d.fields(name, v, whole)
 		}
-	case reflect.Slice, reflect.Array:
-		if ok = blob || list != nil; list != nil {
-			d.list(place, list, v, whole)
-		}
-		if s := size.FindStringSubmatch(kind); s != nil && s[2] == "=" {
-			ok = strconv.Itoa(v.Len()) == s[3]
-		}
-	case reflect.String:
-		s := size.FindStringSubmatch(kind)
-		if ok = s != nil; ok {
+	case isBytes(v.Type()) && s != nil && s[2] == "=":
+		ok = s[1] == "bin" && strconv.Itoa(v.Len()) == s[3]
+	case isBytes(v.Type()):
+		if ok = strings.HasPrefix(kind, "bin"); ok && s != nil && management {
 			d.limit(place, s, v, whole)
 		}
-	case reflect.Int64:
+	case v.Kind() == reflect.Slice:
+		if ok = list != nil && (management || list[1] != ""); ok {
+			d.list(place, list, v, whole)
+		}
+	case v.Kind() == reflect.String && s != nil:
+		ok = s[1] != "bin"
+		d.limit(place, s, v, whole)
+	case v.Kind() == reflect.String:
+		ok = kind == "str" && management
+	case v.CanInt():
 		ok = kind == "i64"
-	case reflect.Bool:
+	case v.CanFloat():
+		ok = kind == "f64"
+	case v.Kind() == reflect.Bool:
 		ok = kind == "bool"
 	default:
 		ok = kind == fmt.Sprintf("u%d", v.Type().Bits())
@@ -118,12 +156,12 @@ func (d documented) value(place, kind string, v reflect.Value, whole func() prot
 	}
 }
 
-// limit tries a str or text of the longest length, and of one byte more.
+// limit tries a str, text or bin of the longest length, and of one byte more.
 func (d documented) limit(place string, s []string, v reflect.Value, whole func() protocol.Message) {
 	most, _ := strconv.Atoi(s[3])
-	defer v.SetString("")
+	defer v.SetZero()
 	for _, n := range []int{most, most + 1} {
-		v.SetString(strings.Repeat("a", n))
+		v.Set(reflect.ValueOf(strings.Repeat("a", n)).Convert(v.Type()))
 		_, _, err := protocol.Decode(body(whole(), 1))
 		if want := n == most || s[1] == "text"; (err == nil) != want {
 			d.t.Errorf("%s: %d bytes: %v", place, n, err)
@@ -133,12 +171,13 @@ func (d documented) limit(place string, s []string, v reflect.Value, whole func(
 
 // list tries the longest list, one more, and the values in it.
 func (d documented) list(place string, l []string, v reflect.Value, whole func() protocol.Message) {
-	most, _ := strconv.Atoi(l[1])
 	defer v.SetZero()
-	for _, n := range []int{most, most + 1} {
-		v.Set(reflect.MakeSlice(v.Type(), n, n))
-		if _, _, err := protocol.Decode(body(whole(), 1)); (err == nil) != (n == most) {
-			d.t.Errorf("%s: %d values: %v", place, n, err)
+	if most, err := strconv.Atoi(l[1]); err == nil {
+		for _, n := range []int{most, most + 1} {
+			v.Set(reflect.MakeSlice(v.Type(), n, n))
+			if _, _, err := protocol.Decode(body(whole(), 1)); (err == nil) != (n == most) {
+				d.t.Errorf("%s: %d values: %v", place, n, err)
+			}
 		}
 	}
 	v.Set(reflect.MakeSlice(v.Type(), 1, 1))

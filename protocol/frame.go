@@ -12,6 +12,11 @@ import (
 // Message is one frame's content. Pointers to the structs of this package implement it.
 type Message interface {
 	Kind() Kind
+}
+
+// positional is a message that is not a management message.
+type positional interface {
+	Message
 	fields(f *codec.Fields) // visits every field, in the order of the wire
 }
 
@@ -44,7 +49,11 @@ func AppendFrame(dst []byte, m Message, id uint64) []byte {
 		f.Struct(func(f *codec.Fields) {
 			codec.Uint(f, &kind)
 			codec.Uint(f, &id)
-			m.fields(f)
+			if p, ok := m.(positional); ok {
+				p.fields(f)
+			} else {
+				f.Tagged(m, false)
+			}
 		})
 	})
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-frameHead))
@@ -83,7 +92,11 @@ func Decode(body []byte) (uint64, Message, error) {
 	if m == nil {
 		return id, nil, &UnknownKindError{kind, id}
 	}
-	if _, err := decodeFrame(body, kind, m.fields); err != nil {
+	fields := func(f *codec.Fields) { f.Tagged(m, kinds[kind].strict) }
+	if p, ok := m.(positional); ok {
+		fields = p.fields
+	}
+	if _, err := decodeFrame(body, kind, fields); err != nil {
 		return id, nil, err
 	}
 	return id, m, nil

@@ -2,10 +2,12 @@ package protocol_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -42,7 +44,14 @@ func FuzzDecode(f *testing.F) {
 		}
 		again := body(m, id)
 		_, m2, err := protocol.Decode(again)
-		if d := cmp.Diff(m, m2); err != nil || d != "" {
+		var options cmp.Options
+		if m.Kind().Management() { // empty bytes are left out, so they come back as nil
+			options = append(options, cmpopts.EquateEmpty())
+			if _, err := json.Marshal(m); err != nil {
+				t.Fatalf("%v has no JSON form: %v", m.Kind(), err)
+			}
+		}
+		if d := cmp.Diff(m, m2, options); err != nil || d != "" {
 			t.Fatalf("%v does not come back: %v %s", m.Kind(), err, d)
 		}
 		if third := body(m2, id); !bytes.Equal(again, third) {

@@ -3,9 +3,6 @@ package protocol
 import (
 	"fmt"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Kinds of messages in this file. A comment names the answer.
@@ -23,25 +20,22 @@ const (
 )
 
 var groupKinds = []kindInfo{
-	kindOf[GroupCreate]("GROUP_CREATE"),
-	kindOf[GroupGet]("GROUP_GET"),
-	kindOf[GroupList]("GROUP_LIST"),
-	kindOf[GroupPause]("GROUP_PAUSE"),
-	kindOf[GroupDelete]("GROUP_DELETE"),
-	kindOf[ConsumerGroup]("GROUP"),
-	kindOf[ConsumerGroups]("GROUPS"),
-	kindOf[GroupReset]("GROUP_RESET"),
-	kindOf[GroupAlter]("GROUP_ALTER"),
-	kindOf[GroupPlan]("GROUP_PLAN"),
+	requestOf[GroupCreate]("GROUP_CREATE"),
+	requestOf[GroupGet]("GROUP_GET"),
+	requestOf[GroupList]("GROUP_LIST"),
+	requestOf[GroupPause]("GROUP_PAUSE"),
+	requestOf[GroupDelete]("GROUP_DELETE"),
+	answerOf[ConsumerGroup]("GROUP"),
+	answerOf[ConsumerGroups]("GROUPS"),
+	requestOf[GroupReset]("GROUP_RESET"),
+	requestOf[GroupAlter]("GROUP_ALTER"),
+	answerOf[GroupPlan]("GROUP_PLAN"),
 }
 
 // Limits of the messages of consumer groups.
 const (
-	groupsMax      = 1_000
-	backoffsMax    = 32
-	filtersMax     = 16
-	filterBytes    = 255
 	settlementsMax = 1_000
+	deadReasonMax  = 1_024
 	SettledMax     = 10_000 // records that a SETTLE may name, all items together
 	heldMax        = 10_000
 	leasedBytes    = RecordBytesMax
@@ -51,229 +45,177 @@ const (
 // GroupCreate creates a group. If a group with the same settings exists, it succeeds. Start and Value are as in
 // Subscribe.
 type GroupCreate struct {
-	Name  string
-	Spec  GroupSpec
-	Start StartKind
-	Value int64
+	Name  string    `json:"name" max:"255"`
+	Spec  GroupSpec `json:"spec"`
+	Start StartKind `json:"start"`
+	Value int64     `json:"value"`
 }
 
 func (*GroupCreate) Kind() Kind { return KindGroupCreate }
-func (m *GroupCreate) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	f.Struct(m.Spec.fields)
-	codec.Uint(f, &m.Start)
-	f.Int(&m.Value)
-}
 
-func (m *GroupCreate) AuditDetail() (resource, detail string) {
-	return m.Name, fmt.Sprintf("%+v", m.Spec)
-}
+func (m *GroupCreate) AuditDetail() (resource, detail string) { return m.Name, describe(&m.Spec, nil) }
 
 // GroupGet asks for one group.
 type GroupGet struct {
-	Name  string
-	After uint64
+	Name  string `json:"name" max:"255"`
+	After uint64 `json:"after"`
 }
 
 func (*GroupGet) Kind() Kind { return KindGroupGet }
-func (m *GroupGet) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	codec.Uint(f, &m.After)
-}
 
 func (m *GroupGet) AfterIndex() uint64 { return m.After }
 
 // GroupList asks for the groups that the caller may use, sorted by name, after the name From, at most Max (0 = 1000).
 type GroupList struct {
-	From  string
-	Max   uint32
-	After uint64
+	From  string `json:"from" max:"255"`
+	Max   uint32 `json:"max"`
+	After uint64 `json:"after"`
 }
 
 func (*GroupList) Kind() Kind { return KindGroupList }
-func (m *GroupList) fields(f *codec.Fields) {
-	codec.Str(f, &m.From, topic.MaxBytes)
-	codec.Uint(f, &m.Max)
-	codec.Uint(f, &m.After)
-}
 
 func (m *GroupList) AfterIndex() uint64 { return m.After }
 
 // GroupPause stops the deliveries of a group, or resumes them.
 type GroupPause struct {
-	Name   string
-	Paused bool
+	Name   string `json:"name" max:"255"`
+	Paused bool   `json:"paused"`
 }
 
 func (*GroupPause) Kind() Kind { return KindGroupPause }
-func (m *GroupPause) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	f.Bool(&m.Paused)
-}
 
 func (m *GroupPause) AuditDetail() (resource, detail string) {
 	return m.Name, fmt.Sprintf("paused %v", m.Paused)
 }
 
 // GroupDelete removes a group.
-type GroupDelete struct{ Name string }
+type GroupDelete struct {
+	Name string `json:"name" max:"255"`
+}
 
-func (*GroupDelete) Kind() Kind               { return KindGroupDelete }
-func (m *GroupDelete) fields(f *codec.Fields) { codec.Str(f, &m.Name, topic.MaxBytes) }
+func (*GroupDelete) Kind() Kind { return KindGroupDelete }
 
 func (m *GroupDelete) AuditDetail() (resource, detail string) { return m.Name, "" }
 
 // GroupPosition is the position of a group in a partition.
 type GroupPosition struct {
-	Topic     string
-	Partition uint32
-	AckFloor  int64     // every record below is settled
-	End       int64     // next offset to be written
-	Pending   uint64    // records that are not settled
-	Retries   uint64    // deliveries that failed
-	Parked    uint64    // parked records
-	Lost      uint64    // records that retention deleted before they were settled
-	Replayed  uint64    // dead records that are to be delivered again; also below the ack floor
-	Oldest    time.Time // append time of the record at the ack floor; zero = none, or not looked up
-	AgeMs     int64     // how long ago that was
+	Topic     string    `json:"topic"`
+	Partition uint32    `json:"partition"`
+	AckFloor  int64     `json:"ack_floor" doc:"Every record below is settled. Of a Kafka group: the committed offset."`
+	End       int64     `json:"end" doc:"The offset that the next record gets."`
+	Pending   uint64    `json:"pending" doc:"Records that are not settled."`
+	Retries   uint64    `json:"retries" doc:"Deliveries that failed."`
+	Parked    uint64    `json:"parked" doc:"Dead records that stay in their topic."`
+	Lost      uint64    `json:"lost" doc:"Records that retention deleted before they were settled."`
+	Replayed  uint64    `json:"replayed" doc:"Dead records that wait to be delivered again."`
+	Oldest    time.Time `json:"oldest,omitzero" doc:"Append time of the record at the ack floor, if it was looked up."`
+	AgeMs     int64     `json:"age_ms,omitzero" doc:"How long ago that was."`
 }
 
-func (p *GroupPosition) fields(f *codec.Fields) {
-	codec.Str(f, &p.Topic, topic.MaxBytes)
-	codec.Uint(f, &p.Partition)
-	f.Int(&p.AckFloor)
-	f.Int(&p.End)
-	f.Uints(&p.Pending, &p.Retries, &p.Parked, &p.Lost, &p.Replayed)
-	f.Time(&p.Oldest)
-	f.Int(&p.AgeMs)
-}
+// GroupKind says which clients a group belongs to.
+type GroupKind string
 
-// GroupInfo describes a group.
+// Kinds of groups.
+const (
+	GroupNative GroupKind = "native"
+	GroupKafka  GroupKind = "kafka"
+)
+
+// GroupInfo describes a group. Of the settings, a Kafka group only has Topics: the first few in which it has committed
+// offsets.
 type GroupInfo struct {
-	Name      string
-	Created   time.Time
-	CreatedBy string
-	Spec      GroupSpec
-	Paused    bool
-	Positions []GroupPosition // of GroupGet; by topic and partition
+	Name      string    `json:"name"`
+	Kind      GroupKind `json:"kind" enum:"native,kafka" doc:"Of the settings, a Kafka group only has topics."`
+	Created   time.Time `json:"created,omitzero"`
+	CreatedBy string    `json:"created_by"`
+	Paused    bool      `json:"paused" doc:"Nothing is delivered."`
+	GroupSpec
 
-	// Kafka says that the group belongs to Kafka clients. Spec then has only Topics, the first few in which the group
-	// has committed offsets. The AckFloor of a position is the committed offset.
-	Kafka bool
+	Positions []GroupPosition `json:"positions,omitempty" doc:"By topic and partition. Lists leave them out."`
+	Lag       *GroupLag       `json:"lag,omitempty" doc:"Only when one group is read."`
+	Members   GroupMembers    `json:"members,omitzero" doc:"Only when one group is read, and the leader answers."`
 }
 
-func (g *GroupInfo) fields(f *codec.Fields) {
-	codec.Str(f, &g.Name, topic.MaxBytes)
-	f.Time(&g.Created)
-	codec.Str(f, &g.CreatedBy, identityBytes)
-	f.Struct(g.Spec.fields)
-	f.Bool(&g.Paused)
-	codec.Structs(f, &g.Positions, CursorsMax, (*GroupPosition).fields)
-	if !f.Missing() {
-		f.Bool(&g.Kafka)
-	}
+// Kafka reports whether the group belongs to Kafka clients.
+func (g GroupInfo) Kafka() bool { return g.Kind == GroupKafka }
+
+// MarshalJSON writes durations as text, and only the settings that the kind of group has.
+func (g GroupInfo) MarshalJSON() ([]byte, error) {
+	return marshal(&g, func(f *jsonField) bool {
+		return g.Kafka() && f.embedded() && f.Name != "Topics" || f.Name == "Members" && !g.Members.Known
+	})
+}
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (g *GroupInfo) UnmarshalJSON(b []byte) error { return unmarshal(b, g, false) }
+
+// GroupLag is how far a group is behind the ends of its partitions.
+type GroupLag struct {
+	Records uint64  `json:"records"`
+	Seconds float64 `json:"seconds" doc:"Age of the oldest record that is not settled."`
 }
 
 // ConsumerGroup answers GroupCreate, GroupGet and GroupPause.
 type ConsumerGroup struct {
-	Applied uint64
-	Created bool
-	Info    GroupInfo
-	Leases  GroupLeases // of GroupGet
+	Applied uint64    `json:"applied"`
+	Created bool      `json:"created"`
+	Info    GroupInfo `json:"info"`
 }
 
 func (*ConsumerGroup) Kind() Kind { return KindGroup }
-func (m *ConsumerGroup) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Applied)
-	f.Bool(&m.Created)
-	f.Struct(m.Info.fields)
-	f.Struct(m.Leases.fields)
-}
 
 // ConsumerGroups answers GroupList. More is set if the list continues after the last name.
 type ConsumerGroups struct {
-	Groups []GroupInfo
-	More   bool
+	Groups []GroupInfo `json:"groups"`
+	More   bool        `json:"more"`
 }
 
 func (*ConsumerGroups) Kind() Kind { return KindGroups }
-func (m *ConsumerGroups) fields(f *codec.Fields) {
-	codec.Structs(f, &m.Groups, groupsMax, (*GroupInfo).fields)
-	f.Bool(&m.More)
-}
 
 // GroupMembersMax is the most members of one answer.
 const GroupMembersMax = 500
 
-// GroupLeases says which members hold records of a group. Only the leader knows.
-type GroupLeases struct {
-	Known    bool          // else the leader could not be asked
-	InFlight uint64        // records that are held
-	Count    uint64        // members
-	Members  []GroupMember // those that hold most, if there are more
-}
-
-func (l *GroupLeases) fields(f *codec.Fields) {
-	f.Bool(&l.Known)
-	codec.Uint(f, &l.InFlight)
-	codec.Uint(f, &l.Count)
-	codec.Structs(f, &l.Members, GroupMembersMax, (*GroupMember).fields)
+// GroupMembers says which members hold records of a group. Only the leader knows.
+type GroupMembers struct {
+	Known    bool          `json:"known" doc:"The leader has answered."`
+	InFlight uint64        `json:"in_flight" doc:"Records that members hold."`
+	Count    uint64        `json:"count" doc:"How many members there are."`
+	List     []GroupMember `json:"list" doc:"At most 500: those that hold most."`
 }
 
 // GroupMember is a member of a group.
 type GroupMember struct {
-	Identity string
-	Node     string // to which it is connected
-	Held     uint64 // records
+	Identity string `json:"identity"`
+	Node     string `json:"node" doc:"To which it is connected."`
+	Held     uint64 `json:"held" doc:"Records that it holds."`
 }
 
-func (m *GroupMember) fields(f *codec.Fields) {
-	codec.Str(f, &m.Identity, identityBytes)
-	codec.Str(f, &m.Node, nameBytes)
-	codec.Uint(f, &m.Held)
-}
-
-// GroupAlter changes the settings in Mask.
+// GroupAlter changes the settings that are not zero in Spec. Other settings that Reset names get their defaults.
 type GroupAlter struct {
-	Name string
-	Mask uint8
-	Spec GroupSpec
+	Name  string    `json:"name" max:"255"`
+	Spec  GroupSpec `json:"spec"`
+	Reset []string  `json:"reset" max:"64,64"`
 }
 
 func (*GroupAlter) Kind() Kind { return KindGroupAlter }
-func (m *GroupAlter) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	codec.Uint(f, &m.Mask)
-	f.Struct(m.Spec.fields)
-}
 
 func (m *GroupAlter) AuditDetail() (resource, detail string) {
-	return m.Name, fmt.Sprintf("mask %#x %+v", m.Mask, m.Spec)
+	return m.Name, describe(&m.Spec, m.Reset)
 }
 
 // GroupReset moves a group to other positions. Start and Value are as in Subscribe.
 type GroupReset struct {
-	Name         string
-	Topic        string // "" = all of the group
-	HasPartition bool   // only Partition
-	Partition    uint32
-	Start        StartKind
-	Value        int64
-	Dry          bool   // only return the plan
-	Resets       uint64 // from the reviewed plan; not for Dry
+	Name         string    `json:"name" max:"255"`
+	Topic        string    `json:"topic" max:"255"` // "" = all of the group
+	HasPartition bool      `json:"has_partition"`   // only Partition
+	Partition    uint32    `json:"partition"`
+	Start        StartKind `json:"start"`
+	Value        int64     `json:"value"`
+	Dry          bool      `json:"dry"`    // only return the plan
+	Resets       uint64    `json:"resets"` // from the reviewed plan; not for Dry
 }
 
 func (*GroupReset) Kind() Kind { return KindGroupReset }
-func (m *GroupReset) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	codec.Str(f, &m.Topic, topic.MaxBytes)
-	f.Bool(&m.HasPartition)
-	codec.Uint(f, &m.Partition)
-	codec.Uint(f, &m.Start)
-	f.Int(&m.Value)
-	f.Bool(&m.Dry)
-	codec.Uint(f, &m.Resets)
-}
 
 func (m *GroupReset) AuditDetail() (resource, detail string) {
 	return m.Name, fmt.Sprintf("topic %q start %d value %d dry %v", m.Topic, m.Start, m.Value, m.Dry)
@@ -281,35 +223,21 @@ func (m *GroupReset) AuditDetail() (resource, detail string) {
 
 // GroupMove says how a reset moves a group in one partition.
 type GroupMove struct {
-	Topic     string
-	Partition uint32
-	From      int64 // the ack floor before
-	To        int64
-	End       int64 // next offset to be written
-}
-
-func (g *GroupMove) fields(f *codec.Fields) {
-	codec.Str(f, &g.Topic, topic.MaxBytes)
-	codec.Uint(f, &g.Partition)
-	f.Int(&g.From)
-	f.Int(&g.To)
-	f.Int(&g.End)
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	From      int64  `json:"from" doc:"The ack floor before."`
+	To        int64  `json:"to" doc:"The ack floor afterwards."`
+	End       int64  `json:"end" doc:"The offset that the next record gets."`
+	Again     int64  `json:"again" doc:"At most this many records are delivered again."`
+	Skipped   int64  `json:"skipped" doc:"Records that are skipped."`
 }
 
 // GroupPlan answers GroupReset.
 type GroupPlan struct {
-	Applied uint64
-	Resets  uint64 // how often the group was reset: to be sent back with the same request, without Dry
-	Moves   []GroupMove
-	Kafka   bool // as in GroupInfo
+	Applied uint64      `json:"applied"`
+	Resets  uint64      `json:"resets"` // how often the group was reset: send it back with the same request, without Dry
+	Moves   []GroupMove `json:"moves"`
+	Kafka   bool        `json:"kafka"` // the group belongs to Kafka clients
 }
 
 func (*GroupPlan) Kind() Kind { return KindGroupPlan }
-func (m *GroupPlan) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Applied)
-	codec.Uint(f, &m.Resets)
-	codec.Structs(f, &m.Moves, CursorsMax, (*GroupMove).fields)
-	if !f.Missing() {
-		f.Bool(&m.Kafka)
-	}
-}

@@ -12,17 +12,37 @@ type Kind uint8
 
 // kindInfo describes a kind.
 type kindInfo struct {
-	kind  Kind
-	name  string         // in PROTOCOL.md
-	empty func() Message // makes an empty message
+	kind   Kind
+	name   string         // in PROTOCOL.md
+	empty  func() Message // makes an empty message
+	strict bool           // of a management message: an unknown field is an error
 }
 
-// kindOf describes the kind of the message type T.
-func kindOf[T any, M interface {
+// pointerTo is a message type.
+type pointerTo[T any] interface {
 	*T
 	Message
+}
+
+// kindOf describes the kind of a message that lists its fields.
+func kindOf[T any, M interface {
+	*T
+	positional
 }](name string) kindInfo {
-	return kindInfo{M(nil).Kind(), name, func() Message { return M(new(T)) }}
+	return answerOf[T, M](name)
+}
+
+// answerOf describes the kind of a management answer. Readers skip the fields that later versions add.
+func answerOf[T any, M pointerTo[T]](name string) kindInfo {
+	return kindInfo{kind: M(nil).Kind(), name: name, empty: func() Message { return M(new(T)) }}
+}
+
+// requestOf describes the kind of a management request. A node refuses fields that it does not know, because it could
+// not do what they ask for.
+func requestOf[T any, M pointerTo[T]](name string) kindInfo {
+	k := answerOf[T, M](name)
+	k.strict = true
+	return k
 }
 
 // kinds has every kind of this version, indexed by number.
@@ -66,6 +86,12 @@ func tableOf(families ...[]kindInfo) (table [math.MaxUint8 + 1]kindInfo) {
 
 // Known reports whether k is a kind of this version.
 func (k Kind) Known() bool { return kinds[k].empty != nil }
+
+// Management reports whether messages of this kind have one field, a map with named values.
+func (k Kind) Management() bool {
+	_, ok := New(k).(positional)
+	return k.Known() && !ok
+}
 
 // String is the kind's name in PROTOCOL.md.
 func (k Kind) String() string {

@@ -45,13 +45,6 @@ const (
 	addressBytes       = 512
 	encryptionKeyBytes = 32
 	patternsMax        = 64
-	topicsMax          = 1_000
-	partitionsMax      = 10_000
-	documentBytes      = 1 << 20
 	snapshotBytes      = 1 << 20
-	revocationsMax     = 5_000
-	rightsMax          = 10_000
 	ruleBytes          = 512
-	issuerBytes        = 4096
-	fingerprintBytes   = 128
 )

@@ -30,7 +30,7 @@ func raw(t testing.TB, text string) []byte {
 type invalid struct {
 	Name string `json:"name"`
 	Body string `json:"body"` // hex, without the length
-	Code string `json:"code"` // malformed, or unsupported for an unknown kind
+	Code string `json:"code"` // unsupported for an unknown kind or key, invalid for a wrong value of a key, or malformed
 }
 
 var invalids = []invalid{
@@ -55,8 +55,26 @@ var invalids = []invalid{
 	{"PING, unknown field nested 8 deep", "94060100" + strings.Repeat("91", 8) + "c0", "malformed"},
 	{"PING, 62 unknown fields too many", "dc0041" + "0601" + strings.Repeat("00", 63), "malformed"},
 	{"array16 for 3 fields", "dc0003060100", "malformed"},
-	{"TOPIC_GET with a bin as name", "942201c4016100", "malformed"},
-	{"TOPIC_GET with 256 bytes of name", "942201da0100" + strings.Repeat("61", 256) + "00", "malformed"},
+	{"PING with a timestamp", "930601d6ff00000001", "malformed"},
+	{"TOPIC_GET without its map", "922101", "malformed"},
+	{"TOPIC_GET with a key twice", "93210182" + key("name") + "a161" + key("name") + "a162", "malformed"},
+	{"TOPIC_GET with a number as key", "9321018100a161", "malformed"},
+	{"TOPIC_GET with a bad str", "93210181" + key("name") + "a1ff", "malformed"},
+	{"TOPIC_GET with a non-minimal number", "93210181" + key("after") + "cc01", "malformed"},
+	{"TOPIC_GET with an unknown key", "93210181" + key("Name") + "a161", "unsupported"},
+	{"TOPIC_GET with nil as map", "932101c0", "invalid"},
+	{"TOPIC_GET with an array as map", "93210192a16100", "invalid"},
+	{"TOPIC_GET with nil as name", "93210181" + key("name") + "c0", "invalid"},
+	{"TOPIC_GET with a bin as name", "93210181" + key("name") + "c40161", "invalid"},
+	{"TOPIC_GET with 256 bytes of name", "93210181" + key("name") + "da0100" + strings.Repeat("61", 256), "invalid"},
+	{"TOPIC_GET with a negative index", "93210181" + key("after") + "ff", "invalid"},
+	{"TOPIC_CREATE with an unknown setting", "93200181" + key("spec") + "81" + key("colour") + "01", "unsupported"},
+	{"TOPIC_CREATE with 2^32+1 partitions", "93200181" + key("spec") + "81" + key("partitions") + "cf0000000100000001",
+		"invalid"},
+	{"TOPIC_ALTER claims 2^32-1 names", "93230181" + key("reset") + "ddffffffff", "malformed"},
+	{"TOPIC_ALTER with 65 names", "93230181" + key("reset") + "dc0041" + strings.Repeat("a0", 65), "invalid"},
+	{"REVOKE in the year 10000", "93380181" + key("entry") + "81" + key("at") + "c70cff000000000000003afff44180",
+		"invalid"},
 	{"UNSUBSCRIBE with nil", "931c01c0", "malformed"},
 	{"HELLO with 17 versions", "950101dc0011" + strings.Repeat("01", 17) + "a090", "malformed"},
 	{"HELLO claims 2^32-1 versions", "950101ddffffffffa090", "malformed"},
@@ -75,6 +93,24 @@ var invalids = []invalid{
 	{"PUBLISH claims 2^32-1 bytes of records", publishHead + "919aa1740000000000c20001c6ffffffff", "malformed"},
 }
 
+// key is a str in hex.
+func key(name string) string { return hex.EncodeToString(codec.AppendStr(nil, name)) }
+
+// codeOf is the code with which a broker answers an error of Decode.
+func codeOf(err error) string {
+	_, unknown := errors.AsType[*protocol.UnknownKindError](err)
+	_, field := errors.AsType[*codec.FieldError](err)
+	switch {
+	case unknown == errors.Is(err, protocol.ErrMalformed): // it must be exactly one of them
+		return "none"
+	case unknown || errors.Is(err, codec.ErrUnknownField):
+		return "unsupported"
+	case field:
+		return "invalid"
+	}
+	return "malformed"
+}
+
 // publishHead is a PUBLISH up to its batches.
 const publishHead = "951001c410" + "00000000000000000000000000000000" + "c2"
 
@@ -84,10 +120,8 @@ func TestInvalid(t *testing.T) {
 	for _, c := range invalids {
 		b := raw(t, c.Body)
 		_, m, err := protocol.Decode(b)
-		_, unknown := errors.AsType[*protocol.UnknownKindError](err)
-		if m != nil || unknown != (c.Code == "unsupported") ||
-			errors.Is(err, protocol.ErrMalformed) != (c.Code == "malformed") {
-			t.Errorf("%s: %T, %v", c.Name, m, err)
+		if m != nil || codeOf(err) != c.Code {
+			t.Errorf("%s: %T, %v; want %s", c.Name, m, err, c.Code)
 		}
 		var p protocol.Publish
 		if _, err := protocol.DecodePublish(b, &p); !errors.Is(err, protocol.ErrMalformed) {
@@ -100,6 +134,9 @@ func TestInvalid(t *testing.T) {
 func TestErrorsKeepTheID(t *testing.T) {
 	if id, _, err := protocol.Decode(raw(t, "930607a161")); id != 7 || err == nil {
 		t.Errorf("id %d, %v", id, err)
+	}
+	if id, _, err := protocol.Decode(raw(t, "932107 81 a161 01")); id != 7 || codeOf(err) != "unsupported" {
+		t.Errorf("an unknown key: id %d, %v", id, err)
 	}
 	_, _, err := protocol.Decode(raw(t, "92 09 08"))
 	if e, ok := errors.AsType[*protocol.UnknownKindError](err); !ok || e.Kind != 9 || e.ID != 8 {
@@ -175,7 +212,7 @@ func TestLaterVersions(t *testing.T) {
 	for _, k := range protocol.Kinds() {
 		want := sample(k)
 		b := body(want, 7)
-		for _, field := range []string{"c0", "a3616263", "82a161 93010203 a162 ca3f800000", "c403010203"} {
+		for _, field := range []string{"c0", "a3616263", "82a161 93010203 a162 ca3f800000", "c403010203", "d6ff00000001"} {
 			_, got, err := protocol.Decode(withField(t, b, raw(t, field)))
 			if d := cmp.Diff(want, got); err != nil || d != "" {
 				t.Errorf("%v with another field: %v %s", k, err, d)
@@ -226,16 +263,16 @@ func hotVersions(t *testing.T) {
 
 // TestNestedLaterVersion checks the rule for the arrays inside a message.
 func TestNestedLaterVersion(t *testing.T) {
-	m := protocol.TopicCreate{Name: "a", Spec: protocol.TopicSpec{Partitions: 3}}
+	m := protocol.Subscribe{Cursors: []protocol.Cursor{{Topic: "a", Partition: 3}}}
 	b := body(&m, 7)
-	longer := bytes.Replace(b, raw(t, "97 03 00 00 00 c2 00 00"), raw(t, "98 03 00 00 00 c2 00 00 a3616263"), 1)
+	longer := bytes.Replace(b, raw(t, "94 a161 03 00 00"), raw(t, "95 a161 03 00 00 a3616263"), 1)
 	_, got, err := protocol.Decode(longer)
 	if d := cmp.Diff(protocol.Message(&m), got); err != nil || d != "" || bytes.Equal(b, longer) {
 		t.Errorf("%v %s", err, d)
 	}
-	shorter := bytes.Replace(b, raw(t, "97 03 00 00 00 c2 00 00"), raw(t, "96 03 00 00 00 c2 00"), 1)
+	shorter := bytes.Replace(b, raw(t, "94 a161 03 00 00"), raw(t, "93 a161 03 00"), 1)
 	if _, _, err := protocol.Decode(shorter); !errors.Is(err, protocol.ErrMalformed) {
-		t.Errorf("a spec without its last field: %v", err)
+		t.Errorf("a cursor without its last field: %v", err)
 	}
 }
 
@@ -268,7 +305,7 @@ func TestIdentifiersAreNotCut(t *testing.T) {
 	for _, m := range []protocol.Message{&protocol.TopicGet{Name: long}, &protocol.Publish{
 		Batches: []protocol.PublishBatch{{Topic: long}}},
 		&protocol.Subscribe{Patterns: []string{long}},
-		&protocol.Revoke{Entry: protocol.Revocation{Value: strings.Repeat("x", 3000)}}} {
+		&protocol.Revoke{Entry: protocol.Revocation{Identity: strings.Repeat("x", 3000)}}} {
 		if _, _, err := protocol.Decode(body(m, 1)); !errors.Is(err, codec.ErrCount) {
 			t.Errorf("%T: %v", m, err)
 		}

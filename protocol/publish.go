@@ -131,10 +131,10 @@ func (m *TopicsResolved) fields(f *codec.Fields) {
 // ResolvedTopic describes a topic to a publisher.
 type ResolvedTopic struct {
 	Incarnation uint64
-	Spec        TopicSpec
+	Partitions  uint32
 }
 
 func (t *ResolvedTopic) fields(f *codec.Fields) {
 	codec.Uint(f, &t.Incarnation)
-	f.Struct(t.Spec.fields)
+	codec.Uint(f, &t.Partitions)
 }

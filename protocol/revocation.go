@@ -1,9 +1,11 @@
 package protocol
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-
-	"github.com/waxwing-mq/waxwing/internal/codec"
+	"strings"
+	"time"
 )
 
 // Kinds of messages in this file. A comment names the answer.
@@ -16,11 +18,11 @@ const (
 )
 
 var revocationKinds = []kindInfo{
-	kindOf[Revoke]("REVOKE"),
-	kindOf[RevokeList]("REVOKE_LIST"),
-	kindOf[Revocations]("REVOCATIONS"),
-	kindOf[Revoked]("REVOKED"),
-	kindOf[PeerSeen]("PEER_SEEN"),
+	requestOf[Revoke]("REVOKE"),
+	requestOf[RevokeList]("REVOKE_LIST"),
+	answerOf[Revocations]("REVOCATIONS"),
+	answerOf[Revoked]("REVOKED"),
+	requestOf[PeerSeen]("PEER_SEEN"),
 }
 
 // RevocationKind says what a revocation names.
@@ -28,91 +30,85 @@ type RevocationKind uint8
 
 // Revocation kinds.
 const (
-	RevokeIdentity RevocationKind = 1 // Value = principal
-	RevokeSPKI     RevocationKind = 2 // Value = hex SHA-256 of the SubjectPublicKeyInfo
-	RevokeSerial   RevocationKind = 3 // Value = serial, lower-case hex; Issuer = RFC 2253 name
+	RevokeIdentity RevocationKind = 1 // principal
+	RevokeSPKI     RevocationKind = 2 // hex SHA-256 of the SubjectPublicKeyInfo
+	RevokeSerial   RevocationKind = 3 // serial, lower-case hex, with its issuer
 )
 
-// Revocation is one entry of the revocation list.
+// Revocation is an entry of the revocation list. It names exactly one of an identity, a key, or a certificate by its
+// serial number and issuer.
 type Revocation struct {
-	What   RevocationKind
-	Value  string
-	Issuer string
-	Reason string
-	ByWhom string // set by the broker
-	AtMs   int64  // set by the broker
+	Identity string `json:"identity,omitempty" max:"2048" doc:"Such as spiffe://example.org/client/orders."`
+	SPKI     string `json:"spki_sha256,omitempty" max:"128" doc:"SHA-256 of a public key, in hexadecimal."`
+	Serial   string `json:"serial,omitempty" max:"2048" doc:"Of a certificate, in hexadecimal; it needs issuer."`
+	Issuer   string `json:"issuer,omitempty" max:"4096" doc:"As in RFC 2253."`
+	Reason   string `json:"reason,omitempty" max:"512"`
+
+	By string    `json:"by,omitempty" max:"2048" doc:"Who added the entry. The broker sets it."`
+	At time.Time `json:"at,omitzero" doc:"When it was added. The broker sets it."`
 }
 
-func (r *Revocation) fields(f *codec.Fields) {
-	codec.Uint(f, &r.What)
-	codec.Str(f, &r.Value, identityBytes)
-	codec.Str(f, &r.Issuer, issuerBytes)
-	f.Text(&r.Reason, ruleBytes)
-	codec.Str(f, &r.ByWhom, identityBytes)
-	f.Int(&r.AtMs)
+// Target returns what the entry names. It writes numbers as the list has them: in lower case, without colons, and a
+// serial number without leading zeros. It fails unless the entry names exactly one thing.
+func (r *Revocation) Target() (kind RevocationKind, value string, err error) {
+	digits := strings.ToLower(strings.ReplaceAll(r.SPKI+r.Serial, ":", ""))
+	switch {
+	case r.Identity != "" && r.SPKI+r.Serial+r.Issuer == "":
+		return RevokeIdentity, r.Identity, nil
+	case r.SPKI != "" && r.Identity+r.Serial+r.Issuer == "":
+		return RevokeSPKI, digits, nil
+	case r.Serial != "" && r.Issuer != "" && r.Identity+r.SPKI == "":
+		return RevokeSerial, cmp.Or(strings.TrimLeft(digits, "0"), "0"), nil
+	}
+	return 0, "", errors.New("give exactly one of identity, spki_sha256, or serial with issuer")
 }
 
 // Revoke adds or removes an entry; both are idempotent.
 type Revoke struct {
-	Remove bool
-	Force  bool // allow revoking the caller itself
-	Entry  Revocation
+	Remove bool       `json:"remove"`
+	Force  bool       `json:"force"` // allow revoking the caller itself
+	Entry  Revocation `json:"entry"`
 }
 
 func (*Revoke) Kind() Kind { return KindRevoke }
-func (m *Revoke) fields(f *codec.Fields) {
-	f.Bool(&m.Remove)
-	f.Bool(&m.Force)
-	f.Struct(m.Entry.fields)
-}
 
 func (m *Revoke) AuditDetail() (resource, detail string) {
-	return m.Entry.Value, fmt.Sprintf("remove %v, issuer %q, reason %q", m.Remove, m.Entry.Issuer, m.Entry.Reason)
+	e := &m.Entry
+	_, value, _ := e.Target()
+	return value, fmt.Sprintf("remove %v, issuer %q, reason %q", m.Remove, e.Issuer, e.Reason)
 }
 
 // RevokeList asks for the entries of the revocation list after the first Skip, in a fixed order.
 type RevokeList struct {
-	After uint64
-	Skip  uint32
+	After uint64 `json:"after"`
+	Skip  uint32 `json:"skip"`
 }
 
 func (*RevokeList) Kind() Kind { return KindRevokeList }
-func (m *RevokeList) fields(f *codec.Fields) {
-	codec.Uint(f, &m.After)
-	codec.Uint(f, &m.Skip)
-}
 
 func (m *RevokeList) AfterIndex() uint64 { return m.After }
 
 // Revocations answers RevokeList. More is set if the list continues.
 type Revocations struct {
-	Entries []Revocation
-	More    bool
+	Entries []Revocation `json:"entries"`
+	More    bool         `json:"more"`
 }
 
 func (*Revocations) Kind() Kind { return KindRevocations }
-func (m *Revocations) fields(f *codec.Fields) {
-	codec.Structs(f, &m.Entries, revocationsMax, (*Revocation).fields)
-	f.Bool(&m.More)
-}
 
 // Revoked answers Revoke. An entry is on the list even if nobody has seen the identity or certificate, but then it may
 // be misspelt.
 type Revoked struct {
-	Applied uint64   // as in OK
-	Seen    bool     // the identity or certificate has connected to a node since the node started
-	Silent  []string // nodes that did not answer in time
+	Applied uint64   `json:"-" msgpack:"applied"` // as in OK
+	Seen    bool     `json:"seen" doc:"It has connected to a node since that started. If not, check the spelling."`
+	Silent  []string `json:"silent_nodes,omitempty" doc:"Nodes that did not answer."`
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }
-func (m *Revoked) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Applied)
-	f.Bool(&m.Seen)
-	codec.List(f, &m.Silent, membersMax, func(f *codec.Fields, s *string) { codec.Str(f, s, nameBytes) })
-}
 
 // PeerSeen asks another node whether it has seen the identity or certificate of an entry. (KindRevoked)
-type PeerSeen struct{ Entry Revocation }
+type PeerSeen struct {
+	Entry Revocation `json:"entry"`
+}
 
-func (*PeerSeen) Kind() Kind               { return KindPeerSeen }
-func (m *PeerSeen) fields(f *codec.Fields) { f.Struct(m.Entry.fields) }
+func (*PeerSeen) Kind() Kind { return KindPeerSeen }

@@ -18,6 +18,10 @@ type fill struct {
 	text func() string
 	len  int // of lists and blobs
 	yes  bool
+	time func() time.Time
+	real float64
+
+	management bool // of the message that is filled
 }
 
 // fills returns the ways to fill one message, which make its three golden frames. A counter gives every field of
@@ -27,17 +31,21 @@ func fills() []fill {
 	n := 0
 	count := func() int { n++; return n }
 	return []fill{
-		{"zero", func() uint64 { return 0 }, func() int64 { return 0 }, func() string { return "" }, 0, false},
+		{"zero", func() uint64 { return 0 }, func() int64 { return 0 }, func() string { return "" }, 0, false,
+			func() time.Time { return time.Time{} }, 0, false},
 		{"typical", func() uint64 { return uint64(count() * 40) }, func() int64 { return int64(count()) * 1_000_003 },
-			func() string { return fmt.Sprintf("text-%d.ü", count()) }, 3, true},
+			func() string { return fmt.Sprintf("text-%d.ü", count()) }, 3, true,
+			func() time.Time { return time.UnixMilli(1_789_000_000_000 + int64(count())*500).UTC() }, 1.5, false},
 		{"extreme", func() uint64 { return math.MaxUint64 }, func() int64 { return math.MinInt64 },
-			func() string { return "\u0000\U0010FFFF" }, 1, true},
+			func() string { return "\u0000\U0010FFFF" }, 1, true,
+			func() time.Time { return time.Date(9999, 12, 31, 23, 59, 59, 999e6, time.UTC) }, math.MaxFloat64, false},
 	}
 }
 
 // message fills every field of a message of kind k.
 func (f fill) message(k protocol.Kind) protocol.Message {
 	m := protocol.New(k)
+	f.management = k.Management()
 	f.value(reflect.ValueOf(m).Elem())
 	return m
 }
@@ -45,7 +53,11 @@ func (f fill) message(k protocol.Kind) protocol.Message {
 func (f fill) value(v reflect.Value) {
 	switch p := v.Addr().Interface().(type) {
 	case *time.Time:
-		*p = codec.TimeOf(f.int())
+		if f.management {
+			*p = f.time()
+		} else {
+			*p = codec.TimeOf(f.int())
+		}
 		return
 	case *time.Duration:
 		*p = codec.DurationOf(f.uint())
@@ -54,13 +66,17 @@ func (f fill) value(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			f.field(v.Type().Field(i).Name, v.Field(i))
+			f.value(v.Field(i))
+		}
+	case reflect.Pointer:
+		if f.yes {
+			v.Set(reflect.New(v.Type().Elem()))
+			f.value(v.Elem())
 		}
 	case reflect.Slice:
-		if f.len > 0 {
+		// When empty, the lists of a management message and the bytes of other messages are not nil.
+		if f.len > 0 || isBytes(v.Type()) != f.management {
 			v.Set(reflect.MakeSlice(v.Type(), f.len, f.len))
-		} else if v.Type().Elem().Kind() == reflect.Uint8 {
-			v.SetBytes([]byte{})
 		}
 		fallthrough
 	case reflect.Array:
@@ -71,20 +87,17 @@ func (f fill) value(v reflect.Value) {
 		v.SetString(f.text())
 	case reflect.Bool:
 		v.SetBool(f.yes)
-	case reflect.Int64:
+	case reflect.Int64, reflect.Int:
 		v.SetInt(f.int())
+	case reflect.Float64:
+		v.SetFloat(f.real)
 	default:
 		v.SetUint(f.uint() & (1<<v.Type().Bits() - 1))
 	}
 }
 
-// field fills the fields whose range is narrower than their type.
-func (f fill) field(name string, v reflect.Value) {
-	f.value(v)
-	if name == "MaxAgeMs" || name == "MaxBytes" || name == "MaxRecords" || name == "MinAgeMs" ||
-		name == "TombstoneAgeMs" {
-		v.SetUint(v.Uint() & math.MaxInt64)
-	}
+func isBytes(t reflect.Type) bool {
+	return (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) && t.Elem().Kind() == reflect.Uint8
 }
 
 // sample is a typical message of kind k.

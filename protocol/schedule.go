@@ -21,13 +21,10 @@ const (
 var scheduleKinds = []kindInfo{
 	kindOf[Schedule]("SCHEDULE"),
 	kindOf[Scheduled]("SCHEDULED"),
-	kindOf[ScheduleList]("SCHEDULE_LIST"),
-	kindOf[Schedules]("SCHEDULES"),
-	kindOf[ScheduleCancel]("SCHEDULE_CANCEL"),
+	requestOf[ScheduleList]("SCHEDULE_LIST"),
+	answerOf[Schedules]("SCHEDULES"),
+	requestOf[ScheduleCancel]("SCHEDULE_CANCEL"),
 }
-
-// schedulesMax is the most records of one SCHEDULES.
-const schedulesMax = 1_000
 
 // Schedule keeps a record until it is due, and then appends it to its partition. Fields are as in Publish; Sequence
 // counts the records that this producer has scheduled, whatever their topic.
@@ -74,61 +71,41 @@ func (m *Scheduled) fields(f *codec.Fields) {
 
 // ScheduleList asks for the scheduled records, by id from From on, at most Max (0 = 1000).
 type ScheduleList struct {
-	From  uint64
-	Max   uint32
-	All   bool // of all identities; needs admin
-	After uint64
+	From  uint64 `json:"from"`
+	Max   uint32 `json:"max"`
+	All   bool   `json:"all"` // of all identities; needs admin
+	After uint64 `json:"after"`
 }
 
 func (*ScheduleList) Kind() Kind { return KindScheduleList }
-func (m *ScheduleList) fields(f *codec.Fields) {
-	codec.Uint(f, &m.From)
-	codec.Uint(f, &m.Max)
-	f.Bool(&m.All)
-	codec.Uint(f, &m.After)
-}
 
 func (m *ScheduleList) AfterIndex() uint64 { return m.After }
 
 // ScheduledRecord is a record that waits for its due time.
 type ScheduledRecord struct {
-	ID        uint64
-	Topic     string // "" = it was deleted, and the record is dropped when it is due
-	Partition uint32
-	Due       time.Time
-	Created   time.Time
-	Publisher string
-	Postponed string    // why it was not delivered when it was due
-	Next      time.Time // when delivery is tried
-}
-
-func (r *ScheduledRecord) fields(f *codec.Fields) {
-	codec.Uint(f, &r.ID)
-	codec.Str(f, &r.Topic, topic.MaxBytes)
-	codec.Uint(f, &r.Partition)
-	f.Time(&r.Due)
-	f.Time(&r.Created)
-	codec.Str(f, &r.Publisher, identityBytes)
-	f.Text(&r.Postponed, textBytes)
-	f.Time(&r.Next)
+	ID        uint64    `json:"id"`
+	Topic     string    `json:"topic" doc:"Empty if it was deleted; the record is then dropped when it is due."`
+	Partition uint32    `json:"partition"`
+	Due       time.Time `json:"due"`
+	Created   time.Time `json:"created,omitzero"`
+	Publisher string    `json:"publisher,omitempty"`
+	Postponed string    `json:"held,omitempty" doc:"Why it was not delivered when it was due."`
+	Next      time.Time `json:"next,omitzero" doc:"When the delivery is tried."`
 }
 
 // Schedules answers ScheduleList. More is set if the list continues after the last id.
 type Schedules struct {
-	Records []ScheduledRecord
-	More    bool
+	Records []ScheduledRecord `json:"records"`
+	More    bool              `json:"more"`
 }
 
 func (*Schedules) Kind() Kind { return KindSchedules }
-func (m *Schedules) fields(f *codec.Fields) {
-	codec.Structs(f, &m.Records, schedulesMax, (*ScheduledRecord).fields)
-	f.Bool(&m.More)
-}
 
 // ScheduleCancel removes a scheduled record. Records of another identity need admin.
-type ScheduleCancel struct{ ID uint64 }
+type ScheduleCancel struct {
+	ID uint64 `json:"id"`
+}
 
-func (*ScheduleCancel) Kind() Kind               { return KindScheduleCancel }
-func (m *ScheduleCancel) fields(f *codec.Fields) { codec.Uint(f, &m.ID) }
+func (*ScheduleCancel) Kind() Kind { return KindScheduleCancel }
 
 func (m *ScheduleCancel) AuditDetail() (resource, detail string) { return fmt.Sprint(m.ID), "" }

@@ -1,8 +1,6 @@
 package protocol
 
-import (
-	"github.com/waxwing-mq/waxwing/internal/codec"
-)
+import "github.com/waxwing-mq/waxwing/internal/codec"
 
 // Kinds of messages in this file. A comment names the answer.
 const (
@@ -14,51 +12,39 @@ const (
 )
 
 var snapshotKinds = []kindInfo{
-	kindOf[SnapshotOpen]("SNAPSHOT_OPEN"),
-	kindOf[Snapshot]("SNAPSHOT"),
-	kindOf[SnapshotRead]("SNAPSHOT_READ"),
+	requestOf[SnapshotOpen]("SNAPSHOT_OPEN"),
+	answerOf[Snapshot]("SNAPSHOT"),
+	requestOf[SnapshotRead]("SNAPSHOT_READ"),
 	kindOf[SnapshotData]("SNAPSHOT_DATA"),
-	kindOf[SnapshotClose]("SNAPSHOT_CLOSE"),
+	requestOf[SnapshotClose]("SNAPSHOT_CLOSE"),
 }
 
 // SnapshotOpen asks for a copy of everything stored as of now. It is answered once the copy can be read, which may take
 // seconds.
 type SnapshotOpen struct{}
 
-func (*SnapshotOpen) Kind() Kind           { return KindSnapshotOpen }
-func (*SnapshotOpen) fields(*codec.Fields) {}
+func (*SnapshotOpen) Kind() Kind { return KindSnapshotOpen }
 
 func (*SnapshotOpen) AuditDetail() (resource, detail string) { return "snapshot", "" }
 
 // Snapshot answers SnapshotOpen.
 type Snapshot struct {
-	Token   uint64 // names the snapshot on this connection
-	Index   uint64 // raft index: everything up to it is in the snapshot
-	Records uint64
-	Bytes   uint64 // of stored batches; the stream is somewhat longer
+	Token   uint64 `json:"token"` // names the snapshot on this connection
+	Index   uint64 `json:"index"` // raft index: everything up to it is in the snapshot
+	Records uint64 `json:"records"`
+	Bytes   uint64 `json:"bytes"` // of stored batches; the stream is somewhat longer
 }
 
 func (*Snapshot) Kind() Kind { return KindSnapshot }
-func (m *Snapshot) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Token)
-	codec.Uint(f, &m.Index)
-	codec.Uint(f, &m.Records)
-	codec.Uint(f, &m.Bytes)
-}
 
 // SnapshotRead asks for the next part of the stream.
 type SnapshotRead struct {
-	Token  uint64
-	Offset uint64 // where the last part ended: the stream is read once, from front to back
-	Max    uint32 // bytes wanted; the broker may send fewer
+	Token  uint64 `json:"token"`
+	Offset uint64 `json:"offset"` // where the last part ended: the stream is read once, from front to back
+	Max    uint32 `json:"max"`    // bytes wanted; the broker may send fewer
 }
 
 func (*SnapshotRead) Kind() Kind { return KindSnapshotRead }
-func (m *SnapshotRead) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Token)
-	codec.Uint(f, &m.Offset)
-	codec.Uint(f, &m.Max)
-}
 
 // SnapshotData answers SnapshotRead.
 type SnapshotData struct {
@@ -73,7 +59,8 @@ func (m *SnapshotData) fields(f *codec.Fields) {
 }
 
 // SnapshotClose ends a snapshot. Closing one that has already ended succeeds.
-type SnapshotClose struct{ Token uint64 }
+type SnapshotClose struct {
+	Token uint64 `json:"token"`
+}
 
-func (*SnapshotClose) Kind() Kind               { return KindSnapshotClose }
-func (m *SnapshotClose) fields(f *codec.Fields) { codec.Uint(f, &m.Token) }
+func (*SnapshotClose) Kind() Kind { return KindSnapshotClose }

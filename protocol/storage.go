@@ -1,11 +1,8 @@
 package protocol
 
 import (
-	"cmp"
 	"fmt"
 	"time"
-
-	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
 // Kinds of messages in this file. A comment names the answer.
@@ -21,252 +18,161 @@ const (
 )
 
 var storageKinds = []kindInfo{
-	kindOf[StorageStatus]("STORAGE_STATUS"),
-	kindOf[Storage]("STORAGE"),
-	kindOf[StorageExtents]("STORAGE_EXTENTS"),
-	kindOf[Extents]("EXTENTS"),
-	kindOf[StorageVerify]("STORAGE_VERIFY"),
-	kindOf[StorageVerified]("STORAGE_VERIFIED"),
-	kindOf[StorageScrub]("STORAGE_SCRUB"),
-	kindOf[StorageScrubbed]("STORAGE_SCRUBBED"),
+	requestOf[StorageStatus]("STORAGE_STATUS"),
+	answerOf[Storage]("STORAGE"),
+	requestOf[StorageExtents]("STORAGE_EXTENTS"),
+	answerOf[Extents]("EXTENTS"),
+	requestOf[StorageVerify]("STORAGE_VERIFY"),
+	answerOf[StorageVerified]("STORAGE_VERIFIED"),
+	requestOf[StorageScrub]("STORAGE_SCRUB"),
+	answerOf[StorageScrubbed]("STORAGE_SCRUBBED"),
 }
-
-// Limits of the storage messages.
-const (
-	segmentNameBytes = 64
-	pathBytes        = 4096
-	segmentsMax      = 1_000
-	filesMax         = 1_000
-	extentsMax       = 10_000
-	segmentFileBytes = 64
-	digestBytes      = 32
-)
 
 // StorageStatus asks for the segments of this node's log, oldest first: those after number After, at most Max (0 = the
 // broker's choice).
 type StorageStatus struct {
-	After uint64
-	Max   uint32
+	After uint64 `json:"after"`
+	Max   uint32 `json:"max"`
 }
 
 func (*StorageStatus) Kind() Kind { return KindStorageStatus }
-func (m *StorageStatus) fields(f *codec.Fields) {
-	codec.Uint(f, &m.After)
-	codec.Uint(f, &m.Max)
-}
 
 // Storage answers StorageStatus. More is set if the list continues after the last segment.
 type Storage struct {
-	Node     string
-	Space    StorageSpace
-	LogFirst uint64 // raft index of the first entry in the raft log; 0 = it is empty
-	LogLast  uint64
-	Scrub    ScrubInfo
-	Segments []SegmentInfo
-	More     bool
+	Info StorageInfo `json:"info"`
+	More bool        `json:"more"`
 }
 
 func (*Storage) Kind() Kind { return KindStorage }
-func (m *Storage) fields(f *codec.Fields) {
-	codec.Str(f, &m.Node, nameBytes)
-	f.Struct(m.Space.fields)
-	codec.Uint(f, &m.LogFirst)
-	codec.Uint(f, &m.LogLast)
-	f.Struct(m.Scrub.fields)
-	codec.Structs(f, &m.Segments, segmentsMax, (*SegmentInfo).fields)
-	f.Bool(&m.More)
-}
 
-// StorageSpace is the file system's space in bytes; publishes are refused while Free is below Guard.
-type StorageSpace struct {
-	Free, Total, Guard uint64
-}
-
-func (s *StorageSpace) fields(f *codec.Fields) {
-	codec.Uint(f, &s.Free)
-	codec.Uint(f, &s.Total)
-	codec.Uint(f, &s.Guard)
+// StorageInfo is what a node has on its disk.
+type StorageInfo struct {
+	Node     string        `json:"node"`
+	Free     uint64        `json:"free_bytes" doc:"Of the file system."`
+	Total    uint64        `json:"total_bytes"`
+	Guard    uint64        `json:"guard_bytes" doc:"With less free space the node takes no publishes."`
+	LogFirst uint64        `json:"log_first" doc:"The first index in the raft log; 0 if it is empty."`
+	LogLast  uint64        `json:"log_last"`
+	Scrub    ScrubInfo     `json:"scrub"`
+	Segments []SegmentInfo `json:"segments" doc:"The oldest first."`
 }
 
 // SegmentState is the lifecycle state of a segment.
-type SegmentState uint8
+type SegmentState string
 
 // States of segments.
 const (
-	SegmentActive    SegmentState = 1 // being filled
-	SegmentSealing   SegmentState = 2 // complete, but not sealed yet
-	SegmentSealed    SegmentState = 3 // immutable
-	SegmentDamaged   SegmentState = 4 // sealed, and known to be damaged: Error says how
-	SegmentRepairing SegmentState = 5 // damaged, and being fetched from another node
+	SegmentActive    SegmentState = "active"    // being filled
+	SegmentSealing   SegmentState = "sealing"   // complete, but not sealed yet
+	SegmentSealed    SegmentState = "sealed"    // immutable
+	SegmentDamaged   SegmentState = "damaged"   // sealed, and known to be damaged: Error says how
+	SegmentRepairing SegmentState = "repairing" // damaged, and being fetched from another node
 )
 
-var segmentStateNames = map[SegmentState]string{SegmentActive: "active", SegmentSealing: "sealing",
-	SegmentSealed: "sealed", SegmentDamaged: "damaged", SegmentRepairing: "repairing"}
-
-func (s SegmentState) String() string {
-	return cmp.Or(segmentStateNames[s], fmt.Sprintf("state %d", uint8(s)))
-}
-
-// SegmentInfo describes a segment.
+// SegmentInfo describes a segment of a node's log. In the folder of a stopped node, State can also be "unsealed".
 type SegmentInfo struct {
-	Name       string
-	Dir        string
-	State      SegmentState
-	First      uint64 // first and last segment number that it covers
-	Last       uint64
-	From       uint64 // raft index of its first entry; 0 = not sealed yet
-	Index      uint64 // raft index of its last entry; 0 = not sealed yet
-	Partitions uint32
-	Values     uint64
-	Batches    uint64
-	Records    uint64
-	Bytes      uint64 // of stored batches
-	DiskBytes  uint64
-	Digest     string    // of its batches, whatever their order, hex; the same on every replica
-	Checked    time.Time // when it was last read completely; zero = never
-	Error      string    // what that found; "" = nothing
-	Files      []SegmentFile
-}
-
-func (s *SegmentInfo) fields(f *codec.Fields) {
-	codec.Str(f, &s.Name, segmentNameBytes)
-	f.Text(&s.Dir, pathBytes)
-	codec.Uint(f, &s.State)
-	codec.Uint(f, &s.First)
-	codec.Uint(f, &s.Last)
-	codec.Uint(f, &s.From)
-	codec.Uint(f, &s.Index)
-	codec.Uint(f, &s.Partitions)
-	codec.Uint(f, &s.Values)
-	codec.Uint(f, &s.Batches)
-	codec.Uint(f, &s.Records)
-	codec.Uint(f, &s.Bytes)
-	codec.Uint(f, &s.DiskBytes)
-	codec.Str(f, &s.Digest, digestBytes)
-	f.Time(&s.Checked)
-	f.Text(&s.Error, textBytes)
-	codec.Structs(f, &s.Files, filesMax, (*SegmentFile).fields)
+	Name       string        `json:"name"`
+	Dir        string        `json:"dir"`
+	State      SegmentState  `json:"state" enum:"active,sealing,sealed,damaged,repairing"`
+	First      uint64        `json:"first" doc:"The first segment number that it covers."`
+	Last       uint64        `json:"last" doc:"The last one."`
+	From       uint64        `json:"from" doc:"Raft index of its first entry; 0 until it is sealed."`
+	Index      uint64        `json:"index" doc:"Raft index of its last entry; 0 until it is sealed."`
+	Partitions int           `json:"partitions"`
+	Values     uint64        `json:"values" doc:"In its database."`
+	Batches    uint64        `json:"batches"`
+	Records    uint64        `json:"records"`
+	Bytes      uint64        `json:"bytes" doc:"Of stored batches."`
+	DiskBytes  uint64        `json:"disk_bytes"`
+	Digest     string        `json:"digest" doc:"Of its batches, in hexadecimal; the same on every node."`
+	Checked    time.Time     `json:"checked,omitzero" doc:"When it was last read completely."`
+	Error      string        `json:"error" doc:"The damage that was found then."`
+	Files      []SegmentFile `json:"files"`
+	Extents    []ExtentInfo  `json:"extents,omitempty" doc:"Only in waxwing storage status --extents."`
 }
 
 // SegmentFile is one file of a segment.
 type SegmentFile struct {
-	Name string
-	Size uint64
-	Sum  uint32 // CRC-32C; 0 = not kept: batches carry their own
-}
-
-func (r *SegmentFile) fields(f *codec.Fields) {
-	codec.Str(f, &r.Name, segmentFileBytes)
-	codec.Uint(f, &r.Size)
-	codec.Uint(f, &r.Sum)
+	Name string `json:"name"`
+	Size uint64 `json:"size"`
+	CRC  string `json:"crc32c" doc:"In hexadecimal; empty for files whose batches carry their own."`
 }
 
 // StorageExtents asks what a segment holds of each partition, by partition id, from id From on.
 type StorageExtents struct {
-	Segment string
-	From    uint64
-	Max     uint32
+	Segment string `json:"segment" max:"64"`
+	From    uint64 `json:"from"`
+	Max     uint32 `json:"max"`
 }
 
 func (*StorageExtents) Kind() Kind { return KindStorageExtents }
-func (m *StorageExtents) fields(f *codec.Fields) {
-	codec.Str(f, &m.Segment, segmentNameBytes)
-	codec.Uint(f, &m.From)
-	codec.Uint(f, &m.Max)
-}
 
 // Extents answers StorageExtents. More is set when the list goes on.
 type Extents struct {
-	Extents []ExtentInfo
-	More    bool
+	Extents []ExtentInfo `json:"extents"`
+	More    bool         `json:"more"`
 }
 
 func (*Extents) Kind() Kind { return KindExtents }
-func (m *Extents) fields(f *codec.Fields) {
-	codec.Structs(f, &m.Extents, extentsMax, (*ExtentInfo).fields)
-	f.Bool(&m.More)
-}
 
 // ExtentInfo is what a segment holds of one partition: records Base to Next-1.
 type ExtentInfo struct {
-	Partition uint64
-	Base      int64
-	Next      int64
-	Bytes     uint64
-	First     time.Time // append times of the first and the last batch
-	Last      time.Time
-}
-
-func (e *ExtentInfo) fields(f *codec.Fields) {
-	codec.Uint(f, &e.Partition)
-	f.Int(&e.Base)
-	f.Int(&e.Next)
-	codec.Uint(f, &e.Bytes)
-	f.Time(&e.First)
-	f.Time(&e.Last)
+	Partition uint64    `json:"partition" doc:"Its id."`
+	Base      int64     `json:"base" doc:"The first offset."`
+	Next      int64     `json:"next" doc:"The offset after the last."`
+	Bytes     uint64    `json:"bytes"`
+	First     time.Time `json:"first,omitzero" doc:"Append time of the first batch."`
+	Last      time.Time `json:"last,omitzero" doc:"Append time of the last batch."`
 }
 
 // StorageVerify asks the node to read a whole segment and compare it with its checksums, at most at BytesPerSecond (0 =
 // no limit). The node handles one such request at a time, and cancels it when its connection ends.
 type StorageVerify struct {
-	Segment        string
-	BytesPerSecond uint64
+	Segment        string `json:"segment" max:"64"`
+	BytesPerSecond uint64 `json:"bytes_per_second"`
 }
 
 func (*StorageVerify) Kind() Kind { return KindStorageVerify }
-func (m *StorageVerify) fields(f *codec.Fields) {
-	codec.Str(f, &m.Segment, segmentNameBytes)
-	codec.Uint(f, &m.BytesPerSecond)
-}
 
 func (m *StorageVerify) AuditDetail() (resource, detail string) {
 	return fmt.Sprint(m.Segment), ""
 }
 
 // StorageVerified answers StorageVerify.
-type StorageVerified struct{ Segment SegmentInfo }
+type StorageVerified struct {
+	Segment SegmentInfo `json:"segment"`
+}
 
-func (*StorageVerified) Kind() Kind               { return KindStorageVerified }
-func (m *StorageVerified) fields(f *codec.Fields) { f.Struct(m.Segment.fields) }
+func (*StorageVerified) Kind() Kind { return KindStorageVerified }
 
 // StorageScrub asks how far the scrub is. With Start every sealed segment is due now, and is read again in the
 // background at the configured rate.
-type StorageScrub struct{ Start bool }
+type StorageScrub struct {
+	Start bool `json:"start"`
+}
 
-func (*StorageScrub) Kind() Kind               { return KindStorageScrub }
-func (m *StorageScrub) fields(f *codec.Fields) { f.Bool(&m.Start) }
+func (*StorageScrub) Kind() Kind { return KindStorageScrub }
 
 func (m *StorageScrub) AuditDetail() (resource, detail string) {
 	return "segments", fmt.Sprintf("start %v", m.Start)
 }
 
 // StorageScrubbed answers StorageScrub.
-type StorageScrubbed struct{ Scrub ScrubInfo }
-
-func (*StorageScrubbed) Kind() Kind               { return KindStorageScrubbed }
-func (m *StorageScrubbed) fields(f *codec.Fields) { f.Struct(m.Scrub.fields) }
-
-// ScrubInfo is the progress of the scrub.
-type ScrubInfo struct {
-	Segment        string    // being read; "" = none
-	Asked          time.Time // when a pass was asked for; zero = never since the start
-	Oldest         time.Time // of the last checks; zero = nothing is sealed
-	Due            uint32    // sealed segments that wait to be read
-	DueBytes       uint64
-	Sealed         uint32
-	Damaged        uint32
-	BytesPerSecond uint64
-	Interval       time.Duration
+type StorageScrubbed struct {
+	Scrub ScrubInfo `json:"scrub"`
 }
 
-func (s *ScrubInfo) fields(f *codec.Fields) {
-	codec.Str(f, &s.Segment, segmentNameBytes)
-	f.Time(&s.Asked)
-	f.Time(&s.Oldest)
-	codec.Uint(f, &s.Due)
-	codec.Uint(f, &s.DueBytes)
-	codec.Uint(f, &s.Sealed)
-	codec.Uint(f, &s.Damaged)
-	codec.Uint(f, &s.BytesPerSecond)
-	f.Duration(&s.Interval)
+func (*StorageScrubbed) Kind() Kind { return KindStorageScrubbed }
+
+// ScrubInfo is the progress of a node's scrub, which reads sealed segments again.
+type ScrubInfo struct {
+	Segment        string    `json:"segment" doc:"The one that is being read."`
+	Asked          time.Time `json:"asked,omitzero" doc:"When a pass was last asked for."`
+	Oldest         time.Time `json:"oldest,omitzero" doc:"The oldest of the last checks."`
+	Due            uint32    `json:"due" doc:"Sealed segments that wait to be read."`
+	DueBytes       uint64    `json:"due_bytes"`
+	Sealed         uint32    `json:"sealed"`
+	Damaged        uint32    `json:"damaged"`
+	BytesPerSecond uint64    `json:"bytes_per_second"`
+	IntervalMs     int64     `json:"interval_ms" doc:"How often each segment is read."`
 }

@@ -1,13 +1,6 @@
 package protocol
 
-import (
-	"errors"
-	"fmt"
-	"math"
-
-	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
-)
+import "time"
 
 // Kinds of messages in this file. A comment names the answer.
 const (
@@ -21,203 +14,141 @@ const (
 )
 
 var topicKinds = []kindInfo{
-	kindOf[TopicCreate]("TOPIC_CREATE"),
-	kindOf[TopicGet]("TOPIC_GET"),
-	kindOf[TopicList]("TOPIC_LIST"),
-	kindOf[TopicAlter]("TOPIC_ALTER"),
-	kindOf[TopicDelete]("TOPIC_DELETE"),
-	kindOf[Topic]("TOPIC"),
-	kindOf[Topics]("TOPICS"),
+	requestOf[TopicCreate]("TOPIC_CREATE"),
+	requestOf[TopicGet]("TOPIC_GET"),
+	requestOf[TopicList]("TOPIC_LIST"),
+	requestOf[TopicAlter]("TOPIC_ALTER"),
+	requestOf[TopicDelete]("TOPIC_DELETE"),
+	answerOf[Topic]("TOPIC"),
+	answerOf[Topics]("TOPICS"),
 }
 
-// TopicSpec are the settings of a topic. 0 means unlimited for the Max fields.
+// TopicSpec holds the settings of a topic. A zero value stands for the default.
 type TopicSpec struct {
-	Partitions uint32
-	MaxAgeMs   uint64
-	MaxBytes   uint64
-	MaxRecords uint64
+	// Partitions is 1 by default. It can only grow, and keys then move to other partitions.
+	Partitions uint32 `json:"partitions"`
 
-	Compact        bool   // keep only the latest record of each key
-	MinAgeMs       uint64 // a record replaces older ones of its key only at this age
-	TombstoneAgeMs uint64 // how long a tombstone outlives the older records of its key; 0 = a day
+	// The oldest records of a partition are deleted beyond these limits. 0 means no limit. MaxBytes and MaxRecords are
+	// per partition, so the topic holds up to Partitions times as much.
+	MaxAge     time.Duration `json:"max_age"`
+	MaxBytes   uint64        `json:"max_bytes"`
+	MaxRecords uint64        `json:"max_records"`
+
+	// Compact keeps only the latest record of each key. Records need a key and can have no time to live. MaxAge and
+	// MaxBytes still delete the oldest keys. MaxRecords must be 0, and partitions cannot grow.
+	Compact bool `json:"compact"`
+	// MinAge is the age at which a record may replace older ones: a reader that lags less sees every record.
+	MinAge time.Duration `json:"min_age"`
+	// TombstoneAge is the least time that a tombstone outlives the older records of its key. The default is a day.
+	TombstoneAge time.Duration `json:"tombstone_age"`
 }
 
-func (s *TopicSpec) fields(f *codec.Fields) {
-	codec.Uint(f, &s.Partitions)
-	codec.UintMax(f, &s.MaxAgeMs, math.MaxInt64)
-	codec.UintMax(f, &s.MaxBytes, math.MaxInt64)
-	codec.UintMax(f, &s.MaxRecords, math.MaxInt64)
-	f.Bool(&s.Compact)
-	codec.UintMax(f, &s.MinAgeMs, math.MaxInt64)
-	codec.UintMax(f, &s.TombstoneAgeMs, math.MaxInt64)
-}
+// MarshalJSON writes durations as text.
+func (s TopicSpec) MarshalJSON() ([]byte, error) { return marshal(&s, nil) }
 
-// Check reports settings that contradict each other.
-func (s TopicSpec) Check() error {
-	switch {
-	case !s.Compact && (s.MinAgeMs > 0 || s.TombstoneAgeMs > 0):
-		return errors.New("min_age and tombstone_age are settings of compacted topics; set compact, or omit them")
-	case s.Compact && s.MaxRecords > 0:
-		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
-			"records; use max_bytes instead")
-	}
-	return nil
-}
+// UnmarshalJSON reads what MarshalJSON writes.
+func (s *TopicSpec) UnmarshalJSON(b []byte) error { return unmarshal(b, s, true) }
 
 // TopicCreate creates a topic. With IfNotExists an existing topic is not an error, whatever its settings. With Auto the
 // broker uses the auto_create rule of the policy instead of Spec; the caller must be allowed to publish or subscribe.
 type TopicCreate struct {
-	Name        string
-	Spec        TopicSpec
-	IfNotExists bool
-	Auto        bool
+	Name        string    `json:"name" max:"255"`
+	Spec        TopicSpec `json:"spec"`
+	IfNotExists bool      `json:"if_not_exists"`
+	Auto        bool      `json:"auto"`
 }
 
 func (*TopicCreate) Kind() Kind { return KindTopicCreate }
-func (m *TopicCreate) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	f.Struct(m.Spec.fields)
-	f.Bool(&m.IfNotExists)
-	f.Bool(&m.Auto)
-}
 
-func (m *TopicCreate) AuditDetail() (resource, detail string) {
-	return m.Name, fmt.Sprintf("%+v", m.Spec)
-}
+func (m *TopicCreate) AuditDetail() (resource, detail string) { return m.Name, describe(&m.Spec, nil) }
 
 // TopicGet asks for one topic.
 type TopicGet struct {
-	Name  string
-	After uint64
+	Name  string `json:"name" max:"255"`
+	After uint64 `json:"after"`
 }
 
 func (*TopicGet) Kind() Kind { return KindTopicGet }
-func (m *TopicGet) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	codec.Uint(f, &m.After)
-}
 
 func (m *TopicGet) AfterIndex() uint64 { return m.After }
 
 // TopicList asks for the topics that match Pattern and that the caller may see, sorted by name, after the name From, at
 // most Max (0 = 1000).
 type TopicList struct {
-	Pattern string
-	From    string
-	Max     uint32
-	After   uint64
+	Pattern string `json:"pattern" max:"255"`
+	From    string `json:"from" max:"255"`
+	Max     uint32 `json:"max"`
+	After   uint64 `json:"after"`
 }
 
 func (*TopicList) Kind() Kind { return KindTopicList }
-func (m *TopicList) fields(f *codec.Fields) {
-	codec.Str(f, &m.Pattern, topic.MaxBytes)
-	codec.Str(f, &m.From, topic.MaxBytes)
-	codec.Uint(f, &m.Max)
-	codec.Uint(f, &m.After)
-}
 
 func (m *TopicList) AfterIndex() uint64 { return m.After }
 
-// TopicAlter changes settings: bit i of Mask selects field i of TopicSpec.
+// TopicAlter changes the settings that are not zero in Spec. Other settings that Reset names get their defaults.
 type TopicAlter struct {
-	Name string
-	Mask uint8
-	Spec TopicSpec
+	Name  string    `json:"name" max:"255"`
+	Spec  TopicSpec `json:"spec"`
+	Reset []string  `json:"reset" max:"64,64"`
 }
 
 func (*TopicAlter) Kind() Kind { return KindTopicAlter }
-func (m *TopicAlter) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	codec.Uint(f, &m.Mask)
-	f.Struct(m.Spec.fields)
-}
 
 func (m *TopicAlter) AuditDetail() (resource, detail string) {
-	return m.Name, fmt.Sprintf("mask %#x %+v", m.Mask, m.Spec)
+	return m.Name, describe(&m.Spec, m.Reset)
 }
-
-// Bits of TopicAlter.Mask.
-const (
-	AlterPartitions uint8 = 1 << iota
-	AlterMaxAge
-	AlterMaxBytes
-	AlterMaxRecords
-	AlterCompact
-	AlterMinAge
-	AlterTombstoneAge
-	AlterTopicAll = AlterTombstoneAge<<1 - 1
-)
 
 // TopicDelete removes a topic and its records. Incarnation 0 = any.
 type TopicDelete struct {
-	Name        string
-	Incarnation uint64
+	Name        string `json:"name" max:"255"`
+	Incarnation uint64 `json:"incarnation"`
 }
 
 func (*TopicDelete) Kind() Kind { return KindTopicDelete }
-func (m *TopicDelete) fields(f *codec.Fields) {
-	codec.Str(f, &m.Name, topic.MaxBytes)
-	codec.Uint(f, &m.Incarnation)
-}
 
 func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "" }
 
-// PartitionInfo is one partition's range.
+// PartitionInfo is the range of one partition: its records have offsets from Low up to, not including, Next.
 type PartitionInfo struct {
-	Partition uint32 // its number in the topic, from 0
-	ID        uint64
-	Low       int64 // first readable offset
-	Next      int64 // offset the next record will get
-}
-
-func (p *PartitionInfo) fields(f *codec.Fields) {
-	codec.Uint(f, &p.Partition)
-	codec.Uint(f, &p.ID)
-	f.Int(&p.Low)
-	f.Int(&p.Next)
+	Partition uint32 `json:"partition" doc:"Its number in the topic, from 0."`
+	ID        uint64 `json:"id" doc:"Unique in the cluster, and never used again."`
+	Low       int64  `json:"low" doc:"The first readable offset."`
+	Next      int64  `json:"next" doc:"The offset that the next record gets."`
 }
 
 // TopicInfo describes a topic.
 type TopicInfo struct {
-	Name        string
-	Incarnation uint64
-	CreatedMs   int64
-	CreatedBy   string
-	Spec        TopicSpec
-	Partitions  []PartitionInfo
+	Name        string    `json:"name"`
+	Incarnation uint64    `json:"incarnation" doc:"Tells topics of the same name apart."`
+	Created     time.Time `json:"created,omitzero"`
+	CreatedBy   string    `json:"created_by"`
+	TopicSpec
+
+	MaxBytesTotal   uint64          `json:"max_bytes_total" doc:"max_bytes times partitions."`
+	MaxRecordsTotal uint64          `json:"max_records_total" doc:"max_records times partitions."`
+	Records         int64           `json:"records" doc:"In all partitions, with those that compaction has removed."`
+	Offsets         []PartitionInfo `json:"offsets" doc:"One for each partition."`
 }
 
-func (t *TopicInfo) fields(f *codec.Fields) {
-	codec.Str(f, &t.Name, topic.MaxBytes)
-	codec.Uint(f, &t.Incarnation)
-	f.Int(&t.CreatedMs)
-	codec.Str(f, &t.CreatedBy, identityBytes)
-	f.Struct(t.Spec.fields)
-	codec.Structs(f, &t.Partitions, partitionsMax, (*PartitionInfo).fields)
-}
+// MarshalJSON writes durations as text.
+func (t TopicInfo) MarshalJSON() ([]byte, error) { return marshal(&t, nil) }
+
+// UnmarshalJSON reads what MarshalJSON writes.
+func (t *TopicInfo) UnmarshalJSON(b []byte) error { return unmarshal(b, t, false) }
 
 // Topic answers create, get and alter.
 type Topic struct {
-	Applied uint64
-	Created bool
-	Info    TopicInfo
+	Applied uint64    `json:"applied"`
+	Created bool      `json:"created"`
+	Info    TopicInfo `json:"info"`
 }
 
 func (*Topic) Kind() Kind { return KindTopic }
-func (m *Topic) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Applied)
-	f.Bool(&m.Created)
-	f.Struct(m.Info.fields)
-}
 
 // Topics answers TopicList. More is set if the list continues after the last name.
 type Topics struct {
-	Topics []TopicInfo
-	More   bool
+	Topics []TopicInfo `json:"topics"`
+	More   bool        `json:"more"`
 }
 
 func (*Topics) Kind() Kind { return KindTopics }
-func (m *Topics) fields(f *codec.Fields) {
-	codec.Structs(f, &m.Topics, topicsMax, (*TopicInfo).fields)
-	f.Bool(&m.More)
-}

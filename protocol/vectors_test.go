@@ -9,12 +9,14 @@ import (
 	"os"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -30,7 +32,7 @@ type vector struct {
 }
 
 // field is a value in readable form: uint and int as numbers (up to 64 bits), bin as hex, list and array as lists of
-// fields. Values in a list have no name.
+// fields. Values in a list have no name. A map is a list of its keys that are not left out, and a time is RFC 3339.
 type field struct {
 	Name  string `json:"name,omitempty"`
 	Type  string `json:"type"`
@@ -99,6 +101,57 @@ func describeFields(v reflect.Value) []field {
 	return fs
 }
 
+// keysOf returns the fields of a struct in a management message, with those of the structs that it embeds.
+func keysOf(t reflect.Type) []reflect.StructField {
+	return slices.DeleteFunc(reflect.VisibleFields(t), func(f reflect.StructField) bool { return f.Anonymous })
+}
+
+// describeTagged is describe for a part of a management message.
+func describeTagged(name string, v reflect.Value) field {
+	v = reflect.Indirect(v)
+	if at, ok := reflect.TypeAssert[time.Time](v); ok {
+		return field{name, "time", at}
+	}
+	list := []field{}
+	switch {
+	case v.CanInt():
+		return field{name, "int", v.Int()}
+	case v.CanFloat():
+		return field{name, "float", v.Float()}
+	case v.Kind() == reflect.Struct:
+		for _, f := range keysOf(v.Type()) {
+			if value := v.FieldByIndex(f.Index); !leftOut(value) {
+				list = append(list, describeTagged(codec.TagName(f), value))
+			}
+		}
+		return field{name, "map", list}
+	case v.Kind() == reflect.Slice && !isBytes(v.Type()):
+		for i := range v.Len() {
+			list = append(list, describeTagged("", v.Index(i)))
+		}
+		return field{name, "list", list}
+	}
+	return describe(name, v)
+}
+
+// leftOut reports whether a sender leaves out the key of v.
+func leftOut(v reflect.Value) bool {
+	switch {
+	case v.Kind() == reflect.Slice || v.Kind() == reflect.Array:
+		return v.Len() == 0
+	case v.Kind() == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():
+		return len(describeTagged("", v).Value.([]field)) == 0
+	}
+	return v.IsZero()
+}
+
+func describeMessage(m protocol.Message) []field {
+	if m.Kind().Management() {
+		return []field{describeTagged("", reflect.ValueOf(m))}
+	}
+	return describeFields(reflect.ValueOf(m).Elem())
+}
+
 // golden compares v with a file of testdata, or writes it.
 func golden(t *testing.T, file string, v any) {
 	t.Helper()
@@ -141,8 +194,7 @@ func TestVectors(t *testing.T) {
 			if d := cmp.Diff(m, got); d != "" {
 				t.Errorf("%s %v: %s", f.name, k, d)
 			}
-			all = append(all, vector{k.String() + " " + f.name, uint8(k), id, describeFields(reflect.ValueOf(m).Elem()),
-				hex.EncodeToString(frame)})
+			all = append(all, vector{k.String() + " " + f.name, uint8(k), id, describeMessage(m), hex.EncodeToString(frame)})
 		}
 	}
 	golden(t, "testdata/frames.json", all)

@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // State is the state of a segment.
@@ -33,6 +35,33 @@ type SegmentStatus struct {
 	Checked     time.Time // when it was last checked; zero = not sealed
 	Error       string    // damage found by the last check; "" = none
 	Repairing   bool      // its records are being fetched from another node
+}
+
+// Info describes the segment to an administrator.
+func (s *SegmentStatus) Info() protocol.SegmentInfo {
+	const filesMax = 1_000
+	n := &s.Contents
+	info := protocol.SegmentInfo{Name: s.Name, Dir: s.Dir, State: protocol.SegmentState(s.State), First: s.First,
+		Last: s.Last, From: s.From, Index: s.Index, Partitions: len(s.Extents), Values: n.Values, Batches: n.Batches,
+		Records: n.Records, Bytes: n.Bytes, DiskBytes: uint64(s.DiskBytes()), Checked: s.Checked.UTC(), Error: s.Error,
+		Files: []protocol.SegmentFile{}}
+	if s.State == StateSealed {
+		info.Digest = n.Digest.String()
+	}
+	switch {
+	case s.State == StateSealed && s.Repairing:
+		info.State = protocol.SegmentRepairing
+	case s.Error != "":
+		info.State = protocol.SegmentDamaged
+	}
+	for _, f := range s.Files[:min(len(s.Files), filesMax)] {
+		file := protocol.SegmentFile{Name: f.Name, Size: uint64(f.Size)}
+		if f.Sum != 0 {
+			file.CRC = fmt.Sprintf("%08x", f.Sum)
+		}
+		info.Files = append(info.Files, file)
+	}
+	return info
 }
 
 // DiskBytes returns the total size of the segment's files.

@@ -110,7 +110,7 @@ func TestR02StoppedLeader(t *testing.T) {
 		publish(first, next)
 		old := first.Welcome().Node
 		reader := s.dialOnly("reader", slices.Index(threeNames, old))
-		if got, err := reader.Topics().Get(t.Context(), journalTopic); err != nil || got.Partitions[0].Next != next+1 {
+		if got, err := reader.Topics().Get(t.Context(), journalTopic); err != nil || got.Offsets[0].Next != next+1 {
 			t.Fatalf("%s shows %+v, %v, %d records were acknowledged", old, got, err, next+1)
 		}
 		s.pause(old)
@@ -139,8 +139,8 @@ func TestR02StoppedLeader(t *testing.T) {
 // showsAtLeast reports whether a linearizable read shows at least this many records.
 func showsAtLeast(ctx context.Context, c *client.Client, topic string, want int64) error {
 	got, err := c.Topics().Get(ctx, topic)
-	if err == nil && got.Partitions[0].Next < want {
-		err = fmt.Errorf("a linearizable read shows %d records, %d were acknowledged before it", got.Partitions[0].Next,
+	if err == nil && got.Offsets[0].Next < want {
+		err = fmt.Errorf("a linearizable read shows %d records, %d were acknowledged before it", got.Offsets[0].Next,
 			want)
 	}
 	return err

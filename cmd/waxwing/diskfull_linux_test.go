@@ -245,7 +245,7 @@ func (d *fullDisk) byRecords() {
 	d.untilTaken("keep")
 	d.untilFull("short", 16<<10)
 	most := uint64(1 << 20)
-	if _, err := d.c.Topics().Alter(d.t.Context(), "short", client.TopicChange{MaxBytes: &most}); err != nil {
+	if _, err := d.c.Topics().Alter(d.t.Context(), "short", client.TopicSpec{MaxBytes: most}); err != nil {
 		d.t.Fatalf("shorten retention on a full disk: %v", err)
 	}
 	d.untilTaken("keep")

@@ -84,7 +84,7 @@ func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
 			t.Errorf("record %d was acknowledged and never consumed", i)
 		}
 	}
-	if info, err := c.Topics().Get(t.Context(), name); err != nil || info.Partitions[0].Next != records {
+	if info, err := c.Topics().Get(t.Context(), name); err != nil || info.Offsets[0].Next != records {
 		t.Errorf("%d records were published, and the topic is %+v, %v", records, info, err)
 	}
 }

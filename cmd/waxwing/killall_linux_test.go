@@ -5,8 +5,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -63,7 +63,7 @@ func TestR04MembersAndKills(t *testing.T) {
 		if victim != name {
 			s.Await(name)
 		}
-		s.status(name+" votes", func(c *adminjson.Cluster) bool {
+		s.status(name+" votes", func(c *client.ClusterInfo) bool {
 			return role(c, name) == "follower" ||
 				role(c, name) == "leader"
 		})

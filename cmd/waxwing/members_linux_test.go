@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -54,14 +54,14 @@ func (s *threeNodes) must(list ...string) string {
 }
 
 // status waits until the members are as expected, which may take an election.
-func (s *threeNodes) status(what string, is func(*adminjson.Cluster) bool) *adminjson.Cluster {
+func (s *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *client.ClusterInfo {
 	s.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
 		if code != cli.ExitOK {
 			continue
 		}
-		var c adminjson.Cluster
+		var c client.ClusterInfo
 		if err := json.Unmarshal([]byte(out), &c); err != nil {
 			s.t.Fatalf("%v: %s", err, out)
 		}
@@ -73,10 +73,10 @@ func (s *threeNodes) status(what string, is func(*adminjson.Cluster) bool) *admi
 	return nil
 }
 
-func role(c *adminjson.Cluster, node string) string {
+func role(c *client.ClusterInfo, node string) string {
 	for _, m := range c.Members {
 		if m.ID == node {
-			return m.Role
+			return string(m.Role)
 		}
 	}
 	return ""
@@ -117,18 +117,18 @@ func TestR04Processes(t *testing.T) {
 	s.Add("n4", "n1")
 	s.Spawn("n4")
 	s.must(append(readme["join"], "--wait")...)
-	if role(s.status("any status", func(*adminjson.Cluster) bool { return true }), "n4") == "learner" {
+	if role(s.status("any status", func(*client.ClusterInfo) bool { return true }), "n4") == "learner" {
 		t.Error("cluster join --wait returned before the node could vote")
 	}
 	s.Await("n4")
 	some()
-	c := s.status("n4 votes", func(c *adminjson.Cluster) bool {
+	c := s.status("n4 votes", func(c *client.ClusterInfo) bool {
 		return role(c, "n4") == "follower" ||
 			role(c, "n4") == "leader"
 	})
 	for _, m := range c.Members {
-		if m.Error != "" || *m.PID != s.Process(m.ID).PID() || *m.Term == 0 || *m.Applied == 0 || *m.Version != version ||
-			*m.DiskFree == 0 || m.Contact == nil {
+		if m.Error != "" || m.PID != s.Process(m.ID).PID() || m.Term == 0 || m.Applied == 0 || m.Version != version ||
+			m.DiskFree == 0 || m.ContactMs < 0 {
 			t.Errorf("%+v", m)
 		}
 	}
@@ -142,7 +142,7 @@ func TestR04Processes(t *testing.T) {
 	s.Await(c.Leader)
 
 	s.must(readme["transfer-leader"]...)
-	s.status("n4 leads", func(c *adminjson.Cluster) bool { return c.Leader == "n4" })
+	s.status("n4 leads", func(c *client.ClusterInfo) bool { return c.Leader == "n4" })
 	some()
 	s.must(readme["remove"]...)
 	if code := exitCodeOf(s.Process("n2").Wait()); code != cli.ExitRemoved {
@@ -154,7 +154,7 @@ func TestR04Processes(t *testing.T) {
 		t.Errorf("the removed node, started again, ended with %d", code)
 	}
 	s.must(readme["members"]...)
-	c = s.status("n2 is gone", func(c *adminjson.Cluster) bool { return role(c, "n2") == "" })
+	c = s.status("n2 is gone", func(c *client.ClusterInfo) bool { return role(c, "n2") == "" })
 	if len(c.Removed) != 1 || c.Removed[0].ID != "n2" {
 		t.Errorf("removed: %+v", c.Removed)
 	}
@@ -201,7 +201,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 	}
 	for end := time.Now().Add(2 * time.Minute); ; {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
-		var c adminjson.Cluster
+		var c client.ClusterInfo
 		if err := json.Unmarshal([]byte(out), &c); err == nil && code == cli.ExitNoQuorum && c.Leader == "" {
 			if len(c.Members) != 3 || c.Members[0].Error != "" || c.Members[1].Error == "" || c.Members[2].Error == "" {
 				t.Errorf("%s", out)

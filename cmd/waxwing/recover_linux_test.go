@@ -17,7 +17,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cluster"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -176,8 +175,8 @@ func loseTheMajority(t *testing.T, some int) {
 		t.Fatalf("the runbook starts the node with %v", steps[2])
 	}
 	s.Start("n1")
-	if c := s.status("n1 leads", func(c *adminjson.Cluster) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
-		len(c.Removed) != 2 || c.Cluster == look.Cluster {
+	if c := s.status("n1 leads", func(c *client.ClusterInfo) bool { return c.Leader == "n1" }); len(c.Members) != 1 ||
+		len(c.Removed) != 2 || c.ID == look.Cluster {
 		t.Errorf("%+v", c)
 	}
 
@@ -217,9 +216,9 @@ func (s *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 			s.t.Fatalf("record %d: %+v, %v", n, ack, err)
 		}
 	}
-	s.status("all have everything", func(c *adminjson.Cluster) bool {
-		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m adminjson.Member) bool {
-			return m.Error != "" || *m.Lag > 0
+	s.status("all have everything", func(c *client.ClusterInfo) bool {
+		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m client.MemberInfo) bool {
+			return m.Error != "" || m.Lag > 0
 		})
 	})
 	return int64(count)
@@ -271,15 +270,15 @@ func (s *threeNodes) grow(steps [][]string, book *logBuffer) {
 		s.must(steps[3+i]...)
 		s.Await(name)
 	}
-	before := s.status("both vote", func(c *adminjson.Cluster) bool { return voters(c) == 3 })
+	before := s.status("both vote", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
 	if err := os.Rename(s.path("aside"), s.path("data-n2")); err != nil {
 		s.t.Fatal(err)
 	}
 	s.Spawn("n2")
 	book.await(s.t, "the other node refuses this node's certificate")
 	some()
-	after := s.status("nothing has changed", func(c *adminjson.Cluster) bool { return voters(c) == 3 })
-	if after.Leader != before.Leader || *after.Members[0].Term != *before.Members[0].Term || role(after, "n2") != "" {
+	after := s.status("nothing has changed", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
+	if after.Leader != before.Leader || after.Members[0].Term != before.Members[0].Term || role(after, "n2") != "" {
 		s.t.Errorf("with n2: %+v, before: %+v", after, before)
 	}
 	if out, code := s.waxwing("cluster", "join", s.member("n2")); code != cli.ExitFailure {
@@ -356,7 +355,7 @@ func readAnew(t *testing.T, sub *client.Subscription, log [][]byte) {
 	}
 }
 
-func voters(c *adminjson.Cluster) (n int) {
+func voters(c *client.ClusterInfo) (n int) {
 	for _, m := range c.Members {
 		if m.Voter && m.Error == "" {
 			n++

@@ -16,7 +16,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -68,7 +67,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 }
 
 // awaitSealed waits until all segments of a node but the newest are sealed, and at least this many.
-func (s *threeNodes) awaitSealed(node string, most int) (sealed []adminjson.Segment) {
+func (s *threeNodes) awaitSealed(node string, most int) (sealed []client.SegmentInfo) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
@@ -79,7 +78,7 @@ func (s *threeNodes) awaitSealed(node string, most int) (sealed []adminjson.Segm
 		}
 		var status struct {
 			Node     string
-			Segments []adminjson.Segment
+			Segments []client.SegmentInfo
 		}
 		if err := json.Unmarshal(out, &status); err != nil || status.Node != node {
 			s.t.Fatalf("%s of %s: %v", out, node, err)
@@ -88,9 +87,9 @@ func (s *threeNodes) awaitSealed(node string, most int) (sealed []adminjson.Segm
 		bad := 0
 		for _, seg := range status.Segments {
 			switch seg.State {
-			case client.SegmentSealed.String():
+			case client.SegmentSealed:
 				sealed = append(sealed, seg)
-			case client.SegmentActive.String():
+			case client.SegmentActive:
 			default:
 				bad++
 			}

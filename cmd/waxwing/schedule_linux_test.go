@@ -60,7 +60,7 @@ func TestScheduleKillNine(t *testing.T) {
 	for waits, err := range c.Schedules(t.Context(), false) {
 		t.Errorf("still there: %+v, %v", waits, err)
 	}
-	if info, err := c.Topics().Get(t.Context(), "later"); err != nil || info.Partitions[0].Next != records {
+	if info, err := c.Topics().Get(t.Context(), "later"); err != nil || info.Offsets[0].Next != records {
 		t.Errorf("%+v, %v", info, err)
 	}
 }

@@ -30,9 +30,9 @@ func (s *Subscriber) ensureGroup(ctx context.Context, topic string) error {
 	if errors.Is(err, client.ErrNotFound) {
 		info, err = s.createGroup(ctx, topic)
 	}
-	if err == nil && !slices.Equal(info.Spec.Topics, []string{topic}) {
+	if err == nil && !slices.Equal(info.Topics, []string{topic}) {
 		return fmt.Errorf("subscribe to %q: group %q %w for %q; choose another Group", topic, info.Name,
-			client.ErrExists, info.Spec.Topics)
+			client.ErrExists, info.Topics)
 	}
 	return err
 }

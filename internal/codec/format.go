@@ -42,9 +42,9 @@ var (
 	ErrMinimal   = errors.New("msgpack integer or length is not in its shortest form")
 	ErrUTF8      = errors.New("msgpack str is not valid UTF-8")
 	ErrType      = errors.New("msgpack value has the wrong type")
-	ErrExt       = errors.New("msgpack extension types are not used here")
+	ErrExt       = errors.New("msgpack extension types other than the timestamp are not used here")
 	ErrDuplicate = errors.New("msgpack map has a key twice")
-	ErrRange     = errors.New("msgpack integer is out of the field's range")
+	ErrRange     = errors.New("msgpack value is out of the field's range")
 )
 
 // class is the shape of a value.
@@ -57,6 +57,7 @@ const (
 	classBool
 	classInt   // arg holds the value
 	classFloat // size holds the bytes that follow
+	classTime  // the timestamp extension
 	classStr   // arg holds the length
 	classBin   // arg holds the length
 	classArray // arg holds the count
@@ -165,7 +166,7 @@ func readTagged(b []byte, off int, t tag) (head, error) {
 	case classBad:
 		return h, ErrType
 	case classExt:
-		return h, ErrExt
+		return readTimestamp(b, off)
 	case classNil:
 		return h, nil
 	case classBool:
@@ -187,6 +188,25 @@ func readTagged(b []byte, off int, t tag) (head, error) {
 		return h, ErrMinimal
 	}
 	return h, nil
+}
+
+// timestampHeads are how the three forms of the timestamp extension begin, by their size.
+var timestampHeads = [...]struct {
+	head string
+	size int
+}{{"\xd6\xff", 4}, {"\xd7\xff", 8}, {"\xc7\x0c\xff", 12}}
+
+// readTimestamp reads a whole extension value, which must be a timestamp.
+func readTimestamp(b []byte, off int) (head, error) {
+	for _, form := range timestampHeads {
+		if end := off + len(form.head); end <= len(b) && string(b[off:end]) == form.head {
+			if end+form.size > len(b) {
+				return head{}, ErrShort
+			}
+			return head{class: classTime, next: end + form.size}, nil
+		}
+	}
+	return head{}, ErrExt
 }
 
 // signedHead finishes an int8..int64, which in shortest form is always negative.

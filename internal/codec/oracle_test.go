@@ -6,6 +6,7 @@ import (
 	"math"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
 	"pgregory.net/rapid"
@@ -47,6 +48,9 @@ func tree(c *codec.Cursor) any {
 	case b == 0xca, b == 0xcb:
 		c.Skip()
 		return "float"
+	case b == 0xd6, b == 0xd7, b == 0xc7:
+		c.Skip()
+		return "time"
 	case b == 0xcf:
 		return c.Uint()
 	}
@@ -79,6 +83,8 @@ func plainValue(v any) any {
 		return append([]byte{}, v...)
 	case float32, float64:
 		return "float"
+	case time.Time:
+		return "time"
 	case int8, int16, int32, int64:
 		return reflect.ValueOf(v).Int()
 	case uint8, uint16, uint32, uint64:

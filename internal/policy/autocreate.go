@@ -1,14 +1,13 @@
 package policy
 
 import (
-	"math"
-	"strconv"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -26,26 +25,34 @@ func (p *parser) autoCreate(n *yaml.Node) {
 	p.list(n, "auto_create", autoCreateMax, func(_ int, item *yaml.Node) {
 		a := autoRule{spec: Spec{Partitions: 1}}
 		before := len(p.problems)
-		p.fields(item, "an auto_create rule",
-			field{"topics", func(n *yaml.Node) { p.autoTopics(n, &a.topics) }},
-			field{"partitions",
-				func(n *yaml.Node) { a.spec.Partitions = uint32(p.number(n, "partitions", 1, partitionsMax)) }},
-			field{"max_age", func(n *yaml.Node) { a.spec.MaxAgeMs = p.age(n, "max_age") }},
-			field{"max_bytes", func(n *yaml.Node) { a.spec.MaxBytes = p.size(n) }},
-			field{"max_records",
-				func(n *yaml.Node) { a.spec.MaxRecords = p.number(n, "max_records", 1, math.MaxInt64) }},
-			field{"compact", func(n *yaml.Node) { a.spec.Compact = p.boolean(n, "compact") }},
-			field{"min_age", func(n *yaml.Node) { a.spec.MinAgeMs = p.age(n, "min_age") }},
-			field{"tombstone_age", func(n *yaml.Node) { a.spec.TombstoneAgeMs = p.age(n, "tombstone_age") }},
-		)
-		if err := a.spec.Check(); err != nil {
-			p.problem(item, "%s", err)
+		fields := []field{{"topics", func(n *yaml.Node) { p.autoTopics(n, &a.topics) }}}
+		for v := range setting.Topic.Values(&a.spec) {
+			fields = append(fields, field{v.Name, func(n *yaml.Node) { p.setting(n, v) }})
+		}
+		p.fields(item, "an auto_create rule", fields...)
+		if complete := a.spec; len(p.problems) == before {
+			if err := setting.Topic.Complete(&complete, format.Latest); err != nil {
+				p.problem(item, "%s", err)
+			}
 		}
 		if len(a.topics) == 0 && len(p.problems) == before {
 			p.problem(item, "an auto_create rule needs topics")
 		}
 		p.doc.auto = append(p.doc.auto, a)
 	})
+}
+
+func (p *parser) setting(n *yaml.Node, v setting.Value) {
+	text, ok := p.text(n, v.Name)
+	if !ok {
+		return
+	}
+	err := v.Set(text)
+	if count, ok := v.Pointer().(*uint32); ok && v.Name == "partitions" && (*count == 0 || *count > partitionsMax) {
+		p.problem(n, "partitions must be a whole number from 1 to %d, not %.32q", partitionsMax, text)
+	} else if err != nil {
+		p.problem(n, "%s: %s", v.Name, err)
+	}
 }
 
 // autoTopics reads one pattern or a list of them.
@@ -63,34 +70,13 @@ func (p *parser) autoTopics(n *yaml.Node, into *[]topic.Pattern) {
 	p.list(n, "topics", patternsMax, one)
 }
 
-func (p *parser) number(n *yaml.Node, what string, least, most uint64) uint64 {
-	s, ok := p.text(n, what)
-	if !ok {
-		return least
-	}
-	v, err := strconv.ParseUint(s, 10, 64)
-	if err != nil || v < least || v > most {
-		p.problem(n, "%s must be a whole number from %d to %d, not %.32q", what, least, most, s)
-		return least
-	}
-	return v
-}
-
-func (p *parser) boolean(n *yaml.Node, what string) bool {
-	s, ok := p.text(n, what)
-	if ok && s != "true" && s != "false" {
-		p.problem(n, "%s must be true or false, not %.32q", what, s)
-	}
-	return s == "true"
-}
-
 // age reads a duration like 90m, 168h or 7d.
 func (p *parser) age(n *yaml.Node, what string) uint64 {
 	s, ok := p.text(n, what)
 	if !ok {
 		return 0
 	}
-	d, err := position.ParseAge(s)
+	d, err := units.ParseDuration(s)
 	if err != nil || d < time.Millisecond {
 		p.problem(n, "%s must be a duration like 90m, 168h or 7d, not %.32q", what, s)
 		return 0
@@ -98,28 +84,10 @@ func (p *parser) age(n *yaml.Node, what string) uint64 {
 	return uint64(d.Milliseconds())
 }
 
-// sizeUnits are the units of max_bytes.
-var sizeUnits = [...]struct {
-	suffix string
-	shift  uint
-}{{"KiB", 10}, {"MiB", 20}, {"GiB", 30}, {"TiB", 40}}
-
-// size reads bytes like 1048576 or 512MiB.
-func (p *parser) size(n *yaml.Node) uint64 {
-	s, ok := p.text(n, "max_bytes")
-	if !ok {
-		return 0
+// Since returns the lowest cluster version that has all settings of the auto_create rules, or 0 if there is no rule.
+func (p *Policy) Since() (version format.ClusterVersion) {
+	for _, a := range p.auto {
+		version = max(version, setting.Topic.Since(&a.spec, nil))
 	}
-	digits, shift := s, uint(0)
-	for _, u := range sizeUnits {
-		if d, ok := strings.CutSuffix(s, u.suffix); ok {
-			digits, shift = d, u.shift
-		}
-	}
-	v, err := strconv.ParseUint(digits, 10, 64)
-	if err != nil || v == 0 || v > math.MaxInt64>>shift {
-		p.problem(n, "max_bytes must be a number of bytes like 1048576 or 512MiB (KiB, MiB, GiB, TiB), not %.32q", s)
-		return 0
-	}
-	return v << shift
+	return version
 }

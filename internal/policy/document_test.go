@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -89,12 +90,12 @@ auto_create:
     max_bytes: 512
   - {topics: prices, compact: true, min_age: 1s, tombstone_age: 2d}
 `))
-	day := uint64(24 * 3600 * 1000)
+	day := 24 * time.Hour
 	for name, want := range map[topic.Name]policy.Spec{
-		"orders.eu":   {Partitions: 3, MaxAgeMs: 7 * day, MaxBytes: 2 << 30, MaxRecords: 1000},
-		"orders.eu.x": {Partitions: 1, MaxAgeMs: 90 * 60 * 1000, MaxBytes: 512},
-		"logs":        {Partitions: 1, MaxAgeMs: 90 * 60 * 1000, MaxBytes: 512},
-		"prices":      {Partitions: 1, Compact: true, MinAgeMs: 1000, TombstoneAgeMs: 2 * day},
+		"orders.eu":   {Partitions: 3, MaxAge: 7 * day, MaxBytes: 2 << 30, MaxRecords: 1000},
+		"orders.eu.x": {Partitions: 1, MaxAge: 90 * time.Minute, MaxBytes: 512},
+		"logs":        {Partitions: 1, MaxAge: 90 * time.Minute, MaxBytes: 512},
+		"prices":      {Partitions: 1, Compact: true, MinAge: time.Second, TombstoneAge: 2 * day},
 		"orders":      {},
 	} {
 		if got, ok := p.AutoCreate(name); got != want || ok != (want.Partitions > 0) {

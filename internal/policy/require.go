@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Requirements are what every connection of an identity must fulfil. The zero value requires nothing.
@@ -34,6 +36,18 @@ func (s *Subject) Requirements() Requirements { return s.require }
 
 // MaxAge is the age at which a certificate is no longer accepted; 0 = any age is accepted.
 func (r Requirements) MaxAge() time.Duration { return time.Duration(r.MaxAgeMs) * time.Millisecond }
+
+// List returns the requirements that are set.
+func (r Requirements) List() []protocol.Requirement {
+	list := []protocol.Requirement{}
+	if r.HybridKex {
+		list = append(list, protocol.Requirement{Name: "kex", Value: "hybrid", Line: r.KexLine})
+	}
+	if r.MaxAgeMs != 0 {
+		list = append(list, protocol.Requirement{Name: "max_age", Value: r.MaxAge().String(), Line: r.MaxAgeLine})
+	}
+	return list
+}
 
 // Check returns an error if a connection does not fulfil the requirements.
 func (r Requirements) Check(c Connection) error {

@@ -2,11 +2,11 @@ package position
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,7 +26,7 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 		return protocol.StartTail, n, nil
 	}
 	if back, ok := strings.CutPrefix(s, "-"); ok {
-		d, err := ParseAge(back)
+		d, err := units.ParseDuration(back)
 		return protocol.StartAgo, d.Milliseconds(), err
 	}
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
@@ -37,20 +37,4 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 		return 0, 0, errors.New("use latest, earliest, an offset, -1h, tail:N or a time like 2026-11-24T10:00:00Z")
 	}
 	return protocol.StartTime, at.UnixMilli(), nil
-}
-
-// ParseAge reads a duration like 90m, 168h, or a number of days like 7d.
-func ParseAge(s string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 32)
-		if err != nil || n > 36_500 {
-			return 0, fmt.Errorf("%q is not a number of days", s)
-		}
-		return time.Duration(n) * 24 * time.Hour, nil
-	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%q is not a duration; write 90m, 168h or 7d", s)
-	}
-	return d, nil
 }

@@ -129,3 +129,11 @@ func textOrBase64(b []byte) (Text, []byte) {
 	}
 	return Text{}, bytes.Clone(b)
 }
+
+// Reply is the answer of a responder.
+type Reply struct {
+	Fields
+	Responder string `json:"responder"`
+	SPKI      string `json:"responder_spki"`
+	Policy    uint64 `json:"policy_version"`
+}

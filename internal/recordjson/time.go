@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
@@ -35,7 +36,7 @@ func ParseEventTime(text string) (time.Time, error) {
 
 // ParseTTL reads a time to live. 0 means none.
 func ParseTTL(text string) (time.Duration, error) {
-	ttl, err := time.ParseDuration(text)
+	ttl, err := units.ParseDuration(text)
 	if err != nil || ttl != 0 && ttl < time.Millisecond {
 		return 0, fmt.Errorf("time to live %.64q: give a duration such as 30s, at least 1ms", text)
 	}

@@ -1,7 +1,7 @@
 package state
 
 import (
-	"math"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
@@ -54,10 +54,10 @@ func withAdvance(old []Advance, a Advance) []Advance {
 // Advances lists the steps of log time, the oldest first.
 func (v *View) Advances() []Advance { return v.advances }
 
-// ExpiryMs returns the append time before which records are older than ageMs at the log time nowMs. It leaves out the
+// ExpiryMs returns the append time before which records are older than age at the log time nowMs. It leaves out the
 // time that AdvanceTime skipped, so a wrong clock at a start does not make records old.
-func (v *View) ExpiryMs(nowMs int64, ageMs uint64) int64 {
-	cutoff := nowMs - int64(min(ageMs, math.MaxInt64/2))
+func (v *View) ExpiryMs(nowMs int64, age time.Duration) int64 {
+	cutoff := nowMs - age.Milliseconds()
 	for i := len(v.advances) - 1; i >= 0 && v.advances[i].AtMs > cutoff; i-- {
 		cutoff -= v.advances[i].ByMs
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -50,7 +51,7 @@ func (g *Group) item(f *codec.Fields) {
 	codec.Str(f, &g.DeadLetterBy, principalBytesMax)
 	f.Bool(&g.Paused)
 	codec.Uint(f, &g.Resets)
-	g.Spec.StoredFields(f)
+	setting.Group.Fields(f, &g.Spec, nil)
 }
 
 func (c *Cursor) item(key *cursorKey) itemFields {

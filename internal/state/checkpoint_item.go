@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -88,7 +89,7 @@ func (t *Topic) item(f *codec.Fields) {
 	codec.Uint(f, &t.Incarnation)
 	codec.UintMax(f, &t.CreatedMs, timeMsMax)
 	codec.Str(f, &t.CreatedBy, principalBytesMax)
-	t.Spec.fields(f)
+	setting.Topic.Fields(f, &t.Spec, nil)
 	codec.List(f, &t.Partitions, topicPartitionsMax, codec.Uint[topic.PartitionID])
 }
 

@@ -139,7 +139,7 @@ func goldenGroups(t *testing.T) [][]byte {
 			&state.CreateGroup{Name: "audit", Spec: all,
 				Starts: []state.Position{{Partition: 1, Offset: 2}, {Partition: 2, Offset: 350}},
 				By:     "spiffe://x/client/a"}),
-		state.Encode(&state.AlterGroup{Name: "audit", Mask: state.AlterPaused, Paused: true, Spec: all}),
+		state.Encode(&state.PauseGroup{Name: "audit", Paused: true}),
 		state.Encode(&settle),
 	}
 }

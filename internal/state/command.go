@@ -17,6 +17,7 @@ import (
 //	+---------+------+--------------------------------+
 //
 // A kind never changes its fields, nor the values that they may have: both decide results. A change needs a new kind.
+// Only the settings of topics and groups can be added to: each has a number, and the cluster version that added it.
 // A command carries the version of format.Command that added its kind.
 const commandVersion = 1
 
@@ -64,6 +65,7 @@ const (
 	kindDeleteKafkaGroup  kind = 56
 	kindProduce           kind = 52
 	kindCreateTopics      kind = 57
+	kindPauseGroup        kind = 58
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -105,6 +107,7 @@ var handlers = [...]handler{
 	kindRecover:           handle("recover the cluster", (*Machine).onRecover),
 	kindCreateGroup:       handle("create a group", (*Machine).onCreateGroup),
 	kindAlterGroup:        handle("alter a group", (*Machine).onAlterGroup),
+	kindPauseGroup:        handle("pause or resume a group", (*Machine).onPauseGroup),
 	kindResetGroup:        handle("reset a group", (*Machine).onResetGroup),
 	kindDeleteGroup:       handle("delete a group", (*Machine).onDeleteGroup),
 	kindSettle:            handle("settle deliveries", (*Machine).onSettle),

@@ -65,7 +65,7 @@ func (r *randomLog) entry(v *state.View) []byte {
 func (r *randomLog) command() []byte {
 	name := topic.Name(fmt.Sprintf("t%d", r.IntN(25)))
 	by := fmt.Sprintf("spiffe://x/client/%d", r.IntN(5))
-	spec := state.Spec{Partitions: uint32(r.IntN(6)), MaxAgeMs: r.Uint64N(3)}
+	spec := state.Spec{Partitions: uint32(r.IntN(6)), MaxAge: codec.DurationOf(r.Uint64N(3))}
 	if !r.old && r.IntN(12) == 0 {
 		return r.ticket()
 	}
@@ -102,7 +102,7 @@ func (r *randomLog) command() []byte {
 		return state.Encode(
 			&state.CreateTopic{Name: name, Spec: spec, IfNotExists: r.IntN(2) == 0, By: by})
 	case 3:
-		return state.Encode(&state.AlterTopic{Name: name, Mask: uint8(r.IntN(16)), Spec: spec, By: by})
+		return state.Encode(&state.AlterTopic{Name: name, Reset: []string{"max_age"}[:r.IntN(2)], Spec: spec, By: by})
 	case 4:
 		if r.IntN(3) == 0 {
 			return state.Encode(&state.DeleteTopic{Name: name, By: by})
@@ -133,11 +133,11 @@ func (r *randomLog) group() []byte {
 	switch n := r.IntN(40); {
 	case !ok || n == 0:
 		return state.Encode(&state.CreateGroup{Name: name, Spec: spec, Starts: starts, By: "x"})
+	case n == 1 && r.IntN(4) == 0:
+		return state.Encode(&state.PauseGroup{Name: name, Paused: r.IntN(2) == 0})
 	case n == 1:
-		return state.Encode(
-			&state.AlterGroup{Name: name, Mask: uint8(r.IntN(64)),
-				Spec:   state.GroupSpec{AckWait: codec.DurationOf(r.Uint64N(3))},
-				Paused: r.IntN(2) == 0})
+		return state.Encode(&state.AlterGroup{Name: name, Reset: []string{"max_deliver", "dead_letter"}[:r.IntN(3)],
+			Spec: state.GroupSpec{AckWait: codec.DurationOf(r.Uint64N(3)), Topics: spec.Topics[:r.IntN(2)]}})
 	case n == 2:
 		return state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: g.Resets, Starts: starts})
 	case n == 3 && r.IntN(3) == 0:
@@ -445,7 +445,7 @@ func TestDigestSeesEverything(t *testing.T) {
 		add("group with a filter on "+value, base[1],
 			state.Encode(&state.CreateGroup{Name: "g", Spec: spec}))
 	}
-	add("paused group", base[1], base[14], base[15])
+	add("paused group", base[1], base[14], base[len(base)-1])
 	add("group that was reset", base[1], base[14], base[16])
 	for i, s := range []state.Settlement{
 		{Op: state.SettleAck, Offset: 0}, {Op: state.SettleAck, Offset: 1}, {Op: state.SettleRetry, Attempt: 1},

@@ -24,7 +24,7 @@ import (
 func every() [][]byte {
 	records, _ := blob(2, "body")
 	one, _ := blob(1, "body")
-	spec := state.Spec{Partitions: 2, MaxAgeMs: 1 << 40, MaxBytes: 1 << 33, MaxRecords: 70_000}
+	spec := state.Spec{Partitions: 2, MaxAge: 1 << 40 * time.Millisecond, MaxBytes: 1 << 33, MaxRecords: 70_000}
 	return [][]byte{
 		state.Encode(&state.Init{ClusterID: "cluster-1"}),
 		state.Encode(
@@ -35,8 +35,9 @@ func every() [][]byte {
 				Epoch: 3, Sequence: 0, Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000},
 				Records: records}}}),
 		state.Encode(
-			&state.AlterTopic{Name: "orders.eu", Incarnation: 1, Mask: 15, Spec: state.Spec{Partitions: 3, MaxAgeMs: 5},
-				By: "spiffe://x/client/a", PartitionsMax: 9}),
+			&state.AlterTopic{Name: "orders.eu", Incarnation: 1, Reset: []string{"max_bytes", "max_records"},
+				Spec: state.Spec{Partitions: 3, MaxAge: 5 * time.Millisecond},
+				By:   "spiffe://x/client/a", PartitionsMax: 9}),
 		state.Encode(&state.SetPolicy{Expect: 0, Reset: true, Document: []byte("roles: {}"), By: "tool"}),
 		state.Encode(
 			&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial, Value: "0a", Issuer: "CN=x",
@@ -59,7 +60,7 @@ func every() [][]byte {
 			&state.CreateGroup{Name: "billing", Spec: fullSpec(),
 				Starts: []state.Position{{Partition: 1, Offset: 70_000}}, By: "spiffe://x/client/a", GroupsMax: 300}),
 		state.Encode(
-			&state.AlterGroup{Name: "billing", Mask: 63, Spec: fullSpec(), Paused: true, By: "spiffe://x/client/a"}),
+			&state.AlterGroup{Name: "billing", Spec: fullSpec(), By: "spiffe://x/client/a"}),
 		state.Encode(
 			&state.ResetGroup{Name: "billing", ID: 1, Resets: 0, Starts: []state.Position{{Partition: 1, Offset: 0}},
 				By: "spiffe://x/client/a"}),
@@ -112,6 +113,7 @@ func every() [][]byte {
 		state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_001}),
 		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Spec: spec,
 			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
+		state.Encode(&state.PauseGroup{Name: "billing", Paused: true}),
 	}
 }
 

@@ -1,12 +1,10 @@
 package state
 
 import (
-	"fmt"
 	"math"
-	"slices"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -14,48 +12,11 @@ import (
 // GroupID identifies one creation of a group; ids are never reused.
 type GroupID uint64
 
-// GroupSpec holds the settings of a group. In the state, the ack wait is set and the filters are sorted by name.
+// GroupSpec holds the settings of a group. In the state, their defaults are filled in and the filters are sorted.
 type GroupSpec = protocol.GroupSpec
 
-// DelayMsMax is the longest delay of a delivery, and the longest time to acknowledge one: a year.
+// DelayMsMax is the longest delay of a delivery: a year.
 const DelayMsMax = 365 * 24 * 3_600_000
-
-// GroupProblem returns what is wrong with the settings, or "".
-func GroupProblem(s *GroupSpec) string {
-	tooLong := func(d time.Duration) bool { return d.Milliseconds() > DelayMsMax }
-	switch {
-	case len(s.Topics) == 0:
-		return "a group needs a topic"
-	case s.AckWait == 0 || tooLong(s.AckWait):
-		return "the ack wait must be from 1 ms to a year"
-	}
-	for i, p := range s.Topics {
-		if slices.Contains(s.Topics[:i], p) {
-			return fmt.Sprintf("topic %s is listed twice", p)
-		}
-	}
-	if slices.ContainsFunc(s.Backoff, tooLong) {
-		return "a delay is longer than a year"
-	}
-	for i, f := range s.Filters {
-		if f.Nil && len(f.Value) > 0 {
-			return fmt.Sprintf("header %q cannot be nil and have a value", f.Name)
-		}
-		if i > 0 && protocol.CompareFilters(f, s.Filters[i-1]) <= 0 {
-			return fmt.Sprintf("header %q is listed twice, or the headers are not sorted", f.Name)
-		}
-	}
-	if s.DeadLetter == "" {
-		return ""
-	}
-	if _, err := topic.ParseName(s.DeadLetter); err != nil {
-		return err.Error()
-	}
-	if s.Matches(s.DeadLetterTopic()) {
-		return fmt.Sprintf("the group would consume its own dead letters in %s", s.DeadLetter)
-	}
-	return ""
-}
 
 // Group is one consumer group. It never changes: altering a group makes a new value.
 type Group struct {
@@ -106,31 +67,36 @@ type CreateGroup struct {
 
 func (c *CreateGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
-	c.Spec.StoredFields(f)
+	setting.Group.Fields(f, &c.Spec, nil)
 	codec.UintMax(f, &c.Start, uint64(StartAtEarliest))
 	codec.Packed(f, &c.Starts, PositionsMax, (*Position).fields)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.GroupsMax)
 }
 
-// AlterPaused is the bit of AlterGroup.Mask for Paused. The others are those of protocol.GroupAlter.
-const AlterPaused uint8 = 1 << 5
-
-// AlterGroup changes the settings in Mask. Topics, order and filters cannot change.
+// AlterGroup changes settings as protocol.GroupAlter does.
 type AlterGroup struct {
-	Name   topic.Name
-	Mask   uint8
-	Spec   GroupSpec
-	Paused bool
-	By     string
+	Name  topic.Name
+	Spec  GroupSpec
+	Reset []string
+	By    string
 }
 
 func (c *AlterGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
-	codec.UintMax(f, &c.Mask, uint64(protocol.AlterGroupAll|AlterPaused))
-	c.Spec.StoredFields(f)
-	f.Bool(&c.Paused)
+	setting.Group.Fields(f, &c.Spec, &c.Reset)
 	codec.Str(f, &c.By, principalBytesMax)
+}
+
+// PauseGroup stops the deliveries of a group, or resumes them.
+type PauseGroup struct {
+	Name   topic.Name
+	Paused bool
+}
+
+func (c *PauseGroup) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	f.Bool(&c.Paused)
 }
 
 // ResetGroup moves a group to other positions, backward or forward, and forgets what it knew about those partitions.

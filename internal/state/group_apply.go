@@ -6,7 +6,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -76,11 +76,11 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
-	if problem := GroupProblem(&c.Spec); problem != "" {
-		return Result{Status: StatusInvalid, Text: problem}
+	if err := setting.Group.Complete(&c.Spec, m.next.clusterVersion); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	if g, ok := m.next.Group(c.Name); ok {
-		if g.Spec.Same(&c.Spec) {
+		if setting.Group.Same(&g.Spec, &c.Spec) {
 			return Result{Status: StatusOK}
 		}
 		return Result{Status: StatusExists,
@@ -102,7 +102,7 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 		Spec: c.Spec}
 	m.next.nextGroup++
 	m.usage.addGroup(g)
-	m.place(g, starts)
+	m.place(g, starts, true)
 	m.setGroup(g, e)
 	return Result{Status: StatusOK, Created: true}
 }
@@ -133,22 +133,68 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 	if !ok {
 		return r
 	}
+	spec, err := setting.Group.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
+	if err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
 	g := *old
-	g.Spec.Merge(&c.Spec, c.Mask)
-	if c.Mask&AlterPaused != 0 {
-		g.Paused = c.Paused
+	g.Spec = spec
+	starts := m.addedStarts(old, &g)
+	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, starts)); !ok {
+		return r
 	}
-	if problem := GroupProblem(&g.Spec); problem != "" {
-		return Result{Status: StatusInvalid, Text: problem}
-	}
-	if c.Mask&protocol.AlterDeadLetter != 0 {
+	if c.Spec.DeadLetter != "" {
 		g.DeadLetterBy = c.By
 	}
-	if g.Spec.DeadLetterTopic() != old.Spec.DeadLetterTopic() {
+	if g.Spec.DeadLetter != old.Spec.DeadLetter {
 		m.flushCursors()
 		m.forgetDeadLetters(old)
+		m.forgetDeadLetters(&g) // the group may have consumed that topic
 	}
-	if g.Paused != old.Paused || g.DeadLetterBy != old.DeadLetterBy || !g.Spec.Same(&old.Spec) {
+	if !slices.Equal(g.Spec.Topics, old.Spec.Topics) {
+		m.changeTopics(old, &g, starts)
+	}
+	if g.DeadLetterBy != old.DeadLetterBy || !setting.Group.Same(&g.Spec, &old.Spec) {
+		m.setGroup(&g, e)
+	}
+	return r
+}
+
+// addedStarts returns the first readable offsets of the partitions that g consumes and old never did.
+func (m *Machine) addedStarts(old, g *Group) (list []Position) {
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		if old.Spec.Matches(t.Name) {
+			return true
+		}
+		for _, id := range t.Partitions {
+			part := m.parts[id]
+			if _, known := m.peek(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
+				list = append(list, Position{id, part.low})
+			}
+		}
+		return true
+	})
+	return list
+}
+
+// changeTopics gives a group its new topics. It keeps its cursors in those that it leaves, so that it continues there
+// if it gets them back.
+func (m *Machine) changeTopics(old, g *Group, starts []Position) {
+	m.next.TopicsOf(&old.Spec, func(t *Topic) bool {
+		if !g.Spec.Matches(t.Name) {
+			m.dropDetachedLeases(g, t)
+		}
+		return true
+	})
+	m.place(g, starts, true)
+	m.next.generation++
+}
+
+func (m *Machine) onPauseGroup(c *PauseGroup, e *Effects) Result {
+	old, r, ok := m.group(c.Name)
+	if ok && old.Paused != c.Paused {
+		g := *old
+		g.Paused = c.Paused
 		m.setGroup(&g, e)
 	}
 	return r
@@ -175,8 +221,11 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	}
 	g := *old
 	g.Resets++
-	m.dropDetachedLeases(&g)
-	m.place(&g, c.Starts)
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		m.dropDetachedLeases(&g, t)
+		return true
+	})
+	m.place(&g, c.Starts, false)
 	m.setGroup(&g, e)
 	r.Resets = g.Resets
 	return r
@@ -188,11 +237,10 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 		return r
 	}
 	m.flushCursors()
-	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+	m.next.Topics("", func(t *Topic) bool { // it may have consumed any of them
 		m.forget(g, t)
 		return true
 	})
-	m.forgetDeadLetters(g)
 	m.next.groups.delete(g.Name)
 	m.usage.dropGroup(g)
 	e.Change |= ChangedGroups
@@ -234,15 +282,15 @@ func (m *Machine) setGroup(g *Group, e *Effects) {
 }
 
 // place sets the positions of a group, limited to the range of each partition. It keeps the counters, and those dead
-// records that the group does not get again from there.
-func (m *Machine) place(g *Group, starts []Position) {
+// records that the group does not get again from there. fresh says that the partitions are new to the group.
+func (m *Machine) place(g *Group, starts []Position, fresh bool) {
 	for _, s := range starts {
 		part := m.parts[s.Partition]
 		if part == nil || !g.Spec.Matches(part.name) {
 			continue
 		}
 		c := m.cursor(g, part)
-		if g.Resets == 0 { // a new group: records that retention deleted earlier do not count as lost
+		if fresh { // records that retention deleted before the group got the topic do not count as lost
 			c.Lost = 0
 		}
 		floor := min(max(s.Offset, part.low), part.next)

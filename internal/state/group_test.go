@@ -60,16 +60,12 @@ func (s *scenarioRun) group(name string, a args) []byte {
 		return state.Encode(
 			&state.CreateGroup{Name: topic.Name(a.pos[0]), Spec: spec, Starts: s.positions(a), By: "test"})
 	case "altergroup":
-		mask := state.AlterPaused
-		if _, ok := a.vals["max"]; ok {
-			mask |= protocol.AlterMaxDeliver
+		if paused, ok := a.vals["paused"]; ok {
+			return state.Encode(&state.PauseGroup{Name: topic.Name(a.pos[0]), Paused: paused == "yes"})
 		}
-		if _, ok := a.vals["dead"]; ok {
-			mask |= protocol.AlterDeadLetter
-		}
-		return state.Encode(
-			&state.AlterGroup{Name: topic.Name(a.pos[0]), Mask: mask, Spec: spec, Paused: a.text("paused", "") == "yes",
-				By: "test"})
+		spec.AckWait = codec.DurationOf(a.num("wait", 0))
+		return state.Encode(&state.AlterGroup{Name: topic.Name(a.pos[0]), Spec: spec, By: "test",
+			Reset: given(a, map[string]string{"max": "max_deliver", "dead": "dead_letter"})})
 	case "reset":
 		return state.Encode(
 			&state.ResetGroup{Name: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),

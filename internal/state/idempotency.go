@@ -46,7 +46,7 @@ func (ks *idempotencyKeys) add(k *idempotencyKey) {
 
 // expire forgets the keys that are older than IdempotencyTTL.
 func (ks *idempotencyKeys) expire(v *View) {
-	lastMs := v.ExpiryMs(v.timeMs, uint64(IdempotencyTTL.Milliseconds())+1)
+	lastMs := v.ExpiryMs(v.timeMs, IdempotencyTTL+time.Millisecond)
 	for len(ks.byAge) > 0 && ks.byAge[0].timeMs <= lastMs {
 		k := ks.byAge[0]
 		delete(ks.byID, k.id)

@@ -170,10 +170,10 @@ func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, 
 		return nil, false
 	}
 	for o := range g.Offsets() {
-		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(o.TTLMs, uint64(KafkaOffsetTTL.Milliseconds()))) {
+		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(codec.DurationOf(o.TTLMs), KafkaOffsetTTL)) {
 			offsets = append(offsets, o)
 		}
 	}
-	unused := g.ChangedMs < v.ExpiryMs(nowMs, uint64(KafkaEmptyGroupTTL.Milliseconds()))
+	unused := g.ChangedMs < v.ExpiryMs(nowMs, KafkaEmptyGroupTTL)
 	return offsets, unused && len(offsets) == g.offsets.len
 }

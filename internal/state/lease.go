@@ -93,16 +93,13 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	return Result{}, true
 }
 
-// dropDetachedLeases ends all leases of a group that is reset, because nobody can settle them any more.
-func (m *Machine) dropDetachedLeases(g *Group) {
-	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
-		for _, id := range t.Partitions {
-			if cur, _ := m.peek(g, m.parts[id]); cur.holders.len() > 0 {
-				m.cursor(g, m.parts[id]).holders = nil
-			}
+// dropDetachedLeases ends the leases of a group in a topic, because nobody can settle them any more.
+func (m *Machine) dropDetachedLeases(g *Group, t *Topic) {
+	for _, id := range t.Partitions {
+		if cur, _ := m.peek(g, m.parts[id]); cur.holders.len() > 0 {
+			m.cursor(g, m.parts[id]).holders = nil
 		}
-		return true
-	})
+	}
 }
 
 // DetachedLeases yields the records whose current delivery is leased to an identity, in order.

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
@@ -79,7 +78,7 @@ func growAll(t *testing.T, m *state.Machine, n int) {
 		at++
 		e.Reset()
 		cmd := state.Encode(
-			&state.AlterTopic{Name: manyName(i), Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: 2},
+			&state.AlterTopic{Name: manyName(i), Spec: state.Spec{Partitions: 2},
 				By: "spiffe://example.org/client/maker"})
 		if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
 			t.Fatal(err, e.Results)

@@ -8,7 +8,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/lane"
@@ -273,7 +272,7 @@ func (r *modelRun) growTopic(rt *rapid.T) {
 	r.tick(rt)
 	parts := uint32(len(t.parts)) + rapid.Uint32Range(0, 2).Draw(rt, "more")
 	res := r.apply(state.Encode(
-		&state.AlterTopic{Name: n, Mask: protocol.AlterPartitions, Spec: state.Spec{Partitions: parts}}))[0]
+		&state.AlterTopic{Name: n, Spec: state.Spec{Partitions: parts}}))[0]
 	if res.Status != state.StatusOK {
 		rt.Fatalf("grow %s: %+v", n, res)
 	}

@@ -2,6 +2,8 @@ package state
 
 import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -64,8 +66,9 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 	if _, err := topic.ParseName(string(g.Name)); err != nil {
 		return checkpointError("%w", err)
 	}
-	if problem := GroupProblem(&g.Spec); problem != "" {
-		return checkpointError("group %q: %s", g.Name, problem)
+	if complete := g.Spec; setting.Group.Complete(&complete, format.First) != nil ||
+		!setting.Group.Same(&complete, &g.Spec) {
+		return checkpointError("group %q: its settings are invalid or incomplete", g.Name)
 	}
 	at := r.groups
 	if !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil || at.cursor != nil ||
@@ -83,8 +86,7 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 	}
 	at, part := r.groups, r.m.parts[key.partition]
 	g := at.ids[key.group]
-	if part == nil || g == nil || !g.Spec.Matches(part.name) && part.name != g.Spec.DeadLetterTopic() ||
-		cur.AckFloor > part.next || !r.m.next.cursors.append(key.inTree(), cur) {
+	if part == nil || g == nil || cur.AckFloor > part.next || !r.m.next.cursors.append(key.inTree(), cur) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}

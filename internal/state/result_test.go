@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -26,7 +27,7 @@ func anyTopic(t *rapid.T) *state.Topic {
 		CreatedMs:   rapid.Int64Range(0, 253_402_300_799_999).Draw(t, "created"),
 		CreatedBy:   rapid.StringN(-1, -1, 2048).Draw(t, "by"),
 		Spec: state.Spec{Partitions: rapid.Uint32Range(0, max32).Draw(t, "partitions"),
-			MaxAgeMs: rapid.Uint64Range(0, max64).Draw(t, "age"),
+			MaxAge:   codec.DurationOf(rapid.Uint64Range(0, max64).Draw(t, "age")),
 			MaxBytes: rapid.Uint64().Draw(t, "bytes"), MaxRecords: rapid.Uint64().Draw(t, "records")},
 		Partitions: rapid.SliceOfN(rapid.Map(rapid.Uint64(),
 			func(v uint64) topic.PartitionID { return topic.PartitionID(v) }), 1, 50).Draw(t, "ids"),
@@ -84,7 +85,7 @@ func TestResult(t *testing.T) {
 func TestResultBounds(t *testing.T) {
 	large := state.Topic{Name: topic.Name(strings.Repeat("n", topic.MaxBytes)), Incarnation: 1<<64 - 1,
 		CreatedMs: 253_402_300_799_999, CreatedBy: strings.Repeat("p", 2048),
-		Spec: state.Spec{Partitions: 4096, MaxAgeMs: 1<<64 - 1, MaxBytes: 1<<64 - 1, MaxRecords: 1<<64 - 1}}
+		Spec: state.Spec{Partitions: 4096, MaxAge: 1<<63 - 1, MaxBytes: 1<<64 - 1, MaxRecords: 1<<64 - 1}}
 	for range 4096 {
 		large.Partitions = append(large.Partitions, 1<<64-1)
 	}

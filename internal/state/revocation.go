@@ -98,3 +98,17 @@ func (r *Revocation) key() string { return string([]byte{byte(r.Kind)}) + r.Issu
 
 // isHex reports whether s is a non-empty run of lower-case hexadecimal digits.
 func isHex(s string) bool { return s != "" && strings.Trim(s, "0123456789abcdef") == "" }
+
+// Entry returns the entry as clients see it.
+func (r *Revocation) Entry() protocol.Revocation {
+	e := protocol.Revocation{Issuer: r.Issuer, Reason: r.Reason, By: r.By, At: codec.TimeOf(r.AtMs)}
+	switch r.Kind {
+	case RevokeSPKI:
+		e.SPKI = r.Value
+	case RevokeSerial:
+		e.Serial = r.Value
+	default:
+		e.Identity = r.Value
+	}
+	return e
+}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -157,7 +157,7 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		return s.group(name, a)
 	}
 	spec := state.Spec{
-		Partitions: uint32(a.num("partitions", 0)), MaxAgeMs: a.num("max_age", 0),
+		Partitions: uint32(a.num("partitions", 0)), MaxAge: codec.DurationOf(a.num("max_age", 0)),
 		MaxBytes: a.num("max_bytes", 0), MaxRecords: a.num("max_records", 0),
 	}
 	inc := topic.Incarnation(a.num("inc", 0))
@@ -184,8 +184,11 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		return state.Encode(&c)
 	case "alter":
 		return state.Encode(
-			&state.AlterTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, Mask: mask(a), Spec: spec, By: "test",
-				PartitionsMax: a.num("partitions_max", 0)})
+			&state.AlterTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, Reset: given(a, topicSettings), Spec: spec,
+				By: "test", PartitionsMax: a.num("partitions_max", 0)})
+	case "trim":
+		return state.Encode(
+			&state.Trim{Offsets: []state.LowOffset{{Partition: s.parts[a.pos[0]], Low: topic.Offset(a.num("low", 0))}}})
 	case "delete":
 		return state.Encode(&state.DeleteTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, By: "test"})
 	case "policy":
@@ -240,16 +243,17 @@ func ticketCommand(t testing.TB, words []string) []byte {
 	return state.Encode(&c)
 }
 
-func mask(a args) (m uint8) {
-	for key, bit := range map[string]uint8{
-		"partitions": protocol.AlterPartitions, "max_age": protocol.AlterMaxAge,
-		"max_bytes": protocol.AlterMaxBytes, "max_records": protocol.AlterMaxRecords,
-	} {
+var topicSettings = map[string]string{"partitions": "partitions", "max_age": "max_age", "max_bytes": "max_bytes",
+	"max_records": "max_records"}
+
+// given returns the names of the settings that a line has. settings has them by their keys.
+func given(a args, settings map[string]string) (names []string) {
+	for key, name := range settings {
 		if _, ok := a.vals[key]; ok {
-			m |= bit
+			names = append(names, name)
 		}
 	}
-	return m
+	return names
 }
 
 // publish sends one batch, or with times several as one entry each.
@@ -298,8 +302,8 @@ func (s *scenarioRun) describe(r state.Result) string {
 		w = append(w, fmt.Sprintf("resets=%d", r.Resets))
 	}
 	if t := r.Topic; t != nil {
-		w = append(w, fmt.Sprintf("partitions=%v age=%d bytes=%d records=%d", t.Partitions, t.Spec.MaxAgeMs,
-			t.Spec.MaxBytes, t.Spec.MaxRecords))
+		w = append(w, fmt.Sprintf("partitions=%v age=%d bytes=%d records=%d", t.Partitions,
+			t.Spec.MaxAge.Milliseconds(), t.Spec.MaxBytes, t.Spec.MaxRecords))
 		for i, id := range t.Partitions {
 			s.parts[fmt.Sprintf("%s/%d", t.Name, i)] = id
 		}
@@ -366,7 +370,7 @@ func (s *scenarioRun) look(what string, a args) string {
 	case "cluster":
 		return v.ClusterID()
 	case "cut":
-		at := time.Duration(v.ExpiryMs(v.TimeMs(), a.num("age", 0))) * time.Millisecond
+		at := time.Duration(v.ExpiryMs(v.TimeMs(), codec.DurationOf(a.num("age", 0)))) * time.Millisecond
 		return fmt.Sprintf("%v at %v, %d moves", at, time.Duration(v.TimeMs())*time.Millisecond, len(v.Advances()))
 	case "drops":
 		return fmt.Sprint(s.drops)

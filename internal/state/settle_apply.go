@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -46,7 +47,7 @@ func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
 	part, end := m.parts[s.Partition], s.Offset+topic.Offset(s.Count)
 	switch {
 	case part == nil:
-	case !g.Spec.Matches(part.name):
+	case strings.HasPrefix(string(part.name), "$"): // the broker's own
 		return Result{Status: StatusInvalid,
 			Text: fmt.Sprintf("group %s does not consume topic %s", g.Name, part.name)}, false
 	case s.Offset >= part.next || end > part.next:
@@ -86,7 +87,7 @@ func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, 
 // settleOne applies a settlement that makes sense, if there is room for it.
 func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
 	part := m.parts[s.Partition]
-	if part == nil {
+	if part == nil || !g.Spec.Matches(part.name) { // the topic was deleted, or taken from the group, meanwhile
 		return Result{}, true
 	}
 	if r, ok := m.settleRoom(g, part, s); !ok {

@@ -2,32 +2,13 @@ package state
 
 import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Spec holds the settings of a topic. When a topic is created, 0 partitions mean 1.
-type Spec protocol.TopicSpec
-
-func (s *Spec) fields(f *codec.Fields) {
-	codec.Uint(f, &s.Partitions)
-	codec.Uint(f, &s.MaxAgeMs)
-	codec.Uint(f, &s.MaxBytes)
-	codec.Uint(f, &s.MaxRecords)
-	f.Bool(&s.Compact)
-	codec.Uint(f, &s.MinAgeMs)
-	codec.Uint(f, &s.TombstoneAgeMs)
-}
-
-const tombstoneAgeMsDefault = 24 * 60 * 60 * 1000
-
-// complete sets the default age of tombstones, and reports settings that contradict each other.
-func (s *Spec) complete() error {
-	if s.Compact && s.TombstoneAgeMs == 0 {
-		s.TombstoneAgeMs = tombstoneAgeMsDefault
-	}
-	return protocol.TopicSpec(*s).Check()
-}
+// Spec holds the settings of a topic. In the state, their defaults are filled in.
+type Spec = protocol.TopicSpec
 
 // Topic is one incarnation of a topic. It never changes: altering a topic makes a new value.
 type Topic struct {
@@ -52,7 +33,7 @@ type CreateTopic struct {
 
 func (c *CreateTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
-	c.Spec.fields(f)
+	setting.Topic.Fields(f, &c.Spec, nil)
 	f.Bool(&c.IfNotExists)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.TopicsMax)
@@ -73,19 +54,19 @@ func (c *CreateTopics) fields(f *codec.Fields) {
 	codec.List(f, &c.Names, protocol.FramePartitionsMax, func(f *codec.Fields, name *topic.Name) {
 		codec.Str(f, name, topic.MaxBytes)
 	})
-	c.Spec.fields(f)
+	setting.Topic.Fields(f, &c.Spec, nil)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.TopicsMax)
 	codec.Uint(f, &c.PartitionsMax)
 }
 
-// AlterTopic changes the settings in Mask. The number of partitions can only grow; records with the same key may then
-// go to another partition.
+// AlterTopic changes settings as protocol.TopicAlter does. The number of partitions can only grow; records with the
+// same key may then go to another partition.
 type AlterTopic struct {
 	Name          topic.Name
 	Incarnation   topic.Incarnation // 0 = any
-	Mask          uint8
 	Spec          Spec
+	Reset         []string
 	By            string
 	PartitionsMax uint64 // as in CreateTopic
 }
@@ -93,8 +74,7 @@ type AlterTopic struct {
 func (c *AlterTopic) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.Uint(f, &c.Incarnation)
-	codec.UintMax(f, &c.Mask, uint64(protocol.AlterTopicAll))
-	c.Spec.fields(f)
+	setting.Topic.Fields(f, &c.Spec, &c.Reset)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.PartitionsMax)
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -13,8 +13,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	spec := c.Spec
-	spec.Partitions = max(spec.Partitions, 1)
-	if err := spec.complete(); err != nil {
+	if err := setting.Topic.Complete(&spec, m.next.clusterVersion); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	if t, ok := m.next.Topic(c.Name); ok {
@@ -64,16 +63,17 @@ func existing(t *Topic, want Spec, ifNotExists bool) Result {
 	return r
 }
 
-// onAlterTopic applies the fields in the mask to a copy of the topic.
+// onAlterTopic applies the change to a copy of the topic.
 func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	old, r, ok := m.lookup(c.Name, c.Incarnation)
 	if !ok {
 		return r
 	}
 	t := *old
-	t.Spec = c.merge(old.Spec)
+	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
+	t.Spec = spec
 	have := uint32(len(old.Partitions))
-	if err := cmp.Or(t.Spec.complete(), t.checkPartitions()); err != nil {
+	if err := cmp.Or(err, t.checkPartitions()); err != nil {
 		r.Status, r.Text = StatusInvalid, err.Error()
 		return r
 	}
@@ -103,32 +103,6 @@ func (t *Topic) checkPartitions() error {
 			"copy it to a new topic", t.Name)
 	}
 	return nil
-}
-
-// merge returns old with the masked fields replaced.
-func (c *AlterTopic) merge(old Spec) Spec {
-	if c.Mask&protocol.AlterPartitions != 0 {
-		old.Partitions = c.Spec.Partitions
-	}
-	if c.Mask&protocol.AlterMaxAge != 0 {
-		old.MaxAgeMs = c.Spec.MaxAgeMs
-	}
-	if c.Mask&protocol.AlterMaxBytes != 0 {
-		old.MaxBytes = c.Spec.MaxBytes
-	}
-	if c.Mask&protocol.AlterMaxRecords != 0 {
-		old.MaxRecords = c.Spec.MaxRecords
-	}
-	if c.Mask&protocol.AlterCompact != 0 && old.Compact != c.Spec.Compact {
-		old.Compact, old.MinAgeMs, old.TombstoneAgeMs = c.Spec.Compact, 0, 0
-	}
-	if c.Mask&protocol.AlterMinAge != 0 {
-		old.MinAgeMs = c.Spec.MinAgeMs
-	}
-	if c.Mask&protocol.AlterTombstoneAge != 0 {
-		old.TombstoneAgeMs = c.Spec.TombstoneAgeMs
-	}
-	return old
 }
 
 func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
 // FinalizeUpgrade raises the cluster version. From the next command on, every replica writes its formats. The leader
@@ -45,5 +46,26 @@ func (v *View) ClusterVersion() format.ClusterVersion { return v.clusterVersion 
 // NeedsUpgrade reports whether a command is newer than the cluster version. It must not be proposed: a node may still
 // run the old program, or go back to it.
 func (v *View) NeedsUpgrade(cmd []byte) bool {
-	return len(cmd) > 0 && cmd[0] > format.Command.At(v.clusterVersion)
+	return len(cmd) > 0 && cmd[0] > format.Command.At(v.clusterVersion) ||
+		settingsSince(cmd) > max(v.clusterVersion, format.First)
 }
+
+// settingsSince returns the lowest cluster version that has all settings of a command, or 0 if it has none.
+func settingsSince(cmd []byte) format.ClusterVersion {
+	switch k := kind(CommandKind(cmd)); k {
+	case kindCreateTopic, kindCreateTopics, kindAlterTopic, kindCreateGroup, kindAlterGroup:
+		c := handlers[k].empty()
+		if decode(cmd[2:], k, c) == nil {
+			return c.(withSettings).since()
+		}
+	}
+	return 0
+}
+
+type withSettings interface{ since() format.ClusterVersion }
+
+func (c *CreateTopic) since() format.ClusterVersion  { return setting.Topic.Since(&c.Spec, nil) }
+func (c *CreateTopics) since() format.ClusterVersion { return setting.Topic.Since(&c.Spec, nil) }
+func (c *AlterTopic) since() format.ClusterVersion   { return setting.Topic.Since(&c.Spec, c.Reset) }
+func (c *CreateGroup) since() format.ClusterVersion  { return setting.Group.Since(&c.Spec, nil) }
+func (c *AlterGroup) since() format.ClusterVersion   { return setting.Group.Since(&c.Spec, c.Reset) }

@@ -20,7 +20,7 @@ var components = []component{
 	{"protocol/topic", 0},
 	{"internal/codec", 0},
 	{"protocol", 1},
-	{"protocol/batch", 1},
+	{"protocol/batch", 0.5},
 	{"identity", 1},
 	{"internal/lineage", 0},
 	{"internal/renew", 1.5},
@@ -31,8 +31,8 @@ var components = []component{
 	{"internal/snapshot", 1},
 	{"storage/plan", 1.5},
 	{"internal/position", 1.5},
-	{"internal/recordjson", 1.5},
-	{"internal/adminjson", 1.6},
+	{"internal/recordjson", 0.7},
+	{"internal/setting", 1.6},
 	{"internal/state", 2},
 	{"storage", 2},
 	{"internal/policy", 2},
@@ -145,6 +145,7 @@ var selectors = []struct {
 	{"http.Serve", []string{"broker/internal/web"}},
 	{"http.NewServeMux", []string{"broker/internal/web"}},
 	{"time.Sleep", nil},
+	{"time.ParseDuration", []string{"internal/units"}}, // so that 1d means the same everywhere
 }
 
 // frontEnds only translate messages. They ask a session.Access for everything else.

@@ -56,7 +56,8 @@ func (a *seenIdentities) has(e *protocol.Revocation) bool {
 	if a.hashes == nil {
 		return true
 	}
-	_, ok := a.hashes[hashOf(e.What, e.Value, e.Issuer)]
+	kind, value, _ := e.Target()
+	_, ok := a.hashes[hashOf(kind, value, e.Issuer)]
 	return ok
 }
 

@@ -198,10 +198,10 @@ func (l *leaderLink) take(number uint64) *remoteRegistration {
 }
 
 // leases asks the leader who holds records of a group. Without an answer nothing is known.
-func (l *leaderLink) leases(ctx context.Context, g *state.Group) protocol.GroupLeases {
+func (l *leaderLink) leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
 	answer, err := l.link.Call(ctx, &protocol.GroupGet{Name: string(g.Name)})
 	if m, ok := answer.(*protocol.ConsumerGroup); ok && err == nil {
-		return m.Leases
+		return m.Info.Members
 	}
-	return protocol.GroupLeases{}
+	return protocol.GroupMembers{}
 }

@@ -16,7 +16,7 @@ const (
 )
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.
-func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupLeases {
+func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
 	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
 	defer cancel()
 	if link, _ := c.awaitLeader(ctx); link != nil {
@@ -26,7 +26,7 @@ func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.Grou
 }
 
 // localLeases returns the leases that this node knows as the leader. On another node they are not Known.
-func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupLeases) {
+func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
 	if !c.options.Replica.IsLeader() {
 		return m
 	}
@@ -40,12 +40,12 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupLeases) {
 	defer l.mu.Unlock()
 	m.InFlight, m.Count = uint64(l.table.InFlight()), uint64(len(l.members))
 	for name, member := range l.members {
-		m.Members = append(m.Members, protocol.GroupMember{Identity: string(member.Principal), Node: member.node,
+		m.List = append(m.List, protocol.GroupMember{Identity: string(member.Principal), Node: member.node,
 			Held: uint64(l.table.Held(name))})
 	}
-	slices.SortFunc(m.Members, func(a, b protocol.GroupMember) int {
+	slices.SortFunc(m.List, func(a, b protocol.GroupMember) int {
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Node, b.Node))
 	})
-	m.Members = m.Members[:min(len(m.Members), membersShown)]
+	m.List = m.List[:min(len(m.List), membersShown)]
 	return m
 }

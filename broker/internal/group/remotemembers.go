@@ -101,7 +101,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	case *protocol.GroupGet:
 		answer := &protocol.ConsumerGroup{}
 		if group, ok := r.coordinators.options.Replica.View().Group(topic.Name(m.Name)); ok {
-			answer.Leases = r.coordinators.localLeases(group)
+			answer.Info.Members = r.coordinators.localLeases(group)
 		}
 		r.link.Reply(id, answer)
 	default:

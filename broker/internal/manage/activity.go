@@ -40,7 +40,7 @@ func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yiel
 			continue
 		}
 		row := GroupLag{GroupInfo: g.info(subject, view)}
-		if row.Kafka {
+		if row.Kafka() {
 			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
 		} else {
 			row.Lag, row.Complete = meter.Lag(g.native)

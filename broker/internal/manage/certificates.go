@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"net"
 	"regexp"
 	"strings"
@@ -11,15 +12,18 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // CreateToken registers an enrolment token. Any node can; only issuing nodes accept it later.
 func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *request.Error) {
-	id, fail := tokenIdentity(m, c.Node.Identity.TrustDomain())
+	spec := &m.Spec
+	spec.TTL, spec.Lifetime = cmp.Or(spec.TTL, 10*time.Minute), cmp.Or(spec.Lifetime, 30*24*time.Hour)
+	id, fail := tokenIdentity(spec, c.Node.Identity.TrustDomain())
 	if fail == nil {
-		fail = checkToken(m)
+		fail = checkToken(spec)
 	}
 	if fail != nil {
 		return nil, fail
@@ -29,17 +33,17 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 		return nil, request.Invalid("the certificate of this node has expired; connect to another node")
 	}
 	r, _, fail := c.Do(j, state.Encode(&state.CreateToken{Token: state.Token{
-		Hash: m.Hash, Principal: id, Hosts: m.Hosts, LifetimeMs: int64(m.LifetimeMs),
+		Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		Creator:   issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
-		ExpiresMs: c.Node.Replica.LogTimeMs() + int64(m.TTLMs)}}))
+		ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}}))
 	if fail != nil {
 		return nil, fail
 	}
-	return &protocol.TokenCreated{Identity: id, Root: root, ExpiresMs: r.TimeMs}, nil
+	return &protocol.TokenCreated{Identity: id, Root: root, Expires: codec.TimeOf(r.TimeMs)}, nil
 }
 
 // tokenIdentity returns the SPIFFE ID that a token is for. It must have the role that the request names.
-func tokenIdentity(m *protocol.TokenCreate, trustDomain string) (string, *request.Error) {
+func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *request.Error) {
 	uri := m.Identity
 	switch {
 	case strings.Contains(uri, ":"):
@@ -62,14 +66,11 @@ const lifetimeMin = 5 * time.Second
 
 var dnsName = regexp.MustCompile(`^([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`)
 
-func checkToken(m *protocol.TokenCreate) *request.Error {
-	within := func(ms uint64, least, most time.Duration) bool {
-		return ms >= uint64(least.Milliseconds()) && ms <= uint64(most.Milliseconds())
-	}
+func checkToken(m *protocol.TokenSpec) *request.Error {
 	switch {
-	case !within(m.TTLMs, time.Second, state.TokenTTLMax):
+	case m.TTL < time.Second || m.TTL > state.TokenTTLMax:
 		return request.Invalid("a token must be valid for 1s to %v", state.TokenTTLMax)
-	case !within(m.LifetimeMs, lifetimeMin, state.CertificateLifetimeMax):
+	case m.Lifetime < lifetimeMin || m.Lifetime > state.CertificateLifetimeMax:
 		return request.Invalid("a certificate must be valid for %v to %d days", lifetimeMin,
 			state.CertificateLifetimeMax/(24*time.Hour))
 	case m.Broker && len(m.Hosts) == 0:
@@ -96,7 +97,7 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 		for _, cert := range lineage {
 			bytes += 128 + len(cert.Principal) + len(cert.Issuer)
 			answer.Entries = append(answer.Entries, protocol.CertInfo{Identity: cert.Principal, Serial: cert.Serial,
-				Issuer: cert.Issuer, SPKI: cert.SPKI, ExpiresMs: cert.ExpiresMs, Revoked: view.Revoked(&cert)})
+				Issuer: cert.Issuer, SPKI: cert.SPKI, NotAfter: codec.TimeOf(cert.ExpiresMs), Revoked: view.Revoked(&cert)})
 		}
 	}
 	return answer, nil

@@ -7,7 +7,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -36,6 +35,6 @@ func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.
 			fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
 				"ask an admin to create it, or choose another topic", name))
 	}
-	_, _, fail := c.CreateTopic(j, name, state.Spec(spec), true)
+	_, _, fail := c.CreateTopic(j, name, spec, true)
 	return fail
 }

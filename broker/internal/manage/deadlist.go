@@ -1,12 +1,14 @@
 package manage
 
 import (
+	"encoding/hex"
 	"errors"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -114,9 +116,10 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 		} else if err != nil {
 			return p.refuse(id, at, p.node.ReadError(id, at, err))
 		}
-		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, ID: uint64(id), Offset: int64(at),
-			Attempts: parked.Count, TimeMs: parked.AtMs, Reason: parked.Reason,
-			PublishedMs: b.TimeMs, Publisher: b.Publisher, SPKI: slices.Clone(b.SPKI[:])}, raw)
+		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, Offset: int64(at),
+			Attempts: parked.Count, Died: codec.TimeOf(parked.AtMs), Reason: parked.Reason, Published: codec.TimeOf(b.TimeMs),
+			Publisher: b.Publisher, PublisherSPKI: hex.EncodeToString(b.SPKI[:]), Gone: b.TimeMs == 0,
+			Item: protocol.DeadItem{ID: uint64(id), Offset: int64(at)}}, raw)
 	}
 	return false, nil
 }
@@ -156,13 +159,14 @@ func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor
 func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 	o := b.Origin
 	r := &protocol.DeadRecord{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), Attempts: o.Count,
-		TimeMs: b.TimeMs, Reason: o.Reason, PublishedMs: o.TimeMs,
-		Publisher: o.Publisher, SPKI: slices.Clone(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
-		DeadLetterID: uint64(part.ID), DeadLetterOffset: int64(b.BaseOffset)}
+		Died: codec.TimeOf(b.TimeMs), Reason: o.Reason, Published: codec.TimeOf(o.TimeMs), Gone: true,
+		Publisher: o.Publisher, PublisherSPKI: hex.EncodeToString(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
+		Item: protocol.DeadItem{Offset: int64(o.Offset), DeadLetterID: uint64(part.ID),
+			DeadLetterOffset: int64(b.BaseOffset)}}
 	t, ok := p.view.Topic(topic.Name(o.Topic))
 	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
 		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isCompacted(&from, o.Offset) {
-			r.ID = uint64(from.ID)
+			r.Item.ID, r.Gone = uint64(from.ID), false
 		}
 	}
 	p.add(r, b.Records)
@@ -179,9 +183,9 @@ func (p *deadLetterPage) isCompacted(part *state.Partition, at topic.Offset) boo
 
 func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
 	if p.bodies {
-		r.Record = slices.Clone(raw)
+		r.Encoded = slices.Clone(raw)
 	}
-	p.bytes += len(r.Record) + len(r.Reason) + len(r.Publisher) + len(r.Topic) + len(r.DeadLetterTopic) + 150
+	p.bytes += len(r.Encoded) + len(r.Reason) + len(r.Publisher) + len(r.Topic) + len(r.DeadLetterTopic) + 320
 	p.answer.Records = append(p.answer.Records, *r)
 }
 

@@ -1,11 +1,15 @@
 package manage
 
 import (
+	"slices"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -16,23 +20,28 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	if fail != nil {
 		return nil, fail
 	}
-	if m.Mask == 0 || m.Mask&^protocol.AlterGroupAll != 0 {
-		return nil, request.Invalid("the mask of changes %#02x is empty or has unknown bits", m.Mask)
+	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
+	reset, err := setting.Group.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
+	if err != nil {
+		return nil, request.Invalid("%v", err)
 	}
-	spec, fail := normalized(c, m.Spec)
-	if fail != nil {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
 	g, ok := c.Node.Replica.View().Group(name)
 	if !ok {
 		return nil, group.NotNative(c.Node.Replica.View(), name)
 	}
-	if m.Mask&protocol.AlterDeadLetter != 0 && !g.Spec.Matches(spec.DeadLetterTopic()) { // else the state refuses it
-		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetterTopic()); fail != nil {
-			return nil, fail
-		}
+	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
+		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Mask: m.Mask, Spec: spec,
+	if _, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest); err != nil { // before a topic is created
+		return nil, request.Invalid("%v", err)
+	}
+	if fail := ensureDeadLetterTopic(c, j, m.Spec.DeadLetterTopic()); fail != nil {
+		return nil, fail
+	}
+	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset,
 		By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

@@ -71,8 +71,9 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 				return false
 			}
 			starts = append(starts, state.Position{Partition: id, Offset: to})
+			by := int64(to - from(part))
 			plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(t.Name), Partition: uint32(i),
-				From: int64(from(part)), To: int64(to), End: int64(part.Next)})
+				From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-by, 0), Skipped: max(by, 0)})
 		}
 		return true
 	})

@@ -2,13 +2,16 @@ package manage
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -21,21 +24,20 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	if fail != nil {
 		return nil, fail
 	}
-	spec, fail := normalized(c, m.Spec)
-	if fail != nil {
+	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
+	complete := m.Spec // the state machine fills in the defaults of the cluster version
+	if err := setting.Group.Complete(&complete, format.Latest); err != nil {
+		return nil, request.Invalid("%v", err)
+	}
+	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
-	if fail := requireTopics(c, name, &spec); fail != nil {
-		return nil, fail
-	}
-	cmd := state.CreateGroup{Name: name, Spec: spec, By: string(c.Peer.Principal)}
+	cmd := state.CreateGroup{Name: name, Spec: m.Spec, By: string(c.Peer.Principal)}
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
 	}
-	if state.GroupProblem(&spec) == "" { // otherwise the state machine rejects it
-		if fail := ensureDeadLetterTopic(c, j, spec.DeadLetterTopic()); fail != nil {
-			return nil, fail
-		}
+	if fail := ensureDeadLetterTopic(c, j, m.Spec.DeadLetterTopic()); fail != nil {
+		return nil, fail
 	}
 	r, index, fail := c.Do(j, state.Encode(&cmd))
 	if fail != nil {
@@ -44,24 +46,26 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	return groupAnswer(c, index, r.Created, name)
 }
 
-// requireTopics refuses a new group that names a missing topic, which is usually a typing error.
-func requireTopics(c *session.Caller, name topic.Name, spec *protocol.GroupSpec) *request.Error {
-	if missingTopic(c, name, spec) == nil {
+// requireTopics refuses to give a group a topic that is missing, which is usually a typing error. The group may keep
+// one that was deleted.
+func requireTopics(c *session.Caller, name topic.Name, topics []string) *request.Error {
+	if missingTopic(c, name, topics) == nil {
 		return nil
 	}
 	if fail := c.After(protocol.AfterLinearizable); fail != nil { // this node may be behind
 		return fail
 	}
-	return missingTopic(c, name, spec)
+	return missingTopic(c, name, topics)
 }
 
 // missingTopic skips patterns, and topics that the caller has no right to: an error would reveal which of them exist.
-func missingTopic(c *session.Caller, groupName topic.Name, spec *protocol.GroupSpec) *request.Error {
+func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *request.Error {
 	view := c.Node.Replica.View()
-	if _, exists := view.Group(groupName); exists {
-		return nil
-	}
-	for _, text := range spec.Topics {
+	g, _ := view.Group(groupName)
+	for _, text := range topics {
+		if g != nil && slices.Contains(g.Spec.Topics, text) {
+			continue
+		}
 		name, err := topic.ParseName(text)
 		if _, exists := view.Topic(name); err == nil && !exists && session.MayUse(c.Subject(), name) {
 			return topicNotFound(name).WithOutcome(protocol.OutcomeRejected)
@@ -132,8 +136,8 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 	m, fail := groupAnswer(c, 0, false, name)
 	if g, ok := view.Group(name); ok && fail == nil {
 		answer := m.(*protocol.ConsumerGroup)
-		addOldestTimes(c.Node, view, answer.Info.Positions)
-		answer.Leases = c.Node.Groups.Leases(c.Context(), g)
+		answer.Info.Lag = measureLag(c.Node, view, answer.Info.Positions)
+		answer.Info.Members = c.Node.Groups.Leases(c.Context(), g)
 	}
 	return m, fail
 }
@@ -161,8 +165,7 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 	if fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Mask: state.AlterPaused,
-		Paused: m.Paused, By: string(c.Peer.Principal)}))
+	_, index, fail := c.Do(j, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -217,7 +220,18 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 
 func groupInfo(g *state.Group) protocol.GroupInfo {
 	return protocol.GroupInfo{Name: string(g.Name), Created: codec.TimeOf(g.CreatedMs), CreatedBy: g.CreatedBy,
-		Paused: g.Paused, Spec: g.Spec}
+		Kind: protocol.GroupNative, Paused: g.Paused, GroupSpec: g.Spec}
+}
+
+// measureLag sums up the positions of a group, after adding the times of their oldest records.
+func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition) *protocol.GroupLag {
+	addOldestTimes(n, view, list)
+	lag := &protocol.GroupLag{}
+	for _, p := range list {
+		lag.Records += p.Pending
+		lag.Seconds = max(lag.Seconds, float64(p.AgeMs)/1000)
+	}
+	return lag
 }
 
 // oldestReads is the number of partitions whose oldest unsettled record is read for one answer.

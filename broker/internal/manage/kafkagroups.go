@@ -49,9 +49,9 @@ func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.Group
 	if g.native != nil {
 		return groupInfo(g.native)
 	}
-	return protocol.GroupInfo{Name: string(g.kafka.Name), Created: codec.TimeOf(g.kafka.CreatedMs), Kafka: true,
-		CreatedBy: g.kafka.CreatedBy,
-		Spec:      protocol.GroupSpec{Topics: committedTopics(subject, view, g.kafka, kafkaTopicsShown)}}
+	return protocol.GroupInfo{Name: string(g.kafka.Name), Created: codec.TimeOf(g.kafka.CreatedMs),
+		Kind: protocol.GroupKafka, CreatedBy: g.kafka.CreatedBy,
+		GroupSpec: protocol.GroupSpec{Topics: committedTopics(subject, view, g.kafka, kafkaTopicsShown)}}
 }
 
 // committedTopics returns up to most topics in which a group has offsets that the subject may see.
@@ -70,8 +70,8 @@ func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGr
 // kafkaGroupAnswer shows the committed offsets as positions, and the members of the last rebalance.
 func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
 	subject := c.Subject()
-	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view),
-		Leases: protocol.GroupLeases{Known: true, Count: uint64(len(g.Members))}}
+	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view)}
+	a.Info.Members = protocol.GroupMembers{Known: true, Count: uint64(len(g.Members))}
 	for p, o := range session.VisibleOffsets(subject, view, g) {
 		if len(a.Info.Positions) == state.PositionsMax {
 			break
@@ -82,9 +82,9 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 	slices.SortFunc(a.Info.Positions, func(a, b protocol.GroupPosition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	addOldestTimes(c.Node, view, a.Info.Positions)
+	a.Info.Lag = measureLag(c.Node, view, a.Info.Positions)
 	for _, m := range g.Members[:min(len(g.Members), protocol.GroupMembersMax)] {
-		a.Leases.Members = append(a.Leases.Members, protocol.GroupMember{Identity: m.Principal})
+		a.Info.Members.List = append(a.Info.Members.List, protocol.GroupMember{Identity: m.Principal})
 	}
 	return a
 }

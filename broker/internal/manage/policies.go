@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -15,7 +16,8 @@ import (
 // GetPolicy returns the policy in force.
 func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *request.Error) {
 	d := c.Node.Replica.View().Policy()
-	return &protocol.Policy{Version: d.Version, ChangedBy: d.By, ChangedMs: d.AtMs, Document: d.Document}, nil
+	return &protocol.Policy{Version: d.Version, ChangedBy: d.By, Changed: codec.TimeOf(d.AtMs),
+		Document: string(d.Document)}, nil
 }
 
 // ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
@@ -24,6 +26,10 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 	next, fail := checkPolicy(m.Document, m.Expect+1)
 	if fail != nil {
 		return nil, fail
+	}
+	if version := c.Node.Replica.View().ClusterVersion(); next.Since() > version {
+		return nil, request.Rejected(protocol.CodePolicyInvalid, fmt.Sprintf("an auto_create rule has a setting of cluster "+
+			"version %d, but the cluster has version %d; finalize the upgrade first", next.Since(), version))
 	}
 	current, fail := policyAt(c, m.Expect)
 	if fail != nil {
@@ -40,7 +46,7 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 	c.Node.Logger.Info("policy applied", "version", r.PolicyVersion, "by", c.Peer.Principal, "forced", m.Force)
 	c.Node.Authority.Sync()
 	return &protocol.Policy{Applied: index, Version: r.PolicyVersion, ChangedBy: string(c.Peer.Principal),
-		Document: m.Document}, nil
+		Document: string(m.Document)}, nil
 }
 
 // policyAt returns the policy that a change would replace. It fails if another version is in force, or if the policy
@@ -99,5 +105,5 @@ func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Messa
 		return nil, request.Invalid("%v", err)
 	}
 	return &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
-		Require: protocol.Requirements(subject.Requirements())}, nil
+		Require: subject.Requirements().List()}, nil
 }

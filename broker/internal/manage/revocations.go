@@ -15,7 +15,11 @@ import (
 // Revoke adds or removes an entry of the revocation list.
 func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *request.Error) {
 	e := m.Entry
-	entry := state.Revocation{Kind: e.What, Value: e.Value, Issuer: e.Issuer, Reason: e.Reason}
+	kind, value, err := e.Target()
+	if err != nil {
+		return nil, request.Invalid("%v", err)
+	}
+	entry := state.Revocation{Kind: kind, Value: value, Issuer: e.Issuer, Reason: e.Reason}
 	self := func(r state.Revocation) bool { return isSelf(c, &r) }
 	if !m.Remove && !m.Force && slices.ContainsFunc(append(c.Node.Replica.View().RevokedWith(&entry), entry), self) {
 		return nil, request.Rejected(protocol.CodeLockout,
@@ -34,7 +38,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 	if r.RevocationVersion == before { // the entry existed already, or there was none to remove
 		what = "revocation list unchanged"
 	}
-	c.Node.Logger.Info(what, "removed", m.Remove, "value", session.Printable(e.Value), "issuer",
+	c.Node.Logger.Info(what, "removed", m.Remove, "value", session.Printable(value), "issuer",
 		session.Printable(e.Issuer), "reason", session.Printable(e.Reason), "by", c.Peer.Principal)
 	c.Node.Authority.Sync()
 	answer := &protocol.Revoked{Applied: index, Seen: true}
@@ -73,8 +77,7 @@ func ListRevocations(c *session.Caller, m *protocol.RevokeList) (protocol.Messag
 			break
 		}
 		bytes += 64 + len(r.Value) + len(r.Issuer) + len(r.Reason) + len(r.By)
-		answer.Entries = append(answer.Entries, protocol.Revocation{What: protocol.RevocationKind(r.Kind),
-			Value: r.Value, Issuer: r.Issuer, Reason: r.Reason, ByWhom: r.By, AtMs: r.AtMs})
+		answer.Entries = append(answer.Entries, r.Entry())
 	}
 	return answer, nil
 }

@@ -17,20 +17,19 @@ const extentEntriesMax = 5_000
 func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Message, *request.Error) {
 	log, replica := c.Node.Store, c.Node.Replica.Status()
 	space := log.Space()
-	answer := &protocol.Storage{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
-		Scrub: scrubInfo(log.ScrubStatus()),
-		Space: protocol.StorageSpace{Free: space.Free, Total: space.Total, Guard: space.Guard}}
+	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
+		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard}}
 	most, bytes := pageOf(m.Max, pageEntriesMax), 0
 	for _, st := range log.Status() {
 		if st.First <= m.After {
 			continue
 		}
-		if len(answer.Segments) == most || bytes > pageBytesMax {
+		if len(answer.Info.Segments) == most || bytes > pageBytesMax {
 			answer.More = true
 			break
 		}
-		bytes += 256 + len(st.Dir) + len(st.Error) + 48*len(st.Files)
-		answer.Segments = append(answer.Segments, segmentInfo(&st))
+		bytes += 384 + len(st.Dir) + len(st.Error) + 64*len(st.Files)
+		answer.Info.Segments = append(answer.Info.Segments, st.Info())
 	}
 	return answer, nil
 }
@@ -76,7 +75,7 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 	if err != nil {
 		return nil, storageError(c, err)
 	}
-	return &protocol.StorageVerified{Segment: segmentInfo(&st)}, nil
+	return &protocol.StorageVerified{Segment: st.Info()}, nil
 }
 
 // Scrub returns the progress of the scrub, and can start a new pass.
@@ -96,39 +95,8 @@ func storageError(c *session.Caller, err error) *request.Error {
 	return request.From(c.Node.Logger, err)
 }
 
-// segmentStates maps the states of segments to the protocol.
-var segmentStates = map[storage.State]protocol.SegmentState{
-	storage.StateActive: protocol.SegmentActive, storage.StateSealing: protocol.SegmentSealing,
-	storage.StateSealed:  protocol.SegmentSealed,
-	storage.StateCorrupt: protocol.SegmentDamaged,
-}
-
-func segmentInfo(st *storage.SegmentStatus) protocol.SegmentInfo {
-	n := &st.Contents
-	info := protocol.SegmentInfo{Name: st.Name, Dir: st.Dir, State: segmentStates[st.State], First: st.First,
-		Last: st.Last, From: st.From, Index: st.Index,
-		Partitions: uint32(len(st.Extents)), Values: n.Values, Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
-		DiskBytes: uint64(st.DiskBytes()), Checked: st.Checked, Error: st.Error}
-	if st.State == storage.StateSealed {
-		info.Digest = n.Digest.String()
-		if st.Error != "" {
-			info.State = protocol.SegmentDamaged
-		}
-		if st.Repairing {
-			info.State = protocol.SegmentRepairing
-		}
-	}
-	for _, f := range st.Files {
-		if len(info.Files) == pageEntriesMax {
-			break
-		}
-		info.Files = append(info.Files, protocol.SegmentFile{Name: f.Name, Size: uint64(f.Size), Sum: f.Sum})
-	}
-	return info
-}
-
 func scrubInfo(st storage.ScrubStatus) protocol.ScrubInfo {
 	return protocol.ScrubInfo{Segment: st.Segment, Asked: st.Asked, Oldest: st.Oldest,
 		Due: uint32(st.Due), DueBytes: uint64(st.DueBytes), Sealed: uint32(st.Sealed), Damaged: uint32(st.Damaged),
-		BytesPerSecond: uint64(st.BytesPerSecond), Interval: st.Interval}
+		BytesPerSecond: uint64(st.BytesPerSecond), IntervalMs: st.Interval.Milliseconds()}
 }

@@ -2,11 +2,14 @@ package manage
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -24,7 +27,10 @@ func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCrea
 	if fail := c.Allowed(policy.Manage, name); fail != nil {
 		return nil, fail
 	}
-	r, index, fail := c.CreateTopic(j, name, state.Spec(m.Spec), m.IfNotExists)
+	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
+		return nil, request.Invalid("%v", err)
+	}
+	r, index, fail := c.CreateTopic(j, name, m.Spec, m.IfNotExists)
 	if fail != nil {
 		return nil, fail
 	}
@@ -82,7 +88,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 			answer.More = true
 			return false
 		}
-		bytes += 64 + len(t.Name) + len(t.CreatedBy) + 30*len(t.Partitions)
+		bytes += 256 + len(t.Name) + len(t.CreatedBy) + 48*len(t.Partitions)
 		answer.Topics = append(answer.Topics, topicInfo(c, t))
 		return true
 	})
@@ -98,10 +104,11 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 	if fail := c.Allowed(policy.Manage, name); fail != nil {
 		return nil, fail
 	}
-	if m.Mask == 0 || m.Mask&^protocol.AlterTopicAll != 0 {
-		return nil, request.Invalid("the mask of changes %#02x is empty or has unknown bits", m.Mask)
+	reset, err := setting.Topic.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
+	if err != nil {
+		return nil, request.Invalid("%v", err)
 	}
-	r, index, fail := c.Do(j, state.Encode(&state.AlterTopic{Name: name, Mask: m.Mask, Spec: state.Spec(m.Spec),
+	r, index, fail := c.Do(j, state.Encode(&state.AlterTopic{Name: name, Spec: m.Spec, Reset: reset,
 		By: string(c.Peer.Principal), PartitionsMax: uint64(c.Node.Limits.Partitions)}))
 	if fail != nil {
 		return nil, fail
@@ -132,16 +139,25 @@ func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) 
 }
 
 func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
-	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation), CreatedMs: t.CreatedMs,
-		CreatedBy: t.CreatedBy,
-		Spec:      protocol.TopicSpec(t.Spec)}
+	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation),
+		Created: codec.TimeOf(t.CreatedMs), CreatedBy: t.CreatedBy, TopicSpec: t.Spec,
+		MaxBytesTotal: total(t.Spec.MaxBytes, t), MaxRecordsTotal: total(t.Spec.MaxRecords, t)}
 	view := c.Node.Replica.View()
 	for n, id := range t.Partitions {
 		p, _ := view.Partition(id)
-		info.Partitions = append(info.Partitions, protocol.PartitionInfo{Partition: uint32(n), ID: uint64(id),
+		info.Records += int64(p.Next - p.Low)
+		info.Offsets = append(info.Offsets, protocol.PartitionInfo{Partition: uint32(n), ID: uint64(id),
 			Low: int64(p.Low), Next: int64(p.Next)})
 	}
 	return info
+}
+
+// total returns what a limit per partition allows in the whole topic.
+func total(limit uint64, t *state.Topic) uint64 {
+	if n := uint64(len(t.Partitions)); limit <= math.MaxInt64/n {
+		return limit * n
+	}
+	return math.MaxInt64
 }
 
 func topicNotFound(name topic.Name) *request.Error {

@@ -19,7 +19,7 @@ func WhoAmI(c *session.Caller, _ *protocol.WhoAmI) (protocol.Message, *request.E
 		NotAfter:   p.NotAfter,
 		TLSVersion: p.TLSVersion, Cipher: p.Cipher, Group: p.Group, PostQuantum: p.PostQuantum, Resumed: p.Resumed,
 		PolicyVersion: c.Node.Authority.Policy().Version(), Node: c.Node.ID, RemoteAddr: c.RemoteAddr,
-		Require: protocol.Requirements(c.Subject().Requirements()),
+		Require: c.Subject().Requirements().List(),
 	}
 	for _, r := range c.Subject().Rights() {
 		if len(m.Rights) == rightsMax {

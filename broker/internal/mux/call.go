@@ -2,9 +2,11 @@ package mux
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -52,6 +54,9 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 // lengths of names and lists.
 func checked(m protocol.Message) (protocol.Message, error) {
 	decoded, err := decode(encode(m))
+	if wrong, ok := errors.AsType[*codec.FieldError](err); ok {
+		return nil, request.Invalid("%v", wrong)
+	}
 	if err != nil {
 		return nil, request.Rejected(protocol.CodeInvalid,
 			fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err))

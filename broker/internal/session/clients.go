@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -17,6 +18,9 @@ func (n *Node) admitted(from uint64) []*Caller {
 		return c.Lifetime.number < from || c.Lifetime.admittedMs.Load() == 0
 	})
 }
+
+// serialDigitsMax keeps a page of clients within a frame, whatever their certificates contain.
+const serialDigitsMax = 128
 
 // Clients describes the connections of this node, from a number on.
 func (n *Node) Clients(from uint64) *protocol.Clients {
@@ -30,9 +34,10 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 		callers, page.Next = callers[:protocol.ClientsMax], callers[protocol.ClientsMax].Lifetime.number
 	}
 	for _, c := range callers {
-		page.Clients = append(page.Clients, protocol.ClientInfo{Principal: string(c.Peer.Principal), Serial: c.Peer.Serial,
-			RemoteAddr: c.RemoteAddr, Client: c.Lifetime.client, Group: c.Peer.Group, PostQuantum: c.Peer.PostQuantum,
-			Resumed: c.Peer.Resumed, ConnectedMs: c.Lifetime.admittedMs.Load(), ExpiresMs: c.Lifetime.ExpiresMs()})
+		page.Clients = append(page.Clients, protocol.ClientInfo{Principal: string(c.Peer.Principal), Node: n.ID,
+			Serial: codec.CutText(c.Peer.Serial, serialDigitsMax), RemoteAddr: c.RemoteAddr, Name: c.Lifetime.client,
+			Group: c.Peer.Group, PostQuantum: c.Peer.PostQuantum, Resumed: c.Peer.Resumed,
+			Connected: codec.TimeOf(c.Lifetime.admittedMs.Load()), Expires: codec.TimeOf(c.Lifetime.ExpiresMs())})
 	}
 	return page
 }

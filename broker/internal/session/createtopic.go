@@ -93,10 +93,10 @@ func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
 			continue
 		}
 		at := slices.IndexFunc(list, func(cr *creation) bool {
-			return cr.spec == state.Spec(spec) && len(cr.names) < protocol.FramePartitionsMax
+			return cr.spec == spec && len(cr.names) < protocol.FramePartitionsMax
 		})
 		if at < 0 {
-			at, list = len(list), append(list, &creation{spec: state.Spec(spec)})
+			at, list = len(list), append(list, &creation{spec: spec})
 		}
 		cr := list[at]
 		cr.names, cr.positions = append(cr.names, t.name), append(cr.positions, i)

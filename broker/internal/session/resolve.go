@@ -43,7 +43,7 @@ func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) 
 			t.fail = request.New(protocol.CodeNotFound, "topic "+string(t.name)+" does not exist; create it first")
 		} else if t.fail == nil {
 			answer.Topics[i] = protocol.ResolvedTopic{Incarnation: uint64(t.topic.Incarnation),
-				Spec: protocol.TopicSpec(t.topic.Spec)}
+				Partitions: t.topic.Spec.Partitions}
 		}
 	}
 	if len(ts) == 1 && ts[0].fail != nil {

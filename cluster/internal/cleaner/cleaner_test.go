@@ -9,7 +9,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -193,7 +192,7 @@ func TestRemovalsAreChecked(t *testing.T) {
 	refused(plan.Removal{Partition: partitionID, End: 1, Offsets: "\x00\x02"})
 	refused(plan.Removal{Partition: partitionID, End: 4, Offsets: "\x00\x04"})
 	w.apply(w.mergeCommand(1, plan.Removals{first}, false))
-	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Mask: protocol.AlterCompact}))
+	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Reset: []string{"compact"}}))
 	refused(first)
 }
 

@@ -40,7 +40,7 @@ func bytesFrom(extents []extent, from topic.Offset) (n uint64) {
 func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storage.Sealed, complete bool) error {
 	view, nowMs, behind := c.View(), c.NowMs(), p.windowFull
 	p.windowFull = false
-	tombstones := complete && p.tombstonesFrom < p.CleanBelow && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAgeMs)
+	tombstones := complete && p.tombstonesFrom < p.CleanBelow && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAge)
 	if !tombstones && p.keysFrom == p.Next {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 	if tombstones && c.reads.take(nowMs, all/readBytesPerMs) {
 		return c.findTombstones(ctx, p, extents)
 	}
-	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAgeMs)+1)
+	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAge)+1)
 	if end = min(end, extents[len(extents)-1].Next); err != nil || end <= p.keysFrom {
 		return err
 	}

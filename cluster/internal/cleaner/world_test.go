@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -47,7 +48,8 @@ func newWorld(t rapid.TB, keysMax int) *world {
 	w.cleaner = &cleaner.Cleaner{Log: w, View: w.machine.View, NowMs: func() int64 { return w.nowMs }, Merge: w.merge,
 		Propose: func(_ context.Context, cmd []byte) error { w.apply(cmd); return nil }, KeysMax: keysMax}
 	w.apply(state.Encode(&state.CreateTopic{Name: "prices", By: "test",
-		Spec: state.Spec{Compact: true, MinAgeMs: minAgeMs, TombstoneAgeMs: tombstoneAgeMs}}))
+		Spec: state.Spec{Compact: true, MinAge: minAgeMs * time.Millisecond,
+			TombstoneAge: tombstoneAgeMs * time.Millisecond}}))
 	return w
 }
 

@@ -171,16 +171,18 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", m.Address,
 			m.Node)
 	}
+	list, removed := allMembers(c.options.Node.Servers(), c.options.View())
+	if isRemoved(removed, m.Node) {
+		return 0, refusal(protocol.CodeConflict,
+			"node %s was removed; its id cannot be used again: join under a new one", m.Node)
+	}
 	members := 0
-	for _, i := range allMembers(c.options.Node.Servers(), c.options.View()) {
+	for _, i := range list {
 		switch {
-		case i.Node == m.Node && i.Role == protocol.MemberRemoved:
-			return 0, refusal(protocol.CodeConflict,
-				"node %s was removed; its id cannot be used again: join under a new one", m.Node)
-		case i.Role == protocol.MemberRemoved, i.Node == m.Node:
+		case i.ID == m.Node:
 			continue
 		case i.Peer == m.Address:
-			return 0, refusal(protocol.CodeConflict, "%s is the address of node %s", m.Address, i.Node)
+			return 0, refusal(protocol.CodeConflict, "%s is the address of node %s", m.Address, i.ID)
 		}
 		members++
 	}

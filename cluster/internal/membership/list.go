@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -32,30 +33,28 @@ func NewLister(o Options, c *logtime.Clock, s *logtime.Synchronizer,
 // List returns all nodes that this one knows, by ID, with their current figures. It asks all nodes at the same time. A
 // node that does not answer within 2 s has no figures.
 func (l *Lister) List(ctx context.Context) *protocol.Cluster {
-	c := &protocol.Cluster{Cluster: l.options.View().ClusterID(), Node: l.options.Node.ID(),
-		Members: allMembers(l.options.Node.Servers(), l.options.View())}
+	c := &protocol.Cluster{ID: l.options.View().ClusterID(), Node: l.options.Node.ID()}
+	c.Members, c.Removed = allMembers(l.options.Node.Servers(), l.options.View())
 	c.Leader = l.options.Node.Leader().Get().ID
 	var requests sync.WaitGroup
 	for i := range c.Members {
-		if m := &c.Members[i]; m.Role != protocol.MemberRemoved {
-			requests.Go(func() { l.fill(ctx, m) })
-		}
+		requests.Go(func() { l.fill(ctx, &c.Members[i]) })
 	}
 	requests.Wait()
 	end := uint64(0)
 	for i := range c.Members {
-		end = max(end, c.Members[i].Figures.Last, c.Members[i].Figures.Applied)
+		end = max(end, c.Members[i].Last, c.Members[i].Applied)
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
-		if m.Node == c.Leader && m.Role != protocol.MemberRemoved {
+		if m.ID == c.Leader {
 			m.Role = protocol.MemberLeader
 		}
 		if l.clock.NowMs() == 0 { // there is nothing to compare with yet
-			m.Figures.AheadMs = 0
+			m.AheadMs = 0
 		}
-		if m.Error == "" && m.Role != protocol.MemberRemoved {
-			m.Figures.Lag = end - m.Figures.Applied
+		if m.Error == "" {
+			m.Lag = end - m.Applied
 		}
 	}
 	return c
@@ -63,47 +62,55 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 
 // fill asks a node for its figures.
 func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
-	if m.Node == l.options.Node.ID() {
-		m.Figures = l.figures()
-		m.Figures.AheadMs = l.sync.OwnAheadMs()
+	if m.ID == l.options.Node.ID() {
+		m.NodeFigures = l.figures()
+		m.AheadMs = l.sync.OwnAheadMs()
 		return
 	}
 	if l.options.Control == nil {
 		m.Error = "no answer: this node runs without cluster.join"
 		return
 	}
-	s, err := l.options.Control.State(ctx, raftnode.Address(m.Node, m.Peer))
+	s, err := l.options.Control.State(ctx, raftnode.Address(m.ID, m.Peer))
 	if err != nil {
 		m.Error = fmt.Sprintf("no answer: %v", err)
 		return
 	}
-	m.Figures = s.Figures
+	m.NodeFigures = s.Figures
 }
 
 // allMembers lists the nodes in raft's configuration and in the replicated state, by ID.
-func allMembers(servers []raft.Server, view *state.View) (list []protocol.MemberInfo) {
+func allMembers(servers []raft.Server, view *state.View) (list []protocol.MemberInfo,
+	removed []protocol.RemovedMember) {
 	for _, m := range view.Members() {
-		i := protocol.MemberInfo{Node: m.Node, Role: protocol.MemberLearner, Peer: m.Peer, Client: m.Client,
-			Disk: m.Disk, ChangedMs: m.AtMs}
 		if m.Removed {
-			i.Role = protocol.MemberRemoved
+			removed = append(removed, protocol.RemovedMember{ID: m.Node, Removed: codec.TimeOf(m.AtMs)})
+			continue
 		}
-		list = append(list, i)
+		list = append(list, protocol.MemberInfo{ID: m.Node, Role: protocol.MemberLearner, Peer: m.Peer, Client: m.Client,
+			Disk: m.Disk, Changed: codec.TimeOf(m.AtMs)})
 	}
 	for _, s := range servers {
-		at := slices.IndexFunc(list, func(i protocol.MemberInfo) bool { return i.Node == string(s.ID) })
+		if isRemoved(removed, string(s.ID)) {
+			continue
+		}
+		at := slices.IndexFunc(list, func(i protocol.MemberInfo) bool { return i.ID == string(s.ID) })
 		if at < 0 {
 			at = len(list)
-			list = append(list, protocol.MemberInfo{Node: string(s.ID), Role: protocol.MemberLearner})
+			list = append(list, protocol.MemberInfo{ID: string(s.ID), Role: protocol.MemberLearner})
 		}
 		m := &list[at]
 		if _, address, err := raftnode.SplitAddress(s.Address); err == nil {
 			m.Peer = address
 		}
-		if s.Suffrage == raft.Voter && m.Role != protocol.MemberRemoved {
+		if s.Suffrage == raft.Voter {
 			m.Role, m.Voter = protocol.MemberFollower, true
 		}
 	}
-	slices.SortFunc(list, func(a, b protocol.MemberInfo) int { return strings.Compare(a.Node, b.Node) })
-	return list
+	slices.SortFunc(list, func(a, b protocol.MemberInfo) int { return strings.Compare(a.ID, b.ID) })
+	return list, removed
+}
+
+func isRemoved(removed []protocol.RemovedMember, id string) bool {
+	return slices.ContainsFunc(removed, func(r protocol.RemovedMember) bool { return r.ID == id })
 }

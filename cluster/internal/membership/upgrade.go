@@ -28,12 +28,11 @@ func (c *Changer) finalize(ctx context.Context, version format.ClusterVersion) (
 func notReadyFor(version format.ClusterVersion, members []protocol.MemberInfo) (reasons []string) {
 	for _, m := range members {
 		switch {
-		case m.Role == protocol.MemberRemoved:
 		case m.Error != "":
-			reasons = append(reasons, fmt.Sprintf("node %s does not answer, so start or remove it", m.Node))
-		case format.ClusterVersion(m.Figures.VersionMax) < version:
+			reasons = append(reasons, fmt.Sprintf("node %s does not answer, so start or remove it", m.ID))
+		case format.ClusterVersion(m.ClusterVersionMax) < version:
 			reasons = append(reasons, fmt.Sprintf("node %s runs a program that knows only version %d, so upgrade it",
-				m.Node, m.Figures.VersionMax))
+				m.ID, m.ClusterVersionMax))
 		}
 	}
 	return reasons

@@ -63,7 +63,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 	view := r.View()
 	nowMs := r.Clock.NowMs()
 	view.Topics("", func(t *state.Topic) bool {
-		if t.Spec.MaxAgeMs == 0 && t.Spec.MaxBytes == 0 && t.Spec.MaxRecords == 0 {
+		if t.Spec.MaxAge == 0 && t.Spec.MaxBytes == 0 && t.Spec.MaxRecords == 0 {
 			return true
 		}
 		for _, id := range t.Partitions {
@@ -95,7 +95,7 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 	if spec.MaxRecords > 0 && uint64(p.Next-p.Low) > spec.MaxRecords {
 		low = p.Next - topic.Offset(spec.MaxRecords)
 	}
-	if beforeMs := view.ExpiryMs(nowMs, spec.MaxAgeMs); spec.MaxAgeMs > 0 && beforeMs > 0 {
+	if beforeMs := view.ExpiryMs(nowMs, spec.MaxAge); spec.MaxAge > 0 && beforeMs > 0 {
 		at, err := r.Log.LowOffsetByAge(p.ID, beforeMs)
 		if err != nil {
 			return 0, err

@@ -9,7 +9,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewWhoAmICommand(a *cli.App) *cobra.Command {
@@ -20,7 +19,7 @@ func NewWhoAmICommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.Print(adminjson.IdentityOf(&id), identityTable(&id))
+			return a.Print(id, identityTable(&id))
 		})}
 }
 
@@ -39,7 +38,7 @@ func identityTable(id *client.Identity) *cli.Table {
 	t.Add("policy_version", id.PolicyVersion)
 	t.Add("node", id.Node)
 	t.Add("remote_addr", id.RemoteAddr)
-	for _, r := range adminjson.Requirements(id.Require) {
+	for _, r := range id.Require {
 		t.Add("require", r)
 	}
 	for _, r := range id.Rights {

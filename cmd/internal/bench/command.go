@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // runFlags are the flags of every scenario that bench.Options does not have.
@@ -106,8 +107,8 @@ func (f *runFlags) keyExchanges(p *pflag.FlagSet) {
 func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	p.Uint64Var(&o.Messages, "msgs", o.Messages,
 		"measure `N` records (handshake: connections) instead of --duration; for sub and group: retained records")
-	p.DurationVar(&o.Duration, "duration", o.Duration, "length of the measurement")
-	p.DurationVar(&o.Warmup, "warmup", o.Warmup, "length of the warm-up before the measurement")
+	p.Var((*units.Duration)(&o.Duration), "duration", "length of the measurement")
+	p.Var((*units.Duration)(&o.Warmup), "warmup", "length of the warm-up before the measurement")
 	p.IntVar(&o.Size, "size", o.Size, "payload size in bytes")
 	if o.Scenario != bench.Group {
 		p.IntVar(&o.Conns, "conns", o.Conns, "number of publishing connections (sub: reading connections)")

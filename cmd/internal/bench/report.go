@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 func newBenchAllCommand(a *cli.App) *cobra.Command {
@@ -36,8 +37,8 @@ func newBenchAllCommand(a *cli.App) *cobra.Command {
 	f.target(c.Flags())
 	p := c.Flags()
 	p.StringVar(&report, "report", "", "folder for report.html and raw.json, created if it is missing")
-	p.DurationVar(&base.Duration, "duration", base.Duration, "length of each measurement")
-	p.DurationVar(&base.Warmup, "warmup", base.Warmup, "length of the warm-up before each measurement")
+	p.Var((*units.Duration)(&base.Duration), "duration", "length of each measurement")
+	p.Var((*units.Duration)(&base.Warmup), "warmup", "length of the warm-up before each measurement")
 	p.IntVar(&base.Runs, "runs", base.Runs, "number of runs of each scenario")
 	p.Uint64Var(&base.Seed, "seed", base.Seed, "seed for payloads and sizes")
 	p.Uint64Var(&base.Messages, "msgs", 0,

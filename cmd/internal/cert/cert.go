@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 func NewCertCommand(a *cli.App) *cobra.Command {
@@ -81,7 +81,7 @@ func (f *issueFlags) request(name string) (ca.Request, error) {
 }
 
 func parseLifetime(flag, text string) (time.Duration, error) {
-	d, err := position.ParseAge(text)
+	d, err := units.ParseDuration(text)
 	if err != nil || d <= 0 {
 		return 0, cli.UsageError("%s %q: it must be a duration above zero, such as 12h or 30d", flag, text)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewRevokeCommand(a *cli.App) *cobra.Command {
@@ -31,19 +30,10 @@ func (f *revokeFlags) add(c *cobra.Command) {
 
 // revocation returns the entry that the flags name. They must name exactly one.
 func (f *revokeFlags) revocation() (client.Revocation, error) {
-	e := f.entry
-	e.SPKI = strings.ToLower(strings.ReplaceAll(e.SPKI, ":", ""))
-	e.Serial = strings.TrimLeft(strings.ToLower(strings.ReplaceAll(e.Serial, ":", "")), "0")
-	named := 0
-	for _, s := range []string{e.Identity, e.SPKI, e.Serial} {
-		if s != "" {
-			named++
-		}
+	if _, _, err := f.entry.Target(); err != nil {
+		return f.entry, cli.UsageError("revoke: set exactly one of --identity, --spki, or --serial with --issuer")
 	}
-	if named != 1 || (e.Serial == "") != (e.Issuer == "") {
-		return e, cli.UsageError("revoke: set exactly one of --identity, --spki, or --serial with --issuer")
-	}
-	return e, nil
+	return f.entry, nil
 }
 
 func newRevokeAdd(a *cli.App) *cobra.Command {
@@ -102,8 +92,10 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 	if err != nil {
 		return err
 	}
+	kind, value, _ := e.Target()
 	there := func(r client.Revocation) bool {
-		return r.Identity == e.Identity && r.SPKI == e.SPKI && r.Serial == e.Serial && r.Issuer == e.Issuer
+		k, v, _ := r.Target()
+		return k == kind && v == value && r.Issuer == e.Issuer
 	}
 	if !slices.ContainsFunc(list, there) {
 		return &cli.ExitError{Code: cli.ExitNotFound, Err: errors.New("there is no such entry; see: waxwing revoke ls")}
@@ -118,22 +110,16 @@ func newRevokeList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := []adminjson.Revocation{}
-			for _, r := range list {
-				out = append(out, adminjson.Revocation{Identity: r.Identity, SPKI: r.SPKI,
-					Serial: r.Serial, Issuer: r.Issuer, Reason: r.Reason, By: r.By,
-					At: cli.FormatTime(r.At)})
-			}
 			t := &cli.Table{Head: []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"}}
-			for _, r := range out {
+			for _, r := range list {
 				what, val := "identity", r.Identity
 				if r.SPKI != "" {
 					what, val = "key", r.SPKI
 				} else if r.Serial != "" {
 					what, val = "serial", r.Serial
 				}
-				t.Add(what, val, cli.OrDash(r.Issuer), cli.OrDash(r.Reason), r.By, r.At)
+				t.Add(what, val, cli.OrDash(r.Issuer), cli.OrDash(r.Reason), r.By, cli.FormatTime(r.At))
 			}
-			return a.Print(out, t)
+			return a.Print(append([]client.Revocation{}, list...), t)
 		})}
 }

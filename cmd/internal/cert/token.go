@@ -10,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewTokenCommand(a *cli.App) *cobra.Command {
@@ -51,7 +50,7 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 			return err
 		}
 		if a.Flags.Output == "json" || a.Flags.Output == "jsonl" {
-			return a.PrintJSON(adminjson.Token{Token: t.Text, Identity: t.Identity, Expires: cli.FormatTime(t.Expires)})
+			return a.PrintJSON(t)
 		}
 		a.Infof("token for %s, valid until %s; use it with: waxwing cert enroll --server HOST --token TOKEN",
 			t.Identity, cli.FormatTime(t.Expires))

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/clientconfig"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // ClientPort is the default port of brokers for clients.
@@ -28,7 +29,7 @@ func (a *App) Timeout() (time.Duration, error) {
 	if text == "" {
 		return timeoutDefault, nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := units.ParseDuration(text)
 	if err != nil || d <= 0 {
 		return 0, UsageError("--timeout %q: give a duration above zero, such as 5s", text)
 	}

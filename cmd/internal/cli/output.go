@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
 
 // Table is rows of cells with a header. A terminal shows aligned columns, or one line per cell if a row is wider than
@@ -205,8 +205,13 @@ func (a *App) Confirm(question string) error {
 	return &ExitError{ExitFailure, errNotConfirmed}
 }
 
-// FormatTime prints a time.
-func FormatTime(t time.Time) string { return adminjson.FormatTime(t) }
+// FormatTime returns RFC 3339 in UTC with milliseconds, or "-" if there is no time.
+func FormatTime(t time.Time) string {
+	if t.IsZero() || t.UnixMilli() == 0 {
+		return "-"
+	}
+	return recordjson.FormatTime(t.UnixMilli())
+}
 
 // Or returns a cell with a value, or with a text if the value is zero.
 func Or[T comparable](value T, text string) any {

@@ -1,38 +1,11 @@
 package cli
 
 import (
-	"fmt"
-	"math"
 	"strconv"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
-
-// sizeUnits are the units that may follow a number of bytes.
-var sizeUnits = []struct {
-	suffix string
-	factor uint64
-}{
-	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40},
-	{"kB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1}, {"", 1},
-}
-
-// ParseSize reads a number of bytes like 1048576, 512MiB or 10GB.
-func ParseSize(s string) (uint64, error) {
-	for _, u := range sizeUnits {
-		digits, ok := strings.CutSuffix(s, u.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 64)
-		if err != nil || n > math.MaxInt64/u.factor {
-			break
-		}
-		return n * u.factor, nil
-	}
-	return 0, fmt.Errorf("%q is not a number of bytes; write 1048576, 512MiB or 10GB", s)
-}
 
 // Bytes is a size that people read: 1.5 GiB.
 type Bytes = units.Bytes

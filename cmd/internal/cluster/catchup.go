@@ -3,11 +3,13 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // statusInterval is how often cluster join --wait asks for the status.
@@ -22,11 +24,12 @@ func awaitVote(ctx context.Context, a *cli.App, c *client.Client, node string) e
 		if err != nil {
 			return err
 		}
+		if slices.ContainsFunc(info.Removed, func(r protocol.RemovedMember) bool { return r.ID == node }) {
+			return fmt.Errorf("node %s was removed in the meantime; join it under a new ID", node)
+		}
 		for _, m := range info.Members {
 			switch {
 			case m.ID != node:
-			case m.Role == client.MemberRemoved:
-				return fmt.Errorf("node %s was removed in the meantime; join it under a new ID", node)
 			case m.Voter:
 				progress.Infof("node %s can vote", node)
 				return nil

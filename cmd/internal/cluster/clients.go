@@ -12,13 +12,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 // clientsJSON is what the command clients prints.
 type clientsJSON struct {
-	Clients []adminjson.Connection `json:"clients"`
-	Silent  []string               `json:"silent_nodes"`
+	Clients []client.Connection `json:"clients"`
+	Silent  []string            `json:"silent_nodes"`
 }
 
 // NewClientsCommand makes the command that lists client connections.
@@ -42,13 +41,9 @@ func showClients(a *cli.App, list []client.Connection, silent []string) error {
 	slices.SortStableFunc(list, func(a, b client.Connection) int {
 		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal))
 	})
-	out := clientsJSON{[]adminjson.Connection{}, append([]string{}, silent...)}
+	out := clientsJSON{append([]client.Connection{}, list...), append([]string{}, silent...)}
 	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES"}}
 	for _, c := range list {
-		out.Clients = append(out.Clients, adminjson.Connection{Identity: c.Principal, Serial: c.Serial,
-			Node: c.Node, RemoteAddr: c.RemoteAddr, Version: c.Name, Group: c.Group,
-			PostQuantum: c.PostQuantum, Resumed: c.Resumed, Connected: cli.FormatTime(c.Connected),
-			Expires: cli.FormatTime(c.Expires)})
 		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339))
 	}
 	if err := a.Print(out, t); err != nil || len(silent) == 0 {

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -20,66 +20,32 @@ func NewCommand(a *cli.App) *cobra.Command {
 		newClusterFinalize(a), newClusterRecover(a))
 }
 
-func memberOf(m *client.MemberInfo) adminjson.Member {
-	j := adminjson.Member{ID: m.ID, Role: string(m.Role), Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
-		Changed: cli.FormatTime(m.Changed), Error: m.Error}
-	if m.Error != "" {
-		return j
-	}
-	j.Leader, j.Term, j.Applied, j.Last, j.Lag = &m.Leader, &m.Term, &m.Applied, &m.Last, &m.Lag
-	j.Version, j.PID, j.CertUntil, j.DiskFree, j.DiskTotal = &m.Version, &m.PID, new(cli.FormatTime(m.CertUntil)),
-		&m.DiskFree, &m.DiskTotal
-	j.DiskGuard, j.ToFetch, j.ToFetchBytes = &m.DiskGuard, &m.ToFetch, &m.ToFetchBytes
-	j.ClusterVersion, j.ClusterVersionMax = &m.ClusterVersion, &m.ClusterVersionMax
-	j.Clock = new(m.ClockAhead.Milliseconds())
-	if m.Contact >= 0 {
-		j.Contact = new(m.Contact.Milliseconds())
-	}
-	return j
-}
-
-func clusterOf(info *client.ClusterInfo) adminjson.Cluster {
-	j := adminjson.Cluster{Cluster: info.ID, Node: info.Node, Leader: info.Leader, Members: []adminjson.Member{},
-		Removed: []adminjson.RemovedMember{}}
-	for i := range info.Members {
-		m := &info.Members[i]
-		if m.Role == client.MemberRemoved {
-			j.Removed = append(j.Removed, adminjson.RemovedMember{ID: m.ID, Removed: cli.FormatTime(m.Changed)})
-			continue
-		}
-		j.Members = append(j.Members, memberOf(m))
-	}
-	return j
-}
-
-// orDash is a value, or a dash if it is not known.
-func orDash[T comparable](v *T) any {
-	if v == nil || any(*v) == "" {
-		return "-"
-	}
-	return *v
-}
-
-func bytesOrDash(n *uint64) any { return orDash((*cli.Bytes)(n)) }
-
-func statusTable(c *adminjson.Cluster) *cli.Table {
+func statusTable(c *client.ClusterInfo) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "TO_FETCH", "CONTACT_MS", "VERSION", "PID",
 		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
 	for _, m := range c.Members {
-		t.Add(m.ID, m.Role, orDash(m.Term), orDash(m.Applied), orDash(m.Lag), bytesOrDash(m.ToFetchBytes),
-			orDash(m.Contact), orDash(m.Version), orDash(m.PID), orDash(m.CertUntil), bytesOrDash(m.DiskFree), orDash(m.Clock),
-			clusterVersion(&m), cli.OrDash(m.Error))
+		var contact any = m.ContactMs
+		if m.ContactMs < 0 {
+			contact = "-"
+		}
+		figures := []any{m.Term, m.Applied, m.Lag, cli.Bytes(m.ToFetchBytes), contact, cli.OrDash(m.Version), m.PID,
+			cli.FormatTime(m.CertUntil), cli.Bytes(m.DiskFree), m.AheadMs, clusterVersion(&m)}
+		if m.Error != "" {
+			figures = slices.Repeat([]any{"-"}, len(figures))
+		}
+		t.Add(slices.Concat([]any{m.ID, m.Role}, figures, []any{cli.OrDash(m.Error)})...)
 	}
 	return t
 }
 
-func membersTable(c *adminjson.Cluster) *cli.Table {
+func membersTable(c *client.ClusterInfo) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"}}
 	for _, m := range c.Members {
-		t.Add(m.ID, m.Role, m.Voter, cli.OrDash(m.Peer), cli.OrDash(m.Client), cli.OrDash(m.Disk), m.Changed)
+		t.Add(m.ID, m.Role, m.Voter, cli.OrDash(m.Peer), cli.OrDash(m.Client), cli.OrDash(m.Disk),
+			cli.FormatTime(m.Changed))
 	}
 	for _, r := range c.Removed {
-		t.Add(r.ID, string(client.MemberRemoved), "false", "-", "-", "-", r.Removed)
+		t.Add(r.ID, "removed", "false", "-", "-", "-", cli.FormatTime(r.Removed))
 	}
 	return t
 }
@@ -112,15 +78,14 @@ func newClusterMembers(a *cli.App) *cobra.Command {
 }
 
 // withCluster prints the nodes, even without a leader.
-func withCluster(ctx context.Context, a *cli.App, tabulate func(*adminjson.Cluster) *cli.Table) error {
+func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterInfo) *cli.Table) error {
 	return a.WithClientOptions(ctx, func(o *client.Options) { o.WithoutQuorum = true },
 		func(ctx context.Context, c *client.Client) error {
 			info, err := c.Cluster().Status(ctx)
 			if err != nil {
 				return err
 			}
-			j := clusterOf(&info)
-			if err := a.Print(&j, tabulate(&j)); err != nil {
+			if err := a.Print(&info, tabulate(&info)); err != nil {
 				return err
 			}
 			if info.Leader == "" {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func newClusterFinalize(a *cli.App) *cobra.Command {
@@ -41,9 +40,9 @@ ready for. The command fails unless every member answers and is ready. It can be
 }
 
 // clusterVersion is the cell of a node in the table of cluster status.
-func clusterVersion(m *adminjson.Member) any {
-	if m.ClusterVersion == nil || *m.ClusterVersionMax <= *m.ClusterVersion {
-		return orDash(m.ClusterVersion)
+func clusterVersion(m *client.MemberInfo) any {
+	if m.ClusterVersionMax <= m.ClusterVersion {
+		return m.ClusterVersion
 	}
-	return fmt.Sprintf("%d (ready for %d)", *m.ClusterVersion, *m.ClusterVersionMax)
+	return fmt.Sprintf("%d (ready for %d)", m.ClusterVersion, m.ClusterVersionMax)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -113,7 +114,7 @@ func (k *configChecker) kafkaHost() {
 // cluster checks the settings about the other nodes.
 func (k *configChecker) cluster(misread map[string]bool) {
 	c := k.c
-	if d, err := time.ParseDuration(c.Election); err != nil || d < cluster.ElectionMin || d > cluster.ElectionMax {
+	if d, err := units.ParseDuration(c.Election); err != nil || d < cluster.ElectionMin || d > cluster.ElectionMax {
 		k.problem("cluster.election_timeout", "%q: it must be a duration from %v to %v", c.Election, cluster.ElectionMin,
 			cluster.ElectionMax)
 	}
@@ -219,7 +220,7 @@ func (k *configChecker) storage() {
 	for _, d := range []struct{ key, value string }{{"storage.segment_age", c.SegmentAge},
 		{"storage.retention_interval", c.RetainEvery}, {"storage.stall_reject", c.StallReject},
 		{"storage.stall_end", c.StallEnd}, {"storage.scrub_interval", c.ScrubInterval}} {
-		if v, err := time.ParseDuration(d.value); err != nil || v < time.Second {
+		if v, err := units.ParseDuration(d.value); err != nil || v < time.Second {
 			k.problem(d.key, "%q: it must be a duration of at least one second, such as 30m", d.value)
 		}
 	}

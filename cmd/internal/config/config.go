@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -77,7 +78,7 @@ const segmentBytesMax = 1 << 30
 
 // Duration parses a duration that check has validated.
 func Duration(text string) time.Duration {
-	d, _ := time.ParseDuration(text)
+	d, _ := units.ParseDuration(text)
 	return d
 }
 

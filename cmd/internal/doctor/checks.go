@@ -17,7 +17,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/tlstrace"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -198,8 +197,8 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 		}
 	}
 	finding := fmt.Sprintf("%s has %s", who.Principal, cli.Plural(allowed, "right"))
-	if required := adminjson.Requirements(who.Require); len(required) > 0 {
-		finding += fmt.Sprintf(" and fulfils the requirements %v", required)
+	if len(who.Require) > 0 {
+		finding += fmt.Sprintf(" and fulfils the requirements %v", who.Require)
 	}
 	return finding, nil
 }

@@ -190,8 +190,8 @@ func TestBrokenSetups(t *testing.T) {
 		{"revoked", func(s *setup) {
 			f := pki.ClientFiles("mallory")
 			s.cert, s.key = f.Cert, f.Key
-			m := c.node.Dial(t, "admin").Request(&protocol.Revoke{Entry: protocol.Revocation{What: protocol.RevokeIdentity,
-				Value: "spiffe://test.example/client/mallory"}})
+			m := c.node.Dial(t, "admin").Request(&protocol.Revoke{Entry: protocol.Revocation{
+				Identity: "spiffe://test.example/client/mallory"}})
 			if brokertest.Code(m) != 0 {
 				t.Fatalf("%#v", m)
 			}

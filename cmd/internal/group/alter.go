@@ -7,33 +7,29 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
 func newGroupAlter(a *cli.App) *cobra.Command {
-	var spec client.GroupSpec
+	var s cli.Settings[client.GroupSpec]
 	c := &cobra.Command{Use: "alter GROUP", Short: "Change settings of a group; they apply to its members at once",
+		Long: `Change settings of a group. They apply to its members at once.
+
+--topic replaces the whole list of topics, so name each one that the group should consume. The group
+keeps its positions, also in topics that it leaves. It starts at the first record of a topic that is
+new to it.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			var which uint8
-			for _, s := range spec.Settings() {
-				if cmd.Flags().Changed(s.Flag) {
-					which |= s.Alter
-				}
-			}
-			if which == 0 {
+			if len(s.Given) == 0 {
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, err := c.Groups().Alter(ctx, list[0], spec, which)
+				info, err := c.Groups().Alter(ctx, list[0], s.Spec, s.Given...)
 				if err != nil {
 					return err
 				}
 				return showGroup(a, &info)
 			})
 		}}
-	for _, s := range spec.Settings() {
-		if s.Alter != 0 {
-			c.Flags().Var(setting(s), s.Flag, s.Usage)
-		}
-	}
+	s.AddFlags(c, setting.Group, usage, true)
 	return c
 }

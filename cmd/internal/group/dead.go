@@ -2,7 +2,6 @@ package group
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"iter"
@@ -13,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
@@ -82,15 +81,16 @@ func newDeadList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := []*adminjson.DeadRecord{}
+			rows := []protocol.DeadRecord{}
 			for _, r := range records {
-				rows = append(rows, deadOf(r))
+				rows = append(rows, r.DeadRecord)
 			}
 			a.Infof("%d dead records", len(rows))
 			t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
 				"PUBLISHER", "DEAD LETTER"}}
 			for _, r := range rows {
-				t.Add(r.Topic, r.Partition, r.Offset, r.Attempts, r.Died, r.Reason, r.Publisher, cli.OrDash(r.DeadLetter))
+				t.Add(r.Topic, r.Partition, r.Offset, r.Attempts, cli.FormatTime(r.Died), r.Reason, r.Publisher,
+					cli.OrDash(r.DeadLetterTopic))
 			}
 			return a.Print(rows, t)
 		})}
@@ -172,21 +172,16 @@ func counted(a *cli.App, what string, n uint64) error {
 	return a.Print(map[string]uint64{what: n}, t)
 }
 
-func deadOf(r *client.DeadRecord) *adminjson.DeadRecord {
-	return &adminjson.DeadRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Attempts: r.Attempts,
-		Died: cli.FormatTime(r.Died), Reason: r.Reason, Time: cli.FormatTime(r.Published),
-		Publisher: r.Publisher, SPKI: hex.EncodeToString(r.PublisherSPKI[:]), DeadLetter: r.DeadLetterTopic, Gone: r.Gone}
-}
-
 // dead prints a dead record with its body.
 func dead(p *pubsub.Printer, r *client.DeadRecord) error {
 	m := &client.Message{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Published,
 		Publisher: r.Publisher, Record: r.Record}
 	switch p.Form {
 	case "json", "jsonl":
-		j := deadOf(r)
-		j.Fields = recordjson.FieldsOf((*batch.Record)(&r.Record))
-		return p.JSON.Encode(j)
+		return p.JSON.Encode(struct {
+			protocol.DeadRecord
+			recordjson.Fields
+		}{r.DeadRecord, recordjson.FieldsOf((*batch.Record)(&r.Record))})
 	case "raw":
 		return p.Print(m)
 	}

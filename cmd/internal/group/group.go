@@ -9,8 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
-	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -21,7 +20,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 
 func newGroupCreate(a *cli.App) *cobra.Command {
 	var start string
-	spec := client.GroupSpec{AckWait: protocol.DefaultAckWait}
+	var s cli.Settings[client.GroupSpec]
 	c := &cobra.Command{Use: "create GROUP --topic PATTERN... | create TOPIC GROUP", Short: "Create a group",
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
 		Long: `Create a consumer group. Repeating the command with the same settings succeeds; different settings
@@ -33,9 +32,9 @@ there is only one partition), -1h for records of the last hour, or a time such a
 		RunE: func(cmd *cobra.Command, list []string) error {
 			name := list[len(list)-1]
 			if len(list) == 2 {
-				spec.Topics = append(spec.Topics, list[0])
+				s.Spec.Topics = append(s.Spec.Topics, list[0])
 			}
-			if len(spec.Topics) == 0 {
+			if len(s.Spec.Topics) == 0 {
 				return cli.UsageError("group create: name at least one topic, with --topic")
 			}
 			from, err := pubsub.ParseStart("--from", start)
@@ -43,7 +42,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 				return err
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, created, err := c.Groups().Create(ctx, name, spec, from)
+				info, created, err := c.Groups().Create(ctx, name, s.Spec, from)
 				if err != nil {
 					return err
 				}
@@ -54,27 +53,25 @@ there is only one partition), -1h for records of the last hour, or a time such a
 			})
 		}}
 	c.Flags().StringVar(&start, "from", "earliest", "where to start: earliest, latest, OFFSET, -1h or a time")
-	for _, s := range spec.Settings() {
-		c.Flags().Var(setting(s), s.Flag, s.Usage)
-	}
+	s.AddFlags(c, setting.Group, usage, false)
 	return c
 }
 
 func newGroupList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the groups that you may consume", Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			groups := []map[string]any{}
+			groups := []client.GroupInfo{}
 			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND"}}
 			for info, err := range c.Groups().List(ctx) {
 				if err != nil {
 					return err
 				}
-				groups = append(groups, groupOf(&info))
-				var ackWait, paused any = info.Spec.AckWait, info.Paused
-				if info.Kafka {
+				groups = append(groups, info)
+				var ackWait, paused any = info.AckWait, info.Paused
+				if info.Kafka() {
 					ackWait, paused = "-", "-"
 				}
-				t.Add(info.Name, strings.Join(info.Spec.Topics, " "), ackWait, paused, adminjson.GroupKind(&info.GroupInfo))
+				t.Add(info.Name, strings.Join(info.Topics, " "), ackWait, paused, info.Kind)
 			}
 			return a.Print(groups, t)
 		})}
@@ -120,26 +117,11 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 		})}
 }
 
-// groupOf returns a group as -o json prints it.
-func groupOf(i *client.GroupInfo) map[string]any {
-	g := map[string]any{"name": i.Name, "paused": i.Paused, "created_by": i.CreatedBy,
-		"kind": adminjson.GroupKind(&i.GroupInfo)}
-	for _, s := range i.Spec.Settings() {
-		if v := setting(s).value(); v != nil && (!i.Kafka || s.JSON == "topics") {
-			g[s.JSON] = v
-		}
-	}
-	if len(i.Positions) > 0 {
-		g["positions"] = adminjson.List(i.Positions, adminjson.PositionOf)
-	}
-	return g
-}
-
 func showGroup(a *cli.App, i *client.GroupInfo) error {
 	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
 		"LOST"}}
 	for _, p := range i.Positions {
 		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost)
 	}
-	return a.Print(groupOf(i), t)
+	return a.Print(i, t)
 }

@@ -6,11 +6,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func TestShowKafkaGroup(t *testing.T) {
-	var info client.GroupInfo
-	info.Kafka, info.Positions = true, []client.GroupPosition{{Topic: "orders", AckFloor: 2, End: 9, Pending: 7}}
+	info := client.GroupInfo{Kind: protocol.GroupKafka, Lag: &protocol.GroupLag{Records: 7},
+		Positions: []client.GroupPosition{{Topic: "orders", AckFloor: 2, End: 9, Pending: 7}}}
 	for output, want := range map[string]string{
 		"":     "orders 0 2 9 7 kind kafka, 0 members lag: 7 records",
 		"json": `"kafka"`,

@@ -6,40 +6,36 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // showMembers prints a group with its lag and its members.
 func showMembers(a *cli.App, i *client.GroupInfo) error {
-	g, lag := groupOf(i), adminjson.LagOf(&i.GroupInfo)
-	g["lag"] = lag
-	if i.LeasesKnown {
-		g["members"] = adminjson.GroupMembersOf(i.InFlight, i.MemberCount, i.Members)
-	}
 	if a.Flags.Output == "json" {
-		return a.PrintJSON(g)
+		return a.PrintJSON(i)
 	}
-	if i.Kafka {
-		return showKafkaGroup(a, i, lag)
+	if i.Kafka() {
+		return showKafkaGroup(a, i)
 	}
 	if err := showGroup(a, i); err != nil {
 		return err
 	}
 	a.Infof("kind native")
 	a.Infof("%s", describe(i))
-	showLag(a, lag)
-	if !i.LeasesKnown {
+	showLag(a, i.Lag)
+	if !i.Members.Known {
 		a.Infof("members are unknown, because the leader did not answer")
 		return nil
 	}
-	a.Infof("%d members hold %d records", i.MemberCount, i.InFlight)
-	for _, m := range i.Members {
+	a.Infof("%d members hold %d records", i.Members.Count, i.Members.InFlight)
+	for _, m := range i.Members.List {
 		a.Infof("%s on %s holds %d", m.Identity, m.Node, m.Held)
 	}
 	return nil
 }
 
-func showLag(a *cli.App, lag *adminjson.Lag) {
+func showLag(a *cli.App, lag *protocol.GroupLag) {
 	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
 		time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond))
 }
@@ -47,9 +43,9 @@ func showLag(a *cli.App, lag *adminjson.Lag) {
 // describe lists the settings that are set.
 func describe(i *client.GroupInfo) string {
 	var words []string
-	for _, s := range i.Spec.Settings() {
-		if text := setting(s).String(); text != "" {
-			words = append(words, s.Flag+" "+text)
+	for v := range setting.Group.Values(&i.GroupSpec) {
+		if !v.IsZero() {
+			words = append(words, cli.FlagOf(v.Name)+" "+v.String())
 		}
 	}
 	if i.Paused {

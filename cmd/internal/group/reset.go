@@ -10,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 func newGroupReset(a *cli.App) *cobra.Command {
@@ -69,7 +68,7 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	}
 	again, skipped := int64(0), int64(0)
 	for _, m := range plan.Moves {
-		again, skipped = again+max(m.From-m.To, 0), skipped+max(m.To-m.From, 0)
+		again, skipped = again+m.Again, skipped+m.Skipped
 	}
 	if err := a.Confirm(fmt.Sprintf("Reset group %s: up to %d records are delivered again, %d are skipped?", name,
 		again, skipped)); err != nil {
@@ -83,10 +82,9 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 }
 
 func showMoves(a *cli.App, moves []client.ResetMove) error {
-	rows := adminjson.List(moves, adminjson.MoveOf)
 	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "FROM", "TO", "AGAIN", "SKIPPED"}}
-	for _, r := range rows {
+	for _, r := range moves {
 		t.Add(r.Topic, r.Partition, r.From, r.To, r.Again, r.Skipped)
 	}
-	return a.Print(rows, t)
+	return a.Print(moves, t)
 }

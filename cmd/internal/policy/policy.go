@@ -11,7 +11,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
@@ -123,7 +122,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 	return c
 }
 
-func decisionTable(d *adminjson.Decision) *cli.Table {
+func decisionTable(d *client.Decision) *cli.Table {
 	t := &cli.Table{}
 	word := "denied"
 	if d.Allow {
@@ -141,20 +140,20 @@ func decisionTable(d *adminjson.Decision) *cli.Table {
 }
 
 // explain asks the broker, or evaluates a local document.
-func explain(ctx context.Context, a *cli.App, identity, action, resource, file string) (*adminjson.Decision, error) {
+func explain(ctx context.Context, a *cli.App, identity, action, resource, file string) (*client.Decision, error) {
 	if file != "" {
 		return explainOffline(a, identity, action, resource, file)
 	}
-	var out *adminjson.Decision
+	var out *client.Decision
 	err := a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		d, err := c.Policy().Explain(ctx, identity, action, resource)
-		out = adminjson.DecisionOf(&d)
+		out = &d
 		return err
 	})
 	return out, err
 }
 
-func explainOffline(a *cli.App, identity, action, resource, file string) (*adminjson.Decision, error) {
+func explainOffline(a *cli.App, identity, action, resource, file string) (*client.Decision, error) {
 	if identity == "" {
 		return nil, cli.UsageError("policy explain -f: --identity is required")
 	}
@@ -174,9 +173,9 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*admin
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
-	return &adminjson.Decision{Allow: d.Allow, Rule: d.Rule,
+	return &client.Decision{Allow: d.Allow, Rule: d.Rule,
 		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
-		Require: adminjson.Requirements(client.Requirements(p.For(identity).Requirements()))}, nil
+		Require: p.For(identity).Requirements().List()}, nil
 }
 
 func newPolicyApply(a *cli.App) *cobra.Command {
@@ -207,7 +206,7 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 				}
 				t := &cli.Table{}
 				t.Add("version", d.Version)
-				return a.Print(policyOf(&d), t)
+				return a.Print(d, t)
 			})
 		}}
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")
@@ -215,11 +214,6 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 		"fail unless this version is in force (default: the version at the start of the command)")
 	c.Flags().BoolVar(&force, "force", false, "apply the policy even if it locks you or the last admin out")
 	return c
-}
-
-func policyOf(d *client.PolicyDocument) *adminjson.Policy {
-	return &adminjson.Policy{Version: d.Version, ChangedBy: d.ChangedBy,
-		Changed: cli.FormatTime(d.Changed), Document: string(d.Document)}
 }
 
 func newPolicyShow(a *cli.App) *cobra.Command {
@@ -235,10 +229,10 @@ func newPolicyShow(a *cli.App) *cobra.Command {
 				return err
 			}
 			if a.Flags.Output == "json" {
-				return a.PrintJSON(policyOf(&d))
+				return a.PrintJSON(d)
 			}
 			a.Infof("# version %d, by %s, %s", d.Version, cli.Printable(d.ChangedBy), cli.FormatTime(d.Changed))
-			_, err = a.Stdout.Write(d.Document)
+			_, err = io.WriteString(a.Stdout, d.Document)
 			return err
 		})}
 	cli.LocalFlag(c, &local)

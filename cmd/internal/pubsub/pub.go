@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/time/rate"
@@ -14,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // pubOptions are the flags of pub.
@@ -139,7 +139,7 @@ func (o *pubOptions) record() (client.Record, error) {
 		r.Headers = append(r.Headers, h)
 	}
 	if o.ttl != "" {
-		d, err := time.ParseDuration(o.ttl)
+		d, err := units.ParseDuration(o.ttl)
 		if err != nil || d <= 0 {
 			return r, cli.UsageError("pub: --ttl %q: give a duration above zero, such as 30s", o.ttl)
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -75,7 +74,7 @@ func printReply(a *cli.App, r *client.Reply) error {
 		}
 		return err
 	}
-	j := adminjson.Reply{Fields: recordjson.FieldsOf((*batch.Record)(&r.Record)), Responder: r.Responder,
+	j := recordjson.Reply{Fields: recordjson.FieldsOf((*batch.Record)(&r.Record)), Responder: r.Responder,
 		SPKI: hex.EncodeToString(r.ResponderSPKI[:]), Policy: r.PolicyVersion}
 	e := json.NewEncoder(a.Stdout)
 	e.SetEscapeHTML(false)

@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"strconv"
 	"time"
@@ -10,8 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
-	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // scheduled says whether delivery is delayed.
@@ -25,7 +25,7 @@ func (o *pubOptions) when() (client.When, error) {
 	case o.delay != "" && o.at != "":
 		return client.When{}, cli.UsageError("pub: give --delay or --at, not both")
 	case o.delay != "":
-		d, err := position.ParseAge(o.delay)
+		d, err := units.ParseDuration(o.delay)
 		if err != nil || d < 0 {
 			return client.When{}, cli.UsageError("pub: --delay %q: give a duration such as 30s, 10m or 7d", o.delay)
 		}
@@ -53,11 +53,10 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)
 		}
-		if j := adminjson.ScheduledOf(&s); a.Flags.Output == "json" {
-			fmt.Fprintf(a.Stdout, "{\"id\":%d,\"topic\":%q,\"partition\":%d,\"due\":%q}\n", j.ID, j.Topic, j.Partition,
-				j.Due)
-		} else {
-			a.Infof("scheduled as %d for %s", j.ID, j.Due)
+		if s.Due = s.Due.UTC(); a.Flags.Output != "json" {
+			a.Infof("scheduled as %d for %s", s.ID, s.Due.Format(time.RFC3339))
+		} else if err := json.NewEncoder(a.Stdout).Encode(s); err != nil {
+			return err
 		}
 	}
 }
@@ -74,15 +73,14 @@ func newScheduleList(a *cli.App) *cobra.Command {
 		Long: `List your scheduled records in the order in which they were published. If a record could not be
 delivered when it was due, HELD shows the reason. The broker retries.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list := []*adminjson.Scheduled{}
+			list := []client.Scheduled{}
 			t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
 			for s, err := range c.Schedules(ctx, all) {
 				if err != nil {
 					return err
 				}
-				j := adminjson.ScheduledOf(&s)
-				list = append(list, j)
-				t.Add(j.ID, j.Topic, j.Due, j.Publisher, j.Held)
+				list = append(list, s)
+				t.Add(s.ID, s.Topic, s.Due.Format(time.RFC3339), s.Publisher, s.Postponed)
 			}
 			return a.Print(list, t)
 		})}

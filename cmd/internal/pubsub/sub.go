@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -79,7 +80,7 @@ returns it to the group.`,
 		RunE: func(c *cobra.Command, list []string) error {
 			o.Topics, o.hasPart = list, c.Flags().Changed("partition")
 			if wait != "" {
-				d, err := time.ParseDuration(wait)
+				d, err := units.ParseDuration(wait)
 				if err != nil || d <= 0 {
 					return cli.UsageError("--wait %q: give a duration above zero, such as 5s", wait)
 				}

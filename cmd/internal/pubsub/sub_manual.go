@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // manualAcks settles records according to lines on standard input: "ack HANDLE", "nack HANDLE [DELAY]" or "term HANDLE
@@ -74,7 +75,7 @@ func (m *manualAcks) settle(ctx context.Context, line string) error {
 		d.Nack()
 	case word == "nack":
 		var delay time.Duration
-		if delay, err = time.ParseDuration(rest); err != nil || delay < 0 {
+		if delay, err = units.ParseDuration(rest); err != nil || delay < 0 {
 			return fmt.Errorf("%q: give a delay such as 30s", line)
 		}
 		d.NackDelay(delay)

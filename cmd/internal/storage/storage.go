@@ -9,7 +9,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -22,13 +21,13 @@ func NewCommand(a *cli.App) *cobra.Command {
 var segmentHead = []string{"SEGMENT", "STATE", "ENTRIES", "PARTITIONS", "RECORDS", "BATCHES", "BYTES", "DISK", "DIGEST",
 	"CHECKED", "ERROR"}
 
-func segmentCells(s *adminjson.Segment) []any {
+func segmentCells(s *client.SegmentInfo) []any {
 	entries := "-"
 	if s.Index > 0 {
 		entries = fmt.Sprintf("%d..%d", s.From, s.Index)
 	}
 	return []any{s.Name, s.State, entries, s.Partitions, s.Records, s.Batches, cli.Bytes(s.Bytes),
-		cli.Bytes(s.DiskBytes), cli.OrDash(s.Digest), cli.OrDash(s.Checked), cli.OrDash(s.Error)}
+		cli.Bytes(s.DiskBytes), cli.OrDash(s.Digest), cli.FormatTime(s.Checked), cli.OrDash(s.Error)}
 }
 
 func newStorageStatus(a *cli.App) *cobra.Command {
@@ -48,18 +47,12 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 	if err != nil {
 		return err
 	}
-	list := adminjson.List(info.Segments, adminjson.SegmentOf)
-	for i := 0; extents && i < len(list); i++ {
-		found, err := c.Storage().Extents(ctx, list[i].Name)
-		if err != nil {
+	for i := 0; extents && i < len(info.Segments); i++ {
+		if info.Segments[i].Extents, err = c.Storage().Extents(ctx, info.Segments[i].Name); err != nil {
 			return err
 		}
-		list[i].Extents = adminjson.List(found, adminjson.ExtentOf)
 	}
-	out := adminjson.Storage{Node: info.Node, Free: info.Free,
-		Total: info.Total, Guard: info.Guard, LogFirst: info.LogFirst, LogLast: info.LogLast,
-		Scrub: adminjson.ScrubOf(&info.Scrub), Segments: list}
-	if err := a.Print(out, segmentTable(list)); err != nil {
+	if err := a.Print(info, segmentTable(info.Segments)); err != nil {
 		return err
 	}
 	a.Infof("node %s: %s free of %s, publishes are refused below %s; raft log %d..%d; %d of %d sealed segments "+
@@ -70,7 +63,7 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 	return nil
 }
 
-func segmentTable(list []adminjson.Segment) *cli.Table {
+func segmentTable(list []client.SegmentInfo) *cli.Table {
 	t := &cli.Table{Head: segmentHead}
 	for i := range list {
 		t.Add(segmentCells(&list[i])...)
@@ -117,11 +110,10 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 	if err != nil {
 		return err
 	}
-	j := adminjson.ScrubOf(&s)
 	t := &cli.Table{Head: []string{"SEALED", "DUE", "DUE_SIZE", "DAMAGED", "READING", "OLDEST", "PER_SECOND"}}
-	t.Add(j.Sealed, j.Due, cli.Bytes(j.DueBytes), j.Damaged, cli.OrDash(j.Segment), j.Oldest,
-		cli.Bytes(j.BytesPerSecond))
-	err = a.Print(j, t)
+	t.Add(s.Sealed, s.Due, cli.Bytes(s.DueBytes), s.Damaged, cli.OrDash(s.Segment), cli.FormatTime(s.Oldest),
+		cli.Bytes(s.BytesPerSecond))
+	err = a.Print(s, t)
 	if err == nil && s.Damaged > 0 && (wait || !start) {
 		err = &cli.ExitError{Code: cli.ExitFailure,
 			Err: fmt.Errorf("%d segments are damaged; see: waxwing storage status", s.Damaged)}

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -38,7 +38,7 @@ at its next start.`,
 			perSecond := uint64(0)
 			if rate != "" {
 				var err error
-				if perSecond, err = cli.ParseSize(rate); err != nil || perSecond == 0 {
+				if perSecond, err = units.ParseSize(rate); err != nil || perSecond == 0 {
 					return cli.UsageError("--rate %q: give a number of bytes per second, such as 64MiB", rate)
 				}
 			}
@@ -62,7 +62,7 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 	if err != nil {
 		return err
 	}
-	list, damaged := []adminjson.Segment{}, 0
+	list, damaged := []client.SegmentInfo{}, 0
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
 	for i := range info.Segments {
@@ -79,13 +79,13 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 			damaged++
 		}
 		progress.Infof("%d of %d: %s %s", i+1, len(info.Segments), s.Name, s.State)
-		list = append(list, adminjson.SegmentOf(&s))
+		list = append(list, s)
 	}
 	progress.Stop()
 	out := struct {
-		Node     string              `json:"node"`
-		Damaged  int                 `json:"damaged"`
-		Segments []adminjson.Segment `json:"segments"`
+		Node     string               `json:"node"`
+		Damaged  int                  `json:"damaged"`
+		Segments []client.SegmentInfo `json:"segments"`
 	}{info.Node, damaged, list}
 	if err := a.Print(out, segmentTable(list)); err != nil || damaged == 0 {
 		return err
@@ -95,12 +95,12 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 
 // folderJSON is a stopped node's data folder as -o json prints it.
 type folderJSON struct {
-	Dir      string              `json:"dir"`
-	Node     string              `json:"node"`
-	Damaged  int                 `json:"damaged"`
-	Errors   []string            `json:"errors"` // outside the segments
-	Log      folderLogJSON       `json:"log"`
-	Segments []adminjson.Segment `json:"segments"`
+	Dir      string               `json:"dir"`
+	Node     string               `json:"node"`
+	Damaged  int                  `json:"damaged"`
+	Errors   []string             `json:"errors"` // outside the segments
+	Log      folderLogJSON        `json:"log"`
+	Segments []client.SegmentInfo `json:"segments"`
 }
 
 type folderLogJSON struct {
@@ -119,7 +119,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 		return err
 	}
 	defer lock.Close()
-	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []adminjson.Segment{}}
+	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []client.SegmentInfo{}}
 	progress := a.StartProgress("verifying the segments")
 	defer progress.Stop()
 	err = storage.Verify(ctx, filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
@@ -151,22 +151,10 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 
 // add adds a segment to the result.
 func (f *folderJSON) add(s *storage.SegmentStatus) {
-	n := &s.Contents
-	j := adminjson.Segment{Name: s.Name, Dir: s.Dir, State: string(s.State), First: s.First, Last: s.Last, From: s.From,
-		Index: s.Index, Partitions: len(s.Extents), Batches: n.Batches, Records: n.Records, Bytes: n.Bytes,
-		DiskBytes: uint64(s.DiskBytes()), Error: s.Error, Files: []adminjson.File{}}
-	if s.State == storage.StateSealed {
-		j.Digest = n.Digest.String()
-	}
 	if s.Error != "" {
-		j.State = string(storage.StateCorrupt)
 		f.Damaged++
 	}
-	for _, file := range s.Files {
-		j.Files = append(j.Files, adminjson.File{Name: file.Name, Size: uint64(file.Size),
-			CRC: adminjson.FormatCRC(file.Sum)})
-	}
-	f.Segments = append(f.Segments, j)
+	f.Segments = append(f.Segments, s.Info())
 }
 
 // report adds the raft log and the node's files to the result.

@@ -1,93 +1,27 @@
 package topic
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
-	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
-// topicFlags are the flags for the settings of a topic.
-type topicFlags struct {
-	partitions   uint32
-	maxAge       string
-	maxBytes     string
-	maxRecords   uint64
-	compact      bool
-	minAge       string
-	tombstoneAge string
-	ifNotExists  bool
+// usage has the help text of each setting of a topic.
+var usage = map[string]string{
+	"partitions":    "`number` of partitions (default 1); it can be increased, never reduced",
+	"max_age":       "delete records older than this `age`, such as 90m, 168h or 7d",
+	"max_bytes":     "delete the oldest records beyond this `size` per partition, such as 512MiB or 10GiB",
+	"max_records":   "delete the oldest records beyond this `number` per partition",
+	"compact":       "keep only the latest record of each key",
+	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
+	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
 }
-
-func (f *topicFlags) add(c *cobra.Command) {
-	p := c.Flags()
-	p.Uint32Var(&f.partitions, "partitions", 0, "number of partitions (default 1); it can be increased, never reduced")
-	p.StringVar(&f.maxAge, "max-age", "", "delete records older than this, such as 90m, 168h or 7d")
-	p.StringVar(&f.maxBytes, "max-bytes", "", "delete the oldest records beyond this size, such as 512MiB or 10GiB")
-	p.Uint64Var(&f.maxRecords, "max-records", 0, "delete the oldest records beyond this number")
-	p.BoolVar(&f.compact, "compact", false, "keep only the latest record of each key")
-	p.StringVar(&f.minAge, "min-age", "", "with --compact: a record replaces older ones only at this age, such as 1h")
-	p.StringVar(&f.tombstoneAge, "tombstone-age", "", "with --compact: keep tombstones at least this long (default 24h)")
-}
-
-// change collects the flags that were set.
-func (f *topicFlags) change(c *cobra.Command) (client.TopicChange, error) {
-	var ch client.TopicChange
-	given := c.Flags().Changed
-	if given("partitions") {
-		ch.Partitions = &f.partitions
-	}
-	if given("compact") {
-		ch.Compact = &f.compact
-	}
-	if given("max-bytes") {
-		n, err := cli.ParseSize(f.maxBytes)
-		if err != nil {
-			return ch, cli.UsageError("--max-bytes: %w", err)
-		}
-		ch.MaxBytes = &n
-	}
-	if given("max-records") {
-		ch.MaxRecords = &f.maxRecords
-	}
-	err := cmp.Or(parseAge(c, "max-age", f.maxAge, &ch.MaxAge), parseAge(c, "min-age", f.minAge, &ch.MinAge),
-		parseAge(c, "tombstone-age", f.tombstoneAge, &ch.TombstoneAge))
-	return ch, err
-}
-
-// parseAge reads the value of a flag, if it was set.
-func parseAge(c *cobra.Command, flag, value string, into **time.Duration) error {
-	if !c.Flags().Changed(flag) {
-		return nil
-	}
-	d, err := position.ParseAge(value)
-	if err != nil {
-		return cli.UsageError("--%s: %w", flag, err)
-	}
-	*into = &d
-	return nil
-}
-
-// spec returns the settings of a new topic.
-func (f *topicFlags) spec(c *cobra.Command) (client.TopicSpec, error) {
-	ch, err := f.change(c)
-	if err != nil {
-		return client.TopicSpec{}, err
-	}
-	return client.TopicSpec{Partitions: f.partitions, MaxAge: orZero(ch.MaxAge), MaxBytes: orZero(ch.MaxBytes),
-		MaxRecords: f.maxRecords, Compact: f.compact, MinAge: orZero(ch.MinAge),
-		TombstoneAge: orZero(ch.TombstoneAge)}, nil
-}
-
-func orZero[T any](p *T) T { return *cmp.Or(p, new(T)) }
 
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("topic", "Create, list, show, change and remove topics",
@@ -95,33 +29,28 @@ func NewCommand(a *cli.App) *cobra.Command {
 }
 
 func newTopicCreate(a *cli.App) *cobra.Command {
-	var f topicFlags
+	var s cli.Settings[client.TopicSpec]
+	var ifNotExists bool
 	c := &cobra.Command{Use: "create NAME", Short: "Create a topic", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			spec, err := f.spec(cmd)
-			if err != nil {
-				return err
-			}
-			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				if f.ifNotExists {
-					info, created, err := c.Topics().CreateIfMissing(ctx, list[0], spec)
-					if err != nil {
-						return err
-					}
-					if !created {
-						a.Infof("topic %s exists already", info.Name)
-					}
-					return showTopic(a, &info)
-				}
-				info, err := c.Topics().Create(ctx, list[0], spec)
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			if ifNotExists {
+				info, created, err := c.Topics().CreateIfMissing(ctx, list[0], s.Spec)
 				if err != nil {
 					return err
 				}
+				if !created {
+					a.Infof("topic %s exists already", info.Name)
+				}
 				return showTopic(a, &info)
-			})
-		}}
-	f.add(c)
-	c.Flags().BoolVar(&f.ifNotExists, "if-not-exists", false, "succeed if the topic exists, even with other settings")
+			}
+			info, err := c.Topics().Create(ctx, list[0], s.Spec)
+			if err != nil {
+				return err
+			}
+			return showTopic(a, &info)
+		})}
+	s.AddFlags(c, setting.Topic, usage, false)
+	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists, even with other settings")
 	return c
 }
 
@@ -142,16 +71,16 @@ func newTopicList(a *cli.App) *cobra.Command {
 			if len(list) == 1 {
 				pattern = list[0]
 			}
-			topics := []*adminjson.Topic{}
-			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES", "MAX RECORDS"}}
+			topics := []client.TopicInfo{}
+			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
+				"MAX RECORDS IN ALL"}}
 			for info, err := range topicsAs(c, local).List(ctx, pattern) {
 				if err != nil {
 					return err
 				}
-				j := topicOf(&info)
-				topics = append(topics, j)
-				t.Add(j.Name, len(j.Partitions), j.Records, orUnlimited(j.MaxAge), orUnlimited(cli.Bytes(j.MaxBytes)),
-					orUnlimited(j.MaxRecords))
+				topics = append(topics, info)
+				t.Add(info.Name, info.Partitions, info.Records, orUnlimited(info.MaxAge),
+					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal))
 			}
 			return a.Print(topics, t)
 		})}
@@ -174,32 +103,27 @@ func newTopicShow(a *cli.App) *cobra.Command {
 }
 
 func newTopicAlter(a *cli.App) *cobra.Command {
-	var f topicFlags
+	var s cli.Settings[client.TopicSpec]
 	c := &cobra.Command{Use: "alter NAME", Short: "Change settings of a topic", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, list []string) error {
-			change, err := f.change(cmd)
-			if err != nil {
-				return err
-			}
-			if change == (client.TopicChange{}) {
-				return cli.UsageError("topic alter: nothing to change; give --partitions, --max-age, --max-bytes, " +
-					"--max-records, --compact, --min-age or --tombstone-age")
+			if len(s.Given) == 0 {
+				return cli.UsageError("topic alter: nothing to change; see waxwing topic alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, err := c.Topics().Alter(ctx, list[0], change)
+				info, err := c.Topics().Alter(ctx, list[0], s.Spec, s.Given...)
 				if err != nil {
 					return err
 				}
-				if change.Partitions != nil {
+				if s.Spec.Partitions > 0 {
 					a.Infof("note: records with the same key may now go to a different partition than before")
 				}
-				if s := info.Spec; s.Compact && (s.MaxAge > 0 || s.MaxBytes > 0) {
+				if info.Compact && (info.MaxAge > 0 || info.MaxBytes > 0) {
 					a.Infof("note: max_age and max_bytes also delete the latest record of a key; set them to 0 to keep all keys")
 				}
 				return showTopic(a, &info)
 			})
 		}}
-	f.add(c)
+	s.AddFlags(c, setting.Topic, usage, true)
 	return c
 }
 
@@ -226,33 +150,32 @@ func newTopicPeek(a *cli.App) *cobra.Command {
 	return c
 }
 
-func topicOf(i *client.TopicInfo) *adminjson.Topic {
-	t := &adminjson.Topic{Name: i.Name, Incarnation: i.Incarnation, Created: cli.FormatTime(i.Created),
-		CreatedBy: i.CreatedBy,
-		MaxAgeMs:  i.Spec.MaxAge.Milliseconds(), MaxBytes: i.Spec.MaxBytes, MaxRecords: i.Spec.MaxRecords,
-		Compact: i.Spec.Compact, MinAgeMs: i.Spec.MinAge.Milliseconds(), TombstoneAgeMs: i.Spec.TombstoneAge.Milliseconds()}
-	t.Complete(i.Partitions)
-	return t
-}
-
 func showTopic(a *cli.App, i *client.TopicInfo) error {
-	j := topicOf(i)
 	t := &cli.Table{}
-	t.Add("name", j.Name)
-	t.Add("incarnation", j.Incarnation)
-	t.Add("created", j.Created+" by "+j.CreatedBy)
-	t.Add("max_age", orUnlimited(j.MaxAge))
-	t.Add("max_bytes", orUnlimited(cli.Bytes(j.MaxBytes)))
-	t.Add("max_records", orUnlimited(j.MaxRecords))
-	if j.Compact {
-		t.Add("compact", "yes")
-		t.Add("min_age", i.Spec.MinAge.String())
-		t.Add("tombstone_age", i.Spec.TombstoneAge.String())
+	t.Add("name", i.Name)
+	t.Add("incarnation", i.Incarnation)
+	t.Add("created", cli.FormatTime(i.Created)+" by "+i.CreatedBy)
+	for v := range setting.Topic.Values(&i.TopicSpec) {
+		switch {
+		case v.Limit && v.IsZero():
+			t.Add(v.Name, "unlimited")
+		case v.Name == "max_bytes":
+			t.Add(v.Name, cli.Bytes(i.MaxBytes), "per partition")
+			t.Add("max_bytes_total", cli.Bytes(i.MaxBytesTotal))
+		case v.Name == "max_records":
+			t.Add(v.Name, i.MaxRecords, "per partition")
+			t.Add("max_records_total", i.MaxRecordsTotal)
+		case v.Type == setting.Bool:
+			t.Add(v.Name, cli.YesNo(!v.IsZero()))
+		case setting.Topic.Applies(&i.TopicSpec, v):
+			t.Add(v.Name, v)
+		}
 	}
-	for _, p := range j.Partitions {
+	t.Add("records", i.Records)
+	for _, p := range i.Offsets {
 		t.Add(fmt.Sprint("partition ", p.Partition), fmt.Sprintf("offsets %d to %d", p.Low, p.Next))
 	}
-	return a.Print(j, t)
+	return a.Print(i, t)
 }
 
 func orUnlimited[T comparable](limit T) any { return cli.Or(limit, "unlimited") }

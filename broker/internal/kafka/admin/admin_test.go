@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -91,7 +92,7 @@ func TestLifeOfATopic(t *testing.T) {
 	want(dry.create(-1, -1, ""), 0)
 	want(c.remove(), api.UnknownTopicOrPartition)
 
-	spec, described = state.Spec{Partitions: 2, MaxAgeMs: 5000}, "delete 5000"
+	spec, described = state.Spec{Partitions: 2, MaxAge: 5 * time.Second}, "delete 5000"
 	want(c.create(2, 1, "retention.ms=5000 segment.bytes=1 delete.retention.ms=1"), 0)
 	want(c.create(2, 1, "retention.ms=5000"), api.TopicAlreadyExists)
 	want(c.grow(2), api.InvalidPartitions)
@@ -100,23 +101,23 @@ func TestLifeOfATopic(t *testing.T) {
 	want(c.alter("retention.ms=1 unknown=1"), api.InvalidConfig)
 	spec.Partitions = 3
 	want(c.grow(3), 0)
-	spec.MaxAgeMs, described = 0, "compact -1"
+	spec.MaxAge, described = 0, "compact -1"
 	want(c.alter("retention.ms"), 0)
 
 	// A console writes back what was described, maybe with one change.
 	want(c.alter("cleanup.policy=compact retention.ms=-1 min.compaction.lag.ms=0 delete.retention.ms=86400000"), 0)
 	want(c.alter("cleanup.policy=compact retention.ms=9"), api.InvalidConfig)
-	spec.Compact, spec.TombstoneAgeMs = true, 86400000
+	spec.Compact, spec.TombstoneAge = true, 24*time.Hour
 	want(c.alter("cleanup.policy=compact,delete"), 0)
 	want(c.alter("cleanup.policy=compact"), 0)
-	spec.Compact, spec.TombstoneAgeMs = false, 0
+	spec.Compact, spec.TombstoneAge = false, 0
 	want(c.alter("cleanup.policy=delete"), 0)
 
 	// In Kafka, retention deletes nothing from a topic that is only compacted.
-	spec.Compact, spec.TombstoneAgeMs = true, 7
+	spec.Compact, spec.TombstoneAge = true, 7*time.Millisecond
 	want(c.alter("cleanup.policy=compact retention.ms=9 delete.retention.ms=7"), 0)
 	want(c.alter("retention.ms=9"), api.InvalidConfig)
-	spec.MaxAgeMs, described = 9, "compact,delete 9"
+	spec.MaxAge, described = 9*time.Millisecond, "compact,delete 9"
 	want(c.alter("cleanup.policy=compact,delete retention.ms=9"), 0)
 	spec, described = state.Spec{}, ""
 	want(c.remove(), 0)

@@ -21,9 +21,8 @@ func alterConfigs(ctx context.Context, r *api.Request, q *kmsg.IncrementalAlterC
 		if err == nil && named[asked.ResourceName] > 1 {
 			err = api.Errorf(api.InvalidRequest, "the request names the topic more than once")
 		}
-		if err == nil && !q.ValidateOnly && c.mask != 0 {
-			_, err = mux.Call[*protocol.Topic](ctx, r.Session,
-				&protocol.TopicAlter{Name: asked.ResourceName, Mask: c.mask, Spec: c.spec})
+		if err == nil && !q.ValidateOnly && len(c.given) > 0 {
+			_, err = mux.Call[*protocol.Topic](ctx, r.Session, c.request(asked.ResourceName))
 		}
 		done := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: asked.ResourceType,
 			ResourceName: asked.ResourceName}
@@ -40,7 +39,7 @@ func changeOf(l *lookup, asked *kmsg.IncrementalAlterConfigsRequestResource) (*c
 	if err != nil {
 		return nil, err
 	}
-	spec := protocol.TopicSpec(t.Spec)
+	spec := t.Spec
 	c := &change{spec: spec, compactOnly: spec.Compact && !trimmed(spec)}
 	for _, config := range asked.Configs {
 		switch config.Op {
@@ -64,13 +63,13 @@ func changeOf(l *lookup, asked *kmsg.IncrementalAlterConfigsRequestResource) (*c
 // keepUncompacted ignores "compact" if it only repeats how the topic was described, because consoles write back what
 // they have read. A request that also changes a setting of compaction means it.
 func (c *change) keepUncompacted(before protocol.TopicSpec) error {
-	if before.Compact || trimmed(before) || !c.compactOnly || c.spec.MinAgeMs > 0 || c.spec.TombstoneAgeMs > 0 {
+	if before.Compact || trimmed(before) || !c.compactOnly || c.spec.MinAge > 0 || c.spec.TombstoneAge > 0 {
 		return nil
 	}
 	if trimmed(c.spec) {
 		return api.Errorf(api.InvalidConfig,
 			"this topic keeps all records; for retention, also set %s to delete or to compact,delete", cleanupPolicy)
 	}
-	c.spec.Compact, c.compactOnly, c.mask = false, false, 0
+	c.spec.Compact, c.compactOnly, c.given = false, false, nil
 	return nil
 }

@@ -1,10 +1,8 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 
@@ -13,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -46,7 +45,7 @@ func configsOf(l *lookup, asked *kmsg.DescribeConfigsRequestResource) ([]config,
 		if err != nil {
 			return nil, err
 		}
-		return topicConfigs(l.caller, protocol.TopicSpec(t.Spec)), nil
+		return topicConfigs(l.caller, t.Spec), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return brokerConfigs(l.caller, asked.ConfigNames), nil
 	}
@@ -60,9 +59,11 @@ func topicConfigs(c *session.Access, spec protocol.TopicSpec) []config {
 		readOnly("message.timestamp.type", kmsg.ConfigTypeString, "CreateTime"),
 		readOnly("min.insync.replicas", kmsg.ConfigTypeInt, nodeCount(c)/2+1),
 	}
-	for _, s := range numberSettings {
-		n := cmp.Or(int64(min(*s.field(&spec), math.MaxInt64)), s.unset)
-		list = append(list, newConfig(s.name, kmsg.ConfigTypeLong, n, n != s.unset))
+	for v := range setting.Topic.Values(&spec) {
+		if v.Kafka != "" && v.Kafka != cleanupPolicy {
+			n, unset := numberOf(v)
+			list = append(list, newConfig(v.Kafka, kmsg.ConfigTypeLong, n, n != unset))
+		}
 	}
 	return list
 }

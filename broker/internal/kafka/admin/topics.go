@@ -100,7 +100,7 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 		err := checkGrowth(l, asked.Topic, int(asked.Count))
 		if err == nil && !q.ValidateOnly {
 			_, err = mux.Call[*protocol.Topic](ctx, r.Session, &protocol.TopicAlter{Name: asked.Topic,
-				Mask: protocol.AlterPartitions, Spec: protocol.TopicSpec{Partitions: uint32(asked.Count)}})
+				Spec: protocol.TopicSpec{Partitions: uint32(asked.Count)}})
 		}
 		t := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
 		t.ErrorCode, t.ErrorMessage = outcome(err)

@@ -144,7 +144,7 @@ func bothKinds(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
 	var list []any
 	for info, err := range groups.List(ctx) {
 		want(t, err, nil)
-		list = append(list, info.Name, info.Kafka)
+		list = append(list, info.Name, info.Kafka())
 	}
 	want(t, fmt.Sprint(list), "[billing true jobs false large true]")
 	want(t, groups.Delete(ctx, "large"), nil)
@@ -157,7 +157,7 @@ func bothKinds(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
 	want(t, plan.Kafka && errors.Is(err, client.ErrConflict), true)
 	want(t, m.leave(), 0)
 	moves, err := groups.Reset(ctx, plan)
-	want(t, fmt.Sprint(moves, err), "[{orders 0 1 0 3} {secret 0 2 0 3}] <nil>")
+	want(t, fmt.Sprint(moves, err), "[{orders 0 1 0 3 1 0} {secret 0 2 0 3 2 0}] <nil>")
 	want(t, ops.Topics().Delete(ctx, "secret"), nil)
 	want(t, m.offsets(), "orders=0")
 }

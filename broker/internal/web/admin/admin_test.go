@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
-	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
@@ -50,6 +50,7 @@ func TestCalls(t *testing.T) {
 	h := webtest.Dial(t, c.Nodes["n1"], "root")
 	t.Run("topics", func(t *testing.T) { topics(t, h.For(t)) })
 	t.Run("groups", func(t *testing.T) { groups(t, h.For(t)) })
+	t.Run("send back", func(t *testing.T) { sendBack(t, h.For(t)) })
 	t.Run("dead letters", func(t *testing.T) { deadLetters(t, h.For(t)) })
 	t.Run("scheduled", func(t *testing.T) { scheduled(t, h.For(t)) })
 	t.Run("requests", func(t *testing.T) { requests(t, h.For(t), c.Native("responder")) })
@@ -73,7 +74,7 @@ func topics(t *testing.T, h *webtest.Client) {
 	h.Do("PATCH", "/v1/topics/t.a", `{"max_records":0,"max_bytes":9}`).Want(200)
 	h.Do("GET", "/v1/topics/t.a", "").Want(200, `"max_age":"24h0m0s"`, `"max_records":0`, `"max_bytes":9`)
 	h.Do("PUT", "/v1/topics/t.b", `{"compact":true,"min_age":"1s","tombstone_age":"2s"}`).
-		Want(200, `"compact":true,"min_age_ms":1000,"tombstone_age_ms":2000`)
+		Want(200, `"compact":true,"min_age":"1s","tombstone_age":"2s"`)
 	h.Do("PUT", "/v1/topics/other", "").Want(200)
 	if names := walk(h, "/v1/topics?pattern=t.*&"); !slices.Equal(names, []string{"t.a", "t.b"}) {
 		t.Error(names)
@@ -87,10 +88,10 @@ func topics(t *testing.T, h *webtest.Client) {
 
 func groups(t *testing.T, h *webtest.Client) {
 	const settings = `"topics":["g"],"ack_wait":"7s","max_deliver":3,"backoff":["1s","2s"],"max_in_flight":9,` +
-		`"dead_letter":"g.dead","order":"key","filter_headers":[{"name":"a","value":"b"},{"name":"c","value":null}]`
-	for _, s := range new(protocol.GroupSpec).Settings() {
-		if !strings.Contains(settings, `"`+s.JSON+`"`) {
-			t.Errorf("the setting %s is missing", s.JSON)
+		`"order":"key","dead_letter":"g.dead","filter_headers":[{"name":"a","value":"b"},{"name":"c","value":null}]`
+	for _, s := range setting.Group.Rows {
+		if !strings.Contains(settings, `"`+s.Name+`"`) {
+			t.Errorf("the setting %s is missing", s.Name)
 		}
 	}
 	h.Do("POST", "/v1/topics/g/records", "x").Want(200)

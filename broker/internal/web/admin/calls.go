@@ -52,6 +52,11 @@ func ask[M protocol.Message, A any](r *api.Request, m protocol.Message, convert 
 	return convert(answer), nil
 }
 
+// pass is ask for an answer that needs no conversion.
+func pass[M protocol.Message](r *api.Request, m protocol.Message) (M, error) {
+	return mux.Call[M](r.Context(), r.Session, m)
+}
+
 // done is the answer of a call that has no result.
 type done struct{}
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -18,7 +17,7 @@ func clientCalls() []api.Call {
 }
 
 type clientPage struct {
-	page[adminjson.Connection]
+	page[protocol.ClientInfo]
 	Silent []string `json:"silent_nodes,omitempty" doc:"Nodes that did not answer. Their clients are missing."`
 }
 
@@ -32,7 +31,7 @@ func listClients(r *api.Request) (p clientPage, err error) {
 	if err != nil {
 		return p, err
 	}
-	p.Items = []adminjson.Connection{}
+	p.Items = []protocol.ClientInfo{}
 	for _, node := range slices.Sorted(slices.Values(append(self.Others, self.Node))) {
 		if node < m.Node {
 			continue
@@ -44,21 +43,13 @@ func listClients(r *api.Request) (p clientPage, err error) {
 		if err != nil {
 			return p, err
 		}
-		if p.add(a); a.Next != 0 {
+		if a.Silent {
+			p.Silent = append(p.Silent, a.Node)
+		}
+		if p.Items = append(p.Items, a.Clients...); a.Next != 0 {
 			p.Next = token(r, pageKind(r), protocol.ClientList{Node: node, From: a.Next})
 			break
 		}
 	}
 	return p, nil
-}
-
-func (p *clientPage) add(a *protocol.Clients) {
-	if a.Silent {
-		p.Silent = append(p.Silent, a.Node)
-	}
-	for _, c := range a.Clients {
-		p.Items = append(p.Items, adminjson.Connection{Identity: c.Principal, Serial: c.Serial, Node: a.Node,
-			RemoteAddr: c.RemoteAddr, Version: c.Client, Group: c.Group, PostQuantum: c.PostQuantum, Resumed: c.Resumed,
-			Connected: formatMs(c.ConnectedMs), Expires: formatMs(c.ExpiresMs)})
-	}
 }

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,42 +25,8 @@ func clusterCalls() []api.Call {
 	}
 }
 
-func getCluster(r *api.Request) (adminjson.Cluster, error) {
-	return ask(r, &protocol.ClusterStatus{}, clusterOf)
-}
-
-func clusterOf(c *protocol.Cluster) adminjson.Cluster {
-	j := adminjson.Cluster{Cluster: c.Cluster, Node: c.Node, Leader: c.Leader, Removed: []adminjson.RemovedMember{}}
-	for _, m := range c.Members {
-		if m.Role == protocol.MemberRemoved {
-			j.Removed = append(j.Removed, adminjson.RemovedMember{ID: m.Node, Removed: formatMs(m.ChangedMs)})
-		} else {
-			j.Members = append(j.Members, memberOf(&m))
-		}
-	}
-	return j
-}
-
-var roles = map[protocol.MemberRole]string{
-	protocol.MemberLeader: "leader", protocol.MemberFollower: "follower", protocol.MemberLearner: "learner",
-}
-
-func memberOf(m *protocol.MemberInfo) adminjson.Member {
-	j := adminjson.Member{ID: m.Node, Role: roles[m.Role], Voter: m.Voter, Peer: m.Peer, Client: m.Client, Disk: m.Disk,
-		Changed: formatMs(m.ChangedMs), Error: m.Error}
-	if m.Error != "" {
-		return j
-	}
-	f := &m.Figures
-	j.Leader, j.Term, j.Applied, j.Last, j.Lag = &f.Leader, &f.Term, &f.Applied, &f.Last, &f.Lag
-	j.Version, j.PID, j.CertUntil = &f.Software, new(int(f.PID)), new(formatMs(f.CertUntilMs))
-	j.DiskFree, j.DiskTotal, j.DiskGuard = &f.DiskFree, &f.DiskTotal, &f.DiskGuard
-	j.ToFetch, j.ToFetchBytes, j.Clock = new(int(f.ToFetch)), &f.ToFetchSize, &f.AheadMs
-	j.ClusterVersion, j.ClusterVersionMax = &f.Version, &f.VersionMax
-	if f.ContactMs >= 0 {
-		j.Contact = &f.ContactMs
-	}
-	return j
+func getCluster(r *api.Request) (*protocol.Cluster, error) {
+	return pass[*protocol.Cluster](r, &protocol.ClusterStatus{})
 }
 
 type newMember struct {

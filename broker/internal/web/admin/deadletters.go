@@ -1,10 +1,8 @@
 package admin
 
 import (
-	"encoding/hex"
-
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,7 +24,8 @@ func deadLetterCalls() []api.Call {
 
 type deadRecord struct {
 	ID string `json:"id" doc:"For replay and purge."`
-	adminjson.DeadRecord
+	protocol.DeadRecord
+	recordjson.Fields
 }
 
 type deadPage struct {
@@ -47,21 +46,16 @@ func listDead(r *api.Request) (none deadPage, err error) {
 	}
 	return ask(r, m, func(a *protocol.DeadRecords) deadPage {
 		p := deadPage{Hidden: a.Hidden}
-		p.Items = adminjson.List(a.Records, func(d *protocol.DeadRecord) deadRecord { return deadRecordOf(r, d) })
+		p.Items = make([]deadRecord, len(a.Records))
+		for i, d := range a.Records {
+			id := token(r, deadKind(r), []any{d.Item.ID, d.Item.Offset, d.Item.DeadLetterID, d.Item.DeadLetterOffset})
+			p.Items[i] = deadRecord{id, d, fieldsOf(d.Encoded)}
+		}
 		if a.More { // even after an empty page
 			p.Next = token(r, pageKind(r), []any{a.ID, a.Offset})
 		}
 		return p
 	})
-}
-
-func deadRecordOf(r *api.Request, d *protocol.DeadRecord) deadRecord {
-	compacted := d.DeadLetterTopic == "" && d.PublishedMs == 0
-	return deadRecord{ID: token(r, deadKind(r), []any{d.ID, d.Offset, d.DeadLetterID, d.DeadLetterOffset}),
-		DeadRecord: adminjson.DeadRecord{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, Attempts: d.Attempts,
-			Died: formatMs(d.TimeMs), Reason: d.Reason, Time: formatMs(d.PublishedMs), Publisher: d.Publisher,
-			SPKI: hex.EncodeToString(d.SPKI), DeadLetter: d.DeadLetterTopic, Gone: d.ID == 0 || compacted,
-			Fields: fieldsOf(d.Record)}}
 }
 
 type deadIDs struct {

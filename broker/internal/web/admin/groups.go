@@ -3,9 +3,10 @@ package admin
 import (
 	"cmp"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
+	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -17,11 +18,11 @@ func groupCalls() []api.Call {
 			Summary: "List the groups that you may consume", Params: []api.Param{pageParam, limitParam}}),
 		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Path: groupPath, Right: "consume",
 			Summary: "Show a group with its positions, lag and members"}),
-		jsonBodyCall(createGroup, api.Call{Name: "createGroup", Method: "PUT", Path: groupPath, Right: "manage",
-			Summary: "Create a group; repeating with the same settings succeeds",
+		settingsCall(createGroup, newGroup{}, api.Call{Name: "createGroup", Method: "PUT", Path: groupPath,
+			Right: "manage", Summary: "Create a group; repeating with the same settings succeeds",
 			Example: api.Example{Path: "/v1/groups/shipping", Body: `{"topics":["orders"],"max_deliver":5}`}}),
-		jsonBodyCall(alterGroup, api.Call{Name: "alterGroup", Method: "PATCH", Path: groupPath, Right: "manage",
-			Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`}}),
+		settingsCall(alterGroup, groupChange{}, api.Call{Name: "alterGroup", Method: "PATCH", Path: groupPath,
+			Right: "manage", Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`}}),
 		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Path: groupPath + "/pause", Right: "manage",
 			Summary: "Stop deliveries to a group"}),
 		jsonCall(resumeGroup, api.Call{Name: "resumeGroup", Method: "POST", Path: groupPath + "/resume",
@@ -33,81 +34,89 @@ func groupCalls() []api.Call {
 	}
 }
 
-type group struct {
-	Name      string `json:"name"`
-	Kind      string `json:"kind" doc:"native or kafka. The ack floors of a Kafka group are its committed offsets."`
-	CreatedBy string `json:"created_by"`
-	Paused    bool   `json:"paused"`
-	groupSettings
-	Positions []adminjson.Position    `json:"positions,omitempty"`
-	Lag       *adminjson.Lag          `json:"lag,omitempty"`
-	Members   *adminjson.GroupMembers `json:"members,omitempty"`
+func askGroup(r *api.Request, m protocol.Message) (protocol.GroupInfo, error) {
+	return ask(r, m, func(a *protocol.ConsumerGroup) protocol.GroupInfo { return a.Info })
 }
 
-func groupOf(i *protocol.GroupInfo) group {
-	g := group{Name: i.Name, CreatedBy: i.CreatedBy, Paused: i.Paused, groupSettings: groupSettingsOf(&i.Spec),
-		Kind: adminjson.GroupKind(i), Positions: adminjson.List(i.Positions, adminjson.PositionOf)}
-	if i.Kafka {
-		g.groupSettings = groupSettings{Topics: append([]string{}, i.Spec.Topics...)}
-	}
-	return g
-}
-
-func askGroup(r *api.Request, m protocol.Message) (group, error) {
-	return ask(r, m, func(a *protocol.ConsumerGroup) group { return groupOf(&a.Info) })
-}
-
-func listGroups(r *api.Request) (none page[group], err error) {
+func listGroups(r *api.Request) (none page[protocol.GroupInfo], err error) {
 	m := &protocol.GroupList{After: protocol.AfterLinearizable}
 	if m.Max, err = readPage(r, &m.From); err != nil {
 		return none, err
 	}
-	return ask(r, m, func(a *protocol.ConsumerGroups) page[group] {
-		return pageOf(r, a.Groups, groupOf, a.More, func(last *protocol.GroupInfo) any { return last.Name })
+	return ask(r, m, func(a *protocol.ConsumerGroups) page[protocol.GroupInfo] {
+		return pageOf(r, a.Groups, a.More, func(last *protocol.GroupInfo) any { return last.Name })
 	})
 }
 
-func getGroup(r *api.Request) (group, error) {
-	m := &protocol.GroupGet{Name: r.PathValue("group"), After: protocol.AfterLinearizable}
-	return ask(r, m, func(a *protocol.ConsumerGroup) group {
-		g := groupOf(&a.Info)
-		g.Lag = adminjson.LagOf(&a.Info)
-		if l := &a.Leases; l.Known {
-			g.Members = adminjson.GroupMembersOf(l.InFlight, l.Count, l.Members)
-		}
-		return g
-	})
+func getGroup(r *api.Request) (protocol.GroupInfo, error) {
+	return askGroup(r, &protocol.GroupGet{Name: r.PathValue("group"), After: protocol.AfterLinearizable})
 }
 
+// groupChange describes the body of alterGroup.
+type groupChange struct {
+	protocol.GroupSpec
+	Paused *bool `json:"paused,omitempty" doc:"Pause or resume the group afterwards."`
+}
+
+// newGroup describes the body of createGroup.
 type newGroup struct {
-	groupSettings
+	groupChange
 	From string `json:"from,omitempty" doc:"earliest (default), latest, an offset, -1h or a time."`
 }
 
-func createGroup(r *api.Request, g *newGroup) (none group, err error) {
-	m := &protocol.GroupCreate{Name: r.PathValue("group")}
-	if m.Spec, err = g.spec(); err != nil {
+// readGroup returns a body with the settings of a group, and the names of those that it has.
+func readGroup(body settingsBody) (c groupChange, names []string, err error) {
+	kind := protocol.GroupNative
+	if err := cmp.Or(body.take("paused", &c.Paused), body.take("kind", &kind)); err != nil {
+		return c, nil, err
+	}
+	if kind != protocol.GroupNative {
+		return c, nil, request.Invalid("kind must be native; Kafka clients create their groups by themselves")
+	}
+	c.GroupSpec, names, err = readSettings[protocol.GroupInfo](body, setting.Group)
+	return c, names, err
+}
+
+// send sends a request, and then pauses or resumes the group if the body says so.
+func (c *groupChange) send(r *api.Request, m protocol.Message) (protocol.GroupInfo, error) {
+	g, err := askGroup(r, m)
+	if err != nil || c.Paused == nil || *c.Paused == g.Paused {
+		return g, err
+	}
+	return askGroup(r, &protocol.GroupPause{Name: g.Name, Paused: *c.Paused})
+}
+
+func createGroup(r *api.Request, body settingsBody) (none protocol.GroupInfo, err error) {
+	var g newGroup
+	if err := body.take("from", &g.From); err != nil {
 		return none, err
 	}
+	if g.groupChange, _, err = readGroup(body); err != nil {
+		return none, err
+	}
+	m := &protocol.GroupCreate{Name: r.PathValue("group"), Spec: g.GroupSpec}
 	if m.Start, m.Value, err = parsePosition("from", cmp.Or(g.From, "earliest")); err != nil {
 		return none, err
 	}
-	return askGroup(r, m)
+	return g.send(r, m)
 }
 
-func alterGroup(r *api.Request, c *groupChange) (group, error) {
-	m := &protocol.GroupAlter{Name: r.PathValue("group")}
-	if m.Spec, m.Mask = c.changes(); m.Mask == 0 {
-		return group{}, errNoChange
+func alterGroup(r *api.Request, body settingsBody) (protocol.GroupInfo, error) {
+	c, names, err := readGroup(body)
+	switch {
+	case err != nil:
+		return protocol.GroupInfo{}, err
+	case len(names) == 0 && c.Paused != nil:
+		return askGroup(r, &protocol.GroupPause{Name: r.PathValue("group"), Paused: *c.Paused})
 	}
-	return askGroup(r, m)
+	return c.send(r, &protocol.GroupAlter{Name: r.PathValue("group"), Spec: c.GroupSpec, Reset: names})
 }
 
-func pauseGroup(r *api.Request) (group, error) {
+func pauseGroup(r *api.Request) (protocol.GroupInfo, error) {
 	return askGroup(r, &protocol.GroupPause{Name: r.PathValue("group"), Paused: true})
 }
 
-func resumeGroup(r *api.Request) (group, error) {
+func resumeGroup(r *api.Request) (protocol.GroupInfo, error) {
 	return askGroup(r, &protocol.GroupPause{Name: r.PathValue("group")})
 }
 
@@ -123,7 +132,7 @@ type groupReset struct {
 }
 
 type resetPlan struct {
-	Moves []adminjson.Move `json:"moves"`
+	Moves []protocol.GroupMove `json:"moves"`
 }
 
 func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
@@ -134,13 +143,22 @@ func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 	if to.Partition != nil {
 		m.HasPartition, m.Partition = true, *to.Partition
 	}
-	plan, err := mux.Call[*protocol.GroupPlan](r.Context(), r.Session, m)
+	plan, err := pass[*protocol.GroupPlan](r, m)
 	if err == nil && !to.DryRun {
 		m.Dry, m.Resets = false, plan.Resets
-		plan, err = mux.Call[*protocol.GroupPlan](r.Context(), r.Session, m)
+		plan, err = pass[*protocol.GroupPlan](r, m)
 	}
 	if err != nil {
 		return none, err
 	}
-	return resetPlan{adminjson.List(plan.Moves, adminjson.MoveOf)}, nil
+	return resetPlan{plan.Moves}, nil
+}
+
+// parsePosition reads the field of a body that says where a group starts.
+func parsePosition(field, text string) (protocol.StartKind, int64, error) {
+	kind, value, err := position.Parse(text)
+	if err != nil {
+		return 0, 0, request.Invalid("%s %.64q: %.200s", field, text, err)
+	}
+	return kind, value, nil
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 )
 
 const (
@@ -35,9 +34,9 @@ func readPage(r *api.Request, at any) (limit uint32, err error) {
 	return uint32(n), err
 }
 
-// pageOf converts items. If there are more, after returns the position that follows the last one.
-func pageOf[M, T any](r *api.Request, items []M, convert func(*M) T, more bool, after func(last *M) any) page[T] {
-	p := page[T]{Items: adminjson.List(items, convert)}
+// pageOf makes a page. If there are more items, after returns the position that follows the last one.
+func pageOf[T any](r *api.Request, items []T, more bool, after func(last *T) any) page[T] {
+	p := page[T]{Items: items}
 	if more && len(items) > 0 {
 		p.Next = token(r, pageKind(r), after(&items[len(items)-1]))
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -34,20 +33,15 @@ func policyCalls() []api.Call {
 	}
 }
 
-func whoAmI(r *api.Request) (*adminjson.Identity, error) {
-	return ask(r, &protocol.WhoAmI{}, adminjson.IdentityOf)
+func whoAmI(r *api.Request) (*protocol.Identity, error) {
+	return pass[*protocol.Identity](r, &protocol.WhoAmI{})
 }
 
-func policyOf(p *protocol.Policy) adminjson.Policy {
-	return adminjson.Policy{Version: p.Version, ChangedBy: p.ChangedBy, Changed: formatMs(p.ChangedMs),
-		Document: string(p.Document)}
+func getPolicy(r *api.Request) (*protocol.Policy, error) {
+	return pass[*protocol.Policy](r, &protocol.PolicyGet{After: protocol.AfterLinearizable})
 }
 
-func getPolicy(r *api.Request) (adminjson.Policy, error) {
-	return ask(r, &protocol.PolicyGet{After: protocol.AfterLinearizable}, policyOf)
-}
-
-func applyPolicy(r *api.Request) (none adminjson.Policy, err error) {
+func applyPolicy(r *api.Request) (none *protocol.Policy, err error) {
 	m := &protocol.PolicyApply{}
 	if m.Expect, err = strconv.ParseUint(r.Query("expect"), 10, 63); err != nil {
 		return none, request.Invalid("expect must be the version that this policy replaces; GET /v1/policy shows it")
@@ -58,10 +52,10 @@ func applyPolicy(r *api.Request) (none adminjson.Policy, err error) {
 	if m.Document, err = r.ReadBody(policyBytesMax); err != nil {
 		return none, err
 	}
-	return ask(r, m, policyOf)
+	return pass[*protocol.Policy](r, m)
 }
 
-func explainPolicy(r *api.Request) (*adminjson.Decision, error) {
+func explainPolicy(r *api.Request) (*protocol.Decision, error) {
 	m := &protocol.PolicyExplain{Identity: r.Query("identity"), Action: r.Query("action"), Resource: r.Query("resource")}
-	return ask(r, m, adminjson.DecisionOf)
+	return pass[*protocol.Decision](r, m)
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -21,7 +20,7 @@ func requestCalls() []api.Call {
 }
 
 type reply struct {
-	adminjson.Reply
+	recordjson.Reply
 	Failed bool   `json:"failed" doc:"The responder got the request, but could not handle it."`
 	Error  string `json:"error,omitempty" doc:"The responder's reason."`
 }
@@ -38,7 +37,7 @@ func sendRequest(r *api.Request) (reply, error) {
 	m := &protocol.Request{Topic: r.PathValue("topic"), TimeoutMs: uint32(timeout.Milliseconds()),
 		Record: batch.AppendRecord(nil, &line.Record)}
 	return ask(r, m, func(a *protocol.Reply) reply {
-		return reply{Failed: a.Failed, Error: a.Text, Reply: adminjson.Reply{Fields: fieldsOf(a.Record),
+		return reply{Failed: a.Failed, Error: a.Text, Reply: recordjson.Reply{Fields: fieldsOf(a.Record),
 			Responder: a.Responder, SPKI: hex.EncodeToString(a.SPKI), Policy: a.PolicyVer}}
 	})
 }

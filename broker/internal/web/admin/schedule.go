@@ -9,10 +9,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/position"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -34,12 +33,12 @@ func scheduleCalls() []api.Call {
 	}
 }
 
-func (pool producerPool) schedule(r *api.Request) (*adminjson.Scheduled, error) {
+func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, error) {
 	m := &protocol.Schedule{Topic: r.PathValue("topic")}
 	if at, err := time.Parse(time.RFC3339Nano, r.Query("due")); err == nil {
 		m.DueMs = max(at.UnixMilli(), 1)
-	} else if delay, err := position.ParseAge(r.Query("due")); err == nil {
-		m.DelayMs = duration(delay).ms()
+	} else if delay, err := units.ParseDuration(r.Query("due")); err == nil {
+		m.DelayMs = uint64(delay.Milliseconds())
 	} else {
 		return nil, request.Invalid("due must be a delay such as 10m, or a time such as 2026-12-24T18:00:00Z")
 	}
@@ -53,9 +52,8 @@ func (pool producerPool) schedule(r *api.Request) (*adminjson.Scheduled, error) 
 	p := pool.get()
 	defer pool.put(p)
 	m.Producer, m.Epoch, m.Records = p.id, p.epoch, batch.AppendRecord(nil, &line.Record)
-	return ask(r, m, func(a *protocol.Scheduled) *adminjson.Scheduled {
-		return adminjson.ScheduledOf(&protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition,
-			Due: codec.TimeOf(a.DueMs)})
+	return ask(r, m, func(a *protocol.Scheduled) *protocol.ScheduledRecord {
+		return &protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition, Due: codec.TimeOf(a.DueMs).UTC()}
 	})
 }
 
@@ -72,14 +70,14 @@ func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line
 	case named >= 0:
 		m.Partition = uint32(min(named, math.MaxUint32))
 	case line.Key != nil:
-		m.Partition = topic.PartitionFor(line.Key, t.Spec.Partitions)
+		m.Partition = topic.PartitionFor(line.Key, t.Partitions)
 	default:
-		m.Partition = rand.N(t.Spec.Partitions)
+		m.Partition = rand.N(t.Partitions)
 	}
 	return nil
 }
 
-func listScheduled(r *api.Request) (none page[*adminjson.Scheduled], err error) {
+func listScheduled(r *api.Request) (none page[protocol.ScheduledRecord], err error) {
 	m := &protocol.ScheduleList{After: protocol.AfterLinearizable}
 	if m.Max, err = readPage(r, &m.From); err != nil {
 		return none, err
@@ -87,9 +85,8 @@ func listScheduled(r *api.Request) (none page[*adminjson.Scheduled], err error) 
 	if m.All, err = r.Bool("all"); err != nil {
 		return none, err
 	}
-	return ask(r, m, func(a *protocol.Schedules) page[*adminjson.Scheduled] {
-		return pageOf(r, a.Records, adminjson.ScheduledOf, a.More,
-			func(last *protocol.ScheduledRecord) any { return last.ID + 1 })
+	return ask(r, m, func(a *protocol.Schedules) page[protocol.ScheduledRecord] {
+		return pageOf(r, a.Records, a.More, func(last *protocol.ScheduledRecord) any { return last.ID + 1 })
 	})
 }
 

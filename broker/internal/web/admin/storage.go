@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/adminjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,7 +25,7 @@ func storageCalls() []api.Call {
 }
 
 type storagePage struct {
-	adminjson.Storage
+	protocol.StorageInfo
 	Next string `json:"next,omitempty" doc:"For the parameter page, if there are more segments."`
 }
 
@@ -36,33 +35,31 @@ func getStorage(r *api.Request) (none storagePage, err error) {
 		return none, err
 	}
 	return ask(r, m, func(a *protocol.Storage) storagePage {
-		p := pageOf(r, a.Segments, adminjson.SegmentOf, a.More, func(last *protocol.SegmentInfo) any { return last.Last })
-		return storagePage{adminjson.Storage{Node: a.Node, Free: a.Space.Free, Total: a.Space.Total, Guard: a.Space.Guard,
-			LogFirst: a.LogFirst, LogLast: a.LogLast, Scrub: adminjson.ScrubOf(&a.Scrub), Segments: p.Items}, p.Next}
+		p := pageOf(r, a.Info.Segments, a.More, func(last *protocol.SegmentInfo) any { return last.Last })
+		return storagePage{a.Info, p.Next}
 	})
 }
 
-func listExtents(r *api.Request) (none page[adminjson.Extent], err error) {
+func listExtents(r *api.Request) (none page[protocol.ExtentInfo], err error) {
 	m := &protocol.StorageExtents{Segment: r.PathValue("segment")}
 	if m.Max, err = readPage(r, &m.From); err != nil {
 		return none, err
 	}
-	return ask(r, m, func(a *protocol.Extents) page[adminjson.Extent] {
-		return pageOf(r, a.Extents, adminjson.ExtentOf, a.More,
-			func(last *protocol.ExtentInfo) any { return last.Partition + 1 })
+	return ask(r, m, func(a *protocol.Extents) page[protocol.ExtentInfo] {
+		return pageOf(r, a.Extents, a.More, func(last *protocol.ExtentInfo) any { return last.Partition + 1 })
 	})
 }
 
-func verifySegment(r *api.Request) (adminjson.Segment, error) {
+func verifySegment(r *api.Request) (protocol.SegmentInfo, error) {
 	rate, err := r.Int("bytes_per_second", 0, 1, math.MaxInt)
 	if err != nil {
-		return adminjson.Segment{}, err
+		return protocol.SegmentInfo{}, err
 	}
 	return ask(r, &protocol.StorageVerify{Segment: r.PathValue("segment"), BytesPerSecond: uint64(rate)},
-		func(a *protocol.StorageVerified) adminjson.Segment { return adminjson.SegmentOf(&a.Segment) })
+		func(a *protocol.StorageVerified) protocol.SegmentInfo { return a.Segment })
 }
 
-func startScrub(r *api.Request) (adminjson.Scrub, error) {
+func startScrub(r *api.Request) (protocol.ScrubInfo, error) {
 	return ask(r, &protocol.StorageScrub{Start: true},
-		func(a *protocol.StorageScrubbed) adminjson.Scrub { return adminjson.ScrubOf(&a.Scrub) })
+		func(a *protocol.StorageScrubbed) protocol.ScrubInfo { return a.Scrub })
 }

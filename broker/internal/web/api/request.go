@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // Request is a request with the session of its connection. Its context also ends with the session.
@@ -68,7 +69,7 @@ func (r *Request) Duration(name string, missing, most time.Duration) (time.Durat
 	if r.Query(name) == "" {
 		return missing, nil
 	}
-	d, err := time.ParseDuration(r.Query(name))
+	d, err := units.ParseDuration(r.Query(name))
 	if err != nil || d < 0 || d > most {
 		return 0, request.Invalid("%s must be a duration from 0s to %v, not %.64q", name, most, r.Query(name))
 	}

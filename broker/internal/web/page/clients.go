@@ -41,7 +41,7 @@ func loadClients(v *visit) (_ any, err error) {
 
 func (p *clientsPage) loadConnected(v *visit) (err error) {
 	rows := map[[2]string]*clientRow{}
-	p.Silent, err = eachConnection(v, func(node string, c protocol.ClientInfo) {
+	p.Silent, err = eachConnection(v, func(c protocol.ClientInfo) {
 		key := [2]string{c.Principal, c.Serial}
 		if !strings.Contains(c.Principal, p.Search) {
 			return
@@ -51,11 +51,11 @@ func (p *clientsPage) loadConnected(v *visit) (err error) {
 		row := rows[key]
 		row.Connections++
 		row.PostQuantum = row.PostQuantum && c.PostQuantum
-		row.Nodes = slices.Compact(append(row.Nodes, node))
+		row.Nodes = slices.Compact(append(row.Nodes, c.Node))
 	})
 	p.ConnectedCount = len(rows)
 	p.Connected = slices.SortedFunc(maps.Values(rows), func(a, b *clientRow) int {
-		return cmp.Or(cmp.Compare(a.ExpiresMs, b.ExpiresMs), cmp.Compare(a.Principal, b.Principal),
+		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal),
 			cmp.Compare(a.Serial, b.Serial))
 	})[:min(len(rows), listRows)]
 	return err
@@ -73,7 +73,7 @@ func (p *clientsPage) loadIssued(v *visit) error {
 				p.IssuedCount++
 			}
 		}
-		slices.SortStableFunc(p.Issued, func(a, b protocol.CertInfo) int { return cmp.Compare(a.ExpiresMs, b.ExpiresMs) })
+		slices.SortStableFunc(p.Issued, func(a, b protocol.CertInfo) int { return a.NotAfter.Compare(b.NotAfter) })
 		p.Issued = p.Issued[:min(len(p.Issued), listRows)]
 		if from = answer.Next; from == "" {
 			return nil
@@ -82,7 +82,7 @@ func (p *clientsPage) loadIssued(v *visit) error {
 }
 
 // eachConnection passes the connections of one node after the other to f, and returns the nodes that do not answer.
-func eachConnection(v *visit, f func(node string, c protocol.ClientInfo)) (silent []string, err error) {
+func eachConnection(v *visit, f func(c protocol.ClientInfo)) (silent []string, err error) {
 	nodes := []string{v.frame.Node}
 	for i, from := 0, uint64(0); i < len(nodes); {
 		answer, err := call[*protocol.Clients](v, &protocol.ClientList{Node: nodes[i], From: from})
@@ -96,7 +96,7 @@ func eachConnection(v *visit, f func(node string, c protocol.ClientInfo)) (silen
 			silent = append(silent, nodes[i])
 		}
 		for _, c := range answer.Clients {
-			f(nodes[i], c)
+			f(c)
 		}
 		if from = answer.Next; from == 0 {
 			i++
@@ -110,7 +110,7 @@ func connectedIdentities(v *visit) ([]string, *problem) {
 	seen := map[string]bool{v.frame.Identity: true}
 	missing := v.lacks(policy.Observe)
 	if missing == nil {
-		silent, err := eachConnection(v, func(_ string, c protocol.ClientInfo) { seen[c.Principal] = true })
+		silent, err := eachConnection(v, func(c protocol.ClientInfo) { seen[c.Principal] = true })
 		if err != nil {
 			missing = problemOf(err)
 		} else if len(silent) > 0 {

@@ -45,11 +45,12 @@ func loadConfirm(v *visit) (any, error) {
 }
 
 func (p *confirmPage) add(r *deadRow) {
-	if p.Op == "replay" && r.ID == 0 {
+	if p.Op == "replay" && r.Gone {
 		p.Gone++
 		return
 	}
-	p.Items = append(p.Items, formatPosition(int64(r.ID), r.Offset, int64(r.DeadLetterID), r.DeadLetterOffset))
+	i := &r.Item
+	p.Items = append(p.Items, formatPosition(int64(i.ID), i.Offset, int64(i.DeadLetterID), i.DeadLetterOffset))
 }
 
 func settleDead(v *visit) (any, error) {

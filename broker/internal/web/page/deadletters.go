@@ -47,10 +47,10 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 }
 
 func newDeadRow(r protocol.DeadRecord) deadRow {
-	if r.DeadLetterID != 0 {
-		return deadRow{r, formatPosition(int64(r.DeadLetterID), r.DeadLetterOffset)}
+	if r.Item.DeadLetterID != 0 {
+		return deadRow{r, formatPosition(int64(r.Item.DeadLetterID), r.Item.DeadLetterOffset)}
 	}
-	return deadRow{r, formatPosition(int64(r.ID), r.Offset)}
+	return deadRow{r, formatPosition(int64(r.Item.ID), r.Offset)}
 }
 
 // findDead returns the dead record at exactly this position, with its body.
@@ -72,10 +72,10 @@ func loadDeadLetter(v *visit) (any, error) {
 		return nil, err
 	}
 	var r batch.Record
-	if records := batch.Records(d.Record); !records.Next(&r) {
+	if records := batch.Records(d.Encoded); !records.Next(&r) {
 		return nil, notFound("compaction has removed this record; it can only be purged")
 	}
-	p := &recordPage{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, TimeMs: d.PublishedMs,
+	p := &recordPage{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, TimeMs: d.Published.UnixMilli(),
 		Publisher: d.Publisher, Reason: d.Reason, URL: link("dead-letter", "group", group, "at", d.At),
 		Back: link("group", "name", group), Confirm: link("confirm", "group", group, "at", d.At)}
 	return p.show(&r, v.Query("as")), nil

@@ -40,7 +40,7 @@ func newDraft(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &draftPage{Document: string(current.Document), Version: current.Version}, nil
+	return &draftPage{Document: current.Document, Version: current.Version}, nil
 }
 
 // submitDraft checks a document. It applies one only if the caller has seen the check of exactly this text.

@@ -57,12 +57,12 @@ func span(ms int64) string {
 }
 
 // age formats a setting, which must not be rounded.
-func age(ms uint64) string {
-	const dayMs = 24 * 3600 * 1000
-	if ms%dayMs == 0 {
-		return plural(ms/dayMs, "day")
+func age(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d%day == 0 {
+		return plural(int64(d/day), "day")
 	}
-	return (time.Duration(ms) * time.Millisecond).String()
+	return d.String()
 }
 
 func relative(unixMs int64) string {

@@ -10,12 +10,11 @@ import (
 
 type groupPage struct {
 	protocol.GroupInfo
-	Leases            protocol.GroupLeases
-	Lag, LagMax, Lost uint64
-	Partitions        int // Positions has those with the most lag
-	Dead              *deadList
-	Done              string // what the caller has just confirmed
-	Count             int
+	LagMax, Lost uint64
+	Partitions   int // Positions has those with the most lag
+	Dead         *deadList
+	Done         string // what the caller has just confirmed
+	Count        int
 }
 
 func loadGroup(v *visit) (any, error) {
@@ -25,10 +24,10 @@ func loadGroup(v *visit) (any, error) {
 	}
 	v.updateLive()
 	v.frame.Title = answer.Info.Name
-	p := &groupPage{GroupInfo: answer.Info, Leases: answer.Leases, Partitions: len(answer.Info.Positions),
+	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
 		Done: v.Query("done")}
 	for _, at := range p.Positions {
-		p.Lag, p.LagMax, p.Lost = p.Lag+at.Pending, max(p.LagMax, at.Pending), p.Lost+at.Lost
+		p.LagMax, p.Lost = max(p.LagMax, at.Pending), p.Lost+at.Lost
 	}
 	if len(p.Positions) > listRows {
 		slices.SortStableFunc(p.Positions, func(a, b protocol.GroupPosition) int { return cmp.Compare(b.Pending, a.Pending) })
@@ -37,7 +36,7 @@ func loadGroup(v *visit) (any, error) {
 	if p.Count, err = v.Int("count", 0, 0, math.MaxInt); err != nil {
 		return nil, err
 	}
-	if !p.Kafka {
+	if !p.Kafka() {
 		p.Dead, err = listDead(v, protocol.DeadList{Group: p.Name, Max: recordRows}, v.Query("at"))
 	}
 	return p, err

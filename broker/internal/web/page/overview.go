@@ -28,7 +28,6 @@ type overviewPage struct {
 
 type nodeCard struct {
 	protocol.MemberInfo
-	RoleName    string
 	Warning     string
 	FreePercent uint64
 }
@@ -93,10 +92,7 @@ func newOverview(v *visit) *overviewPage {
 		return p
 	}
 	for _, m := range status.Members {
-		if m.Role == protocol.MemberRemoved {
-			continue
-		}
-		card := nodeCard{m, roleNames[m.Role], nodeWarning(&m), 100 * m.Figures.DiskFree / max(m.Figures.DiskTotal, 1)}
+		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
 		if p.Nodes = append(p.Nodes, card); card.Warning != "" {
 			p.Unhealthy++
 		}
@@ -104,11 +100,8 @@ func newOverview(v *visit) *overviewPage {
 	return p
 }
 
-var roleNames = map[protocol.MemberRole]string{protocol.MemberLeader: "leader", protocol.MemberFollower: "follower",
-	protocol.MemberLearner: "learner"}
-
 func nodeWarning(m *protocol.MemberInfo) string {
-	switch f := &m.Figures; {
+	switch f := &m.NodeFigures; {
 	case m.Error != "":
 		return "No answer"
 	case f.Leader == "":

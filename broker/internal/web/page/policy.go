@@ -75,7 +75,7 @@ func currentPolicy(v *visit) (*protocol.Policy, *policy.Policy, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	compiled, err := policy.Compile(answer.Document, answer.Version)
+	compiled, err := policy.Compile([]byte(answer.Document), answer.Version)
 	if err != nil {
 		return nil, nil, request.Invalid("the policy in force does not compile: %v", err)
 	}
@@ -94,8 +94,8 @@ func loadPolicy(v *visit) (any, error) {
 		return nil, err
 	}
 	p := &policyPage{Policy: current, Question: q}
-	q.answer(compiled.For(q.Identity), string(current.Document))
-	for text := range strings.Lines(string(current.Document)) {
+	q.answer(compiled.For(q.Identity), current.Document)
+	for text := range strings.Lines(current.Document) {
 		n := len(p.Lines) + 1
 		p.Lines = append(p.Lines, policyLine{n, strings.TrimRight(text, "\r\n"), q.Decision != nil && q.Decision.Line == n})
 	}

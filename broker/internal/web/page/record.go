@@ -46,7 +46,7 @@ func loadRecord(v *visit) (data any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	name, partitions := reader.topic.Name, reader.topic.Partitions
+	name, partitions := reader.topic.Name, reader.topic.Offsets
 	partition, err := v.Int("partition", 0, 0, len(partitions)-1)
 	if err != nil {
 		return nil, err

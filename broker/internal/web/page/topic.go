@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -99,7 +99,7 @@ func (p *topicPage) newMerger(v *visit, reader *topicReader) (*merger, error) {
 }
 
 func (p *topicPage) choosePartitions(v *visit, key string) (_ []protocol.PartitionInfo, err error) {
-	only, count := 0, len(p.Partitions)
+	only, count := 0, len(p.Offsets)
 	switch {
 	case p.Partition != "":
 		if only, err = v.Int("partition", 0, 0, count-1); err != nil {
@@ -108,12 +108,12 @@ func (p *topicPage) choosePartitions(v *visit, key string) (_ []protocol.Partiti
 	case key != "":
 		only = int(topic.PartitionFor([]byte(key), uint32(count)))
 	case count <= mergedPartitionsMax:
-		return p.Partitions, nil
+		return p.Offsets, nil
 	}
 	if count > 1 {
 		p.Only = strconv.Itoa(only)
 	}
-	return p.Partitions[only : only+1], nil
+	return p.Offsets[only : only+1], nil
 }
 
 // start sets the direction of the list, and returns where it starts in each partition.
@@ -141,7 +141,7 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 }
 
 func parseTime(text string) (time.Time, error) {
-	if ago, err := position.ParseAge(strings.TrimPrefix(text, "-")); err == nil {
+	if ago, err := units.ParseDuration(strings.TrimPrefix(text, "-")); err == nil {
 		return time.Now().Add(-ago), nil
 	}
 	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
@@ -173,7 +173,7 @@ func (p *topicPage) commands(host string) []string {
 		oldest = p.Rows[0]
 	}
 	from := strconv.FormatInt(oldest.Offset, 10)
-	if len(p.Partitions) > 1 && p.Only == "" {
+	if len(p.Offsets) > 1 && p.Only == "" {
 		from = time.UnixMilli(oldest.TimeMs).UTC().Format(time.RFC3339Nano)
 	}
 	return readCommands(host, p.Name, p.Only, from, len(p.Rows))

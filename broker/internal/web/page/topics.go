@@ -29,15 +29,13 @@ func matcher(search string) func(topic.Name) bool {
 
 type topicFacts struct {
 	protocol.TopicInfo
-	Retained int64 // offsets; a compacted topic has fewer records
 	Appended int64
 	Rate     float64
 }
 
 func factsOf(info protocol.TopicInfo, rates map[topic.Name]float64) topicFacts {
 	f := topicFacts{TopicInfo: info, Rate: rates[topic.Name(info.Name)]}
-	for _, p := range info.Partitions {
-		f.Retained += p.Next - p.Low
+	for _, p := range info.Offsets {
 		f.Appended += p.Next
 	}
 	return f

@@ -201,7 +201,7 @@ func repeats(f *fixture) {
 	f.create("many", 2)
 	const n = 1_030 // two chunks
 	f.wantNumbered("many", n, f.lines(f.postLines("many", numbered(n), "Idempotency-Key", "a")))
-	f.must(f.native.Topics().Alter(f.t.Context(), "many", client.TopicChange{Partitions: new(uint32(5))}))
+	f.must(f.native.Topics().Alter(f.t.Context(), "many", client.TopicSpec{Partitions: 5}))
 	f.postLines("many", numbered(n+1), "Idempotency-Key", "a").Want(409)
 	f.wantNumbered("many", n, f.lines(f.postLines("many", numbered(n), "Idempotency-Key", "a")))
 
@@ -227,7 +227,7 @@ func failedChunk(f *fixture) {
 	f.must(nil, cmp.Or(err, f.native.Topics().Delete(f.t.Context(), name)))
 	text, err := io.ReadAll(response.Body)
 	count := func(s string) int64 { return int64(bytes.Count(text, []byte(s))) }
-	stored := info.Partitions[0].Next
+	stored := info.Offsets[0].Next
 	if err != nil || count("offset") != stored || count("rejected") != n-stored || count("not tried") != n-stored-1024 {
 		f.t.Errorf("%d stored, %d acknowledged, %d rejected, %v", stored, count("offset"), count("rejected"), err)
 	}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -97,7 +97,7 @@ func (s *Settlement) parse() (protocol.Settlement, error) {
 	case out.Op != protocol.SettleNack:
 		return out, errors.New("only nack takes a delay")
 	}
-	delay, err := time.ParseDuration(s.Delay)
+	delay, err := units.ParseDuration(s.Delay)
 	if err != nil || delay < 0 {
 		return out, fmt.Errorf("the delay is %.40q; use a duration like 0s, 500ms or 5m", s.Delay)
 	}

@@ -160,7 +160,7 @@ func (f fixture) awaitMembers(want int) {
 	ctx, cancel := context.WithTimeout(f.Context(), 50*time.Second)
 	defer cancel()
 	for range tick.NowAndEvery(ctx, 5*time.Millisecond) {
-		if g, err := f.native.Groups().Get(ctx, f.name); err == nil && len(g.Members) == want {
+		if g, err := f.native.Groups().Get(ctx, f.name); err == nil && len(g.Members.List) == want {
 			return
 		}
 	}

@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+)
+
+// settingsBody is the body of a call that creates or changes a topic or a group.
+type settingsBody map[string]json.RawMessage
+
+// settingsCall is jsonBodyCall for a body with settings. The type of described stands for it in the OpenAPI document.
+func settingsCall[A any](handle func(*api.Request, settingsBody) (A, error), described any, c api.Call) api.Call {
+	c = jsonBodyCall(func(r *api.Request, body *settingsBody) (A, error) { return handle(r, *body) }, c)
+	c.Body = api.JSON(described)
+	return c
+}
+
+// take reads a member that is no setting, if the body has it, and removes it.
+func (b settingsBody) take(name string, v any) error {
+	text, ok := b[name]
+	if delete(b, name); ok && json.Unmarshal(text, v) != nil {
+		return request.Invalid("%s cannot be %.64s", name, text)
+	}
+	return nil
+}
+
+// readSettings returns the settings in a body, and their names. It skips the other fields of Info, which only describe
+// the resource, so that the answer of a GET can be sent back.
+func readSettings[Info, S any](body settingsBody, table *setting.Table[S]) (spec S, names []string, _ error) {
+	described := reflect.VisibleFields(reflect.TypeFor[Info]())
+	for _, name := range slices.Sorted(maps.Keys(body)) {
+		v, err := table.Find(&spec, name)
+		switch {
+		case err == nil:
+			if names, err = append(names, name), v.SetJSON(body[name]); err != nil {
+				return spec, nil, request.Invalid("%s: %.200s", name, err)
+			}
+		case !slices.ContainsFunc(described, func(f reflect.StructField) bool {
+			return !f.Anonymous && codec.TagName(f) == name
+		}):
+			return spec, nil, request.Invalid("%v", err)
+		}
+	}
+	return spec, names, nil
+}

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/internal/setting"
+)
+
+// singular has the flags that take one value of a list each time.
+var singular = map[string]string{"topics": "topic", "filter_headers": "filter-header"}
+
+// FlagOf returns the name of the flag for a setting.
+func FlagOf(name string) string { return cmp.Or(singular[name], strings.ReplaceAll(name, "_", "-")) }
+
+// Settings collects the flags for the settings in a table.
+type Settings[S any] struct {
+	Spec  S
+	Given []string // names of settings, also of those that were set to zero
+}
+
+// AddFlags adds a flag for each setting, or with change only for those that can change. usage has the help texts, by
+// the name of the setting.
+func (s *Settings[S]) AddFlags(c *cobra.Command, table *setting.Table[S], usage map[string]string, change bool) {
+	for v := range table.Values(&s.Spec) {
+		text, ok := usage[v.Name]
+		if !ok {
+			panic("the setting " + v.Name + " has no help text")
+		}
+		if change && v.Fixed {
+			continue
+		}
+		flag := c.Flags().VarPF(settingValue{v, &s.Given}, FlagOf(v.Name), "", text)
+		if v.Type == setting.Bool {
+			flag.NoOptDefVal = "true"
+		}
+	}
+}
+
+// settingValue is a pflag.Value.
+type settingValue struct {
+	setting.Value
+	given *[]string
+}
+
+func (v settingValue) Set(text string) error {
+	if !slices.Contains(*v.given, v.Name) {
+		*v.given = append(*v.given, v.Name)
+	}
+	return v.Value.Set(text)
+}
+
+func (v settingValue) String() string {
+	if v.IsZero() {
+		return ""
+	}
+	return v.Value.String()
+}
+
+func (v settingValue) Type() string {
+	if v.Setting.Type == setting.Bool {
+		return "bool"
+	}
+	return "value"
+}

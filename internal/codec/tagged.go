@@ -1,0 +1,103 @@
+package codec
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/vmihailenco/msgpack/v5"
+)
+
+// Tagged visits the struct that v points to as a map. The keys are the names in the tags `msgpack`, or else `json`.
+//
+// The writer leaves out fields with the zero value, and replaces bytes of strings that are not valid UTF-8.
+//
+// The reader needs a zero struct. The result shares no memory with the input. Its times are in UTC and whole
+// milliseconds, and its lists are never nil. Before anything is allocated, each value must fit the type of its field
+// and the tag `max`: the most bytes of a string or values of a list, and for a list of strings both, as in
+// `max:"64,255"`. Keys that v lacks are skipped, unless strict is set. These errors are a *FieldError.
+func (f *Fields) Tagged(v any, strict bool) {
+	if f.next(); !f.reading {
+		f.out = appendTagged(f.out, v)
+		return
+	}
+	start := f.in.off
+	if f.in.Skip(); f.in.err == nil {
+		f.in.err = checkAndDecode(f.in.b[start:f.in.off], v, strict)
+	}
+}
+
+func appendTagged(dst []byte, v any) []byte {
+	out := encodeTagged(dst, v)
+	if errors.Is(Scan(out[len(dst):], DepthMax), ErrUTF8) { // rare, so v is not searched for them, nor changed
+		repaired := reflect.New(reflect.TypeOf(v).Elem()).Interface()
+		if decodeTagged(out[len(dst):], repaired) == nil {
+			return encodeTagged(dst, repaired)
+		}
+	}
+	return out
+}
+
+func encodeTagged(dst []byte, v any) []byte {
+	out, e := bytes.NewBuffer(dst), msgpack.GetEncoder()
+	defer msgpack.PutEncoder(e)
+	e.Reset(out)
+	e.SetCustomStructTag("json")
+	e.SetOmitEmpty(true)
+	e.UseCompactInts(true)
+	if err := e.Encode(v); err != nil {
+		panic(fmt.Sprintf("%T cannot be encoded: %v", v, err))
+	}
+	return out.Bytes()
+}
+
+func checkAndDecode(b []byte, v any, strict bool) error {
+	c := checker{Cursor: NewCursor(b), strict: strict, budget: budgetBytes + budgetPerByte*len(b)}
+	if err := c.check(shapeOf(reflect.TypeOf(v).Elem())); err != nil {
+		return err
+	}
+	if err := decodeTagged(b, v); err != nil {
+		return &FieldError{Err: err}
+	}
+	return nil
+}
+
+func decodeTagged(b []byte, v any) error {
+	d := msgpack.GetDecoder()
+	defer msgpack.PutDecoder(d)
+	d.Reset(bytes.NewReader(b))
+	d.SetCustomStructTag("json")
+	if err := d.Decode(v); err != nil {
+		return err
+	}
+	normalize(reflect.ValueOf(v))
+	return nil
+}
+
+var timeType = reflect.TypeFor[time.Time]()
+
+// normalize makes a value the same in every time zone, and fit for JSON.
+func normalize(v reflect.Value) {
+	switch kind := v.Kind(); {
+	case kind == reflect.String:
+		v.SetString(validText(v.String()))
+	case kind == reflect.Pointer && !v.IsNil():
+		normalize(v.Elem())
+	case kind == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8:
+		if v.IsNil() {
+			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+		}
+		for i := range v.Len() {
+			normalize(v.Index(i))
+		}
+	case kind == reflect.Struct && v.Type() == timeType:
+		t := v.Addr().Interface().(*time.Time)
+		*t = time.UnixMilli(t.UnixMilli()).UTC()
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			normalize(v.Field(i))
+		}
+	}
+}

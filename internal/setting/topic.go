@@ -1,0 +1,33 @@
+package setting
+
+import (
+	"errors"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Topic has the settings of a topic.
+var Topic = newTable("topic", checkTopic,
+	Setting{Number: 1, Name: "partitions", Type: Count, Default: "1", Since: 1,
+		Doc: "The number of partitions. It can only grow."},
+	Setting{Number: 2, Name: "max_age", Type: Duration, Limit: true, Since: 1, Kafka: "retention.ms",
+		Doc: "Records that are older are deleted."},
+	Setting{Number: 3, Name: "max_bytes", Type: Size, Limit: true, Since: 1, Kafka: "retention.bytes",
+		Doc: "Per partition: the oldest records beyond this size are deleted."},
+	Setting{Number: 4, Name: "max_records", Type: Number, Limit: true, Since: 1,
+		Doc: "Per partition: the oldest records beyond this number are deleted."},
+	Setting{Number: 5, Name: "compact", Type: Bool, Since: 1, Kafka: "cleanup.policy",
+		Doc: "Keep only the latest record of each key."},
+	Setting{Number: 6, Name: "min_age", Type: Duration, With: "compact", Since: 1, Kafka: "min.compaction.lag.ms",
+		Doc: "A record replaces older ones of its key only at this age."},
+	Setting{Number: 7, Name: "tombstone_age", Type: Duration, Default: "24h", With: "compact", Since: 1,
+		Kafka: "delete.retention.ms", Doc: "Tombstones are kept at least this long."},
+)
+
+func checkTopic(s *protocol.TopicSpec) error {
+	if s.Compact && s.MaxRecords > 0 {
+		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
+			"records; use max_bytes instead")
+	}
+	return nil
+}

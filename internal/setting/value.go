@@ -1,0 +1,208 @@
+package setting
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Type says how a setting is written, and which Go type its field has.
+type Type uint8
+
+// Types of settings.
+const (
+	Bool      Type = iota + 1 // bool
+	Count                     // uint32
+	Number                    // uint64
+	Size                      // uint64: bytes, also written as 512MiB or 10GB
+	Duration                  // time.Duration: 0, or at least 1ms; stored in milliseconds
+	Text                      // string
+	Choice                    // a string type: one of Setting.Choices
+	Durations                 // []time.Duration
+	Patterns                  // []string: names or patterns of topics
+	Headers                   // []protocol.HeaderFilter
+)
+
+// List reports whether a setting has several values.
+func (t Type) List() bool { return t >= Durations }
+
+// Limits of stored values. Those of requests, in the tags of the specs, must not be higher.
+const (
+	textBytesMax = 255
+	valuesMax    = 64
+)
+
+// Value is one setting of one spec.
+type Value struct {
+	*Setting
+	field reflect.Value
+}
+
+// Pointer returns the address of the field.
+func (v Value) Pointer() any { return v.field.Addr().Interface() }
+
+// IsZero reports whether the setting has no value of its own.
+func (v Value) IsZero() bool { return v.field.IsZero() || v.Type.List() && v.field.Len() == 0 }
+
+// Clear sets the zero value.
+func (v Value) Clear() { v.field.SetZero() }
+
+// Set reads a value as people write it. For a list it adds one, or several durations that commas separate.
+func (v Value) Set(text string) (err error) {
+	switch p := v.Pointer().(type) {
+	case *bool:
+		if *p = text == "true"; !*p && text != "false" {
+			err = fmt.Errorf("%.64q is neither true nor false", text)
+		}
+	case *uint32, *uint64:
+		err = v.setNumber(text)
+	case *time.Duration:
+		*p, err = units.ParseDuration(text)
+	case *[]time.Duration:
+		for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' }) {
+			d, wrong := units.ParseDuration(item)
+			*p, err = append(*p, d), cmp.Or(err, wrong)
+		}
+	case *[]string:
+		*p = append(*p, text)
+	case *[]protocol.HeaderFilter:
+		*p = append(*p, protocol.HeaderFilter{})
+		err = (*p)[len(*p)-1].Set(text)
+	default:
+		v.field.SetString(text)
+	}
+	return cmp.Or(err, v.check())
+}
+
+func (v Value) setNumber(text string) error {
+	if v.Type == Size {
+		n, err := units.ParseSize(text)
+		v.field.SetUint(n)
+		return err
+	}
+	n, err := strconv.ParseUint(text, 10, v.field.Type().Bits())
+	if err != nil {
+		return fmt.Errorf("%.64q is not a whole number from 0 to %d", text, v.most())
+	}
+	v.field.SetUint(n)
+	return nil
+}
+
+// SetJSON is Set for a JSON value: a string, a number or a bool, or an array for a list. null is the zero value.
+func (v Value) SetJSON(value json.RawMessage) error {
+	v.Clear()
+	items := []json.RawMessage{value}
+	switch {
+	case bytes.Equal(value, []byte("null")):
+		return nil
+	case v.Type.List():
+		if items = nil; json.Unmarshal(value, &items) != nil || len(items) > valuesMax {
+			return fmt.Errorf("give an array of at most %d values", valuesMax)
+		}
+	}
+	for _, item := range items {
+		text := string(item)
+		if json.Unmarshal(item, &text) != nil && (v.Type == Text || v.Type == Patterns) {
+			return fmt.Errorf("%.64s is not a string", item)
+		}
+		if err := v.Set(text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// String returns the value for people. Spaces separate the values of a list.
+func (v Value) String() string {
+	text := fmt.Sprint(v.field)
+	if v.Type.List() {
+		return text[1 : len(text)-1]
+	}
+	return text
+}
+
+// most is the highest number, or duration in nanoseconds.
+func (v Value) most() uint64 {
+	if v.Type == Count {
+		return cmp.Or(v.Max, math.MaxUint32)
+	}
+	return cmp.Or(v.Max, math.MaxInt64)
+}
+
+func (v Value) check() (err error) {
+	switch v.Type {
+	case Count, Number, Size:
+		if n := v.field.Uint(); n > v.most() {
+			return fmt.Errorf("%d is too much; give at most %d", n, v.most())
+		}
+	case Duration:
+		return v.checkDuration(time.Duration(v.field.Int()))
+	case Durations:
+		for _, d := range *v.Pointer().(*[]time.Duration) {
+			err = cmp.Or(err, v.checkDuration(d))
+		}
+	case Choice:
+		if !v.IsZero() && !slices.Contains(v.Choices, v.field.String()) {
+			return errors.New("use " + strings.Join(v.Choices, " or "))
+		}
+	case Patterns:
+		for _, text := range *v.Pointer().(*[]string) {
+			_, wrong := topic.ParsePattern(text)
+			err = cmp.Or(err, wrong)
+		}
+	}
+	return err
+}
+
+func (v Value) checkDuration(d time.Duration) error {
+	switch most := time.Duration(v.most()); {
+	case d != 0 && d < time.Millisecond: // it would be stored as 0, which has another meaning
+		return fmt.Errorf("%v is too short; give at least 1ms, or 0s", d)
+	case d > most:
+		return fmt.Errorf("%v is too long; give at most %v", d, most)
+	}
+	return nil
+}
+
+// visit writes or reads the stored value.
+func (v Value) visit(f *codec.Fields) {
+	str := func(f *codec.Fields, s *string) { codec.Str(f, s, textBytesMax) }
+	switch p := v.Pointer().(type) {
+	case *bool:
+		f.Bool(p)
+	case *uint32:
+		codec.Uint(f, p)
+	case *uint64:
+		codec.Uint(f, p)
+	case *time.Duration:
+		f.Duration(p)
+	case *[]time.Duration:
+		codec.List(f, p, valuesMax, (*codec.Fields).Duration)
+	case *[]string:
+		codec.List(f, p, valuesMax, str)
+	case *[]protocol.HeaderFilter:
+		codec.Packed(f, p, valuesMax, func(h *protocol.HeaderFilter, f *codec.Fields) {
+			str(f, &h.Name)
+			f.Bin(&h.Value, textBytesMax)
+			f.Bool(&h.Nil)
+		})
+	default:
+		text := v.field.String()
+		if str(f, &text); f.Reading() {
+			v.field.SetString(text)
+		}
+	}
+}

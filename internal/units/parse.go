@@ -1,0 +1,73 @@
+package units
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// ParseDuration reads a duration that is not negative: 500ms, 90m, 7d, or 1d12h. A day has 24 hours.
+func ParseDuration(s string) (time.Duration, error) {
+	const day = 24 * time.Hour
+	var days uint64
+	var err error
+	rest := s
+	if before, after, ok := strings.Cut(s, "d"); ok {
+		days, err = strconv.ParseUint(before, 10, 16)
+		rest = cmp.Or(after, "0")
+	}
+	d, restErr := time.ParseDuration(rest)
+	if err != nil || restErr != nil || d < 0 || d > math.MaxInt64-time.Duration(days)*day {
+		return 0, fmt.Errorf("%.64q is not a duration; write 90m, 168h or 7d", s)
+	}
+	return time.Duration(days)*day + d, nil
+}
+
+// Duration is a time.Duration as text in JSON and in flags. It reads what ParseDuration does.
+type Duration time.Duration
+
+func (d Duration) String() string { return time.Duration(d).String() }
+
+// Set implements flag.Value.
+func (d *Duration) Set(text string) error {
+	parsed, err := ParseDuration(text)
+	*d = Duration(parsed)
+	return err
+}
+
+// Type names the value of a flag in help texts.
+func (Duration) Type() string { return "duration" }
+
+// MarshalText implements encoding.TextMarshaler.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (d *Duration) UnmarshalText(text []byte) error { return d.Set(string(text)) }
+
+// sizeUnits are the units that may follow a number of bytes.
+var sizeUnits = []struct {
+	suffix string
+	factor uint64
+}{
+	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40},
+	{"kB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1}, {"", 1},
+}
+
+// ParseSize reads a number of bytes like 1048576, 512MiB or 10GB.
+func ParseSize(s string) (uint64, error) {
+	for _, u := range sizeUnits {
+		digits, ok := strings.CutSuffix(s, u.suffix)
+		if !ok {
+			continue
+		}
+		n, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 64)
+		if err != nil || n > math.MaxInt64/u.factor {
+			break
+		}
+		return n * u.factor, nil
+	}
+	return 0, fmt.Errorf("%.64q is not a number of bytes; write 1048576, 512MiB or 10GB", s)
+}

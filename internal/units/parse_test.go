@@ -1,0 +1,36 @@
+package units_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/units"
+)
+
+func TestParseDuration(t *testing.T) {
+	for text, want := range map[string]time.Duration{"0": 0, "0s": 0, "500ms": 500 * time.Millisecond,
+		"1d": 24 * time.Hour, "1d12h": 36 * time.Hour, "168h0m0s": 168 * time.Hour,
+		"36500d": 36_500 * 24 * time.Hour} {
+		if got, err := units.ParseDuration(text); got != want || err != nil {
+			t.Errorf("%s is %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "5", "d", "-1s", "-1d", "1d-1h", "1.5d", "1dd", "1h1d", "70000d", "65535d2000000h"} {
+		if got, err := units.ParseDuration(text); err == nil {
+			t.Errorf("%q is read as %v", text, got)
+		}
+	}
+}
+
+func TestParseSize(t *testing.T) {
+	for text, want := range map[string]uint64{"0": 0, "512": 512, "10GiB": 10 << 30, "10GB": 10e9, "3 KiB": 3072} {
+		if got, err := units.ParseSize(text); got != want || err != nil {
+			t.Errorf("%s is %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "GiB", "-1", "1.5GiB", "10G", "8388608TiB"} {
+		if got, err := units.ParseSize(text); err == nil {
+			t.Errorf("%q is read as %v", text, got)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package protocol
+
+import (
+	"encoding/json"
+	"fmt"
+	"iter"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/units"
+)
+
+// jsonField is a field of a struct, or of a struct that it embeds.
+type jsonField struct {
+	reflect.StructField
+	name     string
+	optional bool // left out if it is zero or empty
+	value    reflect.Value
+}
+
+func jsonFields(pointer any) iter.Seq[jsonField] {
+	return func(yield func(jsonField) bool) {
+		v := reflect.ValueOf(pointer).Elem()
+		for _, f := range reflect.VisibleFields(v.Type()) {
+			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+			if !f.Anonymous && name != "-" && !yield(jsonField{f, name, options != "", v.FieldByIndex(f.Index)}) {
+				return
+			}
+		}
+	}
+}
+
+func (f *jsonField) empty() bool {
+	return f.value.IsZero() || f.value.Kind() == reflect.Slice && f.value.Len() == 0
+}
+
+func (f *jsonField) embedded() bool { return len(f.Index) > 1 }
+
+// pointer returns what package json should write and read. Durations are text there, such as "1m30s".
+func (f *jsonField) pointer() any {
+	switch p := f.value.Addr().Interface().(type) {
+	case *time.Duration:
+		return (*units.Duration)(p)
+	case *[]time.Duration:
+		return (*durations)(p)
+	default:
+		return p
+	}
+}
+
+type durations []time.Duration
+
+func (d durations) MarshalJSON() ([]byte, error) {
+	list := make([]units.Duration, len(d))
+	for i := range d {
+		list[i] = units.Duration(d[i])
+	}
+	return json.Marshal(list)
+}
+
+func (d *durations) UnmarshalJSON(b []byte) error {
+	var list []units.Duration
+	err := json.Unmarshal(b, &list)
+	*d = make(durations, len(list))
+	for i := range list {
+		(*d)[i] = time.Duration(list[i])
+	}
+	return err
+}
+
+// marshal is json.Marshal for a struct with durations, or with fields that sometimes have no meaning. It leaves out
+// those for which skip is true.
+func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
+	var text strings.Builder
+	e, separator := json.NewEncoder(&text), ""
+	e.SetEscapeHTML(false) // patterns have >
+	text.WriteString("{")
+	for f := range jsonFields(pointer) {
+		if f.optional && f.empty() || skip != nil && skip(&f) {
+			continue
+		}
+		fmt.Fprintf(&text, "%s%q:", separator, f.name)
+		if separator = ","; e.Encode(f.pointer()) != nil {
+			return nil, fmt.Errorf("%s of %T has no JSON form: %v", f.name, pointer, f.value)
+		}
+	}
+	return []byte(strings.ReplaceAll(text.String(), "\n", "") + "}"), nil
+}
+
+// unmarshal reads what marshal writes. With strict, other members are an error.
+func unmarshal(b []byte, pointer any, strict bool) error {
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal(b, &members); err != nil {
+		return err
+	}
+	for f := range jsonFields(pointer) {
+		if text, ok := members[f.name]; ok {
+			if err := json.Unmarshal(text, f.pointer()); err != nil {
+				return fmt.Errorf("%s: %w", f.name, err)
+			}
+			delete(members, f.name)
+		}
+	}
+	if strict && len(members) > 0 {
+		return fmt.Errorf("unknown field %.64q", slices.Min(slices.Collect(maps.Keys(members))))
+	}
+	return nil
+}
+
+// describe lists the settings that a request gives, for the audit log.
+func describe(spec any, reset []string) string {
+	text, _ := marshal(spec, func(f *jsonField) bool { return f.empty() && !slices.Contains(reset, f.name) })
+	return string(text)
+}
