@@ -11,7 +11,7 @@ FUZZTIME ?= 2s
 
 # The nested modules that `make modules` checks.
 MODULES := $(patsubst %/go.mod,%,$(wildcard contrib/*/go.mod))
-MODULES += test/browsertest test/kafkaclients
+MODULES += test/browsertest test/kafkaclients test/openapiclient
 
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
 # many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.

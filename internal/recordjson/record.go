@@ -15,7 +15,7 @@ type Record struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"`
-	Time      string `json:"time"`
+	Time      string `json:"time" format:"date-time"`
 	Fields
 	Publisher string  `json:"publisher"`
 	SPKI      string  `json:"publisher_spki"`
@@ -34,7 +34,7 @@ type Origin struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"`
-	Time      string `json:"time"`
+	Time      string `json:"time" format:"date-time"`
 	Publisher string `json:"publisher"`
 	SPKI      string `json:"publisher_spki"`
 	Reason    string `json:"reason"`
@@ -51,14 +51,17 @@ func originOf(o *batch.Origin) *Origin {
 
 // Fields holds the fields that a publisher sets.
 type Fields struct {
-	Key        Text     `json:"key,omitzero"`
-	KeyBase64  []byte   `json:"key_base64,omitempty"`
-	Headers    []Header `json:"headers,omitempty"`
-	Body       Text     `json:"body,omitzero"` // null = a tombstone
-	BodyBase64 []byte   `json:"body_base64,omitempty"`
-	TTL        string   `json:"ttl,omitempty"`
-	EventTime  any      `json:"event_time,omitempty"` // RFC 3339, or unix ms
+	Key        Text      `json:"key,omitzero"`
+	KeyBase64  []byte    `json:"key_base64,omitempty"`
+	Headers    []Header  `json:"headers,omitempty"`
+	Body       Text      `json:"body,omitzero" doc:"null is a tombstone."`
+	BodyBase64 []byte    `json:"body_base64,omitempty"`
+	TTL        string    `json:"ttl,omitempty"`
+	EventTime  EventTime `json:"event_time,omitempty"`
 }
+
+// EventTime is a string in RFC 3339, or a number of unix ms.
+type EventTime any
 
 // FieldsOf returns the fields of a record. They share no memory with it.
 func FieldsOf(r *batch.Record) (j Fields) {

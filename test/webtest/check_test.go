@@ -40,6 +40,9 @@ func TestCheckedReportsDifferences(t *testing.T) {
 		{"", 200, "application/json", `{"items":[{}]}`, false},
 		{"", 403, "application/problem+json", `{}`, false},
 		{"/a/records", 200, "application/x-ndjson", "{\"event\":\"end\"}\n", true},
+		{"/a/records", 200, "application/x-ndjson", "{\"event\":\"other\"}\n", false},
+		{"/a/records", 200, "application/x-ndjson", "{\"event\":\"gap\",\"partition\":0}\n", true},
+		{"/a/records", 200, "application/x-ndjson", "{\"event\":\"gap\",\"partition\":-1}\n", false},
 		{"/a/records", 200, "application/x-ndjson", "{}\n", false},
 		{"/a/records", 200, "text/event-stream", "data: {}\n\n", false},
 	} {

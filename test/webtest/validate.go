@@ -13,12 +13,24 @@ import (
 // schema is the part of JSON Schema that the document uses.
 type schema struct {
 	Ref        string `json:"$ref"`
-	Type       []string
+	Type       types
+	Enum       []any
+	Minimum    *float64
 	Properties map[string]*schema
 	Required   []string
 	Values     *schema `json:"additionalProperties"`
 	Items      *schema
 	AnyOf      []*schema
+}
+
+// types is one type or a list of them.
+type types []string
+
+func (t *types) UnmarshalJSON(text []byte) error {
+	if text[0] != '[' {
+		text = fmt.Appendf(nil, "[%s]", text)
+	}
+	return json.Unmarshal(text, (*[]string)(t))
 }
 
 func (d *document) validateText(s *schema, text []byte) error {
@@ -44,9 +56,15 @@ func (d *document) validate(s *schema, v any, at string) error {
 		return nil
 	case !slices.Contains(s.Type, kind) && (kind != "integer" || s.Type[0] != "number"):
 		return fmt.Errorf("%s is %s, not %s", at, kind, s.Type)
+	case s.Enum != nil && !slices.Contains(s.Enum, v):
+		return fmt.Errorf("%s is %v, not one of %v", at, v, s.Enum)
 	}
 	var errs []error
 	switch v := v.(type) {
+	case float64:
+		if s.Minimum != nil && v < *s.Minimum {
+			return fmt.Errorf("%s is %v, less than %v", at, v, *s.Minimum)
+		}
 	case []any:
 		for _, item := range v {
 			errs = append(errs, d.validate(s.Items, item, at+"[]"))

@@ -11,8 +11,13 @@ import (
 
 // Calls returns the calls of this package.
 func Calls() []api.Call {
-	return slices.Concat(topicCalls(), groupCalls(), deadLetterCalls(), scheduleCalls(), requestCalls(), policyCalls(),
-		revocationCalls(), certificateCalls(), clusterCalls(), clientCalls(), storageCalls(), backupCalls())
+	return slices.Concat(
+		api.Tagged("topics", topicCalls()),
+		api.Tagged("groups", slices.Concat(groupCalls(), deadLetterCalls())),
+		api.Tagged("records", slices.Concat(scheduleCalls(), requestCalls())),
+		api.Tagged("security", slices.Concat(policyCalls(), revocationCalls(), certificateCalls())),
+		api.Tagged("cluster", slices.Concat(clusterCalls(), clientCalls())),
+		api.Tagged("storage", slices.Concat(storageCalls(), backupCalls())))
 }
 
 // bodyBytesMax limits a JSON body. The largest has the ids of 1,000 dead records.

@@ -12,7 +12,8 @@ func deadLetterCalls() []api.Call {
 	return []api.Call{
 		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Path: path, Right: "consume",
 			Summary: "List the parked records and dead letters of a group",
-			Params:  []api.Param{{Name: "bodies", Doc: "With keys, headers and bodies."}, pageParam, limitParam}}),
+			Params: []api.Param{{Name: "bodies", Type: api.Boolean, Doc: "With keys, headers and bodies."},
+				pageParam, limitParam}}),
 		jsonBodyCall(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
 			Path: path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
 			Example: example}),

@@ -14,7 +14,7 @@ const (
 
 var (
 	pageParam  = api.Param{Name: "page", Doc: "The field next of the previous answer."}
-	limitParam = api.Param{Name: "limit", Doc: "At most this many items, from 1 to 1000."}
+	limitParam = api.Param{Name: "limit", Type: api.Integer, Doc: "At most this many items, from 1 to 1000."}
 )
 
 // page is a part of a list.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -21,12 +22,12 @@ func policyCalls() []api.Call {
 			Summary: "Get the policy in force"}),
 		jsonCall(applyPolicy, api.Call{Name: "applyPolicy", Method: "PUT", Path: "/v1/policy", Right: "admin",
 			Summary: "Compile a policy, run its tests and put it in force", Body: api.Content{mediaYAML: nil},
-			Params: []api.Param{{Name: "expect", Doc: "The version that it replaces. It is required."},
-				{Name: "force", Doc: "Apply it even if it locks you or the last admin out."}},
+			Params: []api.Param{{Name: "expect", Type: api.Integer, Required: true, Doc: "The version it replaces."},
+				{Name: "force", Type: api.Boolean, Doc: "Apply it even if it locks you or the last admin out."}},
 			Example: api.Example{Path: "/v1/policy?expect=1", ContentType: mediaYAML, Body: "bindings: []"}}),
 		jsonCall(explainPolicy, api.Call{Name: "explainPolicy", Method: "GET", Path: "/v1/policy/explain",
 			Right: api.Anybody, Summary: "Show what the policy decides, and which line does",
-			Params: []api.Param{{Name: "action", Doc: "publish, subscribe, consume, manage, observe or admin."},
+			Params: []api.Param{{Name: "action", Type: policy.Publish, Required: true, Doc: "The verb to check."},
 				{Name: "resource", Doc: "A topic, a pattern, or group:NAME."},
 				{Name: "identity", Doc: "Another identity than yours; it needs admin."}},
 			Example: api.Example{Path: "/v1/policy/explain?action=publish&resource=orders"}}),

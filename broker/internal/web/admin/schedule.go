@@ -22,13 +22,15 @@ func scheduleCalls() []api.Call {
 	return []api.Call{
 		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
 			Right: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
-			Params:  []api.Param{{Name: "due", Doc: "A delay such as 10m or 7d, or a time. It is required."}},
+			Params:  []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."}},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
 		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",
 			Right: api.Filtered, Summary: "List your scheduled records",
-			Params: []api.Param{{Name: "all", Doc: "Of all publishers; it needs admin."}, pageParam, limitParam}}),
+			Params: []api.Param{{Name: "all", Type: api.Boolean, Doc: "Of all publishers; it needs admin."},
+				pageParam, limitParam}}),
 		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Path: "/v1/scheduled/{id}",
 			Right: api.Filtered, Summary: "Cancel a scheduled record; that of another publisher needs admin",
+			Params:  []api.Param{{Name: "id", In: "path", Type: api.Integer, Required: true, Doc: "From the list."}},
 			Example: api.Example{Path: "/v1/scheduled/0"}}),
 	}
 }

@@ -17,7 +17,7 @@ func storageCalls() []api.Call {
 			Example: api.Example{Path: example + "/extents"}}),
 		jsonCall(verifySegment, api.Call{Name: "verifySegment", Method: "POST", Path: segment + "/verify",
 			Right: "admin", Summary: "Read and check a sealed segment now; the field error names any damage",
-			Params:  []api.Param{{Name: "bytes_per_second", Doc: "Default: no limit."}},
+			Params:  []api.Param{{Name: "bytes_per_second", Type: api.Integer, Doc: "Default: no limit."}},
 			Example: api.Example{Path: example + "/verify"}}),
 		jsonCall(startScrub, api.Call{Name: "startScrub", Method: "POST", Path: path + "/scrub", Right: "admin",
 			Summary: "Check all sealed segments in the background"}),

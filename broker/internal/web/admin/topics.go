@@ -16,9 +16,10 @@ func topicCalls() []api.Call {
 			Summary: "Show a topic on which you have any right"}),
 		settingsCall(createTopic, protocol.TopicSpec{}, api.Call{Name: "createTopic", Method: "PUT", Path: path,
 			Right: "manage", Summary: "Create a topic; repeating with the same settings succeeds",
-			Params:  []api.Param{{Name: "if_not_exists", Doc: "Succeed if it exists, even with other settings."}},
+			Params: []api.Param{{Name: "if_not_exists", Type: api.Boolean,
+				Doc: "Succeed if it exists, even with other settings."}},
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
-		settingsCall(alterTopic, protocol.TopicSpec{}, api.Call{Name: "alterTopic", Method: "PATCH", Path: path,
+		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Path: path,
 			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
 		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Path: path, Right: "manage",
 			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
@@ -53,6 +54,9 @@ func createTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, er
 	}
 	return askTopic(r, m)
 }
+
+// topicChange describes the body of alterTopic.
+type topicChange struct{ protocol.TopicSpec }
 
 func alterTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, err error) {
 	m := &protocol.TopicAlter{Name: r.PathValue("topic")}

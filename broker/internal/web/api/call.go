@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Media types.
@@ -26,6 +27,7 @@ type Call struct {
 	Method   string
 	Path     string // as for http.ServeMux; only paths below /v1/ are in the OpenAPI document
 	Summary  string
+	Tag      string  // its section in OpenAPI
 	Right    string  // the verb that the session demands, or Anybody, or Filtered
 	Params   []Param // other query parameters are refused
 	Body     Content
@@ -38,16 +40,33 @@ type Call struct {
 	Handle func(w http.ResponseWriter, r *Request) error
 }
 
+// Tagged gives calls a tag, and returns them.
+func Tagged(tag string, calls []Call) []Call {
+	for i := range calls {
+		calls[i].Tag = tag
+	}
+	return calls
+}
+
 func (c *Call) status() int { return cmp.Or(c.Status, http.StatusOK) }
 
 func (c *Call) isPage() bool { return !strings.HasPrefix(c.Path, "/v1/") }
 
-// Param is an optional parameter.
+// Param is a parameter. One in the path needs no Param if it is a string.
 type Param struct {
-	Name string
-	In   string // "header" or "query"; "" = "query"
-	Doc  string
+	Name     string
+	In       string // "header", "path" or "query"; "" = "query"
+	Type     any    // a value of its type, such as Integer; nil = a string
+	Required bool   // only for the document; the handler checks it
+	Doc      string
 }
+
+// Values of Param.Type.
+const (
+	Boolean  = false
+	Integer  = uint64(0)
+	Duration = time.Duration(0)
+)
 
 func (p Param) in() string { return cmp.Or(p.In, "query") }
 
@@ -59,11 +78,17 @@ type Example struct {
 }
 
 // Content maps media types to values whose Go types describe the content; nil = any bytes. For NDJSON it is the type
-// of a line, and for an event stream that of the data. The tag `doc` describes a field.
+// of a line, and for an event stream that of the data. The tags `doc`, `enum`, `format` and `max` describe a
+// field.
 type Content map[string]any
 
 // JSON is the Content of one JSON value of the type of v.
 func JSON(v any) Content { return Content{MediaJSON: v} }
 
-// OneOf stands in a Content for a value of any of these types.
-type OneOf []any
+// OneOf stands in a Content for a value of any of these types. The name is that of its schema.
+func OneOf(name string, values ...any) any { return oneOf{name, values} }
+
+type oneOf struct {
+	name   string
+	values []any
+}

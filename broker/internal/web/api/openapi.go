@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -13,13 +14,16 @@ const documentPath = "/v1/openapi.json"
 
 type object = map[string]any
 
+// document is an OpenAPI document.
+type document object
+
 // WithDocument adds the call that serves the OpenAPI document of a table.
 func WithDocument(calls []Call) []Call {
-	document := sync.OnceValues(func() ([]byte, error) { return Document(calls) })
+	encode := sync.OnceValues(func() ([]byte, error) { return Document(calls) })
 	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Path: documentPath, Right: Anybody,
-		Summary: "Get this document", Answer: JSON(object{}), NoQuorum: true,
+		Summary: "Get this document", Tag: "openapi", Answer: JSON(document{}), NoQuorum: true,
 		Handle: func(w http.ResponseWriter, _ *Request) error {
-			text, err := document()
+			text, err := encode()
 			if err == nil {
 				w.Header().Set("Content-Type", MediaJSON)
 				_, err = w.Write(text)
@@ -31,7 +35,8 @@ func WithDocument(calls []Call) []Call {
 
 // Document returns the OpenAPI 3.1 document of a table.
 func Document(calls []Call) ([]byte, error) {
-	paths := map[string]object{}
+	d := &schemas{named: map[string]*schema{}}
+	paths, tags := map[string]object{}, []object{}
 	for _, c := range calls {
 		if c.isPage() {
 			continue
@@ -39,30 +44,40 @@ func Document(calls []Call) ([]byte, error) {
 		if paths[c.Path] == nil {
 			paths[c.Path] = object{}
 		}
-		paths[c.Path][strings.ToLower(c.Method)] = c.operation()
+		paths[c.Path][strings.ToLower(c.Method)] = c.operation(d)
+		if !slices.ContainsFunc(tags, func(tag object) bool { return tag["name"] == c.Tag }) {
+			tags = append(tags, object{"name": c.Tag})
+		}
 	}
-	return json.Marshal(object{
+	if d.err != nil {
+		return nil, fmt.Errorf("describe the calls: %w", d.err)
+	}
+	return json.Marshal(document{
 		"openapi": "3.1.0",
 		"info": object{"title": "Waxwing", "version": "1", "description": "The client certificate is the account. " +
 			"The schema of NDJSON describes one line, and that of an event stream the data of one event."},
 		"security": []object{{"certificate": []string{}}},
+		"tags":     tags,
 		"paths":    paths,
 		"components": object{
 			"securitySchemes": object{"certificate": object{"type": "mutualTLS"}},
-			"schemas":         object{"Problem": schemaOf(Problem{})},
+			"schemas":         d.named,
 		},
 	})
 }
 
-func (c *Call) operation() object {
-	problem := object{MediaProblem: object{"schema": Schema{Ref: "#/components/schemas/Problem"}}}
-	o := object{"operationId": c.Name, "summary": c.Summary, "x-right": c.Right, "parameters": c.parameters(),
+func (c *Call) operation(d *schemas) object {
+	problem := Content{MediaProblem: Problem{}}.describe(d)
+	o := object{"operationId": c.Name, "summary": c.Summary, "tags": []string{c.Tag}, "x-right": c.Right,
+		"parameters": c.parameters(d),
 		"responses": object{
-			strconv.Itoa(c.status()): object{"description": "Done.", "content": c.Answer.describe()},
+			strconv.Itoa(c.status()): object{"description": "Done.", "content": c.Answer.describe(d)},
 			"default":                object{"description": "An error.", "content": problem},
 		}}
 	if c.Body != nil {
-		content := c.Body.describe()
+		d.body = c.Method
+		content := c.Body.describe(d)
+		d.body = ""
 		if media := content[MediaJSON]; media != nil && json.Valid([]byte(c.Example.Body)) {
 			media["example"] = json.RawMessage(c.Example.Body)
 		}
@@ -71,25 +86,30 @@ func (c *Call) operation() object {
 	return o
 }
 
-func (c *Call) parameters() []object {
+func (c *Call) parameters(d *schemas) []object {
 	list := []object{}
 	for segment := range strings.SplitSeq(c.Path, "/") {
-		if name := strings.Trim(segment, "{}"); name != segment {
-			list = append(list, object{"name": name, "in": "path", "required": true, "schema": schemaOf("")})
+		name := strings.Trim(segment, "{}")
+		if name != segment && !slices.ContainsFunc(c.Params, func(p Param) bool { return p.Name == name }) {
+			list = append(list, object{"name": name, "in": "path", "required": true, "schema": d.of("")})
 		}
 	}
 	for _, p := range c.Params {
-		list = append(list, object{"name": p.Name, "in": p.in(), "description": p.Doc, "schema": schemaOf("")})
+		if p.Type == nil {
+			p.Type = ""
+		}
+		list = append(list, object{"name": p.Name, "in": p.in(), "required": p.Required, "description": p.Doc,
+			"schema": d.of(p.Type)})
 	}
 	return list
 }
 
-func (c Content) describe() map[string]object {
+func (c Content) describe(d *schemas) map[string]object {
 	content := map[string]object{}
 	for media, v := range c {
 		content[media] = object{}
 		if v != nil {
-			content[media]["schema"] = schemaOf(v)
+			content[media]["schema"] = d.of(v)
 		}
 	}
 	return content

@@ -10,7 +10,7 @@ import (
 const path = "/v1/topics/{topic}/records"
 
 // Calls returns the calls of this package.
-func Calls() []api.Call { return []api.Call{publishCall(), readCall()} }
+func Calls() []api.Call { return api.Tagged("records", []api.Call{publishCall(), readCall()}) }
 
 func publishCall() api.Call {
 	header := func(name, doc string) api.Param { return api.Param{Name: name, In: "header", Doc: doc} }
@@ -24,25 +24,25 @@ func publishCall() api.Call {
 			header(headerKeyBase64, "The key in base64."),
 			header(headerHeaders, `Headers of the record, as {"NAME":"VALUE"}. Waxwing-Header-NAME sets a single one.`),
 			header(headerEventTime, "When the event happened: RFC 3339, or Unix milliseconds."),
-			header(headerTTL, "How long the record is delivered, such as 30s."),
-			header(headerPartition, "The partition, whatever the key says."),
+			{Name: headerTTL, In: "header", Type: api.Duration, Doc: "How long the record is delivered."},
+			{Name: headerPartition, In: "header", Type: api.Integer, Doc: "The partition, whatever the key says."},
 		},
 		Body:    api.Content{"*/*": nil, mediaCloudEvent: nil, api.MediaNDJSON: RecordLine{}},
-		Answer:  api.Content{api.MediaJSON: Ack{}, api.MediaNDJSON: api.OneOf{Ack{}, FailedLine{}}},
+		Answer:  api.Content{api.MediaJSON: Ack{}, api.MediaNDJSON: api.OneOf("AckLine", Ack{}, FailedLine{})},
 		Example: api.Example{Path: "/v1/topics/orders/records", ContentType: "text/plain", Body: "hello"},
 	}
 }
 
 func readCall() api.Call {
-	line := api.OneOf{recordjson.Record{}, ReadEvent{}}
+	line := api.OneOf("ReadLine", recordjson.Record{}, ReadEvent{})
 	return api.Call{
 		Name: "readRecords", Method: http.MethodGet, Path: path, Right: "subscribe", Handle: read,
 		Summary: "Read the records of a topic or a pattern, as lines or as an event stream",
 		Params: []api.Param{
 			{Name: "from", Doc: "earliest (default), latest (default for streams), an offset, a time, -1h or tail:N."},
-			{Name: "limit", Doc: "End after this many records."},
-			{Name: "wait", Doc: "How long to wait for a record if there is none, such as 30s."},
-			{Name: "partition", Doc: "Read only this partition."},
+			{Name: "limit", Type: api.Integer, Doc: "End after this many records."},
+			{Name: "wait", Type: api.Duration, Doc: "How long to wait for a record if there is none, such as 30s."},
+			{Name: "partition", Type: api.Integer, Doc: "Read only this partition."},
 			{Name: "key", Doc: "Return only records with this key."},
 			{Name: "cursor", Doc: "Continue an earlier read. Even if it is empty, the last line has the next cursor."},
 			{Name: headerLastEventID, In: "header", Doc: "Continue an event stream after this event."},
@@ -64,7 +64,7 @@ type Ack struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"`
-	Time      string `json:"time"`
+	Time      string `json:"time" format:"date-time"`
 	Duplicate bool   `json:"duplicate" doc:"An earlier request with the same Idempotency-Key has stored it."`
 }
 
@@ -76,7 +76,7 @@ type FailedLine struct {
 
 // ReadEvent is what a reader gets besides records.
 type ReadEvent struct {
-	Event     string       `json:"event" doc:"gap, deleted, denied, limited, error or end."`
+	Event     string       `json:"event" enum:"gap,deleted,denied,limited,error,end"`
 	Topic     string       `json:"topic,omitempty"`
 	Partition *uint32      `json:"partition,omitempty"`
 	Next      int64        `json:"next_offset,omitempty" doc:"After a gap: where the partition continues."`

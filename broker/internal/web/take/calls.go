@@ -8,12 +8,12 @@ import (
 
 // Calls returns the calls of this package.
 func Calls() []api.Call {
-	return []api.Call{{
+	return api.Tagged("groups", []api.Call{{
 		Name: "takeRecords", Method: http.MethodPost, Path: "/v1/groups/{group}/take", Right: "consume",
 		Summary: "Lease records of a consumer group",
 		Params: []api.Param{
-			{Name: "max", Doc: "The most records to return, from 1 (default) to 1000."},
-			{Name: "wait", Doc: "How long to wait for the first record, from 0s (default) to 1m."},
+			{Name: "max", Type: api.Integer, Doc: "The most records to return, from 1 (default) to 1000."},
+			{Name: "wait", Type: api.Duration, Doc: "How long to wait for the first record, from 0s (default) to 1m."},
 		},
 		Answer:  api.JSON(Taken{}),
 		Example: api.Example{Path: "/v1/groups/billing/take?max=10"},
@@ -25,5 +25,5 @@ func Calls() []api.Call {
 		Example: api.Example{Path: "/v1/groups/billing/settle", ContentType: api.MediaJSON,
 			Body: `{"leases": [{"lease": "LEASE", "action": "ack"}]}`},
 		Handle: settle,
-	}}
+	}})
 }

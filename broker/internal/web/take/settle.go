@@ -22,7 +22,7 @@ type Settlements struct {
 // Settlement says what to do with one lease.
 type Settlement struct {
 	Lease  string `json:"lease" doc:"The token from take."`
-	Action string `json:"action" doc:"ack, nack, extend or reject."`
+	Action string `json:"action" enum:"ack,nack,extend,reject"`
 	Delay  string `json:"delay,omitempty" doc:"For nack: the time until redelivery, like 30s. Default: the back-off."`
 	Reason string `json:"reason,omitempty" doc:"For reject: kept with the dead letter, up to 512 bytes."`
 }
@@ -34,7 +34,7 @@ type Settled struct {
 
 // SettleResult says how the settlement of one lease ended.
 type SettleResult struct {
-	Outcome string       `json:"outcome" doc:"done, rejected or unknown."`
+	Outcome string       `json:"outcome" enum:"done,rejected,unknown"`
 	Error   *api.Problem `json:"error,omitempty"`
 }
 
