@@ -3,8 +3,9 @@ package bench
 import (
 	"fmt"
 	"math/rand/v2"
-	"strconv"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // payloadBytesMax is the largest payload whose record fits the default limits of a broker.
@@ -26,10 +27,9 @@ func ParseSizeDist(text string) (SizeDist, error) {
 		return SizeDist{kind: "exp"}, nil
 	case kind == "uniform":
 		low, high, _ := strings.Cut(rest, "-")
-		a, errA := strconv.Atoi(low)
-		b, errB := strconv.Atoi(high)
-		if errA == nil && errB == nil && stampBytes <= a && a <= b && b <= payloadBytesMax {
-			return SizeDist{"uniform", a, b}, nil
+		var a, b units.Size
+		if a.Set(low) == nil && b.Set(high) == nil && stampBytes <= a && a <= b && b <= payloadBytesMax {
+			return SizeDist{"uniform", int(a), int(b)}, nil
 		}
 	}
 	return SizeDist{}, fmt.Errorf("size distribution %q: use fixed, exp or uniform:MIN-MAX with %d <= MIN <= MAX <= %d",

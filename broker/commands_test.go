@@ -203,7 +203,7 @@ func accepted(m protocol.Message) bool {
 func leaves(path string, v reflect.Value, visit func(string, reflect.Value)) {
 	switch v.Kind() {
 	case reflect.Struct:
-		for i := range v.NumField() {
+		for i := 0; i < v.NumField() && v.Type() != reflect.TypeFor[time.Time](); i++ { // only the broker sets times
 			leaves(path+"."+v.Type().Field(i).Name, v.Field(i), visit)
 		}
 	case reflect.Array:

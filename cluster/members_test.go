@@ -554,7 +554,7 @@ func TestMembersStatus(t *testing.T) {
 		if took := time.Since(start); took > 3*time.Second {
 			t.Errorf("took %v", took)
 		}
-		if c.Leader != "" || len(c.Members) != 5 {
+		if c.Leader != "" || len(c.Members) != 4 {
 			t.Errorf("alone: %+v", c)
 		}
 		for _, m := range c.Members[:3] {

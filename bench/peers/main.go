@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 func main() {
@@ -61,8 +62,9 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.IntVar(&s.rounds, "rounds", 3, "how often each system does each job; the tables have medians")
 	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
 	f.Uint64Var(&s.slow, "slow", 2_000, "records of the job that sends one at a time")
-	f.DurationVar(&s.steady, "steady", 5*time.Second, "how long 1,000 records a second are published and read")
-	f.IntVar(&s.size, "size", 256, "bytes of a record's body, at least 40; random")
+	s.steady, s.size = 5*time.Second, 256
+	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read")
+	f.Var((*units.Size)(&s.size), "size", "bytes of a record's body, at least 40; random")
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")

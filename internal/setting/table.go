@@ -152,7 +152,10 @@ func (t *Table[S]) Alter(old, change *S, reset []string, version format.ClusterV
 	next := *old
 	for i := range t.Rows {
 		v, to := t.value(&next, i), t.value(change, i)
-		if !to.IsZero() || slices.Contains(reset, v.Name) || !t.Applies(&next, v) {
+		switch applies := t.Applies(&next, v); {
+		case !applies && to.String() == v.String(): // the change only repeats it
+			v.Clear()
+		case !applies, !to.IsZero(), slices.Contains(reset, v.Name):
 			v.field.Set(to.field)
 		}
 	}

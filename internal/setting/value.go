@@ -60,11 +60,16 @@ func (v Value) IsZero() bool { return v.field.IsZero() || v.Type.List() && v.fie
 // Clear sets the zero value.
 func (v Value) Clear() { v.field.SetZero() }
 
-// Set reads a value as people write it. For a list it adds one, or several durations that commas separate.
+// Set reads a value as people write it. For a list it adds one, or several durations that commas separate. The
+// empty text stands for the default.
 func (v Value) Set(text string) (err error) {
+	if text == "" {
+		v.Clear()
+		return nil
+	}
 	switch p := v.Pointer().(type) {
 	case *bool:
-		if *p = text == "true"; !*p && text != "false" {
+		if *p, err = strconv.ParseBool(text); err != nil {
 			err = fmt.Errorf("%.64q is neither true nor false", text)
 		}
 	case *uint32, *uint64:
@@ -72,7 +77,7 @@ func (v Value) Set(text string) (err error) {
 	case *time.Duration:
 		*p, err = units.ParseDuration(text)
 	case *[]time.Duration:
-		for item := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' }) {
+		for item := range strings.SplitSeq(text, ",") {
 			d, wrong := units.ParseDuration(item)
 			*p, err = append(*p, d), cmp.Or(err, wrong)
 		}
@@ -117,6 +122,9 @@ func (v Value) SetJSON(value json.RawMessage) error {
 		text := string(item)
 		if json.Unmarshal(item, &text) != nil && (v.Type == Text || v.Type == Patterns) {
 			return fmt.Errorf("%.64s is not a string", item)
+		}
+		if v.Type.List() && (text == "" || string(item) == "null") {
+			return errors.New("the array has an empty value")
 		}
 		if err := v.Set(text); err != nil {
 			return err

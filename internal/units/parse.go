@@ -47,6 +47,21 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(text []byte) error { return d.Set(string(text)) }
 
+// Size is a number of bytes in a flag. It reads what ParseSize does.
+type Size int
+
+func (s Size) String() string { return strconv.Itoa(int(s)) }
+
+// Set implements flag.Value.
+func (s *Size) Set(text string) error {
+	n, err := ParseSize(text)
+	*s = Size(min(n, math.MaxInt))
+	return err
+}
+
+// Type names the value of a flag in help texts.
+func (Size) Type() string { return "size" }
+
 // sizeUnits are the units that may follow a number of bytes.
 var sizeUnits = []struct {
 	suffix string

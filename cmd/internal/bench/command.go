@@ -109,7 +109,7 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 		"measure `N` records (handshake: connections) instead of --duration; for sub and group: retained records")
 	p.Var((*units.Duration)(&o.Duration), "duration", "length of the measurement")
 	p.Var((*units.Duration)(&o.Warmup), "warmup", "length of the warm-up before the measurement")
-	p.IntVar(&o.Size, "size", o.Size, "payload size in bytes")
+	p.Var((*units.Size)(&o.Size), "size", "payload size in bytes")
 	if o.Scenario != bench.Group {
 		p.IntVar(&o.Conns, "conns", o.Conns, "number of publishing connections (sub: reading connections)")
 	}
@@ -143,7 +143,7 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 		p.StringVar((*string)(&o.Payload), "payload", string(o.Payload), "content of payloads: random, json or logs")
 		p.BoolVar(&o.DisableCompression, "no-compression", false, "never compress batches")
 	}
-	p.IntVar(&o.BatchBytes, "batch", o.BatchBytes,
+	p.Var((*units.Size)(&o.BatchBytes), "batch",
 		"maximum size of a batch in bytes (default: 256 KiB, as in the client)")
 	p.IntVar(&o.Topics, "topics", o.Topics, "number of topics")
 	p.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions per topic")

@@ -114,6 +114,10 @@ func (s *setting) get() string {
 // set parses and stores a value. Commas separate the items of a list.
 func (s *setting) set(c *Config, text string, from cli.Origin) error {
 	switch {
+	case s.number != nil && strings.Contains(s.key, "_bytes") && !strings.HasPrefix(text, "-"):
+		if err := (*units.Size)(s.number).Set(text); err != nil {
+			return &cli.ValueError{At: from, Text: fmt.Sprintf("%s: %v", s.key, err)}
+		}
 	case s.number != nil:
 		n, err := strconv.Atoi(text)
 		if err != nil {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
@@ -37,11 +38,14 @@ func readSettings[Info, S any](body settingsBody, table *setting.Table[S]) (spec
 	described := reflect.VisibleFields(reflect.TypeFor[Info]())
 	for _, name := range slices.Sorted(maps.Keys(body)) {
 		v, err := table.Find(&spec, name)
+		limit, isTotal := strings.CutSuffix(name, "_total")
 		switch {
 		case err == nil:
 			if names, err = append(names, name), v.SetJSON(body[name]); err != nil {
 				return spec, nil, request.Invalid("%s: %.200s", name, err)
 			}
+		case isTotal && body[limit] == nil:
+			return spec, nil, request.Invalid("%s only shows a total; set %s, which is per partition", name, limit)
 		case !slices.ContainsFunc(described, func(f reflect.StructField) bool {
 			return !f.Anonymous && codec.TagName(f) == name
 		}):

@@ -34,9 +34,15 @@ func sendBack(t *testing.T, h *webtest.Client) {
 			t.Errorf("%s has become %s", got, after)
 		}
 	}
+	plain := strings.Replace(h.Do("GET", "/v1/topics/compacted", "").Body, `"compact":true`, `"compact":false`, 1)
+	h.Do("PATCH", "/v1/topics/compacted", plain).Want(200, `"compact":false,"min_age":"0s","tombstone_age":"0s"`)
+	h.Do("PATCH", "/v1/topics/limited", `{"max_age":""}`).Want(200, `"max_age":"0s"`)
 	for line, text := range map[string]string{
 		`topics/plain {"max_bytes":"much"}`:  "write 1048576, 512MiB or 10GB",
-		`topics/plain {"max_age":""}`:        "write 90m, 168h or 7d",
+		`topics/plain {"max_age":"long"}`:    "write 90m, 168h or 7d",
+		`topics/plain {"max_bytes_total":5}`: "per partition",
+		`groups/plain {"topics":[null]}`:     "empty value",
+		`groups/plain {"backoff":[""]}`:      "empty value",
 		`topics/plain {"partitions":[1]}`:    "partitions: ",
 		`topics/plain {"retention":"1d"}`:    "it has partitions, max_age",
 		`topics/plain {"records":5}`:         "nothing to change",
