@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestImpossibleSettings: a value that would get another meaning in the log is refused, and says why.
@@ -72,4 +73,52 @@ func TestGroupChangesItsTopics(t *testing.T) {
 
 	consume("orders")
 	check(t, want("orders", 3).AckSync(t.Context()))
+}
+
+// TestTopicReturnsFromBeingTheDeadLetterTopic: the group starts anew there, also if nobody consumed meanwhile.
+func TestTopicReturnsFromBeingTheDeadLetterTopic(t *testing.T) {
+	_, c := groupFixture(t, 2, client.GroupSpec{})
+	k := openConsumer(t, c, 1)
+	settleAll(t, k, 2)
+	k.Close()
+	groups := c.Groups()
+	for info, err := groups.Get(t.Context(), "billing"); info.Members.Count > 0; {
+		info, err = groups.Get(t.Context(), "billing")
+		check(t, err)
+	}
+	check(t, errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"x.*"}, DeadLetter: "orders"})))
+	check(t, errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}}, "dead_letter")))
+	check(t, errOf(c.Publish(t.Context(), "orders", client.Record{})))
+	if d := next(t, openConsumer(t, c, 1)); d.Offset != 0 {
+		t.Errorf("got record %d first, so the ack floor stays at 0 for ever", d.Offset)
+	}
+}
+
+// TestParkedRecordsOfALeftTopic: they count against the limits, so they can still be seen and purged.
+func TestParkedRecordsOfALeftTopic(t *testing.T) {
+	_, c := groupFixture(t, 2, client.GroupSpec{})
+	settleAll(t, openConsumer(t, c, 1), 2, 0)
+	check(t, errOf(c.Groups().Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"x.*"}})))
+	list := deadOf(t, c)
+	if len(list) != 1 || !list[0].Gone {
+		t.Fatalf("got %+v, want one record that cannot be replayed", list)
+	}
+	if n, err := c.Groups().Purge(t.Context(), "billing", list...); n != 1 || err != nil || len(deadOf(t, c)) > 0 {
+		t.Errorf("purged %d, %v", n, err)
+	}
+}
+
+// TestNewTopicsNeedTheRightToDeadLetters: whoever chooses the topics of a group chooses its dead letters.
+func TestNewTopicsNeedTheRightToDeadLetters(t *testing.T) {
+	node := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("eve", "manage", "billing")})
+	admin, eve := dialNode(t, nodeOptions(node, "admin")), dialNode(t, nodeOptions(node, "eve"))
+	_, _, err := admin.Groups().Create(t.Context(), "billing",
+		client.GroupSpec{Topics: []string{"orders.*"}, DeadLetter: "shared"}, client.Start{})
+	check(t, err)
+	same := client.GroupSpec{Topics: []string{"orders.*"}, MaxDeliver: 3}
+	check(t, errOf(eve.Groups().Alter(t.Context(), "billing", same)))
+	if _, err := eve.Groups().Alter(t.Context(), "billing",
+		client.GroupSpec{Topics: []string{"mine.*"}}); !errors.Is(err, client.ErrDenied) {
+		t.Errorf("got %v, want a denial", err)
+	}
 }

@@ -45,7 +45,7 @@ type DeadRecord struct {
 	Publisher       string    `json:"publisher"`
 	PublisherSPKI   string    `json:"publisher_spki" doc:"SHA-256 of the publisher's key, in hexadecimal."`
 	DeadLetterTopic string    `json:"dead_letter,omitempty" doc:"The topic with the copy; missing if it is parked."`
-	Gone            bool      `json:"gone,omitempty" doc:"It is not in its topic any more, so it cannot be replayed."`
+	Gone            bool      `json:"gone,omitempty" doc:"It cannot be replayed: it left its topic, or the group did."`
 
 	Item    DeadItem `json:"-" msgpack:"item"`   // names it in DeadSettle
 	Encoded []byte   `json:"-" msgpack:"record"` // the record as in a batch, if DeadList.Bodies asked for it

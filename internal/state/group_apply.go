@@ -143,15 +143,18 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, starts)); !ok {
 		return r
 	}
-	if c.Spec.DeadLetter != "" {
+	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
+	if c.Spec.DeadLetter != "" || newTopics { // both decide what the dead-letter topic gets
 		g.DeadLetterBy = c.By
 	}
 	if g.Spec.DeadLetter != old.Spec.DeadLetter {
 		m.flushCursors()
 		m.forgetDeadLetters(old)
-		m.forgetDeadLetters(&g) // the group may have consumed that topic
+		if m.forgetDeadLetters(&g) || g.Spec.DeadLetter != "" && old.Spec.Matches(g.Spec.DeadLetterTopic()) {
+			m.endDeliveries(&g) // it has consumed that topic, and its position there goes back
+		}
 	}
-	if !slices.Equal(g.Spec.Topics, old.Spec.Topics) {
+	if newTopics {
 		m.changeTopics(old, &g, starts)
 	}
 	if g.DeadLetterBy != old.DeadLetterBy || !setting.Group.Same(&g.Spec, &old.Spec) {
@@ -220,15 +223,20 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 		return r
 	}
 	g := *old
-	g.Resets++
-	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
-		m.dropDetachedLeases(&g, t)
-		return true
-	})
+	m.endDeliveries(&g)
 	m.place(&g, c.Starts, false)
 	m.setGroup(&g, e)
 	r.Resets = g.Resets
 	return r
+}
+
+// endDeliveries counts a reset: the coordinator of the group starts anew, and no earlier delivery can be settled.
+func (m *Machine) endDeliveries(g *Group) {
+	g.Resets++
+	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
+		m.dropDetachedLeases(g, t)
+		return true
+	})
 }
 
 func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
@@ -248,21 +256,22 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 }
 
 // forget drops the cursors of a group in a topic. The cursors of the current entry must be in the view.
-func (m *Machine) forget(g *Group, t *Topic) {
+func (m *Machine) forget(g *Group, t *Topic) (had bool) {
 	for _, id := range t.Partitions {
 		key := cursorKey{id, g.ID}
 		if c, ok := m.next.cursors.get(key.inTree()); ok {
 			m.next.cursors.delete(key.inTree())
 			m.usage.forget(key, c)
+			had = true
 		}
 	}
+	return had
 }
 
-// forgetDeadLetters drops the group's cursors in its dead-letter topic.
-func (m *Machine) forgetDeadLetters(g *Group) {
-	if t, ok := m.next.Topic(g.Spec.DeadLetterTopic()); ok {
-		m.forget(g, t)
-	}
+// forgetDeadLetters drops the group's cursors in its dead-letter topic, and reports whether it had any.
+func (m *Machine) forgetDeadLetters(g *Group) bool {
+	t, ok := m.next.Topic(g.Spec.DeadLetterTopic())
+	return ok && m.forget(g, t)
 }
 
 // group finds the group that a command names. If ok is false, r is the answer.

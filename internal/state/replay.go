@@ -160,11 +160,13 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		part := m.parts[s.Partition]
 		switch {
 		case part == nil:
-		case g.Spec.Matches(part.name):
-			r.Count += m.cursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
 		case part.name == c.DeadLetter:
 			r.Count += m.settleDeadLetters(g, part, s.Offset, s.Count)
 			m.trim(part, m.cursor(g, part).AckFloor, e)
+		default:
+			if cur, _ := m.peek(g, part); cur.ParkedCount() > 0 { // also in a topic that the group has left
+				r.Count += m.cursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
+			}
 		}
 	}
 	return r

@@ -42,12 +42,12 @@ func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g
 	return g, r, true
 }
 
-// settleable reports whether a settlement makes sense.
+// settleable reports whether a settlement makes sense. It counts also if the group has left the topic meanwhile.
 func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
 	part, end := m.parts[s.Partition], s.Offset+topic.Offset(s.Count)
 	switch {
 	case part == nil:
-	case strings.HasPrefix(string(part.name), "$"): // the broker's own
+	case strings.HasPrefix(string(part.name), "$") || part.name == g.Spec.DeadLetterTopic():
 		return Result{Status: StatusInvalid,
 			Text: fmt.Sprintf("group %s does not consume topic %s", g.Name, part.name)}, false
 	case s.Offset >= part.next || end > part.next:
@@ -87,7 +87,7 @@ func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, 
 // settleOne applies a settlement that makes sense, if there is room for it.
 func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
 	part := m.parts[s.Partition]
-	if part == nil || !g.Spec.Matches(part.name) { // the topic was deleted, or taken from the group, meanwhile
+	if part == nil {
 		return Result{}, true
 	}
 	if r, ok := m.settleRoom(g, part, s); !ok {

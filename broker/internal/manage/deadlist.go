@@ -82,11 +82,15 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 }
 
 // deadPartitions returns the partitions in which a group can have dead records, by id.
-func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
-	ids := group.Partitions(view, g)
-	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok {
-		ids = append(ids, t.Partitions...)
-	}
+func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
+	view.Topics("", func(t *state.Topic) bool { // also those that it has left
+		for _, id := range t.Partitions {
+			if cur, _ := view.Cursor(g.ID, id); cur.ParkedCount() > 0 || t.Name == g.Spec.DeadLetterTopic() {
+				ids = append(ids, id)
+			}
+		}
+		return true
+	})
 	slices.Sort(ids)
 	return ids
 }
@@ -95,13 +99,10 @@ func deadPartitions(view *state.View, g *state.Group) []topic.PartitionID {
 func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, fail *request.Error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
-	deadLetters := part.Topic == p.group.Spec.DeadLetterTopic()
 	switch {
-	case !deadLetters && cur.ParkedCount() == 0:
-		return false, nil
 	case !p.reader.May(part.Topic):
 		return false, nil
-	case deadLetters:
+	case part.Topic == p.group.Spec.DeadLetterTopic():
 		return p.addDeadLetters(&part, cur, max(from, cur.AckFloor))
 	}
 	for at, parked := range cur.ParkedFrom(from) {
@@ -118,7 +119,8 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 		}
 		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, Offset: int64(at),
 			Attempts: parked.Count, Died: codec.TimeOf(parked.AtMs), Reason: parked.Reason, Published: codec.TimeOf(b.TimeMs),
-			Publisher: b.Publisher, PublisherSPKI: hex.EncodeToString(b.SPKI[:]), Gone: b.TimeMs == 0,
+			Publisher: b.Publisher, PublisherSPKI: hex.EncodeToString(b.SPKI[:]),
+			Gone: b.TimeMs == 0 || !p.group.Spec.Matches(part.Topic),
 			Item: protocol.DeadItem{ID: uint64(id), Offset: int64(at)}}, raw)
 	}
 	return false, nil
@@ -166,7 +168,7 @@ func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 	t, ok := p.view.Topic(topic.Name(o.Topic))
 	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
 		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isCompacted(&from, o.Offset) {
-			r.Item.ID, r.Gone = uint64(from.ID), false
+			r.Item.ID, r.Gone = uint64(from.ID), !p.group.Spec.Matches(from.Topic)
 		}
 	}
 	p.add(r, b.Records)

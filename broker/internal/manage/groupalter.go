@@ -35,11 +35,14 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
-	if _, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest); err != nil { // before a topic is created
+	next, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest) // before a topic is created
+	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
-	if fail := ensureDeadLetterTopic(c, j, m.Spec.DeadLetterTopic()); fail != nil {
-		return nil, fail
+	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) { // new topics bring other dead letters
+		if fail := ensureDeadLetterTopic(c, j, next.DeadLetterTopic()); fail != nil {
+			return nil, fail
+		}
 	}
 	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset,
 		By: string(c.Peer.Principal)}))
