@@ -82,9 +82,10 @@ func TestTopicReturnsFromBeingTheDeadLetterTopic(t *testing.T) {
 	settleAll(t, k, 2)
 	k.Close()
 	groups := c.Groups()
-	for info, err := groups.Get(t.Context(), "billing"); info.Members.Count > 0; {
-		info, err = groups.Get(t.Context(), "billing")
+	for left := false; !left; {
+		info, err := groups.Get(t.Context(), "billing")
 		check(t, err)
+		left = info.Members.Count == 0
 	}
 	check(t, errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"x.*"}, DeadLetter: "orders"})))
 	check(t, errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}}, "dead_letter")))

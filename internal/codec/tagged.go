@@ -96,8 +96,8 @@ func normalize(v reflect.Value) {
 		t := v.Addr().Interface().(*time.Time)
 		*t = time.UnixMilli(t.UnixMilli()).UTC()
 	case kind == reflect.Struct:
-		for i := range v.NumField() {
-			normalize(v.Field(i))
+		for _, field := range v.Fields() {
+			normalize(field)
 		}
 	}
 }
