@@ -176,7 +176,11 @@ func responsesTo(t *testing.T, n *brokertest.Node, m protocol.Message) string {
 		if got.Kind() == protocol.KindPong {
 			return strings.Join(words, "; ")
 		}
-		text := fmt.Sprintf("%v%+v", got.Kind(), got)
+		var lag *protocol.GroupLag
+		if g, ok := got.(*protocol.ConsumerGroup); ok {
+			lag, g.Info.Lag = g.Info.Lag, nil // nested, it would be printed as an address
+		}
+		text := fmt.Sprintf("%v%+v %+v", got.Kind(), got, lag)
 		words = append(words, changing.ReplaceAllString(strings.NewReplacer("here", "X", "gone", "X").Replace(text),
 			"$1"))
 	}
