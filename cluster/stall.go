@@ -65,8 +65,9 @@ func (m *stallMonitor) set(is bool) (changed bool) {
 
 // run checks the writes until ctx ends.
 func (m *stallMonitor) run(ctx context.Context) {
+	var took time.Duration
 	for range tick.Every(ctx, stallInterval) {
-		took := m.writes.Longest()
+		took = min(m.writes.Longest(), took+stallInterval) // time in which the process was paused does not count
 		if took >= m.end {
 			m.fail(fmt.Errorf("%w: a write of the raft log has taken %v", ErrStalled, took.Round(time.Second)))
 			return

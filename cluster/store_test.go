@@ -194,7 +194,7 @@ func flip(t *testing.T, dir string, wanted []byte) {
 }
 
 // TestStoreFaults is the fault table of the two writes of a running replica: the first failure reports, and nothing is
-// written after it.
+// written after it. Later writes report too, and so wait for the end of the process: raft would panic at their error.
 func TestStoreFaults(t *testing.T) {
 	steps := map[string]func(s cluster.Store) error{
 		"raft.append": func(s cluster.Store) error { return s.StoreLog(entryAt(4)) },
@@ -213,6 +213,7 @@ func TestStoreFaults(t *testing.T) {
 				t.Errorf("%s %s: %v, %d reports", point, action, err, failed)
 			}
 			for again, step := range steps {
+				failed = 0
 				if err := step(s); !errors.Is(err, failpoint.ErrInjected) || failed != 1 {
 					t.Errorf("%s after %s %s: %v, %d reports", again, point, action, err, failed)
 				}

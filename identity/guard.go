@@ -1,10 +1,12 @@
 package identity
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync/atomic"
+	"syscall"
 )
 
 // HandshakeBytesMax limits what a peer may send before the handshake is finished. It is four times the size of a long
@@ -38,6 +40,12 @@ func (g *GuardConn) Read(p []byte) (int, error) {
 	n, err := g.Conn.Read(p[:min(int64(len(p)), left)])
 	g.left.CompareAndSwap(left, left-int64(n))
 	return n, err
+}
+
+// Probe reports whether a handshake failed with err because the peer hung up before its first byte. Load balancers and
+// monitors do that to see whether the port is open.
+func (g *GuardConn) Probe(err error) bool {
+	return g.left.Load() == HandshakeBytesMax && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET))
 }
 
 // Drain reads the rest of what a refused peer has sent. Closing a connection with unread bytes resets it, and the peer

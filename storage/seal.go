@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Rotation ends the active segment after an entry of the raft log.
@@ -127,14 +128,10 @@ func closeInTime(db *badger.DB) error {
 	replaceMemtable(db, nil)
 	closed := make(chan error, 1)
 	go func() { closed <- db.Close() }() // leaks only if the process is about to end
-	watchdog := time.NewTimer(closeTimeout)
-	defer watchdog.Stop()
-	select {
-	case err := <-closed:
+	if err, ok := tick.Await(closed, closeTimeout); ok {
 		return err
-	case <-watchdog.C:
-		return ErrStuck
 	}
+	return ErrStuck
 }
 
 // sync fsyncs all files and folders of the segment, and drops the files from the page cache, so that the read-back
@@ -241,15 +238,13 @@ func (l *Log) opener(s *segment, m *Summary, onError func(error)) func() (*badge
 	}
 }
 
-// openSealed opens a database whose small files were checked. If that fails, or if Badger panics, the data is damaged.
+// openSealed opens the database of a segment that has passed checkFiles. So an error is no damage, whatever Badger
+// makes of its cause: it flattens errors into text, or panics.
 func openSealed(o badger.Options) (db *badger.DB, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			db, err = nil, fmt.Errorf("%w: %v", ErrCorrupt, p)
+			db, err = nil, fmt.Errorf("badger: %v", p)
 		}
 	}()
-	if db, err = badger.OpenManaged(o); err != nil {
-		return nil, asDamage(err)
-	}
-	return db, nil
+	return badger.OpenManaged(o)
 }

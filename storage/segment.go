@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"sync"
@@ -214,6 +215,9 @@ func checkFiles(dir string, m *Summary) error {
 				f.Size)
 		}
 		if isValueLog(f.Name) {
+			if err := checkValueLog(name); err != nil {
+				return err
+			}
 			continue
 		}
 		sum, err := fileSum(name)
@@ -228,12 +232,35 @@ func checkFiles(dir string, m *Summary) error {
 	return nil
 }
 
-// asDamage marks an error of reading a file as damage, unless the cause is a limit or a missing permission of this
-// process.
-func asDamage(err error) error {
-	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM) ||
-		errors.Is(err, os.ErrPermission) {
-		return err
+// checkValueLog checks the only part of a value log that Badger interprets when it opens one: the ID of its encryption
+// key, which is 0. The batches have their own checksums.
+func checkValueLog(name string) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return asDamage(err)
 	}
-	return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	defer f.Close()
+	var id [8]byte
+	if _, err := f.ReadAt(id[:], 0); err != nil {
+		return asDamage(err)
+	}
+	if id != [8]byte{} {
+		return fmt.Errorf("%w: the header of %s has changed since it was sealed", ErrCorrupt, filepath.Base(name))
+	}
+	return nil
+}
+
+// errUnclean is EUCLEAN, with which Linux reports a damaged file system.
+const errUnclean = syscall.Errno(117)
+
+// asDamage marks an error of reading a file as damage if it says that the file is gone, short or unreadable. Others,
+// such as a limit of this process or a timeout of a network disk, may pass.
+func asDamage(err error) error {
+	for _, damage := range []error{os.ErrNotExist, io.EOF, io.ErrUnexpectedEOF, syscall.EIO, syscall.EBADMSG, errUnclean,
+		syscall.EISDIR, syscall.ENOTDIR} {
+		if errors.Is(err, damage) {
+			return fmt.Errorf("%w: %w", ErrCorrupt, err)
+		}
+	}
+	return err
 }

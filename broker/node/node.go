@@ -288,12 +288,10 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		return n.stopErr
 	case <-ctx.Done():
 	}
-	select {
-	case <-n.stopped:
-		return n.stopErr
-	case <-time.After(closeTimeout):
+	if _, ok := tick.Await(n.stopped, closeTimeout); !ok {
 		return fmt.Errorf("the disk hangs or is full; the next start replays the raft log: %w", context.Cause(ctx))
 	}
+	return n.stopErr
 }
 
 func (n *Node) stop(ctx context.Context) error {

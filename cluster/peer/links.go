@@ -214,7 +214,9 @@ func (l *Links) welcome(ctx context.Context, raw net.Conn) (*Conn, error) {
 	defer l.endHandshake(raw)
 	guard := identity.Guard(raw)
 	t := tls.Server(guard, l.options.Identity.ServerConfig(identity.PeerPort))
-	if err := tlsHandshake(ctx, t); err != nil {
+	if err := tlsHandshake(ctx, t); guard.Probe(err) {
+		return nil, err
+	} else if err != nil {
 		l.metrics.refused("tls")
 		l.log.Warn("peer refused in TLS", "remote", raw.RemoteAddr().String(), "error", err)
 		l.options.Audit.Info("refused", "port", "peer", "remote", raw.RemoteAddr().String(), "code", "tls", "reason",

@@ -321,7 +321,7 @@ func TestD07TooSmall(t *testing.T) {
 	s := newBrokerProcess(t)
 	s.smallDisk("D-07", "tmpfs", 64<<20)
 	code, words := s.startFails()
-	if want := "the disk of " + s.path("data/storage") + " has 64 MiB, but "; code != cli.ExitUsage ||
+	if want := "the disk of " + s.path("data/storage") + " has 64 MiB, but "; code != cli.ExitConfig ||
 		!strings.Contains(words, want) || !strings.Contains(words, ": use a disk of at least ") {
 		t.Errorf("exit code %d, without %q\n%s", code, want, words)
 	}
@@ -335,7 +335,7 @@ func TestD07TooSmall(t *testing.T) {
 	s.Set(map[string]string{"storage.guard_bytes": "190000000"})
 	code, words = s.startFails()
 	advice := regexp.MustCompile(`set storage\.guard_bytes to (\d+) or less`).FindStringSubmatch(words)
-	if code != cli.ExitUsage || advice == nil {
+	if code != cli.ExitConfig || advice == nil {
 		t.Fatalf("exit code %d, without a setting\n%s", code, words)
 	}
 	s.Set(map[string]string{"storage.guard_bytes": advice[1]})

@@ -41,8 +41,8 @@ func TestEnrolmentPage(t *testing.T) {
 		{"cert enroll --dir orders --token " + token, cli.ExitUsage, "--force"},
 		{"cert enroll --dir orders --if-missing", cli.ExitOK, ""},
 		{"token create --identity n3 --role broker", cli.ExitUsage, "--dns"},
-		{"serve -c waxwing.yaml --issuer-passphrase-file wrong", cli.ExitUsage, "the passphrase is wrong"},
-		{"serve -c waxwing.yaml --issuer-passphrase-file data/passphrase", cli.ExitUsage, "inside node.data_dir"},
+		{"serve -c waxwing.yaml --issuer-passphrase-file wrong", cli.ExitConfig, "the passphrase is wrong"},
+		{"serve -c waxwing.yaml --issuer-passphrase-file data/passphrase", cli.ExitConfig, "inside node.data_dir"},
 	} {
 		out, code := w.finish(w.command(w.program, strings.Fields(c.args)...))
 		if code != c.code || !strings.Contains(out, c.says) {

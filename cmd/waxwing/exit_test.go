@@ -73,12 +73,13 @@ func TestExitCodesAreDocumented(t *testing.T) {
 	}
 	for _, code := range []int{cli.ExitOK, cli.ExitFailure, cli.ExitUsage, cli.ExitNotFound, cli.ExitDenied,
 		cli.ExitConnect, cli.ExitTimeout, cli.ExitNoQuorum, cli.ExitRaftLog, cli.ExitStorage, cli.ExitStalled,
-		cli.ExitStuck, cli.ExitUnreadable, cli.ExitFull, cli.ExitRemoved, cli.ExitNewer, cli.ExitInterrupt} {
+		cli.ExitStuck, cli.ExitUnreadable, cli.ExitFull, cli.ExitRemoved, cli.ExitNewer, cli.ExitConfig,
+		cli.ExitInterrupt} {
 		if !strings.Contains(string(page), fmt.Sprintf("\n| %d | ", code)) {
 			t.Errorf("docs/cli.md says nothing of exit code %d", code)
 		}
-		if ownEnd := code >= cli.ExitRaftLog && code <= cli.ExitNewer; ownEnd && strings.Contains(help.String(),
-			"70 to 77") {
+		if ownEnd := code >= cli.ExitRaftLog && code <= cli.ExitConfig; ownEnd && strings.Contains(help.String(),
+			"70 to 78") {
 			continue
 		}
 		if !regexp.MustCompile(fmt.Sprintf(`(?m)(^| )%d [a-z]`, code)).MatchString(help.String()) {

@@ -37,5 +37,10 @@ func run(ctx context.Context, a *cli.App, args []string) int {
 	c.SetIn(a.Stdin)
 	c.SetOut(a.Stdout)
 	c.SetErr(a.Stderr)
-	return a.Report(ctx, c.ExecuteContext(ctx))
+	c, err := c.ExecuteContextC(ctx)
+	code := a.Report(ctx, err)
+	if code == cli.ExitUsage && c.CommandPath() == "waxwing serve" {
+		return cli.ExitConfig
+	}
+	return code
 }

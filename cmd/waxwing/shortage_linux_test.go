@@ -91,7 +91,7 @@ func TestD08ReadOnly(t *testing.T) {
 		t.Fatalf("the broker ended with %v", err)
 	}
 	t.Logf("exit code %d", exit.ExitCode())
-	if code := exit.ExitCode(); code != cli.ExitRaftLog && code != cli.ExitStorage && code != 2 {
+	if code := exit.ExitCode(); code != cli.ExitRaftLog && code != cli.ExitStorage {
 		t.Errorf("exit code %d\n%s", code, s.process().Log())
 	}
 	if err := unix.Unmount(s.path("data"), 0); err != nil {

@@ -204,7 +204,7 @@ func (u *upgrade) oldProgramIsRefused(name string) {
 	}
 	u.write(name+".yaml", fmt.Appendf(config, "version: %d\n%s: true\n", format.Configuration.Newest()+1,
 		format.TrialField))
-	u.expect(cli.ExitUsage, "configuration format version", u.old, "serve", "-c", name+".yaml")
+	u.expect(cli.ExitConfig, "configuration format version", u.old, "serve", "-c", name+".yaml")
 
 	u.Add("n4", threeNames...)
 	u.expect(cli.ExitNewer, "the program of node n4 knows "+strconv.Itoa(int(format.Latest)), u.old, "serve", "-c",

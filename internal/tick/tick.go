@@ -64,3 +64,16 @@ func Wake(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Await receives from c. It gives up once the process has run for d, in steps of a second. Time in which the process
+// was stopped or its machine was paused does not count, so use it where giving up is taken for a fault.
+func Await[T any](c <-chan T, d time.Duration) (v T, ok bool) {
+	for ; d > 0; d -= time.Second {
+		select {
+		case v = <-c:
+			return v, true
+		case <-time.After(min(d, time.Second)):
+		}
+	}
+	return v, false
+}

@@ -54,7 +54,9 @@ func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 		return nil
 	}
 	if err != nil {
-		n.refusedInTLS(c.RemoteAddr().String(), c.port, err)
+		if !c.Probe(err) {
+			n.refusedInTLS(c.RemoteAddr().String(), c.port, err)
+		}
 		return nil
 	}
 	c.Open()

@@ -81,6 +81,7 @@ func (s *Log) fail(operation string, err error) error {
 // succeeds would hide it.
 func (s *Log) write(operation, point string, step func() error) error {
 	if first := s.failed.Load(); first != nil {
+		s.options.OnFatal(*first) // it waits for the end of the process; raft would panic at the error
 		return fmt.Errorf("raft log: %s: refused after an earlier failure: %w", operation, *first)
 	}
 	defer s.Writes.End(s.Writes.Begin())

@@ -29,6 +29,7 @@ const (
 	ExitFull       = 75 // the broker ended itself or did not start: the disk is full
 	ExitRemoved    = 76 // the broker ended itself or did not start: its node was removed from the cluster
 	ExitNewer      = 77 // the data or the cluster is newer than this program
+	ExitConfig     = 78 // serve did not start: its configuration is wrong. Not 2, with which every Go program crashes
 	ExitInterrupt  = 130
 )
 

@@ -46,7 +46,7 @@ Exit codes:
     5 no connection, or TLS refused
     6 timeout, or nothing received
     7 no quorum
-   70 to 77 the broker ended itself; the last line of its log has the reason
+   70 to 78 the broker ended itself; the last line of its log has the reason
   130 interrupted`,
 		SilenceErrors: true,
 		SilenceUsage:  true,

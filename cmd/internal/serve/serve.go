@@ -34,7 +34,8 @@ keys.
 
 Exit codes 70 to 75 mean that the broker exited because the disk failed, does not respond, is full,
 or has damaged data. The last line of the log has the reason, and docs/cli.md has the list of codes.
-Exit code 76 means that the node was removed from its cluster.`,
+Exit code 76 means that the node was removed from its cluster, 78 that its configuration is wrong,
+and 2 that it crashed.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			conf, err := f.Load(a.Env)
