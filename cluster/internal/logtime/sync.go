@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,7 +44,10 @@ type Options struct {
 // Synchronizer keeps log time near the wall clocks of the voters, while this node leads.
 type Synchronizer struct {
 	options Options
-	wrong   atomic.Bool // the log says that the wall clock of this node is wrong
+
+	mu         sync.Mutex
+	wrongSince time.Time // Guarded by mu. When the wall clock of this node was first seen wrong; zero = it is right.
+	warned     bool      // Guarded by mu. The log says that it is wrong.
 }
 
 // NewSynchronizer makes a synchronizer.
@@ -190,8 +192,8 @@ func (s *Synchronizer) OnLeaderTime(from string, ms int64) {
 // checkWallClock logs once that the wall clock of this node is wrong, and once that it is right again.
 func (s *Synchronizer) checkWallClock() {
 	ahead := duration(s.OwnAheadMs())
-	wrong := ahead.Abs() > warnAbove
-	if s.wrong.Swap(wrong) == wrong {
+	wrong, changed := s.noteWallClock(ahead.Abs() > warnAbove)
+	if !changed {
 		return
 	}
 	if wrong {
@@ -200,6 +202,21 @@ func (s *Synchronizer) checkWallClock() {
 	} else {
 		s.options.Logger.Info("the clock of this node is near log time again", "ahead", ahead)
 	}
+}
+
+// noteWallClock reports whether a difference has lasted. After a stop of the whole cluster, it is log time that is
+// wrong, until the leader's next comparison sets it.
+func (s *Synchronizer) noteWallClock(differs bool) (wrong, changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !differs {
+		s.wrongSince = time.Time{}
+	} else if s.wrongSince.IsZero() {
+		s.wrongSince = time.Now()
+	}
+	wrong = differs && time.Since(s.wrongSince) > 3*syncInterval/2
+	changed, s.warned = wrong != s.warned, wrong
+	return wrong, changed
 }
 
 // duration converts a difference of clocks. Its result is at most 34 years.

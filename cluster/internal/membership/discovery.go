@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -37,11 +40,19 @@ func (d *Discovery) Run(ctx context.Context) {
 			if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != logged {
 				logged = text
 				d.options.Logger.Warn("this node hears of no leader, and no member tells it who belongs to the cluster; "+
-					"a new node is let in by: waxwing cluster join "+
-					string(raftnode.Address(d.options.Node.ID(), d.directory.join.Address(d.options.Node.ID()))), "error", err)
+					d.advice(), "error", err)
 			}
 		}
 	}
+}
+
+func (d *Discovery) advice() string {
+	self := d.options.Node.ID()
+	if slices.ContainsFunc(d.options.Node.Servers(), func(s raft.Server) bool { return string(s.ID) == self }) {
+		return "it is a member, so check the other nodes and the network"
+	}
+	return "a new node is let in by: waxwing cluster join " +
+		string(raftnode.Address(self, d.directory.join.Address(self)))
 }
 
 // discover asks one node after the other until one knows the members.

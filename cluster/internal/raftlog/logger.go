@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 // HCLogger passes the log lines of HashiCorp's libraries to slog.
@@ -16,6 +19,16 @@ func HCLogger(log *slog.Logger) hclog.Logger {
 	return l
 }
 
+// Fetching is in the error with which a node declines a snapshot while it fetches the segments. That is the normal
+// course of a catch-up. The leader only gets the text.
+const Fetching = "segments are being fetched"
+
+// aboutLinks is what raft logs as an error whenever another node restarts or takes over.
+var aboutLinks = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
+	"failed to decode incoming command", "failed to flush response", "failed to accept connection",
+	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
+	"peer has newer term, stopping replication"}
+
 // slogSink is an hclog sink.
 type slogSink struct{ log *slog.Logger }
 
@@ -23,6 +36,11 @@ type slogSink struct{ log *slog.Logger }
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
 	switch {
+	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Fetching):
+		to = slog.LevelInfo
+	case level >= hclog.Error && slices.Contains(aboutLinks, msg),
+		msg == "failed to get log" && slices.Contains(args, any(raft.ErrLogNotFound)): // a follower needs a snapshot
+		to = slog.LevelWarn
 	case level >= hclog.Error:
 		to = slog.LevelError
 	case level == hclog.Warn: // a single node starts each election with a warning

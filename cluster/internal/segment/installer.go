@@ -72,7 +72,7 @@ func (in *Installer) Close() {
 // Refusals of an install; the leader tries again.
 var (
 	errBehind   = errors.New("the snapshot is not ahead of this node")
-	errFetching = errors.New("segments are being fetched")
+	errFetching = errors.New(raftlog.Fetching)
 )
 
 // create begins to receive a snapshot of the leader, if it is ahead of everything that is known here to be committed
