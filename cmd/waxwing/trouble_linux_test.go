@@ -81,7 +81,7 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 	pid, failures := s.process().PID(), 0
 	var limit unix.Rlimit
 	if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &limit); err != nil {
-		t.Skipf("the limit of another process cannot be set here: %v", err)
+		t.Fatal(err)
 	}
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
