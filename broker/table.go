@@ -98,6 +98,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindStorageExtents: {right: observing, handle: on(manage.SegmentExtents)},
 	protocol.KindStorageVerify:  {right: admin, handle: on(manage.VerifySegment)}, // it loads the disk
 	protocol.KindStorageScrub:   {right: admin, handle: on(manage.Scrub)},
+	protocol.KindStorageErase:   {right: admin, handle: on(manage.Erase)},
 }
 
 // on adapts a handler of one message type to the table.

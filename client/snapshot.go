@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
 // Timeouts of snapshot requests, if the caller sets none.
@@ -121,8 +122,12 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 // copy writes the stream to w and checks it.
 func (s *snapshotStream) copy(w io.Writer) (Snapshot, error) {
 	r, err := snapshot.NewReader(io.TeeReader(s, w))
+	records := uint64(0)
 	for err == nil {
-		_, err = r.Next()
+		var c snapshot.Chunk
+		if c, err = r.Next(); err == nil && c.Kind == snapshot.KindValue {
+			err = countRecords(&c, &records)
+		}
 	}
 	if s.err != nil {
 		return Snapshot{}, s.err // the reader would mistake a lost connection for the end of the stream
@@ -131,7 +136,15 @@ func (s *snapshotStream) copy(w io.Writer) (Snapshot, error) {
 		return Snapshot{}, err
 	}
 	h := r.Head()
-	records, _ := h.Totals()
 	return Snapshot{Cluster: h.Cluster, Node: h.Node, Index: h.Index, Taken: h.Time(), Records: records,
 		Bytes: s.offset, SHA256: r.Digest()}, nil
+}
+
+// countRecords adds the records of a chunk with batches to n.
+func countRecords(c *snapshot.Chunk, n *uint64) error {
+	_, _, value, err := c.Value()
+	for b := new(batch.Batch); err == nil && len(value) > 0; *n += uint64(b.Len()) {
+		value, err = batch.Parse(value, b)
+	}
+	return err
 }

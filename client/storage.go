@@ -105,3 +105,13 @@ func (s *Storage) Scrub(ctx context.Context, start bool) (ScrubInfo, error) {
 	}
 	return answer.Scrub, nil
 }
+
+// Erase begins to take all deleted and expired records off the disks of all nodes. A node is done when its
+// MemberInfo.Erased has reached the returned index. It needs the right "admin".
+func (s *Storage) Erase(ctx context.Context) (index uint64, err error) {
+	answer, err := call[*protocol.OK](ctx, s.c, "storage erase", "", again, &protocol.StorageErase{})
+	if err != nil {
+		return 0, err
+	}
+	return answer.Applied, nil
+}

@@ -3,8 +3,10 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"iter"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -12,7 +14,8 @@ import (
 )
 
 // Snapshot ends the active segment and returns all segments up to it as a stream. So it has every record that was
-// acknowledged before the call, and none that is published later. It waits until the segment is sealed. The files of
+// acknowledged before the call, and none that is published later, or was deleted or had expired by then.
+// It waits until the segment is sealed. The files of
 // the stream stay until the export is closed.
 func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export, error) {
 	defer g.options.Log.PauseCompaction()() // trims after the rotation must not reach the stream
@@ -23,8 +26,15 @@ func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	return g.options.Log.Pin().Export(number, snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID,
-		Program: program, TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(g.View().ClusterVersion())})
+	head := snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID, Program: program,
+		TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(g.View().ClusterVersion())}
+	return g.options.Log.Pin().Export(number, head, func(chunks iter.Seq2[[]byte, error]) (*storage.Readable, error) {
+		m, err := state.Restore(g.options.Limits, chunks)
+		if err != nil {
+			return nil, err
+		}
+		return retention.Readable(m.View(), m.View().TimeMs()), nil
+	})
 }
 
 // rotateNow ends the active segment and returns its number. It works on any node.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
@@ -51,12 +52,16 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 		size += state.CommandOverheadBytes + len(cmd)
 	}
 	data := a.view().AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
+	entry := raft.Log{}
 	for _, cmd := range cmds {
-		data = state.AppendCommand(data, cmd)
+		if data = state.AppendCommand(data, cmd); state.CommandKind(cmd) == state.CommandBeginErase {
+			entry.Extensions = []byte(raftlog.EndsFile)
+		}
 	}
+	entry.Data = data
 	a.metrics.commands.Add(float64(len(cmds)))
 	a.metrics.queue.Set(float64(a.queue.Bytes()))
-	future := a.node.Raft().Apply(data, enqueueTimeout)
+	future := a.node.Raft().ApplyLog(entry, enqueueTimeout)
 	return func() []propose.Reply {
 		if err := a.node.Await(future, a.stall.began()); err != nil {
 			return propose.Failed(len(cmds), outcomeOf(err))

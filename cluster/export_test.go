@@ -83,7 +83,7 @@ func (o *Options) SetPeers(t raft.Transport, servers []raft.Server,
 
 // ToFetch is how many bytes of segments a node must fetch before it can follow the log.
 func (g *Replica) ToFetch() uint64 {
-	_, bytes := g.installer.Missing()
+	_, bytes, _ := g.installer.Missing()
 	return bytes
 }
 

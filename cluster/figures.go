@@ -10,7 +10,7 @@ import (
 type figures struct {
 	g *Replica
 
-	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead *prometheus.Desc
+	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*figures)(nil)
@@ -30,13 +30,17 @@ func newFigures(g *Replica) *figures {
 			"On the leader: entries that a node did not have in its log when it last answered.", []string{"peer"}, nil),
 		clockAhead: prometheus.NewDesc("waxwing_clock_ahead_seconds",
 			"How far this node's clock is ahead of log time, on which the nodes agree; below 0 = behind.", nil, nil),
+		full: prometheus.NewDesc("waxwing_storage_full", "1 while the disk is below its guard, and no more can be freed: "+
+			"this node does not lead if another can, and alone it refuses publishes.", nil, nil),
+		unerased: prometheus.NewDesc("waxwing_storage_unerased_seconds",
+			"Time since the oldest deletion or expiry whose records may still be on this node's disk.", nil, nil),
 	}
 }
 
 // Describe lists them.
 func (f *figures) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{f.leads, f.term, f.applyLag, f.leaderContact, f.peerContact, f.peerLag,
-		f.clockAhead} {
+		f.clockAhead, f.unerased, f.full} {
 		ch <- d
 	}
 }
@@ -55,6 +59,9 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	if g.clock.NowMs() > 0 {
 		gauge(f.clockAhead, float64(g.timeSync.OwnAheadMs())/1000)
 	}
+	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
+	_, age, _ := g.eraser.Status()
+	gauge(f.unerased, age.Seconds())
 	committed, applied := g.node.LastApplicable(g.node.CommitIndex()), g.fsm.applied()
 	gauge(f.applyLag, float64(max(committed, applied)-applied))
 	if !leads {

@@ -187,7 +187,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,
-		Logger: c.Logger})
+		Admit: g.admit, Logger: c.Logger})
 	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
 	g.fsm.written, g.fsm.committed = g.node.WaitWritten, n.transport.OnCommit
 
@@ -199,8 +199,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 
 	g.transferer = &leadership.Transferer{Node: g.node, Control: n.control, Progress: n.progress, Logger: log}
 	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: g.node, Transferer: g.transferer,
-		Control: n.control, Lock: g.changes, Space: func() storage.Space { return space(g.options.Log, g.queue) },
-		Applied: g.fsm.applied, Logger: log})
+		Control: n.control, Lock: g.changes, Disk: g.disk, Applied: g.fsm.applied, Logger: log})
 	n.early = &leadership.EarlyElection{Node: g.node, Transport: n.transport, Timeouts: times, Count: g.metrics.hints,
 		Logger: log}
 	n.tickets = ticketkey.New(ticketkey.Options{Node: g.node, View: g.View, Clock: &g.clock,

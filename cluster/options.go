@@ -23,6 +23,9 @@ const (
 	stallEndDefault     = 10 * time.Second
 )
 
+// queueDiskPart limits the queue to a part of the disk, because a segment grows by what waits before its rotation.
+const queueDiskPart = 128
+
 // Options of a Replica. Zero values mean defaults where there is one.
 type Options struct {
 	Dir        string       // data folder of the node; the raft log goes to Dir/raft
@@ -34,12 +37,13 @@ type Options struct {
 
 	LogFileBytes int // size of one file of the raft log (storage.LogFileBytes of SegmentBytes)
 
-	// A segment is rotated when it has this many bytes (storage.SegmentBytesDefault), or this long after its first
-	// entry (an hour).
+	// A segment is rotated when it has this many bytes (Log.SegmentBytes) or as many as another node asks for, or this
+	// long after its first entry (an hour).
 	SegmentBytes int64
 	SegmentAge   time.Duration
 
 	RetainEvery  time.Duration // between two checks of the limits of topics (10 s)
+	EraseWithin  time.Duration // deleted records leave the disks within this time; 0 = only on request
 	CompareEvery time.Duration // between two comparisons with what other nodes have sealed (1 h)
 
 	// If a write of the raft log takes longer than the first limit (5 s), new commands are refused and waiting ones are
@@ -76,11 +80,14 @@ func (o *Options) setDefaults() error {
 			return err
 		}
 	}
-	o.QueueBytes = cmp.Or(o.QueueBytes, 64<<20)
-	o.SegmentBytes = cmp.Or(o.SegmentBytes, storage.SegmentBytesDefault)
+	o.QueueBytes = min(cmp.Or(o.QueueBytes, 64<<20), int(o.Log.Space().Total/queueDiskPart))
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, o.Log.SegmentBytes())
 	o.LogFileBytes = cmp.Or(o.LogFileBytes, int(storage.LogFileBytes(o.SegmentBytes)))
 	o.SegmentAge = cmp.Or(o.SegmentAge, segmentAgeDefault)
 	o.RetainEvery = cmp.Or(o.RetainEvery, retainEveryDefault)
+	if o.EraseWithin > 0 {
+		o.RetainEvery = min(o.RetainEvery, o.EraseWithin/6) // records that are too old count as deleted
+	}
 	o.CompareEvery = cmp.Or(o.CompareEvery, compareEveryDefault)
 	o.StallReject = cmp.Or(o.StallReject, stallRejectDefault)
 	o.StallEnd = cmp.Or(o.StallEnd, stallEndDefault)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,7 +24,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // Replica is this node's copy of the replicated log and its state machine. Make it with Open, keep it going with Run.
@@ -53,6 +53,9 @@ type Replica struct {
 	rotator   *retention.Rotator
 	retention *retention.Retention
 	merger    *retention.Merger
+	reclaimer *retention.Reclaimer
+	eraser    *retention.Eraser
+	noRoom    atomic.Pointer[refusal] // the last one
 
 	changes    leadership.Lock // held while this node, as leader, changes members or transfers leadership
 	transferer *leadership.Transferer
@@ -184,19 +187,24 @@ func (g *Replica) startRaft() (err error) {
 		Reconciler: g.reconciler, Transferer: g.transferer, Lock: g.changes, AcceptClocks: g.timeSync.AcceptClocks,
 		Lister: g.lister, Stopped: g.stopped})
 
-	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
-		Applied: g.fsm.applied, Dial: p.segments, Logger: log, CompareEvery: g.options.CompareEvery,
-		Divergent: g.metrics.divergent})
-	g.fsm.installer = g.installer
 	trimmer := &retention.LogTrimmer{Log: g.options.Log, RaftLog: g.log, Node: g.node, Pin: g.segments.Pin,
-		Progress: n.progress, SegmentBytes: g.options.SegmentBytes, Logger: log}
+		Progress: n.progress}
+	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
+		Applied: g.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
+		CompareEvery: g.options.CompareEvery, Divergent: g.metrics.divergent})
+	g.fsm.installer = g.installer
 	g.options.Log.OnSeal(trimmer.Trim)
 	g.rotator = &retention.Rotator{Segment: g.fsm.active, Age: g.options.SegmentAge, Node: g.node, View: g.View,
 		Propose: g.ProposeAndWait, Logger: log}
 	g.retention = &retention.Retention{Log: g.options.Log, Node: g.node, View: g.View, Clock: &g.clock,
-		Propose: g.ProposeAndWait, Trimmer: trimmer, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
+		Propose: g.ProposeAndWait, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
 	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, Propose: g.ProposeAndWait,
 		AppliedBytes: g.fsm.replayed.Load, Logger: log}
+	g.reclaimer = &retention.Reclaimer{Retention: g.retention, Merger: g.merger, Rotator: g.rotator, Trimmer: trimmer,
+		Queued: g.queue.Bytes, Others: n.health.OtherDisks}
+	g.eraser = &retention.Eraser{Within: g.options.EraseWithin, Retention: g.retention, Rotator: g.rotator,
+		Trimmer: trimmer, DeleteUnused: g.installer.DeleteUnused,
+		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery}}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,
 		Pin: g.segments.Pin}, p.transport, p.servers)
@@ -240,6 +248,9 @@ func (g *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { g.queue.Run(ctx) })
 	wg.Go(func() { g.stall.run(ctx) })
 	wg.Go(func() { g.reads.Run(ctx) })
+	if !g.options.Recovering {
+		wg.Go(func() { g.reclaimer.Run(ctx) }) // a start may need the space
+	}
 	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
 		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1),
 		directory:   g.network.directory,
@@ -270,9 +281,8 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	if g.options.Recovering {
 		return
 	}
-	cleaning := retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery}
 	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run,
-		cleaning.Run}
+		g.eraser.Cleaning.Run, g.eraser.Run, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.eraser.Lead) }}
 	if g.installer.CanFetch() {
 		loops = append(loops, segment.NewRepairer(g.installer).Run)
 	}
@@ -283,13 +293,6 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 
 // Rotate ends the active segment, if this node leads, and returns once that is applied.
 func (g *Replica) Rotate(ctx context.Context) error { return g.rotator.Rotate(ctx) }
-
-// space returns the free disk space for publishes: as last measured, less what was written since and what is queued.
-func space(log *storage.Log, queue *propose.Queue) storage.Space {
-	s := log.Space()
-	s.Reserve(uint64(storage.DiskFactor * queue.Bytes()))
-	return s
-}
 
 // View is the state as last applied: an immutable snapshot.
 func (g *Replica) View() *state.View { return g.fsm.machine.View() }
@@ -427,25 +430,6 @@ func (g *Replica) Stalled() bool { return g.network.links != nil && g.stall.isSt
 // TransferLeadership makes another node lead, if this one does and there are others. It returns once this node knows
 // the new leader, and gives up after 3 s or when ctx ends. Meanwhile this node continues to serve.
 func (g *Replica) TransferLeadership(ctx context.Context) { g.transferer.StepDown(ctx) }
-
-// CheckSpace says why publishes are refused here, or returns nil. A follower leaves that to the leader.
-func (g *Replica) CheckSpace() error {
-	if !g.SingleNode() && !g.node.IsLeader() {
-		return nil
-	}
-	if s := space(g.options.Log, g.queue); s.Full() {
-		return fmt.Errorf("%w: the disk of %s has %d of %d MiB free, less than its guard of %d MiB (storage.guard_bytes); "+
-			"free space or shorten retention", ErrDiskFull, g.options.NodeID, s.Free>>20, s.Total>>20, s.Guard>>20)
-	}
-	if g.network.health == nil {
-		return nil
-	}
-	if nodes, tooMany := g.network.health.FullDisks(); tooMany {
-		return fmt.Errorf("%w: the disks of %s are below their guards, and the other nodes are no majority; "+
-			"free space or shorten retention", ErrDiskFull, nodes)
-	}
-	return nil
-}
 
 // close ends what open started, in reverse.
 func (g *Replica) close() error {

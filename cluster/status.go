@@ -50,7 +50,11 @@ func (g *Replica) figures() protocol.NodeFigures {
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
 		ClockMs: g.options.WallClock().UnixMilli()}
 	f.ClusterVersion, f.ClusterVersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
-	f.ToFetch, f.ToFetchBytes = g.installer.Missing()
+	f.ToFetch, f.ToFetchBytes, _ = g.installer.Missing()
+	f.Erased, _, _ = g.eraser.Status()
+	if err := g.stuck(); err != nil {
+		f.Stuck = err.Error()
+	}
 	switch last := g.node.Raft().LastContact(); {
 	case status.Leader == status.Node:
 		f.ContactMs = 0

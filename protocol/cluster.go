@@ -109,6 +109,8 @@ type NodeFigures struct {
 	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"With less free space the node takes no publishes."`
 	ToFetch      uint64 `json:"to_fetch_segments" doc:"Segments to fetch before it can follow the log."`
 	ToFetchBytes uint64 `json:"to_fetch_bytes" doc:"Their size."`
+	Stuck        string `json:"stuck" doc:"Why it cannot write, merge, erase or catch up; empty if it can."`
+	Erased       uint64 `json:"erased" doc:"What was deleted before this raft index has left its disk."`
 
 	ClockMs           int64 `json:"clock_ms" doc:"Its wall clock, in Unix milliseconds."`
 	AheadMs           int64 `json:"clock_ahead_ms" doc:"Its clock minus log time."`
@@ -178,11 +180,17 @@ func (m *NodeStatus) fields(f *codec.Fields) { f.Int(&m.TimeMs) }
 
 // NodeFull tells the leader whether a node has enough disk space for publishes.
 type NodeFull struct {
-	Full bool // its disk is below its guard
+	Full         bool  // its disk is below its guard, and it cannot free more
+	Short        bool  // its disk is close to its guard, or below it
+	SegmentBytes int64 // the size of segments that suits its disk
 }
 
-func (*NodeFull) Kind() Kind               { return KindNodeFull }
-func (m *NodeFull) fields(f *codec.Fields) { f.Bool(&m.Full) }
+func (*NodeFull) Kind() Kind { return KindNodeFull }
+func (m *NodeFull) fields(f *codec.Fields) {
+	f.Bool(&m.Full)
+	f.Bool(&m.Short)
+	f.Int(&m.SegmentBytes)
+}
 
 // NodeState answers NodeStatus.
 type NodeState struct {

@@ -15,6 +15,7 @@ const (
 	KindStorageVerified Kind = 77
 	KindStorageScrub    Kind = 78 // (KindStorageScrubbed)
 	KindStorageScrubbed Kind = 79
+	KindStorageErase    Kind = 85 // (KindOK)
 )
 
 var storageKinds = []kindInfo{
@@ -26,6 +27,7 @@ var storageKinds = []kindInfo{
 	answerOf[StorageVerified]("STORAGE_VERIFIED"),
 	requestOf[StorageScrub]("STORAGE_SCRUB"),
 	answerOf[StorageScrubbed]("STORAGE_SCRUBBED"),
+	requestOf[StorageErase]("STORAGE_ERASE"),
 }
 
 // StorageStatus asks for the segments of this node's log, oldest first: those after number After, at most Max (0 = the
@@ -163,6 +165,14 @@ type StorageScrubbed struct {
 }
 
 func (*StorageScrubbed) Kind() Kind { return KindStorageScrubbed }
+
+// StorageErase begins to take all deleted and expired records off the disks of the cluster. The answer is OK. A node
+// has done it when NodeFigures.Erased has reached OK.Applied.
+type StorageErase struct{}
+
+func (*StorageErase) Kind() Kind { return KindStorageErase }
+
+func (*StorageErase) AuditDetail() (resource, detail string) { return "segments", "" }
 
 // ScrubInfo is the progress of a node's scrub, which reads sealed segments again.
 type ScrubInfo struct {

@@ -159,6 +159,7 @@ func (b *builder) writeValues(m *metrics) error {
 	defer b.seg.mu.Unlock()
 	b.contents.join(vs.contents)
 	b.seg.table = b.shortener.Publishers
+	b.seg.expiresMs.Store(b.contents.ExpiresMs)
 	for _, v := range vs.list {
 		e := b.seg.extents[v.batches[0].Partition]
 		if e == nil {
@@ -231,7 +232,6 @@ const (
 	ballastMin    = 1 << 20 // for the first segment after a start on a full disk
 	ballastFile   = "BALLAST"
 	firstValueLog = "000001.vlog"
-	memtableFile  = 2 // size of a memtable's file, in memtables
 	// must be free besides the reserved space: with less, opening a database can get SIGBUS while other files grow
 	openSpareBytes  = 28 << 20
 	firstSpareBytes = 256 << 10 // the same for the first segment after a start, when no other files grow
@@ -242,7 +242,7 @@ func roomStep(segmentBytes int64) int64 { return min(max(segmentBytes/8, 4<<20),
 
 // openBytes returns how much disk space a segment reserves when it is opened.
 func openBytes(segmentBytes, ballast int64) uint64 {
-	return uint64(roomStep(segmentBytes) + memtableFile*memtableBytes + ballast)
+	return uint64(roomStep(segmentBytes) + memtableBytes + ballast)
 }
 
 // firstBallast returns the ballast for the first segment after a start. On a full disk, the space of the previous
@@ -265,7 +265,7 @@ func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
 		return err
 	}
 	defer mem.Close()
-	if err := Preallocate(mem, 0, memtableFile*r.table); err != nil {
+	if err := Preallocate(mem, 0, r.table); err != nil { // the file is twice as large, but isMemtableFull comes first
 		return err
 	}
 	ballast, err := os.OpenFile(filepath.Join(dir, ballastFile), os.O_CREATE|os.O_WRONLY, 0o600)
@@ -317,7 +317,7 @@ func tableBytes(size int) int64 {
 }
 
 // tablesRoom returns the space that Badger needs when a memtable is full: for the next memtable, and for the tables.
-func (r *room) tablesRoom() uint64 { return uint64((memtableFile+2)*r.table) + openSpareBytes }
+func (r *room) tablesRoom() uint64 { return uint64(3*r.table) + openSpareBytes }
 
 // mayClose checks that the disk has space for the tables that Close writes. Small ones fit into the ballast.
 func (r *room) mayClose() error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,11 +58,13 @@ func (l *Log) compactLoop(ctx context.Context) error {
 		switch err := l.Compact(ctx); {
 		case err == nil, errors.Is(err, context.Canceled):
 			again = nil
+			l.disk.merging.Store(nil)
 		case isShort(err):
 			if again == nil {
 				l.options.Logger.Warn("segments are not merged for now; it is tried again", "error", err)
 			}
 			again = time.After(compactAgain)
+			l.disk.merging.Store(new(fmt.Errorf("merging waits: %w", err)))
 		default:
 			l.fail(err)
 			return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"math"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // exportPartBytes is how much an export encodes before it waits for its reader.
@@ -25,7 +27,8 @@ var ErrInstalled = errors.New("this node has taken newer segments from the leade
 
 // Export streams the log up to the end of a sealed segment in the format of package snapshot: all segments up to there,
 // and the checkpoint of the last one. While it reads a segment, it compares it with its summary, and ends the stream
-// with an error if they differ. It needs memory for one part and for the largest list of partitions.
+// with an error if they differ. It leaves out the records that cannot be read any more; a segment that has some is read
+// twice. It needs memory for one part and for the largest list of partitions.
 type Export struct {
 	io.Reader
 	pipe *io.PipeWriter
@@ -33,15 +36,22 @@ type Export struct {
 	head snapshot.Head
 	work sync.WaitGroup
 
+	readable *Readable // nil = all records
+
 	// Owned by write.
-	encoder snapshot.Writer
-	buf     []byte // encoded and not yet in the pipe
-	full    []byte // memory for a value
+	encoder    snapshot.Writer
+	buf        []byte // encoded and not yet in the pipe
+	full       []byte // memory for a value
+	kept       []byte // and for its readable part
+	compressor batch.Compressor
 }
 
 // Export streams the segments up to the given number, which must be sealed. The caller sets Cluster, Node, Program and
 // the time in head. The export takes over the pin, even if it returns an error. Call Close when it is no longer needed.
-func (h *Pin) Export(number uint64, head snapshot.Head) (*Export, error) {
+//
+// readable gets the checkpoint of the last segment, and returns what can be read in that state; nil = all records.
+func (h *Pin) Export(number uint64, head snapshot.Head,
+	readable func(chunks iter.Seq2[[]byte, error]) (*Readable, error)) (_ *Export, err error) {
 	last := slices.IndexFunc(h.segments, func(s *segment) bool { return s.Last == number })
 	if h.log.edits.lastInstalled() >= number {
 		h.Release()
@@ -56,6 +66,12 @@ func (h *Pin) Export(number uint64, head snapshot.Head) (*Export, error) {
 		head.Segments, head.Index, head.Term = append(head.Segments, m.inSnapshot()), m.End.Index, m.End.Term
 	}
 	e := &Export{pin: h, head: head}
+	if readable != nil {
+		if e.readable, err = readable(h.log.checkpointOf(h.segments[last])); err != nil {
+			h.Release()
+			return nil, fmt.Errorf("export up to segment %d: %w", number, err)
+		}
+	}
 	e.Reader, e.pipe = io.Pipe()
 	e.work.Go(func() { e.pipe.CloseWithError(e.write(h.segments[:last+1])) })
 	return e, nil
@@ -103,20 +119,38 @@ func (e *Export) flush(part []byte) error {
 
 // writeSegment writes the description and the values of a segment. Only the last one gets its checkpoint.
 func (e *Export) writeSegment(s *segment, last bool) error {
-	m := s.summary.Load()
-	if err := e.flush(e.encoder.Chunk(e.buf, snapshot.KindSegment, describe(*m, last))); err != nil {
-		return err
-	}
+	m := *s.summary.Load()
 	db, err := s.enter()
 	if err != nil {
 		return err
 	}
 	defer s.leave()
-	if err := warm(s.dir, m, nil); err != nil {
+	if err := warm(s.dir, &m, nil); err != nil {
 		return err
 	}
-	write := func(item *badger.Item) error { return e.writeValue(item, m.Publishers, last) }
-	if err := guarded(s.markCorrupt, func() error { return compare(context.Background(), m, db, write) }); err != nil {
+	filter := e.readable != nil && (e.readable.lacks(&m) ||
+		slices.ContainsFunc(m.Extents, func(x Extent) bool { return x.Partition == e.readable.Sparse }))
+	if filter {
+		m.Contents, m.Extents = Contents{}, nil
+		if err := e.eachValue(s, db, true, m.add); err != nil {
+			return err
+		}
+	}
+	if err := e.flush(e.encoder.Chunk(e.buf, snapshot.KindSegment, describe(m, last))); err != nil {
+		return err
+	}
+	err = e.eachValue(s, db, filter, func(id topic.PartitionID, base topic.Offset, value []byte) error {
+		if id != checkpointID {
+			e.buf = e.encoder.Value(e.buf, id, base, value)
+		} else if last {
+			e.buf = e.encoder.Chunk(e.buf, snapshot.KindState, value)
+		}
+		if len(e.buf) < exportPartBytes {
+			return nil
+		}
+		return e.flush(e.buf)
+	})
+	if err != nil {
 		return err
 	}
 	return e.flush(e.buf)
@@ -131,21 +165,46 @@ func describe(m Summary, checkpoint bool) []byte {
 	return m.append(nil)
 }
 
-// writeValue writes a value with its batches in full.
-func (e *Export) writeValue(item *badger.Item, publishers batch.Publishers, checkpoint bool) error {
-	id, base := partitionOf(item.Key()), baseOf(item.Key())
-	err := item.Value(func(value []byte) (err error) {
-		switch {
-		case id != checkpointID:
-			e.full, err = publishers.Restore(e.full[:0], value, math.MaxInt)
-			e.buf = e.encoder.Value(e.buf, id, base, e.full)
-		case checkpoint:
-			e.buf = e.encoder.Chunk(e.buf, snapshot.KindState, value)
-		}
-		return err
-	})
-	if err != nil || len(e.buf) < exportPartBytes {
-		return err
+// add counts a value of full batches, which must be the next in key order.
+func (m *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err error) {
+	if id == checkpointID {
+		return nil
 	}
-	return e.flush(e.buf)
+	if n := len(m.Extents); n == 0 || m.Extents[n-1].Partition != id {
+		m.Extents = append(m.Extents, Extent{})
+	}
+	m.Contents.Values++
+	for b := new(batch.Batch); len(value) > 0; {
+		if value, err = batch.Parse(value, b); err != nil {
+			return err
+		}
+		m.Contents.add(b.Raw, b.Len())
+		m.Extents[len(m.Extents)-1].grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
+			Raw: b.Raw})
+	}
+	return nil
+}
+
+// eachValue visits the values of a segment, with their batches in full. With filter, it leaves out unreadable records.
+func (e *Export) eachValue(s *segment, db *badger.DB, filter bool,
+	visit func(topic.PartitionID, topic.Offset, []byte) error) error {
+	m := s.summary.Load()
+	checked := func(item *badger.Item) error {
+		id, base := partitionOf(item.Key()), baseOf(item.Key())
+		return item.Value(func(value []byte) (err error) {
+			if id == checkpointID {
+				return visit(id, base, value)
+			}
+			if e.full, err = m.Publishers.Restore(e.full[:0], value, math.MaxInt); err != nil {
+				return err
+			} else if !filter {
+				return visit(id, base, e.full)
+			}
+			if e.kept, err = e.readable.filter(e.kept[:0], id, e.full, &e.compressor); err != nil || len(e.kept) == 0 {
+				return err
+			}
+			return visit(id, max(base, e.readable.Low(id)), e.kept)
+		})
+	}
+	return guarded(s.markCorrupt, func() error { return compare(context.Background(), m, db, checked) })
 }

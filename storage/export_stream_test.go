@@ -20,7 +20,7 @@ import (
 // exported opens an export of everything up to rotation n.
 func exported(t testing.TB, l *storage.Log, n uint64) *storage.Export {
 	t.Helper()
-	e, err := l.Pin().Export(n, snapshot.Head{Cluster: "c", Node: "n1"})
+	e, err := l.Pin().Export(n, snapshot.Head{Cluster: "c", Node: "n1"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestExport(t *testing.T) {
 	if err != nil || !bytes.Equal(again, stream) {
 		t.Errorf("a second export of the same rotation differs: %d and %d bytes, %v", len(again), len(stream), err)
 	}
-	if _, err := l.Pin().Export(5, snapshot.Head{}); err == nil {
+	if _, err := l.Pin().Export(5, snapshot.Head{}, nil); err == nil {
 		t.Error("an export of a rotation that is not sealed")
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -58,6 +59,8 @@ type Contents struct {
 	Records uint64
 	Bytes   uint64 // of stored batches
 	Digest  Digest
+
+	ExpiresMs int64 // when the time to live of the first record ends; 0 = none has one
 }
 
 func (c *Contents) add(raw []byte, records uint32) {
@@ -65,6 +68,7 @@ func (c *Contents) add(raw []byte, records uint32) {
 	c.Records += uint64(records)
 	c.Bytes += uint64(len(raw))
 	c.Digest.add(raw)
+	c.ExpiresMs = plan.Earliest(c.ExpiresMs, batch.ExpiresMs(raw))
 }
 
 func (c *Contents) join(other Contents) {
@@ -74,4 +78,5 @@ func (c *Contents) join(other Contents) {
 	c.Bytes += other.Bytes
 	c.Digest[0] += other.Digest[0]
 	c.Digest[1] += other.Digest[1]
+	c.ExpiresMs = plan.Earliest(c.ExpiresMs, other.ExpiresMs)
 }

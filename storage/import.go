@@ -7,7 +7,6 @@ import (
 	"io"
 	"iter"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -152,6 +151,7 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 	}
 	m.Publishers = nil // a snapshot has no short batches
 	got := m.inSnapshot()
+	got.Records, got.Bytes = listed.Records, listed.Bytes // the list counts deleted records, too
 	if got != *listed || last != (m.Chunks > 0) || last && m.End.Term != s.in.Head().Term {
 		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, does not match the list",
 			snapshot.ErrCorrupt, got, m.Chunks)
@@ -194,12 +194,7 @@ func (s *scanner) checkpoint(check *verifier) error {
 
 // add adds a segment that was read completely. Records before a gap are not readable, so the gap starts a new range.
 func (c *SnapshotContents) add(m *Summary) {
-	c.Values += m.Contents.Values
-	c.Batches += m.Contents.Batches
-	c.Records += m.Contents.Records
-	c.Bytes += m.Contents.Bytes
-	c.Digest[0] += m.Contents.Digest[0]
-	c.Digest[1] += m.Contents.Digest[1]
+	c.join(m.Contents)
 	for _, e := range m.Extents {
 		run, ok := c.runs[e.Partition]
 		if !ok || run.next != e.Base {
@@ -285,15 +280,13 @@ type RestoreOptions struct {
 // Restore writes the segments of a snapshot to an empty folder, and seals them like any others. After an error the
 // folder is unusable, and the caller must make sure that no log is opened on it.
 func Restore(ctx context.Context, r *snapshot.Reader, o RestoreOptions) (Head, error) {
-	dir := filepath.Join(o.Dir, segmentsDir)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	l := &Log{options: Options{Dir: o.Dir, Logger: o.Logger}}
+	if err := l.options.fitDisk(); err != nil {
 		return Head{}, err
 	}
 	if err := errors.Join(durable.SyncDir(o.Dir), durable.SyncDir(filepath.Dir(o.Dir))); err != nil {
 		return Head{}, err
 	}
-	l := &Log{options: Options{Dir: o.Dir, Logger: o.Logger}}
-	l.options.setDefaults()
 	for _, s := range r.Head().Segments {
 		l.options.SegmentBytes = min(max(l.options.SegmentBytes, int64(s.Bytes)), segmentBytesMax)
 	}

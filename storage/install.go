@@ -60,6 +60,47 @@ func (l *Log) MissingSegments(li *Listing) (list []ListedSegment) {
 	return slices.DeleteFunc(slices.Clone(li.Segments), func(e ListedSegment) bool { return l.segmentFor(&e) != nil })
 }
 
+// MakeRoom makes sure that the disk can take the missing segments of a listing, which is ahead of this log. If they do
+// not fit beside the log's own segments, it deletes those that the install would delete: first the ones that the other
+// node has deleted, then the ones that it has merged. The two newest stay, because a start needs them. Until the
+// install, readers of deleted segments get ErrCorrupt. If the disk is still too full, the error wraps ENOSPC.
+func (l *Log) MakeRoom(li *Listing) error {
+	need := uint64(0)
+	for _, e := range l.MissingSegments(li) {
+		for _, f := range filesNow(filepath.Join(l.options.Dir, installDir, e.Name())) {
+			e.Disk -= min(e.Disk, uint64(f.Size))
+		}
+		need += e.Disk
+	}
+	l.compactor.mu.Lock()
+	defer l.compactor.mu.Unlock()
+	for _, merged := range []bool{false, true} {
+		if need == 0 || roomFor(l.options.Dir, need+l.Space().Guard) == nil {
+			return nil
+		}
+		h, _ := l.Head()
+		obsolete := slices.DeleteFunc(slices.Clone(l.committed()), func(s *segment) bool {
+			e := li.find(s.ID)
+			return s.Last > plan.Old(h.Number) || e != nil && l.segmentFor(e) == s ||
+				!merged && slices.ContainsFunc(li.Segments, func(e ListedSegment) bool { return e.Overlaps(s.ID) })
+		})
+		if len(obsolete) == 0 || l.compactor.paused.Load() > 0 {
+			continue
+		}
+		if err := l.commit(edit{remove: obsolete}); err != nil {
+			l.fail(err)
+			return err
+		}
+		l.options.Logger.Info("outdated segments deleted, to make room for the current ones", "segments", len(obsolete))
+		l.FindMissingRanges()
+		l.repairs.wake()
+		if err := l.sweep(); err != nil {
+			return err
+		}
+	}
+	return roomFor(l.options.Dir, need+l.receiveSpare())
+}
+
 // segmentFor returns a listed segment: the log's own if it is intact, else a received one, else nil.
 func (l *Log) segmentFor(e *ListedSegment) *segment {
 	for _, s := range l.sealedSegments() {

@@ -3,8 +3,6 @@ package storage
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
@@ -38,10 +36,6 @@ func headOf(sealed []*segment, installed uint64) *Head {
 
 // load opens the sealed segments, deletes the unsealed ones, and starts the active segment.
 func (l *Log) load() error {
-	dir := filepath.Join(l.options.Dir, segmentsDir)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
 	if err := l.look(); err != nil {
 		return err
 	}

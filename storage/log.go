@@ -1,9 +1,12 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,8 +60,10 @@ const SegmentBytesMin = 1 << 20
 
 // Options of a Log. The zero value of a field means its default.
 type Options struct {
-	Dir          string // the log's folder; created if missing
-	SegmentBytes int64  // size at which the owner rotates segments; disk space is reserved accordingly
+	Dir string // the log's folder; created if missing
+	// SegmentBytes is the size at which the owner rotates segments; disk space is reserved accordingly. The default is
+	// about a 64th of the disk, from 4 MiB to SegmentBytesDefault.
+	SegmentBytes int64
 	// GuardBytes is the free space below which publishes should be refused. The default is a tenth of the disk, but at
 	// least three segments and GuardMin.
 	GuardBytes          uint64
@@ -74,6 +79,17 @@ type Options struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 	OnFatal    func(error) // called when the database or the disk has failed; the process must end
+}
+
+// fitDisk creates the log's folder, and sets the defaults for its disk.
+func (o *Options) fitDisk() error {
+	if err := os.MkdirAll(filepath.Join(o.Dir, segmentsDir), 0o700); err != nil {
+		return err
+	}
+	_, total, err := diskSpace(o.Dir)
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, segmentBytesFor(total, o.GuardBytes))
+	o.setDefaults()
+	return err
 }
 
 func (o *Options) setDefaults() {
@@ -142,7 +158,9 @@ const sealQueue = 2
 // because the raft log has it.
 func Open(o Options) (*Log, error) {
 	catchFatal()
-	o.setDefaults()
+	if err := o.fitDisk(); err != nil {
+		return nil, fmt.Errorf("open storage: %w", err)
+	}
 	if o.SegmentBytes < SegmentBytesMin {
 		return nil, fmt.Errorf("open storage: a segment size of %d bytes is too small; the minimum is %d",
 			o.SegmentBytes,
@@ -158,7 +176,6 @@ func Open(o Options) (*Log, error) {
 	l.gone.dropped = true
 	l.queue.init(o.QueueBytes, o.TailBytes)
 	l.compactor.signal, l.compactor.idle = make(chan struct{}, 1), make(chan struct{}, 1)
-	l.disk.guard = o.GuardBytes
 	if o.ScrubBytesPerSecond < ScrubBytesPerSecondMin {
 		return nil, fmt.Errorf("open storage: a scrub rate of %d bytes per second is too low; the minimum is %d",
 			o.ScrubBytesPerSecond, ScrubBytesPerSecondMin)

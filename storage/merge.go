@@ -88,6 +88,7 @@ func (b *builder) abandon() error {
 // copyBatches copies the batches that a merge keeps, one partition after the other.
 func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segments []*segment) error {
 	c := copier{log: l, to: b}
+	var compressor batch.Compressor
 	for _, s := range segments {
 		if keptBytes(m, s) > s.summary.Load().Contents.Bytes/wantedPart {
 			s.readWhole(s.summary.Load())
@@ -95,8 +96,11 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 	}
 	for _, id := range partitionsOf(segments) {
 		c.remover = nil
-		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 { // it also joins the inputs' empty batches
-			c.remover = list.Remover()
+		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 || m.EraseMs > 0 {
+			c.remover = list.Remover() // it also joins the inputs' empty batches
+			if c.remover.Compressor = &compressor; m.EraseMs > 0 {
+				c.remover.From, c.remover.ExpiredMs = m.Low(id), m.EraseMs
+			}
 		}
 		for _, s := range segments {
 			e, ok := s.extent(id)

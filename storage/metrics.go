@@ -44,14 +44,6 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 		func() float64 { return float64(l.Space().Free) })
 	gauge("waxwing_storage_guard_bytes", "Free space below which publishes are refused.",
 		func() float64 { return float64(l.Space().Guard) })
-	gauge("waxwing_storage_full",
-		"1 while the disk is below its guard: this node does not lead if another can, and alone it refuses publishes.",
-		func() float64 {
-			if l.Space().Full() {
-				return 1
-			}
-			return 0
-		})
 	return metrics{
 		bytes:  counter("waxwing_storage_written_bytes_total", "Bytes written to Badger."),
 		values: counter("waxwing_storage_written_values_total", "Values written to Badger."),

@@ -76,6 +76,28 @@ func (l *Log) PlanMerge() *plan.Merge {
 	return l.withLows(r, m)
 }
 
+// PlanShort is PlanMerge for a cluster in which a disk is short of space: it also rewrites segments that gain little.
+func (l *Log) PlanShort() *plan.Merge {
+	if m := l.PlanMerge(); m != nil {
+		return m
+	}
+	r, room := l.replica(), l.Space()
+	room.Reserve(openBytes(l.options.SegmentBytes, ballastBytes) + openSpareBytes)
+	return l.withLows(r, r.ChooseShort(room.Free))
+}
+
+// NewestDeadBytes returns the size of the deleted records in the segments that are too new to be merged or deleted.
+func (l *Log) NewestDeadBytes() (n uint64) {
+	h, _ := l.Head()
+	for _, s := range l.set.segments() {
+		if s.Last > plan.Old(h.Number) {
+			u := l.usage(s)
+			n += u.Bytes - u.Live
+		}
+	}
+	return n
+}
+
 // PlanSort returns a merge that sorts a segment by partition; nil = none needs it, or space is short.
 func (l *Log) PlanSort() *plan.Merge {
 	if s := l.Space(); s.Free < s.Guard+2*uint64(l.options.SegmentBytes) {
@@ -102,7 +124,7 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 	inputs, lows := r.segmentsOf(m.Inputs), map[topic.PartitionID]topic.Offset{}
 	for _, s := range inputs {
 		s.each(func(e Extent) {
-			if low := l.lowIn(e); low >= e.FirstEnd && !m.Checkpoint {
+			if low := l.lowIn(e); !m.Checkpoint && (low >= e.FirstEnd || low > e.Base && m.EraseMs > 0) {
 				lows[e.Partition] = low
 			}
 		})

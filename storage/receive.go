@@ -132,7 +132,7 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 	for _, f := range m.Files {
 		missing -= r.have(f)
 	}
-	if err := roomFor(r.log.options.Dir, uint64(missing)+GuardMin(r.log.options.SegmentBytes)); err != nil {
+	if err := roomFor(r.log.options.Dir, uint64(missing)+r.log.receiveSpare()); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 	r.m = m
@@ -141,6 +141,10 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 			durable.SyncDir(filepath.Dir(r.dir)), durable.SyncDir(r.log.options.Dir))
 	})
 }
+
+// receiveSpare is what must stay free after a segment was received. It is less than the guard, because a node must be
+// able to come back with a disk that is as full as those of the others.
+func (l *Log) receiveSpare() uint64 { return uint64(LogFileBytes(l.options.SegmentBytes)) + guardSpare }
 
 // parseSummary reads another node's file SEALED, which must describe this segment.
 func (e *ListedSegment) parseSummary(text []byte) (*Summary, error) {

@@ -615,7 +615,7 @@ func TestRepairAfterInstall(t *testing.T) {
 func TestExportAfterInstall(t *testing.T) {
 	r := newReplicas(t)
 	r.installMerged()
-	if e, err := r.own.Pin().Export(6, snapshot.Head{}); !errors.Is(err, storage.ErrInstalled) {
+	if e, err := r.own.Pin().Export(6, snapshot.Head{}, nil); !errors.Is(err, storage.ErrInstalled) {
 		t.Errorf("export: %v", err)
 		if err == nil {
 			e.Close()

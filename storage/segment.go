@@ -30,6 +30,7 @@ type segment struct {
 	used        atomic.Int64               // when it was last entered, by set.clock
 	pieces      atomic.Int64               // bytes read since the whole segment was last read ahead
 	mergeFailed atomic.Bool                // a merge of it has failed; not merged until the next start
+	expiresMs   atomic.Int64               // Contents.ExpiresMs, until it is sealed
 	fresh       atomic.Bool                // opened since the last check whether too many segments are open
 	damaged     atomic.Bool                // a read found a bad block, so Badger would hang in Close
 	finding     finding                    // Guarded by scrub.mu.

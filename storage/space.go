@@ -1,9 +1,11 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -18,6 +20,9 @@ type Space struct {
 
 // Full reports whether publishes should be refused. Everything else continues.
 func (s Space) Full() bool { return s.Free < s.Guard }
+
+// Short reports whether the disk is close to its guard. Whatever can be freed should then be freed at once.
+func (s Space) Short() bool { return s.Free < s.Guard+s.Guard/2 }
 
 // Reserve subtracts bytes that will be written soon from the free space.
 func (s *Space) Reserve(bytes uint64) { s.Free -= min(bytes, s.Free) }
@@ -34,6 +39,27 @@ const (
 	emptySpare    = 8 << 20  // for the small files of an empty log
 )
 
+// A segment takes this part of the disk by default, but not less than segmentBytesSmall.
+const (
+	segmentsPerDisk   = 64
+	segmentBytesSmall = 4 << 20
+)
+
+// segmentBytesFor returns the default size of segments for a disk, and for the guard if it is not 0.
+func segmentBytesFor(total, guard uint64) int64 {
+	size := int64(SegmentBytesDefault)
+	for ; size > segmentBytesSmall; size /= 2 {
+		if uint64(size) <= total/segmentsPerDisk*9/8 && // a file system keeps a part for itself
+			(guard == 0 || GuardMin(size) <= guard && guard+workingBytes(size) <= total) {
+			break
+		}
+	}
+	return size
+}
+
+// SegmentBytes returns Options.SegmentBytes, or its default for this disk.
+func (l *Log) SegmentBytes() int64 { return l.options.SegmentBytes }
+
 // LogFileBytes returns the size of the files of the raft log for a given size of segments. The guard depends on it.
 func LogFileBytes(segmentBytes int64) int64 { return min(max(segmentBytes/4, 4<<20), 64<<20) }
 
@@ -42,37 +68,50 @@ func GuardMin(segmentBytes int64) uint64 {
 	return uint64(2*LogFileBytes(segmentBytes)) + openBytes(segmentBytes, ballastBytes) + openSpareBytes + guardSpare
 }
 
-// ErrDiskTooSmall means that publishes would be refused even if nothing else was on the disk.
+// ErrDiskTooSmall means that publishes would be refused even if no record was retained.
 var ErrDiskTooSmall = errors.New("the disk is too small")
 
-// emptyBytes returns the space of a log without records: a file of the raft log, the active segment and the next one.
-func emptyBytes(segmentBytes int64) uint64 {
-	return uint64(LogFileBytes(segmentBytes)) + 2*openBytes(segmentBytes, ballastBytes) + emptySpare
+// passingSegments is how often a record may be on the disk until it can be deleted: in the active segment and the two
+// newest sealed ones, and in the raft log of the first two.
+const passingSegments = 5
+
+// workingBytes returns the space of a log in use that retains nothing: the records that pass through it, a file of the
+// raft log and its reserve, and what the active segment and the next one reserve.
+func workingBytes(segmentBytes int64) uint64 {
+	return uint64(passingSegments*segmentBytes+2*LogFileBytes(segmentBytes)) + 2*openBytes(segmentBytes, ballastBytes) +
+		emptySpare
 }
 
 // checkSize returns an error that wraps ErrDiskTooSmall, with the setting to change, if the disk of dir cannot hold the
-// guard and an empty log.
+// guard and a log in use.
 func (s Space) checkSize(dir string, segmentBytes int64) error {
-	empty := emptyBytes(segmentBytes)
-	if s.Total >= s.Guard+empty {
+	working := workingBytes(segmentBytes)
+	if s.Total >= s.Guard+working {
 		return nil
 	}
-	do := fmt.Sprintf("use a disk of at least %d MiB", (s.Guard+empty)>>20+1)
+	do := fmt.Sprintf("use a disk of at least %d MiB", (s.Guard+working)>>20+1)
 	switch {
-	case s.Total >= GuardMin(segmentBytes)+empty:
-		do += fmt.Sprintf(", or set storage.guard_bytes to %d or less", s.Total-empty)
-	case segmentBytes > SegmentBytesMin:
-		do += ", or set a smaller storage.segment_bytes"
+	case s.Total >= GuardMin(segmentBytes)+working && s.Guard > guardFor(s.Total, segmentBytes):
+		do += fmt.Sprintf(", or set storage.guard_bytes to %d or less", s.Total-working)
+	case segmentBytes > segmentBytesSmall:
+		do += ", or leave storage.segment_bytes to its default"
 	}
-	return fmt.Errorf("%w: the disk of %s has %d MiB, but %d MiB must stay free (storage.guard_bytes), and an empty log "+
-		"takes %d MiB: %s", ErrDiskTooSmall, dir, s.Total>>20, s.Guard>>20, empty>>20, do)
+	return fmt.Errorf("%w: the disk of %s has %d MiB, but %d MiB must stay free (storage.guard_bytes), and the log "+
+		"needs %d MiB to work: %s", ErrDiskTooSmall, dir, s.Total>>20, s.Guard>>20, working>>20, do)
+}
+
+// guardFor returns the default guard.
+func guardFor(total uint64, segmentBytes int64) uint64 {
+	return max(total/100*guardPercent, uint64(guardSegments*segmentBytes), GuardMin(segmentBytes))
 }
 
 // space watches the free space.
 type space struct {
-	guard uint64 // 0 = derived from the size of the disk and of the segments
+	mu    sync.Mutex // held during a measurement
 	now   atomic.Pointer[Space]
 	taken atomic.Int64 // bytes appended since the last measurement
+
+	writing, merging atomic.Pointer[error] // the shortage that each waits for; nil = none
 }
 
 // Space returns the last measurement of the disk, minus the space for batches that were appended since or are not
@@ -83,29 +122,52 @@ func (l *Log) Space() Space {
 	return s
 }
 
-// look measures the free space, and logs when it falls below the guard or rises above it.
+// look measures the free space.
 func (l *Log) look() error {
+	l.disk.mu.Lock()
+	defer l.disk.mu.Unlock()
 	taken := l.disk.taken.Load()
 	free, total, err := diskSpace(l.options.Dir)
 	if err != nil {
 		return err
 	}
-	guard := l.disk.guard
-	if guard == 0 {
-		guard = max(total/100*guardPercent, uint64(guardSegments*l.options.SegmentBytes),
-			GuardMin(l.options.SegmentBytes))
-	}
-	before, s := l.disk.now.Load(), Space{free, total, guard}
-	l.disk.now.Store(&s)
+	l.disk.now.Store(&Space{free, total, cmp.Or(l.options.GuardBytes, guardFor(total, l.options.SegmentBytes))})
 	l.disk.taken.Add(-taken) // bytes appended before the measurement are included in it, or are in the queue
-	switch {
-	case s.Full() && (before == nil || !before.Full()):
-		l.options.Logger.Error("the disk is below its guard: publishes are refused", "free_bytes", free, "guard_bytes",
-			guard, "total_bytes", total)
-	case !s.Full() && before != nil && before.Full():
-		l.options.Logger.Info("the disk is above its guard again", "free_bytes", free, "guard_bytes", guard)
+	return nil
+}
+
+// Measure measures the free space now, so that Space shows what was freed. Run reports if that fails.
+func (l *Log) Measure() { _ = l.look() }
+
+// Stuck returns the shortage, usually of disk space, for which writing or merging waits; nil = there is none.
+func (l *Log) Stuck() error {
+	if err := cmp.Or(l.disk.writing.Load(), l.disk.merging.Load()); err != nil {
+		return *err
 	}
 	return nil
+}
+
+// Freeing reports whether space is about to be freed: a segment is being sealed, merged or deleted.
+func (l *Log) Freeing() bool {
+	if l.Stuck() != nil {
+		return false
+	}
+	if !l.compactor.mu.TryLock() {
+		return true
+	}
+	defer l.compactor.mu.Unlock()
+	r := l.replica()
+	return r.Sealing() || r.NextMerge() != nil || len(r.Obsolete(false)) > 0
+}
+
+// RoomForEntries returns an error that wraps ENOSPC if raft entries of this size, and the segments for them, would take
+// the space that sealing needs. Without it the raft log could never be trimmed again.
+func (l *Log) RoomForEntries(bytes uint64) error {
+	need := DiskFactor*bytes + GuardMin(l.options.SegmentBytes) - guardSpare
+	if l.Space().Free >= need+2*l.Space().Guard {
+		return nil
+	}
+	return roomFor(l.options.Dir, need+uint64(l.queue.size()))
 }
 
 // spaceLoop measures the free space regularly until ctx ends.

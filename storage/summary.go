@@ -94,6 +94,7 @@ func (m *Summary) fields(f *codec.Fields) {
 		m.End.fields(f)
 		c := &m.Contents
 		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
+		f.Int(&c.ExpiresMs)
 		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
 		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
 		codec.List(f, (*[][]byte)(&m.Publishers), math.MaxInt16, func(f *codec.Fields, p *[]byte) { f.Bin(p, math.MaxInt16) })

@@ -101,7 +101,7 @@ func (b *builder) newMemtable() (next unsafe.Pointer, err error) {
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(Preallocate(f, 0, memtableFile*b.room.table), f.Close())
+	err = errors.Join(Preallocate(f, 0, b.room.table), f.Close())
 	if err == nil {
 		err = orFull(func() (err error) { next, err = badgerNewMemtable(b.db); return err })
 	}

@@ -190,6 +190,9 @@ func (l *Log) until(ctx context.Context) untilRoom {
 			return err
 		}
 		l.options.Logger.Error("writing waits until there is disk space", "error", err)
+		stuck := fmt.Errorf("writing waits: %w", err)
+		l.disk.writing.Store(&stuck)
+		defer l.disk.writing.CompareAndSwap(&stuck, nil)
 		again := time.NewTicker(roomAgain)
 		defer again.Stop()
 		for isShort(err) {

@@ -48,7 +48,6 @@ type RecoverOptions struct {
 // decision may have been written or not.
 func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	o.SegmentBytes = cmp.Or(o.SegmentBytes, storage.SegmentBytesDefault)
 	switch s.Report.State {
 	case RecoveryNotNeeded:
 		return nil
@@ -124,7 +123,7 @@ func (s *Survivor) own() (list []raft.Server) {
 func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) error {
 	dir := s.dir.Raft()
 	var failed error
-	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: int(storage.LogFileBytes(o.SegmentBytes)),
+	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes,
 		Sealed: s.sealed, Logger: o.Logger, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err
@@ -165,7 +164,7 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 		return err
 	}
 	replica, err := cluster.Open(ctx, cluster.Options{Dir: s.dir.Path(), NodeID: s.Report.Node, Lock: s.dir, Log: log,
-		SegmentBytes: o.SegmentBytes, Logger: o.Logger, OnFatal: fail, Recovering: true})
+		Logger: o.Logger, OnFatal: fail, Recovering: true})
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}

@@ -28,6 +28,9 @@ import (
 // errNotEmpty prevents a restore that would mix the data of two nodes.
 var errNotEmpty = errors.New("the folder is not empty; a restore writes into an empty or a new one only")
 
+// logFileBytes is the size of a file of the raft log that is made offline: the smallest, so that it fits on any disk.
+var logFileBytes = int(storage.LogFileBytes(0))
+
 // RestoreOptions say what to restore, and where.
 type RestoreOptions struct {
 	File   io.ReadSeeker // read twice: it is checked before anything is written
@@ -206,7 +209,7 @@ func (r *restorer) log(head storage.Head) error {
 		return err
 	}
 	var failed error
-	log, err := raftlog.Open(raftlog.Options{Dir: dir, Logger: r.Logger,
+	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Logger: r.Logger,
 		Sealed: func() (storage.Head, bool) { return storage.Head{}, false }, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err

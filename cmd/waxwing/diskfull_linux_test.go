@@ -24,7 +24,17 @@ import (
 // smallDisk mounts a small file system as the data folder, or skips the test.
 func (s *brokerProcess) smallDisk(row, kind string, bytes int64) {
 	s.t.Helper()
-	data := s.path("data")
+	s.mount("data", row, kind, bytes)
+}
+
+// mount is smallDisk for any folder. All nodes are killed before it is unmounted.
+func (s *brokerProcess) mount(folder, row, kind string, bytes int64) {
+	s.t.Helper()
+	data, kill := s.path(folder), func() {
+		for id := range s.Processes() {
+			s.Kill(id)
+		}
+	}
 	switch kind {
 	case "tmpfs":
 		if err := os.MkdirAll(data, 0o700); err != nil {
@@ -34,23 +44,23 @@ func (s *brokerProcess) smallDisk(row, kind string, bytes int64) {
 			s.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
 		}
 		s.t.Cleanup(func() {
-			s.kill()
+			kill()
 			if err := unix.Unmount(data, 0); err != nil {
 				s.t.Error(err)
 			}
 		})
 	case "ext4":
-		d, err := powercut.NewDisk(s.path("image"), data, bytes)
+		d, err := powercut.NewDisk(s.path(folder+".image"), data, bytes)
 		if err != nil {
 			s.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
 		}
 		s.t.Cleanup(func() {
-			s.kill()
+			kill()
 			if err := d.Discard(); err != nil {
 				s.t.Error(err)
 			}
 		})
-		if err := errors.Join(os.RemoveAll(s.path("data/lost+found")), os.Chmod(data, 0o700)); err != nil {
+		if err := errors.Join(os.RemoveAll(s.path(folder+"/lost+found")), os.Chmod(data, 0o700)); err != nil {
 			s.t.Fatal(err)
 		}
 	}

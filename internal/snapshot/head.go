@@ -29,8 +29,8 @@ type Segment struct {
 	Last    uint64 `json:"last"`
 	From    uint64 `json:"from_index"` // From to Index are the raft indexes that it covers
 	Index   uint64 `json:"index"`
-	Records uint64 `json:"records"`
-	Bytes   uint64 `json:"bytes"` // of stored batches
+	Records uint64 `json:"records"` // on the node; the snapshot leaves out those that are deleted
+	Bytes   uint64 `json:"bytes"`   // of stored batches
 }
 
 const textMax = 128

@@ -44,6 +44,7 @@ import (
 //	26 kafka       node id and Kafka address, by member number; not there if there are none
 //	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset; not there if there
 //	               are none
+//	29 erasure     one item; not there before the first deletion or round
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -73,6 +74,7 @@ const (
 	chunkIdempotency chunkKind = 24
 	chunkKafka       chunkKind = 26
 	chunkKafkaGroups chunkKind = 28
+	chunkErasure     chunkKind = 29
 )
 
 // Tags of items in a chunk of producers.
@@ -163,6 +165,10 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
 		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })
 		c.kafkaGroups(&w)
+		if e := v.erasure; e != (Erasure{}) {
+			w.begin(chunkErasure)
+			w.put(e.fields)
+		}
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

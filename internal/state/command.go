@@ -66,6 +66,8 @@ const (
 	kindProduce           kind = 52
 	kindCreateTopics      kind = 57
 	kindPauseGroup        kind = 58
+	kindBeginErase        kind = 59
+	kindEndErase          kind = 60
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -126,6 +128,8 @@ var handlers = [...]handler{
 	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
 	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
 	kindMerge:             handle("merge segments", (*Machine).onMerge),
+	kindBeginErase:        handle("begin to erase", (*Machine).onBeginErase),
+	kindEndErase:          handle("end erasing", (*Machine).onEndErase),
 	kindMarkClean:         handle("mark partitions as compacted", (*Machine).onMarkClean),
 	kindFinalizeUpgrade:   handle("finalize an upgrade", (*Machine).onFinalizeUpgrade),
 	kindPlainPublish: {name: "plain publish", checkInPlace: checkPlainPublish,

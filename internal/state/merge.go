@@ -23,6 +23,7 @@ func (c *Merge) fields(f *codec.Fields) {
 	f.Bool(&c.Checkpoint)
 	codec.Packed(f, (*[]plan.Removal)(&c.Removals), plan.RemovalsMax, removalFields)
 	f.Bool(&c.Tombstones)
+	codec.UintMax(f, &c.EraseMs, timeMsMax)
 }
 
 func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, &id.Generation) }
@@ -34,11 +35,17 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 				part.id, part.low, low.Offset)}
 		}
 	}
+	if c.EraseMs > m.next.timeMs {
+		return Result{Status: StatusConflict, Text: "it would erase records that have not expired yet"}
+	}
 	layout, err := m.next.layout.Merged((*plan.Merge)(c))
 	if err = cmp.Or(err, m.checkRemovals(c.Removals)); err != nil {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
 	m.noteRemovals(c.Removals)
+	if round := &m.next.erasure; len(c.Removals) > 0 && (round.Done || c.Output.Last > round.Segment) {
+		m.noteDeletion() // the raft log may still have them
+	}
 	m.next.layout, e.SegmentsMerged = layout, true
 	return Result{}
 }

@@ -135,6 +135,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
 	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},
 	{kind: chunkKafkaGroups, read: (*restorer).kafkaItem, optional: true},
+	{kind: chunkErasure, read: (*restorer).erasure, optional: true, once: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

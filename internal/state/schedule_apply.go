@@ -48,6 +48,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	if home == nil {
 		home = m.createSchedulePartition()
 	}
+	b.Info.MinTTLMs = 0 // the time to live begins when the record is published
 	at := m.append(home, &p, b, e)
 	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
 		By: by, Bytes: len(b.Records), Target: target.id}
@@ -75,9 +76,6 @@ func (m *Machine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
 	}
 	m.unschedule(s, e)
 	target := m.parts[s.Target]
-	if target == nil {
-		return Result{Status: StatusNotFound, Text: "the topic was deleted, and its scheduled records with it"}
-	}
 	meta := batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
 		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion,
 		Origin: &batch.Origin{Topic: string(target.name), Partition: target.index, Offset: s.ID, TimeMs: s.CreatedMs,
@@ -115,7 +113,21 @@ func notScheduled(id topic.Offset) Result {
 func (m *Machine) unschedule(s *Scheduled, e *Effects) {
 	m.next.removeScheduled(s)
 	m.usage.schedule(s, -1)
+	m.noteDeletion()
 	m.trimSchedule(e)
+}
+
+// unscheduleOrphans removes the records of deleted topics from the schedule.
+func (m *Machine) unscheduleOrphans(e *Effects) {
+	var orphans []*Scheduled
+	for s := range m.next.scheduled.all() {
+		if m.parts[s.Target] == nil {
+			orphans = append(orphans, s)
+		}
+	}
+	for _, s := range orphans {
+		m.unschedule(s, e)
+	}
 }
 
 // onRequeueScheduled appends a copy of a scheduled record, unless that was done before or the record is no longer
@@ -127,8 +139,8 @@ func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
 	}
 	home, moved := m.parts[m.next.SchedulePartition()], *s
 	moved.At = home.next
-	m.store(home, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
-		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion}, c.Records, e)
+	m.store(home, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, Publisher: s.By, SPKI: c.SPKI,
+		PolicyVersion: c.PolicyVersion}, c.Records, e)
 	m.next.putScheduled(&moved)
 	m.trimSchedule(e)
 	return Result{Offset: moved.At}

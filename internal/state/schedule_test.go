@@ -115,7 +115,7 @@ func TestScheduled(t *testing.T) {
 	expect("the count outlives a restart", later(target, "a", 3, at), state.StatusOK, 4, "")
 	l.apply(state.Encode(&state.DeleteTopic{Name: "orders"}))
 	for _, id := range []topic.Offset{2, 3, 4} {
-		expect("its topic is gone", release(id), state.StatusNotFound, 0, "the topic was deleted")
+		expect("its topic is gone", release(id), state.StatusNotFound, 0, "there is no scheduled record")
 	}
 	if part, _ := l.m.View().Partition(home); part.Low != 5 || part.Next != 5 || l.m.View().ScheduleCount() != 0 {
 		t.Errorf("%+v, %d wait", part, l.m.View().ScheduleCount())

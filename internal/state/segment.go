@@ -78,6 +78,7 @@ func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
 	}
 	if low = min(low, part.next); low > part.low {
 		part.low = low
+		m.noteDeletion()
 		m.markDirty(part)
 		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})
 	}

@@ -133,6 +133,8 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 		}
 	}
 	m.next.generation++
+	m.noteDeletion()
+	m.unscheduleOrphans(e)
 	e.Dropped = append(e.Dropped, t.Partitions...)
 	e.Change |= ChangedTopics
 	return r

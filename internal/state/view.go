@@ -21,6 +21,7 @@ type View struct {
 	generation      uint64
 	segment         uint64
 	layout          plan.Layout
+	erasure         Erasure
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree[topic.Name, *Topic]

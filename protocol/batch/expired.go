@@ -2,6 +2,7 @@ package batch
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -12,6 +13,22 @@ import (
 // but the publisher's time to live does not apply to them.
 func (m *Meta) Expired(r *Record, nowMs int64) bool {
 	return m.MinTTLMs > 0 && r.TTL > 0 && nowMs-m.TimeMs >= r.TTL.Milliseconds()
+}
+
+// expiresMs returns when the first record of the batch expires; 0 = none does.
+func (m *Meta) expiresMs() int64 {
+	if m.MinTTLMs == 0 {
+		return 0
+	}
+	return m.TimeMs + int64(min(m.MinTTLMs, math.MaxInt64/2))
+}
+
+// ExpiresMs returns when the first record of a valid stored batch expires (unix ms); 0 = none does.
+func ExpiresMs(stored []byte) int64 {
+	var m Meta
+	c := codec.NewCursor(stored[min(headerAt, len(stored)):])
+	parseHeaderStart(&c, &m)
+	return m.expiresMs()
 }
 
 // RemoveExpired removes from b the batches in which every record has expired at nowMs, and those that were moved here

@@ -69,12 +69,15 @@ func (m *Meta) withoutRemoved(blob []byte) ([]byte, error) {
 // emptyCountMax is the most offsets of one empty batch.
 const emptyCountMax = math.MaxInt32
 
-// Remover rewrites consecutive batches of a partition without some of their records. Adjacent batches that have no
-// record left become one. Its output is part of the segment format, because all replicas must write the same bytes.
-// That is why it never compresses: a compressed blob stays whole until its remaining records are smaller without it.
+// Remover rewrites consecutive batches of a partition without some of their records, of which no byte stays. Adjacent
+// batches that have no record left become one. Its output is part of the segment format, because all replicas must
+// write the same bytes. So is that of the Compressor (docs/decisions/0330).
 type Remover struct {
 	// NextRemoved returns the first offset to remove from at on. Calls have ascending offsets.
 	NextRemoved func(at topic.Offset) topic.Offset
+	From        topic.Offset // the output begins here, also in the middle of a batch
+	ExpiredMs   int64        // records whose time to live has ended at this time are removed, too; 0 = none
+	Compressor  *Compressor  // nil = it makes one when it needs it
 
 	empty   Meta  // not written yet; Count 0 = none
 	version uint8 // of the last batch that went into empty
@@ -87,8 +90,12 @@ func (w *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 		if batches, err = Parse(batches, &b); err != nil {
 			return nil, err
 		}
-		before := b.Removed
-		if w.NextRemoved(b.BaseOffset) < b.End() {
+		if b.End() <= w.From {
+			continue
+		}
+		before := b.Meta
+		if at := b.expiresMs(); b.BaseOffset < w.From || w.NextRemoved(b.BaseOffset) < b.End() ||
+			at > 0 && at <= w.ExpiredMs {
 			if err := w.remove(&b); err != nil {
 				return nil, err
 			}
@@ -97,7 +104,7 @@ func (w *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 		case b.Len() == 0:
 			dst = w.addEmpty(dst, &b.Meta)
 			w.version = b.Version()
-		case b.Removed == before:
+		case b.Meta == before:
 			dst = append(w.Flush(dst), b.Raw...)
 		default:
 			dst = AppendVersion(w.Flush(dst), b.Version(), &b.Meta, b.Records)
@@ -106,21 +113,41 @@ func (w *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 	return dst, nil
 }
 
-// remove changes b.Removed and b.Records.
+// remove changes b.Meta and b.Records.
 func (w *Remover) remove(b *Batch) error {
-	var kept []byte
-	unpacked, removed, next := *b, RunBuilder{Base: b.BaseOffset}, b.BaseOffset
-	err := unpacked.Each(func(at topic.Offset, _ *Record, raw []byte) bool {
-		if w.NextRemoved(at) != at {
-			removed.Add(next, at)
-			kept, next = append(kept, raw...), at+1
+	var kept, all []byte // a compressed blob has all offsets: all has an empty record in the place of each removed one
+	base, minTTLMs := max(b.BaseOffset, w.From), uint64(0)
+	unpacked, removed, next := *b, RunBuilder{Base: base}, base
+	skipTo := func(at topic.Offset) {
+		for removed.Add(next, at); next < at && IsCompressed(b.Records); next++ {
+			all = AppendRecord(all, &Record{})
+		}
+	}
+	err := unpacked.Each(func(at topic.Offset, r *Record, raw []byte) bool {
+		if at < base || w.NextRemoved(at) == at || b.Expired(r, w.ExpiredMs) {
+			return true
+		}
+		skipTo(at)
+		if kept, next = append(kept, raw...), at+1; IsCompressed(b.Records) {
+			all = append(all, raw...)
+		}
+		if ttl := ttlMs(r.TTL); b.MinTTLMs > 0 && ttl > 0 && (minTTLMs == 0 || ttl < minTTLMs) {
+			minTTLMs = ttl
 		}
 		return true
 	})
-	removed.Add(next, b.End())
-	if b.Removed = removed.Runs(); len(kept) <= len(b.Records) {
-		b.Records = kept
+	skipTo(b.End())
+	if IsCompressed(b.Records) && len(kept) > 0 {
+		if w.Compressor == nil {
+			w.Compressor = new(Compressor)
+		}
+		if packed, ok := w.Compressor.Append(nil, all); ok && len(packed) < len(kept) {
+			kept = packed
+		}
 	}
+	cut := uint32(base - b.BaseOffset)
+	b.BaseOffset, b.Count, b.BaseSequence = base, b.Count-cut, b.BaseSequence+uint64(cut)
+	b.Removed, b.Records, b.MinTTLMs = removed.Runs(), kept, minTTLMs
 	return err
 }
 

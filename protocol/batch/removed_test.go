@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -112,6 +114,30 @@ func TestRemoverBytes(t *testing.T) {
 		&batch.Record{Body: bodyAt(6)}))
 	if err != nil || !bytes.Equal(out, want) {
 		t.Errorf("got %x, %v\nwant %x", out, err, want)
+	}
+}
+
+// TestRemoverCompresses: no byte of a removed record stays in a compressed batch. Replicas of different versions must
+// compress alike, so another version of the encoder needs a new cluster version (docs/decisions/0330).
+func TestRemoverCompresses(t *testing.T) {
+	w := batch.Remover{From: 10, NextRemoved: func(at topic.Offset) topic.Offset { return max(at, 499) }}
+	out, err := w.Append(nil, storedAt(0, 500, true))
+	var b batch.Batch
+	if err == nil {
+		_, err = batch.Parse(out, &b)
+	}
+	if err != nil || b.BaseOffset != 10 || b.End() != 500 || b.Len() != 489 || !batch.IsCompressed(b.Records) {
+		t.Fatalf("%+v, %v", b.Meta, err)
+	}
+	plain, err := batch.Unpack(b.Records)
+	if err != nil || !bytes.HasPrefix(plain, batch.AppendRecord(nil, &batch.Record{Body: bodyAt(10)})) ||
+		bytes.Contains(plain, bodyAt(499)) {
+		t.Errorf("the blob has removed records: %v", err)
+	}
+	module, err := os.ReadFile("../../go.mod")
+	sum := crc32.ChecksumIEEE(out)
+	if sum != 0xab713be8 || !bytes.Contains(module, []byte("klauspost/compress v1.20.1\n")) {
+		t.Errorf("the encoder has changed: its output has the checksum %#x (%v)", sum, err)
 	}
 }
 

@@ -27,6 +27,25 @@ func (r *Replica) Choose(most int64) *Merge {
 	return r.MergeOf(r.Layout.Segments[from:min(to, from+InputsMax)])
 }
 
+// ChooseShort is for a disk that is short of space. It returns the merge of the one old segment that frees the largest
+// part of itself, if that is at least a tenth, and keeps at most room bytes.
+func (r *Replica) ChooseShort(room uint64) *Merge {
+	var best []ID
+	least := 1 - 1.0/shortDeadPart
+	for i, id := range r.Layout.Segments {
+		if id.Last > r.Old || !r.Mergeable(id) {
+			continue
+		}
+		if u := r.Usage(id); u.Live > 0 && u.Live <= room && float64(u.Live) <= least*float64(u.Bytes) {
+			best, least = r.Layout.Segments[i:i+1], float64(u.Live)/float64(u.Bytes)
+		}
+	}
+	return r.MergeOf(best)
+}
+
+// shortDeadPart limits ChooseShort to nine bytes written for each that is freed.
+const shortDeadPart = 10
+
 // usageWithin adds up what the node has in the place of a segment of the layout.
 func (r *Replica) usageWithin(id ID) Usage {
 	sum := Usage{Fixed: !r.Mergeable(id)}

@@ -70,8 +70,20 @@ type Merge struct {
 	Lows       []Low // by partition; other partitions are copied whole
 	Checkpoint bool  // Output keeps the checkpoint of its only input, because a start may need it
 
-	Removals   Removals // records of compacted topics to leave out
+	Removals   Removals // records of compacted topics, or of the schedule, to leave out
 	Tombstones bool     // some of them are the last records of their keys
+
+	// EraseMs, if it is not 0, makes the merge leave out every record below Lows, also in a batch that has later ones,
+	// and the records whose time to live has ended at this log time.
+	EraseMs int64
+}
+
+// Earliest returns the earlier of two times, where 0 stands for never.
+func Earliest(aMs, bMs int64) int64 {
+	if aMs == 0 || bMs == 0 {
+		return aMs + bMs
+	}
+	return min(aMs, bMs)
 }
 
 // Low says that a merge leaves out the batches of a partition that lie wholly below Offset.

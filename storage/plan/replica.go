@@ -24,6 +24,12 @@ func (r *Replica) head() uint64 {
 	return r.Sealed[len(r.Sealed)-1].Last
 }
 
+// Sealing reports whether the layout has a segment that the node has yet to seal.
+func (r *Replica) Sealing() bool {
+	n := len(r.Layout.Segments)
+	return n > 0 && r.Layout.Segments[n-1].Last > r.head()
+}
+
 func (r *Replica) unusable(id ID) bool { return has(r.Damaged, id) || has(r.Failed, id) }
 
 // Pending returns the merges that the node has yet to carry out, in order, and the segments of the layout that it

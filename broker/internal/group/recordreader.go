@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// ErrCompacted means that compaction has removed a record.
-var ErrCompacted = errors.New("a later record with the same key has replaced the record")
+// ErrCompacted means that compaction has removed a record, or that it has expired and was erased.
+var ErrCompacted = errors.New("a later record with the same key has replaced the record, or it has expired")
 
 // RecordReader reads single records. It keeps the batch of the last one, since the next one is often beside it.
 type RecordReader struct {

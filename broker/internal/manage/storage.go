@@ -87,6 +87,16 @@ func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *requ
 	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.ScrubStatus())}, nil
 }
 
+// Erase begins to take deleted records off the disks of all nodes.
+func Erase(c *session.Caller, _ *protocol.StorageErase) (protocol.Message, *request.Error) {
+	index, err := c.Node.Replica.Erase(c.Context(), c.Node.Authority.Version())
+	if err != nil {
+		c.Node.Authority.Sync() // this node may have used an old policy
+		return nil, request.From(c.Node.Logger, err)
+	}
+	return &protocol.OK{Applied: index}, nil
+}
+
 // storageError converts errors of requests about segments.
 func storageError(c *session.Caller, err error) *request.Error {
 	if errors.Is(err, storage.ErrNoSegment) {

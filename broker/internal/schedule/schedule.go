@@ -76,7 +76,7 @@ func (d *Deliverer) moveStuck() {
 			return // its delivery will report the error
 		}
 		c := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
-		c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
+		c.Info.Flags = b.Flags
 		moving.Add(1)
 		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&c),
 			func(state.Result, uint64, error) { moving.Done() })
@@ -86,12 +86,7 @@ func (d *Deliverer) moveStuck() {
 // dueCommand returns the command for a due record. If its publisher has lost the right to publish or is revoked, the
 // record is held back, and the publisher and admins can still see it.
 func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64) []byte {
-	target, ok := view.Partition(r.Target)
-	if !ok {
-		d.node.Metrics.Scheduled.WithLabelValues("dropped").Inc()
-		d.node.Logger.Warn("scheduled record dropped: its topic was deleted", "id", r.ID, "publisher", r.By)
-		return state.Encode(&state.CancelScheduled{ID: r.ID})
-	}
+	target, _ := view.Partition(r.Target) // deleting a topic takes its records off the schedule
 	hold := func(reason string) []byte {
 		d.node.Metrics.Scheduled.WithLabelValues("held").Inc()
 		if skipped, ok := d.node.LogLimiter.Allow(r.By, "scheduled "+string(target.Topic)); ok {
@@ -111,9 +106,15 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	case view.Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
 		return hold("its publisher was revoked")
 	}
-	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
 	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
-	c.Info.Flags, c.Info.MinTTLMs = b.Flags, b.MinTTLMs
+	c.Info.Flags = b.Flags
+	if err := b.Each(func(_ topic.Offset, r *batch.Record, _ []byte) bool {
+		c.Info.MinTTLMs = uint64(r.TTL.Milliseconds())
+		return false
+	}); err != nil {
+		return hold(fmt.Sprintf("it cannot be read: %v", err))
+	}
+	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
 	return state.Encode(&c)
 }
 

@@ -55,7 +55,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 		DeliveredBytes: counter("waxwing_delivered_bytes_total", "Bytes of batches sent to subscribers."),
 		Denied:         vector("waxwing_denied_total", "Requests denied by policy, by verb.", "verb"),
 		Scheduled: vector("waxwing_scheduled_total",
-			"Attempts to deliver due records, by outcome: delivered, held, dropped.", "outcome"),
+			"Attempts to deliver due records, by outcome: delivered, held.", "outcome"),
 		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
 		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
 			Help: "Responders that are connected to this node."}),

@@ -30,7 +30,8 @@ type Cleaner struct {
 	Propose func(ctx context.Context, cmd []byte) error
 	// Merge rewrites the segment with a number, and returns when this node has done so.
 	Merge   func(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error
-	KeysMax int // of one pass; 0 = keysMaxDefault
+	Unpaced bool // all work is done at once, however little it gains
+	KeysMax int  // of one pass; 0 = keysMaxDefault
 
 	partitions    map[topic.PartitionID]*partition
 	passes        uint64

@@ -49,7 +49,7 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 		return nil
 	}
 	all := bytesFrom(extents, p.Low)
-	if tombstones && c.reads.take(nowMs, all/readBytesPerMs) {
+	if tombstones && (c.Unpaced || c.reads.take(nowMs, all/readBytesPerMs)) {
 		return c.findTombstones(ctx, p, extents)
 	}
 	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAge)+1)
@@ -58,7 +58,7 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 	}
 	unread := bytesFrom(extents, p.keysFrom)
 	doubled := unread-bytesFrom(extents, end) >= all-unread
-	if behind || doubled && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
+	if c.Unpaced || behind || doubled && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
 		return c.findReplaced(ctx, p, extents, end)
 	}
 	return nil

@@ -30,7 +30,7 @@ type candidate struct {
 // rewrite merges the segments that are worth it, and as many others as the pace allows.
 func (c *Cleaner) rewrite(ctx context.Context, parts []*partition) error {
 	var errs []error
-	urgent := obsoleteBytes(parts...) > obsoleteBytesMax
+	urgent := c.Unpaced || obsoleteBytes(parts...) > obsoleteBytesMax
 	for _, s := range c.candidates(parts) {
 		if s.freed*worthPart >= s.Bytes || urgent || c.writes.take(c.NowMs(), (s.Bytes+rewriteBytesMin)/writeBytesPerMs) {
 			if err := c.merge(ctx, &s); err != nil {

@@ -1,6 +1,7 @@
 package leadership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const (
@@ -30,8 +30,8 @@ type HealthOptions struct {
 	Transferer *Transferer
 	Control    *control.Client
 	Lock       Lock
-	Space      func() storage.Space // of the disk of this node
-	Applied    func() uint64        // the last entry that the state machine has applied
+	Disk       func() protocol.NodeFull // of this node
+	Applied    func() uint64            // the last entry that the state machine has applied
 	Logger     *slog.Logger
 }
 
@@ -43,12 +43,12 @@ type HealthMonitor struct {
 	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil
 
 	mu    sync.Mutex
-	disks map[string]bool // Guarded by mu. Nodes that have said whether their disk is full.
+	disks map[string]protocol.NodeFull // Guarded by mu. What the nodes have last reported.
 }
 
 // NewHealthMonitor makes a monitor.
 func NewHealthMonitor(o HealthOptions) *HealthMonitor {
-	return &HealthMonitor{options: o, disks: map[string]bool{}}
+	return &HealthMonitor{options: o, disks: map[string]protocol.NodeFull{}}
 }
 
 // FullDisks names the nodes whose disks are full, if the others are no majority. Only the leader knows.
@@ -59,6 +59,23 @@ func (h *HealthMonitor) FullDisks() (nodes string, tooMany bool) {
 	return "", false
 }
 
+// OtherDisks returns the worst of what the other members have reported, if this node leads.
+func (h *HealthMonitor) OtherDisks() (all protocol.NodeFull) {
+	if h == nil || !h.options.Node.IsLeader() {
+		return all
+	}
+	servers := h.options.Node.Servers()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, s := range servers {
+		if d, ok := h.disks[string(s.ID)]; ok && string(s.ID) != h.options.Node.ID() {
+			all.Full, all.Short = all.Full || d.Full, all.Short || d.Short
+			all.SegmentBytes = min(cmp.Or(all.SegmentBytes, d.SegmentBytes), d.SegmentBytes)
+		}
+	}
+	return all
+}
+
 // Run checks this node until ctx ends.
 func (h *HealthMonitor) Run(ctx context.Context) {
 	var sent diskReport
@@ -66,15 +83,15 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 	apply := applyProgress{since: time.Now()}
 	for range tick.Every(ctx, healthInterval) {
 		node := h.options.Node
-		space := h.options.Space()
+		disk := h.options.Disk()
 		stuck := apply.isStuck(h.options.Applied(), node.Raft().CommitIndex(), node.LastApplicable)
 		if !node.IsLeader() {
 			h.full.Store(nil)
-			h.reportDisk(ctx, &sent, space.Full())
+			h.reportDisk(ctx, &sent, disk)
 			continue
 		}
-		h.countFullDisks(space.Full())
-		if (stuck || space.Full()) && time.Now().After(retry) {
+		h.countFullDisks(disk)
+		if (stuck || disk.Full) && time.Now().After(retry) {
 			h.transfer(ctx, stuck)
 			retry = time.Now().Add(transferRetry)
 		}
@@ -112,14 +129,14 @@ func (h *HealthMonitor) transfer(ctx context.Context, stuck bool) {
 }
 
 // countFullDisks checks whether a majority has room for publishes.
-func (h *HealthMonitor) countFullDisks(own bool) {
+func (h *HealthMonitor) countFullDisks(own protocol.NodeFull) {
 	voters := h.options.Node.Voters()
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.disks[h.options.Node.ID()] = own
 	var full []string
 	for _, s := range voters {
-		if h.disks[string(s.ID)] {
+		if h.disks[string(s.ID)].Full {
 			full = append(full, string(s.ID))
 		}
 	}
@@ -133,19 +150,19 @@ func (h *HealthMonitor) countFullDisks(own bool) {
 // diskReport is what this node last told a leader.
 type diskReport struct {
 	to   leader.Info
-	full bool
+	disk protocol.NodeFull
 }
 
 // reportDisk tells the leader whether the disk is full, once in each term and after each change.
-func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, full bool) {
+func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, disk protocol.NodeFull) {
 	l := h.options.Node.Leader().Get()
-	next := diskReport{l, full}
+	next := diskReport{l, disk}
 	if next == *sent || l.Remote().ID == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, control.StatusTimeout)
 	defer cancel()
-	answer, err := h.options.Control.Request(ctx, l.ID, l.Address, &protocol.NodeFull{Full: full})
+	answer, err := h.options.Control.Request(ctx, l.ID, l.Address, &disk)
 	if err == nil && answer.Kind() == protocol.KindOK {
 		*sent = next
 	}
@@ -155,7 +172,7 @@ func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, full b
 func (h *HealthMonitor) OnNodeFull(from string, m *protocol.NodeFull) protocol.Message {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.disks[from] = m.Full
+	h.disks[from] = *m
 	return &protocol.OK{}
 }
 

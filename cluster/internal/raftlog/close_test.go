@@ -17,18 +17,9 @@ import (
 // would panic or hang.
 func TestDeleteBeforeDuringClose(t *testing.T) {
 	for round := range lane.Pick(20, 200, 2000) {
-		dir := t.TempDir()
-		if err := raftlog.Create(dir); err != nil {
-			t.Fatal(err)
-		}
-		l, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: 64 << 10, Logger: slog.New(slog.DiscardHandler),
-			Sealed:  func() (storage.Head, bool) { return storage.Head{}, false },
-			OnFatal: func(err error) { t.Errorf("fail-stop: %v", err) }})
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := openNew(t)
 		// raft-wal begins its next file in the background
-		err = l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1, Data: make([]byte, 70<<10)}})
+		err := l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1, Data: make([]byte, 70<<10)}})
 		started, ended := make(chan struct{}), make(chan struct{})
 		go func() {
 			defer close(ended)
@@ -42,4 +33,41 @@ func TestDeleteBeforeDuringClose(t *testing.T) {
 		}
 		<-ended
 	}
+}
+
+// TestDeleteBeforeDuringInstall: the segments of an install end after the log. A trim must not empty the log then: raft
+// would not wipe it, and the next start would miss the entries of the mark.
+func TestDeleteBeforeDuringInstall(t *testing.T) {
+	l := openNew(t)
+	err := errors.Join(l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}), l.DeleteBefore(9))
+	if err = errors.Join(err, l.Check(), l.Close()); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestEndsFile: an entry can end its file, also in the middle of an append, so that all up to it can be deleted.
+func TestEndsFile(t *testing.T) {
+	l := openNew(t)
+	err := l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1, Extensions: []byte(raftlog.EndsFile)},
+		{Index: 3, Term: 1}, {Index: 4, Term: 1}})
+	if first := l.FirstWithin(1); err != nil || first != 3 {
+		t.Errorf("the last file begins at entry %d, want 3: %v", first, err)
+	}
+	if err := l.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+func openNew(t *testing.T) *raftlog.Log {
+	dir := t.TempDir()
+	if err := raftlog.Create(dir); err != nil {
+		t.Fatal(err)
+	}
+	l, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: 64 << 10, Logger: slog.New(slog.DiscardHandler),
+		Sealed:  func() (storage.Head, bool) { return storage.Head{}, false },
+		OnFatal: func(err error) { t.Errorf("fail-stop: %v", err) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }

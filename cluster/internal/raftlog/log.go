@@ -1,11 +1,13 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -51,6 +53,8 @@ type Log struct {
 	readOnly bool  // the log of a stopped node: nothing may be written
 
 	Writes PendingWrites
+
+	endFile *atomic.Bool // the next append ends its file
 
 	// held by DeleteBefore and Close: storage calls the first at any time, and raft-wal must not be used while it closes
 	closing sync.Mutex
@@ -234,14 +238,32 @@ func (s *Log) Contains(index uint64) bool {
 func (s *Log) DeleteBefore(index uint64) error {
 	s.closing.Lock()
 	defer s.closing.Unlock()
-	first, _, err := s.Bounds()
+	first, last, err := s.Bounds()
 	if err != nil {
 		return s.fail("bounds", err)
 	}
-	if first == 0 || index <= first {
+	if index <= first || index > last { // the log ends earlier only during an install, and raft is about to empty it
 		return nil
 	}
 	return s.write("compact", "raft.compact", func() error { return s.wal.DeleteRange(first, index-1) })
+}
+
+// FirstWithin returns the first entry of the newest files that take at most this much disk space, and at least of the
+// last file. It is 0 if all files fit.
+func (s *Log) FirstWithin(bytes int64) (first uint64) {
+	entries, _ := os.ReadDir(s.options.Dir) // by name, which begins with the first index
+	for _, e := range slices.Backward(entries) {
+		var base, id uint64
+		info, err := e.Info()
+		if n, _ := fmt.Sscanf(e.Name(), "%d-%x.wal", &base, &id); n < 2 || err != nil {
+			continue
+		}
+		if bytes -= info.Size(); bytes < 0 && first > 0 {
+			return first
+		}
+		first = base
+	}
+	return 0
 }
 
 // IsMonotonic says that indexes have no gaps; raft then empties the log after an install.
@@ -297,8 +319,17 @@ func (s *Log) read(index uint64, out *raft.Log) (err error) {
 
 func (s *Log) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
+// EndsFile, as the extensions of an entry, makes it the last of its file on every node. Only whole files are deleted.
+const EndsFile = "\x01"
+
 // StoreLogs appends and syncs: the one fsync before an acknowledgement.
 func (s *Log) StoreLogs(ls []*raft.Log) error {
+	if i := slices.IndexFunc(ls, func(l *raft.Log) bool { return string(l.Extensions) == EndsFile }); i >= 0 {
+		if i+1 < len(ls) {
+			return cmp.Or(s.StoreLogs(ls[:i+1]), s.StoreLogs(ls[i+1:]))
+		}
+		s.endFile.Store(true)
+	}
 	start := time.Now()
 	toDisk := make([]*raft.Log, len(ls))
 	for i, l := range ls {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	wal "github.com/hashicorp/raft-wal"
 
@@ -22,11 +23,12 @@ func Exists(dir string) bool {
 
 // Open opens the log of a folder. Call CheckAndSync or Check before using it.
 func Open(o Options) (*Log, error) {
-	w, err := openWAL(&o)
+	endFile := new(atomic.Bool)
+	w, err := openWAL(&o, endFile)
 	if err != nil {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
-	s := &Log{options: o, wal: w}
+	s := &Log{options: o, wal: w, endFile: endFile}
 	if s.mark, err = openMark(o.Dir); s.mark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())
 	}

@@ -1,9 +1,11 @@
 package raftlog
 
 import (
+	"reflect"
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 )
 
@@ -11,7 +13,7 @@ import (
 // large as its largest write: megabytes for each of dozens of files. Here a reader replaces the writer when the file is
 // full.
 type segmentFile struct {
-	files types.SegmentFiler
+	files filer
 	info  types.SegmentInfo
 
 	// raft-wal calls Append, Sealed and ForceSeal one at a time, but GetLog and LastIndex at any time.
@@ -19,12 +21,14 @@ type segmentFile struct {
 	now types.SegmentWriter // Guarded by mu. Changed by Append and ForceSeal.
 }
 
-func newSegmentFile(files types.SegmentFiler, info types.SegmentInfo, w types.SegmentWriter) *segmentFile {
-	return &segmentFile{files: files, info: info, now: w}
-}
-
 // Append implements types.SegmentWriter.
 func (f *segmentFile) Append(entries []types.LogEntry) error {
+	if w, ok := f.now.(*segment.Writer); ok && f.files.endFile.Swap(false) {
+		// raft-wal cannot be asked to end a file. ForceSeal would write the index apart from the entries, and a start
+		// could not tell whether it is torn. So the file is made to be full.
+		info := reflect.ValueOf(w).Elem().FieldByName("info").Addr().UnsafePointer()
+		(*types.SegmentInfo)(info).SizeLimit = 0
+	}
 	if err := f.now.Append(entries); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	wal "github.com/hashicorp/raft-wal"
@@ -34,9 +35,10 @@ func (e *fullTailError) Error() string {
 
 // filer is raft-wal's, except that it notices a last file that is full, and frees the memory of full files
 // (segment.go).
-type filer struct{ types.SegmentFiler }
-
-func newFiler(dir string, vfs types.VFS) filer { return filer{segment.NewFiler(dir, vfs)} }
+type filer struct {
+	types.SegmentFiler
+	endFile *atomic.Bool // the next append ends its file
+}
 
 // Create implements types.SegmentFiler.
 func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
@@ -44,7 +46,7 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newSegmentFile(f.SegmentFiler, info, w), nil
+	return &segmentFile{files: f, info: info, now: w}, nil
 }
 
 // RecoverTail fails with a *fullTailError.
@@ -60,16 +62,16 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
-	return newSegmentFile(f.SegmentFiler, info, w), nil
+	return &segmentFile{files: f, info: info, now: w}, nil
 }
 
 // openWAL opens raft-wal, and completes a rotation that a crash interrupted.
-func openWAL(o *Options) (*wal.WAL, error) {
+func openWAL(o *Options, endFile *atomic.Bool) (*wal.WAL, error) {
 	meta := &MetaStore{reserve: o.Reserve}
 	files := &logFiles{VFS: fs.New(), reserve: o.Reserve, fail: o.OnFatal}
 	open := func() (*wal.WAL, error) {
 		return wal.Open(o.Dir, wal.WithLogger(HCLogger(o.Logger)), wal.WithMetaStore(meta),
-			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(newFiler(o.Dir, files)))
+			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(filer{segment.NewFiler(o.Dir, files), endFile}))
 	}
 	w, err := open()
 	if tail, ok := errors.AsType[*fullTailError](err); ok {

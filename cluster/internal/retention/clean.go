@@ -3,6 +3,7 @@ package retention
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
@@ -23,25 +24,37 @@ type Cleaning struct {
 	NowMs    func() int64 // log time
 	Interval time.Duration
 
-	term uint64 // Owned by Run. What the cleaner has found is valid only in this term.
+	mu      sync.Mutex // held during passes
+	cleaner cleaner.Cleaner
+	term    uint64 // Guarded by mu. What the cleaner has found is valid only in this term.
 }
 
 // Run compacts at intervals until ctx ends.
 func (g *Cleaning) Run(ctx context.Context) {
-	c := cleaner.Cleaner{Log: g.Merger.Log, View: g.View, NowMs: g.NowMs, Propose: g.propose, Merge: g.merge}
 	for range tick.Every(ctx, g.Interval) {
-		if term := g.Merger.Node.Leader().Get().Term; term != g.term {
-			g.term = term
-			c.Reset()
-		}
-		var err error
-		for more := true; more && err == nil && g.leads(); {
-			more, err = c.Step(ctx)
-		}
-		if err != nil && g.leads() && ctx.Err() == nil {
+		if err := g.compact(ctx, false); err != nil && ctx.Err() == nil {
 			g.Merger.Logger.Warn("a topic was not compacted; it is tried again", "error", err)
 		}
 	}
+}
+
+// compact makes the passes and merges that are due, as long as this node leads.
+func (g *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	c := &g.cleaner
+	c.Log, c.View, c.NowMs, c.Propose, c.Merge, c.Unpaced = g.Merger.Log, g.View, g.NowMs, g.propose, g.merge, unpaced
+	if term := g.Merger.Node.Leader().Get().Term; term != g.term {
+		g.term = term
+		c.Reset()
+	}
+	for more := true; more && err == nil && g.leads(); {
+		more, err = c.Step(ctx)
+	}
+	if !g.leads() {
+		return nil
+	}
+	return err
 }
 
 func (g *Cleaning) leads() bool {

@@ -24,7 +24,6 @@ type Retention struct {
 	Clock   *logtime.Clock
 	Propose ProposeFunc
 
-	Trimmer  *LogTrimmer
 	Reserve  *raftlog.Reserve // disk space for the raft log
 	Interval time.Duration
 	Logger   *slog.Logger
@@ -36,7 +35,6 @@ func (r *Retention) Run(ctx context.Context) {
 		if err := r.Apply(ctx); err != nil {
 			r.Logger.Warn("retention", "error", err)
 		}
-		r.Trimmer.TrimIfSpaceShort()
 		if err := r.Reserve.Refill(r.Log.Space()); err != nil {
 			r.Logger.Warn("a full disk may end this node", "error", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // ProposeFunc proposes a command and waits for its result: cluster.Replica.ProposeAndWait.
@@ -17,17 +18,34 @@ type ProposeFunc func(ctx context.Context, cmd []byte) (state.Result, uint64, er
 // ActiveSegment knows the size and the age of the active segment. The state machine updates it, and the Rotator reads
 // it.
 type ActiveSegment struct {
-	full   int64         // bytes with which the segment is full
+	most   int64         // bytes with which the segment is full on this node
 	signal chan struct{} // cap 1: the first entry has come, or the segment is full
 
 	mu    sync.Mutex
+	full  int64     // Guarded by mu. The least of all nodes.
 	bytes int64     // Guarded by mu. Of the segment's entries.
 	since time.Time // Guarded by mu. When the first of them came.
 }
 
 // NewActiveSegment makes an empty segment that is full with the given size.
 func NewActiveSegment(full int64) *ActiveSegment {
-	return &ActiveSegment{full: full, signal: make(chan struct{}, 1)}
+	return &ActiveSegment{most: full, full: full, signal: make(chan struct{}, 1)}
+}
+
+// Limit sets the smallest size of segments that another node has asked for; 0 = none has.
+func (s *ActiveSegment) Limit(bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.full = s.most; bytes > 0 {
+		s.full = min(s.most, max(bytes, storage.SegmentBytesMin))
+	}
+}
+
+// Full returns the size with which the segment is full.
+func (s *ActiveSegment) Full() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.full
 }
 
 // Add notes an entry.

@@ -24,6 +24,7 @@ type Options struct {
 	RaftLog *raftlog.Log
 	Node    *raftnode.Node
 	Applied func() uint64 // the last entry that the state machine has applied
+	TrimLog func()        // deletes the entries of the raft log that this node does not need itself
 
 	// Dial opens a link to another node's Server; nil = this node neither installs nor repairs segments.
 	Dial   func(ctx context.Context, to raft.Server) (net.Conn, error)
@@ -48,6 +49,7 @@ type Installer struct {
 	wanted   *storage.Listing        // Guarded by mu. The newest list that is being fetched.
 	fetching bool                    // Guarded by mu. fetchLoop runs.
 	missing  []storage.ListedSegment // Guarded by mu. Segments of the list that are not here.
+	problem  error                   // Guarded by mu. Why the last attempt to fetch has failed; nil = it has not.
 	ready    *storage.Listing        // Guarded by mu. All of it is here, and raft is about to restore from it.
 }
 
@@ -134,18 +136,37 @@ func (in *Installer) offer(li *storage.Listing) error {
 		len(li.Segments))
 }
 
-// Missing returns how much this node must fetch before it can follow the log.
-func (in *Installer) Missing() (segments, bytes uint64) {
+// Missing returns how much this node must fetch before it can follow the log, and what keeps it from doing so.
+func (in *Installer) Missing() (segments, bytes uint64, problem error) {
 	applied := in.options.Applied()
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.wanted == nil || in.wanted.Point.Index <= applied {
-		return 0, 0 // the entries came from the log of another leader
+		return 0, 0, nil // the entries came from the log of another leader
 	}
 	for i := range in.missing {
 		bytes += in.missing[i].Disk
 	}
-	return uint64(len(in.missing)), bytes
+	return uint64(len(in.missing)), bytes, in.problem
+}
+
+// isInstalling says whether the leader has offered segments that are ahead of this node.
+func (in *Installer) isInstalling() bool {
+	applied := in.options.Applied()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.wanted != nil && in.wanted.Point.Index > applied
+}
+
+// DeleteUnused deletes the segments that were fetched for an install that is no longer needed, and says whether none
+// is left.
+func (in *Installer) DeleteUnused() bool {
+	if in.isInstalling() {
+		return false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return !in.fetching && in.options.Log.DeleteReceived(&storage.Listing{}) == nil
 }
 
 // isReady says whether id names the list that is about to be installed.
@@ -176,7 +197,7 @@ func (in *Installer) fetchLoop() {
 			in.options.Logger.Warn("segments are not fetched; it is tried again", "error", err)
 		}
 		in.mu.Lock()
-		if err != nil || !more && li == in.wanted {
+		if in.problem = err; err != nil || !more && li == in.wanted {
 			in.fetching = false
 			in.mu.Unlock()
 			return
@@ -196,6 +217,11 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 	in.mu.Unlock()
 	if len(missing) == 0 {
 		return false, nil
+	}
+	in.options.TrimLog() // no node can need older entries of one that is this far behind
+	if err := in.options.Log.MakeRoom(li); err != nil {
+		return false, fmt.Errorf("the disk cannot hold the segments of the cluster; enlarge it, or shorten retention: %w",
+			err)
 	}
 	in.options.Logger.Info("this node is too far behind the leader's log, or empty: segments are fetched",
 		"up_to", li.Point.Index,

@@ -29,6 +29,7 @@ type Pin struct {
 	offer   *offer       // Guarded by mu. nil = no list was offered since the pin began, or it was withdrawn.
 	first   uint64       // Guarded by mu. The end of the first list that was offered since; 0 = none was.
 	inUse   bool         // Guarded by mu. A node copies: the offer stays.
+	usedAt  time.Time    // Guarded by mu. Of the last request.
 	timer   *time.Timer  // Guarded by mu.
 	closed  bool         // Guarded by mu.
 }
@@ -75,6 +76,7 @@ func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 func (p *Pin) use() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.usedAt = time.Now()
 	switch {
 	case p.closed:
 	case p.storage == nil:
@@ -91,10 +93,15 @@ func (p *Pin) beginLocked() {
 }
 
 // Release ends the pin. The next request begins a new one.
-func (p *Pin) Release() {
+func (p *Pin) Release() { p.ReleaseIdle(0) }
+
+// ReleaseIdle is Release, unless a node has asked for a segment within this time.
+func (p *Pin) ReleaseIdle(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.releaseLocked()
+	if time.Since(p.usedAt) >= d {
+		p.releaseLocked()
+	}
 }
 
 func (p *Pin) releaseLocked() {

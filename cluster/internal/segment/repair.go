@@ -52,7 +52,7 @@ func (r *Repairer) Run(ctx context.Context) {
 			return
 		}
 		needed, due := r.needed(), time.Since(compared) >= r.options.CompareEvery
-		if needed || due {
+		if (needed || due) && !r.install.isInstalling() { // the install replaces what is missing
 			r.round(ctx)
 			compared = time.Now()
 		}

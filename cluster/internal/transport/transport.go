@@ -35,6 +35,9 @@ type Options struct {
 	Promises *Promises          // of other nodes; nil = each of them may lead (tests)
 	Metrics  *Metrics           // nil = none
 	Logger   hclog.Logger
+
+	// Admit is called before raft gets entries from the leader. It may wait, and its error refuses them. nil = no check.
+	Admit func(context.Context, *raft.AppendEntriesRequest) error
 }
 
 // Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Each node

@@ -38,13 +38,16 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, requ
 }
 
 // checkRequest notes what a request tells about its sender. It refuses requests for a vote if the candidate lacks
-// committed entries. The result says whether raft gets the request.
+// committed entries, and entries that Options.Admit refuses. The result says whether raft gets the request.
 func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 	var err error
 	switch request := r.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if t.options.Promises != nil {
 			t.options.Promises.holds(node, committedBy(request))
+		}
+		if t.options.Admit != nil && len(request.Entries) > 0 {
+			err = t.options.Admit(t.ctx, request)
 		}
 	case *raft.RequestVoteRequest:
 		err = t.checkCandidate(request.LastLogTerm, request.LastLogIndex)

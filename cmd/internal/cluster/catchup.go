@@ -33,8 +33,8 @@ func awaitVote(ctx context.Context, a *cli.App, c *client.Client, node string) e
 			case m.Voter:
 				progress.Infof("node %s can vote", node)
 				return nil
-			case m.Error != "":
-				progress.Setf("waiting for node %s: %s", node, m.Error)
+			case m.Error != "", m.Stuck != "":
+				progress.Setf("waiting for node %s: %s", node, m.Error+m.Stuck)
 			case m.ToFetch > 0:
 				progress.Setf("node %s has %v of segments left to copy", node, cli.Bytes(m.ToFetchBytes))
 			default:

@@ -33,7 +33,7 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 		if m.Error != "" {
 			figures = slices.Repeat([]any{"-"}, len(figures))
 		}
-		t.Add(slices.Concat([]any{m.ID, m.Role}, figures, []any{cli.OrDash(m.Error)})...)
+		t.Add(slices.Concat([]any{m.ID, m.Role}, figures, []any{cli.OrDash(m.Error + m.Stuck)})...)
 	}
 	return t
 }
@@ -55,7 +55,8 @@ func newClusterStatus(a *cli.App) *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of each node: role, term, applied log, contact with the leader, certificate, disk",
 		Long: `Show the state of each node. The connected node asks the others, for at most 2 s. If a node does not
-answer, its values are missing and ERROR has the reason.
+answer, its values are missing and ERROR has the reason. ERROR also says why a node that answers
+cannot write, merge, erase or catch up.
 
 LAG is the number of raft entries that a node is behind the leader. TO_FETCH is the size of the
 segments that it must fetch first, in bytes. Both fall while the node catches up. CLOCK_MS is how

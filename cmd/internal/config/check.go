@@ -204,14 +204,18 @@ func (k *configChecker) log() {
 
 func (k *configChecker) storage() {
 	c := k.c
-	if c.SegmentBytes < storage.SegmentBytesMin || c.SegmentBytes > segmentBytesMax {
-		k.problem("storage.segment_bytes", "%d: it must be from %d to %d", c.SegmentBytes, storage.SegmentBytesMin,
+	if c.SegmentBytes != 0 && (c.SegmentBytes < storage.SegmentBytesMin || c.SegmentBytes > segmentBytesMax) {
+		k.problem("storage.segment_bytes", "%d: it must be from %d to %d, or 0", c.SegmentBytes, storage.SegmentBytesMin,
 			segmentBytesMax)
 	}
 	if least := storage.GuardMin(int64(c.SegmentBytes)); c.GuardBytes != 0 && uint64(c.GuardBytes) < least {
 		k.problem("storage.guard_bytes",
 			"%d: it must be at least %d, the space that the raft log and the next segment can need at once, or 0",
 			c.GuardBytes, least)
+	}
+	if c.EraseWithin != "off" && Duration(c.EraseWithin) < time.Minute {
+		k.problem("storage.erase_within", "%q: it must be a duration of at least one minute, such as 24h, or off",
+			c.EraseWithin)
 	}
 	if c.ScrubRate < storage.ScrubBytesPerSecondMin {
 		k.problem("storage.scrub_bytes_per_second", "%d: it must be at least %d", c.ScrubRate,

@@ -47,6 +47,7 @@ type Config struct {
 	SegmentBytes     int
 	SegmentAge       string
 	RetainEvery      string
+	EraseWithin      string
 	GuardBytes       int
 	StallReject      string
 	StallEnd         string
@@ -145,7 +146,7 @@ func (s *setting) add(c *Config, item string, from cli.Origin) {
 
 // Default returns the default configuration.
 func Default() *Config {
-	c := &Config{Limits: node.DefaultLimits(), SegmentBytes: storage.SegmentBytesDefault,
+	c := &Config{Limits: node.DefaultLimits(),
 		ScrubRate: storage.ScrubBytesPerSecondDefault, AuditBytes: cli.AuditBytesDefault,
 		origins:     map[string]cli.Origin{rulesKey: {Text: "default"}, issuersKey: {Text: "default"}},
 		itemOrigins: map[string][]cli.Origin{}}

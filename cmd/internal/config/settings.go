@@ -126,11 +126,15 @@ func (c *Config) limitSettings() []setting {
 func (c *Config) storageSettings() []setting {
 	return []setting{
 		{key: "storage.segment_bytes", number: &c.SegmentBytes,
-			doc: "A segment is sealed, and the next one started, at this size. A starting node replays about one segment."},
+			doc: "A segment is sealed, and the next one started, at this size. A starting node replays about one segment. " +
+				"0 = a 64th of the disk, from 4 to 256 MiB. A cluster uses the smallest size of its nodes."},
 		{key: "storage.segment_age", text: &c.SegmentAge, def: "1h",
 			doc: "A segment that contains data is sealed after this time, even if it is small."},
 		{key: "storage.retention_interval", text: &c.RetainEvery, def: "10s",
 			doc: "How often the limits of topics (age, bytes, records) are applied."},
+		{key: "storage.erase_within", text: &c.EraseWithin, def: "24h",
+			doc: "Deleted, expired and compacted records leave the disks of all running nodes within this time: at least 1m, " +
+				"or off. Segments that have such records are rewritten up to twice in this time."},
 		{key: "storage.guard_bytes", number: &c.GuardBytes,
 			doc: "Publishes are refused when less than this is free on the disk. 0 = a tenth of the disk, but at least three " +
 				"segments plus the space that the raft log and the segments need."},

@@ -139,8 +139,11 @@ func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files)
 	return explainPort(err)
 }
 
-// GuardBytes replaces the default guard of a tenth of the disk, because a developer's disk is often nearly full.
-const GuardBytes = 1 << 30
+// A developer's disk is often large and nearly full, so these replace the defaults that follow from its size.
+const (
+	GuardBytes   = 128 << 20
+	segmentBytes = 32 << 20
+)
 
 // introduce selects the context, and prints a text about the brokers and what to try next.
 func (f *Files) introduce(a *cli.App, servers []string, https, kafka, text string) error {

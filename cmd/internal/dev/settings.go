@@ -22,6 +22,7 @@ func (f *Files) Settings(dataDir string, n launch.Node, all []launch.Node, verbo
 		"issuer.passphrase_file": f.Passphrase,
 		"policy.file":            f.Policy,
 		"storage.guard_bytes":    strconv.Itoa(GuardBytes),
+		"storage.segment_bytes":  strconv.Itoa(segmentBytes),
 		"log.level":              "warn",
 	}
 	maps.Copy(s, n.Settings(all))

@@ -56,7 +56,7 @@ func headJSON(name string, h *snapshot.Head) *snapshotJSON {
 // reportJSON converts the report on a verified snapshot.
 func reportJSON(name string, r *recovery.SnapshotReport) *snapshotJSON {
 	j := headJSON(name, &r.Head)
-	j.SHA256, j.Verified = r.Digest, true
+	j.SHA256, j.Verified, j.Records = r.Digest, true, r.Contents.Records
 	j.Topics, j.Partitions, j.Policy, j.Revocations = &r.Topics, &r.Partitions, &r.Policy, &r.Revocations
 	return j
 }

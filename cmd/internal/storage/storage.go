@@ -14,7 +14,7 @@ import (
 
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("storage", "Inspect and check the data of a node on disk", newStorageStatus(a),
-		newStorageVerify(a), newStorageScrub(a), newStorageSkip(a))
+		newStorageVerify(a), newStorageScrub(a), newStorageErase(a), newStorageSkip(a))
 }
 
 // segmentHead are the column titles of a list of segments.

@@ -21,6 +21,8 @@ func storageCalls() []api.Call {
 			Example: api.Example{Path: example + "/verify"}}),
 		jsonCall(startScrub, api.Call{Name: "startScrub", Method: "POST", Path: path + "/scrub", Right: "admin",
 			Summary: "Check all sealed segments in the background"}),
+		jsonCall(startErase, api.Call{Name: "startErase", Method: "POST", Path: path + "/erase", Right: "admin",
+			Summary: "Take deleted and expired records off the disks of all nodes, in the background"}),
 	}
 }
 
@@ -62,4 +64,12 @@ func verifySegment(r *api.Request) (protocol.SegmentInfo, error) {
 func startScrub(r *api.Request) (protocol.ScrubInfo, error) {
 	return ask(r, &protocol.StorageScrub{Start: true},
 		func(a *protocol.StorageScrubbed) protocol.ScrubInfo { return a.Scrub })
+}
+
+type erasure struct {
+	Index uint64 `json:"index" doc:"A member of the cluster is done when its figure erased has reached this."`
+}
+
+func startErase(r *api.Request) (erasure, error) {
+	return ask(r, &protocol.StorageErase{}, func(a *protocol.OK) erasure { return erasure{a.Applied} })
 }

@@ -108,6 +108,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "No leader"
 	case f.DiskFree < f.DiskGuard:
 		return "Disk full"
+	case f.Stuck != "":
+		return "Stuck"
 	case f.ToFetch > 0 || f.Lag > behindEntries:
 		return "Catching up"
 	}

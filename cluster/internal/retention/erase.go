@@ -1,0 +1,152 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+const (
+	eraseEvery = 500 * time.Millisecond // between two looks at what is to be erased
+	eraseRetry = 30 * time.Second       // after a round has failed
+
+	// eraseRotations is how many segments follow the one that ends when a round begins. Then that one may be rewritten,
+	// and the raft log may lose its entries.
+	eraseRotations = 2
+)
+
+// Eraser takes deleted and expired records off the disks, in rounds (docs/decisions/0452). The leader begins a round,
+// and proposes its merges. Every node then deletes its raft log up to there, and finds out when it is done.
+type Eraser struct {
+	Within       time.Duration // since a deletion; 0 = rounds begin only on request
+	Retention    *Retention
+	Cleaning     *Cleaning
+	Rotator      *Rotator
+	Trimmer      *LogTrimmer
+	DeleteUnused func() bool // segment.Installer.DeleteUnused
+
+	mu      sync.Mutex
+	erased  uint64 // Guarded by mu. The entry that began the last round that this node has completed.
+	sinceMs int64  // Guarded by mu. The first deletion in the rounds after it.
+	problem error  // Guarded by mu. Why the round of this leader does not end.
+}
+
+// Readable returns which records can be read in a state, at a log time.
+func Readable(view *state.View, atMs int64) *storage.Readable {
+	return &storage.Readable{AtMs: atMs, Low: view.Low, Sparse: view.SchedulePartition(), Has: view.IsScheduledAt}
+}
+
+// Status returns the entry before which this node has erased all deletions, the age of the oldest deletion that it has
+// not erased, and, on the leader, why a round does not end.
+func (e *Eraser) Status() (erased uint64, age time.Duration, problem error) {
+	round := e.Retention.View().Erasure()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.erased < round.Index {
+		e.sinceMs = plan.Earliest(e.sinceMs, round.SinceMs)
+	}
+	return e.erased, e.ageOf(plan.Earliest(e.sinceMs, round.DeletedMs)), e.problem
+}
+
+// ageOf returns the time since a deletion, or since the first stored record expired if that was earlier.
+func (e *Eraser) ageOf(deletedMs int64) time.Duration {
+	if ms := plan.Earliest(deletedMs, e.Retention.Log.FirstExpiryMs()); ms > 0 {
+		return time.Duration(max(e.Retention.Clock.NowMs()-ms, 0)) * time.Millisecond
+	}
+	return 0
+}
+
+// Run does this node's part of the rounds until ctx ends.
+func (e *Eraser) Run(ctx context.Context) {
+	for range tick.Every(ctx, eraseEvery) {
+		round := e.Retention.View().Erasure()
+		if erased, _, _ := e.Status(); erased < round.Index && e.Trimmer.trimErased(round.Index) && round.Done &&
+			e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused() {
+			e.mu.Lock()
+			e.erased, e.sinceMs = round.Index, 0
+			e.mu.Unlock()
+		}
+	}
+}
+
+// Lead begins rounds and carries them out until ctx ends, which it must when this node no longer leads. A round begins
+// after half of the time that is allowed.
+func (e *Eraser) Lead(ctx context.Context) {
+	defer e.setProblem(nil)
+	for range tick.Every(ctx, eraseEvery) {
+		var err error
+		if round := e.Retention.View().Erasure(); round.Index > 0 && !round.Done {
+			err = e.erase(ctx, &round)
+		}
+		if e.setProblem(err); err != nil && ctx.Err() == nil {
+			e.Retention.Logger.Warn("deleted records were not erased; it is tried again", "error", err)
+			tick.Pause(ctx, eraseRetry)
+		}
+		if e.Within > 0 && e.ageOf(e.Retention.View().Erasure().DeletedMs) >= e.Within/2 {
+			_ = e.Cleaning.propose(ctx, state.Encode(&state.BeginErase{})) // or the next time
+		}
+	}
+}
+
+func (e *Eraser) setProblem(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.problem = nil; err != nil {
+		e.problem = fmt.Errorf("erasing waits: %w", err)
+	}
+}
+
+// erase proposes the rest of a round. A segment that fails does not stop the others.
+func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
+	log, view := e.Retention.Log, e.Retention.View
+	for ctx.Err() == nil && view().Segment() <= round.Segment+eraseRotations {
+		if err := e.Rotator.Rotate(ctx); err != nil {
+			return err
+		}
+	}
+	if err := log.WaitSealed(ctx, round.Segment+eraseRotations); err != nil {
+		return err
+	}
+	var errs []error
+	if round.Compact {
+		errs = append(errs, e.Cleaning.compact(ctx, true))
+	}
+	for from := uint64(1); from <= round.Segment && ctx.Err() == nil; {
+		m, next, err := log.PlanErase(from, Readable(view(), round.AtMs))
+		if m != nil {
+			err = e.merge(ctx, m)
+		}
+		if errors.Is(err, storage.ErrTryLater) {
+			tick.Pause(ctx, mergePoll)
+			continue
+		}
+		if errs = append(errs, err); err != nil {
+			next = max(next, from+1)
+		}
+		from = next
+	}
+	if err := errors.Join(append(errs, ctx.Err())...); err != nil {
+		return err
+	}
+	return e.Cleaning.propose(ctx, state.Encode(&state.EndErase{Index: round.Index}))
+}
+
+// merge proposes a merge, and waits until this node has carried it out. The error is ErrTryLater if another one was
+// first.
+func (e *Eraser) merge(ctx context.Context, m *plan.Merge) error {
+	r, _, err := e.Retention.Propose(ctx, state.Encode((*state.Merge)(m)))
+	if err == nil && !r.Status.Done() {
+		return storage.ErrTryLater
+	}
+	for done := false; err == nil && !done && tick.Pause(ctx, mergePoll); {
+		done, err = e.Retention.Log.Merged(m.Output)
+	}
+	return err
+}

@@ -1,0 +1,167 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	reclaimEvery     = 250 * time.Millisecond // between two looks at the disk
+	reclaimBusyEvery = 10 * time.Millisecond  // the same while space is being freed
+	reclaimWaitMax   = 10 * time.Second       // how long publishes wait for that
+	leaderWait       = 50 * time.Millisecond  // a few looks, so that the leader has tried everything
+	followerWait     = 3 * time.Second        // how long a follower gives the leader to free its disk
+	reclaimBytesMin  = 256 << 10              // less is not worth waiting for
+)
+
+// Reclaimer frees disk space at once when a disk of the cluster gets short of it, while publishes wait. Every node
+// trims its raft log. The leader also applies retention, merges, and rotates until deleted records are in old segments.
+// A disk counts as full only if that does not help.
+type Reclaimer struct {
+	Retention *Retention
+	Merger    *Merger
+	Rotator   *Rotator
+	Trimmer   *LogTrimmer
+	Queued    func() int               // bytes of commands that are not applied yet
+	Others    func() protocol.NodeFull // what the other nodes have reported, taken together
+
+	// Owned by Run.
+	retained uint64    // Merger.AppliedBytes when retention was last applied
+	roomAt   time.Time // when the disk was last above its guard
+	busyAt   time.Time // when space was last being freed
+
+	full atomic.Bool
+
+	mu     sync.Mutex
+	looked chan struct{} // Guarded by mu. Closed after the next look; nil = nobody waits.
+}
+
+// Space returns the free disk space for publishes: as last measured, less what was written since and what is queued.
+func (r *Reclaimer) Space() storage.Space {
+	s := r.Merger.Log.Space()
+	s.Reserve(uint64(storage.DiskFactor * r.Queued()))
+	return s
+}
+
+// Full reports whether the disk is below its guard, and nothing more can be freed.
+func (r *Reclaimer) Full() bool { return r.full.Load() && r.Space().Full() }
+
+// AwaitSpace returns the free space. While it is below the guard and some may be freed, it waits up to 10 s.
+func (r *Reclaimer) AwaitSpace() storage.Space {
+	var late <-chan time.Time
+	for {
+		s := r.Space()
+		if !s.Full() || r.full.Load() {
+			return s
+		}
+		if late == nil {
+			late = time.After(reclaimWaitMax)
+		}
+		select {
+		case <-r.nextLook():
+		case <-late:
+			return s
+		}
+	}
+}
+
+func (r *Reclaimer) nextLook() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.looked == nil {
+		r.looked = make(chan struct{})
+	}
+	return r.looked
+}
+
+// Run watches the disks until ctx ends.
+func (r *Reclaimer) Run(ctx context.Context) {
+	defer r.endLook()
+	defer r.full.Store(true) // nobody frees space any more
+	r.roomAt, r.busyAt = time.Now(), time.Now()
+	for next := time.Duration(0); tick.Pause(ctx, next); r.endLook() {
+		next = reclaimEvery
+		busy, err := r.reclaim(ctx)
+		if err != nil && ctx.Err() == nil {
+			r.Merger.Logger.Debug("disk space was not freed; it is tried again", "error", err)
+		}
+		if r.judge(busy); (busy || r.Space().Full()) && !r.full.Load() {
+			next = reclaimBusyEvery
+		}
+	}
+}
+
+func (r *Reclaimer) endLook() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.looked != nil {
+		close(r.looked)
+		r.looked = nil
+	}
+}
+
+// reclaim takes the next step if a disk is short of space, and reports whether more space may become free.
+func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
+	log, own, others := r.Merger.Log, r.Space(), r.Others()
+	r.Rotator.Segment.Limit(others.SegmentBytes)
+	if !own.Short() && !others.Short {
+		return false, nil
+	}
+	if h, ok := log.Head(); ok && own.Short() {
+		r.Trimmer.Trim(h) // a full disk seals no segments
+	} else if others.Full {
+		r.Trimmer.TrimAll() // that node may have no room for the entries that it lacks, but for the segments
+	}
+	busy = r.Queued() >= reclaimBytesMin && log.Stuck() == nil || log.Freeing()
+	if !r.Merger.Node.Leader().Get().Ready {
+		return busy, nil
+	}
+	if applied := r.Merger.AppliedBytes(); applied-r.retained >= reclaimBytesMin {
+		err, busy = r.Retention.Apply(ctx), true
+		r.retained = r.Merger.AppliedBytes()
+	}
+	worth := uint64(r.Rotator.Segment.Full())
+	if own.Full() || others.Full {
+		worth /= 16
+	}
+	if m := log.PlanShort(); m != nil {
+		_, failed := r.Merger.propose(ctx, m)
+		return true, errors.Join(err, failed)
+	} else if !busy && log.Stuck() == nil && log.NewestDeadBytes() >= worth {
+		return true, errors.Join(err, r.Rotator.Rotate(ctx))
+	}
+	return busy, err
+}
+
+// judge decides whether the disk is full, and logs when that changes.
+func (r *Reclaimer) judge(busy bool) {
+	if r.Space().Short() {
+		r.Merger.Log.Measure()
+	}
+	s, now, patience := r.Space(), time.Now(), leaderWait
+	if !r.Merger.Node.IsLeader() {
+		patience = followerWait
+	}
+	if !s.Full() {
+		r.roomAt = now
+	}
+	if busy || !s.Full() {
+		r.busyAt = now
+	}
+	switch was := r.full.Load(); {
+	case was && !s.Full():
+		r.full.Store(false)
+		r.Merger.Logger.Info("the disk is above its guard again", "free_bytes", s.Free, "guard_bytes", s.Guard)
+	case !was && (now.Sub(r.busyAt) > patience || now.Sub(r.roomAt) > reclaimWaitMax):
+		r.full.Store(true)
+		r.Merger.Logger.Error("the disk is below its guard: publishes are refused", "free_bytes", s.Free, "guard_bytes",
+			s.Guard, "total_bytes", s.Total)
+	}
+}

@@ -1,0 +1,71 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+func newStorageErase(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "erase",
+		Short: "Take deleted and expired records off the disks of all nodes now, and wait",
+		Long: `Compact the compacted topics, then rewrite every segment that has deleted or expired records, and
+drop the raft log up to now. Without this command, records are erased within storage.erase_within.
+If you stop waiting, the nodes go on. It needs the rights admin and observe.
+
+The exit code is 1 if a node does not answer. That node erases as soon as it has caught up.`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error { return erase(ctx, a, c) }),
+	}
+}
+
+func erase(ctx context.Context, a *cli.App, c *client.Client) error {
+	index, err := c.Storage().Erase(ctx)
+	if err != nil {
+		return err
+	}
+	progress := a.StartProgress("erasing")
+	defer progress.Stop()
+	for range tick.Every(ctx, scrubPollInterval) {
+		info, err := c.Cluster().Status(ctx)
+		if err != nil {
+			return fmt.Errorf("the nodes are erasing, but their progress is unknown: %w", err)
+		}
+		waiting := slices.DeleteFunc(slices.Clone(info.Members), func(m client.MemberInfo) bool {
+			return m.Error != "" || m.Erased >= index
+		})
+		if len(waiting) == 0 {
+			progress.Stop()
+			return printErased(a, info.Members)
+		}
+		m := slices.MaxFunc(waiting, func(x, y client.MemberInfo) int { return len(x.Stuck) - len(y.Stuck) })
+		progress.Setf("node %s is erasing %s", m.ID, m.Stuck)
+	}
+	return context.Cause(ctx)
+}
+
+func printErased(a *cli.App, members []client.MemberInfo) (err error) {
+	type node struct {
+		ID     string `json:"id"`
+		Erased bool   `json:"erased"`
+		Error  string `json:"error"`
+	}
+	var list []node
+	t := &cli.Table{Head: []string{"NODE", "ERASED", "ERROR"}}
+	for _, m := range members {
+		list = append(list, node{m.ID, m.Error == "", m.Error})
+		if t.Add(m.ID, m.Error == "", cli.OrDash(m.Error)); m.Error != "" {
+			err = &cli.ExitError{Code: cli.ExitFailure,
+				Err: fmt.Errorf("node %s may still have deleted records; it erases them when it has caught up", m.ID)}
+		}
+	}
+	return cmp.Or(a.Print(list, t), err)
+}

@@ -1,0 +1,202 @@
+package main
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
+)
+
+// smallDisks is a cluster with the default settings for storage.
+type smallDisks struct {
+	*brokerProcess
+	c *client.Client
+}
+
+// startOnDisks starts a node on each file system of these sizes in MiB; 0 = the large one of the test.
+func startOnDisks(t *testing.T, kind string, mib ...int64) *smallDisks {
+	t.Helper()
+	s := newProcesses(t, processtest.Options{Nodes: len(mib)})
+	s.Set(map[string]string{"storage.segment_bytes": "0", "storage.guard_bytes": "0"})
+	for i, id := range s.IDs {
+		if mib[i] > 0 {
+			s.mount("data-"+id, "small disk", kind, mib[i]<<20)
+		}
+	}
+	s.Start(s.IDs...)
+	return &smallDisks{s, s.dial("orders")}
+}
+
+// create creates a topic that keeps this many MiB; 0 = all.
+func (s *smallDisks) create(name string, mib uint64) {
+	s.t.Helper()
+	if _, err := s.c.Topics().Create(s.t.Context(), name, client.TopicSpec{MaxBytes: mib << 20}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// flood publishes this many MiB as fast as it can, to the topics in turn. All of it must be accepted.
+func (s *smallDisks) flood(mib int64, topics ...string) {
+	s.t.Helper()
+	body := make([]byte, 64<<10)
+	var futures []*client.Future
+	for i := range int(mib << 4) {
+		futures = append(futures, s.c.PublishAsync(s.t.Context(), topics[i%len(topics)], client.Record{Body: body}))
+	}
+	for i, f := range futures {
+		if _, err := f.Wait(s.t.Context()); err != nil {
+			s.t.Fatalf("after %d of %d MiB: %v", i>>4, mib, err)
+		}
+	}
+}
+
+// awaitMember waits until the status of a node satisfies ok, and fails if the node ends or takes minutes.
+func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bool) {
+	s.t.Helper()
+	var last client.MemberInfo
+	begin := time.Now()
+	for now := range tick.NowAndEvery(s.t.Context(), 100*time.Millisecond) {
+		info, _ := s.c.Cluster().Status(s.t.Context())
+		for _, m := range info.Members {
+			if m.ID == id {
+				last = m
+			}
+		}
+		if last.ID == id && last.Error == "" && ok(&last) {
+			return
+		}
+		select {
+		case <-s.Process(id).Done():
+			s.t.Fatalf("%s has ended\n%s", id, s.Process(id).Log())
+		default:
+		}
+		if now.Sub(begin) > 3*time.Minute {
+			s.t.Fatalf("%s: waited for %s: %+v\n%s", id, what, last, s.Process(id).Log())
+		}
+	}
+}
+
+func (s *smallDisks) awaitCaughtUp(ids ...string) {
+	s.t.Helper()
+	for _, id := range ids {
+		s.awaitMember(id, "it to catch up", func(m *client.MemberInfo) bool { return m.Lag == 0 && m.Stuck == "" })
+	}
+}
+
+// checkReadable reads a topic on one node, which must have at least this many MiB of it.
+func (s *smallDisks) checkReadable(id, topic string, mib int) {
+	s.t.Helper()
+	c, bytes := s.dial("orders", func(o *client.Options) { o.Servers = []string{s.Address(id).Client} }), 0
+	err := c.SubscribeFunc(s.t.Context(), client.SubscribeOptions{Topics: []string{topic}, From: client.Earliest(),
+		StopAtEnd: true}, func(m *client.Message) error { bytes += len(m.Body); return nil })
+	if err != nil || bytes < mib<<20 {
+		s.t.Errorf("%s has %d MiB of topic %s, want %d: %v", id, bytes>>20, topic, mib, err)
+	}
+}
+
+// smallestDisk returns the MiB that the sizing table states.
+func smallestDisk(t *testing.T) int64 {
+	t.Helper()
+	text, err := os.ReadFile("../../docs/operations.md")
+	found := regexp.MustCompile(`(?m)^\| disk \| at least (\d+) MiB`).FindSubmatch(text)
+	if found == nil {
+		t.Fatalf("the sizing table states no smallest disk: %v", err)
+	}
+	mib, _ := strconv.ParseInt(string(found[1]), 10, 64)
+	return mib
+}
+
+// TestSmallDiskServesForEver: with the defaults, a topic that keeps 10 MiB takes several times what the disks hold,
+// without a refusal, also across a crash. A cluster adapts to its smallest disk.
+func TestSmallDiskServesForEver(t *testing.T) {
+	least := smallestDisk(t)
+	for i, mib := range [][]int64{{least}, {512}, {1024}, {2048}, {least, least, least}, {512, 512, 512}, {0, 0, 512}} {
+		t.Run(fmt.Sprint(mib), func(t *testing.T) {
+			lane.Need(t, min(2+i, 3), "small disk")
+			s := startOnDisks(t, "ext4", mib...)
+			s.create("short", 10)
+			for range 2 {
+				s.flood(int64(lane.Pick(0, 1, 2))*mib[len(mib)-1], "short")
+				s.awaitCaughtUp(s.IDs...)
+				for _, id := range s.IDs {
+					s.Kill(id)
+				}
+				s.Start(s.IDs...)
+			}
+			s.checkReadable(s.IDs[len(mib)-1], "short", 9)
+		})
+	}
+}
+
+// TestHalfOfTheDiskIsRetained: also if each segment has records that are deleted soon.
+func TestHalfOfTheDiskIsRetained(t *testing.T) {
+	lane.Need(t, 3, "small disk")
+	for _, mib := range []int64{512, 4096} {
+		t.Run(fmt.Sprint(mib), func(t *testing.T) {
+			s := startOnDisks(t, "ext4", mib)
+			s.create("kept", 0)
+			s.create("short", 10)
+			s.flood(mib/4*3, "kept", "kept", "short")
+			s.flood(mib, "short")
+			s.checkReadable("n1", "kept", int(mib/2))
+		})
+	}
+}
+
+// TestReturningNodeMakesRoom: a node that was away comes back on a disk that cannot hold its old segments beside the
+// current ones. While the disk cannot even hold those, the status says so.
+func TestReturningNodeMakesRoom(t *testing.T) {
+	lane.Need(t, 2, "small disk")
+	const keptMiB = 100
+	s := startOnDisks(t, "tmpfs", 300, 300, 300)
+	s.create("orders", keptMiB)
+	s.flood(keptMiB, "orders")
+	s.awaitCaughtUp("n3")
+	s.Kill("n3")
+	s.flood(keptMiB+20, "orders")
+
+	var disk syscall.Statfs_t
+	filler := s.path("data-n3/filler")
+	if err := syscall.Statfs(s.path("data-n3"), &disk); err != nil {
+		t.Fatal(err)
+	}
+	s.write("data-n3/filler", make([]byte, int64(disk.Bavail)*disk.Bsize))
+	s.Spawn("n3")
+	s.awaitMember("n3", "the reason",
+		func(m *client.MemberInfo) bool { return strings.Contains(m.Stuck, "MiB are needed") })
+	s.Kill("n3") // it starts without the segments that it has deleted
+	if err := os.Remove(filler); err != nil {
+		t.Fatal(err)
+	}
+	s.Start("n3")
+	s.awaitCaughtUp("n3")
+	s.checkReadable("n3", "orders", keptMiB-1)
+}
+
+// TestEmptyDevIsSmall: waxwing dev reserves at most 64 MB.
+func TestEmptyDevIsSmall(t *testing.T) {
+	lane.Slow(t)
+	d := newCommandLine(t)
+	d.dev("--dir", "empty")
+	used := int64(0)
+	err := filepath.Walk(filepath.Join(d.dir, "empty"), func(_ string, info fs.FileInfo, err error) error {
+		if err == nil {
+			used += info.Sys().(*syscall.Stat_t).Blocks * 512
+		}
+		return nil
+	})
+	if err != nil || used == 0 || used > 64e6 {
+		t.Errorf("an empty broker takes %d MB: %v", used/1e6, err)
+	}
+}

@@ -1,0 +1,105 @@
+package state
+
+import (
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// Erasure says how far deleted records have been erased from the disks. That happens in rounds: one covers everything
+// that was deleted or had expired when it began (docs/decisions/0452).
+type Erasure struct {
+	DeletedMs int64 // log time of the first deletion since the last round began; 0 = there was none
+
+	// The last round.
+	Index   uint64 // of the entry that began it; 0 = there was none
+	Segment uint64 // that ended with this entry
+	AtMs    int64  // log time of this entry
+	SinceMs int64  // of the first deletion that it covers; 0 = none
+	Compact bool   // it first compacts topics, without pacing
+	Done    bool   // the layout has all its merges
+}
+
+func (e *Erasure) fields(f *codec.Fields) {
+	codec.UintMax(f, &e.DeletedMs, timeMsMax)
+	f.Uints(&e.Index, &e.Segment)
+	codec.UintMax(f, &e.AtMs, timeMsMax)
+	codec.UintMax(f, &e.SinceMs, timeMsMax)
+	f.Bool(&e.Compact)
+	f.Bool(&e.Done)
+}
+
+// Erasure returns how far deleted records have been erased.
+func (v *View) Erasure() Erasure { return v.erasure }
+
+func (m *Machine) noteDeletion() {
+	m.next.erasure.DeletedMs = plan.Earliest(m.next.erasure.DeletedMs, m.next.timeMs)
+}
+
+// BeginErase begins a round of erasure, which replaces one that is not done, and ends the active segment.
+type BeginErase struct {
+	Compact bool
+}
+
+// CommandBeginErase is the kind of BeginErase. A file of the raft log ends with its entry.
+const CommandBeginErase = uint64(kindBeginErase)
+
+func (c *BeginErase) fields(f *codec.Fields) { f.Bool(&c.Compact) }
+
+func (m *Machine) onBeginErase(c *BeginErase, e *Effects) Result {
+	m.onRotateSegment(&RotateSegment{Segment: m.next.segment}, e) // it is refused only if this entry has done so before
+	last := m.next.erasure
+	round := Erasure{Index: m.next.applied, Segment: m.next.segment - 1, AtMs: m.next.timeMs, SinceMs: last.DeletedMs,
+		Compact: c.Compact}
+	if !last.Done {
+		round.SinceMs, round.Compact = plan.Earliest(round.SinceMs, last.SinceMs), c.Compact || last.Compact
+	}
+	m.next.erasure = round
+	return Result{}
+}
+
+// EndErase says that all merges of the round that began at an entry are in the layout.
+type EndErase struct {
+	Index uint64
+}
+
+func (c *EndErase) fields(f *codec.Fields) { f.Uints(&c.Index) }
+
+func (m *Machine) onEndErase(c *EndErase, _ *Effects) Result {
+	if c.Index > 0 && c.Index == m.next.erasure.Index {
+		m.next.erasure.Done = true
+	}
+	return Result{}
+}
+
+func (r *restorer) erasure(c *codec.Cursor) error {
+	read(c, r.m.next.erasure.fields)
+	return nil
+}
+
+// Low returns the first readable offset of a partition, or the highest possible offset if it does not exist.
+func (v *View) Low(id topic.PartitionID) topic.Offset {
+	if p, ok := v.parts.get(id); ok {
+		return p.Low
+	}
+	return math.MaxInt64
+}
+
+// IsScheduledAt reports whether the record at an offset of the schedule waits to be published.
+func (v *View) IsScheduledAt(at topic.Offset) bool {
+	_, ok := v.scheduledByOffset.get(at)
+	return ok
+}
+
+// schedulesAnyOf reports whether a removal has a record that waits to be published.
+func (v *View) schedulesAnyOf(r *plan.Removal) bool {
+	offsets := r.Offsets.From(r.Base)
+	for s, ok := v.scheduledByOffset.first(r.Base); ok && s.At < r.End; s, ok = v.scheduledByOffset.first(s.At + 1) {
+		if offsets.Has(s.At) {
+			return true
+		}
+	}
+	return false
+}
