@@ -7,12 +7,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // TestLogTimeAhead: all nodes began with clocks that were 40 s or years ahead, which were set right later. Log time
 // never goes back, and all delays still last as long as they should, even across a leader change.
 func TestLogTimeAhead(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "is not near log time")
 	for name, by := range map[string]time.Duration{"40 s": 40 * time.Second, "years": 5 * 365 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			var ahead atomic.Int64

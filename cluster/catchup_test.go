@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // slowLink carries 400 KB a second.
@@ -103,6 +104,7 @@ func TestInstallMovingTarget(t *testing.T) {
 // TestInstallShortDisk: a leader whose disk is nearly full keeps no log for a node that fetches segments.
 func TestInstallShortDisk(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "below its guard")
 	for name, short := range map[string]bool{"enough": false, "short": true} {
 		t.Run(name, func(t *testing.T) {
 			inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/clustertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 var acceptClock = &protocol.MemberChange{Action: protocol.ActionClock}
@@ -49,6 +50,7 @@ func near(t *testing.T, what string, g *cluster.Replica, within time.Duration) {
 // and no record of a topic with an age limit is deleted.
 func TestClockOfOneNode(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "is not near log time")
 	for name, by := range map[string]time.Duration{"years ahead": 5 * year, "40 s ahead": 40 * time.Second,
 		"years behind": -5 * year} {
 		t.Run(name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/clustertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
@@ -40,7 +42,7 @@ type testCluster struct {
 	ids     []string
 	at      map[string]string // overrides the default addresses
 	nodes   map[string]*member
-	log     *slog.Logger               // nil = none
+	log     *slog.Logger               // nil = one that looks for false alarms
 	guards  map[string]uint64          // of disks; 0 = the least
 	queue   int64                      // bytes that storage takes before it has written them; 0 = the default
 	failed  func(id string, err error) // called at a fail-stop; nil = the test fails
@@ -93,13 +95,14 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 		}
 		f.t.Errorf("%s: fail-stop: %v", id, err)
 	}
+	logger := cmp.Or(f.log, logtest.Logger(f.t, nil).With("node", id))
 	lock, err := datadir.Lock(f.dir(id), id)
 	if err != nil {
 		return nil, err
 	}
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(f.dir(id), "storage"), Replicated: true,
 		GuardBytes: max(f.guards[id], storage.GuardMin(storage.SegmentBytesDefault)), QueueBytes: f.queue,
-		OnFatal: fail})
+		OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -118,7 +121,7 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 		wall = w.now
 	}
 	g, err := cluster.Open(context.Background(), cluster.Options{WallClock: wall, Dir: f.dir(id), NodeID: id,
-		Lock: lock, Log: log, OnFatal: fail, Peers: p, Logger: f.log, NodeInfo: facts, Registerer: f.registry(id)})
+		Lock: lock, Log: log, OnFatal: fail, Peers: p, Logger: logger, NodeInfo: facts, Registerer: f.registry(id)})
 	if err != nil {
 		return nil, errors.Join(err, log.Close(), lock.Close(), p.Listener.Close())
 	}

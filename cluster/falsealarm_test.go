@@ -2,17 +2,16 @@ package cluster_test
 
 import (
 	"log/slog"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
-
-// falseAlarms are what a healthy cluster must not log: errors, and advice that does not apply.
-var falseAlarms = []string{"level=ERROR", "damaged", "repaired", "is not near log time", "cluster join"}
 
 // TestHealthyClusterRaisesNoAlarm: an operator who sees errors at every restart learns to ignore them.
 func TestHealthyClusterRaisesNoAlarm(t *testing.T) {
@@ -60,18 +59,13 @@ func TestHealthyClusterRaisesNoAlarm(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var out logBuffer
 				f := newTestCluster(t, "n1", "n2", "n3")
-				f.log = slog.New(slog.NewTextHandler(&out, nil))
+				f.log = logtest.Logger(t, &out)
 				run(t, f)
 				f.ready(f.ids...)
 				time.Sleep(2 * time.Minute)
 				f.stopAll()
-				for _, alarm := range falseAlarms {
-					for line := range strings.Lines(out.String()) {
-						if strings.Contains(line, alarm) && !strings.Contains(line, "the test killed it") {
-							t.Errorf("false alarm: %s", line)
-							break
-						}
-					}
+				if out.lines("cluster join") > 0 {
+					t.Errorf("a member is told to join:\n%s", out.String())
 				}
 			})
 		})
@@ -89,5 +83,31 @@ func TestWrongClockIsReported(t *testing.T) {
 		if n := out.lines("is not near log time"); n != 1 {
 			t.Errorf("%d warnings, want 1:\n%s", n, out.String())
 		}
+	})
+}
+
+// TestFetchedMergeIsNoRepair: a node that has missed many merges fetches their output. Nothing was damaged.
+func TestFetchedMergeIsNoRepair(t *testing.T) {
+	lane.Slow(t)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
+		if err := leader.Replica.Rotate(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		f.settle()
+		late := f.follower(leader)
+		resume := late.Log.PauseCompaction()
+		for range plan.MergesKept + 1 {
+			layout := leader.Replica.View().Layout()
+			m := &state.Merge{Inputs: layout.Segments[:1], Checkpoint: true,
+				Output: plan.ID{First: 1, Last: 1, Generation: layout.Generation + 1}}
+			if _, _, err := leader.Replica.ProposeAndWait(t.Context(), state.Encode(m)); err != nil {
+				t.Fatal(err)
+			}
+			f.settle()
+		}
+		resume()
+		eventually(t, "the node has the output", func() bool { return hasLayout(late.Replica.View(), late.Log) })
+		late.holds(t, p, 20)
 	})
 }

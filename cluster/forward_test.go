@@ -24,6 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
@@ -513,6 +514,7 @@ func TestForwardStale(t *testing.T) {
 
 // TestForwardBadCommands: a command that no machine could apply is rejected, by itself.
 func TestForwardBadCommands(t *testing.T) {
+	logtest.Expect(t, "no node could apply it")
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		part := createTopic(t, p.nodes[leader.id].Replica, "orders")

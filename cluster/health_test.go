@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // full makes the disk of a node look full from its next start on, or not.
@@ -46,6 +47,7 @@ func (f *testCluster) makeLead(id string) *member {
 // room.
 func TestFullLeaderYields(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "below its guard")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startWithRecords()
 		f.full("n1", true)

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/clustertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // installEnv names the folder of a child that installs until a fault ends it.
@@ -45,6 +46,7 @@ func pair(t *testing.T, dir string, fail func(raft.ServerID, error)) *replicaSet
 // TestInstallChild is the child: it lets n2 fall behind with some records, and then installs segments on it with a
 // failpoint armed.
 func TestInstallChild(t *testing.T) {
+	logtest.Expect(t)
 	dir := os.Getenv(installEnv)
 	if dir == "" {
 		t.Skip("it is run by TestC03InstallFaults")
@@ -77,6 +79,7 @@ func TestInstallChild(t *testing.T) {
 // start succeeds, and the node gets exactly the data of the others.
 func TestC03InstallFaults(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	for i, point := range slices.Sorted(maps.Keys(installPoints)) {
 		for j, hit := range slices.Compact([]int{1, installPoints[point]}) {
 			for k, action := range failpoint.Failures() {

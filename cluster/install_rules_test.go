@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // deadLinks makes every fetch fail.
@@ -164,6 +165,7 @@ func TestRule5TailBeyond(t *testing.T) {
 // node. Any other stream changes nothing.
 func TestRule6Stream(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")

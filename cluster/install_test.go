@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // leaveBehind has the leader drop the log that a node needs: two segments, each with more entries than the window. It
@@ -224,6 +225,7 @@ func TestInstallDamagedOnTheWay(t *testing.T) {
 // TestInstallDamagedSource: the leader's own segment is damaged; the read-back finds it, and another member gives it.
 func TestInstallDamagedSource(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]

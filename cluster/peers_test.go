@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"path/filepath"
 	"sync"
@@ -22,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // replicaSet is several replicas in one process, with real raft, raft-wal, state machine and storage. Only the network
@@ -207,9 +207,9 @@ func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &member{id: id, lock: lock}
+	m, logger := &member{id: id, lock: lock}, logtest.Logger(c.t, c.t.Output())
 	m.Log, err = storage.Open(storage.Options{Dir: filepath.Join(c.dir(id), "storage"), Replicated: true,
-		GuardBytes: max(c.guard, storage.GuardMin(storage.SegmentBytesDefault)), OnFatal: fail})
+		GuardBytes: max(c.guard, storage.GuardMin(storage.SegmentBytesDefault)), OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -219,8 +219,7 @@ func (c *replicaSet) open(id raft.ServerID) (*member, error) {
 	if c.transport != nil {
 		over = c.transport(id)
 	}
-	o := cluster.Options{Dir: c.dir(id), NodeID: string(id), Lock: lock, Log: m.Log, OnFatal: fail,
-		Logger: slog.New(slog.NewTextHandler(c.t.Output(), &slog.HandlerOptions{Level: slog.LevelInfo}))}
+	o := cluster.Options{Dir: c.dir(id), NodeID: string(id), Lock: lock, Log: m.Log, OnFatal: fail, Logger: logger}
 	o.SetPeers(over, c.servers(), func(ctx context.Context, to raft.Server) (net.Conn, error) {
 		return c.segments.connect(ctx, id, to)
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // keep copies the data folder of a stopped node; back puts the copy in its place.
@@ -73,6 +74,7 @@ type rollBack struct {
 // acknowledged is there, and it is replaced under a new id.
 func TestRolledBack(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "less than it had promised")
 	for name, c := range map[string]rollBack{
 		"of before the last start":      {},
 		"of before records":             {running: true, writes: true},
@@ -147,6 +149,7 @@ func (f *testCluster) replace(id string, p topic.PartitionID, at int) {
 // more. With the old leader nothing is lost.
 func TestLackingCannotLead(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "less than it had promised")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		away := string(f.follower(leader).id)
@@ -190,6 +193,7 @@ func TestLackingCannotLead(t *testing.T) {
 // them.
 func TestRolledBackMajority(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "less than it had promised")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, p := f.startWithRecords()
 		lost := string(leader.id)

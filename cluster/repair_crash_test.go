@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // repairEnv names the folder of a child that repairs until a fault ends it.
@@ -23,6 +24,7 @@ var repairPoints = []string{"install.begin", "install.write", "install.sync", "i
 
 // TestRepairChild is the child: it damages two segments of n2, and has them repaired, with a failpoint armed.
 func TestRepairChild(t *testing.T) {
+	logtest.Expect(t)
 	dir := os.Getenv(repairEnv)
 	if dir == "" {
 		t.Skip("it is run by TestC03RepairFaults")
@@ -50,6 +52,7 @@ func TestRepairChild(t *testing.T) {
 // continues the repair, and the node gets exactly the data of the other node.
 func TestC03RepairFaults(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	for _, point := range repairPoints {
 		for _, hit := range []string{"1", "2"} {
 			for _, action := range failpoint.Failures() {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // logBuffer collects what nodes log. A line can still come when a node has stopped: nobody waits for the last of raft's
@@ -52,6 +53,7 @@ func (s *logBuffer) lines(words ...string) (n int) {
 // node reports it once. None replaces its segment, since none can tell which is wrong.
 func TestReplicasDiffer(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	synctest.Test(t, func(t *testing.T) {
 		var words logBuffer
 		root, twin := t.TempDir(), t.TempDir()

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // repairedByPeer is the outcome of damage that another node has repaired.
@@ -185,6 +186,7 @@ func (c *minority) checkRecovers(t *testing.T, m *member, what string) outcome {
 // newest destroys both checkpoints from which the raft log can continue.
 func TestD03MinorityRepaired(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	r, seen := seeded(t), tally{}
 	inMinority(t, r, func(t *testing.T, c *minority) {
 		ways := []string{"flip", "flip", "cut short", "empty page", "deleted", "exchanged"}
@@ -271,6 +273,7 @@ func (c *minority) damageFile(t *testing.T, name string, same []string, way stri
 // then repaired.
 func TestD05MinorityRepaired(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	r, seen := seeded(t), tally{}
 	inMinority(t, r, func(t *testing.T, c *minority) {
 		for i := range lane.Pick(5, 8, 300) {

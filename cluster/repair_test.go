@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // sealSome fills the given number of segments with ten records each, and adds five that stay in memory. It returns the
@@ -101,6 +102,7 @@ func (c *replicaSet) scrubbed(m *member) {
 // it the records. The newest segment comes from the raft log where its checkpoint cannot be read.
 func TestRepairAtStart(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 4)
@@ -151,6 +153,7 @@ func segmentOf(t *testing.T, m *member, cut uint64) string {
 // repaired from a follower.
 func TestRepairLeader(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 3)
@@ -178,6 +181,7 @@ func TestRepairLeader(t *testing.T) {
 // again until that one is back, and both are repaired.
 func TestRepairLate(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, p, 0, 3)
@@ -215,6 +219,7 @@ func TestRepairLate(t *testing.T) {
 // segment is damaged on the leader, and the only node in reach has not merged yet.
 func TestRepairMergedElsewhere(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		n, to, late := c.leader(), c.followers()[0], c.followers()[1]
@@ -264,6 +269,7 @@ func mustRemove(t *testing.T, name string) {
 // TestRepairOverTLS: nodes as a program runs them, over links of mutual TLS.
 func TestRepairOverTLS(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		n := f.ready(f.ids...)
@@ -299,6 +305,7 @@ func TestRepairOverTLS(t *testing.T) {
 // damaged repeatedly. It ends with what the others have.
 func TestRepairUnderLoad(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		p := createTopic(t, c.leader().Replica, "orders")
 		next, low := c.sealSome(t, p, 0, 3), 0

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // The rules that make a sealed segment raft's snapshot, with the nodes that each is about. DESIGN.md has the table:
@@ -465,6 +466,7 @@ func TestRule5StaleTail(t *testing.T) {
 // TestRule6LateInstall: an install that comes late, below the commit index of a follower, and one ahead of it are
 // refused before anything is written.
 func TestRule6LateInstall(t *testing.T) {
+	logtest.Expect(t)
 	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")

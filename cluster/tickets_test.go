@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/clustertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // secrets are the ticket secrets that all running nodes can decrypt, which must be the same ones.
@@ -112,6 +113,7 @@ func TestTicketKeysRemoved(t *testing.T) {
 // for its new one. A file of a newer program is left as it is, and the node does not start.
 func TestTicketKeysLostKey(t *testing.T) {
 	lane.Slow(t)
+	logtest.Expect(t, "encryption key cannot be read")
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		f.startAll()
 		f.ready(f.ids...)

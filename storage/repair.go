@@ -26,6 +26,7 @@ type Repair struct {
 	log     *Log
 	want    []ListedSegment
 	planned []*segment // the sealed segments when the repair was planned
+	routine bool
 }
 
 // RepairSignal returns a channel that gets a signal when there may be something new to repair.
@@ -40,15 +41,16 @@ func (l *Log) NeedsRepair() bool {
 // Repairs returns the repairs that are possible with another node's segments. With inputs, it returns those with
 // segments that the other node has yet to merge.
 func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
-	planned := l.sealedSegments()
+	planned, own := l.sealedSegments(), l.replica()
 	var other []plan.ID
 	for _, e := range li.Segments {
 		other = append(other, e.ID)
 	}
-	for _, ids := range l.replica().Repairs(other, inputs) {
-		r := &Repair{log: l, planned: planned}
+	for _, ids := range own.Repairs(other, inputs) {
+		r := &Repair{log: l, planned: planned, routine: l.repairs.missingRecords() == nil}
 		for _, id := range ids {
 			r.want = append(r.want, *li.find(id))
+			r.routine = r.routine && !slices.ContainsFunc(own.Damaged, id.Overlaps)
 		}
 		list = append(list, r)
 	}
@@ -67,6 +69,9 @@ func (l *Log) NoteUnavailable(all []*Listing) {
 
 // Want returns the segments to fetch.
 func (r *Repair) Want() []ListedSegment { return r.want }
+
+// Routine reports whether nothing is damaged or missing: the node only fetches the output of a missed merge.
+func (r *Repair) Routine() bool { return r.routine }
 
 // SetRepairing sets whether the status of the damaged segments shows that they are being repaired.
 func (r *Repair) SetRepairing(now bool) {
@@ -130,7 +135,9 @@ func (r *Repair) Swap() error {
 	}
 	err = l.withFolders(add, func() error { return r.replace(add) })
 	if err == nil {
-		l.metrics.repaired.Add(float64(len(add)))
+		if !r.routine {
+			l.metrics.repaired.Add(float64(len(add)))
+		}
 		l.FindMissingRanges()
 	} else if !isShort(err) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, ErrTryLater) {
 		err = fmt.Errorf("%w: repair of segment %s: %w", ErrFailed, add[0].ID, err)

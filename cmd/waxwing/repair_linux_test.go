@@ -17,12 +17,14 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // TestD03DamagedNodeOfThree stops one of three nodes, damages its sealed segments and starts it again. It repairs them
 // from the other nodes and logs that, `storage status` shows them as sealed, and it returns every record.
 func TestD03DamagedNodeOfThree(t *testing.T) {
 	lane.Need(t, 2, "D-03")
+	logtest.Expect(t)
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	s.issue(ca.Request{Name: "ops"})

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
@@ -158,6 +159,7 @@ func TestHalfOfTheDiskIsRetained(t *testing.T) {
 // current ones. While the disk cannot even hold those, the status says so.
 func TestReturningNodeMakesRoom(t *testing.T) {
 	lane.Need(t, 2, "small disk")
+	logtest.Expect(t, "below its guard", "no space left on device")
 	const keptMiB = 100
 	s := startOnDisks(t, "tmpfs", 300, 300, 300)
 	s.create("orders", keptMiB)

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
@@ -33,7 +34,7 @@ type Options struct {
 	Policy   string // default: Policy
 	PKI      *identitytest.PKI
 	Limits   node.Limits
-	Logger   *slog.Logger
+	Logger   *slog.Logger // default in a cluster: that of logtest
 	Audit    *audit.Options
 	Change   func(*node.Options) // is called before each start of a node
 }
@@ -132,6 +133,7 @@ func (c *Cluster) NodeOptions(id string) node.Options {
 		o.Replica.LogFileBytes = 4 << 20 // it starts faster
 	} else {
 		o.DataDir, o.Peers = filepath.Join(o.DataDir, id), &cluster.PeerOptions{BootstrapExpect: len(c.IDs), Dial: dial}
+		o.Logger = cmp.Or(o.Logger, logtest.Logger(c.t, nil).With("node", id))
 		for _, other := range c.IDs {
 			o.Peers.Join = append(o.Peers.Join, cluster.Node{ID: other, Address: c.addresses[other].Peer})
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // Options change the nodes.
@@ -155,6 +156,9 @@ func (c *Cluster) SpawnWith(id string, o launch.Options) *launch.Process {
 		o.Args = c.ServeArgs(id)
 	}
 	o.Binary, o.Env, o.Stderr = cmp.Or(o.Binary, c.options.Binary), slices.Concat(o.Env, c.options.Env), c.Log
+	if c.options.Nodes > 1 {
+		o.Stderr = logtest.Writer(c.t, c.Log)
+	}
 	p, err := launch.Spawn(o)
 	must(c.t, err)
 	c.mu.Lock()

@@ -196,7 +196,10 @@ func (s *Synchronizer) checkWallClock() {
 	if !changed {
 		return
 	}
-	if wrong {
+	if wrong && ahead > stepMax {
+		s.options.Logger.Warn("log time is far behind the clock of this node; if the cluster was stopped for that long, "+
+			"run: waxwing cluster accept-clock; otherwise set the clock", "ahead", ahead)
+	} else if wrong {
 		s.options.Logger.Warn("the clock of this node is not near log time, which a majority of the nodes agrees on; set "+
 			"it, and see: waxwing cluster status", "ahead", ahead)
 	} else {

@@ -38,7 +38,7 @@ func (r *Removal) Run(ctx context.Context) {
 			return
 		}
 	}
-	r.options.Logger.Error("removed", "error", datadir.ErrRemoved)
+	r.options.Logger.Warn("removed", "error", datadir.ErrRemoved)
 	if err := r.dir.MarkRemoved(); err != nil {
 		r.options.Logger.Warn("the data folder could not be marked as that of a removed node", "error", err)
 	}

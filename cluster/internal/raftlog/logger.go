@@ -23,10 +23,11 @@ func HCLogger(log *slog.Logger) hclog.Logger {
 // course of a catch-up. The leader only gets the text.
 const Fetching = "segments are being fetched"
 
-// aboutLinks is what raft logs as an error whenever another node restarts or takes over.
+// aboutLinks is what raft logs as an error whenever another node restarts, takes over or catches up.
 var aboutLinks = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
 	"failed to decode incoming command", "failed to flush response", "failed to accept connection",
 	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
+	"failed to receive whole snapshot", "failed to create snapshot to install", "failed to open snapshot",
 	"peer has newer term, stopping replication"}
 
 // slogSink is an hclog sink.

@@ -154,13 +154,17 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 	}
 	if err != nil {
 		if !r.reported {
-			r.options.Logger.Warn("segments were not repaired from a node", "segments", names, "from", s.ID, "error", err)
+			r.options.Logger.Warn("segments were not fetched from a node", "segments", names, "from", s.ID, "error", err)
 		}
 		return err
 	}
 	r.reported = false
-	r.options.Logger.Info("damaged or missing segments repaired: their records were fetched from another node, "+
-		"compared, and can be read again", "segments", strings.Join(names, " "), "from", s.ID,
+	text := "damaged or missing segments repaired: their records were fetched from another node, compared, and can be " +
+		"read again"
+	if repair.Routine() {
+		text = "merged segments fetched from another node"
+	}
+	r.options.Logger.Info(text, "segments", strings.Join(names, " "), "from", s.ID,
 		"took", time.Since(begin).Round(time.Millisecond))
 	return nil
 }
