@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -194,10 +196,12 @@ type swap struct {
 // whilePaused runs do while the loops of Run are paused. If do returns an error, the log has failed.
 func (l *Log) whilePaused(do func() error) error {
 	s := &swap{do, make(chan error, 1)}
+	ctx, cancel := tick.WithTimeout(context.Background(), installTimeout, errors.New("the log is not running"))
+	defer cancel()
 	select {
 	case l.swaps <- s:
 		return <-s.done
-	case <-time.After(installTimeout):
-		return errors.New("the log is not running")
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // auditFlushTimeout is how long a node that stops waits until the last lines are written.
@@ -47,8 +48,5 @@ func (a *auditLog) stop() {
 		return
 	}
 	a.cancel()
-	select {
-	case <-a.done:
-	case <-time.After(auditFlushTimeout):
-	}
+	tick.Await(a.done, auditFlushTimeout)
 }

@@ -134,10 +134,10 @@ func (n *Node) openIdentity() (err error) {
 	o := n.options.Identity
 	o.Node, o.Logger, o.Metrics = n.options.ID, n.log, tlsmetrics.New(n.registry)
 	o.Issues, o.Renews = n.options.Issuer != nil, n.options.renews()
-	if n.identity, err = identity.Open(o); err != nil {
+	if n.identity, err = identity.Open(o); err != nil && o.Provider == nil { // an agent may only be late
 		return optionsError{err}
 	}
-	return nil
+	return err
 }
 
 // listen opens the ports first: an address in use must not cost a replay.
@@ -193,7 +193,7 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 func (n *Node) awaitReplay(ctx context.Context) error {
 	if n.options.Peers == nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, replayTimeout, errors.New("the log was not replayed in time"))
+		ctx, cancel = tick.WithTimeout(ctx, replayTimeout, errors.New("the log was not replayed in time"))
 		defer cancel()
 	}
 	stopRefusing := tick.Start(ctx, n.refuseClients)
@@ -269,7 +269,7 @@ func (n *Node) newRefuser() *peer.Links {
 // Stop transfers leadership and then stops every part, in reverse. It returns within 20 s, and may be called more
 // than once.
 func (n *Node) Stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	ctx, cancel := tick.WithTimeout(context.Background(), stopTimeout, nil)
 	defer cancel()
 	return n.Shutdown(ctx)
 }

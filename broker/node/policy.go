@@ -19,7 +19,7 @@ const (
 // ensurePolicy sets the first policy. In a cluster only the leader can; the other nodes wait for it up to
 // policyTimeout, because the leader may have no document.
 func (n *Node) ensurePolicy(ctx context.Context) error {
-	waiting, cancel := context.WithTimeout(ctx, policyTimeout)
+	waiting, cancel := tick.WithTimeout(ctx, policyTimeout, nil)
 	defer cancel()
 	applied, stop := n.store.Replica.WatchMetadata()
 	defer stop()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -146,5 +147,40 @@ func TestPortProbesAreNotLogged(t *testing.T) {
 	fmt.Fprint(c, "GET / HTTP/1.1\r\n\r\n") // this one is no probe
 	if log := s.process().AwaitLog("does not look like a TLS handshake"); strings.Count(log, " refused") != 1 {
 		t.Errorf("want one refusal in the log:\n%s", log)
+	}
+}
+
+// TestPauseWhileStopping: the time for clients to leave does not run out during a pause, so the stop is clean.
+func TestPauseWhileStopping(t *testing.T) {
+	lane.Slow(t)
+	t.Parallel()
+	s := newBrokerProcess(t)
+	s.start()
+	conf := s.TLS("orders")
+	conf.ServerName = "localhost"
+	c, err := tls.Dial("tcp", s.process().Ready.HTTPS, conf) // the broker waits up to 5 s for its first request
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	s.process().Signal(syscall.SIGTERM)
+	s.process().AwaitLog("stopping")
+	<-time.After(time.Second / 2) // only to hit the wait; the test also passes if it does not
+	s.process().Signal(syscall.SIGSTOP)
+	<-time.After(11 * time.Second) // the pause itself
+	s.process().Signal(syscall.SIGCONT)
+	if err := s.process().Wait(); err != nil {
+		t.Errorf("the broker ended with %v", err)
+	}
+}
+
+// TestServiceWaitsForTheAgent: systemd tries again if the agent of the Workload API starts after the broker.
+func TestServiceWaitsForTheAgent(t *testing.T) {
+	s := newBrokerProcess(t)
+	s.write("n1.yaml", fmt.Appendf(nil,
+		"node: {id: n1, data_dir: %q}\ntrust_domain: test.example\ntls: {workload_api: %q}",
+		s.path("data"), "unix:///no/agent.sock"))
+	if code, words := s.startFails(); code != cli.ExitFailure || !strings.Contains(words, "check that the agent runs") {
+		t.Errorf("exit code %d, want %d: %s", code, cli.ExitFailure, words)
 	}
 }

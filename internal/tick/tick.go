@@ -1,6 +1,7 @@
 package tick
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"sync"
@@ -76,4 +77,14 @@ func Await[T any](c <-chan T, d time.Duration) (v T, ok bool) {
 		}
 	}
 	return v, false
+}
+
+// WithTimeout is context.WithTimeoutCause, but counts time as Await does. A nil cause is context.DeadlineExceeded.
+func WithTimeout(parent context.Context, d time.Duration, cause error) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	go func() { // it ends with ctx
+		Await(ctx.Done(), d)
+		cancel(cmp.Or(cause, context.DeadlineExceeded))
+	}()
+	return ctx, func() { cancel(nil) }
 }

@@ -80,7 +80,7 @@ func (h *HealthMonitor) OtherDisks() (all protocol.NodeFull) {
 func (h *HealthMonitor) Run(ctx context.Context) {
 	var sent diskReport
 	var retry time.Time // when this node may try again to transfer leadership
-	apply := applyProgress{since: time.Now()}
+	var apply applyProgress
 	for range tick.Every(ctx, healthInterval) {
 		node := h.options.Node
 		disk := h.options.Disk()
@@ -101,14 +101,14 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 // applyProgress notices that nothing is applied any more.
 type applyProgress struct {
 	index uint64
-	since time.Time
+	idle  time.Duration // counted in checks, so that a pause of the process adds nothing
 }
 
 func (a *applyProgress) isStuck(applied, committed uint64, lastApplicable func(uint64) uint64) bool {
-	if applied != a.index || lastApplicable(committed) <= applied {
-		a.index, a.since = applied, time.Now()
+	if a.idle += healthInterval; applied != a.index || lastApplicable(committed) <= applied {
+		a.index, a.idle = applied, 0
 	}
-	return time.Since(a.since) >= stuckAfter
+	return a.idle >= stuckAfter
 }
 
 // transfer makes a healthy node lead.
