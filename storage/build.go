@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
@@ -64,7 +63,7 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, logged: &firstError{}}
 	err := roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
 	if err == nil {
-		err = os.Mkdir(dir, 0o700)
+		err = mkdirForBadger(dir)
 	}
 	if err == nil {
 		err = failpoint.Step("segment.open", func() error { return b.create(l) })
@@ -91,6 +90,20 @@ func (b *builder) create(l *Log) error {
 		return err
 	}
 	return b.room.open(b.seg.dir, roomStep(l.options.SegmentBytes), &o)
+}
+
+// mkdirForBadger makes the folder of a new database, if the process can open enough files for one. Badger ends the
+// process if it runs out of them at certain steps.
+func mkdirForBadger(dir string) error {
+	const needed = 16 // with those that sealing and the input of a merge take
+	for range needed {
+		f, err := os.Open(filepath.Dir(dir))
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+	}
+	return os.Mkdir(dir, 0o700)
 }
 
 // makeDiscard creates the file for Badger's garbage statistics. If Badger itself fails to create it, it ends the
@@ -344,10 +357,4 @@ func (r *room) close() {
 }
 
 // isShort reports whether an error means a shortage that may end: of disk space, file descriptors or memory.
-func isShort(err error) bool {
-	if errors.Is(err, ErrFailed) {
-		return false
-	}
-	return durable.IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
-		errors.Is(err, syscall.ENOMEM)
-}
+func isShort(err error) bool { return durable.IsShortage(err) && !errors.Is(err, ErrFailed) }

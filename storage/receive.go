@@ -325,7 +325,7 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 	}
 	n, err = f.ReadAt(b, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return 0, 0, fmt.Errorf("segment %s, file %s: %w: %w", segment, name, ErrCorrupt, err)
+		return 0, 0, fmt.Errorf("segment %s, file %s: %w", segment, name, asDamage(err))
 	}
 	return n, info.Size(), nil
 }

@@ -245,6 +245,7 @@ func openSealed(o badger.Options) (db *badger.DB, err error) {
 		if p := recover(); p != nil {
 			db, err = nil, fmt.Errorf("badger: %v", p)
 		}
+		err = withShortage(err)
 	}()
 	return badger.OpenManaged(o)
 }

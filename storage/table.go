@@ -136,9 +136,15 @@ func orFull(step func() error) (err error) {
 			panic(p)
 		}
 	}()
-	err = step()
-	if err != nil && !durable.IsDiskFull(err) && strings.Contains(err.Error(), syscall.ENOSPC.Error()) {
-		err = fmt.Errorf("%w: %w", syscall.ENOSPC, err) // Badger has only kept the text of the error
+	return withShortage(step())
+}
+
+// withShortage gives an error of Badger its cause back, if that is a shortage. Badger only keeps the text.
+func withShortage(err error) error {
+	for _, cause := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.ENFILE, syscall.EMFILE, syscall.ENOMEM} {
+		if err != nil && !durable.IsShortage(err) && strings.Contains(err.Error(), cause.Error()) {
+			return fmt.Errorf("%w: %w", cause, err)
+		}
 	}
 	return err
 }

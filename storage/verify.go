@@ -81,7 +81,7 @@ func warmFile(name string, buf []byte, pace pacer) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrCorrupt, err)
+			return asDamage(err)
 		}
 		if pace != nil {
 			if err := pace(n); err != nil {
@@ -186,7 +186,7 @@ func (v *verifier) end() error {
 }
 
 // Verify checks the log's folder of a stopped node, and calls report for each segment. It changes nothing. An error
-// means that the folder itself could not be read.
+// means that the folder itself could not be read, or that the process lacks file descriptors or memory.
 func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 	f, err := scan(dir)
 	if err != nil {
@@ -206,7 +206,9 @@ func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 			return context.Cause(ctx)
 		}
 		st := s.status()
-		if err := l.verifyOnce(ctx, s, nil); err != nil {
+		if err := l.verifyOnce(ctx, s, nil); isShort(err) {
+			return err
+		} else if err != nil {
 			st.Error = err.Error()
 		}
 		report(st)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -35,7 +36,9 @@ func CheckDataDir(ctx context.Context, d *datadir.Dir, sealed func() (storage.He
 		r.NodeError = fmt.Sprint(err)
 	}
 	r.Node = d.Node()
-	if err := r.checkLog(ctx, d.Raft(), sealed); err != nil {
+	if err := r.checkLog(ctx, d.Raft(), sealed); durable.IsShortage(err) {
+		return r, err
+	} else if err != nil {
 		r.LogError = fmt.Sprint(err)
 	}
 	if ctx.Err() != nil {

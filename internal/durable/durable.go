@@ -50,3 +50,9 @@ func SyncDir(name string) error {
 func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
+
+// IsShortage reports whether err means a shortage that may end: of disk space, file descriptors or memory.
+func IsShortage(err error) bool {
+	return IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
+		errors.Is(err, syscall.ENOMEM)
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -58,7 +59,11 @@ func (w *deadLetterWriter) propose(l *coordinator, by identity.Principal, spki [
 		n, bytes := 0, 0
 		for ; n < len(items) && bytes < deadLetterCommandBytes; n++ {
 			if s := &items[n]; s.Op == state.SettleDead {
-				w.address(s)
+				if err := w.address(s); err != nil { // the leases go on, so the records are settled later
+					l.onProposed(items, false, nil, 0)
+					all.take(request.From(l.options.Logger, err), 0)
+					return
+				}
 				bytes += len(s.DeadLetter.Records)
 			}
 		}
@@ -98,20 +103,23 @@ func (a *pendingProposals) take(fail *request.Error, index uint64) {
 	}
 }
 
-// address fills in the dead letter of a record. A record that cannot be copied is parked in its topic.
-func (w *deadLetterWriter) address(s *state.Settlement) {
+// address fills in the dead letter of a record. A record that cannot be copied is parked in its topic, unless the
+// cause is a shortage: then address returns the error.
+func (w *deadLetterWriter) address(s *state.Settlement) error {
 	part, ok := w.view.Partition(s.Partition)
 	if w.target == nil || !ok {
-		return
+		return nil
 	}
 	b, raw, err := w.records.At(s.Partition, s.Offset)
 	switch {
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state knows that it is gone
-		return
+		return nil
+	case durable.IsShortage(err):
+		return err
 	case errors.Is(err, ErrCompacted):
-		return
+		return nil
 	case err == nil && MovedFrom(b, part.Topic):
-		return // dead letters are not copied again: they could go in circles, and would lose their origin
+		return nil // dead letters are not copied again: they could go in circles, and would lose their origin
 	}
 	var info batch.Info
 	if err == nil {
@@ -121,7 +129,7 @@ func (w *deadLetterWriter) address(s *state.Settlement) {
 	if err != nil {
 		w.options.Logger.Error("a dead record is parked: it cannot be read", "group", w.group.Name, "topic", part.Topic,
 			"partition", part.Index, "offset", s.Offset, "error", err)
-		return
+		return nil
 	}
 	l := s.DeadLetter
 	l.Target, l.Info, l.Records = w.partition(&part, raw), info, bytes.Clone(raw)
@@ -130,6 +138,7 @@ func (w *deadLetterWriter) address(s *state.Settlement) {
 	if b.Origin != nil { // the broker itself had put it there
 		l.Origin.Publisher, l.Origin.SPKI = b.Origin.Publisher, b.Origin.SPKI
 	}
+	return nil
 }
 
 // MovedFrom reports whether the broker has moved a batch here from another topic.

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -311,7 +312,7 @@ func (s *Log) read(index uint64, out *raft.Log) (err error) {
 		}
 	}()
 	err = s.wal.GetLog(index, out)
-	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !errors.Is(err, wal.ErrClosed) {
+	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !errors.Is(err, wal.ErrClosed) && !durable.IsShortage(err) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return err

@@ -41,7 +41,7 @@ func fatalReason(err error) fatalError {
 			"the data folder has lost acknowledged data: remove the node from the cluster and let it join under a new ID with " +
 				"an empty folder"}
 	case errors.Is(err, cluster.ErrCorrupt), errors.Is(err, storage.ErrCorrupt),
-		errors.Is(err, cluster.ErrDiskUnreadable):
+		errors.Is(err, cluster.ErrDiskUnreadable) && !durable.IsShortage(err):
 		return fatalError{cli.ExitUnreadable,
 			"the data on the disk is damaged or unreadable: restore the data folder or replace the disk"}
 	case errors.Is(err, storage.ErrFailed):
@@ -108,7 +108,7 @@ func StartError(err error) error {
 	if _, known := errors.AsType[*cli.ExitError](err); err == nil || known {
 		return err
 	}
-	if errors.Is(err, node.ErrOptions) || errors.Is(err, storage.ErrDiskTooSmall) {
+	if errors.Is(err, node.ErrOptions) && !durable.IsShortage(err) || errors.Is(err, storage.ErrDiskTooSmall) {
 		return &cli.ExitError{Code: cli.ExitUsage, Err: err}
 	}
 	if errors.Is(err, datadir.ErrRemoved) {

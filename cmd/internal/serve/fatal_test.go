@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -34,6 +35,7 @@ func TestStopCodes(t *testing.T) {
 		{fmt.Errorf("raft log: read entry 5: %w", cluster.ErrCorrupt), 74},
 		{fmt.Errorf("%w: seal segment 1: %w", storage.ErrFailed, storage.ErrCorrupt), 74},
 		{fmt.Errorf("raft log: next file: %w", syscall.ENOSPC), 75},
+		{fmt.Errorf("raft log: read entry 5: %w: %w", cluster.ErrDiskUnreadable, syscall.ENOMEM), 70},
 	} {
 		var log bytes.Buffer
 		code := 0
@@ -114,6 +116,8 @@ func TestStartFaults(t *testing.T) {
 		{fmt.Errorf("data folder: %w", syscall.EROFS), 70},
 		{cli.UsageError("node.data_dir: %w", syscall.EROFS), 2},
 		{errors.New("another process uses it"), 1},
+		{fmt.Errorf("%w: node.data_dir: %w", node.ErrOptions, syscall.ENOSPC), 75},
+		{fmt.Errorf("%w: open identity: %w", node.ErrOptions, syscall.ENFILE), 1},
 	} {
 		if code := cli.ExitCode(t.Context(), StartError(c.err)); code != c.code {
 			t.Errorf("%v: exit code %d, want %d", c.err, code, c.code)

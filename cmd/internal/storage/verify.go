@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -126,7 +127,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 		progress.Infof("%s %s %s", s.Name, s.State, s.Error)
 		out.add(&s)
 	})
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || durable.IsShortage(err) {
 		return err
 	}
 	head, sealed, err2 := storage.ReadHead(filepath.Join(dir, "storage"))
