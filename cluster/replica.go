@@ -258,7 +258,9 @@ func (g *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { g.node.Run(ctx, start.onBarrierError) })
 	err := start.run(ctx)
 	if err != nil {
-		g.refused <- err
+		if g.refused <- err; ctx.Err() != nil {
+			err = nil // it was stopped while it started
+		}
 	} else {
 		if g.network.tickets != nil {
 			g.network.tickets.Update() // before a client comes back with a ticket
