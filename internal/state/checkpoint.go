@@ -45,6 +45,7 @@ import (
 //	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset; not there if there
 //	               are none
 //	29 erasure     one item; not there before the first deletion or round
+//	33 memory      node id and bytes, in the order of their commands; not there if there are none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -75,6 +76,7 @@ const (
 	chunkKafka       chunkKind = 26
 	chunkKafkaGroups chunkKind = 28
 	chunkErasure     chunkKind = 29
+	chunkMemory      chunkKind = 33
 )
 
 // Tags of items in a chunk of producers.
@@ -169,6 +171,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 			w.begin(chunkErasure)
 			w.put(e.fields)
 		}
+		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()
@@ -287,6 +290,6 @@ func (w *chunkWriter) flush() {
 func (c *Checkpoint) OfCluster(id string) *Checkpoint {
 	view := *c.view
 	view.clusterID, view.members = id, btree[string, Member]{}
-	view.ticketNumber, view.tickets, view.kafkaAddresses = 0, nil, nil
+	view.ticketNumber, view.tickets, view.kafkaAddresses, view.memories = 0, nil, nil, nil
 	return &Checkpoint{view: &view, producers: c.producers, windows: c.windows, keys: c.keys}
 }

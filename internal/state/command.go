@@ -68,6 +68,7 @@ const (
 	kindPauseGroup        kind = 58
 	kindBeginErase        kind = 59
 	kindEndErase          kind = 60
+	kindSetMemory         kind = 63
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -105,6 +106,7 @@ var handlers = [...]handler{
 	kindRemoveMember:      handle("remove a node", (*Machine).onRemoveMember),
 	kindSetEncryptionKey:  handle("set the key of a node", (*Machine).onSetEncryptionKey),
 	kindSetKafkaAddress:   handle("set the Kafka address of a node", (*Machine).onSetKafkaAddress),
+	kindSetMemory:         handle("set the memory of a node", (*Machine).onSetMemory),
 	kindSetTicketKey:      handle("add a ticket key", (*Machine).onSetTicketKey),
 	kindRecover:           handle("recover the cluster", (*Machine).onRecover),
 	kindCreateGroup:       handle("create a group", (*Machine).onCreateGroup),

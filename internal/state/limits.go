@@ -19,7 +19,7 @@ const ProducerTTL = 24 * time.Hour
 
 // Limits are the ceilings of the machine. They decide results, so they must be the same
 // on every node of a cluster: programs use the zero value, only tests set them. What an
-// operator may configure below them travels inside the commands (CreateTopic.TopicsMax).
+// operator may configure below them travels inside the commands (CreateTopic.TopicsMax, SetMemory).
 // A zero field means its default.
 type Limits struct {
 	Topics          int // topics; default 200,000

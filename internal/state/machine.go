@@ -10,11 +10,12 @@ import (
 
 // Machine is the replicated state machine.
 type Machine struct {
-	limits Limits
-	view   atomic.Pointer[View] // what View hands out; never changed in place
+	ceilings Limits
+	view     atomic.Pointer[View] // what View hands out; never changed in place
 
 	// Owned by Apply.
-	next           View // the view that the current entry builds
+	limits         Limits // the ceilings, fitted to the memory of the nodes
+	next           View   // the view that the current entry builds
 	parts          map[topic.PartitionID]*partition
 	dirty          []*partition // partitions whose numbers changed in this entry
 	producers      *producers
@@ -43,7 +44,7 @@ type partition struct {
 // the default.
 func New(l Limits) *Machine {
 	m := &Machine{
-		limits:         l.withDefaults(),
+		ceilings:       l.withDefaults(),
 		parts:          map[topic.PartitionID]*partition{},
 		changedCursors: map[cursorKey]*Cursor{},
 		usage:          newUsage(),
@@ -56,7 +57,7 @@ func New(l Limits) *Machine {
 			segment:         1,
 		},
 	}
-	m.producers = newProducers(m.limits)
+	m.limits, m.producers = m.ceilings, newProducers(m.ceilings)
 	m.publishView()
 	return m
 }
@@ -85,6 +86,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	if err != nil {
 		return err
 	}
+	m.fitLimits()
 	m.next.applied = index
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
 	m.producers.expire(m.next.timeMs)

@@ -136,6 +136,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},
 	{kind: chunkKafkaGroups, read: (*restorer).kafkaItem, optional: true},
 	{kind: chunkErasure, read: (*restorer).erasure, optional: true, once: true},
+	{kind: chunkMemory, read: (*restorer).memory, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

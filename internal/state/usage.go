@@ -13,7 +13,7 @@ package state
 //	producers                     publishers: Limits.Producers, Windows, Batches; the identity with most loses some
 //	policy, revocations           admins alone: Limits.PolicyBytes, Revocations
 //	members, tickets              nodes and admins alone: membersMax, a few ticket keys
-//	kafkaAddresses                nodes alone: membersMax
+//	kafkaAddresses, memories      nodes alone: membersMax
 //	moved, dirty, scratch         one entry, which has a size
 //
 // The rest are numbers and short texts.

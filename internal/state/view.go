@@ -35,6 +35,7 @@ type View struct {
 	lineages        btree[string, Lineage] // by ID
 	members         btree[string, Member]
 	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
+	memories        []SetMemory       // never changed in place
 	ticketNumber    uint64
 	nextGroup       GroupID
 	kafkaGroups     btree[topic.Name, *KafkaGroup]
