@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -16,6 +17,9 @@ import (
 
 // Defaults of Options.
 const (
+	AppendEntriesDefault = 64
+	CleanerKeysDefault   = cleaner.KeysMaxDefault
+
 	segmentAgeDefault   = time.Hour
 	retainEveryDefault  = 10 * time.Second
 	compareEveryDefault = time.Hour
@@ -34,6 +38,11 @@ type Options struct {
 	Log        *storage.Log // where committed batches go
 	Limits     state.Limits
 	QueueBytes int // commands waiting to be proposed; then Propose waits (64 MiB)
+
+	// AppendEntries bounds the memory of raft: it sends and caches so many entries at a time, and reads about twice as
+	// many ahead of the state machine. 0 = AppendEntriesDefault, and it reads ahead as far as it likes.
+	AppendEntries int
+	CleanerKeys   int // keys that one pass of compaction remembers (CleanerKeysDefault)
 
 	LogFileBytes int // size of one file of the raft log (storage.LogFileBytes of SegmentBytes)
 

@@ -48,6 +48,16 @@ func ApplyEntry(m *state.Machine, skipped *datadir.SkippedEntries, l *raft.Log, 
 	return m.Apply(l.Index, l.Data, e)
 }
 
+// paceRead makes raft wait for the current batch of the state machine before it reads an entry that is far ahead. It
+// never waits for an idle state machine, which may need that entry. A leader that is ready has few entries to apply,
+// and its followers must not wait for them.
+func (g *Replica) paceRead(index uint64) {
+	if index > g.fsm.applied()+2*uint64(g.options.AppendEntries) && !g.node.Leader().Get().Ready {
+		g.fsm.applying.Lock()
+		defer g.fsm.applying.Unlock()
+	}
+}
+
 // PreviewRevocations returns the state of a replica with every revocation and removal on its disk, also those that it
 // cannot apply without a quorum. It reads the log after the last applied entry: up to about one segment.
 func PreviewRevocations(g *Replica) (*state.View, error) {

@@ -118,7 +118,10 @@ func (g *Replica) open() error {
 	}
 	several := g.options.Peers != nil
 	node := raftnode.Options{ID: g.options.NodeID, SingleNode: g.SingleNode(), Log: g.log, Sealed: g.options.Log.Head,
-		AsyncLog: several}
+		AsyncLog: several, CacheEntries: g.options.AppendEntries}
+	if g.options.AppendEntries > 0 {
+		node.PaceRead = g.paceRead
+	}
 	if several {
 		node.WrapLog = g.options.Peers.logs
 	}
@@ -150,6 +153,7 @@ func (g *Replica) open() error {
 // nodes begin one later (membership.Bootstrapper).
 func (g *Replica) startRaft() (err error) {
 	conf := raftConfig(g.options.NodeID)
+	conf.MaxAppendEntries = cmp.Or(g.options.AppendEntries, conf.MaxAppendEntries)
 	conf.Logger = raftlog.HCLogger(g.options.Logger)
 	g.transferer = &leadership.Transferer{Node: g.node, Logger: g.options.Logger}
 	p, n, log := g.options.peers, &g.network, g.options.Logger
@@ -204,7 +208,8 @@ func (g *Replica) startRaft() (err error) {
 		Queued: g.queue.Bytes, Others: n.health.OtherDisks}
 	g.eraser = &retention.Eraser{Within: g.options.EraseWithin, Retention: g.retention, Rotator: g.rotator,
 		Trimmer: trimmer, DeleteUnused: g.installer.DeleteUnused,
-		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery}}
+		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery,
+			KeysMax: g.options.CleanerKeys}}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,
 		Pin: g.segments.Pin}, p.transport, p.servers)
@@ -215,7 +220,7 @@ func (g *Replica) startRaft() (err error) {
 func raftConfig(node string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(node)
-	c.MaxAppendEntries = 64
+	c.MaxAppendEntries = AppendEntriesDefault
 	c.BatchApplyCh = true
 	c.SnapshotThreshold = 1 << 62
 	c.SnapshotInterval = 24 * time.Hour

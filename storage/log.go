@@ -74,6 +74,9 @@ type Options struct {
 	// and do not prevent a start.
 	Replicated bool
 
+	OpenSegments int  // the most sealed segments that are open at a time
+	SealAtOnce   bool // the writer waits until a full segment is being sealed; each that is queued takes 10 to 20 MiB
+
 	TailBytes  int64 // memory for the newest batches, after they were written to Badger
 	QueueBytes int64 // memory for batches that are not written to Badger yet; when it is full, Append waits
 	Logger     *slog.Logger
@@ -171,7 +174,10 @@ func Open(o Options) (*Log, error) {
 	l.scrub.init()
 	l.repairs.signal = make(chan struct{}, 1)
 	l.pins.count = map[plan.ID]int{}
-	l.set.most = openMax
+	l.set.most = cmp.Or(o.OpenSegments, OpenSegmentsDefault)
+	if o.SealAtOnce {
+		l.sealing = make(chan sealing)
+	}
 	l.metrics = newMetrics(o.Registerer, l)
 	l.gone.dropped = true
 	l.queue.init(o.QueueBytes, o.TailBytes)

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// openMax is the maximum number of open sealed segments. Each needs 4 file descriptors, 8 goroutines and 0.1 MiB.
-const openMax = 256
+// OpenSegmentsDefault is the default of Options.OpenSegments. Each needs 4 file descriptors, 8 goroutines and 0.1 MiB.
+const OpenSegmentsDefault = 256
 
 // set has the segments of the log, oldest first. The last one is active. The offsets of a partition increase along the
 // list.

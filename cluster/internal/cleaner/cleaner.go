@@ -31,7 +31,7 @@ type Cleaner struct {
 	// Merge rewrites the segment with a number, and returns when this node has done so.
 	Merge   func(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error
 	Unpaced bool // all work is done at once, however little it gains
-	KeysMax int  // of one pass; 0 = keysMaxDefault
+	KeysMax int  // of one pass; 0 = KeysMaxDefault
 
 	partitions    map[topic.PartitionID]*partition
 	passes        uint64
@@ -40,7 +40,7 @@ type Cleaner struct {
 
 // Limits of memory.
 const (
-	keysMaxDefault   = 800_000  // about 30 MiB
+	KeysMaxDefault   = 800_000  // about 30 MiB
 	windowRecordsMax = 16 << 20 // each adds about a byte to the list of obsolete records, at most
 	obsoleteBytesMax = 32 << 20 // of these lists; beyond it, segments are rewritten although they gain little
 )

@@ -90,5 +90,5 @@ func (c *Cleaner) newPass(p *partition, window topic.Offset, tombstones bool) *p
 	c.passes++
 	p.lastPass = c.passes
 	return &pass{log: c.Log, part: p, cause: cause{c.passes, window, tombstones},
-		keysMax: cmp.Or(c.KeysMax, keysMaxDefault), latest: map[keyHash]topic.Offset{}, earlier: p.obsolete}
+		keysMax: cmp.Or(c.KeysMax, KeysMaxDefault), latest: map[keyHash]topic.Offset{}, earlier: p.obsolete}
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// logCacheEntries is how many of the newest entries are sent to followers from memory.
+// logCacheEntries is the default of Options.CacheEntries.
 const logCacheEntries = 64
 
 // Options of a Node.
@@ -30,6 +31,9 @@ type Options struct {
 	// AsyncLog lets the leader send entries while it writes them (raftlog.Async). The transport must then limit each
 	// commit index that it sends to DurableIndex.
 	AsyncLog bool
+
+	CacheEntries int                // how many of the newest entries are sent to followers from memory
+	PaceRead     func(index uint64) // may wait before raft reads an entry; nil = it never does
 
 	WrapLog func(raft.LogStore) raft.LogStore // for tests: a log between raft and Log
 }
@@ -52,11 +56,14 @@ type Node struct {
 // New makes a node without starting raft.
 func New(o Options) (*Node, error) {
 	n := &Node{options: o, started: make(chan struct{}), stopped: make(chan struct{})}
-	cache, err := raft.NewLogCache(logCacheEntries, o.Log)
+	cache, err := raft.NewLogCache(cmp.Or(o.CacheEntries, logCacheEntries), o.Log)
 	if err != nil {
 		return nil, err
 	}
 	n.logs = cache
+	if o.PaceRead != nil {
+		n.logs = pacedLog{cache, o.PaceRead}
+	}
 	if o.WrapLog != nil {
 		n.logs = o.WrapLog(n.logs)
 	}

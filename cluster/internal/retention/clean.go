@@ -23,6 +23,7 @@ type Cleaning struct {
 	View     func() *state.View
 	NowMs    func() int64 // log time
 	Interval time.Duration
+	KeysMax  int // as in cleaner.Cleaner
 
 	mu      sync.Mutex // held during passes
 	cleaner cleaner.Cleaner
@@ -44,6 +45,7 @@ func (g *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
 	defer g.mu.Unlock()
 	c := &g.cleaner
 	c.Log, c.View, c.NowMs, c.Propose, c.Merge, c.Unpaced = g.Merger.Log, g.View, g.NowMs, g.propose, g.merge, unpaced
+	c.KeysMax = g.KeysMax
 	if term := g.Merger.Node.Leader().Get().Term; term != g.term {
 		g.term = term
 		c.Reset()

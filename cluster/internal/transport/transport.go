@@ -21,6 +21,8 @@ const (
 	rpcPool       = 3 // idle links kept for each node
 	rpcInFlightNo = 1 // no pipelining: it can wedge a follower (hashicorp/raft#612)
 
+	partBytes = 8 << 20 // of entries; a request ends with the entry that reaches it
+
 	timeoutNowTimeout = 2 * time.Second // for a TimeoutNow request: the leader takes no writes until it is answered
 )
 
@@ -91,8 +93,24 @@ func New(o Options) *Transport {
 // Progress is what other nodes have answered.
 func (t *Transport) Progress() *Progress { return t.progress }
 
-// AppendEntries sends entries, the commit index, or a heartbeat.
+// AppendEntries sends entries, the commit index, or a heartbeat. raft limits only the number of entries, and the other
+// node may have less memory than this one. So a large request is sent in parts, until one of them fails.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
+	answer *raft.AppendEntriesResponse) error {
+	for part, rest := *request, request.Entries; ; {
+		n := 0
+		for bytes := 0; n < len(rest) && bytes < partBytes; n++ {
+			bytes += len(rest[n].Data)
+		}
+		part.Entries, rest = rest[:n], rest[n:]
+		if err := t.appendPart(id, to, &part, answer); err != nil || !answer.Success || len(rest) == 0 {
+			return err
+		}
+		part.PrevLogEntry, part.PrevLogTerm = part.Entries[n-1].Index, part.Entries[n-1].Term
+	}
+}
+
+func (t *Transport) appendPart(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) error {
 	if t.commits == nil {
 		return t.send(id, to, request, answer)
