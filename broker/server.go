@@ -70,9 +70,11 @@ func New(o Options) (*Server, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Log, Identity: o.Identity,
-		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits), Snapshots: make(chan struct{}, manage.SnapshotsMax),
-		Issuer: o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits), Compressors: session.NewCompressors(),
+		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits, o.Registerer),
+		Snapshots: make(chan struct{}, manage.SnapshotsMax),
+		Issuer:    o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits), Compressors: session.NewCompressors(),
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
+	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
 	s := &Server{
 		node:            n,
 		advertiseClient: o.AdvertiseClient,
@@ -89,7 +91,7 @@ func New(o Options) (*Server, error) {
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
 		Identity: o.Identity, Logger: o.Logger, Connected: n.WakeStreams,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
-	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Logger)
+	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	s.calls = call.NewRouter(n)
 	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost

@@ -51,19 +51,24 @@ const registerRetry = time.Second
 
 // registerKafka writes the Kafka address into the replicated state if it has changed. It tries until ctx ends.
 func (n *Node) registerKafka(ctx context.Context) error {
-	c, replica := &state.SetKafkaAddress{Node: n.options.ID, Address: n.advertisedKafka()}, n.store.Replica
+	c := &state.SetKafkaAddress{Node: n.options.ID, Address: n.advertisedKafka()}
 	if err := state.Check(state.Encode(c)); err != nil {
 		return optionsError{fmt.Errorf("advertise.kafka: %w", err)}
 	}
-	for n.registeredKafka() != c.Address {
-		r, index, err := replica.SubmitAndWait(ctx, n.broker.Authority().Version(), state.Encode(c))
+	return n.register(ctx, "the Kafka address", state.Encode(c), func() bool { return n.registeredKafka() == c.Address })
+}
+
+// register submits a command about this node, unless the state already has what it says. It tries until ctx ends.
+func (n *Node) register(ctx context.Context, what string, cmd []byte, registered func() bool) error {
+	for replica := n.store.Replica; !registered(); {
+		r, index, err := replica.SubmitAndWait(ctx, n.broker.Authority().Version(), cmd)
 		switch {
 		case err == nil && r.Status.Done():
 			return replica.WaitApplied(ctx, index)
 		case err == nil:
-			return fmt.Errorf("register the Kafka address: %s", r.Text)
+			return fmt.Errorf("register %s: %s", what, r.Text)
 		}
-		n.log.Warn("the Kafka address is not registered yet; trying again", "error", err)
+		n.log.Warn(what+" is not registered yet; trying again", "error", err)
 		if !tick.Pause(ctx, registerRetry) {
 			return context.Cause(ctx)
 		}

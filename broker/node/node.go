@@ -76,6 +76,9 @@ const (
 
 // Start starts every part and returns once the node serves clients. If a part fails, it stops those before it.
 func Start(ctx context.Context, o Options) (_ *Node, err error) {
+	if err := o.fitMemory(); err != nil {
+		return nil, err
+	}
 	n := &Node{options: o, registry: prometheus.NewRegistry(), stopped: make(chan struct{})}
 	n.log = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.NewListener == nil {
@@ -117,6 +120,9 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	if err := n.broker.Authority().Ready(ctx); err != nil {
+		return nil, err
+	}
+	if err := n.registerMemory(ctx); err != nil {
 		return nil, err
 	}
 	return n, n.serveKafka(ctx, background)

@@ -1,6 +1,9 @@
 package batch
 
-import "sync"
+import (
+	"cmp"
+	"sync"
+)
 
 // Limits of an UnpackCache. The newest batch stays, whatever its size.
 const (
@@ -11,6 +14,8 @@ const (
 // UnpackCache keeps the batches that were unpacked last. Members of a consumer group often take one batch in many small
 // leases. The zero value is ready, and safe for concurrent use.
 type UnpackCache struct {
+	BytesMax int // lowers the limit of 16 MiB; 0 = it does not. Set it before the first use.
+
 	mu sync.Mutex
 	// Guarded by mu.
 	records map[string][]byte // by stored header, which has partition, offset and checksum
@@ -48,7 +53,8 @@ func (c *UnpackCache) add(header string, records []byte) {
 		c.records = map[string][]byte{}
 	}
 	c.records[header], c.order, c.bytes = records, append(c.order, header), c.bytes+len(header)+cap(records)
-	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > cacheBytes {
+	most := min(cmp.Or(c.BytesMax, cacheBytes), cacheBytes)
+	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > most {
 		oldest := c.order[0]
 		c.order, c.bytes = c.order[1:], c.bytes-len(oldest)-cap(c.records[oldest])
 		delete(c.records, oldest)

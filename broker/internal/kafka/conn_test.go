@@ -84,6 +84,18 @@ func TestBadRequestsAreLogged(t *testing.T) {
 	})
 }
 
+func TestRequestMustFitTheMemory(t *testing.T) {
+	var log brokerLog
+	limits := session.DefaultLimits()
+	limits.MemoryBytes = 256 << 20
+	inBubble(t, brokertest.Options{Change: log.attach, Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
+		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
+		io.WriteString(k.Conn, "\x02\x00\x00\x00"+string(kafkatest.Frame(&kmsg.ProduceRequest{Version: 7}, 1)[4:12]))
+		wantClosed(t, k, time.Second)
+		log.want(t, "client/a.*the limit is 16777216")
+	})
+}
+
 func TestSessionsEnd(t *testing.T) {
 	var log brokerLog
 	limits := session.DefaultLimits()

@@ -86,8 +86,8 @@ func (c *conn) readBody(size int) (body []byte, err error) {
 }
 
 // lookUp returns the call of a request, or why its body is not read.
-func (s *Server) lookUp(h header) (*api.Call, error) {
-	call := s.calls[h.key]
+func (c *conn) lookUp(h header) (*api.Call, error) {
+	call := c.server.calls[h.key]
 	switch {
 	case call == nil:
 		return nil, h.refuse(protocol.CodeUnsupported, "it is not supported; see docs/kafka.md")
@@ -96,16 +96,17 @@ func (s *Server) lookUp(h header) (*api.Call, error) {
 			"only versions %d to %d are supported; set the client's Kafka version", call.Min, call.Max)
 	case h.bodyBytes < 0:
 		return nil, h.refuse(protocol.CodeMalformed, "it is shorter than its header")
-	case h.bodyBytes > int64(call.BytesMax):
+	}
+	if most := min(call.BytesMax, c.Caller().Limits.RequestBytes()); h.bodyBytes > int64(most) {
 		return nil, h.refuse(protocol.CodeTooLarge, "it has %d bytes, and the limit is %d; send smaller requests",
-			h.bodyBytes, call.BytesMax)
+			h.bodyBytes, most)
 	}
 	return call, nil
 }
 
 // read reads the body of a request and starts it.
 func (c *conn) read(h header, e *exchange) error {
-	call, err := c.server.lookUp(h)
+	call, err := c.lookUp(h)
 	if err != nil {
 		return err
 	}

@@ -36,10 +36,10 @@ type Coordinator struct {
 	groups map[topic.Name]*group // Guarded by mu. Those with a loop.
 }
 
-// New makes the coordinator of a node.
-func New(replica Replica, allowed Allowed, logger *slog.Logger) *Coordinator {
+// New makes the coordinator of a node. memberBytes bounds the members of all identities together; 0 = nothing does.
+func New(replica Replica, allowed Allowed, memberBytes int, logger *slog.Logger) *Coordinator {
 	return &Coordinator{replica: replica, allowed: allowed, logger: logger, groups: map[topic.Name]*group{},
-		memory: memory{byIdentity: map[string]int{}}}
+		memory: memory{size: memberBytes, byIdentity: map[string]int{}}}
 }
 
 // Lead coordinates for one term, until ctx ends. The replica must have applied all entries of earlier terms.

@@ -216,3 +216,21 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 		f.want(c.join(), kafkagroup.ErrSessionTimeout)
 	})
 }
+
+// TestKafkaMembersShareTheMemory: each identity gets half of what the others have left.
+func TestKafkaMembersShareTheMemory(t *testing.T) {
+	withMemory(t, 8<<20, func(f *fixture) {
+		for i, want := range []int{16, 8, 4} {
+			c, got := f.consumer("", "range"), 0
+			c.Principal, c.TwoSteps, c.Protocols[0].Metadata = fmt.Sprint("id", i), true, make([]byte, 254<<10)
+			for ; got < 200; got++ {
+				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(c.Principal, got)), c.Join); request.As(err) != nil {
+					break
+				}
+			}
+			if got != want {
+				f.Errorf("identity %d has %d members, want %d", i+1, got, want)
+			}
+		}
+	})
+}

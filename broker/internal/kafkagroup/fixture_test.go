@@ -47,10 +47,12 @@ type fixture struct {
 	stepDown func()
 }
 
-func inBubble(t *testing.T, test func(f *fixture)) {
+func inBubble(t *testing.T, test func(f *fixture)) { withMemory(t, 0, test) }
+
+func withMemory(t *testing.T, memberBytes int, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, replica: &replica{Machine: state.New(state.Limits{})}}
-		f.Coordinator = kafkagroup.New(f.replica, func(string, topic.Name) bool { return true },
+		f.Coordinator = kafkagroup.New(f.replica, func(string, topic.Name) bool { return true }, memberBytes,
 			slog.New(slog.DiscardHandler))
 		f.lead()
 		test(f)

@@ -1,7 +1,9 @@
 package kafkagroup
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -23,18 +25,31 @@ const (
 // memory counts the bytes of each identity's members. The state has a limit of its own, but a member is there only
 // after a rebalance.
 type memory struct {
+	size int // for all identities together; 0 = any
+
 	mu         sync.Mutex
+	all        int            // Guarded by mu.
 	byIdentity map[string]int // Guarded by mu.
 }
 
-// add changes the count of an identity, and returns the new one.
-func (m *memory) add(who string, bytes int) int {
+// add changes the count of an identity.
+func (m *memory) add(who string, bytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.all += bytes
 	if m.byIdentity[who] += bytes; m.byIdentity[who] == 0 {
 		delete(m.byIdentity, who)
 	}
-	return m.byIdentity[who]
+}
+
+// room checks that an identity may have more. It may hold as much as it leaves free for others.
+func (m *memory) room(who string, bytes int) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if most := min(identityBytesMax, cmp.Or(m.size, math.MaxInt)-m.all-bytes); m.byIdentity[who]+bytes > most {
+		return limitReached(max(most, 0), "bytes for the members of an identity")
+	}
+	return nil
 }
 
 func limitReached(most int, what string) error {
@@ -77,8 +92,8 @@ func (g *group) room(k *state.KafkaMember, old *member) error {
 		return limitReached(state.KafkaMembersMax, "members of a group")
 	case used+growth > groupBytesMax:
 		return limitReached(groupBytesMax, "bytes for the members of a group")
-	case g.coordinator.memory.add(k.Principal, 0)+growth > identityBytesMax:
-		return limitReached(identityBytesMax, "bytes for the members of an identity")
+	default:
+		return g.coordinator.memory.room(k.Principal, growth)
 	}
 	return nil
 }

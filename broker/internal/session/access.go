@@ -32,6 +32,15 @@ func (a *Access) Allowed(v policy.Verb, name topic.Name) *request.Error {
 	return a.caller.Allowed(v, name)
 }
 
+// May checks the right to a verb, on the topic or group with this name if the verb has a resource.
+func (a *Access) May(v policy.Verb, name string) *request.Error {
+	if !v.HasResource() {
+		return a.caller.Has(v)
+	}
+	_, fail := a.caller.GroupName(v, name)
+	return fail
+}
+
 // MayUse is Caller.MayUse.
 func (a *Access) MayUse(name topic.Name) *request.Error { return a.caller.MayUse(name) }
 

@@ -1,10 +1,12 @@
 package session
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -25,11 +27,14 @@ type Account struct {
 	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
 	publishes Budget // unanswered publishes
 	creations Budget // counts topics, not bytes, that auto_create rules are making
+	requests  Budget // open requests of a front end that reads several at once
+	streams   Budget // open streams, and their positions
 }
 
 // Accounts are the accounts of all identities that are connected to a node.
 type Accounts struct {
 	limits Limits
+	pools  pools
 
 	mu          sync.Mutex
 	byPrincipal map[identity.Principal]*Account // Guarded by mu.
@@ -39,9 +44,10 @@ type Accounts struct {
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
 const accountsKept = 1024
 
-// NewAccounts makes the accounts of a node.
-func NewAccounts(l Limits) *Accounts {
-	return &Accounts{limits: l, byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
+// NewAccounts makes the accounts of a node. r may be nil.
+func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
+	return &Accounts{limits: l, pools: newPools(&l, r), byPrincipal: map[identity.Principal]*Account{},
+		sweepAt: accountsKept}
 }
 
 // Connect counts a connection of an identity, or returns the limit that is reached.
@@ -54,8 +60,10 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 		s.sweepLocked(now)
 		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
 		a = &Account{connectRate: rate.NewLimiter(rate.Limit(most), most),
-			publishes: Budget{max: bytes, wait: budgetWait}, receiving: Budget{max: bytes}, decoded: Budget{max: bytes},
-			creations: Budget{max: creationsMax}, Unsent: newUnsent(bytes, s.limits.BatchBytes)}
+			publishes: Budget{max: bytes, wait: budgetWait, pool: s.pools.publishes},
+			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
+			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
+			creations: Budget{max: creationsMax}, Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
 		s.byPrincipal[p] = a
 	}
 	if !a.connectRate.AllowN(now, 1) {

@@ -80,6 +80,7 @@ var ErrBudget = errors.New("the budget is used up")
 type Budget struct {
 	max  int
 	wait time.Duration // maximum wait; 0 = until the connection ends
+	pool *pool         // bounds the budgets of all identities together
 
 	mu      sync.Mutex
 	used    int             // Guarded by mu.
@@ -96,10 +97,15 @@ type budgetWaiter struct {
 func (b *Budget) TryAcquire(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.waiting) > 0 || b.used+n > b.max {
+	return len(b.waiting) == 0 && b.takeLocked(n)
+}
+
+func (b *Budget) takeLocked(n int) bool {
+	if b.used+n > b.max || !b.pool.hasRoom(int64(b.used)) {
 		return false
 	}
 	b.used += n
+	b.pool.add(n)
 	return true
 }
 
@@ -142,16 +148,26 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 
 // Release gives n bytes back.
 func (b *Budget) Release(n int) {
+	defer b.pool.wake()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used -= n
+	b.pool.add(-n)
+	b.nextLocked()
+}
+
+func (b *Budget) admit() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.nextLocked()
 }
 
 // nextLocked admits waiting publishes, in order.
 func (b *Budget) nextLocked() {
-	for len(b.waiting) > 0 && b.used+b.waiting[0].bytes <= b.max {
-		b.used += b.waiting[0].bytes
+	if len(b.waiting) > 0 {
+		b.pool.await(b)
+	}
+	for len(b.waiting) > 0 && b.takeLocked(b.waiting[0].bytes) {
 		close(b.waiting[0].admitted)
 		b.waiting = slices.Delete(b.waiting, 0, 1)
 	}

@@ -39,6 +39,7 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 func (l *Lifetime) Disconnect() {
 	c := l.caller
 	l.expiry.stop()
+	c.removeStreams()
 	n := c.Node
 	n.mu.Lock()
 	defer n.mu.Unlock()

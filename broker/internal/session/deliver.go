@@ -247,18 +247,22 @@ func (s *subscription) dropMissing(view *state.View) {
 // limits.partitions_per_subscription does not apply here, because other clients create these partitions.
 func (s *subscription) join(view *state.View) {
 	leftOut := 0
+	var fail *request.Error
 	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
-		switch {
-		case s.cursors[key] != nil:
-		case s.c.Account.follow(1):
+		if s.cursors[key] != nil {
+			return true
+		}
+		if fail == nil {
+			fail = s.c.follow(1)
+		}
+		if fail == nil {
 			s.joinOne(view, key, id)
-		default:
+		} else {
 			leftOut++
 		}
 		return true
 	})
 	if leftOut > s.leftOut {
-		fail := request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
 		s.c.Node.Metrics.Failed(fail)
 		s.c.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut), Code: fail.Code(),
 			Text: fail.Text()}, 0)

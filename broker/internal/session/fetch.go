@@ -107,8 +107,8 @@ func (f *fetching) run() *request.Error {
 	if most := c.Node.Limits.PartitionsPerSubscription; len(f.Parts) > most {
 		return request.LimitReached("partitions_per_subscription", most)
 	}
-	if !c.Account.follow(len(f.Parts)) {
-		return request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+	if fail := c.follow(len(f.Parts)); fail != nil {
+		return fail
 	}
 	defer c.Account.unfollow(len(f.Parts))
 	if fail := f.open(c, rand.Uint64(), f); fail != nil {

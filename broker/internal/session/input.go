@@ -3,6 +3,8 @@ package session
 import (
 	"context"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 )
 
 // Input makes a front end stop reading requests while the caller's identity uses too much memory, on all its
@@ -31,6 +33,18 @@ func (in *Input) Acquire(ctx context.Context, bytes int) (release func(), err er
 func (in *Input) AcquireDecoded(ctx context.Context, bytes int) (release func(), err error) {
 	reserved, _, err := in.acquire(ctx, &in.caller.Account.decoded, bytes)
 	return func() { in.caller.Account.decoded.Release(reserved) }, err
+}
+
+// Open counts the memory that a request takes before it is handled, until release is called. It never waits, because
+// the memory is in use already. Any goroutine may call it.
+func (in *Input) Open(bytes int) (release func(), fail *request.Error) {
+	c := in.caller
+	if bytes = min(bytes, c.Account.requests.max); !c.Account.requests.TryAcquire(bytes) {
+		fail = noMemory(c, "open requests").WithLimit("in_flight_bytes")
+		c.Node.Metrics.Failed(fail)
+		return nil, fail
+	}
+	return func() { c.Account.requests.Release(bytes) }, nil
 }
 
 func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserved int, waited time.Duration,

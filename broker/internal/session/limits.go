@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -30,6 +31,8 @@ type Limits struct {
 	PartitionsPerSubscription int
 	Topics                    int
 	Partitions                int // of all topics together
+
+	MemoryBytes int // of the whole node; all identities together get parts of it. 0 = no limit.
 }
 
 // DefaultLimits are the limits of a broker that is not configured otherwise.
@@ -120,6 +123,9 @@ const frameSlack = 64 << 10
 func (l *Limits) FrameBytes() int {
 	return max(l.BatchBytes, 1<<20) + frameSlack
 }
+
+// RequestBytes is the largest request that the memory of the node allows, in any protocol.
+func (l *Limits) RequestBytes() int { return cmp.Or(l.MemoryBytes/receivingPart, math.MaxInt) }
 
 // Batch returns the limits of a record blob.
 func (l *Limits) Batch() batch.Limits {

@@ -35,6 +35,7 @@ type Node struct {
 	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
 	Accounts    *Accounts
 	Compressors Compressors
+	Unpacked    batch.UnpackCache
 	Activity    activity.Sampler
 	Metrics     *Metrics
 	Logger      *slog.Logger
@@ -50,7 +51,6 @@ type Node struct {
 
 	refusals  recentRefusals
 	admission atomic.Pointer[policy.Policy] // whose requirements callers must fulfil
-	unpacked  batch.UnpackCache
 
 	mu         sync.Mutex
 	lastCaller uint64               // Guarded by mu.

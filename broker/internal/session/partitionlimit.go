@@ -1,21 +1,35 @@
 package session
 
-import "github.com/waxwing-mq/waxwing/protocol"
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
 
-// PartitionsPerIdentity limits the partitions in all subscriptions of an identity on a node, about 300 bytes each.
+// PartitionsPerIdentity limits the partitions in all subscriptions of an identity on a node.
 // Subscriptions grow when others create topics, so none ends at the limit: new partitions are left out and reported.
 const PartitionsPerIdentity = 500_000
 
-// follow reserves positions in n more partitions, if the limit allows it.
-func (a *Account) follow(n int) bool {
-	if a.Partitions.Add(int64(n)) <= PartitionsPerIdentity {
-		return true
+// The memory of a stream with its goroutine, and of its position in a partition.
+const streamBytes, positionBytes = 8 << 10, 300
+
+// follow reserves positions in n more partitions, or returns the limit that is reached.
+func (c *Caller) follow(n int) (fail *request.Error) {
+	switch a := c.Account; {
+	case a.Partitions.Add(int64(n)) > PartitionsPerIdentity:
+		fail = request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+	case !a.streams.TryAcquire(n * positionBytes):
+		fail = noMemory(c, "subscriptions")
+	default:
+		return nil
 	}
-	a.unfollow(n)
-	return false
+	c.Account.Partitions.Add(int64(-n))
+	return fail
 }
 
-func (a *Account) unfollow(n int) { a.Partitions.Add(int64(-n)) }
+func (a *Account) unfollow(n int) {
+	a.Partitions.Add(int64(-n))
+	a.streams.Release(n * positionBytes)
+}
 
 // assignmentsRoom is how many partitions a SUBSCRIBED can still list.
 type assignmentsRoom struct{ count, bytes int }

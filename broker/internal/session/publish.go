@@ -212,8 +212,4 @@ func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) 
 }
 
 // overBudget is the answer to a publish that got ErrBudget.
-func overBudget(c *Caller) *request.Error {
-	text := fmt.Sprintf("publishes of %s without an answer take up limits.in_flight_bytes (%d) on node %s; "+
-		"try again later, or ask the operator to raise it", c.Peer.Principal, c.Account.publishes.max, c.Node.ID)
-	return request.Rejected(protocol.CodeOverloaded, text)
-}
+func overBudget(c *Caller) *request.Error { return noMemory(c, "publishes without an answer") }

@@ -73,7 +73,7 @@ func (r *Reader) Parse(stored []byte, b *batch.Batch) (rest []byte, _ *request.E
 }
 
 // unpack decompresses a batch through the cache of the node.
-func (r *Reader) unpack(b *batch.Batch) *request.Error { return r.damaged(r.c.Node.unpacked.Unpack(b)) }
+func (r *Reader) unpack(b *batch.Batch) *request.Error { return r.damaged(r.c.Node.Unpacked.Unpack(b)) }
 
 // expired reports whether the time to live of a record had ended when it was read.
 func (r *Reader) expired(b *batch.Batch, record *batch.Record) bool {

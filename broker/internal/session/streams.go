@@ -103,6 +103,8 @@ func (c *Caller) AddStream(id uint64, st Stream) *request.Error {
 		return request.Invalid("subscription %d is already open; choose another number", id)
 	case len(c.streams) >= c.Node.Limits.Subscriptions:
 		return request.LimitReached("subscriptions", c.Node.Limits.Subscriptions)
+	case !c.Account.streams.TryAcquire(streamBytes):
+		return noMemory(c, "subscriptions")
 	}
 	if c.streams == nil {
 		c.streams = map[uint64]Stream{}
@@ -117,7 +119,16 @@ func (c *Caller) RemoveStream(id uint64, st Stream) {
 	defer c.mu.Unlock()
 	if c.streams[id] == st {
 		delete(c.streams, id)
+		c.Account.streams.Release(streamBytes)
 	}
+}
+
+// removeStreams frees the streams that are left when the connection has ended.
+func (c *Caller) removeStreams() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.Account.streams.Release(len(c.streams) * streamBytes)
+	clear(c.streams)
 }
 
 // Stream returns the stream with a number, or nil.

@@ -23,8 +23,8 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 	if fail := s.begin(m); fail != nil {
 		return nil, fail
 	}
-	if !c.Account.follow(len(s.cursors)) {
-		return nil, request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+	if fail := c.follow(len(s.cursors)); fail != nil {
+		return nil, fail
 	}
 	if fail := s.open(c, m.Sub, s); fail != nil {
 		c.Account.unfollow(len(s.cursors))

@@ -55,39 +55,43 @@ func (c *Caller) wake() {
 type Unsent struct {
 	readBytes int          // bytes that one read may have: the largest batch
 	total     atomic.Int64 // queued bytes, plus readBytes for each read in progress
+	pool      *pool        // bounds the counts of all identities together
 
 	deliveries, answers sendThreshold
 }
 
 // sendThreshold is a number of unsent bytes, and the connections that wait until there are fewer.
 type sendThreshold struct {
-	bytes   int64
+	hasRoom func(unsent int64) bool
 	waiters atomic.Int32 // number of waiters; senders check it without the lock
 	mu      sync.Mutex
 	waiting map[*Caller]struct{} // Guarded by mu.
 }
 
 // newUnsent makes a count that stops deliveries at most bytes, and requests, which need less memory, at twice as many.
-func newUnsent(most, read int) *Unsent {
-	return &Unsent{readBytes: read, deliveries: sendThreshold{bytes: int64(most)},
-		answers: sendThreshold{bytes: 2 * int64(most)}}
+func newUnsent(most int64, read int, p *pool) *Unsent {
+	return &Unsent{readBytes: read, pool: p,
+		deliveries: sendThreshold{hasRoom: func(n int64) bool { return n < most && p.hasRoom(n) }},
+		answers:    sendThreshold{hasRoom: func(n int64) bool { return n < 2*most && p.hasRoomForAnswers(n) }}}
 }
 
 // reserve reserves bytes for a read, or has the connection woken later.
 func (u *Unsent) reserve(c *Caller) bool {
-	if u.Add(u.readBytes) <= u.deliveries.bytes+int64(u.readBytes) {
-		return true
+	for u.below(&u.deliveries, c) {
+		if n := u.total.Load(); u.deliveries.hasRoom(n) && u.total.CompareAndSwap(n, n+int64(u.readBytes)) {
+			u.pool.add(u.readBytes)
+			return true
+		}
 	}
-	u.Sent(u.readBytes)
-	return u.below(&u.deliveries, c) && u.reserve(c)
+	return false
 }
 
 // Full reports whether there is no space even for answers.
-func (u *Unsent) Full() bool { return u.total.Load() >= u.answers.bytes }
+func (u *Unsent) Full() bool { return !u.answers.hasRoom(u.total.Load()) }
 
 // below reports whether fewer bytes wait than the threshold. If not, the connection is woken later.
 func (u *Unsent) below(m *sendThreshold, c *Caller) bool {
-	if u.total.Load() < m.bytes {
+	if m.hasRoom(u.total.Load()) {
 		return true
 	}
 	m.mu.Lock()
@@ -97,17 +101,30 @@ func (u *Unsent) below(m *sendThreshold, c *Caller) bool {
 	}
 	m.waiting[c] = struct{}{}
 	m.waiters.Store(int32(len(m.waiting)))
-	return u.total.Load() < m.bytes // if it was freed meanwhile, nobody may come to wake it
+	u.pool.await(u)
+	return m.hasRoom(u.total.Load()) // if it was freed meanwhile, nobody may come to wake it
 }
 
 // Add counts bytes that wait to be sent.
-func (u *Unsent) Add(n int) int64 { return u.total.Add(int64(n)) }
+func (u *Unsent) Add(n int) int64 {
+	u.pool.add(n)
+	return u.total.Add(int64(n))
+}
 
 // Sent subtracts bytes that were sent or dropped, and wakes as many connections as may have space now.
 func (u *Unsent) Sent(n int) {
-	left := u.total.Add(-int64(n))
+	u.Add(-n)
+	u.admit()
+	u.pool.wake()
+}
+
+func (u *Unsent) admit() {
 	for _, m := range []*sendThreshold{&u.deliveries, &u.answers} {
-		for _, c := range m.take(left, u.readBytes) {
+		if m.waiters.Load() == 0 {
+			continue
+		}
+		u.pool.await(u)
+		for _, c := range m.take(u.total.Load(), u.readBytes) {
 			c.wake()
 		}
 	}
@@ -115,13 +132,13 @@ func (u *Unsent) Sent(n int) {
 
 // take returns the connections to wake when left bytes remain. Each may read one batch.
 func (m *sendThreshold) take(left int64, read int) (woken []*Caller) {
-	if left >= m.bytes || m.waiters.Load() == 0 {
+	if !m.hasRoom(left) {
 		return nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for c := range m.waiting {
-		if left >= m.bytes {
+		if !m.hasRoom(left) {
 			break
 		}
 		left += int64(read)

@@ -1,0 +1,113 @@
+package session
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// pools divide the memory that a node has for its clients. They are separate because a request holds bytes of one while
+// it waits for another. Without a memory limit all are nil.
+type pools struct{ receiving, decoded, publishes, unsent, open *pool }
+
+func newPools(l *Limits, r prometheus.Registerer) pools {
+	if l.MemoryBytes == 0 {
+		return pools{}
+	}
+	part := func(name string, n int) *pool {
+		p := &pool{size: int64(l.MemoryBytes / n)}
+		promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_memory_used_ratio",
+			Help:        "How much of a part of the node's memory all clients use. From 0.5 on some wait.",
+			ConstLabels: prometheus.Labels{"part": name}},
+			func() float64 { return float64(p.used.Load()) / float64(p.size) })
+		return p
+	}
+	return pools{receiving: part("receiving", receivingPart), decoded: part("decoded", 64),
+		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", 16)}
+}
+
+const receivingPart = 16
+
+// noMemory is the error for something that is refused because a pool, or the identity's part of it, is used up.
+func noMemory(c *Caller, what string) *request.Error {
+	limit := fmt.Sprintf("limits.in_flight_bytes (%d)", c.Node.Limits.InFlightBytes)
+	if bytes := c.Node.Limits.MemoryBytes; bytes > 0 {
+		limit += fmt.Sprintf(" or their share of the memory (%v)", units.Bytes(bytes))
+	}
+	return request.Rejected(protocol.CodeOverloaded, fmt.Sprintf(
+		"%s of %s take up %s on node %s; try again later, or ask the operator to raise it", what, c.Peer.Principal, limit,
+		c.Node.ID))
+}
+
+// pool is memory that all identities share. An identity gets more while it holds less than is free. So identities that
+// take all they can end up with equal shares, and leave one more share free (docs/decisions/0460). A nil pool has no
+// limit.
+type pool struct {
+	size int64
+	used atomic.Int64
+
+	mu      sync.Mutex
+	waiting map[poolWaiter]struct{} // Guarded by mu.
+}
+
+// poolWaiter is the account of one identity in a pool.
+type poolWaiter interface {
+	// admit lets those go on that have room now. If others are left, it calls await again.
+	admit()
+}
+
+// hasRoom reports whether an identity that holds own bytes may take more. Identities that keep what they took can fill
+// the pool, so half as much again is kept for those that hold little.
+func (p *pool) hasRoom(own int64) bool {
+	if p == nil {
+		return true
+	}
+	used := p.used.Load()
+	return own < p.size-used || own < p.size/64 && used < p.size*3/2
+}
+
+// hasRoomForAnswers is hasRoom for what clients need to make progress. It never stops one that holds little.
+func (p *pool) hasRoomForAnswers(own int64) bool {
+	return p == nil || own < 2*p.size-p.used.Load() || own < p.size/64
+}
+
+// add counts bytes. After a negative number, call wake.
+func (p *pool) add(n int) {
+	if p != nil {
+		p.used.Add(int64(n))
+	}
+}
+
+// await has w called by the next wake. The caller must check for room again afterwards.
+func (p *pool) await(w poolWaiter) {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.waiting == nil {
+		p.waiting = map[poolWaiter]struct{}{}
+	}
+	p.waiting[w] = struct{}{}
+}
+
+// wake calls all waiters, in random order. The caller must hold no lock of an account.
+func (p *pool) wake() {
+	if p == nil {
+		return
+	}
+	p.mu.Lock()
+	waiting := p.waiting
+	p.waiting = nil
+	p.mu.Unlock()
+	for w := range waiting {
+		w.admit()
+	}
+}

@@ -1,0 +1,54 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// The least memory of a node: a fixed part, and room for some of the largest batches in each queue.
+const (
+	memoryFixedBytes = 192 << 20
+	memoryBatches    = 64
+)
+
+// fitMemory lowers caches, queues and limits to their parts of Limits.MemoryBytes. docs/limits.md has the table.
+func (o *Options) fitMemory() error {
+	l := &o.Limits
+	all, entryBytes := l.MemoryBytes, max(l.BatchBytes, 1<<20)
+	if all == 0 {
+		return nil
+	}
+	if least := memoryFixedBytes + memoryBatches*entryBytes; all < least {
+		return optionsError{fmt.Errorf("the node may use %v of memory, but needs %v with limits.batch_bytes of %v; "+
+			"raise the memory limit of its container or service, and node.memory_bytes if that is set",
+			units.Bytes(all), units.Bytes(least), units.Bytes(l.BatchBytes))}
+	}
+	s, r := &o.Storage, &o.Replica
+	s.TailBytes = min(cmp.Or(s.TailBytes, storage.TailBytesDefault), int64(all/16))
+	s.QueueBytes = min(cmp.Or(s.QueueBytes, storage.QueueBytesDefault), int64(all/10))
+	s.OpenSegments = min(storage.OpenSegmentsDefault, all/(4<<20))
+	s.SealAtOnce = all < 1<<30
+	r.AppendEntries = min(cluster.AppendEntriesDefault, all/32/entryBytes)
+	r.CleanerKeys = min(cluster.CleanerKeysDefault, all/1024)
+	l.Connections = min(l.Connections, all/(256<<10))
+	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, all/(512<<10))
+	l.HandshakesAtOnce = min(l.HandshakesAtOnce, all/(1<<20))
+	return nil
+}
+
+// registerMemory writes the memory of this node into the replicated state if it has changed, so that all nodes lower
+// their limits for topics, producers and groups at the same entry.
+func (n *Node) registerMemory(ctx context.Context) error {
+	c := &state.SetMemory{Node: n.options.ID, Bytes: uint64(n.options.Limits.MemoryBytes)}
+	if c.Bytes >= state.MemoryBytesFull {
+		c.Bytes = 0
+	}
+	return n.register(ctx, "the memory limit", state.Encode(c),
+		func() bool { return n.store.Replica.View().Memory(c.Node) == c.Bytes })
+}
