@@ -75,7 +75,7 @@ func (c *conn) open(state tls.ConnectionState) bool {
 	if c.session, c.refusal = c.openSession(state); c.session != nil {
 		return true
 	}
-	if !c.server.sessionless.add(c.peer.Principal) {
+	if !c.server.sessionless.add(c.peer.Principal, 1, sessionlessMax) {
 		c.audit("refused", "code", "limit", "reason", "connections without a session")
 		return false
 	}
@@ -129,7 +129,7 @@ func (c *conn) awaitEnd(ctx context.Context) {
 func (c *conn) finish() {
 	c.Close()
 	if c.session == nil {
-		c.server.sessionless.remove(c.peer.Principal)
+		c.server.sessionless.remove(c.peer.Principal, 1)
 		c.audit("disconnect", "seconds", time.Since(c.began).Round(time.Millisecond).Seconds())
 		return
 	}

@@ -28,6 +28,9 @@ func serveWithDeadlines(h http.Handler, w http.ResponseWriter, r *http.Request) 
 	timed := *r
 	timed.Body = in
 	h.ServeHTTP(out, &timed)
+	if r.ProtoMajor > 1 && !out.expired.Load() {
+		out.FlushError() // a request whose client takes no answer must still be counted
+	}
 	if !out.expired.Load() {
 		setDeadlines(time.Now().Add(progressTimeout)) // for what is still buffered
 	}

@@ -54,13 +54,14 @@ type Check struct {
 
 // Server answers HTTPS requests. Make one with New.
 type Server struct {
-	options     Options
-	http        *http.Server
-	router      http.Handler
-	refused     *refusalLog
-	admit       func(net.Conn, identity.Port) *session.PendingConn // until there is a broker
-	sessionless sessionlessConns
-	serving     sync.Mutex // held by Serve
+	options      Options
+	http         *http.Server
+	router       http.Handler
+	refused      *refusalLog
+	admit        func(net.Conn, identity.Port) *session.PendingConn // until there is a broker
+	sessionless  identityCounts                                     // of connections
+	refusedBytes identityCounts                                     // of open requests that no session counts
+	serving      sync.Mutex                                         // held by Serve
 }
 
 // New builds a server; it opens nothing.
@@ -70,7 +71,7 @@ func New(o Options) *Server {
 	s := &Server{options: o, refused: newRefusalLog()}
 	s.router = s.routes()
 	s.admit = session.AdmitWhileStarting(o.Identity, cmp.Or(o.Limits, session.DefaultLimits()), o.Logger, o.Audit)
-	s.sessionless.counts = map[identity.Principal]int{}
+	s.sessionless.counts, s.refusedBytes.counts = map[identity.Principal]int{}, map[identity.Principal]int{}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
 		ReadHeaderTimeout: headerTimeout,
@@ -95,7 +96,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if open, err := sessionOf(r); err != nil || open.StatusOnly() {
 		w.Header().Set("Connection", "close")
 	}
-	serveWithDeadlines(s.router, w, r)
+	handler, release := s.count(c, r)
+	defer release()
+	serveWithDeadlines(handler, w, r)
 }
 
 // logPanic logs the panic of a handler as an error, and aborts the response. Package http would write it to ErrorLog,

@@ -14,27 +14,27 @@ const (
 	sessionlessTimeout = 30 * time.Second
 )
 
-// sessionlessConns counts the connections without a session.
-type sessionlessConns struct {
+// identityCounts counts what identities use without a session.
+type identityCounts struct {
 	mu     sync.Mutex
 	counts map[identity.Principal]int // Guarded by mu.
 }
 
-// add counts a connection, unless the limit is reached.
-func (s *sessionlessConns) add(p identity.Principal) bool {
+// add counts n more, unless the identity has reached the limit.
+func (s *identityCounts) add(p identity.Principal, n, most int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.counts[p] >= sessionlessMax {
+	if s.counts[p] >= most {
 		return false
 	}
-	s.counts[p]++
+	s.counts[p] += n
 	return true
 }
 
-func (s *sessionlessConns) remove(p identity.Principal) {
+func (s *identityCounts) remove(p identity.Principal, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.counts[p]--; s.counts[p] == 0 {
+	if s.counts[p] -= n; s.counts[p] == 0 {
 		delete(s.counts, p)
 	}
 }

@@ -76,6 +76,11 @@ func (rt *Router) admit(r *Request) (err error) {
 	return r.parseQuery()
 }
 
+// Refusal answers every request with an error.
+func Refusal(err error) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { ProblemOf(err).write(w, r) })
+}
+
 // noRoute answers 404, or 405 if the path has other methods.
 func (rt *Router) noRoute(w http.ResponseWriter, r *http.Request) {
 	p := ProblemOf(request.New(protocol.CodeNotFound, "there is no such call; GET "+documentPath+" lists the calls"))
