@@ -287,7 +287,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	lazy := map[string]bool{"waxwing_refused_total": true, "waxwing_errors_total": true, "waxwing_denied_total": true,
 		"waxwing_limit_reached_total": true, "waxwing_tls_refused_total": true, "waxwing_handshakes_total": true,
 		"waxwing_requests_total": true, "waxwing_peer_refused_total": true, "waxwing_forward_refused_total": true,
-		"waxwing_calls_total": true, "waxwing_certificate_requests_total": true,
+		"waxwing_calls_total": true, "waxwing_certificate_requests_total": true, "waxwing_memory_used_ratio": true,
 		"waxwing_raft_peer_contact_seconds": true, "waxwing_raft_peer_lag_entries": true} // of a leader with others
 	for _, m := range regexp.MustCompile("`(waxwing_\\w+)").FindAllStringSubmatch(string(doc), -1) {
 		if !served[m[1]] && !lazy[m[1]] {

@@ -3,9 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 
@@ -30,8 +27,7 @@ func TestO07Memory(t *testing.T) {
 	if lane.RaceDetector() {
 		most *= 4 // the race detector's own data is memory of the broker, too
 	}
-	s := newBrokerProcess(t)
-	group := s.limitMemory("O-07", most)
+	s := startInCgroup(t, most)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	go func() {
@@ -77,6 +73,4 @@ func TestO07Memory(t *testing.T) {
 	if err != nil || got != want {
 		t.Errorf("%d records of %d read: %v, %v", got, want, err, context.Cause(ctx))
 	}
-	peak, err := os.ReadFile(filepath.Join(group, "memory.max_usage_in_bytes"))
-	t.Logf("%s bytes at most, of %d, files included; %v", strings.TrimSpace(string(peak)), most, err)
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/powercut"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // shortRecords fill some segments of 1 MiB.
@@ -128,36 +128,21 @@ func (s *brokerProcess) device() string {
 // memoryMost is less memory than a broker under load needs.
 const memoryMost = 40 << 20
 
-// limitMemory starts the broker with a memory limit that includes the page cache of its files.
-func (s *brokerProcess) limitMemory(row string, most int) (group string) {
-	s.t.Helper()
-	group = filepath.Join("/sys/fs/cgroup/memory", fmt.Sprint("waxwing-", os.Getpid(), "-", row))
-	if err := os.Mkdir(group, 0o700); err != nil {
-		s.t.Skipf("%s: no memory cgroup can be made here: %v", row, err)
-	}
-	s.t.Cleanup(func() {
-		s.kill()
-		if err := os.Remove(group); err != nil {
-			s.t.Error(err)
-		}
-	})
-	if err := os.WriteFile(filepath.Join(group, "memory.limit_in_bytes"), []byte(strconv.Itoa(most)),
-		0o600); err != nil {
-		s.t.Skipf("%s: memory cannot be limited here: %v", row, err)
-	}
+// startInCgroup starts a broker and then limits its memory, so that the broker does not know the limit.
+func startInCgroup(t *testing.T, most int) *brokerProcess {
+	t.Helper()
+	group, s := processtest.NewCgroup(t, most), newBrokerProcess(t)
 	s.start()
-	if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(strconv.Itoa(s.process().PID())),
-		0o600); err != nil {
-		s.t.Fatal(err)
+	if err := group.Add(s.process().PID()); err != nil {
+		t.Fatal(err)
 	}
-	return group
+	return s
 }
 
 // TestD08Memory: a broker that reaches its memory limit may be killed, but loses nothing.
 func TestD08Memory(t *testing.T) {
 	lane.Need(t, 2, "D-08")
-	s := newBrokerProcess(t)
-	s.limitMemory("D-08", memoryMost)
+	s := startInCgroup(t, memoryMost)
 	j := &ackJournal{c: s.dial("orders")}
 	s.publishUntilEnd(j)
 	s.kill()

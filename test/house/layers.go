@@ -120,6 +120,7 @@ var owners = []owner{
 	{imports: "github.com/pierrec/lz4", by: []string{"broker/internal/kafka"}},
 	{imports: "github.com/twmb/franz-go", by: []string{"broker/internal/kafka", "internal/probe"}},
 	{imports: "github.com/fsnotify/fsnotify", by: []string{"identity", "cmd"}},
+	{imports: "github.com/KimMachineGun/automemlimit", by: []string{"cmd"}},
 	{imports: "github.com/anishathalye/porcupine", by: []string{"test/history"}},
 	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "internal/renew",
 		"internal/tlstrace", "internal/handshake", "internal/proxy"}},

@@ -234,6 +234,9 @@ func (k *configChecker) storage() {
 }
 
 func (k *configChecker) limits() {
+	if n := k.c.Limits.MemoryBytes; n < 0 {
+		k.problem("node.memory_bytes", "%d: it must be a size such as 512MiB, or 0", n)
+	}
 	for _, f := range k.c.Limits.Problems() {
 		k.problem(f.Key, "%s", f.Text)
 	}

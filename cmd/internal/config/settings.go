@@ -19,6 +19,9 @@ func (c *Config) nodeSettings() []setting {
 				"node has data."},
 		{key: "node.data_dir", text: &c.DataDir, required: true, example: "/var/lib/waxwing",
 			doc: "Folder for the raft log and the records. Only this node may use it."},
+		{key: "node.memory_bytes", number: &c.Limits.MemoryBytes,
+			doc: "Memory that the node may use, at least 256 MiB. Caches, queues and limits are lowered to fit. The limit " +
+				"of the node's cgroup applies if it is lower, or if this is 0."},
 		{key: "trust_domain", text: &c.TrustDomain, required: true, example: "example.org",
 			doc: "SPIFFE trust domain. Certificates from other trust domains are refused."},
 		{key: "listen.client", text: &c.ListenClient, def: ":7420",

@@ -1,11 +1,17 @@
 package serve
 
 import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"math"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
 	"time"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
 // How much garbage is allowed before the collector runs. Most of the heap is usually large blocks without pointers,
@@ -32,6 +38,26 @@ func SetGC(env func(string) string) {
 	if env("GOGC") == "" && env("GOMEMLIMIT") == "" {
 		startTuning()
 	}
+}
+
+// limitMemory returns the bytes that the process may use: the lower of the setting and the limit of its cgroup; 0 =
+// any. Go gets three quarters, unless the environment says otherwise. The rest is for the program's code, for sockets,
+// and for pages of files that are not written yet.
+func limitMemory(bytes int, env func(string) string, log *slog.Logger) int {
+	switch group, err := memlimit.FromCgroup(); {
+	case err == nil && group <= math.MaxInt:
+		bytes = min(cmp.Or(bytes, math.MaxInt), int(group))
+	case err != nil && bytes == 0 && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) &&
+		!errors.Is(err, memlimit.ErrCgroupsNotSupported):
+		log.Info("the memory limit of the cgroup is unknown; if there is one, set node.memory_bytes", "reason", err)
+	}
+	if bytes > 0 {
+		log.Info("memory is limited", "bytes", bytes)
+		if env("GOMEMLIMIT") == "" {
+			debug.SetMemoryLimit(int64(bytes) / 4 * 3)
+		}
+	}
+	return bytes
 }
 
 var startTuning = sync.OnceFunc(func() { new(gcTuner).tune() })

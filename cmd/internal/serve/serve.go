@@ -70,6 +70,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(stdLogWriter{log, fail})
 	o := NodeOptions(a.Version, c, log, fail)
+	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log)
 	if o.Issuer, err = c.Issuer(); err != nil {
 		return err
 	}
