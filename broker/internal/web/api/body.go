@@ -15,6 +15,9 @@ import (
 // jsonBytesMax limits the body that ReadJSON reads.
 const jsonBytesMax = 2 << 20
 
+// bodyCopies is how often a record is copied on its way from a body to the log.
+const bodyCopies = 3
+
 // ReadBody reads a body of at most this many bytes, if the caller has the right of the call. It counts against the
 // identity until the handler returns.
 func (r *Request) ReadBody(most int) (body []byte, err error) {
@@ -34,7 +37,11 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		size = int(r.ContentLength)
 	}
 	r.releaseBody()
-	if r.release, err = r.Session.Reserve(r.Context(), size); err != nil {
+	reserved := size
+	if l := r.Session.Caller().Limits; l.MemoryBytes > 0 { // a handler converts up to a batch at a time
+		reserved += bodyCopies * min(size, l.BatchBytes)
+	}
+	if r.release, err = r.Session.Reserve(r.Context(), reserved); err != nil {
 		return nil, err
 	}
 	if r.ContentLength > 0 {
