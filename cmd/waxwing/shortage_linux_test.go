@@ -97,12 +97,12 @@ func TestD08ReadOnly(t *testing.T) {
 	if err := unix.Unmount(s.path("data"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("e2fsck", "-p", "-f", s.path("image")).CombinedOutput(); err != nil {
+	if out, err := exec.Command("e2fsck", "-p", "-f", s.path("data.image")).CombinedOutput(); err != nil {
 		if e, ok := errors.AsType[*exec.ExitError](err); !ok || e.ExitCode() > 1 { // 1: errors were corrected
 			t.Fatalf("e2fsck: %v: %s", err, out)
 		}
 	}
-	if _, err := powercut.Mount(s.path("image"), s.path("data")); err != nil {
+	if _, err := powercut.Mount(s.path("data.image"), s.path("data")); err != nil {
 		t.Fatal(err)
 	}
 	s.start()
