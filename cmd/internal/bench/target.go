@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // openTarget connects to existing brokers or starts new ones. stop ends those it started and removes their data.
@@ -272,6 +273,8 @@ func devClientOptions(f *dev.Files) client.Options {
 func settings(dir string, n launch.Node, all []launch.Node, f *dev.Files) map[string]string {
 	s := f.Settings(filepath.Join(dir, n.ID), n, all, false)
 	maps.Copy(s, limits)
+	s["storage.segment_bytes"] = "0" // as in production, not the small segments of dev
+	s["storage.guard_bytes"] = fmt.Sprint(storage.GuardMin(storage.SegmentBytesDefault))
 	return s
 }
 
