@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -79,4 +80,70 @@ func anyFileHas(t *testing.T, dir string, text []byte) (found bool) {
 		t.Fatal(err)
 	}
 	return found
+}
+
+// eraseNow erases, and gives the broker a minute for it.
+func eraseNow(t *testing.T, c *client.Client) {
+	t.Helper()
+	index, err := c.Storage().Erase(t.Context())
+	time.Sleep(time.Minute)
+	info, _ := c.Cluster().Status(t.Context())
+	if err != nil || info.Members[0].Erased < index {
+		t.Fatalf("the round of entry %d has not ended: %+v, %v", index, info.Members, err)
+	}
+}
+
+// TestEraseScheduleInMemory: the schedule spans several segments, and is still in the node's cache.
+func TestEraseScheduleInMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Dir: dir})
+		c := n.Cluster.Native("orders")
+		for _, body := range []string{"waits", "SECRET-1", "waits", "SECRET-2", "waits"} {
+			s, err := c.Schedule(t.Context(), "later", client.Record{Body: []byte(body)}, client.Delay(time.Hour))
+			if err == nil && body != "waits" {
+				err = errors.Join(c.CancelScheduled(t.Context(), s.ID), n.Replica.Rotate(t.Context()))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		if eraseNow(t, c); anyFileHas(t, dir, []byte("SECRET")) {
+			t.Error("a cancelled record is still on the disk")
+		}
+	})
+}
+
+// TestErasedOriginalIsGone: a dead letter whose original has expired and was erased cannot be replayed, also while the
+// original is still in the node's cache.
+func TestErasedOriginalIsGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.Start(t, brokertest.Options{Memory: true}).Cluster.Native("orders")
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, err := c.Publish(t.Context(), "orders", client.Record{Body: []byte("soon gone"), TTL: time.Second})
+		must(err)
+		_, _, err = c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"},
+			client.Earliest())
+		must(err)
+		k, err := c.OpenConsumer(t.Context(), "g", client.ConsumeOptions{})
+		must(err)
+		d, err := k.Next(t.Context())
+		must(err)
+		must(errors.Join(d.Term(t.Context(), "bad"), k.Close()))
+		time.Sleep(time.Second)
+		eraseNow(t, c)
+		var gone []bool
+		for r, err := range c.Groups().DeadRecords(t.Context(), "g") {
+			must(err)
+			gone = append(gone, r.Gone)
+		}
+		if len(gone) != 1 || !gone[0] {
+			t.Errorf("of the dead records, these are gone: %v; want the only one", gone)
+		}
+	})
 }

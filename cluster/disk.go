@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -37,6 +38,9 @@ func (g *Replica) CheckSpace() error {
 // Erase begins to take all deleted and expired records off the disks, and returns the entry with which that begins. A
 // node has done it when its figure Erased has reached that index.
 func (g *Replica) Erase(ctx context.Context, auth AuthVersion) (index uint64, err error) {
+	if err := g.eraser.Room(); err != nil {
+		return 0, propose.RejectedBy(fmt.Errorf("%w: node %s: %w", ErrDiskFull, g.options.NodeID, err))
+	}
 	_, index, err = g.SubmitAndWait(ctx, auth, state.Encode(&state.BeginErase{Compact: true}))
 	return index, err
 }

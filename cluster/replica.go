@@ -106,7 +106,7 @@ func (g *Replica) open() error {
 	}
 	if g.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: g.options.LogFileBytes, Reserve: g.reserve,
 		Sealed: g.options.Log.Head, Logger: g.options.Logger, OnFatal: g.fail,
-		OnAppend: g.metrics.appended}); err != nil {
+		Room: func() error { return g.options.Log.RoomForEntries(0) }, OnAppend: g.metrics.appended}); err != nil {
 		return err
 	}
 	if err := g.log.CheckAndSync(); err != nil {
@@ -208,6 +208,11 @@ func (g *Replica) startRaft() (err error) {
 		Queued: g.queue.Bytes, Others: n.health.OtherDisks}
 	g.eraser = &retention.Eraser{Within: g.options.EraseWithin, Retention: g.retention, Rotator: g.rotator,
 		Trimmer: trimmer, DeleteUnused: g.installer.DeleteUnused,
+		Submit: func(ctx context.Context, cmd []byte) error {
+			auth, _ := g.fsm.authVersion()
+			_, _, err := g.SubmitAndWait(ctx, auth, cmd)
+			return err
+		},
 		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery,
 			KeysMax: g.options.CleanerKeys}}
 

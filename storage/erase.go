@@ -51,7 +51,7 @@ func (l *Log) PlanErase(from uint64, readable *Readable) (m *plan.Merge, next ui
 	id, next := r.Layout.Segments[i], r.Layout.Segments[i].Last+1
 	s := r.segments[id]
 	if s == nil {
-		return nil, next, fmt.Errorf("segment %s must be fetched from another node first", id)
+		return nil, next, fmt.Errorf("segment %s is not here until damaged segments are repaired", id)
 	}
 	removals, all, err := l.findUnreadable(s, readable)
 	if err != nil || len(removals) == 0 && !readable.lacks(s.summary.Load()) {
@@ -80,7 +80,7 @@ func (l *Log) findUnreadable(s *segment, readable *Readable) (list plan.Removals
 	var b batch.Batch
 	var rest []byte
 	at := e.Base
-	for ; offsets.Size() < plan.RemovalBytesMax/2; at = b.End() {
+	for ; at < e.Next && offsets.Size() < plan.RemovalBytesMax/2; at = b.End() { // a read may go beyond the segment
 		if len(rest) == 0 {
 			if at = max(at, l.lowIn(e)); at >= e.Next {
 				break

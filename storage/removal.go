@@ -62,12 +62,20 @@ func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (
 
 // noteRemovals makes readers use the segments, not the copies in memory, where merges remove records.
 func (l *Log) noteRemovals(merges []plan.Merge) {
+	note := func(id topic.PartitionID, end topic.Offset) {
+		if p := l.part(id); p != nil {
+			p.mu.Lock()
+			p.removed = max(p.removed, end)
+			p.mu.Unlock()
+		}
+	}
 	for _, m := range merges {
 		for _, r := range m.Removals {
-			if p := l.part(r.Partition); p != nil {
-				p.mu.Lock()
-				p.removed = max(p.removed, r.End)
-				p.mu.Unlock()
+			note(r.Partition, r.End)
+		}
+		for _, s := range l.set.segments() {
+			if m.EraseMs > 0 && s.Overlaps(m.Output) && s.ID != m.Output {
+				s.each(func(e Extent) { note(e.Partition, e.Next) })
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // secrets are the bodies of records that get deleted, by the way in which that happens.
@@ -152,5 +153,36 @@ func TestErase(t *testing.T) {
 	}
 	if waiting != 1 {
 		t.Errorf("%d records are scheduled, want 1", waiting)
+	}
+}
+
+// TestEraseOnFullDisks: a round does not take the last space of a node. One that had no room erases once it has.
+func TestEraseOnFullDisks(t *testing.T) {
+	lane.Need(t, 3, "small disk")
+	logtest.Expect(t)
+	s, gone := startOnDisks(t, "tmpfs", 256, 256, 256), secrets{}
+	full := slices.IndexFunc(s.IDs, func(id string) bool { return id != s.Leader() })
+	id, c := s.IDs[full], s.dial("orders", func(o *client.Options) { o.Servers = []string{s.Address(s.Leader()).Client} })
+	if _, err := c.Publish(t.Context(), "removed", client.Record{Body: gone.body("removed")}); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitCaughtUp(id)
+	filler := s.fillDisk(id)
+	var index uint64
+	err := c.Topics().Delete(t.Context(), "removed")
+	for i := 0; err == nil && i < 3; i++ { // the raft log has one file in reserve
+		index, err = c.Storage().Erase(t.Context())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.awaitMember(s.Leader(), "it to erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
+	s.awaitMember(id, "the reason", func(m *client.MemberInfo) bool { return m.Stuck != "" && m.Erased == 0 })
+	if err := os.Remove(filler); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitMember(id, "it to erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
+	if found := gone.in(t, s.path("data-"+id)); len(found) > 0 {
+		t.Errorf("%s still has %q", id, found)
 	}
 }

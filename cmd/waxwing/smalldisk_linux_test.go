@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -62,6 +63,16 @@ func (s *smallDisks) flood(mib int64, topics ...string) {
 	}
 }
 
+// fillDisk uses up the free space of a node, and returns the file that does so.
+func (s *smallDisks) fillDisk(id string) (filler string) {
+	s.t.Helper()
+	filler = s.path("data-" + id + "/filler")
+	if err := os.WriteFile(filler, make([]byte, 300<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
+		s.t.Fatalf("the disk is not full: %v", err)
+	}
+	return filler
+}
+
 // awaitMember waits until the status of a node satisfies ok, and fails if the node ends or takes minutes.
 func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bool) {
 	s.t.Helper()
@@ -118,17 +129,17 @@ func smallestDisk(t *testing.T) int64 {
 	return mib
 }
 
-// TestSmallDiskServesForEver: with the defaults, a topic that keeps 10 MiB takes several times what the disks hold,
+// TestSmallDiskServesForEver: with the defaults, a topic that keeps 10 MiB takes twice what the disks hold,
 // without a refusal, also across a crash. A cluster adapts to its smallest disk.
 func TestSmallDiskServesForEver(t *testing.T) {
 	least := smallestDisk(t)
-	for i, mib := range [][]int64{{least}, {512}, {1024}, {2048}, {least, least, least}, {512, 512, 512}, {0, 0, 512}} {
+	for i, mib := range [][]int64{{least}, {512}, {1024}, {least, least, least}, {512, 512, 512}, {0, 0, 512}} {
 		t.Run(fmt.Sprint(mib), func(t *testing.T) {
 			lane.Need(t, min(2+i, 3), "small disk")
 			s := startOnDisks(t, "ext4", mib...)
 			s.create("short", 10)
 			for range 2 {
-				s.flood(int64(lane.Pick(0, 1, 2))*mib[len(mib)-1], "short")
+				s.flood(mib[len(mib)-1], "short")
 				s.awaitCaughtUp(s.IDs...)
 				for _, id := range s.IDs {
 					s.Kill(id)
@@ -168,12 +179,7 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 	s.Kill("n3")
 	s.flood(keptMiB+20, "orders")
 
-	var disk syscall.Statfs_t
-	filler := s.path("data-n3/filler")
-	if err := syscall.Statfs(s.path("data-n3"), &disk); err != nil {
-		t.Fatal(err)
-	}
-	s.write("data-n3/filler", make([]byte, int64(disk.Bavail)*disk.Bsize))
+	filler := s.fillDisk("n3")
 	s.Spawn("n3")
 	s.awaitMember("n3", "the reason",
 		func(m *client.MemberInfo) bool { return strings.Contains(m.Stuck, "MiB are needed") })

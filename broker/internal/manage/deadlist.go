@@ -167,19 +167,20 @@ func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 			DeadLetterOffset: int64(b.BaseOffset)}}
 	t, ok := p.view.Topic(topic.Name(o.Topic))
 	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
-		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isCompacted(&from, o.Offset) {
+		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isRemoved(&from, b) {
 			r.Item.ID, r.Gone = uint64(from.ID), !p.group.Spec.Matches(from.Topic)
 		}
 	}
 	p.add(r, b.Records)
 }
 
-// isCompacted reports whether compaction has removed a record.
-func (p *deadLetterPage) isCompacted(part *state.Partition, at topic.Offset) bool {
-	if at >= part.RemovedBelow {
+// isRemoved reports whether the original of a dead letter was compacted away, or has expired and was erased.
+func (p *deadLetterPage) isRemoved(part *state.Partition, letter *batch.Batch) bool {
+	var r batch.Record
+	if c := batch.Records(letter.Records); letter.Origin.Offset >= part.RemovedBelow && c.Next(&r) && r.TTL == 0 {
 		return false
 	}
-	_, _, err := p.records.At(part.ID, at)
+	_, _, err := p.records.At(part.ID, letter.Origin.Offset)
 	return errors.Is(err, group.ErrCompacted)
 }
 

@@ -32,8 +32,9 @@ var (
 // Options of a Log.
 type Options struct {
 	Dir       string
-	FileBytes int      // size of one file; 0 = raft-wal's default
-	Reserve   *Reserve // nil = none
+	FileBytes int          // size of one file; 0 = raft-wal's default
+	Reserve   *Reserve     // nil = none
+	Room      func() error // says why a file must not end early (EndsFile); nil = it may
 
 	// Sealed is the newest sealed segment of the message store. The log must fit to it, and entries up to it are
 	// deleted by DeleteBefore only.
@@ -249,8 +250,8 @@ func (s *Log) DeleteBefore(index uint64) error {
 	return s.write("compact", "raft.compact", func() error { return s.wal.DeleteRange(first, index-1) })
 }
 
-// FirstWithin returns the first entry of the newest files that take at most this much disk space, and at least of the
-// last file. It is 0 if all files fit.
+// FirstWithin returns the entry that began the newest files that take at most this much disk space, and at least the
+// last file. Deleted entries count while their file is there.
 func (s *Log) FirstWithin(bytes int64) (first uint64) {
 	entries, _ := os.ReadDir(s.options.Dir) // by name, which begins with the first index
 	for _, e := range slices.Backward(entries) {
@@ -260,11 +261,11 @@ func (s *Log) FirstWithin(bytes int64) (first uint64) {
 			continue
 		}
 		if bytes -= info.Size(); bytes < 0 && first > 0 {
-			return first
+			break
 		}
 		first = base
 	}
-	return 0
+	return first
 }
 
 // IsMonotonic says that indexes have no gaps; raft then empties the log after an install.
@@ -321,6 +322,7 @@ func (s *Log) read(index uint64, out *raft.Log) (err error) {
 func (s *Log) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 // EndsFile, as the extensions of an entry, makes it the last of its file on every node. Only whole files are deleted.
+// A node that has no room for another file passes it over.
 const EndsFile = "\x01"
 
 // StoreLogs appends and syncs: the one fsync before an acknowledgement.
@@ -329,7 +331,7 @@ func (s *Log) StoreLogs(ls []*raft.Log) error {
 		if i+1 < len(ls) {
 			return cmp.Or(s.StoreLogs(ls[:i+1]), s.StoreLogs(ls[i+1:]))
 		}
-		s.endFile.Store(true)
+		s.endFile.Store(s.options.Room == nil || s.options.Room() == nil)
 	}
 	start := time.Now()
 	toDisk := make([]*raft.Log, len(ls))

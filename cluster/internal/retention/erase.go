@@ -15,7 +15,7 @@ import (
 
 const (
 	eraseEvery = 500 * time.Millisecond // between two looks at what is to be erased
-	eraseRetry = 30 * time.Second       // after a round has failed
+	eraseRetry = 10 * time.Second       // after a round has failed
 
 	// eraseRotations is how many segments follow the one that ends when a round begins. Then that one may be rewritten,
 	// and the raft log may lose its entries.
@@ -30,7 +30,8 @@ type Eraser struct {
 	Cleaning     *Cleaning
 	Rotator      *Rotator
 	Trimmer      *LogTrimmer
-	DeleteUnused func() bool // segment.Installer.DeleteUnused
+	DeleteUnused func() bool                                 // segment.Installer.DeleteUnused
+	Submit       func(ctx context.Context, cmd []byte) error // to whichever node leads
 
 	mu      sync.Mutex
 	erased  uint64 // Guarded by mu. The entry that began the last round that this node has completed.
@@ -63,12 +64,38 @@ func (e *Eraser) ageOf(deletedMs int64) time.Duration {
 	return 0
 }
 
+// Room says why the disk has no room for a round, which needs a file of the raft log and new segments, or returns nil.
+func (e *Eraser) Room() error {
+	if err := e.Retention.Log.RoomForEntries(0); err != nil {
+		return fmt.Errorf("erasing needs more free space: %w", err)
+	}
+	return nil
+}
+
+// begin begins a round, if the disk has room.
+func (e *Eraser) begin(ctx context.Context) error {
+	if err := e.Room(); err != nil {
+		return err
+	}
+	return e.Submit(ctx, state.Encode(&state.BeginErase{}))
+}
+
 // Run does this node's part of the rounds until ctx ends.
 func (e *Eraser) Run(ctx context.Context) {
 	for range tick.Every(ctx, eraseEvery) {
 		round := e.Retention.View().Erasure()
-		if erased, _, _ := e.Status(); erased < round.Index && e.Trimmer.trimErased(round.Index) && round.Done &&
-			e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused() {
+		if erased, _, _ := e.Status(); erased >= round.Index {
+			continue
+		}
+		switch deleted, gone := e.Trimmer.trimErased(round.Index); {
+		case !round.Done || !deleted:
+		case !gone: // the disk was too full to end the file when the round began
+			if tick.Pause(ctx, eraseRetry) && e.Retention.View().Erasure().Index == round.Index {
+				if _, gone = e.Trimmer.trimErased(round.Index); !gone {
+					_ = e.begin(ctx) // or the next time
+				}
+			}
+		case e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused():
 			e.mu.Lock()
 			e.erased, e.sinceMs = round.Index, 0
 			e.mu.Unlock()
@@ -82,15 +109,16 @@ func (e *Eraser) Lead(ctx context.Context) {
 	defer e.setProblem(nil)
 	for range tick.Every(ctx, eraseEvery) {
 		var err error
-		if round := e.Retention.View().Erasure(); round.Index > 0 && !round.Done {
+		switch round := e.Retention.View().Erasure(); {
+		case e.Within > 0 && e.ageOf(round.DeletedMs) >= e.Within/2 &&
+			e.Retention.Clock.NowMs()-round.AtMs >= e.Within.Milliseconds()/2:
+			err = e.begin(ctx)
+		case round.Index > 0 && !round.Done:
 			err = e.erase(ctx, &round)
 		}
 		if e.setProblem(err); err != nil && ctx.Err() == nil {
 			e.Retention.Logger.Warn("deleted records were not erased; it is tried again", "error", err)
 			tick.Pause(ctx, eraseRetry)
-		}
-		if e.Within > 0 && e.ageOf(e.Retention.View().Erasure().DeletedMs) >= e.Within/2 {
-			_ = e.Cleaning.propose(ctx, state.Encode(&state.BeginErase{})) // or the next time
 		}
 	}
 }
@@ -107,7 +135,9 @@ func (e *Eraser) setProblem(err error) {
 func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 	log, view := e.Retention.Log, e.Retention.View
 	for ctx.Err() == nil && view().Segment() <= round.Segment+eraseRotations {
-		if err := e.Rotator.Rotate(ctx); err != nil {
+		if err := e.Room(); err != nil {
+			return err
+		} else if err := e.Rotator.Rotate(ctx); err != nil {
 			return err
 		}
 	}
@@ -143,7 +173,10 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 func (e *Eraser) merge(ctx context.Context, m *plan.Merge) error {
 	r, _, err := e.Retention.Propose(ctx, state.Encode((*state.Merge)(m)))
 	if err == nil && !r.Status.Done() {
-		return storage.ErrTryLater
+		if e.Retention.View().Layout().Generation >= m.Output.Generation {
+			return storage.ErrTryLater
+		}
+		return errors.New(r.Text)
 	}
 	for done := false; err == nil && !done && tick.Pause(ctx, mergePoll); {
 		done, err = e.Retention.Log.Merged(m.Output)

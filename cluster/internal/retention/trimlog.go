@@ -47,12 +47,13 @@ func (t *LogTrimmer) Trim(h storage.Head) {
 }
 
 // trimErased deletes the entries up to an index, as far as no node needs them that is catching up right now. It says
-// whether they are gone.
-func (t *LogTrimmer) trimErased(index uint64) bool {
+// whether they are deleted, and whether their files are gone, too.
+func (t *LogTrimmer) trimErased(index uint64) (deleted, gone bool) {
 	t.Pin.ReleaseIdle(followerEraseTime)
 	t.deleteBefore(t.keepForFollowers(index+1, followerEraseTime))
 	first, _, err := t.RaftLog.Bounds()
-	return err == nil && (first == 0 || first > index)
+	deleted = err == nil && (first == 0 || first > index)
+	return deleted, deleted && (first == 0 || t.RaftLog.FirstWithin(math.MaxInt64) > index)
 }
 
 // TrimAll deletes all entries that this node does not need itself. A follower that lacks them gets segments.

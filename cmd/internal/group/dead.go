@@ -109,7 +109,9 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if err := dead(p, r); err != nil {
+				if r.Published.IsZero() {
+					a.Infof("%s/%d@%d is gone: it was compacted away or has expired", r.Topic, r.Partition, r.Offset)
+				} else if err := dead(p, r); err != nil {
 					return err
 				}
 			}
