@@ -82,11 +82,11 @@ func anyFileHas(t *testing.T, dir string, text []byte) (found bool) {
 	return found
 }
 
-// eraseNow erases, and gives the broker a minute for it.
+// eraseNow erases, and gives the broker less time than it needs for a second attempt.
 func eraseNow(t *testing.T, c *client.Client) {
 	t.Helper()
 	index, err := c.Storage().Erase(t.Context())
-	time.Sleep(time.Minute)
+	time.Sleep(5 * time.Second)
 	info, _ := c.Cluster().Status(t.Context())
 	if err != nil || info.Members[0].Erased < index {
 		t.Fatalf("the round of entry %d has not ended: %+v, %v", index, info.Members, err)
