@@ -183,7 +183,7 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 	s.Spawn("n3")
 	s.awaitMember("n3", "the reason",
 		func(m *client.MemberInfo) bool { return strings.Contains(m.Stuck, "MiB are needed") })
-	s.Kill("n3") // it starts without the segments that it has deleted
+	s.Kill("n3")                                        // it starts without the segments that it has deleted
 	if err := os.Truncate(filler, 70<<20); err != nil { // the disk has room for one copy of the topic, not for two
 		t.Fatal(err)
 	}
