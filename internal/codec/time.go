@@ -35,13 +35,15 @@ func (f *Fields) Time(v *time.Time) {
 	}
 }
 
-// Duration visits a duration as unsigned milliseconds. The longest duration stands for all larger numbers.
+// Duration visits a duration as unsigned milliseconds. The longest duration is written as the largest number, and other
+// numbers beyond it are refused, so that a value has one encoding.
 func (f *Fields) Duration(v *time.Duration) {
 	ms := uint64(v.Milliseconds())
-	if *v == math.MaxInt64 {
+	if ms >= uint64(durationMsMax) {
 		ms = math.MaxUint64
 	}
 	if Uint(f, &ms); f.reading {
+		f.Require(ms < uint64(durationMsMax) || ms == math.MaxUint64, ErrRange)
 		*v = DurationOf(ms)
 	}
 }

@@ -325,6 +325,8 @@ func FuzzApply(f *testing.F) {
 	f.Add(entryOf(every()[1], state.Encode(&state.MarkClean{Below: []state.Position{{Partition: 1}}})))
 	f.Add(entryOf(sampleMerge(plan.Low{Partition: 1, Offset: 300})))
 	f.Add([]byte("\x01\x00\x00000000\x00\x00\x00\r\x01!00000000000")) // Check refuses its only command
+	// A topic whose max_age is beyond the longest duration.
+	f.Add(entryOf([]byte("\x01\x03\x96\xa1a\x92\x92\x010\x92\x02\xcf00000000\xc3\xa10\x01\x01")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m := state.New(state.Limits{Partitions: 1_000, TopicPartitions: 1_000})
 		before := m.Digest()
