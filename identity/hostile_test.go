@@ -364,7 +364,8 @@ func BenchmarkT12Bombs(b *testing.B) {
 func TestMappedNames(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	o := filesBelow(t, root, nil)
-	o.Rules = []identity.Rule{{From: "dns", Match: "*.clients.example"}, {From: "cn", Match: "legacy"}}
+	o.Rules = []identity.Rule{{From: "dns", Match: "*.clients.example"}, {From: "cn", Match: "legacy"},
+		{From: "cn", Match: "* Service"}, {From: "email", Match: "*"}}
 	source := opened(t, o)
 	twoNames := func(first, second string) pkix.Name {
 		return pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: []int{2, 5, 4, 3}, Value: first},
@@ -379,6 +380,18 @@ func TestMappedNames(t *testing.T) {
 		"common name, second": {identitytest.Odd{Subject: twoNames("somebody", "legacy")}, "cn:legacy", ""},
 		"common name, twice": {identitytest.Odd{Subject: twoNames("legacy", "legacy")}, "",
 			identity.ReasonAmbiguous},
+		"common name with a space": {identitytest.Odd{Subject: pkix.Name{CommonName: "Billing Service"}},
+			"cn:Billing Service", ""},
+		"common name with two spaces": {identitytest.Odd{Subject: pkix.Name{CommonName: "Billing  Service"}}, "",
+			identity.ReasonBadIdentity},
+		"a label has one spelling": {identitytest.Odd{DNS: []string{"EVIL.clients.example"}},
+			"dns:evil.clients.example", ""},
+		"a domain has one spelling": {identitytest.Odd{Emails: []string{"Ann@Example.ORG"}},
+			"email:Ann@example.org", ""},
+		"a domain with a trailing dot": {identitytest.Odd{Emails: []string{"ann@example.org."}}, "",
+			identity.ReasonBadIdentity},
+		"two domains": {identitytest.Odd{Emails: []string{"ann@evil.example@example.org"}}, "",
+			identity.ReasonBadIdentity},
 		"a wildcard certificate": {identitytest.Odd{DNS: []string{"*.clients.example"}}, "",
 			identity.ReasonBadIdentity},
 		"a wildcard beside a name": {identitytest.Odd{DNS: []string{"a.clients.example", "*.clients.example"}}, "",

@@ -7,13 +7,15 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
 // Issuer limits which identities a certificate authority may certify. The authority is identified by its key, so it
 // stays the same when its certificate is renewed, and another authority with the same name is a different issuer.
 type Issuer struct {
 	SPKI       string   // SHA-256 of its public key, hexadecimal, as waxwing cert inspect shows it
-	Identities []string // patterns: '*' is one segment, '>' the rest
+	Identities []string // patterns: '*' is one segment or label, '>' the rest
 }
 
 // Check returns what is wrong with an entry of identity.issuers in a trust domain.
@@ -36,47 +38,22 @@ func (i Issuer) Check(trustDomain string) error {
 
 // checkIdentityPattern refuses patterns that match no identity.
 func checkIdentityPattern(pattern, trustDomain string) error {
-	kind, name, _ := strings.Cut(pattern, ":")
-	segments := strings.Split(name, "/")
+	scheme, segments := principal.Split(pattern)
+	switch {
+	case scheme == "":
+		return errors.New("it must begin with dns:, email:, cn: or spiffe://")
+	case strings.Contains(pattern, "{"):
+		return errors.New("only the policy has captures; write '*'")
+	case scheme != principal.SPIFFE:
+		return principal.CheckPattern(pattern)
+	}
 	for i, s := range segments {
 		if s == "*" || s == ">" && i == len(segments)-1 {
 			segments[i] = "x"
 		}
 	}
-	example := strings.Join(segments, "/")
-	switch kind {
-	case "spiffe":
-		_, err := ParseID(kind+":"+example, trustDomain)
-		return err
-	case "dns", "email", "cn":
-		if !mappable(example) {
-			return errors.New("an identity can only contain letters, digits and . - _ @")
-		}
-		return nil
-	}
-	return errors.New("it must begin with dns:, email:, cn: or spiffe://")
-}
-
-// matchIdentity compares segment by segment, byte for byte.
-func matchIdentity(pattern string, id Principal) bool {
-	kind, want, _ := strings.Cut(pattern, ":")
-	gotKind, got, _ := strings.Cut(string(id), ":")
-	for more := kind == gotKind; more; {
-		var w, g string
-		var wants, has bool
-		w, want, wants = strings.Cut(want, "/")
-		if w == ">" && !wants {
-			return got != ""
-		}
-		g, got, has = strings.Cut(got, "/")
-		if w != g && w != "*" || wants != has {
-			return false
-		}
-		if !wants {
-			return true
-		}
-	}
-	return false
+	_, err := ParseID(principal.Join(scheme, segments), trustDomain)
+	return err
 }
 
 func checkIssuers(list []Issuer, trustDomain string) error {
@@ -121,7 +98,7 @@ func (s *Source) issuersNow() issuers {
 }
 
 func matchAny(patterns []string, id Principal) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool { return matchIdentity(p, id) })
+	return slices.ContainsFunc(patterns, func(p string) bool { return principal.Match(p, string(id), nil) })
 }
 
 // issuers maps keys to the entries of identity.issuers; if it is empty, every issuer may certify every identity.

@@ -138,7 +138,7 @@ func TestIssuerCheck(t *testing.T) {
 		"spiffe://test.example/broker/*": true, "dns:*": true, "cn:legacy": true, "email:a@b.c": true,
 		"spiffe://*/client/x": false, "spiffe://other.example/>": false, "spiffe://test.example/>/x": false,
 		"spiffe://test.example/cl*": false, "spiffe://test.example/broker/*/*": false, "*": false,
-		"dns:*.b": false, "": false} {
+		"dns:*.b": true, "email:*@b.c": true, "dns:{a}.b": false, "dns:*.B": false, "": false} {
 		if err := (identity.Issuer{SPKI: key,
 			Identities: []string{pattern}}).Check("test.example"); (err == nil) != ok {
 			t.Errorf("%q: %v", pattern, err)

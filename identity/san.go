@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/principal"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -58,15 +59,18 @@ func (r Rule) checkMatch() error {
 	if r.Match == "" {
 		return fmt.Errorf("match is empty; set a name, or a pattern such as *.example.com")
 	}
-	if name := strings.ReplaceAll(r.Match, "*", ""); name != "" && !mappable(name) {
-		return fmt.Errorf("match %q: an identity can only contain letters, digits and . - _ @, so this never matches",
-			r.Match)
-	}
 	if strings.Contains(strings.TrimPrefix(r.Match, "*"), "*") {
 		return fmt.Errorf("match %q: '*' can only be at the beginning", r.Match)
 	}
 	if r.From == "dns" && strings.HasPrefix(r.Match, "*") && !strings.HasPrefix(r.Match, "*.") {
 		return fmt.Errorf("match %q: in a dns name, '*' must be a whole label, as in *.example.com", r.Match)
+	}
+	star := "x"
+	if r.From == "email" && !strings.Contains(r.Match, "@") {
+		star = "x@x"
+	}
+	if err := principal.CheckName(principal.Fold(r.From + ":" + strings.Replace(r.Match, "*", star, 1))); err != nil {
+		return fmt.Errorf("match %q never matches: %w", r.Match, err)
 	}
 	return nil
 }
@@ -144,22 +148,22 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 				}
 			}
 		}
-		switch {
-		case len(found) == 0:
+		if len(found) == 0 {
 			continue
-		case len(found) == 1 && !mappable(found[0]):
-			return ID{}, &RefusedError{Reason: ReasonBadIdentity, Identity: r.From + ":" + found[0],
-				Detail: fmt.Sprintf("rule %s %s matches a name that cannot be an identity; only letters, digits and . - _ @ "+
-					"are allowed", r.From, r.Match)}
-		case len(found) == 1 && node != "":
-			return mappedNode(trustDomain, node, r.From+":"+found[0])
-		case len(found) == 1:
-			return mappedID(r.From + ":" + found[0])
 		}
-		return ID{}, &RefusedError{Reason: ReasonAmbiguous, Identity: r.From + ":" + found[0],
-			Detail: fmt.Sprintf("rule %s %s matches %d names of the certificate; it must match exactly one", r.From,
-				r.Match,
-				len(found))}
+		name := principal.Fold(r.From + ":" + found[0])
+		switch err := principal.CheckName(name); {
+		case len(found) > 1:
+			return ID{}, &RefusedError{Reason: ReasonAmbiguous, Identity: name,
+				Detail: fmt.Sprintf("rule %s %s matches %d names of the certificate; it must match exactly one", r.From,
+					r.Match, len(found))}
+		case err != nil: // so a wildcard certificate never has an identity
+			return ID{}, &RefusedError{Reason: ReasonBadIdentity, Identity: name,
+				Detail: fmt.Sprintf("rule %s %s matches a name that cannot be an identity: %v", r.From, r.Match, err)}
+		case node != "":
+			return mappedNode(trustDomain, node, name)
+		}
+		return mappedID(name)
 	}
 	return ID{}, &RefusedError{Reason: ReasonNoIdentity,
 		Detail: "the certificate has no URI SAN (spiffe://TRUST-DOMAIN/client/NAME) and no identity rule maps it"}
@@ -183,19 +187,6 @@ func mappedID(principal string) (ID, error) {
 				len(principal), topic.PrincipalBytesMax)}
 	}
 	return ID{Principal: Principal(principal), Role: RoleClient}, nil
-}
-
-// mappable reports whether a name can be an identity: it must not contain characters with a meaning in patterns, paths
-// or logs. So a wildcard certificate never has an identity.
-func mappable(s string) bool {
-	for i := range len(s) {
-		c := s[i]
-		if !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '-' || c == '_' ||
-			c == '@') {
-			return false
-		}
-	}
-	return s != ""
 }
 
 var oidSAN = asn1.ObjectIdentifier{2, 5, 29, 17}

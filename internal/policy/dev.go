@@ -8,10 +8,10 @@ const devDocument = `# The policy of "waxwing dev": every client of this trust d
 roles:
   everything:
     allow:
-      - verbs: [publish, subscribe, consume, manage]
+      - verbs: [publish, subscribe, consume, manage, describe]
         topics: [">"]
         groups: [">"]
-      - verbs: [observe, admin]
+      - verbs: [observe, admin, backup]
 bindings:
   - identity: "spiffe://TRUST-DOMAIN/>"
     roles: [everything]

@@ -205,6 +205,8 @@ func TestLockout(t *testing.T) {
 		{"all of the tail are denied", allow("spiffe://x/>") + deny("spiffe://x/>"), "", true},
 		{"one level of the tail is denied", allow("spiffe://x/>") + deny("spiffe://x/*"), "", false},
 		{"one of a pattern is denied", allow("spiffe://x/ops/{who}") + deny(otto), "", false},
+		{"all of a domain", allow("dns:*.ops.example"), "", false},
+		{"all of a domain are denied", allow("email:*@ops.example") + deny("email:{who}@*.example"), "", true},
 		{"only another verb", fmt.Sprintf("  - {identity: %q, allow: [{verbs: [observe]}]}\n", anna), "", true},
 	} {
 		doc := "roles: {}\n"

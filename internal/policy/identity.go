@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
-// identityPattern matches principals segment by segment. Segments are separated by '/'. A segment is literal, '*' (any
-// segment), {name} (any segment, captured) or, at the end, '>' (one or more segments). Comparison is byte for byte.
+// identityPattern is a checked pattern for principal.Match.
 type identityPattern struct {
 	text    string
 	scheme  string
@@ -16,9 +17,6 @@ type identityPattern struct {
 	tail    bool     // ends in '>'
 	literal bool
 }
-
-// schemes are what a principal can begin with (package identity makes no others).
-var schemes = [...]string{"spiffe://", "dns:", "email:", "cn:"}
 
 // capture is one segment of a principal, with the name that the pattern gives it.
 type capture struct{ name, value string }
@@ -43,12 +41,12 @@ func parseIdentity(s string) (identityPattern, error) {
 	if len(s) > identityBytesMax {
 		return identityPattern{}, fmt.Errorf("identity has %d bytes; at most %d are allowed", len(s), identityBytesMax)
 	}
-	scheme, rest := splitScheme(s)
+	scheme, parts := principal.Split(s)
 	if scheme == "" {
 		return identityPattern{},
 			fmt.Errorf("identity %.64q must begin with spiffe://, dns:, email: or cn:, as 'waxwing whoami' shows it", s)
 	}
-	p := identityPattern{text: s, scheme: scheme, parts: strings.Split(rest, "/"), literal: true}
+	p := identityPattern{text: s, scheme: scheme, parts: parts, literal: true}
 	if n := len(p.parts) - 1; p.parts[n] == ">" {
 		p.parts, p.tail, p.literal = p.parts[:n], true, false
 	}
@@ -69,19 +67,13 @@ func parseIdentity(s string) (identityPattern, error) {
 			return identityPattern{}, err
 		}
 	}
-	if scheme == "spiffe://" {
+	if scheme == principal.SPIFFE {
 		return p, p.checkSPIFFE()
 	}
-	return p, nil
-}
-
-func splitScheme(s string) (scheme, rest string) {
-	for _, scheme := range schemes {
-		if rest, ok := strings.CutPrefix(s, scheme); ok {
-			return scheme, rest
-		}
+	if err := principal.CheckPattern(s); err != nil {
+		return identityPattern{}, fmt.Errorf("identity %.64q: %w", s, err)
 	}
-	return "", s
+	return p, nil
 }
 
 // checkLiteral rejects text that no principal can contain, because a rule with a typo would silently never match.
@@ -124,29 +116,9 @@ func (p *identityPattern) checkSPIFFE() error {
 }
 
 // match reports whether the principal matches, and what was captured.
-func (p *identityPattern) match(principal string) (captures, bool) {
-	rest, ok := strings.CutPrefix(principal, p.scheme)
-	if !ok {
-		return nil, false
-	}
-	var caps captures
-	more := true
-	for _, want := range p.parts {
-		if !more {
-			return nil, false
-		}
-		var seg string
-		seg, rest, more = strings.Cut(rest, "/")
-		if name, ok := strings.CutPrefix(want, "{"); ok {
-			caps = append(caps, capture{name[:len(name)-1], seg})
-		} else if seg != want && want != "*" || seg == "" {
-			return nil, false
-		}
-	}
-	if p.tail {
-		return caps, rest != ""
-	}
-	return caps, !more
+func (p *identityPattern) match(id string) (caps captures, ok bool) {
+	ok = principal.Match(p.text, id, func(name, value string) { caps = append(caps, capture{name, value}) })
+	return caps, ok
 }
 
 // captureNames are the names that a match binds.

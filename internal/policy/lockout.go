@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
 // LocksOut returns an error if replacing old (nil = there was none) by p would leave the cluster without an
@@ -69,7 +71,7 @@ func (p *Policy) anyAdmin(id *identityPattern) bool {
 }
 
 func (p *Policy) isAdmin(scheme string, parts []string) bool {
-	s, _ := p.resolve(scheme + strings.Join(parts, "/"))
+	s, _ := p.resolve(principal.Join(scheme, parts))
 	return s.Has(Admin).Allow
 }
 

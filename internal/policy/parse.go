@@ -112,12 +112,12 @@ func (p *parser) checkRule(n *yaml.Node, r *rule) {
 	case r.verbs == 0:
 		p.problem(n, "a rule needs verbs")
 	case resource != 0 && r.patterns() == 0:
-		p.problem(n, "a rule for publish, subscribe, consume or manage needs topics (for consume: topics or groups)")
+		p.problem(n, "a rule for these verbs needs topics (for consume and describe: topics or groups)")
 	case resource == 0 && r.patterns() != 0:
-		p.problem(n, "observe and admin have no topics or groups; use a separate rule for them")
-	case len(r.groups) != 0 && !r.verbs.has(Consume):
-		p.problem(n, "only the verb consume has groups")
-	case len(r.topics) == 0 && resource&^(1<<Consume) != 0:
+		p.problem(n, "observe, admin and backup have no topics or groups; use a separate rule for them")
+	case len(r.groups) != 0 && r.verbs&groupVerbs == 0:
+		p.problem(n, "only the verbs consume and describe have groups")
+	case len(r.topics) == 0 && resource&^groupVerbs != 0:
 		p.problem(n, "a rule for publish, subscribe or manage needs topics")
 	}
 }

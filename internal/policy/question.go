@@ -18,7 +18,7 @@ type question struct {
 	group   topic.Name
 }
 
-// Explain decides on a resource as text: a topic, a pattern, "group:" and a group (Consume only), or "" for a verb
+// Explain decides on a resource as text: a topic, a pattern, "group:" and a group, or "" for a verb
 // without a resource. The error says what is wrong with the arguments.
 func (s *Subject) Explain(v Verb, resource string) (Decision, error) {
 	q, err := parseQuestion(v, resource)
@@ -34,7 +34,7 @@ func (q *question) ask(s *Subject) Decision {
 	case !q.verb.HasResource():
 		return s.Has(q.verb)
 	case q.group != "":
-		return s.DecideGroup(q.group)
+		return s.DecideOnGroup(q.verb, q.group)
 	}
 	return s.DecidePattern(q.verb, q.pattern)
 }
@@ -49,8 +49,8 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 	case !v.HasResource():
 	case resource == "":
 		err = fmt.Errorf("%s needs a topic", v)
-	case isGroup && v != Consume:
-		err = fmt.Errorf("only consume has groups, not %s", v)
+	case isGroup && !v.HasGroups():
+		err = fmt.Errorf("only consume and describe have groups, not %s", v)
 	case isGroup:
 		q.group, err = topic.ParseName(group)
 	default:

@@ -10,7 +10,7 @@ import (
 type Subject struct {
 	none   Decision // when no rule matches
 	topics [verbEnd]node
-	groups node         // of Consume
+	groups [verbEnd]node
 	plain  [verbEnd]hit // verbs without a resource
 	grants []grant      // by document order
 
@@ -22,6 +22,11 @@ type grant struct {
 	rule    *rule
 	pattern topic.Pattern
 	group   bool
+}
+
+// has reports whether the pattern applies to a verb.
+func (g *grant) has(v Verb) bool {
+	return g.rule.verbs.has(v) && v.HasResource() && (!g.group || v.HasGroups())
 }
 
 // noSubject may do nothing.
@@ -59,13 +64,14 @@ func (s *Subject) addPatterns(r *rule, ts []template, caps captures, group bool)
 		if r.allow && !ok {
 			continue
 		}
-		s.grants = append(s.grants, grant{r, pattern, group})
-		if group {
-			s.groups.insert(pattern, r)
-			continue
-		}
+		g := grant{r, pattern, group}
+		s.grants = append(s.grants, g)
 		for _, v := range Verbs() {
-			if r.verbs.has(v) && v.HasResource() {
+			switch {
+			case !g.has(v):
+			case group:
+				s.groups[v].insert(pattern, r)
+			default:
 				s.topics[v].insert(pattern, r)
 			}
 		}
@@ -88,11 +94,14 @@ func (s *Subject) Decide(v Verb, name topic.Name) Decision {
 
 // DecideGroup decides whether the subject may consume through a group of this name. The topics of the group need a
 // decision of their own: Decide(Consume, topic).
-func (s *Subject) DecideGroup(group topic.Name) Decision {
-	if group == "" {
+func (s *Subject) DecideGroup(group topic.Name) Decision { return s.DecideOnGroup(Consume, group) }
+
+// DecideOnGroup is DecideGroup for any verb that has groups.
+func (s *Subject) DecideOnGroup(v Verb, group topic.Name) Decision {
+	if !v.HasGroups() || group == "" {
 		return s.none
 	}
-	return s.decide(&s.groups, group)
+	return s.decide(&s.groups[v], group)
 }
 
 func (s *Subject) decide(n *node, name topic.Name) Decision {
@@ -112,7 +121,7 @@ func (s *Subject) verdict(h *hit) Decision {
 	return s.none
 }
 
-// Has decides on a verb without a resource: Observe or Admin.
+// Has decides on a verb without a resource.
 func (s *Subject) Has(v Verb) Decision {
 	if v >= verbEnd {
 		return s.none
@@ -137,14 +146,14 @@ func (s *Subject) Rights() []Right {
 
 // rights is one line per verb.
 func (g *grant) rights() []Right {
-	on := &g.rule.on
+	on, pattern := &g.rule.on, g.pattern.String()
 	if g.group {
-		return []Right{{on.Allow, Consume, groupPrefix + g.pattern.String(), on.Rule, on.Line}}
+		pattern = groupPrefix + pattern
 	}
 	var rights []Right
 	for _, v := range Verbs() {
-		if g.rule.verbs.has(v) && v.HasResource() {
-			rights = append(rights, Right{on.Allow, v, g.pattern.String(), on.Rule, on.Line})
+		if g.has(v) {
+			rights = append(rights, Right{on.Allow, v, pattern, on.Rule, on.Line})
 		}
 	}
 	return rights

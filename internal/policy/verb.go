@@ -14,16 +14,21 @@ const (
 	Subscribe                 // read live and retained records of a topic
 	Consume                   // read through a group: needs the group and the topic
 	Manage                    // create, alter, trim and delete a topic
+	Describe                  // names, settings, sizes, members and lag of a topic or group, but no records
 	Observe                   // metrics and status; no resource
 	Admin                     // policy, members, revocation; no resource
+	Backup                    // download a snapshot, which has all records; no resource
 
 	verbEnd
 )
 
-var verbNames = [verbEnd]string{"", "publish", "subscribe", "consume", "manage", "observe", "admin"}
+var verbNames = [verbEnd]string{"", "publish", "subscribe", "consume", "manage", "describe", "observe", "admin",
+	"backup"}
 
 // Verbs are all verbs.
-func Verbs() []Verb { return []Verb{Publish, Subscribe, Consume, Manage, Observe, Admin} }
+func Verbs() []Verb {
+	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup}
+}
 
 // String is the verb as the policy document writes it.
 func (v Verb) String() string {
@@ -34,7 +39,10 @@ func (v Verb) String() string {
 }
 
 // HasResource reports whether the verb is about a topic (or group).
-func (v Verb) HasResource() bool { return v >= Publish && v <= Manage }
+func (v Verb) HasResource() bool { return resourceVerbs.has(v) }
+
+// HasGroups reports whether rules name groups for the verb. Manage finds a group's name among its topics instead.
+func (v Verb) HasGroups() bool { return groupVerbs.has(v) }
 
 // ParseVerb reads a verb as the policy document writes it.
 func ParseVerb(s string) (Verb, error) {
@@ -47,11 +55,13 @@ func ParseVerb(s string) (Verb, error) {
 }
 
 // verbSet is a set of verbs, a bit each.
-type verbSet uint8
+type verbSet uint16
 
 func (s verbSet) has(v Verb) bool { return s&(1<<v) != 0 }
 
 func (s *verbSet) add(v Verb) { *s |= 1 << v }
 
-// resourceVerbs are those with a resource.
-const resourceVerbs = verbSet(1<<Publish | 1<<Subscribe | 1<<Consume | 1<<Manage)
+const (
+	groupVerbs    = verbSet(1<<Consume | 1<<Describe)
+	resourceVerbs = verbSet(1<<Publish|1<<Subscribe|1<<Manage) | groupVerbs
+)

@@ -87,6 +87,7 @@ var components = []component{
 	{"internal/format", -1},
 	{"internal/pagecache", -1},
 	{"internal/prefetch", -1},
+	{"internal/principal", -1},
 	{"internal/rows", -1},
 	{"internal/tick", -1},
 	{"internal/units", -1},

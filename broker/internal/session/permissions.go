@@ -51,7 +51,8 @@ func (c *Caller) MayUse(name topic.Name) *request.Error {
 // MayUse is Caller.MayUse without an answer and without a line in the audit log.
 func MayUse(subject *policy.Subject, name topic.Name) bool {
 	return subject.Decide(policy.Subscribe, name).Allow || subject.Decide(policy.Publish, name).Allow ||
-		subject.Decide(policy.Manage, name).Allow || subject.Decide(policy.Consume, name).Allow
+		subject.Decide(policy.Manage, name).Allow || subject.Decide(policy.Consume, name).Allow ||
+		subject.Decide(policy.Describe, name).Allow
 }
 
 // Monitors decides who may read metrics and health. It needs no Caller, because a node answers these requests even
