@@ -1,6 +1,9 @@
 package batch
 
-import "fmt"
+import (
+	"fmt"
+	"strings"
+)
 
 // Limits are the limits that Scan checks.
 type Limits struct {
@@ -44,3 +47,17 @@ type FormatError struct {
 func (e *FormatError) Error() string { return e.What + ": " + e.Err.Error() }
 
 func (e *FormatError) Unwrap() error { return e.Err }
+
+// ReservedPrefix begins the names of headers that only the broker sets. Check and Scan refuse it in any case of
+// letters.
+const ReservedPrefix = "waxwing-"
+
+func isReserved[T string | []byte](name T) bool {
+	const n = len(ReservedPrefix)
+	return len(name) >= n && name[n-1] == '-' && strings.EqualFold(string(name[:n]), ReservedPrefix)
+}
+
+func reservedError(name string) error {
+	return &FormatError{fmt.Sprintf("header %.64q", name),
+		fmt.Errorf("names that begin with %q are reserved; rename it", ReservedPrefix)}
+}

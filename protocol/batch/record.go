@@ -91,7 +91,7 @@ func MaxRecordLen(r *Record) int {
 	return n
 }
 
-// Check returns the first violation of lim as a *LimitError, or an encoding error of the headers. Clients call it
+// Check returns the first violation of lim as a *LimitError, or a *FormatError for a header name. Clients call it
 // before they queue a record.
 func Check(r *Record, lim *Limits) error {
 	switch {
@@ -105,6 +105,9 @@ func Check(r *Record, lim *Limits) error {
 		bytes += len(h.Name) + len(h.Value)
 		if !utf8.ValidString(h.Name) {
 			return &FormatError{fmt.Sprintf("header %q", h.Name), codec.ErrUTF8}
+		}
+		if isReserved(h.Name) {
+			return reservedError(h.Name)
 		}
 	}
 	if bytes > lim.HeaderBytes {

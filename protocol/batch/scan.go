@@ -109,7 +109,11 @@ func scanHeaders(c *codec.Cursor, lim *Limits) error {
 	}
 	bytes := 0
 	for range n {
-		bytes += len(c.Str(lim.Bytes)) + len(binOrNil(c))
+		name := c.Str(lim.Bytes)
+		if isReserved(name) {
+			return reservedError(string(name))
+		}
+		bytes += len(name) + len(binOrNil(c))
 	}
 	if bytes > lim.HeaderBytes {
 		return &LimitError{"header bytes", bytes, lim.HeaderBytes}

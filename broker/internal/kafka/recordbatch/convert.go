@@ -3,17 +3,13 @@ package recordbatch
 import (
 	"encoding/binary"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-const (
-	reservedPrefix = "waxwing-" // of header names that only the broker sets
-	blobBytes      = 256 << 10  // as the native client builds them
-)
+const blobBytes = 256 << 10 // as the native client builds them
 
 // Converter converts record batches to blobs. The zero value is ready. One goroutine uses it at a time.
 type Converter struct {
@@ -83,18 +79,12 @@ func (c *Converter) readRecord(raw []byte, b *Batch, i int, lim *batch.Limits) e
 	r.Headers = r.Headers[:0]
 	for n := range max(headers, 0) {
 		r.Headers = slices.Grow(r.Headers, 1)[:n+1]
-		if in.header(&r.Headers[n], &c.names); isReserved(r.Headers[n].Name) {
-			return invalid("record %d: header names that begin with %q are reserved; remove it", i, reservedPrefix)
-		}
+		in.header(&r.Headers[n], &c.names)
 	}
 	if in.failed || headers < 0 || len(in.rest) > 0 {
 		return invalid("the fields of record %d do not match its length", i)
 	}
 	return nil
-}
-
-func isReserved(name string) bool {
-	return len(name) >= len(reservedPrefix) && strings.EqualFold(name[:len(reservedPrefix)], reservedPrefix)
 }
 
 // reader reads the fields of records. A field that it cannot read is zero.

@@ -5,7 +5,6 @@ import (
 	"hash/crc32"
 	"math"
 	"math/bits"
-	"strings"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -13,14 +12,14 @@ import (
 )
 
 // PublisherHeader is the header with the verified identity of a record's publisher.
-const PublisherHeader = reservedPrefix + "publisher"
+const PublisherHeader = batch.ReservedPrefix + "publisher"
 
 var outputs = sync.Pool{New: func() any { return new([]byte) }}
 
 // Writer writes stored records as uncompressed record batches. A record without an event time gets its append time,
 // and its batch says so. The zero value is ready.
 type Writer struct {
-	Publisher bool // each record gets PublisherHeader, in place of any header of this name
+	Publisher bool // each record gets PublisherHeader, which no publisher can set
 
 	out    []byte
 	pooled *[]byte
@@ -72,28 +71,19 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 	return true
 }
 
-// replaces reports whether a stored header is left out, because it would pass for the broker's.
-func (w *Writer) replaces(name string) bool {
-	return w.Publisher && strings.EqualFold(name, PublisherHeader)
-}
-
 func (w *Writer) measureHeaders(m *batch.Meta, r *batch.Record) (count int64, size int) {
 	if w.Publisher {
 		count, size = 1, fieldLen(PublisherHeader)+fieldLen(m.Publisher)
 	}
 	for _, h := range r.Headers {
-		if !w.replaces(h.Name) {
-			count, size = count+1, size+fieldLen(h.Name)+fieldLen(h.Value)
-		}
+		count, size = count+1, size+fieldLen(h.Name)+fieldLen(h.Value)
 	}
 	return count, size
 }
 
 func (w *Writer) appendHeaders(out []byte, m *batch.Meta, r *batch.Record) []byte {
 	for _, h := range r.Headers {
-		if !w.replaces(h.Name) {
-			out = appendNullable(appendField(out, h.Name), h.Value)
-		}
+		out = appendNullable(appendField(out, h.Name), h.Value)
 	}
 	if w.Publisher {
 		out = appendField(appendField(out, PublisherHeader), m.Publisher)
