@@ -82,7 +82,7 @@ func TestA12EachDecisionOnce(t *testing.T) {
 			r.Document = []byte(document)
 		}
 		admin.Request(request)
-		if (verb == "manage" || verb == "admin") && !reads[k] || k == protocol.KindScheduleCancel {
+		if (verb == "manage" || verb == "admin" || verb == "backup") && !reads[k] || k == protocol.KindScheduleCancel {
 			add("change admin " + k.String())
 		}
 	}

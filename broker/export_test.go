@@ -24,7 +24,7 @@ func TakeHandshakeSlots(s *Server) (release func()) {
 func RequestKinds() map[protocol.Kind]string {
 	kinds := map[protocol.Kind]string{}
 	for k, r := range requests {
-		if r.right.Needed {
+		if r.right.Verb != 0 {
 			kinds[k] = r.right.Verb.String()
 		} else {
 			kinds[k] = ""
@@ -32,6 +32,9 @@ func RequestKinds() map[protocol.Kind]string {
 	}
 	return kinds
 }
+
+// RightOf is the right in a row of the table.
+func RightOf(k protocol.Kind) session.Right { return requests[k].right }
 
 // FollowPartitions counts positions in partitions for the identity of each connection, as if it had subscriptions.
 func FollowPartitions(s *Server, n int) {

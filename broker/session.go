@@ -58,6 +58,10 @@ func (c *Session) Handle(id uint64, m protocol.Message) error {
 	case !c.caller.Accept(m.Kind(), id):
 		return nil
 	case r.inline != nil:
+		if _, fail := c.caller.Authorize(r.right, m); fail != nil {
+			c.caller.Answer(id, nil, fail)
+			return nil
+		}
 		return r.inline(c, id, m)
 	}
 	return session.Rule{Right: r.right, Logged: r.logged}.Serve(c.caller, id, m,

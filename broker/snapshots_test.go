@@ -103,7 +103,7 @@ func TestSnapshotRules(t *testing.T) {
 // TestSnapshotLosesRight: a policy that takes the right away ends the reading at once.
 func TestSnapshotLosesRight(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{
-		Policy: brokertest.PolicyFor("ops", "publish", "\">\"") + "      - {verbs: [admin]}\n"})
+		Policy: brokertest.PolicyFor("ops", "publish", "\">\"") + "      - {verbs: [backup]}\n"})
 	c := n.Dial(t, "ops")
 	s := openSnapshot(t, c)
 	if m := c.Request(&protocol.SnapshotRead{Token: s.Token, Max: 10}); m.Kind() != protocol.KindSnapshotData {

@@ -14,12 +14,13 @@ import (
 var (
 	anybody     = session.Right{}
 	filtered    = session.Right{} // the handler shows only what the caller may use
-	publishing  = session.Right{Verb: policy.Publish, Needed: true, Named: true}
-	subscribing = session.Right{Verb: policy.Subscribe, Needed: true, Named: true}
-	consuming   = session.Right{Verb: policy.Consume, Needed: true, Named: true}
-	managing    = session.Right{Verb: policy.Manage, Needed: true, Named: true}
-	observing   = session.Right{Verb: policy.Observe, Needed: true}
-	admin       = session.Right{Verb: policy.Admin, Needed: true}
+	publishing  = session.Publishing
+	subscribing = session.Subscribing
+	consuming   = session.Consuming
+	managing    = session.Managing // TOPIC_CREATE with auto: publish is enough
+	observing   = session.Right{Verb: policy.Observe}
+	admin       = session.Right{Verb: policy.Admin}
+	backup      = session.Right{Verb: policy.Backup}
 )
 
 const always, never = session.LoggedAlways, session.LoggedNever
@@ -36,7 +37,8 @@ type inlineHandler func(c *Session, id uint64, m protocol.Message) error
 
 type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error)
 
-// requests is the one table of what clients may send: kind -> right -> handler.
+// requests is the one table of what clients may send: kind -> right -> handler. A handler runs only if
+// the caller has the right, so the names in its request are valid.
 var requests = map[protocol.Kind]operation{
 	protocol.KindPublish:       {right: publishing, inline: inline(callerOf, (*session.Caller).Publish)},
 	protocol.KindPlainPublish:  {right: publishing, inline: inline(callerOf, session.PlainPublish)},
@@ -48,7 +50,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindSubscribe:     {right: subscribing, handle: onWithID(callerOf, (*session.Caller).Subscribe)},
 	protocol.KindUnsubscribe:   {right: anybody, handle: on((*session.Caller).CloseStream)},
 	protocol.KindTopicCreate:   {right: managing, handle: onWithAuthVersion(manage.CreateTopic)},
-	protocol.KindTopicGet:      {right: filtered, handle: on(manage.GetTopic)},
+	protocol.KindTopicGet:      {right: session.Describing, handle: on(manage.GetTopic)},
 	protocol.KindTopicList:     {right: filtered, handle: on(manage.ListTopics)},
 	protocol.KindTopicAlter:    {right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
 	protocol.KindTopicDelete:   {right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
@@ -60,15 +62,15 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTokenCreate:   {right: admin, handle: onWithAuthVersion(manage.CreateToken)},
 	protocol.KindCertList:      {right: admin, logged: never, handle: on(manage.ListCertificates)},
 	protocol.KindWhoAmI:        {right: anybody, handle: on(manage.WhoAmI)},
-	protocol.KindSnapshotOpen:  {right: admin, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
-	protocol.KindSnapshotRead:  {right: admin, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Read)},
-	protocol.KindSnapshotClose: {right: admin, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Close)},
+	protocol.KindSnapshotOpen:  {right: backup, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
+	protocol.KindSnapshotRead:  {right: backup, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Read)},
+	protocol.KindSnapshotClose: {right: backup, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Close)},
 
 	protocol.KindScheduleList:   {right: anybody, handle: on(manage.ListScheduled)}, // only the caller's own
 	protocol.KindScheduleCancel: {right: anybody, logged: always, handle: onWithAuthVersion(manage.CancelScheduled)},
 
 	protocol.KindGroupCreate: {right: managing, handle: onWithAuthVersion(manage.CreateGroup)},
-	protocol.KindGroupGet:    {right: consuming, handle: on(manage.GetGroup)},
+	protocol.KindGroupGet:    {right: session.DescribingGroup, handle: on(manage.GetGroup)},
 	protocol.KindGroupList:   {right: filtered, handle: on(manage.ListGroups)},
 	protocol.KindGroupPause:  {right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
 	protocol.KindGroupDelete: {right: managing, handle: onWithAuthVersion(manage.DeleteGroup)},
@@ -82,7 +84,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTakeSettle:  {right: consuming, handle: on((*session.Caller).SettleTaken)},
 
 	protocol.KindRequest: {right: publishing, inline: inline(callsOf, (*call.Client).Request)},
-	protocol.KindRespond: {right: consuming, handle: onWithID(callsOf, (*call.Client).Respond)},
+	protocol.KindRespond: {right: session.Responding, handle: onWithID(callsOf, (*call.Client).Respond)},
 	// answers a request assigned to the caller; the right is checked again
 	protocol.KindAnswer: {right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
 

@@ -112,7 +112,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 				}
 				return
 			}
-			if verb == "" && k != protocol.KindTopicGet { // which any right on the name allows
+			if verb == "" {
 				t.Fatalf("%v needs no right and is not on the list of those", k)
 			}
 			if m := n.Dial(t, "stranger").Request(requestOf(t, k, topicName)); brokertest.Code(
@@ -146,7 +146,8 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			}
 			m := n.Dial(t, "one-verb").Request(request)
 			denied := brokertest.Code(m) == protocol.CodeDenied
-			may := verb == v.String() || k == protocol.KindTopicGet && v.HasResource()
+			may := verb == v.String() || k == protocol.KindTopicGet && v.HasResource() ||
+				k == protocol.KindGroupGet && v == policy.Consume
 			if denied == may {
 				t.Errorf("%v with only %v: %#v", k, v, m)
 			}
@@ -154,15 +155,20 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 	}
 }
 
+// ruleFor is a rule with one verb on everything.
+func ruleFor(v policy.Verb) string {
+	switch {
+	case v.HasGroups():
+		return fmt.Sprintf(`{verbs: [%v], topics: [">"], groups: [">"]}`, v)
+	case v.HasResource():
+		return fmt.Sprintf(`{verbs: [%v], topics: [">"]}`, v)
+	}
+	return fmt.Sprintf("{verbs: [%v]}", v)
+}
+
 // policyWithVerb gives one-verb one verb on everything.
 func policyWithVerb(v policy.Verb) string {
-	on := fmt.Sprintf("{verbs: [%v]}", v)
-	if v.HasResource() {
-		on = fmt.Sprintf("{verbs: [%v], topics: [\">\"]}", v)
-	}
-	if v == policy.Consume {
-		on = `{verbs: [consume], topics: [">"], groups: [">"]}`
-	}
+	on := ruleFor(v)
 	return brokertest.PolicyFor("nobody", "publish",
 		"elsewhere") + fmt.Sprintf("  - identity: \"spiffe://test.example/client/one-verb\"\n    allow:\n      - %s\n",
 		on)

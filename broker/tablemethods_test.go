@@ -2,8 +2,10 @@ package broker
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -18,7 +20,8 @@ func TestRequestsHaveTheirMethods(t *testing.T) {
 				t.Errorf("%T needs a method AfterIndex that returns After", m)
 			}
 		}
-		audited := r.logged == always || r.logged != never && (r.right == managing || r.right == admin)
+		changes := slices.Contains([]policy.Verb{policy.Manage, policy.Admin, policy.Backup}, r.right.Verb)
+		audited := r.logged == always || r.logged != never && changes
 		if _, ok := m.(protocol.ChangeRequest); audited && !ok {
 			t.Errorf("%T needs a method AuditDetail", m)
 		}

@@ -86,8 +86,8 @@ func (g *Groups) Get(ctx context.Context, name string) (GroupInfo, error) {
 	return info, err
 }
 
-// List iterates over the groups that the caller may consume, sorted by name. It loads one page at a time. An error ends
-// it.
+// List iterates over the groups that the caller may describe, sorted by name. It loads one page at a time. An error
+// ends it.
 func (g *Groups) List(ctx context.Context) iter.Seq2[GroupInfo, error] {
 	return func(yield func(GroupInfo, error) bool) {
 		from := ""

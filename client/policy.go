@@ -51,8 +51,8 @@ func (p *Policy) Apply(ctx context.Context, change PolicyChange) (PolicyDocument
 	return value(call[*protocol.Policy](ctx, p.c, "apply policy", "", once, m))
 }
 
-// Explain asks what the policy says about an action ("publish", "subscribe",
-// "consume", "manage", "observe", "admin") on a resource (a topic, group or pattern;
+// Explain asks what the policy says about an action (a verb of the policy, such as
+// "publish" or "admin") on a resource (a topic, group or pattern;
 // "" for actions without one). An empty identity is the caller; asking about another
 // one needs the right "admin".
 func (p *Policy) Explain(ctx context.Context, identity, action, resource string) (Decision, error) {

@@ -37,7 +37,7 @@ type SnapshotOptions struct {
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
-// revocations, producers. It includes everything acknowledged before the call. It needs the right "admin". It is a
+// revocations, producers. It includes everything acknowledged before the call. It needs the right "backup". It is a
 // backup: `waxwing snapshot restore` makes a data folder of it.
 //
 // The stream is checked as it arrives: checksums, order, digest, end. After an error discard what was written to w. A

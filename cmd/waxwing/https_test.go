@@ -223,7 +223,7 @@ func TestDeniedPagesAreLogged(t *testing.T) {
 	}
 	line, _ := lines.wait(0, "https request denied")
 	for _, want := range []string{`"identity":"spiffe://site.example/client/orders"`, `"path":"/metrics"`,
-		`"reason":"the policy grants neither observe nor admin`} {
+		`"reason":"no rule allows it`} {
 		if !strings.Contains(line, want) {
 			t.Errorf("no %s in %s", want, line)
 		}

@@ -2,10 +2,10 @@
 roles:
   everything:
     allow:
-      - verbs: [publish, subscribe, consume, manage]
+      - verbs: [publish, subscribe, consume, manage, describe]
         topics: [">"]
         groups: [">"]
-      - verbs: [observe, admin]
+      - verbs: [observe, admin, backup]
 bindings:
   - identity: "spiffe://compose.example/client/{name}"
     roles: [everything]

@@ -51,8 +51,11 @@ func ParseVerb(s string) (Verb, error) {
 			return v, nil
 		}
 	}
-	return 0, fmt.Errorf("unknown verb %.32q; use one of %s", s, strings.Join(verbNames[1:], ", "))
+	return 0, fmt.Errorf("unknown verb %.32q; use one of %s", s, VerbNames())
 }
+
+// VerbNames lists all verbs, for messages.
+func VerbNames() string { return strings.Join(verbNames[1:], ", ") }
 
 // verbSet is a set of verbs, a bit each.
 type verbSet uint16

@@ -21,7 +21,7 @@ roles:
   everything:
     allow:
       - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
-      - {verbs: [observe, admin]}
+      - {verbs: [observe, admin, backup]}
 bindings:
   - identity: "spiffe://test.example/client/{name}"
     roles: [everything]
@@ -73,7 +73,7 @@ bindings:
   - identity: "spiffe://test.example/client/admin"
     allow:
       - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
-      - {verbs: [observe, admin]}
+      - {verbs: [observe, admin, backup]}
   - identity: "spiffe://test.example/client/CLIENT"
     allow:
       - {verbs: [VERBS], topics: [TOPICS]}

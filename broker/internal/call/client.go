@@ -8,7 +8,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -54,7 +53,7 @@ func (c *Client) request(id uint64, m *protocol.Request) *request.Error {
 	if err != nil {
 		return request.From(c.router.node.Logger, err)
 	}
-	if fail := c.caller.Allowed(policy.Publish, name); fail != nil {
+	if fail := c.caller.Require(session.Publishing, name); fail != nil {
 		return fail
 	}
 	timeout := time.Duration(m.TimeoutMs) * time.Millisecond
@@ -129,7 +128,7 @@ func (c *Client) mayReceiveReply(name topic.Name) *request.Error {
 	if !c.router.node.Authority.Valid() {
 		return unanswered(authority.ErrNoQuorum.Code(), "%s", authority.ErrNoQuorum.Text())
 	}
-	if fail := c.caller.Allowed(policy.Publish, name); fail != nil {
+	if fail := c.caller.Require(session.Publishing, name); fail != nil {
 		return fail.WithOutcome(protocol.OutcomeUnknown)
 	}
 	if !c.caller.Output.Below(c.router.node.Limits.WindowBytes) || c.caller.Account.Unsent.Full() {

@@ -51,9 +51,6 @@ func (c *Client) Respond(id uint64, m *protocol.Respond) (protocol.Message, *req
 	if err != nil {
 		return nil, request.From(c.router.node.Logger, err)
 	}
-	if fail := c.mayRespond(p); fail != nil {
-		return nil, fail
-	}
 	if m.Window == 0 || m.Window > responderWindowMax {
 		return nil, request.Invalid("the window is %d requests; it must be from 1 to %d", m.Window, responderWindowMax)
 	}
@@ -67,13 +64,6 @@ func (c *Client) Respond(id uint64, m *protocol.Respond) (protocol.Message, *req
 		return nil, fail
 	}
 	return nil, nil
-}
-
-func (c *Client) mayRespond(p topic.Pattern) *request.Error {
-	if d := c.caller.Subject().DecidePattern(policy.Consume, p); !d.Allow {
-		return c.caller.Denied(policy.Consume, p.String(), d)
-	}
-	return nil
 }
 
 // activateResponder lets a responder receive requests. The client gets OK before the first request. The policy is

@@ -110,6 +110,7 @@ func (c *conn) read(h header, e *exchange) error {
 	if err != nil {
 		return err
 	}
+	e.request.Right = call.Right
 	if err := e.request.ReserveFrame(int(h.bodyBytes)); err != nil {
 		return err
 	}

@@ -41,8 +41,6 @@ var (
 	// These requests need no right. They must not show a name that the caller may not use.
 	open = []kmsg.Key{kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.DescribeLogDirs, kmsg.ListGroups,
 		kmsg.InitProducerID}
-	// For these, another right on the same name is enough.
-	describing = []kmsg.Key{kmsg.Metadata, kmsg.DescribeConfigs}
 )
 
 func TestNoRequestWorksWithoutItsRight(t *testing.T) {
@@ -64,11 +62,11 @@ func TestNoRequestWorksWithoutItsRight(t *testing.T) {
 				return text
 			}
 			text := check("with rights on other names", outsider, !slices.Contains(open, call.Key))
-			if call.Right == 0 && strings.Contains(text, sampleName) {
+			if call.Right.Verb == 0 && strings.Contains(text, sampleName) {
 				t.Errorf("%s version %d shows a hidden name: %s", call.Key.Name(), version, text)
 			}
-			if call.Right != 0 && !slices.Contains(describing, call.Key) {
-				check("with all other rights", lacking[call.Right], true)
+			if call.Right.Verb != 0 && call.Right.Or == nil {
+				check("with all other rights", lacking[call.Right.Verb], true)
 			}
 			if store.Replica.View().Applied() != before {
 				t.Errorf("%s version %d has written to the log without the right", call.Key.Name(), version)

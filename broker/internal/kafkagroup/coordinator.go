@@ -2,6 +2,7 @@ package kafkagroup
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"sync"
 	"time"
@@ -21,8 +22,8 @@ type Replica interface {
 	ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 }
 
-// Allowed reports whether an identity may still be a member of a group.
-type Allowed func(principal string, group topic.Name) bool
+// Allowed reports whether an identity may still be a member of a group, with these Topics.
+type Allowed func(principal string, group topic.Name, topics iter.Seq[topic.Name]) bool
 
 // Coordinator coordinates all Kafka groups while this node leads. Its methods may be called by many goroutines.
 type Coordinator struct {

@@ -141,7 +141,9 @@ func (g *group) expireMembers() {
 
 // removeDenied frees the partitions of members that have lost their right. A session timeout can take half an hour.
 func (g *group) removeDenied() {
-	if g.remove(ErrUnknownMember, func(m *member) bool { return !g.coordinator.allowed(m.Principal, g.name) }) {
+	if g.remove(ErrUnknownMember, func(m *member) bool {
+		return !g.coordinator.allowed(m.Principal, g.name, Topics(g.protocolType, &m.KafkaMember))
+	}) {
 		g.rebalance("a member has lost its right")
 	}
 }

@@ -30,13 +30,13 @@ type GroupLag struct {
 	Complete bool // else there were too many partitions, and the lag may be higher
 }
 
-// GroupLags measures the groups after from that the caller may consume, by name. It leaves out those that do not
+// GroupLags measures the groups after from that the caller may describe, by name. It leaves out those that do not
 // match, and ends when yield returns false.
 func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
 	view, subject := c.Node.Replica.View(), c.Subject()
 	meter := activity.LagMeter{View: view, Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
 	for name, g := range allGroups(view, from) {
-		if !match(name) || !subject.DecideGroup(name).Allow {
+		if !match(name) || !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
 		row := GroupLag{GroupInfo: g.info(subject, view)}

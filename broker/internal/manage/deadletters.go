@@ -19,7 +19,7 @@ func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.
 	if _, err := topic.ParseName(string(name)); err != nil {
 		return request.From(c.Node.Logger, err)
 	}
-	if fail := c.Allowed(policy.Publish, name); fail != nil {
+	if fail := c.Require(session.Publishing, name); fail != nil {
 		return fail
 	}
 	t, exists := c.Node.Replica.View().Topic(name)

@@ -41,10 +41,7 @@ type deadLetterPage struct {
 
 // ListDeadRecords shows the dead records of a group, a page at a time: partition after partition, by id.
 func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Consume, m.Group)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Group)
 	view := c.Node.Replica.View()
 	g, ok := view.Group(name)
 	if !ok {

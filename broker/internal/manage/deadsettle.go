@@ -5,7 +5,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -15,10 +14,7 @@ import (
 // group may have any record of its topics delivered to it, as with a reset.
 func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.DeadSettle) (protocol.Message,
 	*request.Error) {
-	name, fail := c.GroupName(policy.Manage, m.Group)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Group)
 	g, ok := c.Node.Replica.View().Group(name)
 	switch {
 	case !ok:
@@ -35,7 +31,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 		spans, deadLetters := spansOf(m.Items)
 		purge := state.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
 		if deadLetters { // they are deleted from a topic
-			if fail := c.Allowed(policy.Manage, g.Spec.DeadLetterTopic()); fail != nil {
+			if fail := c.Require(session.Managing, g.Spec.DeadLetterTopic()); fail != nil {
 				return nil, fail
 			}
 			purge.DeadLetter = g.Spec.DeadLetterTopic()

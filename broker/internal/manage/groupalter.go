@@ -8,18 +8,15 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // AlterGroup changes settings of a group. They apply to its members immediately.
 func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Manage, m.Name)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
 	reset, err := setting.Group.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -13,10 +12,7 @@ import (
 
 // ResetGroup moves a group to another position, or returns what such a move would change.
 func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Manage, m.Name)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	if m.Start == protocol.StartLatest {
 		if fail := c.After(protocol.AfterLinearizable); fail != nil {
 			return nil, fail

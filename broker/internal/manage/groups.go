@@ -10,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -20,10 +19,7 @@ import (
 
 // CreateGroup creates a group. It succeeds if the group exists with the same settings.
 func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Manage, m.Name)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
 	complete := m.Spec // the state machine fills in the defaults of the cluster version
 	if err := setting.Group.Complete(&complete, format.Latest); err != nil {
@@ -125,10 +121,7 @@ func tooManyPositions() *request.Error {
 
 // GetGroup shows a group and its positions.
 func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Consume, q.Name)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(q.Name)
 	view := c.Node.Replica.View()
 	if g, ok := view.KafkaGroup(name); ok {
 		return kafkaGroupAnswer(c, view, g), nil
@@ -142,12 +135,12 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 	return m, fail
 }
 
-// ListGroups lists the groups that the client may consume, a page at a time.
+// ListGroups lists the groups that the client may describe, a page at a time.
 func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *request.Error) {
 	most := pageOf(m.Max, pageEntriesMax)
 	answer, subject, view := &protocol.ConsumerGroups{}, c.Subject(), c.Node.Replica.View()
 	for name, g := range allGroups(view, m.From) {
-		if !subject.DecideGroup(name).Allow {
+		if !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
 		if len(answer.Groups) == most {
@@ -161,10 +154,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *re
 
 // PauseGroup stops or resumes deliveries.
 func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Manage, m.Name)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	_, index, fail := c.Do(j, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused}))
 	if fail != nil {
 		return nil, fail
@@ -174,10 +164,7 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 
 // DeleteGroup removes a group. A Kafka group must have no members.
 func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Manage, m.Name)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	cmd := state.Encode(&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
 		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name})

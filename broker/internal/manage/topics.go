@@ -8,7 +8,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,15 +16,9 @@ import (
 
 // CreateTopic creates a topic, or returns the existing one if the request allows that.
 func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *request.Error) {
-	name, err := topic.ParseName(m.Name)
-	if err != nil {
-		return nil, request.From(c.Node.Logger, err)
-	}
+	name := topic.Name(m.Name)
 	if m.Auto {
 		return createAutomatically(c, j, name)
-	}
-	if fail := c.Allowed(policy.Manage, name); fail != nil {
-		return nil, fail
 	}
 	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
 		return nil, request.Invalid("%v", err)
@@ -37,11 +30,8 @@ func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCrea
 	return topicAnswer(c, index, r.Created, r.Topic), nil
 }
 
-// createAutomatically creates a missing topic for a client that wants to use it, if the policy allows that.
+// createAutomatically creates a missing topic if an auto_create rule of the policy covers it.
 func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Name) (protocol.Message, *request.Error) {
-	if fail := c.MayUse(name); fail != nil {
-		return nil, fail
-	}
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return topicAnswer(c, 0, false, t), nil
 	}
@@ -54,13 +44,7 @@ func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Na
 
 // GetTopic returns one topic.
 func GetTopic(c *session.Caller, m *protocol.TopicGet) (protocol.Message, *request.Error) {
-	name, err := topic.ParseName(m.Name)
-	if err != nil {
-		return nil, request.From(c.Node.Logger, err)
-	}
-	if fail := c.MayUse(name); fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	t, ok := c.Node.Replica.View().Topic(name)
 	if !ok {
 		return nil, topicNotFound(name)
@@ -97,13 +81,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 
 // AlterTopic changes settings.
 func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *request.Error) {
-	name, err := topic.ParseName(m.Name)
-	if err != nil {
-		return nil, request.From(c.Node.Logger, err)
-	}
-	if fail := c.Allowed(policy.Manage, name); fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	reset, err := setting.Topic.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
 		return nil, request.Invalid("%v", err)
@@ -118,13 +96,7 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 
 // DeleteTopic removes a topic.
 func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *request.Error) {
-	name, err := topic.ParseName(m.Name)
-	if err != nil {
-		return nil, request.From(c.Node.Logger, err)
-	}
-	if fail := c.Allowed(policy.Manage, name); fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Name)
 	_, index, fail := c.Do(j, state.Encode(
 		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
 	if fail != nil {

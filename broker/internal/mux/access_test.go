@@ -8,7 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
@@ -63,14 +63,17 @@ func wayBack(t reflect.Type, seen map[reflect.Type]bool) string {
 // TestRecheckJudgesTheOrigin: a dead letter that has waited for a slow client needs the right to both topics.
 func TestRecheckJudgesTheOrigin(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("a", "subscribe", "dead, open")})
-	a := open(t, n).Caller()
+	a := open(t, n).Caller().For(session.Subscribing)
 	for from, want := range map[string]bool{"open": false, "secret": true} {
 		b := &batch.Meta{Origin: &batch.Origin{Topic: from}}
-		if hidden, fail := a.Recheck(policy.Subscribe, "dead", b); hidden != want || fail != nil {
+		if hidden, fail := a.Recheck("dead", b); hidden != want || fail != nil {
 			t.Errorf("from %s: got hidden=%v, %v; want %v", from, hidden, fail, want)
 		}
 	}
-	if _, fail := a.Recheck(policy.Subscribe, "secret", &batch.Meta{}); fail == nil {
+	if _, fail := a.Recheck("secret", &batch.Meta{}); fail == nil {
 		t.Error("a topic without the right is not refused")
+	}
+	if a.For(session.Right{}).Check("open") == nil {
+		t.Error("a check passes although the row of the request has no right")
 	}
 }

@@ -17,6 +17,7 @@ type Access struct {
 	Input  *Input
 
 	caller *Caller
+	right  Right
 }
 
 // Access returns the part of a caller that front ends may use.
@@ -27,25 +28,23 @@ func (c *Caller) Access() *Access {
 // Subject is what the current policy says about the caller, and about nobody else.
 func (a *Access) Subject() *policy.Subject { return a.caller.Subject() }
 
-// Allowed is Caller.Allowed.
-func (a *Access) Allowed(v policy.Verb, name topic.Name) *request.Error {
-	return a.caller.Allowed(v, name)
+// For returns the access of one request. All its checks are for the right in the request's row of the table.
+func (a Access) For(r Right) *Access {
+	a.right = r
+	return &a
 }
 
-// May checks the right to a verb, on the topic or group with this name if the verb has a resource.
-func (a *Access) May(v policy.Verb, name string) *request.Error {
-	if !v.HasResource() {
-		return a.caller.Has(v)
-	}
-	_, fail := a.caller.GroupName(v, name)
+// Check checks the right of the request on a name. A verb without a resource ignores the name.
+func (a *Access) Check(name string) *request.Error {
+	_, fail := a.caller.check(a.right, name)
 	return fail
 }
 
-// MayUse is Caller.MayUse.
-func (a *Access) MayUse(name topic.Name) *request.Error { return a.caller.MayUse(name) }
-
-// MayConsume is Caller.MayConsume.
-func (a *Access) MayConsume(name topic.Name) *request.Error { return a.caller.MayConsume(name) }
+// Preview returns the decision on a right without enforcing or logging it. It is for leaving out parts of an answer.
+func (a *Access) Preview(r Right, name string) policy.Decision {
+	d, _ := r.decideText(a.Subject(), name) // an invalid name is not allowed
+	return d
+}
 
 // After is Caller.After.
 func (a *Access) After(index uint64) *request.Error { return a.caller.After(index) }
@@ -108,10 +107,10 @@ func (a *Access) ReadableNames(pattern topic.Pattern) map[uint64]topic.Name {
 	return names
 }
 
-// AutoCreates reports whether an auto_create rule of the policy covers a name.
+// AutoCreates reports whether an auto_create rule of the policy covers a name, and the caller may use the rule.
 func (a *Access) AutoCreates(name topic.Name) bool {
 	_, ok := a.caller.Node.Authority.Policy().AutoCreate(name)
-	return ok
+	return ok && autoCreating.Decide(a.Subject(), name).Allow
 }
 
 // PartitionBytes is the size on this node's disk of a partition of a topic from Topic or Topics.

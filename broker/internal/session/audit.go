@@ -9,7 +9,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // This file writes the audit log's lines about connections and administrative changes (docs/audit.md).
@@ -29,8 +28,8 @@ func (l *Lifetime) auditEnd(t Traffic) {
 		"requests", t.Requests, "received_bytes", t.ReceivedBytes, "sent_bytes", t.SentBytes)
 }
 
-// changes reports whether a request is an administrative one. By default these are the requests that need manage or
-// admin.
+// changes reports whether a request is an administrative one. By default these are the requests that need manage,
+// admin or backup.
 func (r Rule) changes() bool {
 	switch r.Logged {
 	case LoggedAlways:
@@ -38,7 +37,7 @@ func (r Rule) changes() bool {
 	case LoggedNever:
 		return false
 	}
-	return r.Right.Needed && (r.Right.Verb == policy.Manage || r.Right.Verb == policy.Admin)
+	return r.Right.Verb == policy.Manage || r.Right.Verb == policy.Admin || r.Right.Verb == policy.Backup
 }
 
 // Logged says whether an allowed request gets a line in the audit log.
@@ -50,22 +49,6 @@ const (
 	LoggedAlways
 	LoggedNever // it only reads
 )
-
-// decide returns the policy's decision on a request.
-func (r Right) decide(c *Caller, m protocol.Message) policy.Decision {
-	if !r.Needed {
-		return policy.Decision{Version: c.Node.Authority.Policy().Version()}
-	}
-	if !r.Named {
-		return c.Subject().Has(r.Verb)
-	}
-	resource, _ := describeChange(m)
-	name, err := topic.ParseName(resource)
-	if err != nil {
-		return policy.Decision{Version: c.Node.Authority.Policy().Version()}
-	}
-	return c.Subject().Decide(r.Verb, name)
-}
 
 // auditChange writes the outcome of an administrative request. Denied writes the denials.
 func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail *request.Error) {

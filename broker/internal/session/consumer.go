@@ -58,10 +58,7 @@ type pendingLease struct {
 
 // Consume makes the client a member of a group, at any node.
 func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *request.Error) {
-	name, fail := c.GroupName(policy.Consume, m.Group)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Group)
 	if m.Window == 0 || m.Window > group.WindowMax {
 		return nil, request.Invalid("the window is %d records; it must be from 1 to %d", m.Window, group.WindowMax)
 	}
@@ -131,7 +128,7 @@ func (k *consumer) runOnce() *request.Error {
 	k.sendSettlements()
 	for !k.full && k.mayDeliver() {
 		k.reader = k.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
-		if fail := k.c.MayConsume(k.group); fail != nil {
+		if fail := k.c.Require(Consuming, k.group); fail != nil {
 			return fail
 		}
 		g, registration, fail := k.next()

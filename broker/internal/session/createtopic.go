@@ -24,7 +24,7 @@ func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.
 		By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)}))
 }
 
-// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check a right on the topic first.
+// AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check the right first.
 func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *request.Error) {
 	ts := targets{{name: name}}
 	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {

@@ -68,6 +68,7 @@ type FetchEncoder interface {
 type fetching struct {
 	*Fetch
 	stream
+	right     Right
 	confirmed bool // this node has tried to catch up since the fetch began
 	behind    bool // and has failed
 
@@ -86,7 +87,7 @@ func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 // Run fills in the outcomes. The output counts against the identity's budget until release frees it.
 func (m *Fetch) Run(a *Access) (release func()) {
 	c := a.caller
-	f := &fetching{Fetch: m, stream: stream{c: c}}
+	f := &fetching{Fetch: m, stream: stream{c: c}, right: a.right}
 	if fail := f.run(); fail != nil {
 		f.discard()
 		for i := range f.Parts {

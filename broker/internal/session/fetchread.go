@@ -27,7 +27,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 	for i := range f.Parts {
 		p := &f.Parts[i]
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
-			t, fail = f.c.readableTopic(p.Topic)
+			t, fail = f.c.readableTopic(f.right, p.Topic)
 		}
 		if p.Fetched = (Fetched{Fail: fail}); fail == nil {
 			p.Fail = f.readPart(t, p, buf)

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"iter"
 	"net"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
@@ -9,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -17,17 +19,18 @@ import (
 // their arguments say. Errors are those of package kafkagroup.
 type KafkaGroup struct {
 	caller  *Caller
+	right   Right
 	name    topic.Name
 	version cluster.AuthVersion // under which the request was authorised
 }
 
-// OpenKafkaGroup checks the right to consume a group, which need not exist. A bad name is a *topic.SyntaxError.
+// OpenKafkaGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
 func OpenKafkaGroup(a *Access, text string) (*KafkaGroup, error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, err
 	}
-	g := &KafkaGroup{a.caller, name, a.caller.Node.Authority.Version()}
+	g := &KafkaGroup{a.caller, a.right, name, a.caller.Node.Authority.Version()}
 	if err := g.allowed(); err != nil {
 		return nil, err
 	}
@@ -38,15 +41,30 @@ func (g *KafkaGroup) allowed() error {
 	if !g.caller.Node.Authority.Valid() {
 		return authority.ErrNoQuorum
 	}
-	if fail := g.caller.MayConsume(g.name); fail != nil {
+	if fail := g.caller.Require(g.right, g.name); fail != nil {
 		return fail
 	}
 	return nil
 }
 
 // MayStayMember is kafkagroup.Allowed. A member need not be connected, so only its identity is known.
-func (n *Node) MayStayMember(principal string, group topic.Name) bool {
-	return n.Authority.Policy().For(principal).DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal)
+func (n *Node) MayStayMember(principal string, group topic.Name, topics iter.Seq[topic.Name]) bool {
+	subject := n.Authority.Policy().For(principal)
+	for name := range topics {
+		if subject.Decide(policy.Consume, name).Reason == policy.ReasonDenied {
+			return false
+		}
+	}
+	return subject.DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal)
+}
+
+// notDenied fails if a deny rule keeps the caller from consuming a topic. It needs no allow rule, because members of
+// Kafka groups read with subscribe.
+func (g *KafkaGroup) notDenied(name topic.Name) *request.Error {
+	if d := g.caller.Subject().Decide(policy.Consume, name); d.Reason == policy.ReasonDenied {
+		return g.caller.Denied(policy.Consume, string(name), d)
+	}
+	return nil
 }
 
 func (g *KafkaGroup) auditCreation() {
@@ -62,6 +80,11 @@ func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 
 // Join makes the caller a member; see kafkagroup.Coordinator.Join.
 func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
+	for name := range kafkagroup.Topics(j.ProtocolType, &j.KafkaMember) {
+		if fail := g.notDenied(name); fail != nil {
+			return kafkagroup.Membership{}, fail
+		}
+	}
 	j.Principal, j.Created = string(g.caller.Peer.Principal), g.auditCreation
 	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
 	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
@@ -70,7 +93,13 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 // Sync waits for a member's assignment.
 func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
 	s.MemberRef = g.own(s.MemberRef)
-	return g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
+	m, err := g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
+	for name := range kafkagroup.Topics(m.ProtocolType, &state.KafkaMember{Assignment: m.Assignment}) {
+		if fail := g.notDenied(name); fail != nil {
+			return kafkagroup.Membership{}, fail
+		}
+	}
+	return m, err
 }
 
 // afterWaiting checks the right again, because a rebalance can take minutes.
@@ -114,7 +143,7 @@ func (g *KafkaGroup) Describe() (kafkagroup.Description, error) {
 	return g.caller.Node.KafkaGroups.Describe(g.name)
 }
 
-// ListKafkaGroups returns the Kafka groups that this node coordinates and the caller may consume, without members.
+// ListKafkaGroups returns the Kafka groups that this node coordinates and the caller may describe, without members.
 func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 	c := a.caller
 	if id, self := c.Node.Replica.Leader(); id == "" || !c.Node.Authority.Valid() {
@@ -124,7 +153,7 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 	}
 	subject := c.Subject()
 	for g := range c.Node.Replica.View().KafkaGroups("") {
-		if subject.DecideGroup(g.Name).Allow {
+		if DescribingGroup.Decide(subject, g.Name).Allow {
 			d, err := c.Node.KafkaGroups.Describe(g.Name)
 			if err != nil {
 				return nil, authority.ErrNoQuorum
@@ -139,9 +168,9 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 // KafkaGroupsMax is the most groups that ListKafkaGroups would return now. It is for reserving memory.
 func (a *Access) KafkaGroupsMax() int { return a.caller.Node.Replica.View().KafkaGroupCount() }
 
-// ManagesKafkaGroup checks the right to manage a name, and reports whether a Kafka group has it.
-func (a *Access) ManagesKafkaGroup(name topic.Name) (exists bool, _ *request.Error) {
-	if fail := a.Allowed(policy.Manage, name); fail != nil {
+// HasKafkaGroup checks the right of the request on a name, and reports whether a Kafka group has it.
+func (a *Access) HasKafkaGroup(name topic.Name) (exists bool, _ *request.Error) {
+	if fail := a.caller.Require(a.right, name); fail != nil {
 		return false, fail
 	}
 	_, exists = a.caller.Node.Replica.View().KafkaGroup(name)

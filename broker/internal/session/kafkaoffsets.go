@@ -14,12 +14,17 @@ import (
 
 // CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
 func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *request.Error) {
-	return g.partitions(text, func(name topic.Name) *request.Error { return g.caller.Allowed(policy.Subscribe, name) })
+	return g.partitions(text, func(name topic.Name) *request.Error {
+		if fail := g.caller.Require(Subscribing, name); fail != nil {
+			return fail
+		}
+		return g.notDenied(name)
+	})
 }
 
 // VisiblePartitions is CommitPartitions for a caller that only reads offsets.
 func (g *KafkaGroup) VisiblePartitions(text string) ([]topic.PartitionID, *request.Error) {
-	return g.partitions(text, g.caller.MayUse)
+	return g.partitions(text, func(name topic.Name) *request.Error { return g.caller.Require(Describing, name) })
 }
 
 func (g *KafkaGroup) partitions(text string, check func(topic.Name) *request.Error) ([]topic.PartitionID,

@@ -8,21 +8,44 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Has checks the right to a verb without a resource.
-func (c *Caller) Has(v policy.Verb) *request.Error {
-	if d := c.Subject().Has(v); !d.Allow {
-		return c.Denied(v, "", d)
+// Authorize checks the right of a request's row on all names in the request. The decision is for the audit log.
+func (c *Caller) Authorize(r Right, m protocol.Message) (d policy.Decision, fail *request.Error) {
+	if r.Verb == 0 {
+		return policy.Decision{Version: c.Node.Authority.Policy().Version()}, nil
+	}
+	if create, ok := m.(*protocol.TopicCreate); ok && create.Auto {
+		r = autoCreating
+	}
+	for _, text := range namesOf(m) {
+		if d, fail = c.check(r, text); fail != nil {
+			break
+		}
+	}
+	return d, fail
+}
+
+// check checks a right on a name or pattern as the client has sent it.
+func (c *Caller) check(r Right, text string) (policy.Decision, *request.Error) {
+	d, err := r.decideText(c.Subject(), text)
+	switch {
+	case err != nil:
+		return d, request.From(c.Node.Logger, err)
+	case !d.Allow:
+		return d, c.Denied(r.Verb, r.resource(text), d)
+	}
+	return d, nil
+}
+
+// Require checks a right besides that of the request's row, or checks that one again.
+func (c *Caller) Require(r Right, name topic.Name) *request.Error {
+	if d := r.Decide(c.Subject(), name); !d.Allow {
+		return c.Denied(r.Verb, r.resource(string(name)), d)
 	}
 	return nil
 }
 
-// Allowed checks the right to a verb on a name.
-func (c *Caller) Allowed(v policy.Verb, name topic.Name) *request.Error {
-	if d := c.Subject().Decide(v, name); !d.Allow {
-		return c.Denied(v, string(name), d)
-	}
-	return nil
-}
+// Has is Require for a verb without a resource.
+func (c *Caller) Has(v policy.Verb) *request.Error { return c.Require(Right{Verb: v}, "") }
 
 // Denied makes the answer to a request without the right, and logs it. It is the same whether or not
 // the name exists. Rule, line and version are fields of the answer.
@@ -39,20 +62,9 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *requ
 	return request.Rejected(protocol.CodeDenied, d.Reason+"; ask an admin for the right").WithDecision(d)
 }
 
-// MayUse is nil if the caller has any right that lets it see a topic.
-func (c *Caller) MayUse(name topic.Name) *request.Error {
-	subject := c.Subject()
-	if MayUse(subject, name) {
-		return nil
-	}
-	return c.Denied(policy.Subscribe, string(name), subject.Decide(policy.Subscribe, name))
-}
-
-// MayUse is Caller.MayUse without an answer and without a line in the audit log.
+// MayUse reports whether a subject has any right that lets it see a topic.
 func MayUse(subject *policy.Subject, name topic.Name) bool {
-	return subject.Decide(policy.Subscribe, name).Allow || subject.Decide(policy.Publish, name).Allow ||
-		subject.Decide(policy.Manage, name).Allow || subject.Decide(policy.Consume, name).Allow ||
-		subject.Decide(policy.Describe, name).Allow
+	return Describing.Decide(subject, name).Allow
 }
 
 // Monitors decides who may read metrics and health. It needs no Caller, because a node answers these requests even
@@ -62,37 +74,18 @@ type Monitors struct{ policy func() *policy.Policy }
 // NewMonitors decides by the policy that current returns, which is nil while the policy is unknown.
 func NewMonitors(current func() *policy.Policy) Monitors { return Monitors{current} }
 
-// Known reports whether Denied can be asked.
+// Known reports whether Decide can be asked.
 func (m Monitors) Known() bool { return m.policy() != nil }
 
-// Denied says why a client may not read metrics and health, or returns "".
-func (m Monitors) Denied(peer *identity.Peer) string {
+// Decide decides on a request of a client, or of a node. Only the node with the ID self is allowed; "" = none is.
+func (m Monitors) Decide(peer *identity.Peer, self string) policy.Decision {
+	if peer.Role == identity.RoleBroker {
+		return policy.Decision{Allow: self != "" && peer.Node == self,
+			Reason: "a node's own certificate may ask for /livez and /readyz only"}
+	}
 	p := m.policy()
 	if _, fail := ValidUntil(p, peer); fail != nil {
-		return fail.Text()
+		return policy.Decision{Version: p.Version(), Reason: fail.Text()}
 	}
-	if subject := p.For(string(peer.Principal)); subject.Has(policy.Observe).Allow || subject.Has(policy.Admin).Allow {
-		return ""
-	}
-	return "the policy grants neither observe nor admin; ask an admin for one of them"
-}
-
-// GroupName parses the name of a group and checks the right to a verb on it.
-func (c *Caller) GroupName(v policy.Verb, text string) (topic.Name, *request.Error) {
-	name, err := topic.ParseName(text)
-	if err != nil {
-		return "", request.From(c.Node.Logger, err)
-	}
-	if v == policy.Consume {
-		return name, c.MayConsume(name)
-	}
-	return name, c.Allowed(v, name)
-}
-
-// MayConsume checks the right to consume a group. The rights on its topics are checked at delivery.
-func (c *Caller) MayConsume(name topic.Name) *request.Error {
-	if d := c.Subject().DecideGroup(name); !d.Allow {
-		return c.Denied(policy.Consume, "group:"+string(name), d)
-	}
-	return nil
+	return p.For(string(peer.Principal)).Has(policy.Observe)
 }

@@ -49,13 +49,13 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 		}
 		done(p)
 	}
-	if fail := produce(c, b, answer); fail != nil {
+	if fail := produce(c, a.right, b, answer); fail != nil {
 		answer(Produced{Fail: fail.WithOutcome(protocol.OutcomeRejected)})
 	}
 }
 
 // produce either returns an error or proposes the batch.
-func produce(c *Caller, b *ProduceBatch, done func(Produced)) *request.Error {
+func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.Error {
 	n, j := c.Node, c.Node.Authority.Version()
 	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, overhead+b.BytesMax); errors.Is(err, ErrBudget) {
@@ -63,7 +63,7 @@ func produce(c *Caller, b *ProduceBatch, done func(Produced)) *request.Error {
 	} else if err != nil {
 		return request.ErrShutdown
 	}
-	cmd, fail := b.check(c, j)
+	cmd, fail := b.check(c, r, j)
 	if fail != nil {
 		c.window.release(overhead + b.BytesMax)
 		return fail
@@ -84,7 +84,7 @@ func produce(c *Caller, b *ProduceBatch, done func(Produced)) *request.Error {
 }
 
 // check makes the checks of a publish, and returns the command.
-func (b *ProduceBatch) check(c *Caller, j cluster.AuthVersion) (cmd state.Publish, fail *request.Error) {
+func (b *ProduceBatch) check(c *Caller, r Right, j cluster.AuthVersion) (cmd state.Publish, fail *request.Error) {
 	if c.ctx.Err() != nil { // a revocation ends the session, also in the middle of a request
 		return cmd, request.ErrShutdown
 	}
@@ -93,7 +93,7 @@ func (b *ProduceBatch) check(c *Caller, j cluster.AuthVersion) (cmd state.Publis
 	}
 	ts := targets{{name: topic.Name(b.Topic)}}
 	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
-		PolicyVersion: ts.find(c)}
+		PolicyVersion: ts.find(c, r)}
 	if err := c.Node.Replica.CheckSpace(); err != nil {
 		ts.failRest(request.New(protocol.CodeFull, err.Error()))
 	}

@@ -60,7 +60,7 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	}
 	p.targets, p.counts = targetsOf(c.Node.Replica.View(), m.Batches), make([]recordCount, 0, len(m.Batches))
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
-	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c)
+	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c, Publishing)
 	if err := c.Node.Replica.CheckSpace(); err != nil {
 		p.targets.failRest(request.New(protocol.CodeFull, err.Error()))
 	}

@@ -11,13 +11,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// readableTopic checks the right to subscribe to a topic, and looks it up on this node.
-func (c *Caller) readableTopic(text string) (*state.Topic, *request.Error) {
+// readableTopic checks a right on a topic, and looks it up on this node.
+func (c *Caller) readableTopic(r Right, text string) (*state.Topic, *request.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, request.From(c.Node.Logger, err)
 	}
-	if fail := c.Allowed(policy.Subscribe, name); fail != nil {
+	if fail := c.Require(r, name); fail != nil {
 		return nil, fail
 	}
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
@@ -44,9 +44,9 @@ type ReadableTopic struct {
 	topic  *state.Topic
 }
 
-// ReadableTopic checks the right to subscribe to a topic, and looks it up on this node.
+// ReadableTopic checks the right of the request on a topic, and looks it up on this node.
 func (a *Access) ReadableTopic(text string) (ReadableTopic, *request.Error) {
-	t, fail := a.caller.readableTopic(text)
+	t, fail := a.caller.readableTopic(a.right, text)
 	return ReadableTopic{a.caller, t}, fail
 }
 

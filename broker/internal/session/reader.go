@@ -152,9 +152,9 @@ func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *requ
 
 // Recheck is for a front end whose slow client has made a delivered batch wait. It fails if the right to the topic has
 // ended, and reports whether the batch must be left out by now.
-func (a *Access) Recheck(v policy.Verb, name topic.Name, b *batch.Meta) (hidden bool, _ *request.Error) {
-	r := a.caller.NewReader(v)
-	return r.Hides(b), a.Allowed(v, name)
+func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *request.Error) {
+	r := a.caller.NewReader(a.right.Verb)
+	return r.Hides(b), a.caller.Require(Right{Verb: a.right.Verb}, name)
 }
 
 // countDelivered counts records that are sent to a caller.

@@ -11,14 +11,6 @@ import (
 // requestsMax is how many requests of one caller are handled at once, not counting publishes.
 const requestsMax = 16
 
-// Right is the verb that a request needs. Serve checks verbs without a resource. The handler checks the others with
-// Allowed, once it knows the name.
-type Right struct {
-	Verb   policy.Verb
-	Needed bool // false: every identified client may send the request
-	Named  bool // the verb applies to a name in the request
-}
-
 // Rule says how one kind of request is authorised and audited.
 type Rule struct {
 	Right  Right
@@ -76,13 +68,9 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 		}
 	}
 	j := c.Node.Authority.Version()
-	if r.Right.Needed && !r.Right.Named {
-		if fail := c.Has(r.Right.Verb); fail != nil {
-			return nil, d, fail
-		}
-	}
-	if r.changes() {
-		d = r.Right.decide(c, m)
+	d, fail := c.Authorize(r.Right, m)
+	if fail != nil {
+		return nil, d, fail
 	}
 	answer, fail := h(j)
 	return answer, d, fail

@@ -3,7 +3,6 @@ package session
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -30,7 +29,7 @@ func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) 
 	for i, name := range m.Names {
 		ts[i].name = topic.Name(name)
 	}
-	ts.find(c)
+	ts.find(c, Publishing)
 	if m.Create {
 		if fail := ts.createMissing(c, j); fail != nil {
 			return nil, fail
@@ -76,15 +75,15 @@ func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {
 
 // find checks the right to publish to each topic, and looks it up by name unless it is known. It returns the version of
 // the policy that decided.
-func (ts targets) find(c *Caller) (policyVersion uint64) {
+func (ts targets) find(c *Caller, r Right) (policyVersion uint64) {
 	current, view := c.Node.Authority.Policy(), c.Node.Replica.View()
 	subject := current.For(string(c.Peer.Principal))
 	for i := range ts {
 		t := &ts[i]
 		if _, err := topic.ParseName(string(t.name)); err != nil {
 			t.fail = request.From(c.Node.Logger, err)
-		} else if d := subject.Decide(policy.Publish, t.name); !d.Allow {
-			t.fail = c.Denied(policy.Publish, string(t.name), d)
+		} else if d := r.Decide(subject, t.name); !d.Allow {
+			t.fail = c.Denied(r.Verb, string(t.name), d)
 		} else if t.topic == nil {
 			t.topic, _ = view.Topic(t.name)
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -36,7 +35,7 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 	return nil, nil
 }
 
-// patternsOf parses and authorises the patterns.
+// patternsOf parses the patterns.
 func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *request.Error) {
 	if len(m.Patterns) == 0 || len(m.Patterns) > patternsMax {
 		return nil, request.Invalid("a subscription must have 1 to %d patterns, not %d", patternsMax, len(m.Patterns))
@@ -46,9 +45,6 @@ func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *request.Er
 		p, err := topic.ParsePattern(text)
 		if err != nil {
 			return nil, request.From(c.Node.Logger, err)
-		}
-		if d := c.Subject().DecidePattern(policy.Subscribe, p); !d.Allow {
-			return nil, c.Denied(policy.Subscribe, text, d)
 		}
 		patterns = append(patterns, p)
 	}

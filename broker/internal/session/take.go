@@ -8,9 +8,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 const (
@@ -47,9 +47,6 @@ func (c *Caller) Take(id uint64, m *protocol.Take) error {
 
 // SettleTaken settles leases that Take gave to the caller's identity, on any connection.
 func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *request.Error) {
-	if _, fail := c.GroupName(policy.Consume, m.Group); fail != nil {
-		return nil, fail
-	}
 	if len(m.Items) > protocol.TakeMax {
 		return nil, request.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
 	}
@@ -57,10 +54,7 @@ func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *request
 }
 
 func newTake(c *Caller, m *protocol.Take) (*take, *request.Error) {
-	name, fail := c.GroupName(policy.Consume, m.Group)
-	if fail != nil {
-		return nil, fail
-	}
+	name := topic.Name(m.Group)
 	if m.Max == 0 || m.Max > protocol.TakeMax || m.WaitMs > protocol.TakeWaitMsMax {
 		return nil, request.Invalid("cannot wait %d ms for %d records; take 1 to %d, and wait at most %d ms",
 			m.WaitMs, m.Max, protocol.TakeMax, protocol.TakeWaitMsMax)

@@ -13,7 +13,7 @@ import (
 type access uint8
 
 const (
-	observers       access = iota // clients with the right observe or admin
+	observers       access = iota // clients with the right observe
 	observersOrSelf               // also this node itself
 )
 
@@ -22,7 +22,7 @@ func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		peer, err := s.options.Identity.Peer(*r.TLS)
 		if err != nil {
-			s.refuse(w, r, &peer, err.Error())
+			s.refuse(w, r, &peer, policy.Decision{Reason: err.Error()})
 			return
 		}
 		if peer.Role != identity.RoleBroker && !s.options.Monitors.Known() {
@@ -30,32 +30,30 @@ func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 				"and /readyz", http.StatusServiceUnavailable)
 			return
 		}
-		if reason := s.denied(need, peer); reason != "" {
-			s.refuse(w, r, &peer, reason)
+		self := ""
+		if need == observersOrSelf {
+			self = s.options.NodeID
+		}
+		if d := s.options.Monitors.Decide(&peer, self); !d.Allow {
+			s.refuse(w, r, &peer, d)
 			return
 		}
 		page(w, r)
 	}
 }
 
-// denied says why peer may not see the page, or "".
-func (s *Server) denied(need access, peer identity.Peer) string {
-	if peer.Role == identity.RoleBroker {
-		if need == observersOrSelf && peer.Node == s.options.NodeID {
-			return ""
-		}
-		return "a node's own certificate may ask for /livez and /readyz only"
-	}
-	return s.options.Monitors.Denied(&peer)
-}
-
 // refuse answers 403 and logs it.
-func (s *Server) refuse(w http.ResponseWriter, r *http.Request, peer *identity.Peer, reason string) {
+func (s *Server) refuse(w http.ResponseWriter, r *http.Request, peer *identity.Peer, d policy.Decision) {
+	reason := d.Reason
 	who := identity.Printable(cmp.Or(string(peer.Principal), "unknown"), 256)
 	list := append([]any{"port", "https", "remote", r.RemoteAddr}, peer.Who()...)
-	list = append(list, "verb", policy.Observe.String(), "resource", r.URL.Path, "decision", "deny", "reason", reason)
+	list = append(list, "verb", policy.Observe.String(), "resource", r.URL.Path, "decision", "deny",
+		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", reason)
 	s.options.Audit.Info("denied", list...)
 	s.refused.warn(s.options.Logger, "https request denied", "identity", who, "path", identity.Printable(r.URL.Path,
 		256), "remote", r.RemoteAddr, "reason", identity.Printable(reason, 512))
+	if d.Reason == policy.ReasonNoRule || d.Reason == policy.ReasonNoBinding {
+		reason += "; ask an admin for the right observe"
+	}
 	http.Error(w, fmt.Sprintf("denied: %s: %s", who, identity.Printable(reason, 512)), http.StatusForbidden)
 }

@@ -3,6 +3,6 @@
 // calls, and package api routes them.
 //
 // /metrics, /livez and /readyz need no session, so they also answer while the node starts or has no quorum. A client
-// needs the right observe or admin for them. The node's own certificate may read /livez and /readyz; `waxwing
+// needs the right observe for them. The node's own certificate may read /livez and /readyz; `waxwing
 // healthcheck` uses it.
 package web

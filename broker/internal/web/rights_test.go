@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
-var verbs = []string{"publish", "subscribe", "consume", "manage", "observe", "admin"}
+var verbs = []string{"publish", "subscribe", "consume", "manage", "describe", "observe", "admin", "backup"}
 
 // rightsPolicy has the clients root, only-VERB and without-VERB. All others have no right.
 func rightsPolicy() string {
@@ -23,7 +23,8 @@ func rightsPolicy() string {
 		fmt.Fprintf(&p, "  - identity: spiffe://test.example/client/%s\n    allow:\n", name)
 		for _, verb := range verbs {
 			const topics, groups = `, topics: [">"]`, `, groups: [">"]`
-			on := map[string]string{"publish": topics, "subscribe": topics, "consume": topics + groups, "manage": topics}
+			on := map[string]string{"publish": topics, "subscribe": topics, "consume": topics + groups, "manage": topics,
+				"describe": topics + groups}
 			fmt.Fprintf(&p, "      - {verbs: [%s]%s}\n", verb, on[verb])
 		}
 	}
@@ -79,7 +80,9 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 				}
 			default:
 				nobody.Want(403)
-				sendExample(as(t, "without-"+call.Right), call).Want(403)
+				if call.Needs().Or == nil {
+					sendExample(as(t, "without-"+call.Right), call).Want(403)
+				}
 				if got := sendExample(as(t, "only-"+call.Right), call); got.Status == 403 || got.Status == 500 {
 					t.Errorf("with the right %s: %d %s", call.Right, got.Status, got.Body)
 				}

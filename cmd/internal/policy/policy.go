@@ -88,12 +88,12 @@ func newPolicyCheck(a *cli.App) *cobra.Command {
 
 func newPolicyExplain(a *cli.App) *cobra.Command {
 	var identity, action, topic, groupName, file string
+	verbs := policy.VerbNames()
 	c := &cobra.Command{Use: "explain",
 		Short: "Show whether an identity is allowed to do something, and which rule decides",
 		Args:  cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			if action == "" {
-				return cli.UsageError("policy explain: --action is required (publish, subscribe, consume, manage, " +
-					"observe or admin)")
+				return cli.UsageError("policy explain: --action is required (%s)", verbs)
 			}
 			if _, err := policy.ParseVerb(action); err != nil {
 				return cli.UsageError("policy explain: --action: %w", err)
@@ -115,7 +115,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&identity, "identity", "",
 		"identity to check (default: your own; checking others needs the right 'admin')")
-	f.StringVar(&action, "action", "", "publish, subscribe, consume, manage, observe or admin")
+	f.StringVar(&action, "action", "", "one of "+verbs)
 	f.StringVar(&topic, "topic", "", "topic or pattern")
 	f.StringVar(&groupName, "group", "", "consumer group")
 	f.StringVarP(&file, "file", "f", "", "evaluate this policy document instead of asking a broker")

@@ -98,7 +98,7 @@ func newSnapshotSave(a *cli.App) *cobra.Command {
 		Short: "Write a backup of a running broker to a file",
 		Long: `Write a backup of a running broker to FILE. It contains all records that were acknowledged before
 the command started, with their publishers, offsets and times, as well as topics, policy,
-revocations, and the producer state that prevents duplicates. This needs the right 'admin'.
+revocations, and the producer state that prevents duplicates. This needs the right 'backup'.
 
 The backup is written to FILE.tmp, which is renamed to FILE after it was fsynced, read back and
 verified. If FILE is -, the backup goes to standard output and is verified while it is written. The

@@ -4,18 +4,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
 // Calls returns this package's rows of the table.
 func Calls() []api.Call {
 	return []api.Call{
-		{Key: kmsg.Metadata, Max: 12, Right: policy.Subscribe, Handler: api.Handle(metadata)},
-		{Key: kmsg.CreateTopics, Max: 7, Right: policy.Manage, Handler: api.Handle(createTopics)},
-		{Key: kmsg.DeleteTopics, Max: 6, Right: policy.Manage, Handler: api.Handle(deleteTopics)},
-		{Key: kmsg.CreatePartitions, Max: 3, Right: policy.Manage, Handler: api.Handle(createPartitions)},
-		{Key: kmsg.DescribeConfigs, Max: 4, Right: policy.Subscribe, Handler: api.Handle(describeConfigs)},
-		{Key: kmsg.IncrementalAlterConfigs, Max: 1, Right: policy.Manage, Handler: api.Handle(alterConfigs)},
+		{Key: kmsg.Metadata, Max: 12, Right: session.Describing, Handler: api.Handle(metadata)},
+		{Key: kmsg.CreateTopics, Max: 7, Right: session.Managing, Handler: api.Handle(createTopics)},
+		{Key: kmsg.DeleteTopics, Max: 6, Right: session.Managing, Handler: api.Handle(deleteTopics)},
+		{Key: kmsg.CreatePartitions, Max: 3, Right: session.Managing, Handler: api.Handle(createPartitions)},
+		{Key: kmsg.DescribeConfigs, Max: 4, Right: session.Describing, Handler: api.Handle(describeConfigs)},
+		{Key: kmsg.IncrementalAlterConfigs, Max: 1, Right: session.Managing, Handler: api.Handle(alterConfigs)},
 		{Key: kmsg.DescribeLogDirs, Max: 4, Handler: api.Handle(describeLogDirs)},
 		{Key: kmsg.DescribeCluster, Max: 1, Handler: api.Handle(describeCluster)},
 	}

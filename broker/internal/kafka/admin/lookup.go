@@ -5,7 +5,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -37,13 +36,14 @@ func (l *lookup) entries() (n int) {
 	return n
 }
 
-// named finds a topic that the caller may use. Only a node that has caught up says that there is none.
+// named finds a topic on which the caller has the right of the request. Only a node that has caught up
+// says that there is none.
 func (l *lookup) named(text string) (*state.Topic, error) {
 	name, err := api.TopicName(text)
 	if err != nil {
 		return nil, err
 	}
-	if fail := l.caller.MayUse(name); fail != nil {
+	if fail := l.caller.Check(text); fail != nil {
 		return nil, fail
 	}
 	err = l.catchUp()
@@ -53,17 +53,10 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 	return nil, cmp.Or(err, errUnknownTopic)
 }
 
-// managed is named for a topic that the caller wants to change.
+// managed is named for a topic that the caller wants to change, which needs a node that has caught up.
 func (l *lookup) managed(text string) (*state.Topic, error) {
-	name, err := api.TopicName(text)
-	if err != nil {
-		return nil, err
-	}
 	if err := l.catchUp(); err != nil {
 		return nil, err
-	}
-	if fail := l.caller.Allowed(policy.Manage, name); fail != nil {
-		return nil, fail
 	}
 	return l.named(text)
 }

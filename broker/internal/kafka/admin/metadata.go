@@ -76,7 +76,7 @@ func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataR
 	return list
 }
 
-// autoCreate creates a topic if an auto_create rule of the policy covers it.
+// autoCreate creates a topic if an auto_create rule of the policy covers it, and the caller may publish or manage.
 func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*state.Topic, error) {
 	if !r.Caller().AutoCreates(topic.Name(name)) {
 		return nil, errUnknownTopic // clients ask again and again, and each try would be a line in the audit log

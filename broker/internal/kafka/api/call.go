@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
 // Limits of one request.
@@ -19,10 +19,10 @@ const (
 // Call is one row of the table of requests. Its key also needs a row in broker/internal/kafka/layout.go.
 type Call struct {
 	Key            kmsg.Key
-	Min, Max       int16       // versions
-	ListedFromZero bool        // ApiVersions says that Min is 0
-	BytesMax       int         // 0 = BytesMaxDefault
-	Right          policy.Verb // tests check that the request fails without it; 0 = it needs none
+	Min, Max       int16         // versions
+	ListedFromZero bool          // ApiVersions says that Min is 0
+	BytesMax       int           // 0 = BytesMaxDefault
+	Right          session.Right // what Request.Caller checks on each name; zero = it needs none
 	Handler        Handler
 }
 

@@ -36,12 +36,16 @@ func ConnState[T any](r *Request) *T {
 // Request is one request. Only one goroutine at a time may use it.
 type Request struct {
 	*Conn
-	ClientID string // as the client calls itself
+	ClientID string        // as the client calls itself
+	Right    session.Right // of its row
 
 	releaseFrame, releaseEntries, releaseHeld func()
 	deferred                                  []func()
 	entries                                   int
 }
+
+// Caller returns the caller of the session, whose checks are for the right of this request.
+func (r *Request) Caller() *session.Access { return r.Conn.Caller().For(r.Right) }
 
 // freeBytes is what a request may use without a reservation, so that heartbeats never wait behind large requests.
 const freeBytes = 64 << 10
@@ -59,7 +63,7 @@ func (r *Request) ReserveFrame(bytes int) (err error) {
 // error the session has ended.
 func (r *Request) ReserveEntries(n int) (err error) {
 	release(&r.releaseEntries)
-	in := r.Caller().Input
+	in := r.Conn.Caller().Input
 	r.entries += n
 	if bytes := r.entries * EntryBytes; bytes > freeBytes {
 		if r.releaseEntries, err = in.AcquireDecoded(r.Session.Context(), bytes); err != nil {

@@ -38,17 +38,13 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 // describeMembers shows no topic that the caller may not see. So bytes of an unknown format are shown only to the
 // member's own identity.
 func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.DescribeGroupsResponseGroupMember) {
-	subject := c.Subject()
-	hidden := func(text string) bool {
-		name, err := topic.ParseName(text)
-		return err != nil || !session.MayUse(subject, name)
-	}
+	hidden := func(name string) bool { return !c.Preview(session.Describing, name).Allow }
 	for _, m := range d.Members {
 		a := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: nullable(m.InstanceID),
 			ClientID: m.ClientID, ClientHost: "/" + m.Host}
 		switch metadata, _ := m.Metadata(d.Protocol); {
 		case d.Phase != kafkagroup.Stable:
-		case d.ProtocolType == consumerProtocol:
+		case d.ProtocolType == kafkagroup.ConsumerProtocol:
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		case m.Principal == string(c.Peer.Principal):
 			a.ProtocolMetadata, a.MemberAssignment = metadata, m.Assignment
@@ -94,7 +90,7 @@ func deleteGroup(ctx context.Context, r *api.Request, text string) int16 {
 	if err != nil {
 		return code(err)
 	}
-	if exists, fail := r.Caller().ManagesKafkaGroup(name); fail != nil {
+	if exists, fail := r.Caller().HasKafkaGroup(name); fail != nil {
 		return code(fail)
 	} else if !exists {
 		return api.GroupIDNotFound

@@ -6,23 +6,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
 // Calls lists the requests of this package.
 func Calls() []api.Call {
-	const consume = policy.Consume
+	consume, describe := session.Consuming, session.DescribingGroup
 	return []api.Call{
-		{Key: kmsg.FindCoordinator, Max: 4, Right: consume, Handler: api.Handle(findCoordinator)},
+		{Key: kmsg.FindCoordinator, Max: 4, Right: session.FindingGroup, Handler: api.Handle(findCoordinator)},
 		{Key: kmsg.JoinGroup, Max: 7, Right: consume, Handler: api.Handle(joinGroup)},
 		{Key: kmsg.SyncGroup, Max: 5, BytesMax: 1 << 20, Right: consume, Handler: api.Handle(syncGroup)},
 		{Key: kmsg.Heartbeat, Max: 4, Right: consume, Handler: api.Handle(heartbeat)},
 		{Key: kmsg.LeaveGroup, Max: 4, Right: consume, Handler: api.Handle(leaveGroup)},
 		{Key: kmsg.OffsetCommit, Min: 1, Max: 8, Right: consume, Handler: api.Handle(offsetCommit)},
-		{Key: kmsg.OffsetFetch, Min: 1, Max: 8, Right: consume, Handler: api.Handle(offsetFetch)},
-		{Key: kmsg.DescribeGroups, Max: 5, Right: consume, Handler: api.Handle(describeGroups)},
+		{Key: kmsg.OffsetFetch, Min: 1, Max: 8, Right: describe, Handler: api.Handle(offsetFetch)},
+		{Key: kmsg.DescribeGroups, Max: 5, Right: describe, Handler: api.Handle(describeGroups)},
 		{Key: kmsg.ListGroups, Max: 4, Handler: api.Handle(listGroups)},
-		{Key: kmsg.DeleteGroups, Max: 2, Right: policy.Manage, Handler: api.Handle(deleteGroups)},
+		{Key: kmsg.DeleteGroups, Max: 2, Right: session.Managing, Handler: api.Handle(deleteGroups)},
 	}
 }
 

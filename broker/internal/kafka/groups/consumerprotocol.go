@@ -6,9 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// consumerProtocol is the protocol type of consumers. Only its metadata and assignments have a known format.
-const consumerProtocol = "consumer"
-
 // subscribedTopics reads the metadata of a consumer as version 0, with which all later versions begin.
 func subscribedTopics(metadata []byte) []string {
 	var m kmsg.ConsumerMemberMetadata

@@ -241,3 +241,33 @@ func TestFailoverDoesNotRebalance(t *testing.T) {
 		want(t, m.heartbeat()|m.commit("orders", 1, ""), 0)
 	})
 }
+
+func TestDenyOfConsumeOnATopicHolds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ops := start(t, 0, io.Discard)
+		m := connect(t, c.Nodes["n1"], "ops", "g")
+		want(t, m.join("orders", "secret")|m.commit("secret", 1, ""), 0)
+		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+			"  - {identity: spiffe://test.example/client/ops, deny: [{verbs: [consume], topics: [secret]}]}\n")})
+		want(t, err, nil)
+		want(t, m.commit("secret", 2, ""), api.TopicAuthorizationFailed)
+		time.Sleep(6 * time.Second)
+		want(t, m.heartbeat(), api.UnknownMemberID)
+
+		m.id, m.generation = "", -1
+		want(t, m.commit("secret", 2, ""), api.TopicAuthorizationFailed)
+		want(t, m.join("orders", "secret"), api.GroupAuthorizationFailed)
+		want(t, m.join("orders")|m.commit("orders", 1, ""), 0)
+
+		// The leader assigns what nobody has subscribed to.
+		m.generation = do[*kmsg.JoinGroupResponse](m, m.joinRequest("orders")).Generation
+		assigned := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{
+			{Topic: "orders", Partitions: []int32{0, 1}}, {Topic: "secret", Partitions: []int32{0}}}}
+		a := do[*kmsg.SyncGroupResponse](m, &kmsg.SyncGroupRequest{Group: "g", MemberID: m.id, Generation: m.generation,
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: m.id,
+				MemberAssignment: assigned.AppendTo(nil)}}})
+		want(t, fmt.Sprint(a.ErrorCode, a.MemberAssignment), "30 []")
+		time.Sleep(6 * time.Second)
+		want(t, m.describe().State, "Empty")
+	})
+}

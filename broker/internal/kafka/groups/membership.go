@@ -36,7 +36,7 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 
 func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 	j := kafkagroup.Join{ProtocolType: q.ProtocolType, TwoSteps: q.Version >= 4, SameInput: bytes.Equal}
-	if q.ProtocolType == consumerProtocol {
+	if q.ProtocolType == kafkagroup.ConsumerProtocol {
 		j.SameInput = sameTopics
 	}
 	j.ID, j.InstanceID, j.ClientID = q.MemberID, text(q.InstanceID), r.ClientID

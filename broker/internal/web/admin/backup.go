@@ -15,7 +15,7 @@ const (
 
 // A backup is a POST, because it seals the active segment: other websites must not be able to start one.
 func backupCalls() []api.Call {
-	return []api.Call{{Name: "saveSnapshot", Method: "POST", Path: "/v1/snapshots", Right: "admin", Handle: saveSnapshot,
+	return []api.Call{{Name: "saveSnapshot", Method: "POST", Path: "/v1/snapshots", Right: "backup", Handle: saveSnapshot,
 		Summary: "Download a backup, for waxwing snapshot restore", Answer: api.Content{mediaBytes: nil}}}
 }
 

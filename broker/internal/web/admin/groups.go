@@ -15,8 +15,8 @@ const groupPath = "/v1/groups/{group}"
 func groupCalls() []api.Call {
 	return []api.Call{
 		jsonCall(listGroups, api.Call{Name: "listGroups", Method: "GET", Path: "/v1/groups", Right: api.Filtered,
-			Summary: "List the groups that you may consume", Params: []api.Param{pageParam, limitParam}}),
-		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Path: groupPath, Right: "consume",
+			Summary: "List the groups that you may describe or consume", Params: []api.Param{pageParam, limitParam}}),
+		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Path: groupPath, Right: "describe",
 			Summary: "Show a group with its positions, lag and members"}),
 		settingsCall(createGroup, newGroup{}, api.Call{Name: "createGroup", Method: "PUT", Path: groupPath,
 			Right: "manage", Summary: "Create a group; repeating with the same settings succeeds",

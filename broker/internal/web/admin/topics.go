@@ -12,7 +12,7 @@ func topicCalls() []api.Call {
 		jsonCall(listTopics, api.Call{Name: "listTopics", Method: "GET", Path: "/v1/topics", Right: api.Filtered,
 			Summary: "List the topics that you may use",
 			Params:  []api.Param{{Name: "pattern", Doc: "Only topics that match."}, pageParam, limitParam}}),
-		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Path: path, Right: api.Filtered,
+		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Path: path, Right: "describe",
 			Summary: "Show a topic on which you have any right"}),
 		settingsCall(createTopic, protocol.TopicSpec{}, api.Call{Name: "createTopic", Method: "PUT", Path: path,
 			Right: "manage", Summary: "Create a topic; repeating with the same settings succeeds",

@@ -2,13 +2,11 @@ package api
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -18,15 +16,8 @@ const jsonBytesMax = 2 << 20
 // bodyCopies is how often a record is copied on its way from a body to the log.
 const bodyCopies = 3
 
-// ReadBody reads a body of at most this many bytes, if the caller has the right of the call. It counts against the
-// identity until the handler returns.
+// ReadBody reads a body of at most this many bytes. It counts against the identity until the handler returns.
 func (r *Request) ReadBody(most int) (body []byte, err error) {
-	if verb, err := policy.ParseVerb(r.call.Right); err == nil {
-		name := cmp.Or(r.PathValue("topic"), r.PathValue("group"), r.Query("group"))
-		if fail := r.Session.Caller().May(verb, name); fail != nil {
-			return nil, fail
-		}
-	}
 	size := most
 	switch {
 	case r.ContentLength == 0:

@@ -5,6 +5,9 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 // Media types.
@@ -28,7 +31,7 @@ type Call struct {
 	Path     string // as for http.ServeMux; only paths below /v1/ are in the OpenAPI document
 	Summary  string
 	Tag      string  // its section in OpenAPI
-	Right    string  // the verb that the session demands, or Anybody, or Filtered
+	Right    string  // the verb that the router demands, or Anybody, or Filtered
 	Params   []Param // other query parameters are refused
 	Body     Content
 	Answer   Content
@@ -38,6 +41,30 @@ type Call struct {
 
 	// Handle serves the call. Its error becomes a Problem, or aborts a response that has begun.
 	Handle func(w http.ResponseWriter, r *Request) error
+	// Refuse answers in place of Handle if the caller lacks the right; nil = a Problem does.
+	Refuse func(w http.ResponseWriter, r *Request, err error) error
+}
+
+// Needs returns the right of the call. It panics if Right is misspelt.
+func (c *Call) Needs() session.Right {
+	switch c.Right {
+	case Anybody, Filtered:
+		return session.Right{}
+	case "subscribe":
+		return session.Subscribing
+	case "consume":
+		return session.Consuming
+	case "describe":
+		if strings.Contains(c.Path, "/group") {
+			return session.DescribingGroup
+		}
+		return session.Describing
+	}
+	verb, err := policy.ParseVerb(c.Right)
+	if err != nil {
+		panic("call " + c.Name + ": " + err.Error())
+	}
+	return session.Right{Verb: verb}
 }
 
 // Tagged gives calls a tag, and returns them.

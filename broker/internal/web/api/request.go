@@ -13,17 +13,38 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Request is a request with the session of its connection. Its context also ends with the session.
 type Request struct {
 	*http.Request
 	Session *mux.Session
+	Caller  *session.Access // checks the right of the call
 
 	call    *Call
 	query   url.Values
 	release func() // of the body's reservation; nil = there is none
+}
+
+// authorize checks the right of the call on the topic or group that the request names. No call has two of these
+// parameters.
+func (r *Request) authorize() error {
+	right := r.call.Needs()
+	if r.Caller = r.Session.Caller().For(right); right.Verb == 0 {
+		return nil
+	}
+	name := cmp.Or(r.PathValue("topic"), r.PathValue("group"), r.Query("topic"), r.Query("group"), r.Query("name"))
+	if r.Method == http.MethodGet && !r.Caller.Preview(right, name).Allow && r.Session.CheckQuorum() == nil {
+		r.Caller.After(protocol.AfterLinearizable) // reads are linearizable, and the right may be new
+	}
+	if fail := r.Caller.Check(name); fail != nil {
+		r.Caller.CountFailure(fail)
+		return fail
+	}
+	return nil
 }
 
 // parseQuery refuses unknown parameters, so that a misspelt one cannot change what a call does.

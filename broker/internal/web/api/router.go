@@ -48,7 +48,12 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	}
 	defer r.releaseBody()
 	out := &response{ResponseWriter: w}
-	err := c.Handle(out, r)
+	err := r.authorize()
+	if err == nil {
+		err = c.Handle(out, r)
+	} else if c.Refuse != nil {
+		err = c.Refuse(out, r, err)
+	}
 	switch {
 	case err == nil:
 	case out.begun:

@@ -23,10 +23,10 @@ type route struct {
 var routes = []route{
 	{"overview", "Overview", api.Filtered, "", "/", "", loadOverview},
 	{"topics", "Topics", api.Filtered, "q after", "/topics", "", loadTopics},
-	{"topic", "Topics", "subscribe", "name partition by q from before seen", "/topic?name=orders", "", loadTopic},
+	{"topic", "Topics", "describe", "name partition by q from before seen", "/topic?name=orders", "", loadTopic},
 	{"record", "Topics", "subscribe", "topic partition offset as", "/record?topic=orders&offset=0", "", loadRecord},
 	{"groups", "Groups", api.Filtered, "q after", "/groups", "", loadGroups},
-	{"group", "Groups", "consume", "name at done count", "/group?name=billing", "", loadGroup},
+	{"group", "Groups", "describe", "name at done count", "/group?name=billing", "", loadGroup},
 	{"record", "Groups", "consume", "group at as", "/dead-letter?group=billing&at=1.0", "", loadDeadLetter},
 	{"confirm", "Groups", "consume", "group op at", "/confirm?group=billing&op=replay", "", loadConfirm},
 	{"confirm", "Groups", "manage", "group op", "/confirm?group=billing&op=replay", "items=1.0.0.0", settleDead},
@@ -49,7 +49,7 @@ func Calls() []api.Call {
 func (r route) call() api.Call {
 	// Without a quorum, a page explains that in HTML: see visit.load.
 	c := api.Call{Method: http.MethodGet, Right: r.right, NoQuorum: true, Example: api.Example{Path: r.example},
-		Handle: r.serve}
+		Handle: r.serve, Refuse: r.refuse}
 	if c.Path, _, _ = strings.Cut(r.example, "?"); c.Path == "/" {
 		c.Path = "/{$}"
 	}

@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // confirmRecordsMax is what one DEAD_SETTLE takes.
@@ -67,7 +67,7 @@ func settleDead(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !v.caller.Subject().DecideGroup(topic.Name(m.Group)).Allow { // the group's page would look like a refusal
+	if v.lacksOn(session.DescribingGroup, m.Group) != nil { // the group's page would look like a refusal
 		return redirect("groups"), nil
 	}
 	return redirect(link("group", "name", m.Group, "done", v.Query("op"), "count", answer.Count)), nil

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -36,7 +37,7 @@ func loadGroup(v *visit) (any, error) {
 	if p.Count, err = v.Int("count", 0, 0, math.MaxInt); err != nil {
 		return nil, err
 	}
-	if !p.Kafka() {
+	if !p.Kafka() && v.lacksOn(session.Consuming, p.Name) == nil {
 		p.Dead, err = listDead(v, protocol.DeadList{Group: p.Name, Max: recordRows}, v.Query("at"))
 	}
 	return p, err

@@ -67,9 +67,7 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 	v := newVisit(ctx, req, r.section)
 	data, err := v.load(r)
 	if err != nil {
-		p := problemOf(err)
-		v.frame.Live = ""
-		return v.render(w, p.status, "error", p)
+		return r.refuse(w, req, err)
 	}
 	switch data := data.(type) {
 	case redirect:
@@ -81,6 +79,13 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 		return v.WriteBody(w, http.StatusOK, "application/octet-stream", data)
 	}
 	return v.render(w, http.StatusOK, r.template, data)
+}
+
+// refuse shows an error in place of the page.
+func (r route) refuse(w http.ResponseWriter, req *api.Request, err error) error {
+	setSecurityHeaders(w.Header())
+	p := problemOf(err)
+	return newVisit(req.Context(), req, r.section).render(w, p.status, "error", p)
 }
 
 // setSecurityHeaders adds to the headers of api.Router.

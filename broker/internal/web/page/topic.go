@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -32,14 +32,11 @@ type topicPage struct {
 	Commands              []string
 }
 
-// readableTopic describes a topic to which the caller may subscribe.
+// readableTopic describes a topic. Reading its records needs subscribe.
 func readableTopic(v *visit, name string) (*topicReader, error) {
 	answer, err := call[*protocol.Topic](v, &protocol.TopicGet{Name: name})
 	if err != nil {
 		return nil, err
-	}
-	if fail := v.caller.Allowed(policy.Subscribe, topic.Name(name)); fail != nil { // also if there is nothing to read
-		return nil, fail
 	}
 	return &topicReader{visit: v, topic: &answer.Info}, nil
 }
@@ -56,6 +53,9 @@ func loadTopic(v *visit) (any, error) {
 		seen, err := v.Int("seen", 0, 0, math.MaxInt)
 		p.New = max(0, p.Appended-int64(seen))
 		return p, err
+	}
+	if p.Problem = v.lacksOn(session.Subscribing, p.Name); p.Problem != nil {
+		return p, nil
 	}
 	if err := p.listRecords(v, reader); err != nil {
 		p.Problem = problemOf(err)

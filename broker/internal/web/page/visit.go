@@ -99,10 +99,13 @@ func (v *visit) updateLive() { v.frame.Live = "." + v.URL.RequestURI() }
 
 // lacks explains why a part of a page is left out, or returns nil. Sending the part's request instead would write a
 // denial into the audit log with every live update.
-func (v *visit) lacks(verb policy.Verb) *problem {
-	d := v.caller.Subject().Has(verb)
+func (v *visit) lacks(verb policy.Verb) *problem { return v.lacksOn(session.Right{Verb: verb}, "") }
+
+// lacksOn is lacks for a right on a topic or group.
+func (v *visit) lacksOn(r session.Right, name string) *problem {
+	d := v.caller.Preview(r, name)
 	if d.Allow {
 		return nil
 	}
-	return &problem{Title: "This needs the right " + verb.String(), Text: d.Reason, Denied: true, Decision: d}
+	return &problem{Title: "This needs the right " + r.Verb.String(), Text: d.Reason, Denied: true, Decision: d}
 }

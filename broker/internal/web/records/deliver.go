@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -84,7 +83,7 @@ func (r *reader) recheck(name topic.Name, b *batch.Batch) (hidden bool, err erro
 	if err := cmp.Or(context.Cause(r.Session.Context()), r.out.err); err != nil {
 		return false, err
 	}
-	hidden, fail := r.Session.Caller().Recheck(policy.Subscribe, name, &b.Meta)
+	hidden, fail := r.Caller.Recheck(name, &b.Meta)
 	if fail != nil {
 		return false, fail
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -47,14 +46,9 @@ func publish(w http.ResponseWriter, r *api.Request) error {
 	return rejected(p.publishSingle(w, media))
 }
 
-// begin checks what it can before the body is read. Without the right the caller must learn nothing about the topic.
-func (p *publication) begin() (err error) {
-	if p.name, err = topic.ParseName(p.PathValue("topic")); err != nil {
-		return request.Invalid("%v", err)
-	}
-	if fail := p.caller.Allowed(policy.Publish, p.name); fail != nil {
-		return fail
-	}
+// begin checks what it can before the body is read.
+func (p *publication) begin() error {
+	p.name = topic.Name(p.PathValue("topic"))
 	if keys := p.Header[headerIdempotency]; keys != nil {
 		if p.key = keys[0]; len(keys) > 1 || p.key == "" || len(p.key) > idempotencyKeyBytesMax {
 			return request.Invalid("send one %s of 1 to %d bytes", headerIdempotency, idempotencyKeyBytesMax)

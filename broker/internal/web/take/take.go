@@ -11,7 +11,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -97,11 +96,10 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 
 // recheck checks the rights again, because a slow client can make an answer last for minutes.
 func recheck(r *api.Request, p *protocol.Leased, meta *batch.Meta) (hidden bool, _ *request.Error) {
-	c := r.Session.Caller()
-	if fail := c.MayConsume(topic.Name(r.PathValue("group"))); fail != nil {
+	if fail := r.Caller.Check(r.PathValue("group")); fail != nil {
 		return false, fail
 	}
-	return c.Recheck(policy.Consume, topic.Name(p.Topic), meta)
+	return r.Caller.Recheck(topic.Name(p.Topic), meta)
 }
 
 func metaOf(p *protocol.Leased) *batch.Meta {
