@@ -124,6 +124,7 @@ bindings:
   - {identity: "dns:evil.services.example.com", deny: [{verbs: [publish], topics: [">"]}]}
   - {identity: "email:*@example.com", allow: [{verbs: [publish], topics: [people]}]}
   - {identity: "cn:Billing Service", allow: [{verbs: [publish], topics: [bills]}]}
+  - {identity: spiffe://test.example/client/admin, allow: [{verbs: [admin]}]}
 auto_create: [{topics: ">"}]
 `, Change: func(o *node.Options) {
 		o.Source, o.Identity = nil, identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: files.Cert,
@@ -153,5 +154,10 @@ auto_create: [{topics: ">"}]
 		if got != c.want {
 			t.Errorf("%v %v %v may publish to %q, want %q", c.odd.DNS, c.odd.Emails, c.odd.Subject, got, c.want)
 		}
+	}
+	// An admin copies the name from the certificate.
+	n.Dial(t, "admin").Request(&protocol.Revoke{Entry: protocol.Revocation{Identity: "dns:Web.services.example.com"}})
+	if !n.Replica.View().IdentityRevoked("dns:web.services.example.com") {
+		t.Error("a revocation in another spelling has no effect")
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
 // Kinds of messages in this file. A comment names the answer.
@@ -54,7 +56,7 @@ func (r *Revocation) Target() (kind RevocationKind, value string, err error) {
 	digits := strings.ToLower(strings.ReplaceAll(r.SPKI+r.Serial, ":", ""))
 	switch {
 	case r.Identity != "" && r.SPKI+r.Serial+r.Issuer == "":
-		return RevokeIdentity, r.Identity, nil
+		return RevokeIdentity, principal.Fold(r.Identity), nil
 	case r.SPKI != "" && r.Identity+r.Serial+r.Issuer == "":
 		return RevokeSPKI, digits, nil
 	case r.Serial != "" && r.Issuer != "" && r.Identity+r.SPKI == "":

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/principal"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -78,16 +79,17 @@ type match struct {
 }
 
 // matches lists the bindings that apply to a principal.
-func (p *Policy) matches(principal string) []match {
-	if isBroker(principal) {
+func (p *Policy) matches(id string) []match {
+	id = principal.Fold(id) // as somebody has typed it for Explain
+	if isBroker(id) {
 		return nil
 	}
 	var ms []match
-	for _, b := range p.literal[principal] {
+	for _, b := range p.literal[id] {
 		ms = append(ms, match{b, nil})
 	}
 	for _, b := range p.wild {
-		if caps, ok := b.identity.match(principal); ok {
+		if caps, ok := b.identity.match(id); ok {
 			ms = append(ms, match{b, caps})
 		}
 	}
