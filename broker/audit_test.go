@@ -27,7 +27,7 @@ type auditLine struct {
 // reads are the requests of admins that change nothing.
 var reads = map[protocol.Kind]bool{protocol.KindPolicyGet: true, protocol.KindRevokeList: true,
 	protocol.KindCertList:     true,
-	protocol.KindSnapshotRead: true, protocol.KindSnapshotClose: true}
+	protocol.KindSnapshotRead: true, protocol.KindSnapshotClose: true, protocol.KindTokenList: true}
 
 // startAudited starts a node whose audit log can be read once it has ended.
 func startAudited(t *testing.T, policy string) (*brokertest.Node, func() []auditLine) {
@@ -82,7 +82,8 @@ func TestA12EachDecisionOnce(t *testing.T) {
 			r.Document = []byte(document)
 		}
 		admin.Request(request)
-		if (verb == "manage" || verb == "admin" || verb == "backup") && !reads[k] || k == protocol.KindScheduleCancel {
+		if slices.Contains([]string{"manage", "admin", "backup", "issue"}, verb) && !reads[k] ||
+			k == protocol.KindScheduleCancel {
 			add("change admin " + k.String())
 		}
 	}

@@ -131,6 +131,8 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"listRevocations", &protocol.RevokeList{}, nil, ""},
 		{"removeRevocation", &protocol.Revoke{Entry: laptop, Remove: true}, nil, ""},
 		{"createToken", &protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "shop"}}, nil, ""},
+		{"listTokens", &protocol.TokenList{}, nil, ""},
+		{"removeToken", &protocol.TokenRemove{ID: "0123456789abcdef"}, nil, ""},
 		{"listCertificates", &protocol.CertList{}, nil, ""},
 
 		{"getCluster", &protocol.ClusterStatus{}, &kmsg.DescribeClusterRequest{}, "see the addresses of nodes"},

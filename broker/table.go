@@ -21,6 +21,8 @@ var (
 	observing   = session.Right{Verb: policy.Observe}
 	admin       = session.Right{Verb: policy.Admin}
 	backup      = session.Right{Verb: policy.Backup}
+	issuing     = session.Right{Verb: policy.Issue} // the handler checks the identity
+	overseeing  = session.Overseeing
 )
 
 const always, never = session.LoggedAlways, session.LoggedNever
@@ -59,8 +61,10 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindPolicyExplain: {right: anybody, handle: on(manage.ExplainPolicy)},
 	protocol.KindRevoke:        {right: admin, handle: onWithAuthVersion(manage.Revoke)},
 	protocol.KindRevokeList:    {right: admin, logged: never, handle: on(manage.ListRevocations)},
-	protocol.KindTokenCreate:   {right: admin, handle: onWithAuthVersion(manage.CreateToken)},
-	protocol.KindCertList:      {right: admin, logged: never, handle: on(manage.ListCertificates)},
+	protocol.KindTokenList:     {right: overseeing, logged: never, handle: on(manage.ListTokens)},
+	protocol.KindTokenRemove:   {right: overseeing, handle: onWithAuthVersion(manage.RemoveToken)},
+	protocol.KindTokenCreate:   {right: issuing, logged: always, handle: onWithAuthVersion(manage.CreateToken)},
+	protocol.KindCertList:      {right: overseeing, logged: never, handle: on(manage.ListCertificates)},
 	protocol.KindWhoAmI:        {right: anybody, handle: on(manage.WhoAmI)},
 	protocol.KindSnapshotOpen:  {right: backup, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
 	protocol.KindSnapshotRead:  {right: backup, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Read)},

@@ -69,6 +69,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.PolicyExplain{Action: "publish", Resource: topicName}
 	case protocol.KindTokenCreate:
 		return &protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "new"}}
+	case protocol.KindTokenRemove:
+		return &protocol.TokenRemove{ID: "0123456789abcdef"}
 	case protocol.KindRevoke:
 		return &protocol.Revoke{Entry: protocol.Revocation{
 			Identity: "spiffe://test.example/client/gone"}}
@@ -147,7 +149,8 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			m := n.Dial(t, "one-verb").Request(request)
 			denied := brokertest.Code(m) == protocol.CodeDenied
 			may := verb == v.String() || k == protocol.KindTopicGet && v.HasResource() ||
-				k == protocol.KindGroupGet && v == policy.Consume
+				k == protocol.KindGroupGet && v == policy.Consume || v == policy.Issue &&
+				(k == protocol.KindTokenList || k == protocol.KindTokenRemove || k == protocol.KindCertList)
 			if denied == may {
 				t.Errorf("%v with only %v: %#v", k, v, m)
 			}
@@ -158,6 +161,8 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 // ruleFor is a rule with one verb on everything.
 func ruleFor(v policy.Verb) string {
 	switch {
+	case v == policy.Issue:
+		return `{verbs: [issue], identities: ["spiffe://test.example/client/*"]}`
 	case v.HasGroups():
 		return fmt.Sprintf(`{verbs: [%v], topics: [">"], groups: [">"]}`, v)
 	case v.HasResource():

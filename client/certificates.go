@@ -7,7 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Certificates creates enrolment tokens and lists issued certificates. All of it needs the right "admin".
+// Certificates handles enrolment tokens and lists issued certificates. Creating a token needs the right "issue" for its
+// identity. The rest sees the identities for which the caller has that right, or all with the right "admin".
 type Certificates struct{ c *Client }
 
 // Certificates returns the part of the client that handles the certificates which brokers issue.
@@ -20,7 +21,7 @@ type TokenSpec = protocol.TokenSpec
 type Token = protocol.Token
 
 // CreateToken creates a token. Its secret is made here, and the brokers only learn its hash. The token becomes invalid
-// if the caller is revoked or loses the right "admin".
+// if the caller is revoked or loses the right "issue".
 func (m *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, error) {
 	token := identity.NewToken()
 	answer, err := call[*protocol.TokenCreated](ctx, m.c, "create token", spec.Identity, again,
@@ -29,7 +30,38 @@ func (m *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, 
 		return Token{}, err
 	}
 	token.Root = answer.Root
-	return Token{Text: token.Text(), Identity: answer.Identity, Expires: answer.Expires}, nil
+	return Token{Text: token.Text(), ID: protocol.TokenID(token.Hash()), Identity: answer.Identity,
+		Expires: answer.Expires}, nil
+}
+
+// PendingToken describes a token without its secret, and says who has created it.
+type PendingToken = protocol.PendingToken
+
+// ListTokens returns the tokens that are neither used, removed nor expired.
+func (m *Certificates) ListTokens(ctx context.Context) (list []PendingToken, err error) {
+	for from := ""; ; {
+		page, err := call[*protocol.Tokens](ctx, m.c, "list tokens", "", again,
+			&protocol.TokenList{After: protocol.AfterLinearizable, From: from})
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, page.Entries...)
+		if from = page.Next; from == "" {
+			return list, nil
+		}
+	}
+}
+
+// RemoveToken makes a token unusable. It takes the ID, or the text of the token. The error is ErrConflict if the token
+// was used already, and ErrNotFound if it is unknown.
+func (m *Certificates) RemoveToken(ctx context.Context, id string) error {
+	if token, err := identity.ParseToken(id); err == nil {
+		id = protocol.TokenID(token.Hash())
+	} else if len(id) != len(protocol.TokenID([32]byte{})) {
+		id = "" // it may be a part of a secret, which must reach no log
+	}
+	_, err := call[*protocol.OK](ctx, m.c, "remove token", id, again, &protocol.TokenRemove{ID: id})
+	return err
 }
 
 // Certificate is a certificate that a broker has issued or renewed. To revoke it, pass Serial and Issuer to

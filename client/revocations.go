@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -23,13 +24,32 @@ func (c *Client) Revocations() *Revocations { return &Revocations{c: c} }
 func (r *Revocations) Local() *Revocations { return &Revocations{r.c, true} }
 
 // Add adds a revocation. Matching connections are closed within a second on every node. Adding an existing entry
-// changes nothing. Force allows revoking the caller itself, which otherwise is ErrLockout. An entry may also name
-// something that the broker has never seen; check its spelling.
+// changes nothing. Force allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout. An
+// entry may also name something that the broker has never seen; check its spelling.
 func (r *Revocations) Add(ctx context.Context, entry Revocation, force bool) (Revoked, error) {
-	return r.change(ctx, "add revocation", &protocol.Revoke{Entry: entry, Force: force})
+	return r.AddWith(ctx, entry, RevokeOptions{Force: force})
 }
 
-// Revoked says whether the nodes know the revoked identity, key or certificate.
+// RevokeOptions are the options of Revocations.AddWith.
+type RevokeOptions struct {
+	Force bool // as in Add
+
+	// Descendants also revokes the certificates and removes the tokens that the entry has authorised, and all that
+	// these have authorised in turn. With Since, only what the entry has authorised at that time or later counts.
+	Descendants bool
+	Since       time.Time
+
+	DryRun bool // only report what would happen
+}
+
+// AddWith is Add with more options.
+func (r *Revocations) AddWith(ctx context.Context, entry Revocation, o RevokeOptions) (Revoked, error) {
+	return r.change(ctx, "add revocation",
+		&protocol.Revoke{Entry: entry, Force: o.Force, Descendants: o.Descendants, Since: o.Since, DryRun: o.DryRun})
+}
+
+// Revoked says whether the nodes know the revoked identity, key or certificate, who is cut off, and what descends from
+// it.
 type Revoked = protocol.Revoked
 
 // Remove takes an entry off the list. Removing one that is not there changes nothing.

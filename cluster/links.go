@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/hashicorp/raft"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -51,4 +52,14 @@ func (g *Replica) OtherNodes() []Node {
 		return nil
 	}
 	return raftnode.Nodes(raftnode.Without(g.node.Servers(), g.options.NodeID))
+}
+
+// Voters are the IDs of the nodes that vote.
+func (g *Replica) Voters() (ids []string) {
+	for _, s := range g.node.Servers() {
+		if s.Suffrage == raft.Voter {
+			ids = append(ids, string(s.ID))
+		}
+	}
+	return ids
 }

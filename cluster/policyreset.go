@@ -9,7 +9,7 @@ import (
 
 // resetPolicy is a step of the start: it takes the policy of `waxwing policy reset` through the log, like any other
 // change. It is not done while no leader answers.
-func resetPolicy(ctx context.Context, g *Replica) (done bool, err error) {
+func (g *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	reset, err := g.dir.PolicyReset()
 	if reset == nil || g.options.Recovering {
 		return true, err

@@ -57,6 +57,8 @@ type Replica struct {
 	eraser    *retention.Eraser
 	noRoom    atomic.Pointer[refusal] // the last one
 
+	revocationReset atomic.Pointer[state.RevokeSince] // of `waxwing revoke reset`, until it is applied
+
 	changes    leadership.Lock // held while this node, as leader, changes members or transfers leadership
 	transferer *leadership.Transferer
 	reconciler *membership.Reconciler
@@ -98,6 +100,9 @@ func (g *Replica) open() error {
 		if g.dir, err = datadir.Lock(g.options.Dir, g.options.NodeID); err != nil {
 			return err
 		}
+	}
+	if err := g.loadRevocationReset(); err != nil {
+		return err
 	}
 	dir := g.dir.Raft()
 	g.reserve = raftlog.NewReserve(dir, int64(g.options.LogFileBytes))
@@ -263,8 +268,7 @@ func (g *Replica) Run(ctx context.Context) error {
 	}
 	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
 		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1),
-		directory:   g.network.directory,
-		resetPolicy: func(ctx context.Context) (bool, error) { return resetPolicy(ctx, g) }}
+		directory: g.network.directory, resetPolicy: g.resetPolicy, resetRevocations: g.resetRevocations}
 	wg.Go(func() { g.node.Run(ctx, start.onBarrierError) })
 	err := start.run(ctx)
 	if err != nil {

@@ -18,17 +18,18 @@ const startupInterval = 50 * time.Millisecond
 
 // startup brings a node from the start of raft to the first client.
 type startup struct {
-	options     *Options
-	single      bool // single node
-	node        *raftnode.Node
-	fsm         *fsm
-	propose     func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
-	resetPolicy func(context.Context) (done bool, err error)
-	timeSync    *logtime.Synchronizer
-	directory   *membership.Directory // nil on a single node
-	canRepair   bool                  // other nodes have the records that are missing here
-	opened      time.Time
-	failed      chan error // cap 1: why a single node cannot replay its log
+	options   *Options
+	single    bool // single node
+	node      *raftnode.Node
+	fsm       *fsm
+	propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	timeSync  *logtime.Synchronizer
+	directory *membership.Directory // nil on a single node
+	canRepair bool                  // other nodes have the records that are missing here
+	opened    time.Time
+	failed    chan error // cap 1: why a single node cannot replay its log
+
+	resetRevocations, resetPolicy func(context.Context) (done bool, err error)
 
 	goal uint64 // on a follower: the last committed entry when it first heard of one
 }
@@ -38,7 +39,8 @@ type startup struct {
 func (s *startup) run(ctx context.Context) error {
 	tick := time.NewTicker(startupInterval)
 	defer tick.Stop()
-	for _, step := range []func(context.Context) (bool, error){s.replayed, s.covered, s.named, s.timed, s.resetPolicy} {
+	for _, step := range []func(context.Context) (bool, error){s.replayed, s.covered, s.named, s.timed,
+		s.resetRevocations, s.resetPolicy} {
 		for {
 			_, changed := s.node.Leader().Watch()
 			done, err := step(ctx)

@@ -45,12 +45,12 @@ func (p *Peer) describe(cs *tls.ConnectionState) {
 	p.TLSVersion = tls.VersionName(cs.Version)
 	p.Cipher = tls.CipherSuiteName(cs.CipherSuite)
 	p.Group = cs.CurveID.String()
-	p.PostQuantum = postQuantum(cs.CurveID)
+	p.PostQuantum = PostQuantum(cs.CurveID)
 	p.Resumed = cs.DidResume
 }
 
-// postQuantum reports whether a key exchange includes ML-KEM.
-func postQuantum(id tls.CurveID) bool {
+// PostQuantum reports whether a key exchange includes ML-KEM.
+func PostQuantum(id tls.CurveID) bool {
 	switch id {
 	case tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.SecP384r1MLKEM1024:
 		return true

@@ -33,3 +33,20 @@ func (r *Revocations) of(c chainCert) string {
 	}
 	return ""
 }
+
+// WouldRefuse reports whether replacing the revocation list by r would end a connection that is accepted now. For nil,
+// it reports whether other nodes would refuse this one. It applies the rules of a handshake, to the whole chain.
+func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
+	now := s.current.Load()
+	port, id, chain := PeerPort, now.self, now.files.chain
+	if p != nil {
+		port, id, chain = p.port, ID{Principal: p.Principal, Role: p.Role, Node: p.Node}, p.presented
+	}
+	refuses := func(n *snapshot) bool {
+		_, err := n.chain(port, id, chain)
+		return err != nil || n.allowed(port, id) != nil
+	}
+	next := *now
+	next.revoked = &r
+	return refuses(&next) && !refuses(now)
+}

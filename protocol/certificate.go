@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"encoding/hex"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -14,6 +15,9 @@ const (
 	KindCertIssued   Kind = 173
 	KindCertList     Kind = 174 // (KindCerts)
 	KindCerts        Kind = 175
+	KindTokenList    Kind = 230 // (KindTokens)
+	KindTokens       Kind = 231
+	KindTokenRemove  Kind = 232 // (KindOK)
 )
 
 var certificateKinds = []kindInfo{
@@ -23,6 +27,9 @@ var certificateKinds = []kindInfo{
 	kindOf[CertIssued]("CERT_ISSUED"),
 	requestOf[CertList]("CERT_LIST"),
 	answerOf[Certs]("CERTS"),
+	requestOf[TokenList]("TOKEN_LIST"),
+	answerOf[Tokens]("TOKENS"),
+	requestOf[TokenRemove]("TOKEN_REMOVE"),
 }
 
 // Limits of a token.
@@ -45,6 +52,8 @@ type TokenSpec struct {
 
 	TTL      time.Duration `json:"ttl,omitempty" doc:"How long the token can be used: by default 10m, at most 24h."`
 	Lifetime time.Duration `json:"cert_ttl,omitempty" doc:"Of the certificate and each renewal: 30d, or 5s to 366d."`
+	LastDay  time.Time     `json:"last_day,omitzero" doc:"Neither the certificate nor a renewal is valid after this time."`
+	NoRenew  bool          `json:"no_renew,omitempty" doc:"The certificate cannot be renewed."`
 }
 
 // MarshalJSON writes durations as text.
@@ -56,9 +65,50 @@ func (s *TokenSpec) UnmarshalJSON(b []byte) error { return unmarshal(b, s, true)
 // Token allows one enrolment.
 type Token struct {
 	Text     string    `json:"token" doc:"A secret."`
+	ID       string    `json:"id" doc:"Names the token in lists. It is no secret."`
 	Identity string    `json:"identity"`
 	Expires  time.Time `json:"expires"`
 }
+
+// TokenID returns the ID of the token whose secret has this SHA-256.
+func TokenID(hash [32]byte) string { return hex.EncodeToString(hash[:8]) }
+
+// PendingToken describes a token that can still be used.
+type PendingToken struct {
+	ID       string    `json:"id"`
+	Identity string    `json:"identity" doc:"Of the certificate that the token is for."`
+	Expires  time.Time `json:"expires"`
+	By       string    `json:"by" doc:"The identity that has created the token."`
+	BySerial string    `json:"by_serial" doc:"The serial number of its certificate."`
+	At       time.Time `json:"at" doc:"When it did."`
+}
+
+// TokenList asks for the tokens that can still be used.
+type TokenList struct {
+	After uint64 `json:"after"`
+	From  string `json:"from" max:"128"` // Next of the previous page; "" = the first page
+}
+
+func (*TokenList) Kind() Kind { return KindTokenList }
+
+func (m *TokenList) AfterIndex() uint64 { return m.After }
+
+// Tokens answers TokenList.
+type Tokens struct {
+	Entries []PendingToken `json:"entries"`
+	Next    string      `json:"next"` // "" = this is the last page
+}
+
+func (*Tokens) Kind() Kind { return KindTokens }
+
+// TokenRemove makes a token unusable. Repeating it changes nothing.
+type TokenRemove struct {
+	ID string `json:"id" max:"128"`
+}
+
+func (*TokenRemove) Kind() Kind { return KindTokenRemove }
+
+func (m *TokenRemove) AuditDetail() (resource, detail string) { return m.ID, "" }
 
 // TokenCreate registers an enrolment token. The client chooses the secret, so a repeat changes nothing.
 type TokenCreate struct {
@@ -69,7 +119,7 @@ type TokenCreate struct {
 func (*TokenCreate) Kind() Kind { return KindTokenCreate }
 
 func (m *TokenCreate) AuditDetail() (resource, detail string) {
-	return m.Spec.Identity, describe(&m.Spec, nil)
+	return m.Spec.Identity, "token " + TokenID(m.Hash) + " " + describe(&m.Spec, nil)
 }
 
 // TokenCreated answers TokenCreate.
@@ -119,6 +169,10 @@ type CertInfo struct {
 	SPKI     string    `json:"spki_sha256" doc:"SHA-256 of the public key, in lower-case hexadecimal."`
 	NotAfter time.Time `json:"not_after"`
 	Revoked  bool      `json:"revoked"`
+
+	By       string    `json:"by,omitempty" doc:"Who has created the token. Absent if the owner of the CA has issued it."`
+	BySerial string    `json:"by_serial,omitempty" doc:"The serial number of the certificate of that identity."`
+	At       time.Time `json:"at,omitzero" doc:"When the token was created."`
 }
 
 // Certs answers CertList.

@@ -26,7 +26,7 @@ func managementKinds() []protocol.Kind {
 // answers are the management messages that are not requests.
 var answers = strings.Fields(`SCHEDULES TOPIC TOPICS GROUP GROUPS GROUP_PLAN POLICY DECISION REVOCATIONS REVOKED
 	IDENTITY CLIENTS STORAGE EXTENTS STORAGE_VERIFIED STORAGE_SCRUBBED SNAPSHOT DEAD_RECORDS CLUSTER NODE_STATE
-	TOKEN_CREATED CERTS`)
+	TOKEN_CREATED TOKENS CERTS`)
 
 func isRequest(k protocol.Kind) bool { return !slices.Contains(answers, k.String()) }
 

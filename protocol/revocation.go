@@ -68,8 +68,12 @@ func (r *Revocation) Target() (kind RevocationKind, value string, err error) {
 // Revoke adds or removes an entry; both are idempotent.
 type Revoke struct {
 	Remove bool       `json:"remove"`
-	Force  bool       `json:"force"` // allow revoking the caller itself
+	Force  bool       `json:"force"` // allow cutting off the caller or a majority of the nodes
 	Entry  Revocation `json:"entry"`
+
+	Descendants bool      `json:"descendants"` // also revoke what Entry has authorised, and what that has in turn
+	Since       time.Time `json:"since"`       // Entry has authorised them at this time or later; zero = at any time
+	DryRun      bool      `json:"dry_run"`     // only answer
 }
 
 func (*Revoke) Kind() Kind { return KindRevoke }
@@ -77,7 +81,14 @@ func (*Revoke) Kind() Kind { return KindRevoke }
 func (m *Revoke) AuditDetail() (resource, detail string) {
 	e := &m.Entry
 	_, value, _ := e.Target()
-	return value, fmt.Sprintf("remove %v, issuer %q, reason %q", m.Remove, e.Issuer, e.Reason)
+	detail = fmt.Sprintf("remove %v, issuer %q, reason %q", m.Remove, e.Issuer, e.Reason)
+	if m.Descendants {
+		detail += ", with descendants since " + m.Since.UTC().Format(time.RFC3339)
+	}
+	if m.DryRun {
+		detail += ", dry run"
+	}
+	return value, detail
 }
 
 // RevokeList asks for the entries of the revocation list after the first Skip, in a fixed order.
@@ -104,13 +115,23 @@ type Revoked struct {
 	Applied uint64   `json:"-" msgpack:"applied"` // as in OK
 	Seen    bool     `json:"seen" doc:"It has connected to a node since that started. If not, check the spelling."`
 	Silent  []string `json:"silent_nodes,omitempty" doc:"Nodes that did not answer."`
+
+	CutsCaller bool     `json:"cuts_off_caller,omitempty" doc:"The caller's own certificate is refused."`
+	CutsNodes  []string `json:"cuts_off_nodes,omitempty" doc:"Nodes that the others refuse."`
+
+	Certificates []CertInfo  `json:"certificates,omitempty" doc:"Descendants: the latest renewal of each."`
+	Tokens       []PendingToken `json:"tokens,omitempty" doc:"Unused tokens of the entry and of its descendants."`
+	Omitted      uint32      `json:"omitted,omitempty" doc:"Descendants that do not fit into these lists."`
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }
 
-// PeerSeen asks another node whether it has seen the identity or certificate of an entry. (KindRevoked)
+// PeerSeen asks another node whether it has seen the identity or certificate of an entry, and whether revoking it would
+// cut the node off. (KindRevoked)
 type PeerSeen struct {
-	Entry Revocation `json:"entry"`
+	Entry       Revocation `json:"entry"`
+	Descendants bool       `json:"descendants"`
+	Since       time.Time  `json:"since"`
 }
 
 func (*PeerSeen) Kind() Kind { return KindPeerSeen }

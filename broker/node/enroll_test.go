@@ -58,7 +58,9 @@ func TestUnusableTokens(t *testing.T) {
 		wantError(t, enroll(forRevoked), client.ErrRevoked)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
 			_, err := conn.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(
-				`bindings: [{identity: "spiffe://test.example/client/admin", allow: [{verbs: [admin]}]}]`)})
+				`bindings: [{identity: "spiffe://test.example/client/*", allow: [{verbs: [admin]}]},
+  {identity: "spiffe://test.example/client/admin",
+   allow: [{verbs: [issue], identities: ["spiffe://test.example/>"]}]}]`)})
 			return err
 		}), nil)
 		wantError(t, enroll(ofDemoted), client.ErrDenied)

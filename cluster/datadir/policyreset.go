@@ -24,8 +24,13 @@ type PolicyReset struct {
 }
 
 // PolicyReset returns the pending reset, or nil.
-func (d *Dir) PolicyReset() (r *PolicyReset, err error) {
-	name := filepath.Join(d.path, policyResetFile)
+func (d *Dir) PolicyReset() (*PolicyReset, error) {
+	return readReset(d, policyResetFile, "waxwing policy reset", func(r *PolicyReset) bool { return len(r.Document) > 0 })
+}
+
+// readReset reads the file that a command has left, or returns nil if there is none.
+func readReset[R any](d *Dir, file, command string, complete func(*R) bool) (r *R, err error) {
+	name := filepath.Join(d.path, file)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -36,25 +41,29 @@ func (d *Dir) PolicyReset() (r *PolicyReset, err error) {
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}
-	if err == nil && (r == nil || len(r.Document) == 0) {
-		err = errors.New("it has no document")
+	if err == nil && (r == nil || !complete(r)) {
+		err = errors.New("it is incomplete")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; delete the file, and run waxwing policy reset as the node's user", name, err)
+		return nil, fmt.Errorf("%s: %w; delete the file, and run %s as the node's user", name, err, command)
 	}
 	return r, nil
 }
 
 // SetPolicyReset stores a reset in place of an earlier one.
 func (d *Dir) SetPolicyReset(r *PolicyReset) error {
-	text, err := json.Marshal(struct {
+	return d.writeReset(policyResetFile, struct {
 		Version int `json:"version"`
 		*PolicyReset
 	}{1, r})
+}
+
+func (d *Dir) writeReset(file string, reset any) error {
+	text, err := json.Marshal(reset)
 	if err != nil {
 		return err
 	}
-	return durable.ReplaceFile(filepath.Join(d.path, policyResetFile), append(text, '\n'))
+	return durable.ReplaceFile(filepath.Join(d.path, file), append(text, '\n'))
 }
 
 // RemovePolicyReset deletes a reset that was answered. A crash may bring it back, which Replaces makes harmless.

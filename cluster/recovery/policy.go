@@ -5,14 +5,31 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // ResetPolicy leaves a policy in the folder of a stopped node, which proposes it at its next start. It touches neither
 // log nor state, so replicas cannot diverge, and it creates no folder. The caller has compiled the document.
-func ResetPolicy(path, node string, document []byte) (err error) {
+func ResetPolicy(path, node string, document []byte) error {
 	if len(document) == 0 {
 		return errors.New("the policy is empty; write one that gives somebody the right admin")
 	}
+	return inStopped(path, node, func(dir *datadir.Dir) error {
+		return dir.SetPolicyReset(&datadir.PolicyReset{Document: document})
+	})
+}
+
+// ResetRevocations is like ResetPolicy, for the revocation list.
+func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
+	if _, err := state.RevocationOf(&r.Revoke); err != nil && r.Revoke != (protocol.Revocation{}) {
+		return err
+	}
+	return inStopped(path, node, func(dir *datadir.Dir) error { return dir.SetRevocationReset(r) })
+}
+
+// inStopped calls write while it holds the lock of a stopped node's folder.
+func inStopped(path, node string, write func(*datadir.Dir) error) (err error) {
 	dir, err := datadir.LockStopped(path)
 	if err != nil {
 		return err
@@ -24,5 +41,5 @@ func ResetPolicy(path, node string, document []byte) (err error) {
 	if dir.Node() != node {
 		return fmt.Errorf("%s belongs to node %q, not %q; correct --data-dir or --node-id", path, dir.Node(), node)
 	}
-	return dir.SetPolicyReset(&datadir.PolicyReset{Document: document})
+	return write(dir)
 }

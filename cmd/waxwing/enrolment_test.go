@@ -2,10 +2,12 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"io/fs"
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -49,10 +51,38 @@ func TestEnrolmentPage(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d and %q: %s", c.args, code, c.code, c.says, out)
 		}
 	}
-	if err := w.broker.Stop(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	w.lockOutAndReturn()
 	w.wantOnlyHashOnDisk(token)
+}
+
+// lockOutAndReturn revokes the issuing CA, and takes that back. It leaves the broker stopped.
+func (w *pageCommands) lockOutAndReturn() {
+	chain, err := identity.ReadCertificates(w.path("pki/ca.crt"))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	want := func(args string, code int, says string) {
+		w.t.Helper()
+		if out, got := w.finish(w.command(w.program, strings.Fields(args)...)); got != code || !strings.Contains(out, says) {
+			w.t.Errorf("%s: exit code %d, want %d and %q: %s", args, got, code, says, out)
+		}
+	}
+	stop := func() {
+		if err := w.broker.Stop(w.t.Context()); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	revoke := fmt.Sprintf("revoke add --spki %x", identity.SPKIHash(chain[0]))
+	reset := "revoke reset -y --data-dir data --node-id n1 --since " + time.Now().Format(time.RFC3339Nano)
+	want(revoke, cli.ExitFailure, "client/admin) and the nodes n1")
+	want(revoke+" --force", cli.ExitOK, "revoked; it cuts off your own certificate, n1")
+	want("revoke ls", cli.ExitDenied, "revoked")
+	want(reset, cli.ExitConfig, "data")
+	stop()
+	want(reset, cli.ExitOK, "start all")
+	w.step("waxwing serve -c waxwing.yaml")
+	want("revoke ls", cli.ExitOK, "serial")
+	stop()
 }
 
 func (w *pageCommands) wantOnlyHashOnDisk(text string) {

@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"net"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -27,6 +28,9 @@ type Request struct {
 	DNS  []string      // brokers: the names by which clients reach it
 	IPs  []net.IP
 	TTL  time.Duration // default TTLDefault
+
+	LastDay time.Time // neither the certificate nor a renewal is valid after it; zero = renewals never end
+	NoRenew bool      // the last day is the end of this certificate
 
 	renews *big.Int // serial number of the previous certificate of a lineage; nil = a new lineage
 }
@@ -95,18 +99,45 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 		return nil, fmt.Errorf("the lifetime %v is negative", r.TTL)
 	}
 	now := time.Now()
+	subject := pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]}
+	end, last := now.Add(cmp.Or(r.TTL, TTLDefault)), r.LastDay
+	if !last.IsZero() && last.Before(end) {
+		end = last
+	}
+	if r.NoRenew {
+		last = end
+	}
+	if !last.IsZero() {
+		subject.OrganizationalUnit = []string{lastDayPrefix + last.UTC().Format(time.RFC3339)}
+	}
 	return &x509.Certificate{
 		SerialNumber:          lineage.NextSerial(r.renews),
-		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]},
+		Subject:               subject,
 		URIs:                  []*url.URL{uri},
 		DNSNames:              r.DNS,
 		IPAddresses:           r.IPs,
 		NotBefore:             now.Add(-identity.Backdate),
-		NotAfter:              now.Add(cmp.Or(r.TTL, TTLDefault)),
+		NotAfter:              end,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           usages(role),
 		BasicConstraintsValid: true,
 	}, nil
+}
+
+// lastDayPrefix begins the organizational unit that holds the last day. Tools show it there (docs/decisions/0500).
+const lastDayPrefix = "not renewed beyond "
+
+// ErrLastDay means that a certificate was issued as not renewable, or is valid until its last day already.
+var ErrLastDay = errors.New("it cannot be renewed")
+
+// LastDay returns Request.LastDay of a certificate.
+func LastDay(c *x509.Certificate) (last time.Time) {
+	for _, unit := range c.Subject.OrganizationalUnit {
+		if text, ok := strings.CutPrefix(unit, lastDayPrefix); ok {
+			last, _ = time.Parse(time.RFC3339, text)
+		}
+	}
+	return last
 }
 
 // identityOf makes and checks the identity.
@@ -155,8 +186,13 @@ func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
 	if err := a.checkRenewal(old); err != nil {
 		return Request{}, fmt.Errorf("renew certificate: %w", err)
 	}
+	last := LastDay(old)
+	if !last.IsZero() && (!last.After(old.NotAfter) || !last.After(time.Now())) {
+		return Request{}, fmt.Errorf("renew certificate: %w beyond %s; get a new one with 'waxwing cert enroll' or "+
+			"'waxwing cert issue'", ErrLastDay, last.Format(time.RFC3339))
+	}
 	return Request{Name: old.Subject.CommonName, ID: old.URIs[0].String(), DNS: old.DNSNames, IPs: old.IPAddresses,
-		TTL: max(identity.Lifetime(old), time.Second), renews: old.SerialNumber}, nil
+		TTL: max(identity.Lifetime(old), time.Second), LastDay: last, renews: old.SerialNumber}, nil
 }
 
 func (a *Authority) checkRenewal(old *x509.Certificate) error {

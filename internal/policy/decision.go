@@ -24,7 +24,7 @@ const (
 type Right struct {
 	Allow   bool
 	Verb    Verb
-	Pattern string // topics; "group:" and groups; "" for a verb without a resource
+	Pattern string // topics; "group:" and groups; identities; "" for a verb without a resource
 	Rule    string
 	Line    int
 }

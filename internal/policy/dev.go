@@ -12,6 +12,8 @@ roles:
         topics: [">"]
         groups: [">"]
       - verbs: [observe, admin, backup]
+      - verbs: [issue]
+        identities: ["spiffe://TRUST-DOMAIN/>", "spiffe://TRUST-DOMAIN/broker/*"]
 bindings:
   - identity: "spiffe://TRUST-DOMAIN/>"
     roles: [everything]

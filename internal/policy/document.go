@@ -21,12 +21,15 @@ type rule struct {
 	verbs  verbSet
 	topics []template
 	groups []template
-	order  int // in the document
-	on     Decision
+
+	identities []identityPattern // of Issue
+
+	order int // in the document
+	on    Decision
 }
 
 // patterns is how many patterns the rule has.
-func (r *rule) patterns() int { return len(r.topics) + len(r.groups) }
+func (r *rule) patterns() int { return len(r.topics) + len(r.groups) + len(r.identities) }
 
 // binding gives the identities that match its pattern the rules of its roles and its own.
 type binding struct {

@@ -37,7 +37,16 @@ func (cs captures) safe() bool {
 	return !slices.ContainsFunc(cs, func(c capture) bool { return !safeSegment(c.value) })
 }
 
+// parseIdentity reads a pattern of identities that can have rights.
 func parseIdentity(s string) (identityPattern, error) {
+	p, err := parsePattern(s)
+	if err == nil && isBroker(s) {
+		err = errors.New("the identity of a broker cannot have client rights")
+	}
+	return p, err
+}
+
+func parsePattern(s string) (identityPattern, error) {
 	if len(s) > identityBytesMax {
 		return identityPattern{}, fmt.Errorf("identity has %d bytes; at most %d are allowed", len(s), identityBytesMax)
 	}
@@ -97,7 +106,7 @@ func checkLiteral(seg, scheme string) error {
 	return nil
 }
 
-// checkSPIFFE requires a literal trust domain, and a path that is not a broker's.
+// checkSPIFFE requires a literal trust domain, and a path.
 func (p *identityPattern) checkSPIFFE() error {
 	if len(p.parts) == 0 || p.parts[0] == "*" || strings.HasPrefix(p.parts[0], "{") {
 		return errors.New("the trust domain of an identity cannot be a wildcard")
@@ -108,9 +117,6 @@ func (p *identityPattern) checkSPIFFE() error {
 	}
 	if len(p.parts) == 1 && !p.tail {
 		return fmt.Errorf("identity %.64q has no path; use spiffe://%s/client/NAME", p.text, td)
-	}
-	if len(p.parts) > 1 && p.parts[1] == "broker" {
-		return errors.New("the identity of a broker cannot have client rights")
 	}
 	return nil
 }

@@ -72,6 +72,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 		field{"verbs", func(n *yaml.Node) { p.verbs(n, r) }},
 		field{"topics", func(n *yaml.Node) { p.templates(n, "topics", &r.topics) }},
 		field{"groups", func(n *yaml.Node) { p.templates(n, "groups", &r.groups) }},
+		field{"identities", func(n *yaml.Node) { p.identities(n, r) }},
 	)
 	if len(p.problems) == before {
 		p.checkRule(n, r)
@@ -111,6 +112,10 @@ func (p *parser) checkRule(n *yaml.Node, r *rule) {
 	switch {
 	case r.verbs == 0:
 		p.problem(n, "a rule needs verbs")
+	case r.verbs.has(Issue) || len(r.identities) > 0:
+		if r.verbs != 1<<Issue || len(r.identities) == 0 || len(r.identities) != r.patterns() {
+			p.problem(n, "issue needs a rule of its own, such as {verbs: [issue], identities: [\"spiffe://TD/client/*\"]}")
+		}
 	case resource != 0 && r.patterns() == 0:
 		p.problem(n, "a rule for these verbs needs topics (for consume and describe: topics or groups)")
 	case resource == 0 && r.patterns() != 0:

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -16,10 +17,11 @@ type question struct {
 	verb    Verb
 	pattern topic.Pattern // without wildcard it is a name
 	group   topic.Name
+	id      string // of Issue
 }
 
-// Explain decides on a resource as text: a topic, a pattern, "group:" and a group, or "" for a verb
-// without a resource. The error says what is wrong with the arguments.
+// Explain decides on a resource as text: a topic, a pattern, "group:" and a group, an identity for Issue, or ""
+// for a verb without a resource. The error says what is wrong with the arguments.
 func (s *Subject) Explain(v Verb, resource string) (Decision, error) {
 	q, err := parseQuestion(v, resource)
 	if err != nil {
@@ -31,6 +33,8 @@ func (s *Subject) Explain(v Verb, resource string) (Decision, error) {
 // ask decides the question for a subject.
 func (q *question) ask(s *Subject) Decision {
 	switch {
+	case q.verb == Issue:
+		return s.DecideIssue(q.id)
 	case !q.verb.HasResource():
 		return s.Has(q.verb)
 	case q.group != "":
@@ -44,6 +48,12 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 	q.verb = v
 	group, isGroup := strings.CutPrefix(resource, groupPrefix)
 	switch {
+	case v == Issue:
+		var id identityPattern
+		if id, err = parsePattern(resource); err == nil && !id.literal {
+			err = errors.New("issue needs one identity, without wildcard or capture")
+		}
+		q.id = resource
 	case !v.HasResource() && resource != "":
 		err = fmt.Errorf("%s has no resource; omit %.64q", v, resource)
 	case !v.HasResource():

@@ -53,14 +53,19 @@ func (p *parser) resolveRoles(b *binding) {
 func (p *parser) checkCaptures(b *binding) {
 	names := b.identity.captureNames()
 	for _, r := range b.rules {
+		var uses []string
 		for _, t := range slices.Concat(r.topics, r.groups) {
-			b.captures = b.captures || len(t.uses) > 0
-			for _, use := range t.uses {
-				if !slices.Contains(names, use) {
-					p.problemAt(b.line, "%s uses {%s} (line %d), which the identity %.128q does not capture", r.on.Rule,
-						use, r.on.Line, b.identity.text)
-					return
-				}
+			uses = append(uses, t.uses...)
+		}
+		for i := range r.identities {
+			uses = append(uses, r.identities[i].captureNames()...)
+		}
+		b.captures = b.captures || len(uses) > 0
+		for _, use := range uses {
+			if !slices.Contains(names, use) {
+				p.problemAt(b.line, "%s uses {%s} (line %d), which the identity %.128q does not capture", r.on.Rule,
+					use, r.on.Line, b.identity.text)
+				return
 			}
 		}
 	}

@@ -13,6 +13,7 @@ type Subject struct {
 	groups [verbEnd]node
 	plain  [verbEnd]hit // verbs without a resource
 	grants []grant      // by document order
+	issues []issueGrant
 
 	require Requirements
 }
@@ -46,13 +47,16 @@ func (s *Subject) bind(b *binding, caps captures) {
 		s.addPlain(r)
 		s.addPatterns(r, r.topics, caps, false)
 		s.addPatterns(r, r.groups, caps, true)
+		for i := range r.identities {
+			s.issues = append(s.issues, issueGrant{r, &r.identities[i], caps})
+		}
 	}
 }
 
 // addPlain adds the verbs of a rule that have no resource.
 func (s *Subject) addPlain(r *rule) {
 	for _, v := range Verbs() {
-		if r.verbs.has(v) && !v.HasResource() {
+		if r.verbs.has(v) && !v.HasResource() && (v != Issue || r.allow) {
 			s.plain[v].add(r)
 		}
 	}
@@ -121,7 +125,7 @@ func (s *Subject) verdict(h *hit) Decision {
 	return s.none
 }
 
-// Has decides on a verb without a resource.
+// Has decides on a verb without a resource. For Issue it says whether a rule allows any identity; see DecideIssue.
 func (s *Subject) Has(v Verb) Decision {
 	if v >= verbEnd {
 		return s.none
@@ -134,12 +138,16 @@ func (s *Subject) Has(v Verb) Decision {
 func (s *Subject) Rights() []Right {
 	var rights []Right
 	for _, v := range Verbs() {
-		if d := s.Has(v); d.Rule != "" {
+		if d := s.Has(v); d.Rule != "" && v != Issue {
 			rights = append(rights, Right{d.Allow, v, "", d.Rule, d.Line})
 		}
 	}
 	for _, g := range s.grants {
 		rights = append(rights, g.rights()...)
+	}
+	for _, g := range s.issues {
+		on := &g.rule.on
+		rights = append(rights, Right{on.Allow, Issue, g.text(), on.Rule, on.Line})
 	}
 	return rights
 }

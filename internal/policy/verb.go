@@ -18,16 +18,17 @@ const (
 	Observe                   // metrics and status; no resource
 	Admin                     // policy, members, revocation; no resource
 	Backup                    // download a snapshot, which has all records; no resource
+	Issue                     // create tokens for certificates; its rules name identities
 
 	verbEnd
 )
 
 var verbNames = [verbEnd]string{"", "publish", "subscribe", "consume", "manage", "describe", "observe", "admin",
-	"backup"}
+	"backup", "issue"}
 
 // Verbs are all verbs.
 func Verbs() []Verb {
-	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup}
+	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup, Issue}
 }
 
 // String is the verb as the policy document writes it.

@@ -102,6 +102,7 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 		used := *t
 		used.Used = true
 		m.putToken(used)
+		v.origins.set(added.ID(), Origin{added.ID(), t.Creator, t.CreatedMs})
 	}
 	return r
 }
@@ -137,7 +138,15 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 
 func (m *Machine) dropExpiredLineages() {
 	kept := func(c Certificate) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
-	m.next.lineages.deleteFunc(func(l Lineage) bool { return !slices.ContainsFunc(l, kept) })
+	parents := map[string]bool{}
+	for o := range m.next.origins.all() {
+		parents[lineage.ID(o.By.Serial)] = true
+	}
+	m.next.lineages.deleteFunc(func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
+	m.next.origins.deleteFunc(func(o Origin) bool {
+		_, there := m.next.lineages.get(o.Lineage)
+		return !there
+	})
 }
 
 // Lineages yields the lineages in the order of their IDs, beginning at from.

@@ -38,6 +38,7 @@ import (
 //	               if there were none
 //	16 tokens      enrolment tokens, by hash; not there if there are none
 //	17 lineages    issued certificates with their renewals, by ID; not there if there are none
+//	34 origins     who has authorised a lineage, by its ID; not there if there are none
 //	19 layout      0 and the number of merges; 2 and a recent merge; 1 and a sealed segment, the oldest first; not there
 //	               before the first rotation
 //	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
@@ -77,6 +78,7 @@ const (
 	chunkKafkaGroups chunkKind = 28
 	chunkErasure     chunkKind = 29
 	chunkMemory      chunkKind = 33
+	chunkOrigins     chunkKind = 34
 )
 
 // Tags of items in a chunk of producers.
@@ -163,6 +165,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.writeAdvances(&w)
 		addAll(&w, chunkTokens, v.tokens.all(), func(t *Token) itemFields { return t.fields })
 		addAll(&w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
+		addAll(&w, chunkOrigins, v.origins.all(), func(o Origin) itemFields { return o.fields })
 		c.layout(&w)
 		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
 		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })

@@ -69,6 +69,8 @@ const (
 	kindBeginErase        kind = 59
 	kindEndErase          kind = 60
 	kindSetMemory         kind = 63
+	kindRemoveToken       kind = 70
+	kindRevokeSince       kind = 71
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -128,6 +130,8 @@ var handlers = [...]handler{
 	kindRequeueScheduled:  handle("requeue a scheduled record", (*Machine).onRequeueScheduled),
 	kindAdvanceTime:       handle("advance log time", (*Machine).onAdvanceTime),
 	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
+	kindRemoveToken:       handle("remove a token", (*Machine).onRemoveToken),
+	kindRevokeSince:       handle("revoke descendants", (*Machine).onRevokeSince),
 	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
 	kindMerge:             handle("merge segments", (*Machine).onMerge),
 	kindBeginErase:        handle("begin to erase", (*Machine).onBeginErase),

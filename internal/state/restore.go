@@ -131,6 +131,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkTime, read: (*restorer).advances, optional: true, once: true},
 	{kind: chunkTokens, read: (*restorer).token, optional: true},
 	{kind: chunkLineages, read: (*restorer).lineage, optional: true},
+	{kind: chunkOrigins, read: (*restorer).origin, optional: true},
 	{kind: chunkLayout, read: (*restorer).layout, optional: true},
 	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
 	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},

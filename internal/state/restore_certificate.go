@@ -19,3 +19,14 @@ func (r *restorer) lineage(c *codec.Cursor) error {
 	}
 	return nil
 }
+
+func (r *restorer) origin(c *codec.Cursor) error {
+	var o Origin
+	if !read(c, o.fields) {
+		return nil
+	}
+	if _, known := r.m.next.lineages.get(o.Lineage); !known || !r.m.next.origins.append(o.Lineage, o) {
+		return checkpointError("the origin of lineage %q has no certificates, or is out of order", o.Lineage)
+	}
+	return nil
+}

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -25,14 +27,14 @@ type Revocation struct {
 	Issuer string
 	Reason string
 	By     string // principal that added it
-	AtMs   int64  // log time, unix ms
+	AtMs   int64  // by the clock of the node that was asked, as in its audit log; unix ms
 }
 
 // Revoke adds Entry to the list or removes it. Adding an entry that is on the list, or removing one that is not,
 // succeeds and changes nothing. Adding also adds the entries of View.RevokedWith.
 type Revoke struct {
 	Remove bool
-	Entry  Revocation // By and AtMs are set by the machine
+	Entry  Revocation // By is set by the machine; AtMs, if it is 0, to log time
 	By     string
 }
 
@@ -43,6 +45,7 @@ func (c *Revoke) fields(f *codec.Fields) {
 	codec.Str(f, &c.Entry.Issuer, issuerBytesMax)
 	codec.Str(f, &c.Entry.Reason, reasonBytesMax)
 	codec.Str(f, &c.By, principalBytesMax)
+	codec.UintMax(f, &c.Entry.AtMs, timeMsMax)
 }
 
 func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
@@ -61,14 +64,31 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 		return Result{Status: StatusLimit, RevocationVersion: m.next.revVersion,
 			Text: fmt.Sprintf("the revocation list is full: at most %d entries", m.limits.Revocations)}
 	default:
-		for _, r := range added {
-			r.By, r.AtMs = c.By, m.next.timeMs
-			m.next.revocations.set(r.key(), r)
-		}
+		m.addRevocations(added, c)
 	}
 	m.next.revVersion++
 	e.Change |= ChangedRevocations
 	return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
+}
+
+// addRevocations adds the entries that are not on the list yet.
+func (m *Machine) addRevocations(list []Revocation, c *Revoke) {
+	for _, r := range list {
+		if !m.next.listed(r) {
+			r.By, r.AtMs = c.By, cmp.Or(c.Entry.AtMs, m.next.timeMs)
+			m.next.revocations.set(r.key(), r)
+		}
+	}
+}
+
+// RevocationOf converts an entry of a client. The error says why it is invalid.
+func RevocationOf(e *protocol.Revocation) (Revocation, error) {
+	kind, value, err := e.Target()
+	r := Revocation{Kind: kind, Value: value, Issuer: e.Issuer, Reason: e.Reason}
+	if reason := r.problem(); err == nil && reason != "" {
+		err = errors.New(reason)
+	}
+	return r, err
 }
 
 // problem says why the entry is invalid, or returns "".

@@ -1,7 +1,10 @@
 package state
 
 import (
+	"encoding/hex"
 	"fmt"
+	"iter"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -20,10 +23,19 @@ type Token struct {
 	Principal  string   // of the certificate to issue
 	Hosts      []string // DNS names and IP addresses of a node
 	LifetimeMs int64    // of the certificate to issue
+	LastDayMs  int64    // when it and its renewals end, unix ms; 0 = never
+	NoRenew    bool
 	Creator    Certificate
+	CreatedMs  int64 // by the clock of the node, as in its audit log; unix ms
 	ExpiresMs  int64 // log time, unix ms
 	Used       bool
+	Removed    bool
 }
+
+// ID names the token in lists.
+func (t *Token) ID() string { return protocol.TokenID(t.Hash) }
+
+func (t *Token) open(nowMs int64) bool { return !t.Used && !t.Removed && nowMs < t.ExpiresMs }
 
 func (t *Token) fields(f *codec.Fields) {
 	f.Fixed(t.Hash[:])
@@ -31,9 +43,13 @@ func (t *Token) fields(f *codec.Fields) {
 	codec.List(f, &t.Hosts, protocol.TokenHostsMax,
 		func(f *codec.Fields, s *string) { codec.Str(f, s, protocol.HostBytesMax) })
 	codec.UintMax(f, &t.LifetimeMs, uint64(CertificateLifetimeMax.Milliseconds()))
+	codec.UintMax(f, &t.LastDayMs, timeMsMax)
+	f.Bool(&t.NoRenew)
 	t.Creator.fields(f)
+	codec.UintMax(f, &t.CreatedMs, timeMsMax)
 	codec.UintMax(f, &t.ExpiresMs, timeMsMax)
 	f.Bool(&t.Used)
+	f.Bool(&t.Removed)
 }
 
 // CreateToken adds a token. If one with the same hash exists, even a used one, nothing changes. Result.TimeMs is when
@@ -56,8 +72,57 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 		return Result{Status: StatusLimit, Limit: "tokens",
 			Text: fmt.Sprintf("%d tokens have not expired yet, which is the limit; wait until some do", m.limits.Tokens)}
 	}
+	if m.next.Token(c.Token.ID()) != nil { // the creator chooses the hash, and could hide it behind another token
+		return Result{Status: StatusExists, Text: "another token has the same ID; create a new one"}
+	}
 	m.putToken(c.Token)
 	return Result{TimeMs: c.Token.ExpiresMs}
+}
+
+// RemoveToken makes a token unusable. It stays until it expires, so that a repeated CreateToken cannot bring it back.
+type RemoveToken struct{ Hash [32]byte }
+
+func (c *RemoveToken) fields(f *codec.Fields) { f.Fixed(c.Hash[:]) }
+
+// UsedToken is the answer to removing a token too late.
+const UsedToken = "the token was used already; find its certificate with 'waxwing cert ls', and revoke that"
+
+func (m *Machine) onRemoveToken(c *RemoveToken, _ *Effects) Result {
+	if t, ok := m.next.tokens.get(string(c.Hash[:])); ok && t.Used {
+		return Result{Status: StatusConflict, Text: UsedToken}
+	} else if ok {
+		m.removeToken(*t)
+	}
+	return Result{}
+}
+
+func (m *Machine) removeToken(t Token) {
+	t.Removed = true
+	m.putToken(t)
+}
+
+// Token finds a token by its ID, or returns nil.
+func (v *View) Token(id string) *Token {
+	prefix, _ := hex.DecodeString(id)
+	for t := range v.tokens.from(string(prefix)) {
+		if strings.EqualFold(t.ID(), id) {
+			return t
+		}
+		break
+	}
+	return nil
+}
+
+// Tokens yields the tokens that are neither used, removed nor expired at the log time nowMs, from an ID on.
+func (v *View) Tokens(from string, nowMs int64) iter.Seq[*Token] {
+	prefix, _ := hex.DecodeString(from)
+	return func(yield func(*Token) bool) {
+		for t := range v.tokens.from(string(prefix)) {
+			if t.open(nowMs) && !yield(t) {
+				return
+			}
+		}
+	}
 }
 
 func (m *Machine) putToken(t Token) { m.next.tokens.set(string(t.Hash[:]), &t) }
@@ -67,11 +132,11 @@ func (m *Machine) dropExpiredTokens() {
 }
 
 // UnusableToken is the answer to every token that cannot be used.
-const UnusableToken = "the token is unknown, used or expired, or its creator is no longer an admin; get a new " +
-	"one with 'waxwing token create'"
+const UnusableToken = "the token is unknown, used, removed or expired, or its creator may no longer issue it; get a " +
+	"new one with 'waxwing token create'"
 
 // UsableToken finds a token that is unused at the log time nowMs, and whose creator is not revoked.
 func (v *View) UsableToken(hash [32]byte, nowMs int64) (*Token, bool) {
 	t, ok := v.tokens.get(string(hash[:]))
-	return t, ok && !t.Used && nowMs < t.ExpiresMs && !v.Revoked(&t.Creator)
+	return t, ok && t.open(nowMs) && !v.Revoked(&t.Creator)
 }

@@ -33,6 +33,7 @@ type View struct {
 	revVersion      uint64
 	tokens          btree[string, *Token]  // by hash
 	lineages        btree[string, Lineage] // by ID
+	origins         btree[string, Origin]  // by ID of the lineage
 	members         btree[string, Member]
 	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
 	memories        []SetMemory       // never changed in place
@@ -58,6 +59,7 @@ func (v *View) freeze() {
 	v.revocations.freeze()
 	v.tokens.freeze()
 	v.lineages.freeze()
+	v.origins.freeze()
 	v.members.freeze()
 	v.kafkaGroups.freeze()
 	v.groups.freeze()

@@ -22,6 +22,7 @@ roles:
     allow:
       - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
       - {verbs: [observe, admin, backup]}
+      - {verbs: [issue], identities: ["spiffe://test.example/>", "spiffe://test.example/broker/*"]}
 bindings:
   - identity: "spiffe://test.example/client/{name}"
     roles: [everything]
@@ -74,6 +75,7 @@ bindings:
     allow:
       - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
       - {verbs: [observe, admin, backup]}
+      - {verbs: [issue], identities: ["spiffe://test.example/>", "spiffe://test.example/broker/*"]}
   - identity: "spiffe://test.example/client/CLIENT"
     allow:
       - {verbs: [VERBS], topics: [TOPICS]}

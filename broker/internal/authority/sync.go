@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Sync puts the state's policy and revocation list in force. Concurrent calls wait for each other, so an older list
@@ -57,11 +58,22 @@ func (a *Authority) syncRevocations(view *state.View) {
 		return
 	}
 	a.revocations = view.RevocationVersion()
-	list := revocationsOf(view.Revocations())
+	list := revocationsOf(a.options.Replica.Revocations(view))
 	list.Version = a.revocations
 	a.options.Identity.SetRevocations(list)
 	a.options.Revoked()
 	a.revoked.Store(a.revocations)
+}
+
+// CutsOff reports whether a revocation would end the connection of a client or, for nil, the links of this node.
+func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
+	entry, err := state.RevocationOf(&m.Entry)
+	if err != nil {
+		return false
+	}
+	view := a.options.Replica.View()
+	list := append(view.Revocations(), view.RevokedBy(entry, m.Descendants, m.Since.UnixMilli())...)
+	return a.options.Identity.WouldRefuse(revocationsOf(list), client)
 }
 
 func revocationsOf(list []state.Revocation) identity.Revocations {

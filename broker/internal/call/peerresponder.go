@@ -55,7 +55,7 @@ func (rt *Router) announceLocked(m *protocol.Responders) {
 func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.PeerSeen:
-		l.link.Reply(id, &protocol.Revoked{Seen: l.router.seen.has(&m.Entry)})
+		l.link.Reply(id, l.router.seenHere(m))
 		return nil
 	case *protocol.ClientList:
 		l.link.Reply(id, l.clients(m))

@@ -64,24 +64,46 @@ func (a *seenIdentities) has(e *protocol.Revocation) bool {
 // AddSeen notes a client that has connected to this node.
 func (rt *Router) AddSeen(p *identity.Peer) { rt.seen.add(p) }
 
-// Seen asks all nodes whether they have seen the subject of a revocation, and lists those that did not answer.
-func (rt *Router) Seen(ctx context.Context, e *protocol.Revocation) (seen bool, silent []string) {
-	if rt.seen.has(e) {
-		return true, nil
+// seenHere answers for this node.
+func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
+	answer := &protocol.Revoked{Seen: rt.seen.has(&m.Entry)}
+	if rt.node.Authority.CutsOff(m, nil) {
+		answer.Seen, answer.CutsNodes = true, []string{rt.node.ID}
 	}
-	var mu sync.Mutex
-	var queries sync.WaitGroup
-	for _, node := range rt.node.Replica.OtherNodes() {
-		queries.Go(func() {
-			answer, ok := rt.query(ctx, node.ID, &protocol.PeerSeen{Entry: *e}).(*protocol.Revoked)
-			mu.Lock()
-			defer mu.Unlock()
-			if seen = seen || ok && answer.Seen; !ok {
-				silent = append(silent, node.ID)
+	return answer
+}
+
+// Seen asks all nodes whether they have seen the subject of a revocation, and whether it would cut them off. It returns
+// at once, with the other nodes as silent. Each call of next waits for one more answer and adds it. Call it until it
+// returns false.
+func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol.Revoked, next func() bool) {
+	all = rt.seenHere(m)
+	others := rt.node.Replica.OtherNodes()
+	answers, left := make(chan func(), len(others)), len(others)
+	for _, node := range others {
+		all.Silent = append(all.Silent, node.ID)
+		go func() {
+			answer, ok := rt.query(ctx, node.ID, m).(*protocol.Revoked)
+			answers <- func() {
+				if !ok {
+					return
+				}
+				all.Seen = all.Seen || answer.Seen
+				all.Silent = slices.DeleteFunc(all.Silent, func(id string) bool { return id == node.ID })
+				if len(answer.CutsNodes) > 0 {
+					all.CutsNodes = append(all.CutsNodes, node.ID)
+					slices.Sort(all.CutsNodes)
+				}
 			}
-		})
+		}()
 	}
-	queries.Wait()
-	slices.Sort(silent)
-	return seen, silent
+	slices.Sort(all.Silent)
+	return all, func() bool {
+		if left == 0 {
+			return false
+		}
+		left--
+		(<-answers)()
+		return true
+	}
 }

@@ -9,13 +9,15 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // enroll exchanges a token for the certificate that the token describes.
-func (i *Issuer) enroll(ctx context.Context, from net.Addr, m *protocol.CertRequest) (*issued, *request.Error) {
+func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connection,
+	m *protocol.CertRequest) (*issued, *request.Error) {
 	host, _, _ := net.SplitHostPort(from.String())
 	if fail := i.addresses.allow(host); fail != nil {
 		return nil, fail
@@ -26,19 +28,23 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, m *protocol.CertRequ
 	}
 	authVersion, replica := a.Version(), i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
-	if !ok || !a.Policy().For(token.Creator.Principal).Has(policy.Admin).Allow {
+	if !ok || !a.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
 		return nil, request.New(protocol.CodeDenied, state.UnusableToken)
+	}
+	if err := a.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
+		return nil, request.New(protocol.CodeDenied, err.Error())
 	}
 	done, fail := i.sign(requestOf(token), m.CSR)
 	if fail != nil {
 		return nil, fail
 	}
-	done.command.Token = token.Hash
+	done.command.Token, done.token = token.Hash, token
 	return done, i.record(ctx, authVersion, &done.command)
 }
 
 func requestOf(t *state.Token) ca.Request {
-	r := ca.Request{Name: path.Base(t.Principal), ID: t.Principal, TTL: time.Duration(t.LifetimeMs) * time.Millisecond}
+	r := ca.Request{Name: path.Base(t.Principal), ID: t.Principal, TTL: time.Duration(t.LifetimeMs) * time.Millisecond,
+		LastDay: codec.TimeOf(t.LastDayMs), NoRenew: t.NoRenew}
 	for _, host := range t.Hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			r.IPs = append(r.IPs, ip)

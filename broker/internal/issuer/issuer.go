@@ -64,6 +64,7 @@ func Describe(who identity.Principal, c *x509.Certificate) state.Certificate {
 type issued struct {
 	chain   []*x509.Certificate
 	command state.IssueCertificate
+	token   *state.Token // nil in a renewal
 }
 
 // sign makes a certificate for the key in csr, and checks that this node would accept it.
@@ -80,7 +81,7 @@ func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *request.Error) {
 	if err != nil {
 		return nil, request.FromIdentity(err)
 	}
-	return &issued{chain, state.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
+	return &issued{chain: chain, command: state.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
 }
 
 // quorumTimeout is how long a request waits for a leader.
@@ -130,6 +131,9 @@ func (i *Issuer) report(kind string, done *issued, fail *request.Error, attribut
 	}
 	c, until := &done.command.Certificate, done.chain[0].NotAfter.UTC().Format(time.RFC3339)
 	i.requests.WithLabelValues(kind, "ok").Inc()
+	if t := done.token; t != nil {
+		attributes = append(attributes, "token", t.ID(), "by", t.Creator.Principal, "by_serial", t.Creator.Serial)
+	}
 	i.options.Audit.Info("change", append(attributes, "identity", c.Principal, "serial", c.Serial, "key", c.SPKI,
 		"resource", c.Principal, "detail", "valid until "+until, "outcome", "ok")...)
 	i.options.Logger.Info("certificate issued", "request", kind, "identity", c.Principal, "serial", c.Serial,

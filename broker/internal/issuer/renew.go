@@ -3,15 +3,20 @@ package issuer
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // RenewOwn renews the certificate of this node, by the same rules as that of another node.
 func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate, csr []byte) (chainPEM []byte, err error) {
-	done, fail := i.renew(ctx, chain, csr)
+	done, fail := i.renew(ctx, chain, policy.Connection{}, csr)
 	i.report("renew", done, fail)
 	if fail != nil {
 		return nil, fail
@@ -20,7 +25,8 @@ func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate, csr []
 }
 
 // renew issues the next certificate of a lineage. The requester has proved that it has the key of presented[0].
-func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, csr []byte) (*issued, *request.Error) {
+func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn policy.Connection,
+	csr []byte) (*issued, *request.Error) {
 	id, err := i.options.Identity.Renewable(presented)
 	if err != nil {
 		return nil, request.FromIdentity(err)
@@ -34,18 +40,38 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, csr [
 	}
 	done.command.Previous = Describe(id.Principal, presented[0])
 	a, fail := i.catchUp(ctx)
+	var version cluster.AuthVersion
+	if fail == nil {
+		if version = a.Version(); id.Role != identity.RoleBroker {
+			fail = mayRenew(a.Policy().For(string(id.Principal)), conn)
+		}
+	}
 	switch {
 	case fail == nil:
-		return done, i.record(ctx, a.Version(), &done.command)
+		return done, i.record(ctx, version, &done.command)
 	case id.Role == identity.RoleBroker:
 		return done, i.allowWithoutQuorum(id.Node, &done.command)
 	}
 	return nil, fail
 }
 
+// mayRenew checks what the policy says about the renewal of a client.
+func mayRenew(s *policy.Subject, conn policy.Connection) *request.Error {
+	if !s.HasAnyRight() {
+		return request.New(protocol.CodeDenied, "the policy gives this identity no right, so its certificate is not "+
+			"renewed; ask an admin for a right")
+	}
+	if err := s.Requirements().Check(conn); err != nil {
+		return request.New(protocol.CodeDenied, err.Error())
+	}
+	return nil
+}
+
 func (i *Issuer) signNext(old *x509.Certificate, csr []byte) (*issued, *request.Error) {
 	r, err := i.options.CA.Renewal(old)
-	if err != nil {
+	if errors.Is(err, ca.ErrLastDay) {
+		return nil, request.New(protocol.CodeDenied, err.Error())
+	} else if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
 	if end := i.options.CA.Issuer().NotAfter; !end.After(old.NotAfter) {

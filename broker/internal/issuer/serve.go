@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -27,12 +28,13 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	if cs.NegotiatedProtocol == identity.ALPNRenew {
 		kind = "renew"
 	}
+	kex := policy.Connection{HybridKex: identity.PostQuantum(cs.CurveID)} // no age: renewal is the cure for that
 	switch {
 	case fail != nil:
 	case cs.NegotiatedProtocol == identity.ALPNRenew:
-		done, fail = i.renew(ctx, cs.PeerCertificates, m.CSR)
+		done, fail = i.renew(ctx, cs.PeerCertificates, kex, m.CSR)
 	default:
-		done, fail = i.enroll(ctx, conn.RemoteAddr(), m)
+		done, fail = i.enroll(ctx, conn.RemoteAddr(), kex, m)
 	}
 	i.report(kind, done, fail, "port", "client", "remote", conn.RemoteAddr().String())
 	conn.SetDeadline(time.Now().Add(answerTimeout))

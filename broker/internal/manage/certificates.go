@@ -12,7 +12,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -22,20 +24,32 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 	spec := &m.Spec
 	spec.TTL, spec.Lifetime = cmp.Or(spec.TTL, 10*time.Minute), cmp.Or(spec.Lifetime, 30*24*time.Hour)
 	id, fail := tokenIdentity(spec, c.Node.Identity.TrustDomain())
-	if fail == nil {
-		fail = checkToken(spec)
-	}
 	if fail != nil {
+		return nil, fail
+	}
+	if d := c.Subject().DecideIssue(id); !d.Allow {
+		return nil, c.Denied(policy.Issue, id, d)
+	}
+	if last := ca.LastDay(c.Peer.Leaf); id == string(c.Peer.Principal) && !last.IsZero() &&
+		(spec.LastDay.IsZero() || spec.LastDay.After(last)) {
+		return nil, request.Invalid("your certificate ends at %s, so a token for yourself needs that last day, or an "+
+			"earlier one", last.Format(time.RFC3339))
+	}
+	if fail := checkToken(spec); fail != nil {
 		return nil, fail
 	}
 	root, ok := c.Node.Identity.RootFingerprint()
 	if !ok {
 		return nil, request.Invalid("the certificate of this node has expired; connect to another node")
 	}
-	r, _, fail := c.Do(j, state.Encode(&state.CreateToken{Token: state.Token{
-		Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
-		Creator:   issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
-		ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}}))
+	t := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
+		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
+		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
+	if !spec.LastDay.IsZero() {
+		t.LastDayMs = spec.LastDay.UnixMilli()
+		t.ExpiresMs = min(t.ExpiresMs, t.LastDayMs)
+	}
+	r, _, fail := c.Do(j, state.Encode(&state.CreateToken{Token: t}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -62,7 +76,10 @@ func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *request.
 	return uri, nil
 }
 
-const lifetimeMin = 5 * time.Second
+const (
+	lifetimeMin = 5 * time.Second
+	lastDayMax  = 100 * 365 * 24 * time.Hour
+)
 
 var dnsName = regexp.MustCompile(`^([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`)
 
@@ -73,6 +90,8 @@ func checkToken(m *protocol.TokenSpec) *request.Error {
 	case m.Lifetime < lifetimeMin || m.Lifetime > state.CertificateLifetimeMax:
 		return request.Invalid("a certificate must be valid for %v to %d days", lifetimeMin,
 			state.CertificateLifetimeMax/(24*time.Hour))
+	case !m.LastDay.IsZero() && (time.Until(m.LastDay) <= 0 || time.Until(m.LastDay) > lastDayMax):
+		return request.Invalid("the last day must be within the next 100 years")
 	case m.Broker && len(m.Hosts) == 0:
 		return request.Invalid("a broker's certificate needs the host names or addresses by which clients reach it")
 	case !m.Broker && len(m.Hosts) > 0:
@@ -88,17 +107,27 @@ func checkToken(m *protocol.TokenSpec) *request.Error {
 
 // ListCertificates returns the certificates that nodes have issued or renewed, one page at a time.
 func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message, *request.Error) {
-	view, answer, bytes := c.Node.Replica.View(), &protocol.Certs{}, 0
+	view, answer, subject, page := c.Node.Replica.View(), &protocol.Certs{}, c.Subject(), pageSize{}
 	for lineage := range view.Lineages(m.From) {
-		if len(answer.Entries) >= pageEntriesMax || bytes > pageBytesMax {
+		if !oversees(subject, lineage[0].Principal) {
+			continue
+		}
+		if page.full() {
 			answer.Next = lineage.ID()
 			break
 		}
-		for _, cert := range lineage {
-			bytes += 128 + len(cert.Principal) + len(cert.Issuer)
-			answer.Entries = append(answer.Entries, protocol.CertInfo{Identity: cert.Principal, Serial: cert.Serial,
-				Issuer: cert.Issuer, SPKI: cert.SPKI, NotAfter: codec.TimeOf(cert.ExpiresMs), Revoked: view.Revoked(&cert)})
+		for i := range lineage {
+			info := certInfo(view, lineage, i)
+			page.add(info.Identity, info.Issuer, info.By)
+			answer.Entries = append(answer.Entries, info)
 		}
 	}
 	return answer, nil
+}
+
+func certInfo(view *state.View, l state.Lineage, i int) protocol.CertInfo {
+	c, o := &l[i], view.Origin(l)
+	return protocol.CertInfo{Identity: c.Principal, Serial: c.Serial, Issuer: c.Issuer, SPKI: c.SPKI,
+		NotAfter: codec.TimeOf(c.ExpiresMs), Revoked: view.Revoked(c),
+		By: o.By.Principal, BySerial: o.By.Serial, At: codec.TimeOf(o.AtMs)}
 }

@@ -1,64 +1,133 @@
 package manage
 
 import (
-	"encoding/hex"
+	"time"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Revoke adds or removes an entry of the revocation list.
 func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *request.Error) {
-	e := m.Entry
-	kind, value, err := e.Target()
-	if err != nil {
+	entry, err := state.RevocationOf(&m.Entry)
+	sinceMs := max(m.Since.UnixMilli(), 0)
+	switch {
+	case err != nil:
 		return nil, request.Invalid("%v", err)
+	case m.Remove && (m.Descendants || m.DryRun):
+		return nil, request.Invalid("entries are removed one at a time, and without a dry run")
+	case !m.Since.IsZero() && (!m.Descendants || time.Until(m.Since) > 0):
+		return nil, request.Invalid("since must be in the past, and needs descendants")
 	}
-	entry := state.Revocation{Kind: kind, Value: value, Issuer: e.Issuer, Reason: e.Reason}
-	self := func(r state.Revocation) bool { return isSelf(c, &r) }
-	if !m.Remove && !m.Force && slices.ContainsFunc(append(c.Node.Replica.View().RevokedWith(&entry), entry), self) {
-		return nil, request.Rejected(protocol.CodeLockout,
-			"this would revoke the certificate of this connection; use force to do it nevertheless")
+	if m.Remove {
+		index, fail := changeRevocations(c, j, m, entry, 0)
+		if fail != nil {
+			return nil, fail
+		}
+		return &protocol.Revoked{Applied: index, Seen: true}, nil
 	}
-	cmd := state.Encode(&state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry})
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail
+	}
+	before, voters := c.Node.Replica.View(), c.Node.Replica.Voters()
+	question := &protocol.PeerSeen{Entry: m.Entry, Descendants: m.Descendants, Since: m.Since}
+	answer, next := c.Node.Seen(c.Context(), question)
+	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
+	for (answer.CutsCaller || !leavesMajority(voters, answer)) && next() { // a node that hangs must not delay it
+	}
+	var fail *request.Error
+	if !m.Force && !m.DryRun {
+		fail = checkLockout(c, voters, answer)
+	}
+	if fail == nil && !m.DryRun {
+		answer.Applied, fail = changeRevocations(c, j, m, entry, sinceMs)
+	}
+	for next() {
+	}
+	if fail != nil {
+		return nil, fail
+	}
+	return withDescendants(answer, before, c.Node.Replica.View(), &entry, sinceMs), nil
+}
+
+// changeRevocations takes a request through the log, and puts the new list in force on this node.
+func changeRevocations(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke, entry state.Revocation,
+	sinceMs int64) (index uint64, fail *request.Error) {
+	entry.AtMs = time.Now().UnixMilli()
+	revoke := state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry}
+	cmd := state.Encode(&revoke)
+	if m.Descendants {
+		cmd = state.Encode(&state.RevokeSince{Revoke: revoke, SinceMs: sinceMs})
+	}
 	before := c.Node.Replica.View().RevocationVersion()
 	r, index, fail := c.Do(j, cmd)
 	if fail != nil {
 		if fail.Code() == protocol.CodeLimit {
 			fail = fail.WithLimit("revocations")
 		}
-		return nil, fail
+		return 0, fail
 	}
 	what := "revocation list changed"
 	if r.RevocationVersion == before { // the entry existed already, or there was none to remove
 		what = "revocation list unchanged"
 	}
-	c.Node.Logger.Info(what, "removed", m.Remove, "value", session.Printable(value), "issuer",
-		session.Printable(e.Issuer), "reason", session.Printable(e.Reason), "by", c.Peer.Principal)
+	c.Node.Logger.Info(what, "removed", m.Remove, "value", session.Printable(entry.Value), "issuer",
+		session.Printable(entry.Issuer), "reason", session.Printable(entry.Reason), "by", c.Peer.Principal)
 	c.Node.Authority.Sync()
-	answer := &protocol.Revoked{Applied: index, Seen: true}
-	if !m.Remove {
-		answer.Seen, answer.Silent = c.Node.Seen(c.Context(), &e)
-	}
-	return answer, nil
+	return index, nil
 }
 
-// isSelf reports whether an entry names the caller.
-func isSelf(c *session.Caller, e *state.Revocation) bool {
-	switch e.Kind {
-	case protocol.RevokeIdentity:
-		return e.Value == string(c.Peer.Principal)
-	case protocol.RevokeSPKI:
-		return e.Value == hex.EncodeToString(c.Peer.SPKI[:])
-	case protocol.RevokeSerial:
-		return lineage.ID(e.Value) == lineage.ID(c.Peer.Serial) && e.Issuer == c.Peer.Issuer
+// leavesMajority reports whether a majority of the voters has answered that a revocation does not cut it off.
+func leavesMajority(voters []string, effect *protocol.Revoked) bool {
+	left := slices.DeleteFunc(slices.Clone(voters), func(id string) bool {
+		return slices.Contains(effect.CutsNodes, id) || slices.Contains(effect.Silent, id)
+	})
+	return len(left) > len(voters)/2
+}
+
+// checkLockout fails if a revocation cuts off the caller, or nodes that the majority needs.
+func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) *request.Error {
+	noMajority := len(effect.CutsNodes) > 0 && !leavesMajority(voters, effect)
+	if !effect.CutsCaller && !noMajority {
+		return nil
 	}
-	return false
+	var who []string
+	if effect.CutsCaller {
+		who = append(who, "the certificate of this connection ("+string(c.Peer.Principal)+")")
+	}
+	if len(effect.CutsNodes) > 0 {
+		who = append(who, "the nodes "+strings.Join(effect.CutsNodes, ", "))
+	}
+	text := "this would cut off " + strings.Join(who, " and ")
+	if noMajority {
+		text += ", and leave no majority of nodes that answer"
+	}
+	return request.Rejected(protocol.CodeLockout, text+"; nothing was revoked; use force to do it nevertheless")
+}
+
+// withDescendants lists what descends from an entry. The tokens are those from before it was revoked.
+func withDescendants(a *protocol.Revoked, before, after *state.View, r *state.Revocation,
+	sinceMs int64) *protocol.Revoked {
+	lineages, _ := after.Descendants(r, sinceMs)
+	_, tokens := before.Descendants(r, sinceMs)
+	var page pageSize
+	for _, l := range lineages {
+		if info := certInfo(after, l, len(l)-1); page.add(info.Identity, info.Issuer, info.By) {
+			a.Certificates = append(a.Certificates, info)
+		}
+	}
+	for _, t := range tokens {
+		if page.add(t.Principal, t.Creator.Principal) {
+			a.Tokens = append(a.Tokens, pendingToken(t))
+		}
+	}
+	a.Omitted = uint32(len(lineages) + len(tokens) - len(a.Certificates) - len(a.Tokens))
+	return a
 }
 
 // Limits of one page of a list, so that it fits into a frame.
@@ -67,16 +136,29 @@ const (
 	pageBytesMax   = 512 << 10
 )
 
+// pageSize counts the entries of a page.
+type pageSize struct{ entries, bytes int }
+
+func (p *pageSize) full() bool { return p.entries >= pageEntriesMax || p.bytes > pageBytesMax }
+
+// add counts an entry by its long texts, and reports whether it fits.
+func (p *pageSize) add(texts ...string) (fits bool) {
+	fits = !p.full()
+	p.entries, p.bytes = p.entries+1, p.bytes+256
+	for _, text := range texts {
+		p.bytes += len(text)
+	}
+	return fits
+}
+
 // ListRevocations returns the revocation list, one page at a time.
 func ListRevocations(c *session.Caller, m *protocol.RevokeList) (protocol.Message, *request.Error) {
-	answer, bytes := &protocol.Revocations{}, 0
+	answer, page := &protocol.Revocations{}, pageSize{}
 	list := c.Node.Replica.View().Revocations()
 	for _, r := range list[min(int(m.Skip), len(list)):] {
-		if len(answer.Entries) == pageEntriesMax || bytes > pageBytesMax {
-			answer.More = true
+		if answer.More = !page.add(r.Value, r.Issuer, r.Reason, r.By); answer.More {
 			break
 		}
-		bytes += 64 + len(r.Value) + len(r.Issuer) + len(r.Reason) + len(r.By)
 		answer.Entries = append(answer.Entries, r.Entry())
 	}
 	return answer, nil

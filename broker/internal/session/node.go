@@ -42,9 +42,9 @@ type Node struct {
 	LogLimiter  *LogLimiter
 	Audit       *slog.Logger // who did what: package audit
 
-	// Seen reports whether any node has seen the identity, key or certificate of a revocation, and which nodes do not
-	// answer.
-	Seen func(ctx context.Context, r *protocol.Revocation) (seen bool, silent []string)
+	// Seen asks all nodes whether they have seen the subject of a revocation, and whether it would cut them off. Each
+	// call of next adds the answer of one more node. Call it until it returns false.
+	Seen func(context.Context, *protocol.PeerSeen) (all *protocol.Revoked, next func() bool)
 
 	// Lost reports whether this node has had no link to another one for some seconds.
 	Lost func(node string) bool

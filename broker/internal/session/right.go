@@ -33,6 +33,9 @@ var (
 	// ListingOffsets precedes a Kafka client's first fetch. Some clients report only its denial to their program.
 	ListingOffsets = Right{Verb: policy.Subscribe, Or: []policy.Verb{policy.Describe}}
 
+	// Overseeing tokens and certificates. With issue alone, the handler sees to those of the identities that it names.
+	Overseeing = Right{Verb: policy.Admin, Or: []policy.Verb{policy.Issue}}
+
 	autoCreating = Right{Verb: policy.Publish, Or: []policy.Verb{policy.Manage}}
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
-var verbs = []string{"publish", "subscribe", "consume", "manage", "describe", "observe", "admin", "backup"}
+var verbs = []string{"publish", "subscribe", "consume", "manage", "describe", "observe", "admin", "backup", "issue"}
 
 // rightsPolicy has the clients root, only-VERB and without-VERB. All others have no right.
 func rightsPolicy() string {
@@ -24,7 +24,7 @@ func rightsPolicy() string {
 		for _, verb := range verbs {
 			const topics, groups = `, topics: [">"]`, `, groups: [">"]`
 			on := map[string]string{"publish": topics, "subscribe": topics, "consume": topics + groups, "manage": topics,
-				"describe": topics + groups}
+				"describe": topics + groups, "issue": `, identities: ["spiffe://test.example/>"]`}
 			fmt.Fprintf(&p, "      - {verbs: [%s]%s}\n", verb, on[verb])
 		}
 	}
@@ -83,8 +83,10 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 				if call.Needs().Or == nil {
 					sendExample(as(t, "without-"+call.Right), call).Want(403)
 				}
-				if got := sendExample(as(t, "only-"+call.Right), call); got.Status == 403 || got.Status == 500 {
-					t.Errorf("with the right %s: %d %s", call.Right, got.Status, got.Body)
+				for verb := range strings.SplitSeq(call.Right, " or ") {
+					if got := sendExample(as(t, "only-"+verb), call); got.Status == 403 || got.Status == 500 {
+						t.Errorf("with the right %s: %d %s", verb, got.Status, got.Body)
+					}
 				}
 			}
 		})

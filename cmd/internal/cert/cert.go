@@ -23,7 +23,8 @@ func NewCertCommand(a *cli.App) *cobra.Command {
 type issueFlags struct {
 	pki, role, id string
 	dns, ips      []string
-	ttl           string
+	ttl, lastDay  string
+	noRenew       bool
 	to            destination
 }
 
@@ -32,6 +33,8 @@ func (f *issueFlags) addRole(c *cobra.Command) {
 	p.StringVar(&f.role, "role", "client", "client or broker")
 	p.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
 	p.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
+	p.StringVar(&f.lastDay, "last-day", "", "neither the certificate nor a renewal is valid after "+lastDayHelp)
+	p.BoolVar(&f.noRenew, "no-renew", false, "the certificate cannot be renewed")
 }
 
 func newCertIssue(a *cli.App) *cobra.Command {
@@ -65,7 +68,10 @@ func (f *issueFlags) request(name string) (ca.Request, error) {
 	if err != nil {
 		return r, err
 	}
-	r.TTL = ttl
+	r.TTL, r.NoRenew = ttl, f.noRenew
+	if r.LastDay, err = parseLastDay(f.lastDay); err != nil {
+		return r, err
+	}
 	for _, text := range f.ips {
 		ip := net.ParseIP(text)
 		if ip == nil {

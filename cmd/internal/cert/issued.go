@@ -31,7 +31,7 @@ func newCertList(a *cli.App) *cobra.Command {
 
 func printIssued(a *cli.App, list []client.Certificate) error {
 	slices.SortStableFunc(list, func(a, b client.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
-	t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS"}}
+	t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS", "BY"}}
 	for _, c := range list {
 		status := "valid"
 		if c.Revoked {
@@ -39,13 +39,14 @@ func printIssued(a *cli.App, list []client.Certificate) error {
 		} else if time.Now().After(c.NotAfter) {
 			status = "expired"
 		}
-		t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status)
+		t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status, cmp.Or(c.By, "the owner of the CA"))
 	}
 	return a.Print(append([]client.Certificate{}, list...), t)
 }
 
 func newCertRevoke(a *cli.App) *cobra.Command {
 	var pki, serial string
+	var how *revokeOptions
 	c := &cobra.Command{
 		Use:   "revoke [FILE]",
 		Short: "Revoke a certificate at the brokers, or in the CA's revocation list",
@@ -59,14 +60,17 @@ With --pki, it is added to the CA's revocation list crl.pem instead, which broke
 			if err != nil {
 				return cli.UsageError("cert revoke: %w", err)
 			}
-			if pki != "" {
+			if pki != "" && *how != (revokeOptions{}) {
+				return cli.UsageError("cert revoke: --pki cannot be combined with --force, --descendants, --since or --dry-run")
+			} else if pki != "" {
 				return revokeAtCA(a, pki, number)
 			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				return revokeAtBrokers(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
+			return how.run(c.Context(), a, func(ctx context.Context, c *client.Client) (client.Revocation, error) {
+				return withIssuer(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
 			})
 		},
 	}
+	how = addRevokeOptions(c)
 	c.Flags().StringVar(&pki, "pki", "", "folder of the CA")
 	c.Flags().StringVar(&serial, "serial", "", "serial number, hexadecimal")
 	return c
@@ -102,19 +106,20 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int) error {
 	return nil
 }
 
-func revokeAtBrokers(ctx context.Context, c *client.Client, r client.Revocation) error {
-	if r.Issuer == "" {
-		list, err := c.Certificates().List(ctx)
-		if err != nil {
-			return err
-		}
-		i := slices.IndexFunc(list, func(c client.Certificate) bool { return c.Serial == r.Serial })
-		if i < 0 {
-			return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("'waxwing cert ls' has no certificate with "+
-				"serial %s; revoke others with 'waxwing revoke add --serial SERIAL --issuer NAME'", r.Serial)}
-		}
-		r.Issuer = list[i].Issuer
+// withIssuer completes the revocation of a serial number from the list of the brokers.
+func withIssuer(ctx context.Context, c *client.Client, r client.Revocation) (client.Revocation, error) {
+	if r.Issuer != "" {
+		return r, nil
 	}
-	_, err := c.Revocations().Add(ctx, r, false)
-	return err
+	list, err := c.Certificates().List(ctx)
+	if err != nil {
+		return r, err
+	}
+	i := slices.IndexFunc(list, func(c client.Certificate) bool { return c.Serial == r.Serial })
+	if i < 0 {
+		return r, &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("'waxwing cert ls' has no certificate with "+
+			"serial %s; revoke others with 'waxwing revoke add --serial SERIAL --issuer NAME'", r.Serial)}
+	}
+	r.Issuer = list[i].Issuer
+	return r, nil
 }

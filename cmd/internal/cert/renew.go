@@ -116,7 +116,7 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 		return cli.UsageError("%w", err)
 	}
 	i, err := authority.Renew(old, r.life)
-	if errors.Is(err, ca.ErrRevoked) {
+	if errors.Is(err, ca.ErrRevoked) || errors.Is(err, ca.ErrLastDay) {
 		return &cli.ExitError{Code: cli.ExitDenied, Err: err}
 	}
 	if err != nil {

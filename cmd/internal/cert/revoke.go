@@ -14,7 +14,7 @@ import (
 
 func NewRevokeCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("revoke", "Revoke identities, keys and certificates immediately", newRevokeAdd(a),
-		newRevokeList(a), newRevokeRemove(a))
+		newRevokeList(a), newRevokeRemove(a), newRevokeReset(a))
 }
 
 // revokeFlags name the entry of the revocation list.
@@ -36,30 +36,110 @@ func (f *revokeFlags) revocation() (client.Revocation, error) {
 	return f.entry, nil
 }
 
+// value returns what the flags name.
+func (f *revokeFlags) value() string { return f.entry.Identity + f.entry.SPKI + f.entry.Serial }
+
 func newRevokeAdd(a *cli.App) *cobra.Command {
 	var f revokeFlags
-	var force bool
 	c := &cobra.Command{Use: "add",
 		Short: "Revoke an identity, key or certificate; its open connections end within a second",
-		Args:  cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error {
-			e, err := f.revocation()
-			if err != nil {
-				return err
-			}
-			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				done, err := c.Revocations().Add(ctx, e, force)
-				if err == nil && !done.Seen {
-					a.Infof("revoked, but no node has seen this identity or key since it started; check the spelling%s",
-						silentNodes(done.Silent))
-				}
-				return err
-			})
-		}}
+		Args:  cli.Args(cobra.NoArgs)}
 	f.add(c)
 	c.Flags().StringVar(&f.entry.Reason, "reason", "", "reason, shown by 'waxwing revoke ls'")
-	c.Flags().BoolVar(&force, "force", false, "revoke the entry even if it matches your own certificate")
+	how := addRevokeOptions(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		e, err := f.revocation()
+		if err != nil {
+			return err
+		}
+		return how.run(c.Context(), a, func(context.Context, *client.Client) (client.Revocation, error) { return e, nil })
+	}
 	return c
+}
+
+// revokeOptions are the flags that say how an entry is added.
+type revokeOptions struct {
+	client.RevokeOptions
+	since string
+}
+
+func addRevokeOptions(c *cobra.Command) *revokeOptions {
+	o, p := &revokeOptions{}, c.Flags()
+	p.BoolVar(&o.Force, "force", false, "revoke it even if that cuts off you or a majority of the nodes")
+	p.BoolVar(&o.Descendants, "descendants", false,
+		"also list and revoke the tokens and certificates that it has authorised, and theirs in turn")
+	p.StringVar(&o.since, "since", "", "only descendants that it has authorised since "+sinceHelp)
+	p.BoolVar(&o.DryRun, "dry-run", false, "show who is affected, and revoke nothing")
+	return o
+}
+
+// run revokes what find returns, and says who is affected.
+func (o *revokeOptions) run(ctx context.Context, a *cli.App,
+	find func(context.Context, *client.Client) (client.Revocation, error)) (err error) {
+	if o.since != "" && !o.Descendants {
+		return cli.UsageError("--since needs --descendants")
+	}
+	if o.Since, err = parseSince(o.since); err != nil {
+		return err
+	}
+	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		e, err := find(ctx, c)
+		if err != nil {
+			return err
+		}
+		var foreseen client.Revoked
+		if dry := o.RevokeOptions; o.Force && !o.DryRun { // who cuts off its own connection gets no answer
+			dry.DryRun = true
+			if foreseen, err = c.Revocations().AddWith(ctx, e, dry); err != nil {
+				return err
+			}
+		}
+		done, err := c.Revocations().AddWith(ctx, e, o.RevokeOptions)
+		if foreseen.CutsCaller && errors.Is(err, client.ErrRevoked) {
+			done, err = foreseen, nil
+		}
+		if err != nil {
+			return err
+		}
+		return o.report(a, &done)
+	})
+}
+
+func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
+	did, count := "revoked", len(r.Certificates)+len(r.Tokens)+int(r.Omitted)
+	if o.DryRun {
+		did = "not revoked in this dry run"
+	}
+	if !r.Seen && count == 0 {
+		a.Infof("%s, but no node has seen this identity or key since it started; check the spelling%s", did,
+			silentNodes(r.Silent))
+	}
+	cut := r.CutsNodes
+	if r.CutsCaller {
+		cut = append([]string{"your own certificate"}, cut...)
+	}
+	if len(cut) > 0 {
+		a.Infof("%s; it cuts off %s. If you are locked out, see: waxwing revoke reset --help", did, strings.Join(cut, ", "))
+	}
+	if !o.Descendants {
+		if valid := slices.DeleteFunc(r.Certificates, func(c client.Certificate) bool { return c.Revoked }); len(valid) > 0 {
+			a.Infof("it has authorised %s, which this does not revoke; if it was stolen, repeat with --descendants",
+				cli.Plural(len(valid), "certificate"))
+		}
+		return nil
+	}
+	t := &cli.Table{Head: []string{"WHAT", "IDENTITY", "SERIAL OR ID", "BY", "AT"}}
+	for _, c := range r.Certificates {
+		t.Add("certificate", c.Identity, c.Serial, c.By, cli.FormatTime(c.At))
+	}
+	for _, k := range r.Tokens {
+		t.Add("token", k.Identity, k.ID, k.By, cli.FormatTime(k.At))
+	}
+	a.Infof("%s, with %s", did, cli.Plural(count, "descendant"))
+	if r.Omitted > 0 {
+		a.Infof("%d of them are not listed here; see: waxwing cert ls", r.Omitted)
+	}
+	return a.Print(r, t)
 }
 
 func silentNodes(list []string) string {
@@ -77,7 +157,7 @@ func newRevokeRemove(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			question := "Remove the revocation of " + e.Identity + e.SPKI + e.Serial + "?"
+			question := "Remove the revocation of " + f.value() + "?"
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				return removeRevocation(ctx, c, e)
 			})

@@ -19,8 +19,8 @@ func NewTokenCommand(a *cli.App) *cobra.Command {
 		Use:   "create --identity NAME",
 		Short: "Print a token with which one service or node gets its certificate",
 		Long: `Print a token with which one service or node gets its certificate: waxwing cert enroll.
-The token is a secret, and works once. The command needs the right 'admin', and at least one node
-must have the setting issuer.file.`,
+The token is a secret, and works once. The command needs the right 'issue' for the identity, and at
+least one node must have the setting issuer.file.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error { return createToken(c.Context(), a, &f, lifetime) },
 	}
@@ -28,7 +28,31 @@ must have the setting issuer.file.`,
 	c.Flags().StringVar(&f.id, "identity", "", "name, such as orders, or a full SPIFFE ID")
 	c.Flags().StringVar(&f.ttl, "ttl", "10m", "how long the token can be used, at most 24h")
 	c.Flags().StringVar(&lifetime, "cert-ttl", "30d", "lifetime of the certificate and of each renewal")
-	return cli.CommandGroup("token", "Create tokens for enrolment", c)
+	return cli.CommandGroup("token", "Create, list and remove tokens for enrolment", c, newTokenList(a), newTokenRemove(a))
+}
+
+func newTokenList(a *cli.App) *cobra.Command {
+	return &cobra.Command{Use: "ls", Short: "List the tokens that can still be used, and who has created them",
+		Args: cli.Args(cobra.NoArgs),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			list, err := c.Certificates().ListTokens(ctx)
+			if err != nil {
+				return err
+			}
+			slices.SortFunc(list, func(a, b client.PendingToken) int { return a.At.Compare(b.At) })
+			t := &cli.Table{Head: []string{"ID", "IDENTITY", "EXPIRES", "BY", "AT"}}
+			for _, k := range list {
+				t.Add(k.ID, k.Identity, cli.FormatTime(k.Expires), k.By, cli.FormatTime(k.At))
+			}
+			return a.Print(append([]client.PendingToken{}, list...), t)
+		})}
+}
+
+func newTokenRemove(a *cli.App) *cobra.Command {
+	return &cobra.Command{Use: "rm ID|TOKEN", Short: "Make a token unusable", Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			return c.Certificates().RemoveToken(ctx, args[0])
+		})}
 }
 
 func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string) error {
@@ -40,7 +64,7 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 		return err
 	}
 	spec := client.TokenSpec{Identity: f.id, Broker: r.Role == identity.RoleBroker, Hosts: slices.Concat(f.dns, f.ips),
-		TTL: r.TTL}
+		TTL: r.TTL, LastDay: r.LastDay, NoRenew: r.NoRenew}
 	if spec.Lifetime, err = parseLifetime("--cert-ttl", lifetime); err != nil {
 		return err
 	}
@@ -52,8 +76,8 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 		if a.Flags.Output == "json" || a.Flags.Output == "jsonl" {
 			return a.PrintJSON(t)
 		}
-		a.Infof("token for %s, valid until %s; use it with: waxwing cert enroll --server HOST --token TOKEN",
-			t.Identity, cli.FormatTime(t.Expires))
+		a.Infof("token %s for %s, valid until %s; use it with: waxwing cert enroll --server HOST --token TOKEN",
+			t.ID, t.Identity, cli.FormatTime(t.Expires))
 		_, err = fmt.Fprintln(a.Stdout, t.Text)
 		return err
 	})

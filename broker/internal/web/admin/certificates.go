@@ -7,12 +7,19 @@ import (
 )
 
 func certificateCalls() []api.Call {
+	const overseeing = "admin or issue"
 	return []api.Call{
-		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Path: "/v1/tokens", Right: "admin",
+		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Path: "/v1/tokens", Right: "issue",
 			Summary: "Create a token with which one service or node gets its certificate",
 			Example: api.Example{Body: `{"identity":"shop"}`}}),
+		jsonCall(listTokens, api.Call{Name: "listTokens", Method: "GET", Path: "/v1/tokens", Right: overseeing,
+			Summary: "List the tokens that can still be used", Params: []api.Param{pageParam}}),
+		jsonCall(removeToken, api.Call{Name: "removeToken", Method: "DELETE", Path: "/v1/tokens/{id}", Right: overseeing,
+			Summary: "Make a token unusable",
+			Params:  []api.Param{{Name: "id", In: "path", Required: true, Doc: "From the list."}},
+			Example: api.Example{Path: "/v1/tokens/0123456789abcdef"}}),
 		jsonCall(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Path: "/v1/certificates",
-			Right: "admin", Summary: "List the certificates that the brokers issued", Params: []api.Param{pageParam}}),
+			Right: overseeing, Summary: "List the certificates that the brokers issued", Params: []api.Param{pageParam}}),
 	}
 }
 
@@ -22,7 +29,7 @@ func createToken(r *api.Request, body *protocol.TokenSpec) (protocol.Token, erro
 	m := &protocol.TokenCreate{Hash: secret.Hash(), Spec: *body}
 	return ask(r, m, func(a *protocol.TokenCreated) protocol.Token {
 		secret.Root = a.Root
-		return protocol.Token{Text: secret.Text(), Identity: a.Identity, Expires: a.Expires}
+		return protocol.Token{Text: secret.Text(), ID: protocol.TokenID(m.Hash), Identity: a.Identity, Expires: a.Expires}
 	})
 }
 
@@ -34,4 +41,18 @@ func listCertificates(r *api.Request) (none page[protocol.CertInfo], err error) 
 	return ask(r, m, func(a *protocol.Certs) page[protocol.CertInfo] {
 		return pageOf(r, a.Entries, a.Next != "", func(*protocol.CertInfo) any { return a.Next })
 	})
+}
+
+func listTokens(r *api.Request) (none page[protocol.PendingToken], err error) {
+	m := &protocol.TokenList{After: protocol.AfterLinearizable}
+	if _, err := readPage(r, &m.From); err != nil {
+		return none, err
+	}
+	return ask(r, m, func(a *protocol.Tokens) page[protocol.PendingToken] {
+		return pageOf(r, a.Entries, a.Next != "", func(*protocol.PendingToken) any { return a.Next })
+	})
+}
+
+func removeToken(r *api.Request) (done, error) {
+	return change(r, &protocol.TokenRemove{ID: r.PathValue("id")})
 }

@@ -54,6 +54,8 @@ func (c *Call) Needs() session.Right {
 		return session.Subscribing
 	case "consume":
 		return session.Consuming
+	case "admin or issue":
+		return session.Overseeing
 	case "describe":
 		if strings.Contains(c.Path, "/group") {
 			return session.DescribingGroup

@@ -1,0 +1,58 @@
+package manage
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// oversees reports whether a subject may see the tokens and certificates of an identity, and remove its tokens.
+func oversees(s *policy.Subject, principal string) bool {
+	return s.Has(policy.Admin).Allow || s.DecideIssue(principal).Allow
+}
+
+// ListTokens returns the tokens that are neither used, removed nor expired, one page at a time.
+func ListTokens(c *session.Caller, m *protocol.TokenList) (protocol.Message, *request.Error) {
+	answer, subject, page := &protocol.Tokens{}, c.Subject(), pageSize{}
+	for t := range c.Node.Replica.View().Tokens(m.From, c.Node.Replica.LogTimeMs()) {
+		if !oversees(subject, t.Principal) {
+			continue
+		}
+		if !page.add(t.Principal, t.Creator.Principal) {
+			answer.Next = t.ID()
+			break
+		}
+		answer.Entries = append(answer.Entries, pendingToken(t))
+	}
+	return answer, nil
+}
+
+func pendingToken(t *state.Token) protocol.PendingToken {
+	return protocol.PendingToken{ID: t.ID(), Identity: t.Principal, Expires: codec.TimeOf(t.ExpiresMs),
+		By: t.Creator.Principal, BySerial: t.Creator.Serial, At: codec.TimeOf(t.CreatedMs)}
+}
+
+// RemoveToken makes a token unusable.
+func RemoveToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenRemove) (protocol.Message, *request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail
+	}
+	t := c.Node.Replica.View().Token(m.ID)
+	switch {
+	case t == nil || !oversees(c.Subject(), t.Principal):
+		return nil, request.Rejected(protocol.CodeNotFound, "you can see no token with this ID; see: waxwing token ls")
+	case t.Used:
+		return nil, request.Rejected(protocol.CodeConflict, state.UsedToken)
+	case t.Removed:
+		return &protocol.OK{Applied: c.Node.Replica.View().Applied()}, nil
+	}
+	_, index, fail := c.Do(j, state.Encode(&state.RemoveToken{Hash: t.Hash}))
+	if fail != nil {
+		return nil, fail
+	}
+	return &protocol.OK{Applied: index}, nil
+}

@@ -1,0 +1,60 @@
+package cert
+
+import (
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+func newRevokeReset(a *cli.App) *cobra.Command {
+	var f revokeFlags
+	var dir, id, since string
+	c := &cobra.Command{
+		Use:   "reset --data-dir DIR --node-id ID --since TIME",
+		Short: "Take back recent revocations on stopped nodes, after they have locked out admins or nodes",
+		Long: `Take back all revocations that were added since a time. Stop all nodes, run this on each of them as the
+user who owns the data folder, and start them. It needs no certificate and no right. A node logs the
+entries that it takes back.
+
+If a thief has added them, also name the stolen identity, key or certificate. It is revoked in the same
+step, with all that it has authorised since that time.`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(*cobra.Command, []string) error {
+			if dir == "" || id == "" || since == "" {
+				return cli.UsageError("revoke reset: --data-dir, --node-id and --since are required")
+			}
+			from, err := parseSince(since)
+			if err == nil && f.entry != (client.Revocation{}) {
+				_, err = f.revocation()
+			}
+			if err == nil {
+				err = a.Confirm("Take back all revocations since " + cli.FormatTime(from) + " in " + dir + "?")
+			}
+			if err != nil {
+				return err
+			}
+			cli.SetUmask()
+			err = recovery.ResetRevocations(dir, id,
+				&datadir.RevocationReset{SinceMs: from.UnixMilli(), UntilMs: time.Now().UnixMilli(), Revoke: f.entry})
+			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
+				cli.AuditOffline(dir, id, "revoke reset", "since "+cli.FormatTime(from)+" "+f.value(), err)
+			}
+			if err == nil {
+				a.Infof("do the same on the other nodes; then start all of them")
+			}
+			return err
+		},
+	}
+	f.add(c)
+	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
+	c.Flags().StringVar(&id, "node-id", "", "name of the node (node.id)")
+	c.Flags().StringVar(&since, "since", "", sinceHelp)
+	return c
+}
