@@ -17,7 +17,7 @@ type Revocations struct {
 	Version    uint64 // grows with each change; nodes of a cluster with the same version have the same list
 	Identities map[Principal]struct{}
 	SPKI       map[[32]byte]struct{}
-	Serials    map[SerialKey]struct{} // with the lineage.ID of each serial number
+	Serials    map[SerialKey]struct{} // with lineage.ID; for Waxwing's CA, the issuer "" means every issuer
 }
 
 // of returns how a certificate is revoked, or "".
@@ -25,8 +25,10 @@ func (r *Revocations) of(c chainCert) string {
 	if _, ok := r.SPKI[c.spki]; ok {
 		return "the key is revoked"
 	}
-	if _, ok := r.Serials[SerialKey{c.serial.Issuer, lineage.ID(c.serial.Serial)}]; ok {
-		return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
+	for _, issuer := range []string{c.serial.Issuer, lineage.Issuer(c.serial.Issuer, c.serial.Serial)} {
+		if _, ok := r.Serials[SerialKey{issuer, lineage.ID(c.serial.Serial)}]; ok {
+			return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
+		}
 	}
 	if c.listed {
 		return fmt.Sprintf("the certificate with serial %s is on the revocation list of its issuer", c.serial.Serial)

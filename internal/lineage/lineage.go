@@ -35,3 +35,17 @@ func ID(serial string) string {
 	}
 	return serial
 }
+
+// Issuer returns the issuer that counts in a revocation of a serial number. It is "" for the form above, because a
+// lineage continues under the next CA.
+func Issuer(issuer, serial string) string {
+	if Marked(serial) {
+		return ""
+	}
+	return issuer
+}
+
+// Same reports whether two certificates, each named by its issuer and serial number, are revoked together.
+func Same(issuer, serial, otherIssuer, otherSerial string) bool {
+	return ID(serial) == ID(otherSerial) && Issuer(issuer, serial) == Issuer(otherIssuer, otherSerial)
+}

@@ -56,7 +56,7 @@ func (l Lineage) valid() bool {
 	return len(l) > 0 && !slices.ContainsFunc(l, func(c Certificate) bool {
 		serial := c.bySerial()
 		return !lineage.Marked(c.Serial) || serial.problem() != "" || lineage.ID(c.Serial) != l.ID() ||
-			c.Principal != l[0].Principal || c.Issuer != l[0].Issuer
+			c.Principal != l[0].Principal
 	})
 }
 
@@ -171,17 +171,36 @@ func (v *View) listed(r Revocation) bool {
 	return ok
 }
 
+// lineageRevoked looks under each issuer of the list, because a lineage continues under the next CA.
 func (v *View) lineageRevoked(c *Certificate) bool {
-	prefix := Revocation{Kind: RevokeSerial, Issuer: c.Issuer, Value: lineage.ID(c.Serial)}
-	for key, r := range v.revocations.entries(prefix.key()) {
-		if !strings.HasPrefix(key, prefix.key()) {
+	first := func(from Revocation) (r Revocation) {
+		for r = range v.revocations.from(from.key()) {
 			break
 		}
-		if lineage.ID(r.Value) == prefix.Value {
-			return true
+		return r
+	}
+	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
+		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
+		for key, found := range v.revocations.entries(prefix.key()) {
+			if !strings.HasPrefix(key, prefix.key()) {
+				break
+			}
+			if lineage.Same(found.Issuer, found.Value, c.Issuer, c.Serial) {
+				return true
+			}
 		}
+		r = first(Revocation{Kind: RevokeSerial, Issuer: r.Issuer + "\x01"})
 	}
 	return false
+}
+
+// Recorded reports whether a node has issued or renewed exactly this certificate.
+func (v *View) Recorded(c *Certificate) bool {
+	l, _ := v.lineages.get(lineage.ID(c.Serial))
+	return slices.ContainsFunc(l, func(k Certificate) bool {
+		return k.Principal == c.Principal && k.Serial == c.Serial && k.Issuer == c.Issuer && k.SPKI == c.SPKI &&
+			k.ExpiresMs == c.ExpiresMs
+	})
 }
 
 // RevokedWith returns the entries that are added together with r. For a key, these are the serial numbers of its

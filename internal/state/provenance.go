@@ -64,7 +64,7 @@ func (r *Revocation) names(c Certificate) bool {
 	case RevokeSPKI:
 		return r.Value == c.SPKI
 	}
-	return r.Issuer == c.Issuer && lineage.ID(r.Value) == lineage.ID(c.Serial)
+	return lineage.Same(r.Issuer, r.Value, c.Issuer, c.Serial)
 }
 
 // RevokedBy returns the entries that revoking r adds, with or without its descendants since a time.
@@ -75,13 +75,9 @@ func (v *View) RevokedBy(r Revocation, descendants bool, sinceMs int64) []Revoca
 	}
 	lineages, _ := v.Descendants(&r, sinceMs)
 	for _, l := range lineages {
-		for i, c := range l {
-			if i == 0 || c.Issuer != l[i-1].Issuer {
-				entry := c.bySerial()
-				entry.Reason = codec.CutText("descends from "+r.Value, reasonBytesMax)
-				list = append(list, entry)
-			}
-		}
+		entry := l[len(l)-1].bySerial()
+		entry.Reason = codec.CutText("descends from "+r.Value, reasonBytesMax)
+		list = append(list, entry)
 	}
 	return list
 }

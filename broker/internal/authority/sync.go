@@ -89,7 +89,7 @@ func revocationsOf(list []state.Revocation) identity.Revocations {
 				r.SPKI[hash] = struct{}{}
 			}
 		case state.RevokeSerial:
-			r.Serials[identity.SerialKey{Issuer: e.Issuer, Serial: lineage.ID(e.Value)}] = struct{}{}
+			r.Serials[identity.SerialKey{Issuer: lineage.Issuer(e.Issuer, e.Value), Serial: lineage.ID(e.Value)}] = struct{}{}
 		}
 	}
 	return r
