@@ -127,6 +127,7 @@ func newClient(opts Options, source *identity.ClientSource) *Client {
 //	events.loop    OnEvent
 //	source.Run     certificate files
 //	renewLoop      Options.Renew
+//	watchCA        Options.Renew
 func (c *Client) run(s *session) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
@@ -138,6 +139,7 @@ func (c *Client) run(s *session) {
 	c.wg.Go(func() { c.watchFiles(ctx) })
 	if c.opts.Renew {
 		c.wg.Go(func() { c.renewLoop(ctx) })
+		c.wg.Go(func() { c.watchCA(ctx) })
 	}
 }
 
@@ -246,6 +248,7 @@ func (c *Client) maintainLoop(ctx context.Context) {
 		for _, s := range sessions {
 			if s != nil {
 				s.checkLiveness(now, c.opts.KeepAlive)
+				s.leaveOldCA(now)
 			}
 		}
 		c.producer.expire(now, lastErr)

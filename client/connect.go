@@ -85,6 +85,7 @@ func attemptError(ctx context.Context, err error) error {
 }
 
 func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*session, error) {
+	leaf := c.source.Leaf()
 	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
 	if err != nil {
 		return nil, err
@@ -102,7 +103,9 @@ func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*s
 	if err != nil {
 		return nil, errors.Join(err, writeErr)
 	}
-	return newSession(c, addr, conn, in, frames, welcome), nil
+	s := newSession(c, addr, conn, in, frames, welcome)
+	s.leaf, s.leaveAt = leaf, s.born.Add(leaveAfter)
+	return s, nil
 }
 
 func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, frames *protocol.FrameReader,

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -45,28 +47,47 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 			return cmp.Or(durable.ReplaceFile(opts.CAFile, root), os.Chmod(opts.CAFile, 0o644))
 		}
 	}
-	return opts.files().Create(r.signer(ctx))
+	return r.holder(ctx).Enroll()
 }
 
 // Renew replaces opts.KeyFile and opts.CertFile with a new key and a certificate for the same identity. The old
-// certificate must be from the brokers' issuing CA. It may have expired up to 30 days ago, but must not be revoked.
-// See Options.Renew for doing this automatically.
+// certificate must be from the brokers' issuing CA, or from one that this has replaced. It may have expired up to 30
+// days ago, but must not be revoked. See Options.Renew for doing this automatically.
+//
+// Renew also adds the brokers' roots to opts.CAFile, and removes those that are retired. If only that fails, it returns
+// an error although the certificate is new.
 //
 // Each server is tried once. Errors are those of Dial, and ErrNoIssuer.
 func Renew(ctx context.Context, opts Options) error {
-	opts, err := opts.forCertificateRequest()
+	h, err := opts.renewal(ctx)
 	if err != nil {
 		return err
 	}
-	source, err := opts.openSource(ctx)
-	if err != nil {
-		return err
-	}
-	r := certificateRequest{opts: &opts, config: source.RenewalConfig}
-	return opts.files().Renew(r.signer(ctx))
+	return h.Renew()
 }
 
-func (o *Options) files() renew.Files { return renew.Files{Cert: o.CertFile, Key: o.KeyFile} }
+// CheckCA updates opts.CAFile as Renew does. It renews the certificate only if the brokers issue from a new CA, and
+// reports whether it has. Errors are those of Renew.
+func CheckCA(ctx context.Context, opts Options) (renewed bool, err error) {
+	h, err := opts.renewal(ctx)
+	if err != nil {
+		return false, err
+	}
+	return h.Check()
+}
+
+func (o Options) renewal(ctx context.Context) (*renew.Holder, error) {
+	o, err := o.forCertificateRequest()
+	if err != nil {
+		return nil, err
+	}
+	source, err := o.openSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := certificateRequest{opts: &o, config: source.RenewalConfig}
+	return r.holder(ctx), nil
+}
 
 func (o Options) forCertificateRequest() (Options, error) {
 	o.Renew = true // which needs the same files
@@ -101,6 +122,35 @@ func (c *Client) renewLoop(ctx context.Context) {
 	})
 }
 
+// watchCA follows a change of the brokers' CA. watchFiles loads the new files.
+func (c *Client) watchCA(ctx context.Context) {
+	renew.Watch(ctx, c.opts.CheckCAInterval, nil, func(ctx context.Context) error {
+		_, err := CheckCA(ctx, c.opts)
+		return err
+	}, func(err error) { c.log.Warn("could not check for a new CA; trying again", "error", err) })
+}
+
+var errNewCA = errors.New("the certificate was renewed by a new CA, so the client reconnects")
+
+// leaveAfter is how long a session waits for a moment without open requests before it leaves the old CA.
+const leaveAfter = 10 * time.Second
+
+// leaveOldCA ends a session whose certificate a new CA has renewed, so that the old CA can be retired.
+func (s *session) leaveOldCA(now time.Time) {
+	next := s.client.source.Leaf()
+	if bytes.Equal(next.RawIssuer, s.leaf.RawIssuer) ||
+		lineage.ID(identity.SerialText(next.SerialNumber)) != lineage.ID(identity.SerialText(s.leaf.SerialNumber)) {
+		s.leaveAt = now.Add(leaveAfter)
+		return
+	}
+	s.mu.Lock()
+	idle := len(s.pending) == 0
+	s.mu.Unlock()
+	if idle || now.After(s.leaveAt) {
+		s.fail(errNewCA)
+	}
+}
+
 // certificateRequest is an enrolment or a renewal.
 type certificateRequest struct {
 	opts     *Options
@@ -109,24 +159,29 @@ type certificateRequest struct {
 	verified func(presented []*x509.Certificate) error // called before the request is sent; may be nil
 }
 
-// signer returns the answer of the first server that issues a certificate.
-func (r *certificateRequest) signer(ctx context.Context) renew.Sign {
-	return func(csr []byte) ([]byte, error) {
+// holder takes the answer of the first server that accepts a request.
+func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
+	h := &renew.Holder{Files: renew.Files{Cert: r.opts.CertFile, Key: r.opts.KeyFile}, CAFile: r.opts.CAFile,
+		CAPEM: r.opts.CAPEM}
+	h.Ask = func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
+		m.Secret = r.secret
 		var errs []error
 		for i, addr := range r.opts.Servers {
 			attempt, cancel := share(ctx, len(r.opts.Servers)-i)
-			chain, err := r.ask(attempt, addr, csr)
+			answer, err := r.ask(attempt, addr, m)
 			cancel()
 			if err == nil || final(err) {
-				return chain, err
+				return answer, err
 			}
 			errs = append(errs, err)
 		}
 		return nil, withEnd(ctx, errors.Join(errs...))
 	}
+	return h
 }
 
-func (r *certificateRequest) ask(ctx context.Context, addr string, csr []byte) (chainPEM []byte, err error) {
+func (r *certificateRequest) ask(ctx context.Context, addr string,
+	request *protocol.CertRequest) (*protocol.CertIssued, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.DialTimeout)
 	defer cancel()
 	raw, err := r.opts.Dialer(ctx, "tcp", addr)
@@ -135,13 +190,13 @@ func (r *certificateRequest) ask(ctx context.Context, addr string, csr []byte) (
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
-	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(addr))), csr)
+	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(addr))), request)
 	if errors.Is(err, ErrNoIssuer) {
 		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
 	switch m := answer.(type) {
 	case *protocol.CertIssued:
-		return m.Chain, nil
+		return m, nil
 	case *protocol.Refused:
 		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text}
 	case nil:
@@ -150,7 +205,7 @@ func (r *certificateRequest) ask(ctx context.Context, addr string, csr []byte) (
 	return nil, &ConnectError{Server: addr, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
 }
 
-func (r *certificateRequest) exchange(conn *tls.Conn, csr []byte) (protocol.Message, error) {
+func (r *certificateRequest) exchange(conn *tls.Conn, request *protocol.CertRequest) (protocol.Message, error) {
 	err := conn.Handshake()
 	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
 		return nil, ErrNoIssuer
@@ -161,7 +216,7 @@ func (r *certificateRequest) exchange(conn *tls.Conn, csr []byte) (protocol.Mess
 	if err != nil {
 		return nil, err
 	}
-	if _, err := conn.Write(protocol.AppendFrame(nil, &protocol.CertRequest{Secret: r.secret, CSR: csr}, 0)); err != nil {
+	if _, err := conn.Write(protocol.AppendFrame(nil, request, 0)); err != nil {
 		return nil, err
 	}
 	body, err := protocol.NewFrameReader(conn, identity.HandshakeBytesMax).Next()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/renew"
 )
 
 // Defaults of Options.
@@ -57,6 +58,8 @@ type Options struct {
 	// Renew has the brokers renew the certificate after two thirds of its lifetime, or in Dial if it has expired. The
 	// client replaces CertFile and KeyFile, so their folder must be writable. See the function Renew.
 	Renew bool
+	// CheckCAInterval is how often a client with Renew calls CheckCA. Default: one minute.
+	CheckCAInterval time.Duration
 
 	// WithoutQuorum makes a node accept the client even while it has no leader. Then it answers Cluster.Status, and
 	// refuses everything else; see ErrNoQuorum.
@@ -141,6 +144,9 @@ func (o Options) withDefaults() (Options, error) {
 	setDefault(&o.KeepAlive, DefaultKeepAlive)
 	setDefault(&o.WindowBytes, DefaultWindowBytes)
 	setDefault(&o.BatchBytes, DefaultBatchBytes)
+	if setDefault(&o.CheckCAInterval, renew.WatchInterval); o.CheckCAInterval < time.Second {
+		return o, fmt.Errorf("%w: CheckCAInterval must be at least a second; leave it 0 for the default", ErrOptions)
+	}
 	if o.DialTimeout < 0 || o.KeepAlive < 0 || o.WindowBytes < 0 || o.BatchBytes < 0 {
 		return o, fmt.Errorf("%w: DialTimeout, KeepAlive, WindowBytes and BatchBytes may not be negative; leave them 0 for "+
 			"the default", ErrOptions)

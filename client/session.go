@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"sync"
@@ -30,6 +31,7 @@ type session struct {
 	conn    *tls.Conn
 	state   tls.ConnectionState
 	welcome protocol.Welcome
+	leaf    *x509.Certificate // the client's own, when the handshake began
 	born    time.Time
 	number  uint64         // of the client's sessions, rising
 	applied *atomic.Uint64 // shared by all sessions with this cluster; set by start
@@ -50,6 +52,7 @@ type session struct {
 
 	// Owned by the client's maintainLoop.
 	liveness liveness
+	leaveAt  time.Time // see leaveOldCA
 
 	mu sync.Mutex
 	// Guarded by mu.

@@ -41,6 +41,10 @@ type NodeInfo struct {
 	Software  string
 	PID       int
 	CertUntil time.Time // when its certificate expires
+
+	// As in protocol.NodeFigures.
+	CertSerial, CertIssuer, CertRoot, IssuingCA string
+	IssuerHosts                                 []string
 }
 
 // figures returns the current figures of this node.
@@ -64,6 +68,8 @@ func (g *Replica) figures() protocol.NodeFigures {
 	if g.options.NodeInfo != nil {
 		facts := g.options.NodeInfo()
 		f.Version, f.PID, f.CertUntil = facts.Software, facts.PID, facts.CertUntil
+		f.CertSerial, f.CertIssuer, f.CertRoot = facts.CertSerial, facts.CertIssuer, facts.CertRoot
+		f.IssuingCA, f.IssuerHosts = facts.IssuingCA, facts.IssuerHosts
 	}
 	return f
 }

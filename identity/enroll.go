@@ -40,8 +40,10 @@ func (n *snapshot) requestConfig(alpn string) *tls.Config {
 		NextProtos: []string{alpn}, SessionTicketsDisabled: true}
 	if alpn == ALPNRenew {
 		c.ClientAuth = tls.RequireAnyClientCert // TLS proves possession of the key, and Renewable checks the rest
-	} else if root := n.root(); root != nil {
-		c.Certificates[0].Certificate = append(slices.Clip(n.files.cert.Certificate), root.Raw)
+		return c
+	}
+	for _, root := range n.roots { // while the root changes, a token may name either
+		c.Certificates[0].Certificate = append(slices.Clip(c.Certificates[0].Certificate), root.Raw)
 	}
 	return c
 }
@@ -50,7 +52,7 @@ func (n *snapshot) requestConfig(alpn string) *tls.Config {
 // be meant for clients only, so a client must not learn to trust them.
 func (n *snapshot) root() (root *x509.Certificate) {
 	verifyChain(n.brokers, n.files.chain, n.trust, peerUsages, func(p *validChain) error {
-		for _, c := range n.files.cas {
+		for _, c := range n.roots {
 			if SPKIHash(c) == p.certs[len(p.certs)-1].spki && (root == nil || c.NotAfter.After(root.NotAfter)) {
 				root = c
 			}

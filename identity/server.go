@@ -32,7 +32,7 @@ func (s *Source) ServerConfig(port Port) *tls.Config {
 func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.Config {
 	c := &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		Certificates:           []tls.Certificate{*n.files.cert},
+		Certificates:           []tls.Certificate{n.certificate()},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              n.trust.roots,
 		NextProtos:             port.protocols(),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -115,6 +116,7 @@ type snapshot struct {
 	self          ID
 	trust         *trust
 	trustHash     [32]byte
+	roots         []*x509.Certificate // of the node's own certificate
 	issuers       issuers
 	refuseExpired bool
 	revoked       *Revocations
@@ -265,6 +267,7 @@ func (s *Source) SetRemoved(nodes []string) {
 // installLocked makes a snapshot the current one.
 func (s *Source) installLocked(n *snapshot) {
 	n.revoked, n.removed, n.issuers = s.revoked, s.removed, s.issuers
+	n.roots = n.rootsOf(n.files.chain)
 	secrets := s.shared
 	if len(secrets) == 0 {
 		secrets = s.own

@@ -38,6 +38,9 @@ const (
 	HostBytesMax  = 253
 )
 
+// RootKeysBytesMax limits a list of roots, each named by the 32 bytes of its key's hash.
+const RootKeysBytesMax = 32 * 32
+
 // Limits of fields, in bytes or counts.
 const (
 	csrBytes   = 4 << 10
@@ -134,22 +137,32 @@ func (*TokenCreated) Kind() Kind { return KindTokenCreated }
 // CertRequest asks an issuing node for a certificate.
 type CertRequest struct {
 	Secret [32]byte // of the token; zero in a renewal
-	CSR    []byte   // RFC 2986, DER; only its key is used
+	CSR    []byte   // RFC 2986, DER; only its key is used. Empty in a check for a new CA
+	Roots  []byte   // SHA-256 of the key of each root that the client trusts
 }
 
 func (*CertRequest) Kind() Kind { return KindCertRequest }
 func (m *CertRequest) fields(f *codec.Fields) {
 	f.Fixed(m.Secret[:])
 	f.Bin(&m.CSR, csrBytes)
+	f.Bin(&m.Roots, RootKeysBytesMax)
 }
 
 // CertIssued answers CertRequest.
 type CertIssued struct {
-	Chain []byte // PEM: the certificate, then its issuer
+	Chain   []byte // PEM: the certificate, then its issuer; empty after a check
+	Roots   []byte // PEM: the roots of the nodes
+	Retired []byte // those of CertRequest.Roots that are revoked
+	Renew   bool   // after a check: the node has a new CA, so renew now
 }
 
-func (*CertIssued) Kind() Kind               { return KindCertIssued }
-func (m *CertIssued) fields(f *codec.Fields) { f.Bin(&m.Chain, chainBytes) }
+func (*CertIssued) Kind() Kind { return KindCertIssued }
+func (m *CertIssued) fields(f *codec.Fields) {
+	f.Bin(&m.Chain, chainBytes)
+	f.Bin(&m.Roots, chainBytes/2)
+	f.Bin(&m.Retired, RootKeysBytesMax)
+	f.Bool(&m.Renew)
+}
 
 // CertList asks for the certificates that nodes have issued or renewed.
 type CertList struct {

@@ -104,6 +104,12 @@ type NodeFigures struct {
 	PID       int       `json:"pid"`
 	CertUntil time.Time `json:"cert_not_after,omitzero" doc:"When its certificate expires."`
 
+	CertSerial  string   `json:"cert_serial" doc:"Of its certificate, in lower-case hexadecimal."`
+	CertIssuer  string   `json:"cert_issuer" doc:"Of its certificate, as in RFC 2253."`
+	CertRoot    string   `json:"cert_root" doc:"The newest root of its certificate that it trusts."`
+	IssuingCA   string   `json:"issuing_ca" doc:"The CA from which it issues; empty if it does not."`
+	IssuerHosts []string `json:"issuer_hosts" doc:"The host names and addresses that it certifies."`
+
 	DiskFree     uint64 `json:"disk_free_bytes"`
 	DiskTotal    uint64 `json:"disk_total_bytes"`
 	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"With less free space the node takes no publishes."`

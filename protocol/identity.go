@@ -78,6 +78,7 @@ func (*Clients) Kind() Kind { return KindClients }
 type ClientInfo struct {
 	Principal   string    `json:"identity"`
 	Serial      string    `json:"serial" doc:"Of the certificate, in lower-case hexadecimal."`
+	Issuer      string    `json:"issuer" doc:"Of the certificate, as in RFC 2253."`
 	Node        string    `json:"node"`
 	RemoteAddr  string    `json:"remote_addr"`
 	Name        string    `json:"version" doc:"Name and version, as the client gives them; not verified."`

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,12 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // startRenewal starts the issuer, and keeps the node's certificate current. It runs before peer links are opened: an
@@ -17,7 +22,8 @@ import (
 func (n *Node) startRenewal(ctx, background context.Context) error {
 	file := n.options.Identity.CertFile
 	if n.options.Issuer != nil {
-		n.issuer = issuer.New(issuer.Options{CA: n.options.Issuer, Identity: n.identity, Replica: n.store.Replica,
+		n.issuing.Store(&issuer.Config{CA: n.options.Issuer, Hosts: n.options.IssuerHosts})
+		n.issuer = issuer.New(issuer.Options{Config: n.issuing.Load, Identity: n.identity, Replica: n.store.Replica,
 			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry})
 		n.run("issuer", func() error { return n.issuer.Run(background) })
 		_, err := renew.IfDue(ctx, file, n.renewCertificate)
@@ -31,8 +37,52 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 				n.log.Error("the node's certificate was not renewed; trying again", "file", file, "error", err)
 			})
 		})
+		n.checkCA = make(chan struct{}, 1)
+		n.work.Go(func() {
+			renew.Watch(background, renew.WatchInterval, n.checkCA, n.followCA, func(err error) {
+				n.log.Warn("the node could not check for a new CA; trying again", "error", err)
+			})
+		})
 	}
 	return nil
+}
+
+// SetIssuer replaces Options.Issuer and Options.IssuerHosts. If the CA is a new one, the node then renews its
+// certificate. Whether a node issues at all cannot change.
+func (n *Node) SetIssuer(authority *ca.Authority, hosts ca.Hosts) error {
+	old := n.issuing.Load()
+	if (authority == nil) != (old == nil) {
+		return errors.New("issuer.file was added or removed, which needs a restart")
+	}
+	if authority != nil {
+		n.issuing.Store(&issuer.Config{CA: authority, Hosts: hosts})
+		if !authority.Issuer().Equal(old.CA.Issuer()) {
+			n.log.Info("the issuing CA has changed", "ca", authority.Issuer().Subject.String())
+		}
+	}
+	tick.Wake(n.checkCA)
+	return nil
+}
+
+// Issuer returns the CA from which the node issues, or nil.
+func (n *Node) Issuer() *ca.Authority {
+	if config := n.issuing.Load(); config != nil {
+		return config.CA
+	}
+	return nil
+}
+
+// withCA adds which CAs the node uses.
+func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
+	leaf := n.identity.Leaf()
+	info.CertSerial, info.CertIssuer = identity.SerialText(leaf.SerialNumber), leaf.Issuer.String()
+	if root := n.identity.Root(); root != nil {
+		info.CertRoot = root.Subject.String()
+	}
+	if config := n.issuing.Load(); config != nil {
+		info.IssuingCA, info.IssuerHosts = config.CA.Issuer().Subject.String(), config.Allowed(leaf)
+	}
+	return info
 }
 
 func (o *Options) renews() bool {
@@ -41,34 +91,54 @@ func (o *Options) renews() bool {
 
 // renewCertificate replaces the node's certificate and key, and puts them in use.
 func (n *Node) renewCertificate(ctx context.Context) error {
-	replace := n.askIssuingNodes
+	var err error
 	if n.issuer != nil {
-		replace = n.askOwnIssuer
+		err = n.atOwnIssuer(ctx).Renew()
+	} else {
+		err = client.Renew(ctx, n.atIssuingNodes())
 	}
-	if err := replace(ctx); err != nil {
-		return err
-	}
-	n.log.Info("the node's certificate was renewed", "file", n.options.Identity.CertFile)
-	return n.identity.Reload()
+	return n.afterRenewal(err == nil, err)
 }
 
-func (n *Node) askOwnIssuer(ctx context.Context) error {
-	files := renew.Files{Cert: n.options.Identity.CertFile, Key: n.options.Identity.KeyFile}
-	chain, err := identity.ReadCertificates(files.Cert)
-	if err != nil {
-		return err
+// followCA stores the current roots, and renews the node's certificate if there is a new CA.
+func (n *Node) followCA(ctx context.Context) error {
+	if n.issuer != nil {
+		return n.afterRenewal(n.atOwnIssuer(ctx).Check())
 	}
-	return files.Renew(func(csr []byte) ([]byte, error) { return n.issuer.RenewOwn(ctx, chain, csr) })
+	return n.afterRenewal(client.CheckCA(ctx, n.atIssuingNodes()))
 }
 
-func (n *Node) askIssuingNodes(ctx context.Context) error {
+func (n *Node) afterRenewal(renewed bool, err error) error {
+	if renewed {
+		n.log.Info("the node's certificate was renewed", "file", n.options.Identity.CertFile)
+	}
+	return cmp.Or(err, n.identity.Reload()) // one of the files may have changed despite an error
+}
+
+func (n *Node) atOwnIssuer(ctx context.Context) *renew.Holder {
+	own := &n.options.Identity
+	return &renew.Holder{Files: renew.Files{Cert: own.CertFile, Key: own.KeyFile}, CAFile: own.CAFile,
+		Ask: func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
+			chain, err := identity.ReadCertificates(own.CertFile)
+			if err != nil {
+				return nil, err
+			}
+			answer, fail := n.issuer.RenewOwn(ctx, chain, m)
+			if fail != nil {
+				return nil, fail
+			}
+			return answer, nil
+		}}
+}
+
+func (n *Node) atIssuingNodes() client.Options {
 	own := &n.options.Identity
 	o := client.Options{Servers: n.options.IssuingNodes, CertFile: own.CertFile, KeyFile: own.KeyFile,
 		CAFile: own.CAFile, AnyKeyMode: own.AnyKeyMode}
 	if n.options.Peers != nil {
 		o.Dialer = n.options.Peers.Dial
 	}
-	return client.Renew(ctx, o)
+	return o
 }
 
 // authority returns the policy and the revocation list in force; nil before clients are served.

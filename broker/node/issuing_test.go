@@ -31,6 +31,8 @@ type issuingCluster struct {
 	network *memnet.Network
 	files   map[string]identitytest.Files
 
+	started map[string]*brokertest.Node // by start
+	latest  sync.Map                    // of launch, by ID
 	cancel  []context.CancelFunc
 	running sync.WaitGroup
 }
@@ -44,7 +46,7 @@ func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*
 		}
 		nodes := brokertest.NewCluster(t, o)
 		c := &issuingCluster{t: t, pki: nodes.PKI, nodes: nodes, network: &nodes.Clients,
-			files: map[string]identitytest.Files{}}
+			files: map[string]identitytest.Files{}, started: map[string]*brokertest.Node{}}
 		for _, id := range ids {
 			c.files[id] = c.pki.Save(id+"-own", c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker,
 				DNS: []string{id}, TTL: lifetime}))
@@ -71,6 +73,7 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 		o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
 		o.Peers.Dial = c.network.DialContext
 	}
+	o.IssuerHosts = ca.Hosts{"n2", "n3", "*.test"}
 	o.Identity.Issues, o.Identity.Renews = o.Issuer != nil, true
 	if o.Source, err = identity.Open(o.Identity); err != nil {
 		return nil, err
@@ -87,6 +90,7 @@ func (c *issuingCluster) launch(id string) <-chan error {
 		starting, cancel := context.WithTimeout(ctx, 3*time.Minute)
 		defer cancel()
 		n, err := c.startNode(starting, id)
+		c.latest.Store(id, n)
 		if started <- err; err == nil {
 			<-ctx.Done()
 			n.Stop()
@@ -101,8 +105,10 @@ func (c *issuingCluster) start(ids ...string) {
 	for _, id := range ids {
 		all = append(all, c.launch(id))
 	}
-	for _, started := range all {
+	for i, started := range all {
 		wantError(c.t, <-started, nil)
+		n, _ := c.latest.Load(ids[i])
+		c.started[ids[i]] = n.(*brokertest.Node)
 	}
 }
 

@@ -52,6 +52,9 @@ type Node struct {
 	refuser  *peer.Links // tells other nodes that this one is alone
 	audit    auditLog
 
+	issuing atomic.Pointer[issuer.Config] // of issuer
+	checkCA chan struct{}                 // wakes the check for a new CA; nil = the node does not renew
+
 	// HTTPS serves before these parts exist, and sees them here.
 	opened  atomic.Pointer[Store]
 	serving atomic.Pointer[broker.Server]
@@ -122,6 +125,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.broker.Authority().Ready(ctx); err != nil {
 		return nil, err
 	}
+	tick.Wake(n.checkCA)
 	if err := n.registerMemory(ctx); err != nil {
 		return nil, err
 	}
@@ -233,7 +237,8 @@ func (n *Node) peers() *cluster.PeerOptions {
 
 // info is what other nodes and clients may know of this process.
 func (n *Node) info() cluster.NodeInfo {
-	return cluster.NodeInfo{Software: n.options.Version, PID: os.Getpid(), CertUntil: n.identity.Status().NotAfter}
+	return n.withCA(cluster.NodeInfo{Software: n.options.Version, PID: os.Getpid(),
+		CertUntil: n.identity.Status().NotAfter})
 }
 
 // advertised is where clients reach this node.

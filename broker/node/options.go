@@ -38,6 +38,10 @@ type Options struct {
 	Issuer       *ca.Authority // the node issues and renews certificates; nil = it does not
 	IssuingNodes []string      // client addresses of nodes that do, for a node that does not
 
+	// IssuerHosts are the hosts that Issuer certifies, besides those of the node's own certificate. If there are none,
+	// renewals keep the hosts that they have.
+	IssuerHosts ca.Hosts
+
 	// Tests with virtual time can use neither sockets nor file watches, so they set these two.
 	NewListener func(network, address string) (net.Listener, error) // nil = net.Listen
 	Source      *identity.Source                                    // replaces Identity; the node does not watch its files

@@ -93,7 +93,8 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 		nodes := map[string]client.Options{}
 		for _, id := range []string{"good", "identity", "key", "n3"} {
 			nodes[id] = c.service("n1")
-			token := c.token("admin", client.TokenSpec{Identity: id, Broker: true, Hosts: []string{id}, Lifetime: day})
+			token := c.token("admin", client.TokenSpec{Identity: id, Broker: true, Hosts: []string{id + ".test"},
+				Lifetime: day})
 			wantError(t, client.Enroll(t.Context(), nodes[id], token), nil)
 		}
 		oldKey := identity.SPKIHash(leaf(t, nodes["key"].CertFile))

@@ -30,6 +30,8 @@ var testedCommands = []struct {
 	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},
+	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
+	{"docs/runbooks/stolen-issuing-key.md", `^\$ `, "TestRunbooks"},
 	{"docs/http.md", `.`, "TestHTTPPage in package web"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},
@@ -42,7 +44,8 @@ func TestEveryCommandIsTested(t *testing.T) {
 	if err != nil || len(pages) < 10 {
 		t.Fatal(pages, err)
 	}
-	for _, file := range append(pages, "../../README.md") {
+	runbooks, _ := filepath.Glob("../../docs/runbooks/*.md")
+	for _, file := range append(append(pages, runbooks...), "../../README.md") {
 		page := strings.TrimPrefix(filepath.ToSlash(file), "../../")
 		for _, block := range blocksOf(t, page) {
 			for _, line := range block.commands() {

@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -13,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,8 +46,15 @@ type Authority struct {
 	dir     string // "" = in memory
 	root    *x509.Certificate
 	issuing *x509.Certificate
-	key     crypto.Signer
+	key     crypto.Signer // nil after OpenPublic
 	rootKey crypto.Signer // nil once opened from a folder
+
+	// Between Rotate and Retire.
+	oldRoots []*x509.Certificate
+	cross    []*x509.Certificate // of the issuing CA, from oldRoots
+	former   []Former
+
+	imported [32]byte // hash of the issuer file and its passphrase
 }
 
 // meta is ca.json.
@@ -56,51 +65,66 @@ type meta struct {
 
 const metaVersion = 1
 
-// New makes an authority in memory.
-func New(trustDomain string) (*Authority, error) {
-	if err := identity.CheckTrustDomain(trustDomain); err != nil {
+// New makes an authority in memory. If there are hosts (see Hosts), name constraints limit it to them.
+func New(trustDomain string, hosts ...string) (*Authority, error) {
+	if err := cmp.Or(identity.CheckTrustDomain(trustDomain), Hosts(hosts).Check()); err != nil {
 		return nil, err
 	}
 	a := &Authority{TrustDomain: trustDomain}
-	var err error
-	mark := strings.ToLower(rand.Text()[:8]) // two CAs of one name must not look alike
-	if a.root, a.rootKey, err = a.authority("root "+mark, rootYears, 1, nil, nil); err != nil {
+	template := a.caTemplate(Hosts(hosts).constraints(), time.Time{})
+	root, err := newRoot(template)
+	if err != nil {
 		return nil, err
 	}
-	if a.issuing, a.key, err = a.authority("issuing "+mark, issuingYears, 0, a.root, a.rootKey); err != nil {
-		return nil, err
-	}
-	return a, nil
+	a.root, a.rootKey = root.cert, root.key
+	return a, a.newIssuing(template, []signer{root})
 }
 
-// authority makes a CA certificate, signed by parent or by itself. It is valid for identities of the trust domain only.
-// Host names are not limited, because brokers may have any.
-func (a *Authority) authority(name string, years, pathLen int, parent *x509.Certificate,
-	parentKey crypto.Signer) (*x509.Certificate, crypto.Signer, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, nil, err
+// caTemplate returns what a root and its issuing CA have in common. They are valid for identities of the trust domain
+// only, and for the hosts for which like is. They begin later than after, which shows nodes which CA is the newer one.
+func (a *Authority) caTemplate(like *x509.Certificate, after time.Time) x509.Certificate {
+	start := time.Now().Add(-identity.Backdate)
+	if next := after.Add(time.Second); start.Before(next) {
+		start = next
 	}
-	now := time.Now()
-	template := &x509.Certificate{
-		SerialNumber:          lineage.NextSerial(nil),
-		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: a.TrustDomain + " " + name},
-		NotBefore:             now.Add(-identity.Backdate),
-		NotAfter:              now.AddDate(years, 0, 0),
+	mark := strings.ToLower(rand.Text()[:8]) // two CAs of one name must not look alike
+	return x509.Certificate{
+		Subject:               pkix.Name{Organization: []string{"Waxwing"}, CommonName: mark}, // signCA completes it
+		NotBefore:             start,
 		IsCA:                  true,
 		BasicConstraintsValid: true,
-		MaxPathLen:            pathLen,
-		MaxPathLenZero:        pathLen == 0,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 
 		PermittedURIDomains:         []string{a.TrustDomain},
+		PermittedDNSDomains:         like.PermittedDNSDomains,
+		PermittedIPRanges:           like.PermittedIPRanges,
+		ExcludedIPRanges:            like.ExcludedIPRanges,
 		PermittedDNSDomainsCritical: true, // of all name constraints
 	}
-	if parent == nil {
-		parent, parentKey = template, key
+}
+
+func newKey() (crypto.Signer, error) { return ecdsa.GenerateKey(elliptic.P256(), rand.Reader) }
+
+func newRoot(template x509.Certificate) (root signer, err error) {
+	if root.key, err = newKey(); err == nil {
+		root.cert, err = signCA(template, "root", rootYears, 1, root.key, nil)
 	}
-	cert, err := sign(template, parent, key.Public(), parentKey)
-	return cert, key, err
+	return root, err
+}
+
+// signCA makes the certificate of a CA, signed by parent or by itself. It does not outlive its parent.
+func signCA(c x509.Certificate, kind string, years, pathLen int, key crypto.Signer,
+	parent *signer) (*x509.Certificate, error) {
+	c.Subject.CommonName = c.PermittedURIDomains[0] + " " + kind + " " + c.Subject.CommonName
+	c.SerialNumber, c.NotAfter = lineage.NextSerial(nil), c.NotBefore.Add(identity.Backdate).AddDate(years, 0, 0)
+	c.MaxPathLen, c.MaxPathLenZero = pathLen, pathLen == 0
+	if parent == nil {
+		parent = &signer{&c, key}
+	}
+	if c.NotAfter.After(parent.cert.NotAfter) {
+		c.NotAfter = parent.cert.NotAfter
+	}
+	return sign(&c, parent.cert, key.Public(), parent.key)
 }
 
 // sign makes a certificate and parses it.
@@ -112,9 +136,9 @@ func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypt
 	return x509.ParseCertificate(der)
 }
 
-// Init creates an authority in a folder that does not contain one.
-func Init(dir, trustDomain string) (*Authority, error) {
-	a, err := New(trustDomain)
+// Init creates an authority in a folder that does not contain one. hosts are as for New.
+func Init(dir, trustDomain string, hosts ...string) (*Authority, error) {
+	a, err := New(trustDomain, hosts...)
 	if err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
 	}
@@ -131,40 +155,58 @@ func Init(dir, trustDomain string) (*Authority, error) {
 	return a, nil
 }
 
-// save writes every file. It writes ca.json last, because that marks the folder as complete.
+// save writes every file.
 func (a *Authority) save() error {
 	rootKey, err := identity.KeyPEM(a.rootKey)
+	if err == nil {
+		err = WriteFile(a.path(RootKeyFile), rootKey, 0o600)
+	}
+	if err == nil {
+		err = WriteFile(a.path(RootsFile), a.RootsPEM(), 0o644)
+	}
 	if err != nil {
 		return err
 	}
+	return a.saveIssuing()
+}
+
+// saveIssuing replaces the issuing CA in the steps of package renew, so that a matching pair exists at every moment. It
+// writes ca.json last, because that marks the folder as complete.
+func (a *Authority) saveIssuing() error {
 	key, err := identity.KeyPEM(a.key)
+	text, metaErr := json.Marshal(meta{metaVersion, a.TrustDomain})
+	pending := identity.NewKeyFile(a.path(KeyFile))
+	if err = cmp.Or(err, metaErr); err == nil {
+		err = WriteFile(pending, key, 0o600)
+	}
+	if err == nil {
+		err = WriteFile(a.path(CertFile), a.chainPEM(), 0o644)
+	}
+	if err == nil {
+		err = os.Rename(pending, identity.ResolveLinks(a.path(KeyFile)))
+	}
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(meta{metaVersion, a.TrustDomain})
-	if err != nil {
-		return err
-	}
-	for _, f := range []struct {
-		name string
-		text []byte
-		mode os.FileMode
-	}{
-		{RootKeyFile, rootKey, 0o600},
-		{KeyFile, key, 0o600},
-		{RootsFile, identity.CertificatesPEM(a.root), 0o644},
-		{CertFile, identity.CertificatesPEM(a.issuing), 0o644},
-		{MetaFile, append(text, '\n'), 0o644},
-	} {
-		if err := WriteFile(filepath.Join(a.dir, f.name), f.text, f.mode); err != nil {
-			return err
-		}
-	}
-	return nil
+	return WriteFile(a.path(MetaFile), append(text, '\n'), 0o644)
 }
 
 // Open loads the authority from a folder.
 func Open(dir string) (*Authority, error) {
+	a, err := OpenPublic(dir)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := identity.LoadPair(a.path(CertFile), a.path(KeyFile))
+	if err != nil {
+		return nil, fmt.Errorf("open CA: %w", err)
+	}
+	a.key = pair.PrivateKey.(crypto.Signer)
+	return a, nil
+}
+
+// OpenPublic is Open without any key. The authority must not be asked to sign or to export.
+func OpenPublic(dir string) (*Authority, error) {
 	a := &Authority{dir: dir}
 	if err := a.load(); err != nil {
 		if errors.Is(err, os.ErrNotExist) {
@@ -188,20 +230,39 @@ func (a *Authority) load() error {
 		return fmt.Errorf("%s: format version %d, this program knows %d", MetaFile, m.Version, metaVersion)
 	}
 	a.TrustDomain = m.TrustDomain
-	roots, err := identity.ReadCertificates(filepath.Join(a.dir, RootsFile))
+	return a.loadChain()
+}
+
+// loadChain reads ca.crt, and finds its roots.
+func (a *Authority) loadChain() error {
+	roots, rootsErr := identity.ReadCertificates(a.path(RootsFile))
+	text, err := os.ReadFile(a.path(CertFile))
+	if err = cmp.Or(rootsErr, err); err == nil {
+		err = a.parseChain(a.path(CertFile), text)
+	}
 	if err != nil {
 		return err
 	}
-	pair, err := identity.LoadPair(filepath.Join(a.dir, CertFile), filepath.Join(a.dir, KeyFile))
-	if err != nil {
-		return err
+	for _, root := range roots {
+		signed := func(c *x509.Certificate) bool { return c.CheckSignatureFrom(root) == nil }
+		if signed(a.issuing) {
+			a.root = root
+		} else if slices.ContainsFunc(a.cross, signed) ||
+			slices.ContainsFunc(a.former, func(f Former) bool { return signed(f.Certificate) }) {
+			a.oldRoots = append(a.oldRoots, root)
+		}
 	}
-	a.root, a.issuing, a.key = roots[0], pair.Leaf, pair.PrivateKey.(crypto.Signer)
+	if a.root == nil {
+		return fmt.Errorf("%s lacks the root of %s (%s); restore it", a.path(RootsFile), CertFile, a.issuing.Issuer)
+	}
 	return nil
 }
 
-// RootsPEM returns the roots that brokers and clients must trust.
-func (a *Authority) RootsPEM() []byte { return identity.CertificatesPEM(a.root) }
+// Roots returns the roots that brokers and clients must trust.
+func (a *Authority) Roots() []*x509.Certificate { return append(slices.Clone(a.oldRoots), a.root) }
+
+// RootsPEM returns Roots as text.
+func (a *Authority) RootsPEM() []byte { return identity.CertificatesPEM(a.Roots()...) }
 
 // Issuer is the issuing CA's certificate.
 func (a *Authority) Issuer() *x509.Certificate { return a.issuing }

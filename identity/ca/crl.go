@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -38,7 +39,17 @@ func (a *Authority) Revoke(numbers ...*big.Int) error {
 	if err != nil {
 		return fmt.Errorf("revoke: %w", err)
 	}
+	old, _ := os.ReadFile(a.path(CRLFile)) // readCRL has read it
+	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
+		if list, err := x509.ParseRevocationList(block.Bytes); err == nil && a.byFormer(list) {
+			text = append(text, pem.EncodeToMemory(block)...) // only it can revoke the certificates of that CA
+		}
+	}
 	return WriteFile(filepath.Join(a.dir, CRLFile), text, 0o644)
+}
+
+func (a *Authority) byFormer(list *x509.RevocationList) bool {
+	return slices.ContainsFunc(a.former, func(f Former) bool { return list.CheckSignatureFrom(f.Certificate) == nil })
 }
 
 // find returns the entry that revokes a serial number, nil if there is none.
@@ -87,7 +98,7 @@ func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)
 	}
-	if err := list.CheckSignatureFrom(a.issuing); err != nil {
+	if err := list.CheckSignatureFrom(a.issuing); err != nil && !a.byFormer(list) {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)
 	}
 	return list.RevokedCertificateEntries, list.Number.Int64(), nil

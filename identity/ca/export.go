@@ -6,26 +6,28 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"golang.org/x/crypto/argon2"
 
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// An issuer file is PEM: the encrypted key of the issuing CA, then its certificate. The first block is
+// An issuer file is PEM: the encrypted key of the issuing CA, then the text of ca.crt. The first block is
 //
 //	+---------+----------+----------+------------------------------------+
 //	| version | salt     | nonce    | PKCS#8 key, encrypted with         |
 //	| 0x01    | 16 bytes | 12 bytes | AES-256-GCM, and its tag           |
 //	+---------+----------+----------+------------------------------------+
 //
-// The AES key is Argon2id of the passphrase (RFC 9106, the second recommended option). The certificate is the
-// additional data, so it cannot be exchanged.
+// The AES key is Argon2id of the passphrase (RFC 9106, the second recommended option). The certificates are the
+// additional data, so none can be added, removed or exchanged.
 const (
 	issuerBlock   = "WAXWING ENCRYPTED ISSUING KEY"
 	issuerVersion = 1
@@ -46,8 +48,20 @@ func (a *Authority) Export(passphrase []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	key := pem.EncodeToMemory(&pem.Block{Type: issuerBlock, Bytes: aead.Seal(head, nil, der, a.issuing.Raw)})
-	return append(key, identity.CertificatesPEM(a.issuing)...), nil
+	key := pem.EncodeToMemory(&pem.Block{Type: issuerBlock, Bytes: aead.Seal(head, nil, der, a.additionalData())})
+	return append(key, a.chainPEM()...), nil
+}
+
+func (a *Authority) additionalData() []byte {
+	return slices.Concat(a.issuing.Raw, identity.CertificatesPEM(a.cross...), formerPEM(a.former))
+}
+
+// Reimport is Import, but returns a itself if that came from the same arguments. Decrypting takes 64 MiB. a may be nil.
+func (a *Authority) Reimport(text, passphrase []byte) (*Authority, error) {
+	if a != nil && a.imported == sha256.Sum256(slices.Concat(text, passphrase)) {
+		return a, nil
+	}
+	return Import(text, passphrase)
 }
 
 // Import reads what Export wrote. The authority can issue and renew; it has no root and no revocation list.
@@ -59,24 +73,25 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	if v := block.Bytes[0]; v != issuerVersion {
 		return nil, fmt.Errorf("the file has format version %d, but this program only reads %d", v, issuerVersion)
 	}
-	certs, err := identity.ParseCertificates("issuer file", rest)
-	if err != nil {
+	a := &Authority{imported: sha256.Sum256(slices.Concat(text, passphrase))}
+	if err := a.parseChain("issuer file", rest); err != nil {
 		return nil, err
 	}
 	aead, err := newCipher(passphrase, block.Bytes[1:1+saltBytes])
 	if err != nil {
 		return nil, err
 	}
-	der, err := aead.Open(nil, nil, block.Bytes[1+saltBytes:], certs[0].Raw)
+	der, err := aead.Open(nil, nil, block.Bytes[1+saltBytes:], a.additionalData())
 	if err != nil {
 		return nil, errors.New("the passphrase is wrong, or the file is damaged")
 	}
 	key, err := x509.ParsePKCS8PrivateKey(der)
 	signer, ok := key.(crypto.Signer)
-	if err != nil || !ok || len(certs[0].PermittedURIDomains) != 1 {
+	if err != nil || !ok || len(a.issuing.PermittedURIDomains) != 1 {
 		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created")
 	}
-	return &Authority{TrustDomain: certs[0].PermittedURIDomains[0], issuing: certs[0], key: signer}, nil
+	a.TrustDomain, a.key = a.issuing.PermittedURIDomains[0], signer
+	return a, nil
 }
 
 func newCipher(passphrase, salt []byte) (cipher.AEAD, error) {

@@ -1,6 +1,7 @@
 package ca
 
 import (
+	"bytes"
 	"cmp"
 	"crypto"
 	"crypto/ecdsa"
@@ -60,17 +61,21 @@ func (a *Authority) Issue(r Request) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
+	var raw [][]byte
+	for _, c := range chain {
+		raw = append(raw, c.Raw)
+	}
 	return &Issued{
 		ID:      chain[0].URIs[0].String(),
 		Leaf:    chain[0],
 		CertPEM: identity.CertificatesPEM(chain...),
 		KeyPEM:  text,
-		chain:   [][]byte{chain[0].Raw, a.issuing.Raw},
+		chain:   raw,
 		key:     key,
 	}, nil
 }
 
-// Sign makes a certificate for a public key. It returns the certificate and that of the issuing CA.
+// Sign makes a certificate for a public key. It returns the certificate, followed by Chain.
 func (a *Authority) Sign(r Request, key crypto.PublicKey) ([]*x509.Certificate, error) {
 	template, err := a.template(r)
 	if err != nil {
@@ -83,7 +88,7 @@ func (a *Authority) Sign(r Request, key crypto.PublicKey) ([]*x509.Certificate, 
 	if err != nil {
 		return nil, err
 	}
-	return []*x509.Certificate{leaf, a.issuing}, nil
+	return append([]*x509.Certificate{leaf}, a.Chain()...), nil
 }
 
 func (a *Authority) template(r Request) (*x509.Certificate, error) {
@@ -97,6 +102,12 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	}
 	if r.TTL < 0 {
 		return nil, fmt.Errorf("the lifetime %v is negative", r.TTL)
+	}
+	if err := a.CheckHosts(HostsOf(r.DNS, r.IPs)); err != nil {
+		return nil, err
+	}
+	if role == identity.RoleBroker && len(r.DNS) == 0 { // OpenSSL would take the common name for a host name
+		r.Name = strings.ReplaceAll(r.Name, ".", "_")
 	}
 	now := time.Now()
 	subject := pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]}
@@ -167,7 +178,7 @@ func usages(role identity.Role) []x509.ExtKeyUsage {
 }
 
 // Renew makes a new key and certificate with the identity, names and lifetime of an old one,
-// which this authority must have issued; it may have expired. A revoked one is ErrRevoked.
+// which this CA or a former one has issued; it may have expired. A revoked one is ErrRevoked.
 func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 	certs, err := identity.ParseCertificates("old certificate", oldPEM)
 	if err != nil {
@@ -187,7 +198,8 @@ func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
 		return Request{}, fmt.Errorf("renew certificate: %w", err)
 	}
 	last := LastDay(old)
-	if !last.IsZero() && (!last.After(old.NotAfter) || !last.After(time.Now())) {
+	final := !last.After(old.NotAfter) && bytes.Equal(old.RawIssuer, a.issuing.RawSubject) // it may move to a new CA
+	if !last.IsZero() && (final || !last.After(time.Now())) {
 		return Request{}, fmt.Errorf("renew certificate: %w beyond %s; get a new one with 'waxwing cert enroll' or "+
 			"'waxwing cert issue'", ErrLastDay, last.Format(time.RFC3339))
 	}
@@ -196,10 +208,10 @@ func (a *Authority) Renewal(old *x509.Certificate) (Request, error) {
 }
 
 func (a *Authority) checkRenewal(old *x509.Certificate) error {
-	switch {
-	case old.CheckSignatureFrom(a.issuing) != nil:
-		return fmt.Errorf("this CA (%s) did not issue it; renew it at its own CA", a.issuing.Subject)
-	case len(old.URIs) != 1:
+	if err := a.checkOrigin(old); err != nil {
+		return err
+	}
+	if len(old.URIs) != 1 {
 		return fmt.Errorf("it has %d URI SANs, expected one", len(old.URIs))
 	}
 	return a.checkRevoked(old)

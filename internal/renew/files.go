@@ -116,7 +116,10 @@ func (f Files) finish() error {
 
 // writeLike replaces a file. It gets the owner and mode of model, or else the given mode.
 func writeLike(name string, text []byte, model string, mode os.FileMode) error {
-	temporary := name + ".tmp"
+	return writeVia(name+".tmp", name, text, model, mode)
+}
+
+func writeVia(temporary, name string, text []byte, model string, mode os.FileMode) error {
 	os.Remove(temporary) // left by a crash
 	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -34,7 +34,14 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if err := a.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
 		return nil, request.New(protocol.CodeDenied, err.Error())
 	}
-	done, fail := i.sign(requestOf(token), m.CSR)
+	if i.mayBeForged(&token.Creator) {
+		return nil, request.New(protocol.CodeDenied, "the token's creator has a certificate of a stolen CA; get a new token")
+	}
+	r := requestOf(token)
+	if fail := i.checkHosts(&r); fail != nil {
+		return nil, fail
+	}
+	done, fail := i.sign(r, m.CSR)
 	if fail != nil {
 		return nil, fail
 	}

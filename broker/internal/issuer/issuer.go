@@ -23,7 +23,7 @@ import (
 
 // Options configure an Issuer.
 type Options struct {
-	CA         *ca.Authority
+	Config     func() *Config
 	Identity   *identity.Source
 	Replica    *cluster.Replica
 	Authority  func() *authority.Authority // returns nil until the node serves clients
@@ -73,10 +73,11 @@ func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *request.Error) {
 	if err != nil {
 		return nil, request.Invalid("certificate signing request: %v", err)
 	}
-	chain, err := i.options.CA.Sign(r, key)
+	chain, err := i.options.Config().CA.Sign(r, key)
 	if err != nil {
 		return nil, request.From(i.options.Logger, err)
 	}
+	chain = i.options.Identity.WithoutRetired(chain)
 	id, err := i.options.Identity.Renewable(chain)
 	if err != nil {
 		return nil, request.FromIdentity(err)

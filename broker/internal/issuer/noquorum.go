@@ -2,6 +2,7 @@ package issuer
 
 import (
 	"context"
+	"crypto/x509"
 	"maps"
 	"slices"
 	"time"
@@ -14,7 +15,8 @@ import (
 )
 
 // allowWithoutQuorum checks the renewal of a node's certificate against this node's disk, and keeps it for Run.
-func (i *Issuer) allowWithoutQuorum(node string, c *state.IssueCertificate) *request.Error {
+func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
+	c *state.IssueCertificate) *request.Error {
 	view, err := cluster.PreviewRevocations(i.options.Replica)
 	if err != nil {
 		return request.From(i.options.Logger, err)
@@ -24,6 +26,11 @@ func (i *Issuer) allowWithoutQuorum(node string, c *state.IssueCertificate) *req
 	}
 	if view.Revoked(&c.Previous) {
 		return request.New(protocol.CodeRevoked, state.RevokedLineage)
+	}
+	for _, issuer := range issuers {
+		if described := Describe("", issuer); view.Revoked(&described) {
+			return request.New(protocol.CodeRevoked, "the certificate of its issuer is revoked; get a new certificate")
+		}
 	}
 	if own := Describe(i.options.Identity.Self().Principal, i.options.Identity.Leaf()); view.Revoked(&own) {
 		return request.New(protocol.CodeNoQuorum, "this node is revoked; ask another issuing node")

@@ -3,25 +3,27 @@ package issuer
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// RenewOwn renews the certificate of this node, by the same rules as that of another node.
-func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate, csr []byte) (chainPEM []byte, err error) {
-	done, fail := i.renew(ctx, chain, policy.Connection{}, csr)
+// RenewOwn renews or checks the certificate of this node, by the same rules as that of another node.
+func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate,
+	m *protocol.CertRequest) (*protocol.CertIssued, *request.Error) {
+	if len(m.CSR) == 0 {
+		return i.check(chain, m)
+	}
+	done, fail := i.renew(ctx, chain, policy.Connection{}, m.CSR)
 	i.report("renew", done, fail)
 	if fail != nil {
 		return nil, fail
 	}
-	return identity.CertificatesPEM(done.chain...), nil
+	return i.answer(m, done.chain), nil
 }
 
 // renew issues the next certificate of a lineage. The requester has proved that it has the key of presented[0].
@@ -34,7 +36,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	if fail := i.identities.allow(string(id.Principal)); fail != nil {
 		return nil, fail
 	}
-	done, fail := i.signNext(presented[0], csr)
+	done, fail := i.signNext(id.Principal, presented, csr)
 	if fail != nil {
 		return nil, fail
 	}
@@ -48,9 +50,12 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	}
 	switch {
 	case fail == nil:
+		if _, err := i.options.Identity.Renewable(presented); err != nil { // the log does not check its issuer
+			return nil, request.FromIdentity(err)
+		}
 		return done, i.record(ctx, version, &done.command)
 	case id.Role == identity.RoleBroker:
-		return done, i.allowWithoutQuorum(id.Node, &done.command)
+		return done, i.allowWithoutQuorum(id.Node, i.issuersOf(presented), &done.command)
 	}
 	return nil, fail
 }
@@ -67,14 +72,12 @@ func mayRenew(s *policy.Subject, conn policy.Connection) *request.Error {
 	return nil
 }
 
-func (i *Issuer) signNext(old *x509.Certificate, csr []byte) (*issued, *request.Error) {
-	r, err := i.options.CA.Renewal(old)
-	if errors.Is(err, ca.ErrLastDay) {
-		return nil, request.New(protocol.CodeDenied, err.Error())
-	} else if err != nil {
-		return nil, request.Invalid("%v", err)
+func (i *Issuer) signNext(who identity.Principal, presented []*x509.Certificate, csr []byte) (*issued, *request.Error) {
+	r, fail := i.successor(who, presented)
+	if fail != nil {
+		return nil, fail
 	}
-	if end := i.options.CA.Issuer().NotAfter; !end.After(old.NotAfter) {
+	if end := i.options.Config().CA.Issuer().NotAfter; !end.After(presented[0].NotAfter) && !i.crosses(presented[0]) {
 		return nil, request.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
 			"as docs/enrolment.md describes", end.UTC().Format(time.RFC3339))
 	}

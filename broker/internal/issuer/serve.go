@@ -31,14 +31,29 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	kex := policy.Connection{HybridKex: identity.PostQuantum(cs.CurveID)} // no age: renewal is the cure for that
 	switch {
 	case fail != nil:
+	case cs.NegotiatedProtocol == identity.ALPNRenew && len(m.CSR) == 0:
+		answer, fail := i.check(cs.PeerCertificates, m)
+		reply(conn, answer, fail)
+		return
 	case cs.NegotiatedProtocol == identity.ALPNRenew:
 		done, fail = i.renew(ctx, cs.PeerCertificates, kex, m.CSR)
 	default:
 		done, fail = i.enroll(ctx, conn.RemoteAddr(), kex, m)
 	}
 	i.report(kind, done, fail, "port", "client", "remote", conn.RemoteAddr().String())
+	if fail != nil {
+		reply(conn, nil, fail)
+		return
+	}
+	reply(conn, i.answer(m, done.chain), nil)
+}
+
+func reply(conn *tls.Conn, answer protocol.Message, fail *request.Error) {
+	if fail != nil {
+		answer = &protocol.Refused{Code: fail.Code(), Text: fail.Text()}
+	}
 	conn.SetDeadline(time.Now().Add(answerTimeout))
-	conn.Write(protocol.AppendFrame(nil, answer(done, fail), 0))
+	conn.Write(protocol.AppendFrame(nil, answer, 0))
 	conn.CloseWrite()
 	identity.Drain(conn)
 }
@@ -61,11 +76,4 @@ func readRequest(conn *tls.Conn) (*protocol.CertRequest, *request.Error) {
 		return nil, malformed(err)
 	}
 	return m.(*protocol.CertRequest), nil
-}
-
-func answer(done *issued, fail *request.Error) protocol.Message {
-	if fail != nil {
-		return &protocol.Refused{Code: fail.Code(), Text: fail.Text()}
-	}
-	return &protocol.CertIssued{Chain: identity.CertificatesPEM(done.chain...)}
 }

@@ -35,7 +35,10 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 		return nil, request.Invalid("your certificate ends at %s, so a token for yourself needs that last day, or an "+
 			"earlier one", last.Format(time.RFC3339))
 	}
-	if fail := checkToken(spec); fail != nil {
+	if fail = checkToken(spec); fail == nil {
+		fail = checkHosts(c, spec.Hosts)
+	}
+	if fail != nil {
 		return nil, fail
 	}
 	root, ok := c.Node.Identity.RootFingerprint()

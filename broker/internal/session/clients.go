@@ -19,8 +19,8 @@ func (n *Node) admitted(from uint64) []*Caller {
 	})
 }
 
-// serialDigitsMax keeps a page of clients within a frame, whatever their certificates contain.
-const serialDigitsMax = 128
+// These keep a page of clients within a frame, whatever their certificates contain.
+const serialDigitsMax, issuerBytesMax = 128, 512
 
 // Clients describes the connections of this node, from a number on.
 func (n *Node) Clients(from uint64) *protocol.Clients {
@@ -37,6 +37,7 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 		page.Clients = append(page.Clients, protocol.ClientInfo{Principal: string(c.Peer.Principal), Node: n.ID,
 			Serial: codec.CutText(c.Peer.Serial, serialDigitsMax), RemoteAddr: c.RemoteAddr, Name: c.Lifetime.client,
 			Group: c.Peer.Group, PostQuantum: c.Peer.PostQuantum, Resumed: c.Peer.Resumed,
+			Issuer:    codec.CutText(c.Peer.Issuer, issuerBytesMax),
 			Connected: codec.TimeOf(c.Lifetime.admittedMs.Load()), Expires: codec.TimeOf(c.Lifetime.ExpiresMs())})
 	}
 	return page

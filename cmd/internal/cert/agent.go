@@ -1,47 +1,144 @@
 package cert
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 )
 
+type agentFlags struct {
+	pki, exec, pem string
+	interval       time.Duration
+}
+
 func newCertAgent(a *cli.App) *cobra.Command {
-	var pki string
+	var f agentFlags
 	c := &cobra.Command{
 		Use:   "agent [FILE...]",
 		Short: "Renew certificates and their keys after two thirds of their lifetime, until the command is stopped",
 		Long: `Renew certificates and their keys after two thirds of their lifetime, until the command is stopped.
 Each renewal works like 'waxwing cert renew'. Running clients and brokers load the new files, and
-their connections survive.
+their connections survive. The agent also stores the brokers' current roots, and renews at once when
+they have a new CA.
+
+For a program that does not reload its files, --exec runs a command after the certificate or the
+roots have changed, with the certificate's file in WAXWING_CHANGED_CERT. It may take a minute. If it
+fails, it runs again after the next check.
 
 If a renewal fails, the command prints the reason and keeps trying.`,
-		RunE: func(c *cobra.Command, files []string) error { return runAgent(c.Context(), a, files, pki) },
+		RunE: func(c *cobra.Command, files []string) error { return runAgent(c.Context(), a, files, f) },
 	}
-	c.Flags().StringVar(&pki, "pki", "", "folder of the CA (default: ask the brokers)")
+	p := c.Flags()
+	p.StringVar(&f.pki, "pki", "", "folder of the CA (default: ask the brokers)")
+	p.StringVar(&f.exec, "exec", "", "shell command to run after the files have changed")
+	p.StringVar(&f.pem, "pem", "", "also keep the key and the chain in this one file, as Java needs them")
+	p.DurationVar(&f.interval, "check-interval", renew.WatchInterval, "how often to check for a new CA")
 	return c
 }
 
-func runAgent(ctx context.Context, a *cli.App, files []string, pki string) error {
-	list, err := renewals(a, files, pki, 0)
+func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) error {
+	list, err := renewals(a, files, f.pki, 0)
 	if err != nil {
 		return err
+	}
+	if f.interval < time.Second {
+		return cli.UsageError("cert agent: --check-interval must be at least 1s")
+	}
+	if r := &list[0]; f.pem != "" {
+		if len(list) > 1 || slices.ContainsFunc([]string{r.files.Cert, r.files.Key, r.brokers.CAFile},
+			func(file string) bool { return cli.SameFile(file, f.pem) }) {
+			return cli.UsageError("cert agent: --pem needs a file of its own, and works for one certificate")
+		}
+		if err := r.files.Combine(f.pem); err != nil {
+			return cli.UsageError("cert agent: --pem: %w", err)
+		}
 	}
 	turn := make(chan struct{}, 1) // renewals share the output, and may share a folder
 	var loops sync.WaitGroup
 	for _, r := range list {
-		loops.Go(func() {
-			renew.Run(ctx, r.files.Cert, func(ctx context.Context) error {
+		announced := r.contents()
+		inTurn := func(step func(context.Context, *cli.App) error) func(context.Context) error {
+			return func(ctx context.Context) error {
 				turn <- struct{}{}
 				defer func() { <-turn }()
-				return r.run(ctx, a)
-			}, func(err error) { a.Infof("%s was not renewed: %v", r.files.Cert, err) })
-		})
+				err := step(ctx, a)
+				if now := r.contents(); !bytes.Equal(now, announced) {
+					if err := f.announce(ctx, a, r.files); err != nil {
+						a.Infof("%s has changed, but %v", r.files.Cert, err)
+					} else {
+						announced = now
+					}
+				}
+				return err
+			}
+		}
+		failed := func(what string) func(error) {
+			return func(err error) {
+				turn <- struct{}{}
+				defer func() { <-turn }()
+				a.Infof("%s %s: %v", r.files.Cert, what, err)
+			}
+		}
+		atStart := make(chan struct{}, 1)
+		atStart <- struct{}{}
+		loops.Go(func() { renew.Run(ctx, r.files.Cert, inTurn(r.run), failed("was not renewed")) })
+		loops.Go(func() { renew.Watch(ctx, f.interval, atStart, inTurn(r.check), failed("was not checked")) })
 	}
 	loops.Wait()
+	return nil
+}
+
+// check follows a change of the brokers' CA.
+func (r *renewal) check(ctx context.Context, a *cli.App) error {
+	if r.pki != "" {
+		return nil
+	}
+	renewed, err := client.CheckCA(ctx, r.brokers)
+	if renewed {
+		err = errors.Join(err, printFiles(a, r.files, ""))
+	}
+	return err
+}
+
+// contents returns the certificate and the roots, to notice a change.
+func (r *renewal) contents() []byte {
+	chain, _ := os.ReadFile(r.files.Cert)
+	roots, _ := os.ReadFile(r.brokers.CAFile)
+	return append(chain, roots...)
+}
+
+// execTimeout keeps a command that hangs from stopping the renewals.
+const execTimeout = time.Minute
+
+// announce passes changed files on to the program that uses them.
+func (f *agentFlags) announce(ctx context.Context, a *cli.App, files renew.Files) error {
+	if f.pem != "" {
+		if err := files.Combine(f.pem); err != nil {
+			return fmt.Errorf("--pem failed: %w", err)
+		}
+	}
+	if f.exec == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, execTimeout)
+	defer cancel()
+	c := exec.CommandContext(ctx, "sh", "-c", f.exec)
+	c.Stdout, c.Stderr, c.WaitDelay = a.Stderr, a.Stderr, time.Second
+	c.Env = append(os.Environ(), "WAXWING_CHANGED_CERT="+files.Cert)
+	if err := c.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return fmt.Errorf("--exec failed: %w", err)
+	}
 	return nil
 }

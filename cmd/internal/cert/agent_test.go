@@ -32,7 +32,7 @@ func TestAgent(t *testing.T) {
 		file := filepath.Join(dir, "orders.crt")
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
-		go func() { ended <- runAgent(ctx, a, []string{file}, issue.pki) }()
+		go func() { ended <- runAgent(ctx, a, []string{file}, agentFlags{pki: issue.pki, interval: time.Minute}) }()
 
 		first, renewals := leaf(t, dir), 0
 		for last, end := first, time.Now().Add(24*time.Hour); time.Now().Before(end); {
@@ -86,4 +86,27 @@ func leaf(t *testing.T, dir string) *x509.Certificate {
 		t.Fatal(err)
 	}
 	return p.Leaf
+}
+
+// TestAgentRepeatsFailedCommand: the command fails once, and must run once more, but not at each check.
+func TestAgentRepeatsFailedCommand(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var said bytes.Buffer
+		a := &cli.App{Stdout: new(bytes.Buffer), Stderr: &said, Env: func(string) string { return "" }}
+		issue := issueFlags{pki: filepath.Join(dir, "pki"), role: "client", to: destination{dir: dir}, ttl: "3h"}
+		if _, err := ca.Init(issue.pki, "example.org"); err != nil {
+			t.Fatal(err)
+		}
+		if err := issueCert(a, "orders", &issue); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
+		defer cancel()
+		err := runAgent(ctx, a, []string{filepath.Join(dir, "orders.crt")}, agentFlags{pki: issue.pki,
+			interval: 10 * time.Minute, exec: `echo called; ! mkdir "$WAXWING_CHANGED_CERT.tried"`})
+		if out := said.String(); err != nil || strings.Count(out, "called") != 2 || strings.Count(out, "--exec failed") != 1 {
+			t.Errorf("%v: %s", err, out)
+		}
+	})
 }

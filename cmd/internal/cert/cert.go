@@ -1,9 +1,9 @@
 package cert
 
 import (
-	"bytes"
+	"crypto/x509"
 	"net"
-	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -110,7 +111,7 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err != nil {
 		return err
 	}
-	if err := writeRoots(f.to.roots(), authority.RootsPEM(), f.to.force); err != nil || keep {
+	if err := writeRoots(f.to.roots(), authority.Roots(), f.to.force); err != nil || keep {
 		return err
 	}
 	i, err := authority.Issue(r)
@@ -123,15 +124,13 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	return printFiles(a, files, f.to.roots())
 }
 
-// writeRoots copies the CA's root certificates beside a certificate. A service needs nothing else from the CA's folder.
-func writeRoots(file string, text []byte, force bool) error {
-	have, err := os.ReadFile(file)
-	if err == nil && bytes.Equal(have, text) {
-		return nil
-	}
-	if err == nil && !force {
-		return cli.UsageError("cert issue: %s belongs to another CA; choose another folder, or use --force to replace it",
+// writeRoots adds the CA's roots to the file beside a certificate. A service needs nothing else from the CA's folder.
+func writeRoots(file string, roots []*x509.Certificate, force bool) error {
+	have, _ := identity.ReadCertificates(file)
+	ours := slices.ContainsFunc(have, func(c *x509.Certificate) bool { return slices.ContainsFunc(roots, c.Equal) })
+	if !ours && !missing(file) && !force {
+		return cli.UsageError("cert issue: %s belongs to another CA; choose another folder, or use --force to add this one",
 			file)
 	}
-	return ca.WriteFile(file, text, 0o644)
+	return renew.UpdateRoots(file, roots, nil)
 }

@@ -63,7 +63,7 @@ With --pki, it is added to the CA's revocation list crl.pem instead, which broke
 			if pki != "" && *how != (revokeOptions{}) {
 				return cli.UsageError("cert revoke: --pki cannot be combined with --force, --descendants, --since or --dry-run")
 			} else if pki != "" {
-				return revokeAtCA(a, pki, number)
+				return revokeAtCA(a, pki, number, issuer)
 			}
 			return how.run(c.Context(), a, func(ctx context.Context, c *client.Client) (client.Revocation, error) {
 				return withIssuer(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
@@ -94,10 +94,15 @@ func serialOf(files []string, serial string) (number *big.Int, issuer string, er
 	return chain[0].SerialNumber, chain[0].Issuer.String(), nil
 }
 
-func revokeAtCA(a *cli.App, pki string, number *big.Int) error {
+func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 	authority, err := ca.Open(pki)
 	if err != nil {
 		return cli.UsageError("%w", err)
+	}
+	former := func(f ca.Former) bool { return issuer == "" || issuer == f.Subject.String() }
+	if slices.ContainsFunc(authority.Former(), former) {
+		return cli.UsageError("cert revoke: the list cannot revoke certificates of a replaced CA; name the file of one " +
+			"from the new CA, or leave out --pki")
 	}
 	if err := authority.Revoke(number); err != nil {
 		return err

@@ -12,10 +12,14 @@ import (
 func NewPKICommand(a *cli.App) *cobra.Command {
 	var trustDomain string
 	var ifMissing bool
+	var hosts []string
 	c := &cobra.Command{Use: "init DIR", Short: "Create a root CA and an issuing CA in a folder",
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
 			if trustDomain == "" {
 				return cli.UsageError("pki init: --trust-domain is required, such as example.org")
+			}
+			if err := ca.Hosts(hosts).Check(); err != nil {
+				return cli.UsageError("pki init: --host: %w", err)
 			}
 			cli.SetUmask()
 			if ifMissing {
@@ -23,7 +27,7 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 					return nil
 				}
 			}
-			if _, err := ca.Init(list[0], trustDomain); err != nil {
+			if _, err := ca.Init(list[0], trustDomain, hosts...); err != nil {
 				return err
 			}
 			a.Infof("CA for %s in %s: give %s to brokers and clients, keep %s offline",
@@ -32,6 +36,7 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 		}}
 	c.Flags().StringVar(&trustDomain, "trust-domain", "", "SPIFFE trust domain of all identities")
 	c.Flags().BoolVar(&ifMissing, "if-missing", false, "keep an existing CA without an error")
+	c.Flags().StringArrayVar(&hosts, "host", nil, hostUsage+" (default: any)")
 	crl := &cobra.Command{Use: "crl DIR",
 		Short: "Renew the CA's revocation list, which expires after 30 days; brokers read it through tls.crl",
 		Args:  cli.Args(cobra.ExactArgs(1)),
@@ -42,7 +47,8 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 			}
 			return authority.Revoke()
 		}}
-	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl, newPKIExport(a))
+	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl, newPKIExport(a),
+		newPKIRotate(a), newPKIStatus(a), newPKIRetire(a))
 }
 
 func newPKIExport(a *cli.App) *cobra.Command {

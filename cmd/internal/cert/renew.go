@@ -30,7 +30,8 @@ func newCertRenew(a *cli.App) *cobra.Command {
 files. The key of NAME.crt is NAME.key, or --key. Without FILE, your own certificate is renewed.
 
 An issuing broker renews the certificate, also up to 30 days after it has expired. The broker is
-checked against --ca, else the roots.crt beside FILE, else the CA of the context.
+checked against --ca, else the roots.crt beside FILE, else the CA of the context. That file gets the
+brokers' current roots, and loses those that are retired.
 
 With --pki, the CA in that folder renews it instead. The command then checks the CA's revocation
 list. If a context is selected or a server is named, it also checks the revocations of the brokers,
@@ -125,6 +126,11 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 	if err := askRevoked(ctx, a, r.files.Cert, old); err != nil {
 		return err
 	}
+	if roots := filepath.Join(filepath.Dir(r.files.Cert), ca.RootsFile); !missing(roots) {
+		if err := renew.UpdateRoots(roots, authority.Roots(), nil); err != nil {
+			return err
+		}
+	}
 	return r.files.Write(i.CertPEM, i.KeyPEM)
 }
 
@@ -161,5 +167,5 @@ func askRevoked(ctx context.Context, a *cli.App, file string, text []byte) error
 func revokes(r *client.Revocation, c *x509.Certificate) bool {
 	key := identity.SPKIHash(c)
 	return len(c.URIs) == 1 && r.Identity == c.URIs[0].String() || r.SPKI == hex.EncodeToString(key[:]) ||
-		lineage.ID(r.Serial) == lineage.ID(identity.SerialText(c.SerialNumber)) && r.Issuer == c.Issuer.String()
+		lineage.Same(r.Issuer, r.Serial, c.Issuer.String(), identity.SerialText(c.SerialNumber))
 }

@@ -51,7 +51,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 				return err
 			}
 			if !settingsOnly {
-				_, issuerErr := c.Issuer()
+				_, issuerErr := c.Issuer(nil)
 				if err := errors.Join(checkFiles(a, c), issuerErr, checkPolicyFile(a, c)); err != nil {
 					return err
 				}

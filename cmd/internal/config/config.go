@@ -42,6 +42,7 @@ type Config struct {
 	IssuerFile       string
 	IssuerPassphrase string // name of a file
 	IssuingNodes     []string
+	IssuerHosts      []string
 	PolicyFile       string
 	Limits           node.Limits
 	SegmentBytes     int

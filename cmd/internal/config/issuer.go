@@ -22,6 +22,11 @@ func (k *configChecker) issuer() {
 	case c.IssuerFile != "" && c.DataDir != "" && inside(c.DataDir, c.IssuerPassphrase):
 		k.problem("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
 	}
+	if err := ca.Hosts(c.IssuerHosts).Check(); err != nil {
+		k.problem("issuer.hosts", "%v", err)
+	} else if c.IssuerFile == "" && len(c.IssuerHosts) > 0 {
+		k.problem("issuer.hosts", "issuer.file is missing; only issuing nodes have this setting")
+	}
 	for _, address := range c.IssuingNodes {
 		if err := checkAddress(address); err != nil {
 			k.problem("issuer.nodes", "%v", err)
@@ -39,8 +44,8 @@ func inside(dir, file string) bool {
 }
 
 // Issuer decrypts the issuing key, and checks that the node accepts its certificates. It returns nil if the node does
-// not issue.
-func (c *Config) Issuer() (*ca.Authority, error) {
+// not issue. before is the result of an earlier call, or nil.
+func (c *Config) Issuer(before *ca.Authority) (*ca.Authority, error) {
 	if c.IssuerFile == "" {
 		return nil, nil
 	}
@@ -52,7 +57,7 @@ func (c *Config) Issuer() (*ca.Authority, error) {
 	if err != nil {
 		return nil, cli.UsageError("issuer.file: %w", err)
 	}
-	authority, err := ca.Import(text, passphrase)
+	authority, err := before.Reimport(text, passphrase)
 	if err == nil {
 		err = authority.CheckTrusted(c.TrustDomain, c.TLSCA)
 	}

@@ -80,6 +80,8 @@ func (c *Config) securitySettings() []setting {
 				"their certificates and its own."},
 		{key: "issuer.passphrase_file", text: &c.IssuerPassphrase, example: "/run/secrets/issuer-passphrase",
 			doc: "File with the passphrase of issuer.file. It must be outside node.data_dir."},
+		{key: "issuer.hosts", list: &c.IssuerHosts, example: `["*.brokers.example.org", 10.0.0.0/8]`,
+			doc: "Host names and addresses that this node certifies for other nodes, besides those of its own certificate."},
 		{key: "issuer.nodes", list: &c.IssuingNodes,
 			example: "[node-1.example.org:7420, node-2.example.org:7420]",
 			doc:     "Client addresses of the issuing nodes. A node without issuer.file renews its certificate there."},

@@ -26,6 +26,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 		AdvertiseClient: c.AdvertiseClient,
 		Identity:        c.Identity(),
 		IssuingNodes:    c.IssuingNodes,
+		IssuerHosts:     c.IssuerHosts,
 		Storage: storage.Options{SegmentBytes: int64(c.SegmentBytes), GuardBytes: uint64(c.GuardBytes),
 			ScrubBytesPerSecond: int64(c.ScrubRate), ScrubInterval: config.Duration(c.ScrubInterval)},
 		Replica: cluster.Options{SegmentBytes: int64(c.SegmentBytes), SegmentAge: config.Duration(c.SegmentAge),

@@ -26,7 +26,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Use:   "serve -c FILE",
 		Short: "Run a configured broker",
 		Long: `Run a broker until SIGTERM or ^C. A second signal kills it. SIGHUP reloads certificates, revocation
-lists, identity.issuers and the log level, and reopens the audit log.
+lists, identity.issuers, issuer.file, issuer.hosts and the log level, and reopens the audit log.
 
 Every key of the configuration file can also be set by an environment variable or a flag. Flags
 override the environment, and the environment overrides the file. 'waxwing config init' lists all
@@ -71,7 +71,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	stdlog.SetOutput(stdLogWriter{log, fail})
 	o := NodeOptions(a.Version, c, log, fail)
 	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log)
-	if o.Issuer, err = c.Issuer(); err != nil {
+	if o.Issuer, err = c.Issuer(nil); err != nil {
 		return err
 	}
 	n, err := node.Start(ctx, o)
@@ -135,5 +135,10 @@ func reloadConfig(n *node.Node, level *slog.LevelVar, reread func() (*config.Con
 	if err != nil {
 		return err
 	}
-	return errors.Join(level.UnmarshalText([]byte(c.LogLevel)), n.SetIssuers(c.Issuers))
+	listErr := n.SetIssuers(c.Issuers) // first, because it may have to allow the new CA
+	authority, err := c.Issuer(n.Issuer())
+	if err == nil {
+		err = n.SetIssuer(authority, c.IssuerHosts)
+	}
+	return errors.Join(level.UnmarshalText([]byte(c.LogLevel)), listErr, err)
 }

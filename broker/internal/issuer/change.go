@@ -1,0 +1,133 @@
+package issuer
+
+import (
+	"errors"
+	"bytes"
+	"crypto/x509"
+	"slices"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Config is what can change while an issuer runs.
+type Config struct {
+	CA    *ca.Authority
+	Hosts ca.Hosts // issuer.hosts
+}
+
+// Allowed returns the hosts that a node with this certificate certifies.
+func (c *Config) Allowed(own *x509.Certificate) ca.Hosts {
+	return slices.Concat(c.Hosts, ca.HostsOf(own.DNSNames, own.IPAddresses))
+}
+
+// checkHosts refuses a request with a DNS name or an IP address that this node may not certify.
+func (i *Issuer) checkHosts(r *ca.Request) *request.Error {
+	config, hosts := i.options.Config(), ca.HostsOf(r.DNS, r.IPs)
+	allowed := config.Allowed(i.options.Identity.Leaf())
+	if host, found := allowed.Refused(hosts); found {
+		return request.Invalid("this node does not certify %s, only %s; add it to issuer.hosts", host,
+			strings.Join(allowed, " "))
+	}
+	if err := config.CA.CheckHosts(hosts); err != nil {
+		return request.Invalid("%v", err)
+	}
+	return nil
+}
+
+// successor returns the request for the certificate after presented[0], whose chain is verified. That the chain is
+// trusted does not entitle to a certificate of this CA. It must come from this CA or a former one that is not stolen,
+// or be in the log, or be this node's own.
+func (i *Issuer) successor(who identity.Principal, presented []*x509.Certificate) (ca.Request, *request.Error) {
+	config, old := i.options.Config(), presented[0]
+	from, described := config.CA, Describe(who, old)
+	if old.Equal(i.options.Identity.Leaf()) || i.options.Replica.View().Recorded(&described) {
+		from = from.Adopt(presented[1:]...)
+	}
+	r, err := from.Renewal(old)
+	if errors.Is(err, ca.ErrLastDay) {
+		return r, request.New(protocol.CodeDenied, err.Error())
+	} else if err != nil {
+		return r, request.Invalid("%v", err)
+	}
+	if i.crosses(old) && slices.ContainsFunc(presented[1:], func(c *x509.Certificate) bool {
+		return c.NotBefore.After(config.CA.Issuer().NotBefore)
+	}) {
+		return r, request.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
+	}
+	if len(config.Hosts) > 0 { // otherwise nodes keep the names that they got from the CA's owner
+		return r, i.checkHosts(&r)
+	}
+	return r, nil
+}
+
+// crosses reports whether the renewal of a certificate would have another issuer.
+func (i *Issuer) crosses(old *x509.Certificate) bool {
+	return !bytes.Equal(old.RawIssuer, i.options.Config().CA.Issuer().RawSubject)
+}
+
+// issuersOf returns the CAs that may have signed presented[0].
+func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
+	from := i.options.Config().CA
+	list := append(from.Chain(), presented[1:]...)
+	for _, f := range from.Former() {
+		list = append(list, f.Certificate)
+	}
+	return slices.DeleteFunc(list, func(c *x509.Certificate) bool { return presented[0].CheckSignatureFrom(c) != nil })
+}
+
+// mayBeForged reports whether a certificate is from a stolen CA, and not in the log.
+func (i *Issuer) mayBeForged(c *state.Certificate) bool {
+	stolen := func(f ca.Former) bool { return f.Stolen && f.Subject.String() == c.Issuer }
+	return slices.ContainsFunc(i.options.Config().CA.Former(), stolen) && !i.options.Replica.View().Recorded(c)
+}
+
+// check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and
+// every holder sends it regularly, so it is neither audited nor counted against the limit of renewals.
+func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (*protocol.CertIssued, *request.Error) {
+	if !i.knowsRevocations() {
+		return nil, authority.ErrNoQuorum
+	}
+	source := i.options.Identity
+	id, err := source.Renewable(presented)
+	if err != nil {
+		return nil, request.FromIdentity(err)
+	}
+	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
+	if _, fail := i.successor(id.Principal, presented); fail != nil && fail.Code() != protocol.CodeDenied {
+		return nil, fail
+	}
+	answer := i.answer(m, nil)
+	// A node does not hurry to a root that its clients may not have yet.
+	sameRoot := slices.ContainsFunc(source.RootsOf(presented), func(root *x509.Certificate) bool {
+		return slices.ContainsFunc(source.RootsOf(i.options.Config().CA.Chain()), root.Equal)
+	})
+	answer.Renew = i.crosses(presented[0]) && (id.Role != identity.RoleBroker || sameRoot)
+	return answer, nil
+}
+
+func (i *Issuer) knowsRevocations() bool {
+	a := i.options.Authority()
+	return a != nil && a.Valid()
+}
+
+// answer returns a chain with the roots of the nodes. Other roots of tls.ca may be meant for clients only, so nobody
+// must learn to trust them.
+func (i *Issuer) answer(m *protocol.CertRequest, chain []*x509.Certificate) *protocol.CertIssued {
+	source, answer := i.options.Identity, &protocol.CertIssued{Chain: identity.CertificatesPEM(chain...)}
+	if !i.knowsRevocations() { // a retired root must not return
+		return answer
+	}
+	answer.Roots = identity.CertificatesPEM(source.RootsOf(append(i.options.Config().CA.Chain(), source.Chain()...))...)
+	for key := range slices.Chunk(m.Roots, 32) {
+		if len(key) == 32 && source.KeyRevoked([32]byte(key)) {
+			answer.Retired = append(answer.Retired, key...)
+		}
+	}
+	return answer
+}

@@ -1,0 +1,29 @@
+package manage
+
+import (
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+)
+
+// checkHosts refuses a token that none of the issuing nodes would accept. If none of them answers, the enrolment
+// decides.
+func checkHosts(c *session.Caller, hosts []string) (fail *request.Error) {
+	if len(hosts) == 0 {
+		return nil
+	}
+	for _, m := range c.Node.Replica.Members(c.Context()).Members {
+		if m.IssuingCA == "" {
+			continue
+		}
+		host, found := ca.Hosts(m.IssuerHosts).Refused(hosts)
+		if !found {
+			return nil
+		}
+		fail = request.Invalid("node %s does not certify %s, only %s; add it to issuer.hosts of the issuing nodes", m.ID,
+			host, strings.Join(m.IssuerHosts, " "))
+	}
+	return fail
+}

@@ -1,0 +1,200 @@
+package cert
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a network that brokers may have; repeatable"
+
+func newPKIRotate(a *cli.App) *cobra.Command {
+	var o ca.Rotation
+	c := &cobra.Command{Use: "rotate DIR", Short: "Replace the issuing CA in a folder, or the root as well",
+		Long: `Replace the issuing CA in a folder, or with --root the root as well. This needs only root.key and
+roots.crt. Nothing changes for a cluster until its nodes load the new CA ('waxwing pki export'), and
+the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md has all steps.`,
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
+			if err := o.Hosts.Check(); err != nil {
+				return cli.UsageError("pki rotate: --host: %w", err)
+			}
+			if len(o.Hosts) > 0 && !o.Root {
+				return cli.UsageError("pki rotate: --host needs --root, because the root has the name constraints")
+			}
+			cli.SetUmask()
+			authority, err := ca.Rotate(list[0], o)
+			if err != nil {
+				return cli.UsageError("%w", err)
+			}
+			if o.Root {
+				a.Infof("%s now also has the new root's key: replace its copies, and append %s to tls.ca of the "+
+					"issuing nodes", cmp.Or(o.RootKeyFile, filepath.Join(list[0], ca.RootKeyFile)),
+					filepath.Join(list[0], ca.RootsFile))
+			}
+			a.Infof("the issuing CA is now %s; give it to the nodes with 'waxwing pki export'", authority.Issuer().Subject)
+			return nil
+		}}
+	p := c.Flags()
+	p.BoolVar(&o.Root, "root", false, "also replace the root")
+	p.BoolVar(&o.Stolen, "stolen", false, "of the old CA's certificates, renew only those that 'waxwing cert ls' has")
+	p.StringVar(&o.RootKeyFile, "root-key", "", "file with the root's key (default: DIR/"+ca.RootKeyFile+")")
+	p.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
+	return c
+}
+
+// withCA runs a command with the public files of the CA in the folder that it names, and with a client.
+func withCA(a *cli.App,
+	run func(context.Context, *client.Client, *ca.Authority) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, list []string) error {
+		authority, err := ca.OpenPublic(list[0])
+		if err != nil {
+			return cli.UsageError("%w", err)
+		}
+		return a.WithClient(c.Context(),
+			func(ctx context.Context, c *client.Client) error { return run(ctx, c, authority) })
+	}
+}
+
+func newPKIStatus(a *cli.App) *cobra.Command {
+	var wait time.Duration
+	c := &cobra.Command{Use: "status DIR", Short: "Show who still uses an older CA than the one in a folder",
+		Long: `Show who still uses an older CA than the one in a folder: nodes, open connections to any node, and
+valid certificates of 'waxwing cert ls' that were not renewed since. A certificate of 'waxwing cert
+issue' that was never renewed shows only while it is connected.
+
+The command needs the rights 'admin' and 'observe', and reads no key from DIR.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: withCA(a, func(ctx context.Context, c *client.Client, authority *ca.Authority) error {
+			for end := time.Now().Add(wait); ; {
+				users, err := oldUsers(ctx, c, authority)
+				if err != nil {
+					return err
+				}
+				if len(users) == 0 || time.Now().After(end) || !tick.Pause(ctx, time.Second) {
+					return printUsers(a, users)
+				}
+			}
+		})}
+	c.Flags().DurationVar(&wait, "wait", 0, "first wait at most this long until nobody does")
+	return c
+}
+
+func newPKIRetire(a *cli.App) *cobra.Command {
+	var force bool
+	c := &cobra.Command{Use: "retire DIR", Short: "Revoke the CAs that 'pki rotate' has replaced, unless they are in use",
+		Long: `Revoke the keys of the issuing CAs and roots that 'waxwing pki rotate' has replaced, and remove them
+from DIR. Nodes and clients that renew their certificates then remove those roots from their files.
+The command is refused while 'waxwing pki status' shows anybody.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: withCA(a, func(ctx context.Context, c *client.Client, authority *ca.Authority) error {
+			return retire(ctx, a, c, authority, force)
+		})}
+	c.Flags().BoolVar(&force, "force", false, "cut off the clients that still use them; nodes and you must have changed")
+	return c
+}
+
+func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Authority, force bool) error {
+	old := slices.Clone(authority.OldRoots())
+	for _, f := range authority.Former() {
+		old = append(old, f.Certificate)
+	}
+	if len(old) == 0 {
+		return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("pki retire: the folder has no CA that 'waxwing " +
+			"pki rotate' has replaced; revoke any other with 'waxwing revoke add --spki'")}
+	}
+	users, err := oldUsers(ctx, c, authority)
+	if err == nil && len(users) > 0 {
+		err = printUsers(a, users)
+	}
+	if err != nil {
+		return err
+	}
+	if len(users) > 0 && !force {
+		return fmt.Errorf("pki retire: the old CA has %d users; wait until they have renewed, or use --force", len(users))
+	}
+	for _, cert := range old {
+		// Never forced: cutting off the caller or the cluster is a decision for 'revoke add --force'.
+		_, err := c.Revocations().Add(ctx, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(cert)),
+			Reason: "retired CA"}, false)
+		if err != nil {
+			return fmt.Errorf("retire %s: %w", cert.Subject, err)
+		}
+		a.Infof("retired %s", cert.Subject)
+	}
+	return authority.Retire()
+}
+
+// oldUser is somebody who depends on an old CA.
+type oldUser struct {
+	Kind   string `json:"kind"` // node, connection or certificate
+	Name   string `json:"name"`
+	Detail string `json:"detail"`
+}
+
+func printUsers(a *cli.App, users []oldUser) error {
+	t := &cli.Table{Head: []string{"KIND", "NAME", "DETAIL"}}
+	for _, u := range users {
+		t.Add(u.Kind, u.Name, u.Detail)
+	}
+	if len(users) == 0 {
+		a.Infof("nobody uses an old CA")
+	}
+	return a.Print(append([]oldUser{}, users...), t)
+}
+
+// oldUsers asks all nodes. One that does not answer counts as a user.
+func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (users []oldUser, err error) {
+	status, statusErr := c.Cluster().Status(ctx)
+	connections, silent, clientsErr := c.Cluster().Clients(ctx)
+	issued, err := c.Certificates().List(ctx)
+	if err := cmp.Or(statusErr, clientsErr, err); err != nil {
+		return nil, err
+	}
+	current := authority.Issuer().Subject.String()
+	old := func(issuer, serial string) bool { // the certificates of other kinds of CAs are not affected
+		former := func(f ca.Former) bool { return f.Subject.String() == issuer }
+		return issuer != current && (lineage.Marked(serial) || slices.ContainsFunc(authority.Former(), former))
+	}
+	for _, m := range status.Members {
+		detail := ""
+		switch {
+		case m.Error != "" || slices.Contains(silent, m.ID):
+			detail = "it does not answer"
+		case m.IssuingCA != "" && m.IssuingCA != current:
+			detail = "it issues from " + m.IssuingCA
+		case old(m.CertIssuer, m.CertSerial):
+			detail = "its certificate is from " + m.CertIssuer
+		case m.CertIssuer == current && m.CertRoot != authority.Root().Subject.String():
+			detail = "its tls.ca lacks " + authority.Root().Subject.String()
+		default:
+			continue
+		}
+		users = append(users, oldUser{"node", m.ID, detail})
+	}
+	for _, conn := range connections {
+		if old(conn.Issuer, conn.Serial) {
+			users = append(users, oldUser{"connection", conn.Principal,
+				fmt.Sprintf("from %s to %s, serial %s of %s", conn.RemoteAddr, conn.Node, conn.Serial, conn.Issuer)})
+		}
+	}
+	for i, cert := range issued {
+		renewed := i+1 < len(issued) && lineage.ID(issued[i+1].Serial) == lineage.ID(cert.Serial)
+		if !renewed && !cert.Revoked && time.Now().Before(cert.NotAfter) && old(cert.Issuer, cert.Serial) {
+			users = append(users, oldUser{"certificate", cert.Identity,
+				fmt.Sprintf("until %s, serial %s of %s", cli.FormatTime(cert.NotAfter), cert.Serial, cert.Issuer)})
+		}
+	}
+	return users, nil
+}

@@ -1,0 +1,245 @@
+package ca
+
+import (
+	"cmp"
+	"crypto"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// Former is an issuing CA that Rotate has replaced, until Retire.
+type Former struct {
+	*x509.Certificate
+	Stolen bool // its signature does not entitle to a renewal
+}
+
+// Types of the PEM blocks of former CAs. They are not CERTIFICATE, so that no tool takes them for a chain.
+const (
+	formerBlock = "WAXWING FORMER CA"
+	stolenBlock = "WAXWING STOLEN CA"
+)
+
+func formerPEM(list []Former) (text []byte) {
+	for _, f := range list {
+		block := &pem.Block{Type: formerBlock, Bytes: f.Raw}
+		if f.Stolen {
+			block.Type = stolenBlock
+		}
+		text = append(text, pem.EncodeToMemory(block)...)
+	}
+	return text
+}
+
+// parseChain reads what chainPEM returns.
+func (a *Authority) parseChain(where string, text []byte) error {
+	chain, err := identity.ParseCertificates(where, text)
+	if err != nil {
+		return err
+	}
+	a.cross, a.issuing = chain[:len(chain)-1], chain[len(chain)-1]
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == formerBlock || block.Type == stolenBlock {
+			c, err := x509.ParseCertificate(block.Bytes)
+			if err != nil {
+				return fmt.Errorf("%s: former CA: %w", where, err)
+			}
+			a.former = append(a.former, Former{c, block.Type == stolenBlock})
+		}
+	}
+	return nil
+}
+
+// chainPEM is ca.crt, and the public part of an issuer file.
+func (a *Authority) chainPEM() []byte {
+	return append(identity.CertificatesPEM(a.Chain()...), formerPEM(a.former)...)
+}
+
+// Chain returns the certificates that follow a leaf. While the root changes, the issuing CA has one from each root, the
+// oldest first, so that peers accept its leaves whichever root they trust.
+func (a *Authority) Chain() []*x509.Certificate { return append(slices.Clone(a.cross), a.issuing) }
+
+// Root returns the newest root. It is nil after Import.
+func (a *Authority) Root() *x509.Certificate { return a.root }
+
+// Former returns the replaced issuing CAs. The result is read-only.
+func (a *Authority) Former() []Former { return a.former }
+
+// OldRoots returns the replaced roots. There are none after Import.
+func (a *Authority) OldRoots() []*x509.Certificate { return a.oldRoots }
+
+// Adopt returns a copy of the authority that renews the certificates of these CAs instead of those of its former ones.
+func (a *Authority) Adopt(issuers ...*x509.Certificate) *Authority {
+	adopting := *a
+	adopting.former = nil
+	for _, c := range issuers {
+		adopting.former = append(adopting.former, Former{Certificate: c})
+	}
+	return &adopting
+}
+
+// checkOrigin returns an error unless the issuing CA has signed old, or a former one that is not stolen.
+func (a *Authority) checkOrigin(old *x509.Certificate) error {
+	list := append([]Former{{Certificate: a.issuing}}, a.former...)
+	i := slices.IndexFunc(list, func(f Former) bool { return old.CheckSignatureFrom(f.Certificate) == nil })
+	switch {
+	case i < 0:
+		return fmt.Errorf("this CA (%s) did not issue it; renew it at its own CA", a.issuing.Subject)
+	case list[i].Stolen:
+		return fmt.Errorf("the key of its CA (%s) was stolen, so it may be forged; get a new one with 'waxwing cert "+
+			"enroll' or 'waxwing cert issue'", old.Issuer)
+	}
+	return nil
+}
+
+// Rotation says what Rotate replaces.
+type Rotation struct {
+	RootKeyFile string // default: root.key in the folder
+	Root        bool   // also replace the root; its key is appended to RootKeyFile
+	Hosts       Hosts  // with Root: the new name constraints; default: the same as before
+	Stolen      bool   // somebody else may have the keys of the issuing CAs so far
+}
+
+// Rotate replaces the issuing CA of a folder. It needs only the root's key and roots.crt, and removes no root. After a
+// crash it can be repeated.
+func Rotate(dir string, o Rotation) (*Authority, error) {
+	a := &Authority{dir: dir}
+	if err := a.rotate(o); err != nil {
+		return nil, fmt.Errorf("rotate CA: %w", err)
+	}
+	return Open(dir)
+}
+
+func (a *Authority) rotate(o Rotation) error {
+	keyFile := identity.ResolveLinks(cmp.Or(o.RootKeyFile, a.path(RootKeyFile)))
+	roots, err := readSigners(a.path(RootsFile), keyFile)
+	if err != nil {
+		return err
+	}
+	newest := roots[len(roots)-1].cert
+	a.TrustDomain = newest.PermittedURIDomains[0]
+	after := newest.NotBefore
+	switch err := a.loadChain(); {
+	case errors.Is(err, os.ErrNotExist):
+	case err != nil:
+		return err
+	case newest.NotBefore.Before(a.root.NotBefore):
+		return fmt.Errorf("%s lacks the key of the newest root (%s); use the latest copy", keyFile, a.root.Subject)
+	default:
+		a.former, after = append(a.former, Former{Certificate: a.issuing}), a.issuing.NotBefore
+	}
+	for i := range a.former {
+		a.former[i].Stolen = a.former[i].Stolen || o.Stolen
+	}
+	template := a.caTemplate(newest, after)
+	if o.Root {
+		if len(o.Hosts) > 0 {
+			template = a.caTemplate(o.Hosts.constraints(), after)
+		}
+		root, err := newRoot(template)
+		if err != nil {
+			return err
+		}
+		key, err := identity.KeyPEM(root.key)
+		if err == nil {
+			err = appendFile(keyFile, key, 0o600)
+		}
+		if err == nil {
+			err = appendFile(a.path(RootsFile), identity.CertificatesPEM(root.cert), 0o644)
+		}
+		if roots = append(roots, root); err != nil {
+			return err
+		}
+	}
+	if err := a.newIssuing(template, roots); err != nil {
+		return err
+	}
+	if err := a.saveIssuing(); err != nil {
+		return err
+	}
+	if _, err := os.Stat(a.path(CRLFile)); err == nil {
+		return a.Revoke() // its entries also cover renewals by the new CA
+	}
+	return nil
+}
+
+// signer is a CA with its key.
+type signer struct {
+	cert *x509.Certificate
+	key  crypto.Signer
+}
+
+// readSigners returns the roots whose keys are in keyFile, the oldest first. There is at least one.
+func readSigners(rootsFile, keyFile string) (list []signer, err error) {
+	roots, rootsErr := identity.ReadCertificates(rootsFile)
+	keys, err := os.ReadFile(keyFile)
+	if err := cmp.Or(rootsErr, err); err != nil {
+		return nil, err
+	}
+	for block, rest := pem.Decode(keys); block != nil; block, rest = pem.Decode(rest) {
+		i := slices.IndexFunc(roots, func(c *x509.Certificate) bool {
+			return len(c.PermittedURIDomains) == 1 && identity.IsPair(identity.CertificatesPEM(c), pem.EncodeToMemory(block))
+		})
+		if key, err := x509.ParsePKCS8PrivateKey(block.Bytes); err == nil && i >= 0 {
+			list = append(list, signer{roots[i], key.(crypto.Signer)})
+		}
+	}
+	if list == nil {
+		return nil, fmt.Errorf("%s has no key of a root in %s; name the right file with --root-key", keyFile, rootsFile)
+	}
+	return list, nil
+}
+
+func appendFile(name string, more []byte, mode os.FileMode) error {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	return WriteFile(name, slices.Concat(text, []byte("\n"), more), mode)
+}
+
+// newIssuing makes an issuing CA, with a certificate from each root that has not expired.
+func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err error) {
+	if a.key, err = newKey(); err != nil {
+		return err
+	}
+	var chain []*x509.Certificate
+	for _, root := range roots {
+		if time.Now().After(root.cert.NotAfter) {
+			continue
+		}
+		c, err := signCA(template, "issuing", issuingYears, 0, a.key, &root)
+		if err != nil {
+			return err
+		}
+		chain = append(chain, c)
+	}
+	if chain == nil {
+		return errors.New("the root has expired; replace it with --root")
+	}
+	a.cross, a.issuing = chain[:len(chain)-1], chain[len(chain)-1]
+	return nil
+}
+
+// Retire removes the former issuing CAs and the old roots from the folder. Revoke their keys at the brokers first.
+func (a *Authority) Retire() error {
+	roots, err := identity.ReadCertificates(a.path(RootsFile))
+	if err != nil {
+		return err
+	}
+	roots = slices.DeleteFunc(roots, func(c *x509.Certificate) bool { return slices.ContainsFunc(a.oldRoots, c.Equal) })
+	if err := WriteFile(a.path(RootsFile), identity.CertificatesPEM(roots...), 0o644); err != nil {
+		return err
+	}
+	a.cross, a.former, a.oldRoots = nil, nil, nil
+	return WriteFile(a.path(CertFile), a.chainPEM(), 0o644)
+}
+
+func (a *Authority) path(name string) string { return filepath.Join(a.dir, name) }

@@ -1,0 +1,64 @@
+package identity
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"slices"
+)
+
+// RootsOf returns the trusted roots that are in a chain or have signed a certificate of it, unless their keys are
+// revoked. It does not verify the chain.
+func (s *Source) RootsOf(chain []*x509.Certificate) []*x509.Certificate {
+	return s.current.Load().rootsOf(chain)
+}
+
+func (n *snapshot) rootsOf(chain []*x509.Certificate) (roots []*x509.Certificate) {
+	for _, root := range n.files.cas {
+		below := func(c *x509.Certificate) bool {
+			return c.Equal(root) || bytes.Equal(c.RawIssuer, root.RawSubject) && c.CheckSignatureFrom(root) == nil
+		}
+		if !n.keyRevoked(SPKIHash(root)) && !slices.ContainsFunc(roots, root.Equal) && slices.ContainsFunc(chain, below) {
+			roots = append(roots, root)
+		}
+	}
+	return roots
+}
+
+// KeyRevoked reports whether the replicated revocation list has the key with this SPKIHash.
+func (s *Source) KeyRevoked(key [32]byte) bool { return s.current.Load().keyRevoked(key) }
+
+func (n *snapshot) keyRevoked(key [32]byte) bool {
+	_, revoked := n.revoked.SPKI[key]
+	return revoked
+}
+
+// Chain is the node's own certificate with its intermediates. The result is read-only.
+func (s *Source) Chain() []*x509.Certificate { return s.current.Load().files.chain }
+
+// Root is the newest trusted root of the node's own certificate, or nil while that is expired.
+func (s *Source) Root() *x509.Certificate { return s.current.Load().root() }
+
+// WithoutRetired returns a chain without the certificates that retired roots have given to the last CA of it. OpenSSL
+// tries only the first certificate of a CA, and would not find the root that it trusts.
+func (s *Source) WithoutRetired(chain []*x509.Certificate) []*x509.Certificate {
+	return s.current.Load().withoutRetired(chain)
+}
+
+func (n *snapshot) withoutRetired(chain []*x509.Certificate) []*x509.Certificate {
+	last := chain[len(chain)-1]
+	return slices.DeleteFunc(slices.Clone(chain), func(c *x509.Certificate) bool {
+		return c != last && SPKIHash(c) == SPKIHash(last) && n.rootsOf([]*x509.Certificate{c}) == nil &&
+			n.rootsOf([]*x509.Certificate{last}) != nil
+	})
+}
+
+// certificate returns what the node presents.
+func (n *snapshot) certificate() tls.Certificate {
+	cert := *n.files.cert
+	cert.Certificate = nil
+	for _, c := range n.withoutRetired(n.files.chain) {
+		cert.Certificate = append(cert.Certificate, c.Raw)
+	}
+	return cert
+}

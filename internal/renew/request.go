@@ -1,0 +1,167 @@
+package renew
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/lineage"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Holder gets certificates from an issuing node, and stores the roots that come with each answer.
+type Holder struct {
+	Files  Files
+	CAFile string
+	CAPEM  []byte // the roots, if they are not in a file
+
+	// Ask sends a request. It must have authenticated the node, because the answer decides whom the holder trusts.
+	Ask func(*protocol.CertRequest) (*protocol.CertIssued, error)
+}
+
+// Enroll gets a first certificate.
+func (h *Holder) Enroll() error { return h.get(h.Files.Create) }
+
+// Renew gets the next certificate. If only the roots cannot be stored, it replaces the certificate and returns an
+// error.
+func (h *Holder) Renew() error { return h.get(h.Files.Renew) }
+
+func (h *Holder) get(replace func(Sign) error) error {
+	var rootsErr error
+	err := replace(func(csr []byte) ([]byte, error) {
+		answer, err := h.ask(csr)
+		if err != nil {
+			return nil, err
+		}
+		rootsErr = h.storeRoots(answer)
+		return answer.Chain, nil
+	})
+	return cmp.Or(err, rootsErr)
+}
+
+// Check stores the current roots, and then renews the certificate if the node has a new CA.
+func (h *Holder) Check() (renewed bool, err error) {
+	answer, err := h.ask(nil)
+	if err == nil {
+		err = h.storeRoots(answer)
+	}
+	if err != nil || !answer.Renew {
+		return false, err
+	}
+	err = h.Renew()
+	return err == nil, err
+}
+
+// ask names the roots of Waxwing's CA that the holder trusts, so that the node can say which of them are retired.
+func (h *Holder) ask(csr []byte) (*protocol.CertIssued, error) {
+	m := &protocol.CertRequest{CSR: csr}
+	roots, _ := identity.ReadCertificates(h.CAFile) // storeRoots reports the error
+	for _, root := range roots {
+		key := identity.SPKIHash(root)
+		if lineage.Marked(identity.SerialText(root.SerialNumber)) && len(m.Roots) < protocol.RootKeysBytesMax {
+			m.Roots = append(m.Roots, key[:]...)
+		}
+	}
+	return h.Ask(m)
+}
+
+func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
+	if len(answer.Roots) == 0 {
+		return nil
+	}
+	roots, err := identity.ParseCertificates("the roots of the broker", answer.Roots)
+	switch {
+	case err != nil:
+	case len(h.CAPEM) == 0:
+		err = UpdateRoots(h.CAFile, roots, answer.Retired)
+	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
+		err = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
+	}
+	if err != nil {
+		return fmt.Errorf("store the roots of the brokers: %w", err)
+	}
+	return nil
+}
+
+// UpdateRoots adds roots to a PEM file, which may be missing. It removes only those whose SPKIHash is in retired, and
+// keeps all other text.
+func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
+	file = identity.ResolveLinks(file)
+	old, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if text := withRoots(old, roots, retired); !bytes.Equal(text, old) {
+		return writeVia(file+"."+rand.Text()+".tmp", file, text, file, 0o644) // processes may share the file
+	}
+	return nil
+}
+
+func withRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []byte) {
+	missing := slices.Clone(roots)
+	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
+		keep := true
+		if c, err := identity.ParseCertificates("", pem.EncodeToMemory(block)); err == nil {
+			key := identity.SPKIHash(c[0])
+			keep, missing = !bytes.Contains(retired, key[:]), slices.DeleteFunc(missing, c[0].Equal)
+		}
+		if keep {
+			text = append(text, old[:len(old)-len(rest)]...)
+		}
+		old = rest
+	}
+	if text = append(text, old...); len(missing) > 0 && len(text) > 0 && text[len(text)-1] != '\n' {
+		text = append(text, '\n')
+	}
+	return append(text, identity.CertificatesPEM(missing...)...)
+}
+
+// WatchInterval is the default time between two checks for a new CA.
+const WatchInterval = time.Minute
+
+// Watch calls check at each signal of wake, and after a random time of at most interval, until ctx ends. failed gets
+// each error that differs from the one before.
+func Watch(ctx context.Context, interval time.Duration, wake <-chan struct{}, check func(context.Context) error,
+	failed func(error)) {
+	for reported := ""; ; {
+		select {
+		case <-time.After(interval - mathrand.N(interval/4+1)):
+		case <-wake:
+		case <-ctx.Done():
+			return
+		}
+		if err := check(ctx); err == nil {
+			reported = ""
+		} else if ctx.Err() == nil && err.Error() != reported && !errors.Is(err, ErrBusy) {
+			reported = err.Error()
+			failed(err)
+		}
+	}
+}
+
+// Combine writes the key and the chain into one file, with the owner and mode of the key's file.
+func (f Files) Combine(file string) error {
+	key, keyErr := os.ReadFile(f.Key)
+	chain, err := os.ReadFile(f.Cert)
+	if err := cmp.Or(keyErr, err); err != nil {
+		return err
+	}
+	if !identity.IsPair(chain, key) {
+		return fmt.Errorf("%s is not the key of %s", f.Key, f.Cert)
+	}
+	text := slices.Concat(bytes.TrimSpace(key), []byte("\n"), chain)
+	if old, _ := os.ReadFile(file); bytes.Equal(old, text) {
+		return nil
+	}
+	return writeLike(identity.ResolveLinks(file), text, f.Key, 0o600)
+}
