@@ -27,6 +27,7 @@ func TestEnrolmentPage(t *testing.T) {
 		}
 	}
 	token := string(w.read("token"))
+	unused := w.step("waxwing token create --identity found 2>/dev/null")
 	w.write("data/passphrase", "not the right one")
 	w.write("wrong", "not the right one")
 	for _, c := range []struct {
@@ -42,6 +43,13 @@ func TestEnrolmentPage(t *testing.T) {
 		{"cert enroll --dir again --token " + token, cli.ExitDenied, "waxwing token create"},
 		{"cert enroll --dir orders --token " + token, cli.ExitUsage, "--force"},
 		{"cert enroll --dir orders --if-missing", cli.ExitOK, ""},
+		{"cert issue tls --pki pki -o expired --ttl 1ms", cli.ExitOK, ""},
+		{"cert enroll --dir expired --if-missing --token " + token, cli.ExitOK, "client/tls"},
+		{"cert issue tls --pki pki -o lost --ttl 1ms --id spiffe://example.org/client/lost", cli.ExitOK, ""},
+		{"cert revoke lost/tls.crt", cli.ExitOK, ""},
+		{"cert enroll --dir lost --if-missing", cli.ExitDenied, "is revoked"},
+		{"cert enroll --dir lost --if-missing --token " + unused, cli.ExitOK, "client/found"},
+		{"token create --identity x --role broker --dns login.bank.example", cli.ExitFailure, "issuer.hosts"},
 		{"token create --identity n3 --role broker", cli.ExitUsage, "--dns"},
 		{"serve -c waxwing.yaml --issuer-passphrase-file wrong", cli.ExitConfig, "the passphrase is wrong"},
 		{"serve -c waxwing.yaml --issuer-passphrase-file data/passphrase", cli.ExitConfig, "inside node.data_dir"},

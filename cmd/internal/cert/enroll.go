@@ -3,6 +3,8 @@ package cert
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +22,7 @@ func newCertEnroll(a *cli.App) *cobra.Command {
 The key never leaves this machine. The token decides the identity, and names the root certificate
 that the broker must have. NAME is only the name of the files (default: tls).
 
+With --if-missing, an expired certificate is renewed, and the token is used only if that fails.
 Keep the certificate current with 'waxwing cert agent'.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, names []string) error {
@@ -36,15 +39,24 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 	if err != nil || keep {
 		return err
 	}
-	if token == "" {
+	expired := to.ifMissing && !missing(files.Cert)
+	if token == "" && !expired {
 		return cli.UsageError("cert enroll: --token or WAXWING_TOKEN is required; an admin runs 'waxwing token create'")
 	}
 	o, err := optionsFor(a, files, to.roots())
 	if err != nil {
 		return err
 	}
+	var renewErr error
+	if expired { // the token is probably the one that was used at the first start
+		if renewErr = client.Renew(ctx, o); renewErr == nil {
+			return printFiles(a, files, to.roots())
+		} else if token == "" {
+			return fmt.Errorf("renew the expired certificate %s: %w", files.Cert, renewErr)
+		}
+	}
 	if err := client.Enroll(ctx, o, token); err != nil {
-		return err
+		return errors.Join(renewErr, err)
 	}
 	return printFiles(a, files, to.roots())
 }
