@@ -31,6 +31,7 @@ var testedCommands = []struct {
 	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
 	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},
 	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
+	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-issuing-key.md", `^\$ `, "TestRunbooks"},
 	{"docs/http.md", `.`, "TestHTTPPage in package web"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},

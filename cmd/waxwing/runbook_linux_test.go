@@ -24,6 +24,7 @@ import (
 // runbooks has, for each page in docs/runbooks, the function that sets the scene, calls follow, and checks the result.
 var runbooks = map[string]func(*runbookSite){
 	"change-root":        changeRoot,
+	"stolen-admin":       stolenAdmin,
 	"stolen-issuing-key": stolenIssuingKey,
 }
 

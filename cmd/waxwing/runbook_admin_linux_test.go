@@ -1,0 +1,70 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+)
+
+// stolenAdmin has a thief who enrols two generations of certificates, keeps a token, and changes the policy.
+func stolenAdmin(s *runbookSite) {
+	as := func(dir string) string {
+		return fmt.Sprintf(" --cert %s/tls.crt --key %[1]s/tls.key 2>/dev/null", dir)
+	}
+	enrolBy := func(parent, name string) client.Options {
+		s.step(fmt.Sprintf(`waxwing cert enroll --dir %s --token "$(waxwing token create --identity %[1]s%s)"`, name,
+			as(parent)))
+		return s.options(name)
+	}
+	alice := s.enrol("alice")
+	honest := enrolBy("alice", "honest")
+	s.step("waxwing policy show > policy.yaml 2>/dev/null")
+	s.awaitTraffic()
+	theft := time.Now().Format(time.RFC3339Nano)
+	backdoor := enrolBy("alice", "backdoor")
+	deeper := enrolBy("backdoor", "deeper")
+	token := strings.TrimSpace(s.step("waxwing token create --identity later" + as("deeper")))
+	s.step("(cat policy.yaml; echo '# by the thief') > evil.yaml; waxwing policy apply -f evil.yaml" + as("alice"))
+
+	var changes string
+	s.follow(func(line string) string {
+		line = strings.ReplaceAll(line, "TIME", theft)
+		if strings.HasSuffix(line, "--dry-run") {
+			if out := s.step(line); !strings.Contains(out, "3 descendants") || strings.Contains(out, "honest") {
+				s.t.Errorf("the list of descendants: %s", out)
+			}
+			s.wantAccepted(deeper)
+		}
+		if !strings.Contains(line, "DATA") {
+			return line
+		}
+		var each []string
+		for _, id := range s.nodes.IDs {
+			each = append(each, strings.ReplaceAll(line, "DATA", s.nodes.File("data-"+id)))
+		}
+		if strings.HasPrefix(line, "grep") { // it finds nothing on a node that the thief has not used
+			line = "(" + strings.Join(each, "; ") + ") | grep ."
+			changes = s.step(line)
+			return line
+		}
+		return strings.Join(each, " && ")
+	})
+	for _, request := range []string{"TOKEN_CREATE", "POLICY_APPLY", "enroll", "REVOKE"} {
+		if !strings.Contains(changes, `"request":"`+request+`"`) {
+			s.t.Errorf("the log of changes has no %s: %s", request, changes)
+		}
+	}
+	for _, o := range []client.Options{alice, backdoor, deeper} {
+		s.awaitRefused(o)
+	}
+	s.wantAccepted(honest)
+	if err := client.Enroll(s.t.Context(), s.options("."), token); !errors.Is(err, client.ErrDenied) {
+		s.t.Errorf("the thief's token: %v", err)
+	}
+	if strings.Contains(s.step("waxwing policy show"), "by the thief") {
+		s.t.Error("the thief's policy is in force")
+	}
+}
