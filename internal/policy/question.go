@@ -50,8 +50,8 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 	switch {
 	case v == Issue:
 		var id identityPattern
-		if id, err = parsePattern(resource); err == nil && !id.literal {
-			err = errors.New("issue needs one identity, without wildcard or capture")
+		if id, err = parsePattern(resource); resource == "" || err == nil && !id.literal {
+			err = errors.New("issue needs the identity of the certificate, without wildcard or capture")
 		}
 		q.id = resource
 	case !v.HasResource() && resource != "":

@@ -87,7 +87,7 @@ func newPolicyCheck(a *cli.App) *cobra.Command {
 }
 
 func newPolicyExplain(a *cli.App) *cobra.Command {
-	var identity, action, topic, groupName, file string
+	var identity, action, topic, groupName, issued, file string
 	verbs := policy.VerbNames()
 	c := &cobra.Command{Use: "explain",
 		Short: "Show whether an identity is allowed to do something, and which rule decides",
@@ -98,7 +98,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 			if _, err := policy.ParseVerb(action); err != nil {
 				return cli.UsageError("policy explain: --action: %w", err)
 			}
-			resource := topic
+			resource := topic + issued
 			if groupName != "" {
 				resource = "group:" + groupName
 			}
@@ -118,6 +118,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 	f.StringVar(&action, "action", "", "one of "+verbs)
 	f.StringVar(&topic, "topic", "", "topic or pattern")
 	f.StringVar(&groupName, "group", "", "consumer group")
+	f.StringVar(&issued, "for", "", "with --action issue: the identity of the certificate")
 	f.StringVarP(&file, "file", "f", "", "evaluate this policy document instead of asking a broker")
 	return c
 }
