@@ -43,8 +43,8 @@ func TestEnrolmentPage(t *testing.T) {
 		{"cert enroll --dir again --token " + token, cli.ExitDenied, "waxwing token create"},
 		{"cert enroll --dir orders --token " + token, cli.ExitUsage, "--force"},
 		{"cert enroll --dir orders --if-missing", cli.ExitOK, ""},
-		{"cert issue tls --pki pki -o expired --ttl 1ms", cli.ExitOK, ""},
-		{"cert enroll --dir expired --if-missing --token " + token, cli.ExitOK, "client/tls"},
+		{"cert issue tls --pki pki -o expired --ttl 1ms --id spiffe://example.org/client/orders", cli.ExitOK, ""},
+		{"cert enroll --dir expired --if-missing --token " + token, cli.ExitOK, "client/orders"},
 		{"cert issue tls --pki pki -o lost --ttl 1ms --id spiffe://example.org/client/lost", cli.ExitOK, ""},
 		{"cert revoke lost/tls.crt", cli.ExitOK, ""},
 		{"cert enroll --dir lost --if-missing", cli.ExitDenied, "is revoked"},
@@ -85,11 +85,11 @@ func (w *pageCommands) lockOutAndReturn() {
 	want(revoke, cli.ExitFailure, "client/admin) and the nodes n1")
 	want(revoke+" --force", cli.ExitOK, "revoked; it cuts off your own certificate, n1")
 	want("revoke ls", cli.ExitDenied, "revoked")
-	want(reset, cli.ExitConfig, "data")
+	want(reset, cli.ExitFailure, "another process uses it")
 	stop()
 	want(reset, cli.ExitOK, "start all")
 	w.step("waxwing serve -c waxwing.yaml")
-	want("revoke ls", cli.ExitOK, "serial")
+	want("revoke ls -s "+w.broker.Ready.Client, cli.ExitOK, "serial")
 	stop()
 }
 
