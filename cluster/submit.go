@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -35,7 +36,43 @@ func (g *Replica) SubmitAndWait(ctx context.Context, auth AuthVersion, cmd []byt
 	return propose.AwaitReply(ctx, func(done Done) { g.Submit(auth, cmd, done) })
 }
 
+// certainTimeout is how long Refuses waits for the leader.
+const certainTimeout = 2 * time.Second
+
+// Refuses reports whether a command is certain to fail, and with which result. Such a command need not enter the log.
+// If the state of this node refuses it, Refuses first waits for everything that was acknowledged before the call. When
+// in doubt, or if auth is out of date, it leaves the answer to Submit. A client cannot cut the wait short by leaving.
+func (g *Replica) Refuses(auth AuthVersion, cmd []byte) (state.Result, bool) {
+	if _, refused := g.fsm.machine.Try(cmd, g.LogTimeMs()); !refused {
+		return state.Result{}, false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), certainTimeout)
+	defer cancel()
+	p, err := g.reads.Get(ctx)
+	if err != nil || !g.SingleNode() && auth.OlderThan(p.AuthVersion) || g.WaitApplied(ctx, p.Index) != nil {
+		return state.Result{}, false
+	}
+	return g.fsm.machine.Try(cmd, g.LogTimeMs())
+}
+
+// SubmitUnlessRefused is SubmitAndWait for a command that may be certain to fail. Its index is 0 then.
+func (g *Replica) SubmitUnlessRefused(ctx context.Context, auth AuthVersion, cmd []byte) (state.Result, uint64, error) {
+	if r, refused := g.Refuses(auth, cmd); refused {
+		return r, 0, nil
+	}
+	return g.SubmitAndWait(ctx, auth, cmd)
+}
+
 // ProposeAndWait is SubmitAndWait for Propose.
 func (g *Replica) ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error) {
 	return propose.AwaitReply(ctx, func(done Done) { g.Propose(cmd, done) })
+}
+
+// ProposeUnlessRefused is SubmitUnlessRefused for Propose.
+func (g *Replica) ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.Result, uint64, error) {
+	auth, _ := g.fsm.authVersion()
+	if r, refused := g.Refuses(auth, cmd); refused {
+		return r, 0, nil
+	}
+	return g.ProposeAndWait(ctx, cmd)
 }

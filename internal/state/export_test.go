@@ -89,3 +89,6 @@ func (m *Machine) Renumber(n uint16) {
 	m.next.setClusterNumber(n)
 	m.publishView()
 }
+
+// Tried reports whether Try judges a command.
+func Tried(cmd []byte) bool { return tried[kind(CommandKind(cmd))] }

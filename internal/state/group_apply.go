@@ -95,7 +95,7 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 		return r
 	}
 	starts := m.starts(c)
-	if r, ok := m.positionRoom(c.By, len(starts)); !ok {
+	if r, ok := m.positionRoom(c.By, len(starts)); !ok || m.trial {
 		return r
 	}
 	g := &Group{Name: c.Name, ID: m.next.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
@@ -140,7 +140,7 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 	g := *old
 	g.Spec = spec
 	starts := m.addedStarts(old, &g)
-	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, starts)); !ok {
+	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, starts)); !ok || m.trial {
 		return r
 	}
 	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
@@ -219,7 +219,7 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 				Text: fmt.Sprintf("group %s does not consume topic %s", c.Name, part.name)}
 		}
 	}
-	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, c.Starts)); !ok {
+	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.trial {
 		return r
 	}
 	g := *old
@@ -241,7 +241,7 @@ func (m *Machine) endDeliveries(g *Group) {
 
 func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 	g, r, ok := m.group(c.Name)
-	if !ok {
+	if !ok || m.trial {
 		return r
 	}
 	m.flushCursors()

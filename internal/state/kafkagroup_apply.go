@@ -94,6 +94,8 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
 	case len(g.Members) > 0:
 		return g.notEmpty()
+	case m.trial:
+		return Result{}
 	}
 	if expired, whole := m.next.Expired(g, m.next.timeMs); c.OnlyExpired && !whole {
 		return m.setKafkaGroup(g.without(expired))
@@ -163,7 +165,7 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 		return full(LimitGroupBytes, "at most %d bytes for the members and offsets of group %s",
 			m.limits.OneGroupBytes, g.Name)
 	}
-	if r, ok := m.groupBytesRoom(g.CreatedBy, growth); !ok {
+	if r, ok := m.groupBytesRoom(g.CreatedBy, growth); !ok || m.trial {
 		return r
 	}
 	if m.usage.kafkaGroup(g, 1); exists {

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -12,6 +13,8 @@ import (
 type Machine struct {
 	ceilings Limits
 	view     atomic.Pointer[View] // what View hands out; never changed in place
+	trial    bool                 // it exists only for one call of Try
+	mu       sync.Mutex           // held by Apply and Adopt, so that Try can read parts and usage
 
 	// Owned by Apply.
 	limits         Limits // the ceilings, fitted to the memory of the nodes
@@ -68,6 +71,8 @@ func (m *Machine) View() *View { return m.view.Load() }
 // Adopt takes over the state of another machine with the same limits. Nobody may use the other machine afterwards. Like
 // Apply, only one goroutine at a time may call it.
 func (m *Machine) Adopt(other *Machine) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.next, m.parts, m.dirty, m.producers, m.usage, m.rotatedAt = other.next, other.parts, other.dirty, other.producers,
 		other.usage, other.rotatedAt
 	m.keys = other.keys
@@ -86,6 +91,8 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	if err != nil {
 		return err
 	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.fitLimits()
 	m.next.applied = index
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)

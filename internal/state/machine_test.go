@@ -33,8 +33,19 @@ func (l *log) apply(cmds ...[]byte) []state.Result {
 	}
 	l.n++
 	l.e.Reset()
+	var tried state.Result
+	var refused bool
+	if len(cmds) == 1 { // so every test also shows that Try is right, and leaves no trace
+		tried, refused = l.m.Try(cmds[0], l.at)
+	}
 	if err := l.m.Apply(l.n, b, &l.e); err != nil {
 		l.t.Fatalf("apply: %v", err)
+	}
+	if len(cmds) == 1 && state.Tried(cmds[0]) {
+		r := l.e.Results[0]
+		if partly := len(r.Offsets) > 0; !partly && (refused == r.Status.Done() || refused && tried.Text != r.Text) {
+			l.t.Fatalf("Try says %+v, and Apply %+v", tried, r)
+		}
 	}
 	for i := range b { // Apply keeps no reference into the entry
 		b[i] = 0xff

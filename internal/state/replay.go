@@ -93,7 +93,7 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 				m.limits.GroupParked)
 		}
 	}
-	if r, ok := m.recordRoom(g, len(c.Items)*(replayMark{}.size()+rangeBytes), 0); !ok {
+	if r, ok := m.recordRoom(g, len(c.Items)*(replayMark{}.size()+rangeBytes), 0); !ok || m.trial {
 		return r
 	}
 	for i := range c.Items {
@@ -155,6 +155,9 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 	if c.DeadLetter != "" && c.DeadLetter != g.Spec.DeadLetterTopic() {
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s has another dead-letter topic by now; look at its dead records again", c.Group)}
+	}
+	if m.trial {
+		return r
 	}
 	for _, s := range c.Items {
 		part := m.parts[s.Partition]

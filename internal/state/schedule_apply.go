@@ -89,7 +89,9 @@ func (m *Machine) onCancelScheduled(c *CancelScheduled, e *Effects) Result {
 	if !ok || c.By != "" && c.By != s.By {
 		return notScheduled(c.ID)
 	}
-	m.unschedule(s, e)
+	if !m.trial {
+		m.unschedule(s, e)
+	}
 	return Result{}
 }
 

@@ -19,7 +19,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	if t, ok := m.next.Topic(c.Name); ok {
 		return existing(t, spec, c.IfNotExists)
 	}
-	if r, ok := m.room(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions); !ok {
+	if r, ok := m.room(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions); !ok || m.trial {
 		return r
 	}
 	t := &Topic{
@@ -82,7 +82,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		return r
 	}
 	if t.Spec.Partitions > have {
-		if r, ok := m.room(old.CreatedBy, 0, 0, t.Spec.Partitions-have, c.PartitionsMax, t.Spec.Partitions); !ok {
+		if r, ok := m.room(old.CreatedBy, 0, 0, t.Spec.Partitions-have, c.PartitionsMax, t.Spec.Partitions); !ok || m.trial {
 			return r
 		}
 		m.grow(&t)
@@ -107,7 +107,7 @@ func (t *Topic) checkPartitions() error {
 
 func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	t, r, ok := m.lookup(c.Name, c.Incarnation)
-	if !ok {
+	if !ok || m.trial {
 		return r
 	}
 	m.dropCommittedOffsets(t)

@@ -143,8 +143,8 @@ func (m *Machine) recordRoom(g *Group, records, positions int) (Result, bool) {
 			"at most %d bytes for records of group %s that failed, are parked, or were settled out of order; settle "+
 				"older ones first", m.limits.OneGroupBytes, g.Name), false
 	default:
-		if r, ok := m.groupBytesRoom(u.owner, n+positions); !ok {
-			return r, false
+		if r, ok := m.groupBytesRoom(u.owner, n+positions); !ok || m.trial {
+			return r, ok
 		}
 	}
 	if u.growth == 0 {

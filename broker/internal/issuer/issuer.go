@@ -110,7 +110,7 @@ const recordTries = 3
 func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
 	c *state.IssueCertificate) *request.Error {
 	for try := 1; try <= recordTries; try++ {
-		r, _, err := i.options.Replica.SubmitAndWait(ctx, authVersion, state.Encode(c))
+		r, _, err := i.options.Replica.SubmitUnlessRefused(ctx, authVersion, state.Encode(c))
 		if err == nil {
 			return request.FromResult(&r)
 		}

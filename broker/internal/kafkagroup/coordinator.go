@@ -19,7 +19,7 @@ const expireEvery = 10 * time.Minute
 type Replica interface {
 	View() *state.View
 	LogTimeMs() int64
-	ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 }
 
 // Allowed reports whether an identity may still be a member of a group, with these Topics.
@@ -72,7 +72,7 @@ func (c *Coordinator) expireOffsets(ctx context.Context) {
 			continue
 		}
 		cmd := state.Encode(&state.DeleteKafkaGroup{Group: g.Name, OnlyExpired: true})
-		if _, _, err := c.replica.ProposeAndWait(ctx, cmd); err != nil {
+		if _, _, err := c.replica.ProposeUnlessRefused(ctx, cmd); err != nil {
 			return // the next round tries again
 		}
 	}

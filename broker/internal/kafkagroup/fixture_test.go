@@ -29,7 +29,7 @@ type replica struct {
 
 func (*replica) LogTimeMs() int64 { return time.Now().UnixMilli() }
 
-func (r *replica) ProposeAndWait(_ context.Context, cmd []byte) (state.Result, uint64, error) {
+func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (state.Result, uint64, error) {
 	if time.Sleep(time.Duration(r.delay.Load())); r.broken.Load() {
 		return state.Result{}, 0, errors.New("no quorum")
 	}
@@ -176,7 +176,7 @@ func (c *consumer) commit() error {
 	if err != nil {
 		return err
 	}
-	r, _, err := c.f.replica.ProposeAndWait(c.f.Context(), state.Encode(
+	r, _, err := c.f.replica.ProposeUnlessRefused(c.f.Context(), state.Encode(
 		&state.CommitOffsets{Group: "g", Generation: generation, Member: c.ID, By: c.Principal}))
 	if !r.Status.Done() {
 		return errors.New(r.Text)

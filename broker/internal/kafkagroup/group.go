@@ -95,7 +95,7 @@ func (g *group) snapshot() state.KafkaGeneration {
 // store writes a generation to the log. Heartbeats wait meanwhile, so that time does not count against the members.
 func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) error {
 	began := time.Now()
-	r, _, err := g.coordinator.replica.ProposeAndWait(ctx,
+	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx,
 		state.Encode(&state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}))
 	for _, m := range g.members {
 		m.expires = m.expires.Add(time.Since(began))

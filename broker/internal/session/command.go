@@ -18,7 +18,7 @@ const StaleTries = 3
 // Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
 // change. j is the version under which the request was authorised.
 func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *request.Error) {
-	r, index, err := c.Node.Replica.SubmitAndWait(c.ctx, j, cmd)
+	r, index, err := c.Node.Replica.SubmitUnlessRefused(c.ctx, j, cmd)
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
 		return r, index, request.From(c.Node.Logger, err)
 	}

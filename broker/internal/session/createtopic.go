@@ -112,12 +112,17 @@ func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done fu
 	for _, cr := range list {
 		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Spec: cr.spec, By: string(c.Peer.Principal),
 			TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
-		c.Node.Replica.Submit(j, cmd, func(r state.Result, index uint64, err error) {
+		answer := func(r state.Result, index uint64, err error) {
 			cr.result, cr.index, cr.err = r, index, err
 			if answers.Add(1) == int64(len(list)) {
 				done()
 			}
-		})
+		}
+		if r, refused := c.Node.Replica.Refuses(j, cmd); refused {
+			answer(r, 0, nil)
+		} else {
+			c.Node.Replica.Submit(j, cmd, answer)
+		}
 	}
 }
 
