@@ -94,6 +94,9 @@ func TestA12EachDecisionOnce(t *testing.T) {
 			got[l.Of+" "+name] += l.Count
 			continue
 		}
+		if l.Event == audit.Read || l.Event == audit.Write || l.Request == "policy.file" { // other tests have these
+			continue
+		}
 		got[strings.TrimSpace(fmt.Sprintf("%s %s %s", l.Event, name, l.Request))]++
 		if l.Serial == "" || l.Key == "" || l.Remote == "" {
 			t.Errorf("who or from where is missing: %+v", l)

@@ -2,20 +2,22 @@ package broker
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Node is what the callers of a server share.
 func Node(s *Server) *session.Node { return s.node }
 
-// TakeHandshakeSlots takes every handshake slot until release.
+// TakeHandshakeSlots takes every handshake slot of the client port until release.
 func TakeHandshakeSlots(s *Server) (release func()) {
-	for range cap(s.node.Handshakes.Slots) {
-		s.node.Handshakes.Slots <- struct{}{}
+	slots := s.node.Handshakes[identity.ClientPort].Slots
+	for range cap(slots) {
+		slots <- struct{}{}
 	}
 	return func() {
-		for range cap(s.node.Handshakes.Slots) {
-			<-s.node.Handshakes.Slots
+		for range cap(slots) {
+			<-slots
 		}
 	}
 }

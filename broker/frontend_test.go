@@ -2,7 +2,6 @@ package broker_test
 
 import (
 	"context"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -12,7 +11,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
@@ -97,17 +95,11 @@ func TestRefusedSessionIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// Another front end shares the limit of handshakes and the budgets of an identity with the native protocol.
+// Another front end shares the budgets of an identity with the native protocol.
 func TestFrontEndsShareLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 1 })
+		n, _ := inBubble(t, func(*session.Limits) {})
 		native := n.Dial(t, "web")
-		dialSilent(t, network)
-		synctest.Wait()
-		if raw, _ := net.Pipe(); n.Broker.AdmitHandshake(raw, identity.WebPort) != nil {
-			t.Error("a second handshake was admitted")
-		}
-
 		node := broker.Node(n.Broker)
 		s, fail := n.Broker.Connect(t.Context(), node.Callers()[0].Peer, session.Transport{Output: frontEnd{}})
 		if fail != nil {

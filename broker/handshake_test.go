@@ -24,7 +24,7 @@ import (
 )
 
 // TestO01Handshakes stalls as many handshakes as may be under way: one more is rejected at once, clients that are
-// connected go on, and the slots are free again after the deadline.
+// connected and other ports go on, and the slots are free again after the deadline.
 func TestO01Handshakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, network := inBubble(t, func(l *session.Limits) { l.HandshakesAtOnce = 4 })
@@ -33,9 +33,15 @@ func TestO01Handshakes(t *testing.T) {
 		var stalled []net.Conn
 		for range 4 {
 			synctest.Wait() // finished handshakes have freed their slots
-			stalled = append(stalled, dialSilent(t, network))
+			c := dialSilent(t, network)
+			tls.Client(deaf{c}, n.PKI.ClientConfig(n.PKI.Client("stalls"), identity.ALPNClient)).Handshake()
+			stalled = append(stalled, c)
 		}
 		synctest.Wait()
+		raw, _ := net.Pipe()
+		if other := n.Broker.AdmitHandshake(raw, identity.WebPort); other == nil || other.Release() {
+			t.Error("the HTTPS port has no room")
+		}
 		fifth := dialSilent(t, network)
 		if got, err := io.ReadAll(fifth); len(got) > 0 || time.Since(start) > 0 {
 			t.Errorf("one more: %q, %v after %v", got, err, time.Since(start))
@@ -54,7 +60,12 @@ func TestO01Handshakes(t *testing.T) {
 	})
 }
 
-// TestO01SilentMakeRoom fills every slot with silent connections. A client that connects a second later is served, and
+// deaf is a connection on which a TLS client sends its first message, and then gives up without a word.
+type deaf struct{ net.Conn }
+
+func (deaf) Read([]byte) (int, error) { return 0, io.EOF }
+
+// TestO01SilentMakeRoom fills every slot with silent connections. A client that connects then is served, and
 // the longest-silent connection is evicted.
 func TestO01SilentMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -65,7 +76,6 @@ func TestO01SilentMakeRoom(t *testing.T) {
 			synctest.Wait()
 			time.Sleep(time.Millisecond)
 		}
-		time.Sleep(time.Second)
 		start := time.Now()
 		if m := n.Dial(t, "good").Publish("t", 0, "x"); m.Kind() != protocol.KindPublished || time.Since(start) > 0 {
 			t.Errorf("%#v after %v", m, time.Since(start))

@@ -2,23 +2,18 @@ package broker
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
-
-// refusalsAtOnce is how many clients RefuseClients answers at once. Other connections are closed without an answer.
-const refusalsAtOnce = 64
 
 // DeadlineListener is a listener that can stop accepting and resume later, such as a *net.TCPListener.
 type DeadlineListener interface {
@@ -28,15 +23,15 @@ type DeadlineListener interface {
 
 // RefuseClients answers the clients of a node that cannot serve yet, since it waits for a majority: after the
 // handshake, each client is refused with no_quorum and the reason. It returns soon after ctx has ended; Serve can then
-// use the listener. Certificate requests go to i, because other nodes may need a renewal to form the majority.
-func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Source, i *issuer.Issuer,
+// use the listener. admit serves certificate requests, because other nodes may need a renewal to form the majority.
+func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Source, admit session.Admission,
 	why func() error) error {
 	interrupted := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(interrupted)
 		l.SetDeadline(time.Unix(1, 0))
 	})
-	err := refuseClients(ctx, l, source, i, why)
+	err := refuseClients(ctx, l, source, admit, why)
 	if !stop() {
 		<-interrupted
 	}
@@ -44,20 +39,13 @@ func RefuseClients(ctx context.Context, l DeadlineListener, source *identity.Sou
 	return err
 }
 
-func refuseClients(ctx context.Context, l net.Listener, source *identity.Source, i *issuer.Issuer,
+func refuseClients(ctx context.Context, l net.Listener, source *identity.Source, admit session.Admission,
 	why func() error) error {
-	slots := make(chan struct{}, refusalsAtOnce)
 	var work sync.WaitGroup
 	defer work.Wait()
 	err := accept.Loop(ctx, l, slog.New(slog.DiscardHandler), func(raw net.Conn) {
-		select {
-		case slots <- struct{}{}:
-			work.Go(func() {
-				refuseClient(ctx, raw, source, i, why())
-				<-slots
-			})
-		default:
-			raw.Close()
+		if c := admit(raw, identity.ClientPort); c != nil {
+			work.Go(func() { refuseClient(ctx, c, source, why()) })
 		}
 	})
 	if ctx.Err() != nil {
@@ -67,16 +55,11 @@ func refuseClients(ctx context.Context, l net.Listener, source *identity.Source,
 }
 
 // refuseClient refuses one client. If ctx ends, it stops early and the client retries.
-func refuseClient(ctx context.Context, raw net.Conn, source *identity.Source, i *issuer.Issuer, why error) {
+func refuseClient(ctx context.Context, raw *session.PendingConn, source *identity.Source, why error) {
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.Close() })()
-	raw.SetDeadline(time.Now().Add(session.HandshakeTimeout))
-	t := tls.Server(identity.Guard(raw), source.ServerConfig(identity.ClientPort))
-	if t.HandshakeContext(ctx) != nil {
-		return
-	}
-	if identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
-		i.Serve(ctx, t, func() bool { return false })
+	t := raw.Handshake(ctx)
+	if t == nil {
 		return
 	}
 	fail := request.New(protocol.CodeNoQuorum,

@@ -3,11 +3,13 @@ package broker_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,11 +24,19 @@ func TestRefuseClients(t *testing.T) {
 	}
 	defer l.Close()
 	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
+	ended, source, discard := make(chan error, 1), pki.Source("n1"), slog.New(slog.DiscardHandler)
 	go func() {
-		ended <- broker.RefuseClients(ctx, l.(broker.DeadlineListener), pki.Source("n1"), nil,
+		ended <- broker.RefuseClients(ctx, l.(broker.DeadlineListener), source,
+			session.AdmitWhileStarting(source, nil, session.Limits{}, discard, discard),
 			func() error { return errors.New("no node leads") })
 	}()
+	for range 100 { // silent connections keep nobody out
+		silent, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer silent.Close()
+	}
 	f := pki.ClientFiles("orders")
 	_, err = client.Dial(t.Context(), client.Options{Servers: []string{l.Addr().String()}, CertFile: f.Cert,
 		KeyFile: f.Key, CAFile: f.CA})

@@ -72,7 +72,7 @@ func New(o Options) (*Server, error) {
 	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Log, Identity: o.Identity,
 		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits, o.Registerer),
 		Snapshots: make(chan struct{}, manage.SnapshotsMax),
-		Issuer:    o.Issuer, Handshakes: session.NewHandshakeLimiter(o.Limits), Compressors: session.NewCompressors(),
+		Issuer:    o.Issuer, Handshakes: session.NewHandshakes(o.Limits), Compressors: session.NewCompressors(),
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
 	s := &Server{

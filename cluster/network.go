@@ -27,6 +27,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -60,6 +61,8 @@ type PeerOptions struct {
 	Election time.Duration
 
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
+
+	Handshakes *accept.Limiter // of the listener; nil = the default limits
 
 	Audit *slog.Logger // logs connections (package audit)
 
@@ -183,7 +186,8 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 		OnRefused: func(node string, err *peer.RefusedError) { n.removal.OnRefused(n.links, node, err) },
 		Cluster:   func() string { return g.View().ClusterID() },
 		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: n.directory.CheckHello,
-		Handlers: handlers(g), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: g.options.Registerer})
+		Handlers: handlers(g), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: g.options.Registerer,
+		Handshakes: p.Handshakes})
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,

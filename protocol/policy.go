@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"time"
 )
@@ -41,7 +42,8 @@ type PolicyApply struct {
 func (*PolicyApply) Kind() Kind { return KindPolicyApply }
 
 func (m *PolicyApply) AuditDetail() (resource, detail string) {
-	return "policy", fmt.Sprintf("version %d, %d bytes, forced %v", m.Expect+1, len(m.Document), m.Force)
+	return "policy", fmt.Sprintf("version %d, %d bytes, sha256 %x, forced %v", m.Expect+1, len(m.Document),
+		sha256.Sum256(m.Document), m.Force)
 }
 
 // Policy answers PolicyGet and PolicyApply. It is a version of the policy.

@@ -3,9 +3,8 @@ package node
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -14,39 +13,51 @@ import (
 // auditFlushTimeout is how long a node that stops waits until the last lines are written.
 const auditFlushTimeout = 2 * time.Second
 
-// auditLog is the audit log of a running node. Without one, everything in it is nil.
+// auditLog is the audit log of a running node. Without one, log is nil and logger discards.
 type auditLog struct {
 	log    *audit.Log
 	logger *slog.Logger
-	cancel context.CancelFunc
-	done   chan struct{}
+	stops  []func() // of the goroutines that write
 }
 
-// startAudit starts the goroutine that writes the audit log.
-func startAudit(o *audit.Options, node string, log *slog.Logger, registry *prometheus.Registry) auditLog {
-	if o == nil {
-		return auditLog{}
+// startAudit starts the goroutine that writes the activity log.
+func (n *Node) startAudit() {
+	if n.options.Audit == nil {
+		n.audit.logger = slog.New(slog.DiscardHandler)
+		return
 	}
-	full := *o
-	full.Node, full.Logger, full.Registerer = node, log, registry
-	a := auditLog{log: audit.New(full), done: make(chan struct{})}
-	a.logger = a.log.Logger()
-	var ctx context.Context
-	ctx, a.cancel = context.WithCancel(context.Background())
-	go func() {
-		defer close(a.done)
-		if err := a.log.Run(ctx); err != nil {
-			log.Error("audit log", "error", err)
+	o := *n.options.Audit
+	o.Node, o.Logger, o.Registerer = n.options.ID, n.log, n.registry
+	n.audit.log = audit.New(o)
+	n.audit.logger = n.audit.log.Logger()
+	n.runAudit(n.audit.log.Run)
+}
+
+// startAuditOfChanges starts the goroutine that writes the log of changes. The node must hold its data folder.
+func (n *Node) startAuditOfChanges() {
+	if n.audit.log != nil {
+		n.runAudit(func(ctx context.Context) error {
+			return n.audit.log.RunChanges(ctx, filepath.Join(n.options.DataDir, audit.ChangesDir), n.identity)
+		})
+	}
+}
+
+func (n *Node) runAudit(run func(context.Context) error) {
+	n.audit.stops = append(n.audit.stops, tick.Start(context.Background(), func(ctx context.Context) {
+		if err := run(ctx); err != nil {
+			n.log.Error("audit log", "error", err)
 		}
-	}()
-	return a
+	}))
 }
 
 // stop writes the queued lines. A disk that hangs does not keep the node from stopping.
 func (a *auditLog) stop() {
-	if a.log == nil {
-		return
+	for _, stop := range a.stops {
+		done := make(chan struct{})
+		go func() {
+			stop()
+			close(done)
+		}()
+		tick.Await(done, auditFlushTimeout)
 	}
-	a.cancel()
-	tick.Await(a.done, auditFlushTimeout)
 }

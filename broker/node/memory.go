@@ -38,7 +38,7 @@ func (o *Options) fitMemory() error {
 	r.CleanerKeys = min(cluster.CleanerKeysDefault, all/1024)
 	l.Connections = min(l.Connections, all/(256<<10))
 	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, all/(512<<10))
-	l.HandshakesAtOnce = min(l.HandshakesAtOnce, all/(1<<20))
+	l.HandshakesAtOnce = min(l.HandshakesAtOnce, all/(2<<20))
 	return nil
 }
 

@@ -100,7 +100,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := datadir.CheckVersion(o.DataDir); err != nil {
 		return nil, err
 	}
-	n.audit = startAudit(o.Audit, o.ID, n.log, n.registry)
+	n.startAudit()
 	if err := n.openIdentity(); err != nil {
 		return nil, err
 	}
@@ -191,6 +191,7 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 		return err
 	}
 	n.opened.Store(n.store)
+	n.startAuditOfChanges()
 	err = n.startRenewal(ctx, background)
 	n.work.Go(func() { n.store.Run(background) }) // also after an error, because Stop needs it
 	if err != nil {
@@ -220,7 +221,8 @@ func (n *Node) refuseClients(ctx context.Context) {
 		return
 	}
 	if l, ok := n.listeners.client.(broker.DeadlineListener); ok {
-		logEnd(n.log, "clients", broker.RefuseClients(ctx, l, n.identity, n.issuer, n.replicaError))
+		admit := session.AdmitWhileStarting(n.identity, n.issuer, n.options.Limits, n.log, n.audit.logger)
+		logEnd(n.log, "clients", broker.RefuseClients(ctx, l, n.identity, admit, n.replicaError))
 	}
 }
 
@@ -232,6 +234,7 @@ func (n *Node) peers() *cluster.PeerOptions {
 	p := *n.options.Peers
 	p.Audit, p.Identity, p.Listener, p.Software, p.Client = n.audit.logger, n.identity, n.listeners.peer,
 		n.options.Version, n.advertised()
+	p.Handshakes = n.options.Limits.NewLimiter()
 	return &p
 }
 
@@ -274,7 +277,7 @@ func (n *Node) newRefuser() *peer.Links {
 	return peer.New(peer.Options{Node: n.options.ID, Software: n.options.Version, Identity: n.identity,
 		Cluster: func() string { return n.store.Replica.View().ClusterID() },
 		Member:  func(*protocol.PeerHello) error { return errSingleNode },
-		Logger:  n.log, Audit: n.audit.logger, Registerer: n.registry})
+		Logger:  n.log, Audit: n.audit.logger, Registerer: n.registry, Handshakes: n.options.Limits.NewLimiter()})
 }
 
 // Stop transfers leadership and then stops every part, in reverse. It returns within 20 s, and may be called more
@@ -334,9 +337,9 @@ func (n *Node) stop(ctx context.Context) error {
 		n.cancel()
 	}
 	n.work.Wait()
+	n.audit.stop() // while the node holds its data folder
 	if n.store != nil {
 		errs = append(errs, n.store.close())
 	}
-	n.audit.stop()
 	return errors.Join(errs...)
 }

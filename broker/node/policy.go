@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -59,5 +61,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("set the first policy: %w", err)
 	}
+	n.audit.logger.Info(audit.Change, "request", "policy.file", "resource", "policy", "detail",
+		fmt.Sprintf("version %d, %d bytes, sha256 %x", r.PolicyVersion, len(doc), sha256.Sum256(doc)), "outcome", "ok")
 	return nil
 }

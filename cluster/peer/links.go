@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
@@ -23,11 +24,11 @@ import (
 
 // Limits of the peer port. A cluster has a handful of nodes with a few links each.
 const (
-	handshakesMax    = 16
-	handshakeTimeout = 5 * time.Second
-	helloTimeout     = 5 * time.Second
-	refuseTimeout    = time.Second
-	linksPerNodeMax  = 32 // accepted from one node
+	handshakeTimeout  = 5 * time.Second // of a link that this node dials
+	helloTimeout      = 5 * time.Second
+	refuseTimeout     = time.Second
+	linksPerNodeMax   = 32 // accepted from one node
+	warningsPerSecond = 20 // about strangers
 )
 
 // keepAlive detects within 12 s that the other machine has vanished, even on an idle link.
@@ -62,6 +63,7 @@ type Options struct {
 	Handlers map[Key]func(*Conn)
 
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
+	Handshakes *accept.Limiter                                                      // nil = the default limits
 	Logger     *slog.Logger
 	Audit      *slog.Logger // logs connections (package audit)
 	Registerer prometheus.Registerer
@@ -79,11 +81,11 @@ type Key struct {
 // Links are the links of a node. Make them with New, keep them going with Run, and give them a listener with Serve.
 // Their methods may be used by many goroutines.
 type Links struct {
-	options Options
-	log     *slog.Logger
-	metrics *metrics
-	slots   chan struct{} // one per handshake under way
-	work    sync.WaitGroup
+	options  Options
+	log      *slog.Logger
+	metrics  *metrics
+	warnings *rate.Limiter
+	work     sync.WaitGroup
 
 	mu        sync.Mutex
 	closing   bool                  // Guarded by mu.
@@ -107,9 +109,12 @@ func New(o Options) *Links {
 	if o.Bootstrap == nil {
 		o.Bootstrap = func() string { return "" }
 	}
+	if o.Handshakes == nil {
+		o.Handshakes = accept.NewLimiter(accept.AtOnceDefault, accept.PerSecondDefault)
+	}
 	return &Links{options: o, log: o.Logger, metrics: newMetrics(o.Registerer),
-		slots: make(chan struct{}, handshakesMax),
-		conns: map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{}}
+		warnings: rate.NewLimiter(warningsPerSecond, warningsPerSecond),
+		conns:    map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{}}
 }
 
 // Run checks all open links again after each change of certificates or revocations, until ctx ends.
@@ -181,24 +186,22 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 	if c, ok := raw.(*net.TCPConn); ok {
 		c.SetKeepAliveConfig(keepAlive)
 	}
-	select {
-	case l.slots <- struct{}{}:
-	default:
-		l.metrics.refused("limit")
+	pending := l.options.Handshakes.Admit(raw)
+	if pending == nil {
+		l.refuseStranger(raw, accept.ErrAtOnce)
 		raw.Close()
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closing {
-		<-l.slots
+		pending.Release()
 		raw.Close()
 		return
 	}
-	l.raw[raw] = struct{}{}
+	l.raw[pending] = struct{}{}
 	l.work.Go(func() {
-		c, err := l.welcome(ctx, raw)
-		<-l.slots
+		c, err := l.welcome(ctx, pending)
 		if err != nil {
 			raw.Close()
 			return
@@ -210,20 +213,19 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 }
 
 // welcome prepares an accepted connection for its handler.
-func (l *Links) welcome(ctx context.Context, raw net.Conn) (*Conn, error) {
+func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 	defer l.endHandshake(raw)
-	guard := identity.Guard(raw)
-	t := tls.Server(guard, l.options.Identity.ServerConfig(identity.PeerPort))
-	if err := tlsHandshake(ctx, t); guard.Probe(err) {
-		return nil, err
-	} else if err != nil {
-		l.metrics.refused("tls")
-		l.log.Warn("peer refused in TLS", "remote", raw.RemoteAddr().String(), "error", err)
-		l.options.Audit.Info("refused", "port", "peer", "remote", raw.RemoteAddr().String(), "code", "tls", "reason",
-			err)
+	t, err := raw.Handshake(ctx, l.options.Identity.ServerConfig(identity.PeerPort))
+	if evicted := raw.Release(); evicted {
+		err = accept.ErrAtOnce
+	}
+	if err != nil {
+		if !raw.Probe(err) {
+			l.refuseStranger(raw, err)
+		}
 		return nil, err
 	}
-	guard.Open()
+	raw.Open() // reading and answering the hello replace the deadline
 	peer, err := l.options.Identity.Peer(t.ConnectionState())
 	if err != nil {
 		return nil, l.refuse(t, &peer, &RefusedError{protocol.CodeIdentity, err.Error()})
@@ -250,6 +252,19 @@ func (l *Links) welcome(ctx context.Context, raw net.Conn) (*Conn, error) {
 	}
 	l.record(c, "connect")
 	return c, nil
+}
+
+// refuseStranger counts, audits and logs a connection that did not finish its handshake.
+func (l *Links) refuseStranger(raw net.Conn, err error) {
+	code, remote := "tls", raw.RemoteAddr().String()
+	if _, ok := errors.AsType[accept.LimitError](err); ok {
+		code = "limit"
+	}
+	l.metrics.refused(code)
+	l.options.Audit.Info("refused", "port", "peer", "remote", remote, "code", code, "reason", err)
+	if l.warnings.Allow() {
+		l.log.Warn("peer refused in TLS", "remote", remote, "error", identity.Printable(err.Error(), 512))
+	}
 }
 
 // record writes into the audit log about a link that this node has accepted.

@@ -381,22 +381,28 @@ func TestLinksPerNode(t *testing.T) {
 	})
 }
 
-// TestHandshakes: connections that stall in the handshake hold their slots for no more than 5 s.
-func TestHandshakes(t *testing.T) {
+// TestSilentStrangersKeepNoNodeOut: a node gets its link at once, however many connections stall in the handshake.
+func TestSilentStrangersKeepNoNodeOut(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1 := w.start("n1", nil)
 		w.start("n2", nil)
-		for range 20 {
+		for range 1100 {
+			synctest.Wait()
 			raw, err := w.network.DialContext(t.Context(), "", "n2")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer raw.Close()
 		}
-		if _, err := n1.Dial(t.Context(), "n2", "n2", raftLinks); err == nil {
-			t.Error("a handshake beyond the limit")
+		began := time.Now()
+		c := w.dial(n1, "n2")
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the link took %v", waited)
 		}
-		time.Sleep(5*time.Second + time.Millisecond)
-		w.dial(n1, "n2")
+		time.Sleep(time.Minute) // the deadline of the handshake is gone
+		c.Write([]byte{1})
+		if _, err := c.Read(make([]byte, 1)); err != nil {
+			t.Errorf("the link has ended: %v", err)
+		}
 	})
 }

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -46,5 +49,25 @@ func TestAuditFile(t *testing.T) {
 		if got[want] != 1 {
 			t.Errorf("%s: %d lines; all: %v", want, got[want], got)
 		}
+	}
+
+	s.start() // it signs for the offline command
+	if err := s.process().Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{{"data", "--ca", "roots.crt"}, {"data/audit"}, {"-c", "n1.yaml"}} {
+		if words, err := s.program("orders", nil, append([]string{"audit", "verify"}, args...)...); err != nil {
+			t.Errorf("audit verify %v: %v: %s", args, err, words)
+		}
+	}
+	files, _ := filepath.Glob(s.path("data/audit/changes-*"))
+	text, _ = os.ReadFile(files[0])
+	if hash := fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(observerPolicy))); !strings.Contains(string(text), hash) {
+		t.Errorf("the log of changes lacks the policy's %s:\n%s", hash, text)
+	}
+	os.WriteFile(files[0], []byte(strings.Replace(string(text), "policy.file", "policy.fake", 1)), 0o600)
+	if words, err := s.program("orders", nil, "audit", "verify", "data"); err == nil ||
+		!strings.Contains(words, ".log:2: the line was changed") {
+		t.Errorf("audit verify of a changed line: %v: %s", err, words)
 	}
 }

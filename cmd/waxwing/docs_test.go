@@ -25,6 +25,7 @@ var testedCommands = []struct {
 	{"README.md", `\./waxwing `, "TestReadmeCommands"},
 	{"README.md", `^\$ waxwing (cluster|serve) `, "TestR04Processes and TestB04Processes"},
 	{"README.md", `^docker-compose `, ".ci/compose"},
+	{"docs/audit.md", `^waxwing audit verify `, "TestAuditFile"},
 	{"docs/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
 	{"docs/web-page.md", `^waxwing ui$`, "TestUI"},
 	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},

@@ -25,6 +25,10 @@ import (
 
 // page requests a page of the broker with a certificate from its CA.
 func (s *brokerProcess) page(name, path string) (int, string, error) {
+	return s.pageAt(s.process().Ready.HTTPS, name, path)
+}
+
+func (s *brokerProcess) pageAt(address, name, path string) (int, string, error) {
 	source, err := identity.OpenClient(identity.ClientOptions{CertFile: s.path(name + ".crt"),
 		KeyFile: s.path(name + ".key"), CAFile: s.path("roots.crt")})
 	if err != nil {
@@ -33,7 +37,7 @@ func (s *brokerProcess) page(name, path string) (int, string, error) {
 	transport := &http.Transport{TLSClientConfig: source.ConfigFor("localhost", identity.WebPort),
 		ForceAttemptHTTP2: true}
 	defer transport.CloseIdleConnections()
-	answer, err := (&http.Client{Transport: transport}).Get("https://" + s.process().Ready.HTTPS + path)
+	answer, err := (&http.Client{Transport: transport}).Get("https://" + address + path)
 	if err != nil {
 		return 0, "", err
 	}

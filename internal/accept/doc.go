@@ -1,2 +1,5 @@
-// Package accept has the accept loop of every port.
+// Package accept is how every port of a node takes connections: the accept loop, and the admission of TLS handshakes.
+// Each port has a Limiter of its own, so a flood on one port takes nothing from another.
+//
+// The package does not count or log refusals, and it knows hosts only by their addresses.
 package accept

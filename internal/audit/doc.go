@@ -1,10 +1,12 @@
-// Package audit records who did what on a node: one JSON line for each administrative change, each denial, and the
-// start and end of each connection. docs/audit.md describes the fields.
+// Package audit records who did what on a node, in JSON lines. docs/audit.md describes the fields.
+//
+// The activity log has every event, and is limited by size. The log of changes has only the changes that took effect,
+// or may have, and is limited by age, so nobody can push a line out of it. Its lines are chained by hash and signed by
+// the node; Verify checks them.
 //
 // Other packages only get a *slog.Logger; the message is the event. The package escapes values and limits their size,
 // and limits the lines of each identity. A full, failing or hanging disk never blocks a caller: lines wait in a queue
-// of fixed length, and lines that do not fit are counted and reported.
+// of fixed size, and lines that do not fit are counted and reported.
 //
-// The package does not decide which events are worth a line, and it signs nothing: whoever can write the file can
-// change it.
+// The package does not decide which events are worth a line. Whoever has the node's key can write another history.
 package audit

@@ -12,6 +12,7 @@ type file struct {
 	name   string
 	most   int64
 	writer io.Writer // instead of a file
+	sync   bool      // each write is durable
 
 	f    *os.File
 	size int64
@@ -28,6 +29,9 @@ func (f *file) write(line []byte) error {
 	}
 	n, err := f.f.Write(line)
 	f.size += int64(n)
+	if err == nil && f.sync {
+		err = f.f.Sync()
+	}
 	if err != nil {
 		if n > 0 { // the disk is full: half a line would corrupt the next one
 			err = errors.Join(err, f.f.Truncate(f.size-int64(n)))

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"context"
+	"hash/maphash"
 	"log/slog"
 	"net"
 	"sync"
@@ -14,49 +15,70 @@ const (
 	callersMax = 4096 // counted separately in a period
 )
 
-// Change is the event of administrative changes. They are never suppressed.
-const Change = "change"
+// An identity's first line about a topic is never suppressed, so that it cannot hide one topic behind others.
+const (
+	usesMax    = 1 << 17 // pairs of identity and topic that are remembered; beyond it all are forgotten
+	usesPeriod = time.Minute
+)
 
-// limitedHandler is a handler that suppresses lines which one caller repeats too often.
+// Events and values that decide where a line goes.
+const (
+	Change        = "change"  // with the outcome ok or an unknown effect it is never suppressed, and is in both logs
+	EffectUnknown = "unknown" // the attribute effect of a Change that has failed, but may have been made
+	PortOffline   = "offline" // the attribute port of a command on a stopped node
+
+	Read, Write = "read", "write" // a connection begins to use the topic in the attribute resource
+)
+
+// limitedHandler sends changes to their log, and suppresses other lines which one caller repeats too often.
 type limitedHandler struct {
 	log *Log
 	slog.Handler
+	changes slog.Handler
 }
 
 func (b *limitedHandler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Message != Change && !b.log.repeats.allow(keyOf(&r), r.Time) {
+	if r.Message == Change && (attribute(&r, "outcome") == "ok" || attribute(&r, "effect") == EffectUnknown) {
+		return b.changes.Handle(ctx, r)
+	}
+	k, repeats := keyOf(&r), &b.log.repeats
+	first := (k.event == Read || k.event == Write) && repeats.firstUse(k, attribute(&r, "resource"), r.Time)
+	if !first && !repeats.allow(k, r.Time) {
 		return nil
 	}
 	return b.Handler.Handle(ctx, r)
 }
 
+func attribute(r *slog.Record, key string) (value string) {
+	r.Attrs(func(a slog.Attr) bool {
+		if a.Key == key {
+			value = a.Value.String()
+		}
+		return a.Key != key
+	})
+	return value
+}
+
 // WithAttrs implements slog.Handler.
 func (b *limitedHandler) WithAttrs(list []slog.Attr) slog.Handler {
-	return &limitedHandler{b.log, b.Handler.WithAttrs(list)}
+	return &limitedHandler{b.log, b.Handler.WithAttrs(list), b.changes.WithAttrs(list)}
 }
 
 // WithGroup implements slog.Handler.
 func (b *limitedHandler) WithGroup(name string) slog.Handler {
-	return &limitedHandler{b.log, b.Handler.WithGroup(name)}
+	return &limitedHandler{b.log, b.Handler.WithGroup(name), b.changes.WithGroup(name)}
 }
 
 // caller is an identity, or a host if there is none.
 type caller struct{ event, identity, remote string }
 
 func keyOf(r *slog.Record) caller {
-	k := caller{event: r.Message}
-	r.Attrs(func(a slog.Attr) bool {
-		switch a.Key {
-		case "identity":
-			k.identity = a.Value.String()
-		case "remote":
-			k.remote = a.Value.String()
-		}
-		return true
-	})
+	k := caller{event: r.Message, identity: attribute(r, "identity")}
 	if k.identity != "" {
-		k.remote = ""
-	} else if host, _, err := net.SplitHostPort(k.remote); err == nil {
+		return k
+	}
+	k.remote = attribute(r, "remote")
+	if host, _, err := net.SplitHostPort(k.remote); err == nil {
 		k.remote = host
 	}
 	return k
@@ -66,6 +88,23 @@ func keyOf(r *slog.Record) caller {
 type repeatCounter struct {
 	mu   sync.Mutex
 	seen map[caller]*callerCount // Guarded by mu.
+
+	uses      map[uint64]bool // Guarded by mu. Hashes of event, identity and topic.
+	usesSince time.Time       // Guarded by mu.
+	seed      maphash.Seed    // Guarded by mu.
+}
+
+// firstUse reports whether a caller has had no recent line about a topic.
+func (r *repeatCounter) firstUse(k caller, topic string, now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.uses) >= usesMax || now.Sub(r.usesSince) >= usesPeriod {
+		r.uses, r.usesSince, r.seed = map[uint64]bool{}, now, maphash.MakeSeed()
+	}
+	use := maphash.Comparable(r.seed, [...]string{k.event, k.identity, topic})
+	known := r.uses[use]
+	r.uses[use] = true
+	return !known
 }
 
 type callerCount struct {

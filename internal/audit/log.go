@@ -6,7 +6,6 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,11 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// Limits.
-const (
-	queueLines    = 4096    // waiting for the disk
-	ValueBytesMax = 1 << 10 // of one value in a line
-)
+// ValueBytesMax limits one value in a line.
+const ValueBytesMax = 1 << 10
 
 // Options of a Log.
 type Options struct {
@@ -29,42 +25,46 @@ type Options struct {
 	BytesMax int64     // a larger file is renamed to FILE.1, which replaces the previous one; 0 = no limit
 	Writer   io.Writer // used instead of a file
 
+	ChangesAge time.Duration // for which the log of changes keeps a line at least; 0 = for ever
+
 	Logger     *slog.Logger // for errors of the audit log itself
 	Registerer prometheus.Registerer
 }
 
-// Log writes audit lines one by one. Run must be running. Any goroutine may call its methods.
+// Log writes audit lines. Run and RunChanges must be running. Any goroutine may call its methods.
 type Log struct {
-	options  Options
-	repeats  repeatCounter
-	lines    *prometheus.CounterVec
-	queue    chan []byte
-	lost     atomic.Int64  // lost lines that the file does not mention yet
-	reopened chan struct{} // cap 1
+	options           Options
+	repeats           repeatCounter
+	lines             *prometheus.CounterVec
+	activity, changes queue
+	reopened          chan struct{} // cap 1
 
 	// Owned by Run.
 	out    file
-	own    slog.Handler // writes to buf
-	buf    bytes.Buffer
+	lost   int  // lines that the file does not mention yet
 	failed bool // the last line could not be written
 }
 
 // New makes a log without opening the file.
 func New(o Options) *Log {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	l := &Log{options: o, queue: make(chan []byte, queueLines), reopened: make(chan struct{}, 1)}
+	l := &Log{options: o, reopened: make(chan struct{}, 1)}
 	l.lines = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "waxwing_audit_lines_total", Help: "Lines of the audit log, by what became of them."}, []string{"result"})
 	for _, result := range []string{"written", "repeated", "lost"} {
 		l.lines.WithLabelValues(result)
 	}
 	l.out = file{name: o.File, most: o.BytesMax, writer: o.Writer}
-	l.own = l.handler(&l.buf)
+	for _, q := range []*queue{&l.activity, &l.changes} {
+		q.filled, q.dropped = make(chan struct{}, 1), l.lines.WithLabelValues("lost")
+	}
 	return l
 }
 
 // Logger is the logger for other packages. The message is the event; identity and remote are attributes of each call.
-func (l *Log) Logger() *slog.Logger { return slog.New(&limitedHandler{l, l.handler(l)}) }
+func (l *Log) Logger() *slog.Logger {
+	return slog.New(&limitedHandler{l, l.handler(&l.activity), l.handler(io.MultiWriter(&l.changes, &l.activity))})
+}
 
 func (l *Log) handler(w io.Writer) slog.Handler {
 	h := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: plain})
@@ -89,43 +89,34 @@ func plain(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// Write queues a line of the JSON handler. It never blocks.
-func (l *Log) Write(line []byte) (int, error) {
-	select {
-	case l.queue <- bytes.Clone(line):
-	default:
-		l.lose()
-	}
-	return len(line), nil
-}
-
-func (l *Log) lose() {
-	l.lost.Add(1)
-	l.lines.WithLabelValues("lost").Inc()
-}
-
 // Reopen makes the next line open the file again, after logrotate has moved it.
 func (l *Log) Reopen() { tick.Wake(l.reopened) }
 
-// Run writes lines until ctx ends, and then the rest of the queue.
+// Run writes the activity log until ctx ends, and then the rest of the queue.
 func (l *Log) Run(ctx context.Context) error {
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
 	for {
 		select {
-		case line := <-l.queue:
-			l.write(line)
+		case <-l.activity.filled:
+			l.writeQueued()
 		case <-l.reopened:
 			l.out.close()
 		case now := <-ticker.C:
 			l.writeSuppressed(now)
 		case <-ctx.Done():
-			for len(l.queue) > 0 {
-				l.write(<-l.queue)
-			}
+			l.writeQueued()
 			l.writeSuppressed(time.Now().Add(period))
 			return l.out.close()
 		}
+	}
+}
+
+func (l *Log) writeQueued() {
+	lines, lost := l.activity.take()
+	l.lost += lost
+	for _, line := range lines {
+		l.write(line)
 	}
 }
 
@@ -139,17 +130,17 @@ func (l *Log) writeSuppressed(now time.Time) {
 
 // line writes a line about the log itself.
 func (l *Log) line(event string, attributes ...any) []byte {
-	l.buf.Reset()
-	slog.New(l.own).Info(event, attributes...)
-	return bytes.Clone(l.buf.Bytes())
+	var buf bytes.Buffer
+	slog.New(l.handler(&buf)).Info(event, attributes...)
+	return buf.Bytes()
 }
 
 // write writes a line. If lines were lost before it, it first writes how many.
 func (l *Log) write(line []byte) {
 	var err error
-	if n := l.lost.Load(); n > 0 {
-		if err = l.out.write(l.line("lost", "count", n)); err == nil {
-			l.lost.Add(-n)
+	if l.lost > 0 {
+		if err = l.out.write(l.line(eventLost, "count", l.lost)); err == nil {
+			l.lost = 0
 		}
 	}
 	if err == nil {
@@ -160,7 +151,8 @@ func (l *Log) write(line []byte) {
 		l.options.Logger.Error("audit log", "lines_are_lost", failed, "file", l.options.File, "error", err)
 	}
 	if err != nil {
-		l.lose()
+		l.lost++
+		l.activity.dropped.Inc()
 		return
 	}
 	l.lines.WithLabelValues("written").Inc()

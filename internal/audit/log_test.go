@@ -69,15 +69,17 @@ func TestP10Lines(t *testing.T) {
 	}
 }
 
-// TestRepeatsAreCounted: each caller gets 20 lines of an event per second, and the rest is counted. Administrative
-// changes are never suppressed, and one caller does not affect another.
+// TestRepeatsAreCounted: each caller gets 20 lines of an event per second, and the rest is counted. Successful
+// changes and the first read of a topic are never suppressed, and one caller does not affect another.
 func TestRepeatsAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := run(t, audit.Options{}, func(l *audit.Log) {
 			log := l.Logger()
 			for i := range 1000 {
 				log.Info("denied", "identity", "a", "resource", i)
-				log.Info(audit.Change, "identity", "a", "resource", i)
+				log.Info(audit.Change, "identity", "a", "resource", i, "outcome", "ok")
+				log.Info(audit.Change, "identity", "c", "resource", i, "outcome", "not_found")
+				log.Info(audit.Read, "identity", "d", "resource", i%100)
 				synctest.Wait()
 			}
 			log.Info("denied", "identity", "b")
@@ -94,7 +96,8 @@ func TestRepeatsAreCounted(t *testing.T) {
 			}
 			count[key]++
 		}
-		want := map[string]int{"denied a": 21, "denied b": 1, "change a": 1000, "repeated a": 980}
+		want := map[string]int{"denied a": 21, "denied b": 1, "change a": 1000, "repeated a": 980,
+			"change c": 20, "repeated c": 980, "read d": 120, "repeated d": 880}
 		if fmt.Sprint(count) != fmt.Sprint(want) {
 			t.Errorf("%v, want %v", count, want)
 		}
@@ -117,9 +120,9 @@ func TestHungDiskHoldsNobodyUp(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- l.Run(ctx) }()
-	const all = 10_000
-	for i := range all {
-		l.Logger().Info(audit.Change, "resource", i)
+	const all = 20_000
+	for range all {
+		l.Logger().Info(audit.Change, "resource", strings.Repeat("x", 1000), "outcome", "ok")
 	}
 	close(disk)
 	cancel()
@@ -164,7 +167,7 @@ func TestFile(t *testing.T) {
 		}
 		run(t, audit.Options{File: name, BytesMax: 4096}, func(l *audit.Log) {
 			say := func(resource string) {
-				l.Logger().Info(audit.Change, "resource", resource)
+				l.Logger().Info(audit.Change, "resource", resource, "outcome", "ok")
 				synctest.Wait()
 			}
 			say("lost 1")

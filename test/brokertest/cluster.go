@@ -33,7 +33,7 @@ type Options struct {
 	Dir      string // the data folder, or in a cluster their parent; default: a folder of the test
 	Policy   string // default: Policy
 	PKI      *identitytest.PKI
-	Limits   node.Limits
+	Limits   node.Limits  // default: those of a node, but any number of requests may fail
 	Logger   *slog.Logger // default in a cluster: that of logtest
 	Audit    *audit.Options
 	Change   func(*node.Options) // is called before each start of a node
@@ -74,6 +74,10 @@ func NewCluster(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
+	}
+	if o.Limits == (node.Limits{}) {
+		o.Limits = node.DefaultLimits()
+		o.Limits.FailuresPerSecond = 1_000_000
 	}
 	if o.PKI == nil {
 		o.PKI = identitytest.New(t)

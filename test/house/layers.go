@@ -91,7 +91,7 @@ var components = []component{
 	{"internal/rows", -1},
 	{"internal/tick", -1},
 	{"internal/units", -1},
-	{"internal/accept", -0.5},
+	{"internal/accept", 1.5},
 	{"internal/clientconfig", -0.5},
 }
 

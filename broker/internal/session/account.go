@@ -18,6 +18,7 @@ import (
 type Account struct {
 	conns       int           // Guarded by Accounts.mu.
 	connectRate *rate.Limiter // of connections
+	failures    *rate.Limiter // of failed requests
 
 	Unsent       *Unsent      // bytes that clients have not read yet
 	OpenRequests atomic.Int64 // requests to others without an answer
@@ -64,6 +65,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
 			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
 			creations: Budget{max: creationsMax}, Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
+		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
 		s.byPrincipal[p] = a
 	}
 	if !a.connectRate.AllowN(now, 1) {

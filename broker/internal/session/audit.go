@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -64,8 +65,24 @@ func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail
 		return
 	}
 	resource, detail := describeChange(m)
-	c.Audit("change", "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
-		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason)
+	c.Audit(eventOf(c, m), "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
+		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason, "effect", effectOf(fail))
+}
+
+// eventOf keeps publishers that cancel their own records out of the log of changes, which only time may shorten.
+func eventOf(c *Caller, m protocol.Message) string {
+	if m.Kind() == protocol.KindScheduleCancel && !c.Subject().Has(policy.Admin).Allow {
+		return "cancel"
+	}
+	return audit.Change
+}
+
+// effectOf marks a failed request that may have taken effect, for example because its client left before the answer.
+func effectOf(fail *request.Error) string {
+	if fail != nil && (fail.Outcome() == protocol.OutcomeUnknown || fail.Code() == protocol.CodeInternal) {
+		return audit.EffectUnknown
+	}
+	return ""
 }
 
 func describeChange(m protocol.Message) (resource, detail string) {

@@ -29,6 +29,7 @@ type Caller struct {
 	reads    chan struct{}  // one per delivery that is being read
 	requests chan struct{}  // one per request that is being handled
 	work     sync.WaitGroup // requests, and loops of streams
+	used     usedTopics
 
 	mu      sync.Mutex
 	streams map[uint64]Stream // Guarded by mu. By the client's number.
@@ -71,7 +72,7 @@ func (c *Caller) Subject() *policy.Subject {
 // Answer sends the answer to a request: the message, or the error.
 func (c *Caller) Answer(id uint64, m protocol.Message, fail *request.Error) {
 	if fail != nil {
-		c.Node.Metrics.Failed(fail)
+		c.failed(fail)
 		c.Output.Push(fail.Message(), id)
 		return
 	}

@@ -1,56 +1,76 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
-	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
 )
 
-// HandshakeTimeout is how long a client may take for its part of the TLS handshake.
-const HandshakeTimeout = 5 * time.Second
+// Handshakes are the limiters of the ports that clients use.
+type Handshakes map[identity.Port]*accept.Limiter
 
-// AdmitWhileStarting returns an AdmitHandshake for a port that answers before the broker exists.
-func AdmitWhileStarting(source *identity.Source, l Limits,
-	logger, auditLog *slog.Logger) func(net.Conn, identity.Port) *PendingConn {
-	n := &Node{Identity: source, Handshakes: NewHandshakeLimiter(l), Logger: logger, LogLimiter: &LogLimiter{},
+// NewHandshakes gives each port the capacity that the limits name.
+func NewHandshakes(l Limits) Handshakes {
+	return Handshakes{identity.ClientPort: l.NewLimiter(), identity.WebPort: l.NewLimiter(),
+		identity.KafkaPort: l.NewLimiter()}
+}
+
+// NewLimiter makes the limiter of one port. Zero limits mean the defaults.
+func (l *Limits) NewLimiter() *accept.Limiter {
+	return accept.NewLimiter(cmp.Or(l.HandshakesAtOnce, accept.AtOnceDefault),
+		cmp.Or(l.HandshakesPerSecond, accept.PerSecondDefault))
+}
+
+// Admission is the type of Node.AdmitHandshake.
+type Admission func(net.Conn, identity.Port) *PendingConn
+
+// AdmitWhileStarting returns an AdmitHandshake for a port that answers before the broker exists. i may be nil.
+func AdmitWhileStarting(source *identity.Source, i *issuer.Issuer, l Limits, logger, auditLog *slog.Logger) Admission {
+	n := &Node{Identity: source, Issuer: i, Handshakes: NewHandshakes(l), Logger: logger, LogLimiter: &LogLimiter{},
 		Audit: auditLog}
 	n.Metrics = NewMetrics(nil, n)
 	return n.AdmitHandshake
 }
 
+// PendingConn is a connection during its handshake. The session goes on using it afterwards.
+type PendingConn struct {
+	*accept.Conn
+	node *Node
+	port identity.Port
+}
+
 // AdmitHandshake applies the limits of handshakes to a connection that was just accepted. It does not block. At a limit
 // it closes the connection and returns nil. Otherwise the front end must call either Handshake or Release.
 func (n *Node) AdmitHandshake(raw net.Conn, port identity.Port) *PendingConn {
-	c := n.Handshakes.admit(raw)
+	c := n.Handshakes[port].Admit(raw)
 	if c == nil {
-		n.refuseByLimit(raw, port, "handshakes_at_once")
+		n.refuseByLimit(raw, port, string(accept.ErrAtOnce))
 		return nil
 	}
-	if !n.Handshakes.rate.Allow() {
-		c.Release()
-		n.refuseByLimit(raw, port, "handshakes_per_second")
-		return nil
-	}
-	c.node, c.port = n, port
-	return c
+	return &PendingConn{c, n, port}
 }
 
 // Handshake does the TLS handshake. It returns nil if that fails, or if the client only came for a certificate. The
 // front end closes the connection in any case, and replaces the deadline of the handshake by its own.
 func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 	n := c.node
-	t := tls.Server(c, c.limitConfig(n.Identity.ServerConfig(c.port)))
-	err := t.HandshakeContext(ctx)
+	t, err := c.Conn.Handshake(ctx, n.Identity.ServerConfig(c.port))
 	if err == nil && identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
 		n.Issuer.Serve(ctx, t, c.Release)
 		return nil
 	}
 	if evicted := c.Release(); evicted {
-		n.refuseByLimit(c, c.port, "handshakes_at_once")
+		err = accept.ErrAtOnce
+	}
+	if limit, ok := errors.AsType[accept.LimitError](err); ok {
+		n.refuseByLimit(c, c.port, string(limit))
 		return nil
 	}
 	if err != nil {

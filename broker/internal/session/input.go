@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -13,6 +14,8 @@ type Input struct {
 	caller   *Caller
 	room     chan struct{} // cap 1: the identity may get answers again
 	reserved int           // bytes of the current request
+
+	notBefore atomic.Pointer[time.Time] // of the next request, after too many have failed; nil = at once
 }
 
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
@@ -68,9 +71,11 @@ func (in *Input) Release() {
 	in.reserved = 0
 }
 
-// AwaitRoom waits while the identity's clients have too many bytes left to read. Call it before a request is decoded.
+// AwaitRoom is AwaitTurn, and waits while the identity's clients have too many bytes left to read. Call it before a
+// request is decoded.
 func (in *Input) AwaitRoom() error {
 	c := in.caller
+	in.AwaitTurn(c.ctx)
 	for unsent := c.Account.Unsent; c.ctx.Err() == nil; {
 		if unsent.below(&unsent.answers, c) {
 			return nil

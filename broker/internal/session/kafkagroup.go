@@ -117,7 +117,7 @@ func (g *KafkaGroup) logRefusal(fail *request.Error) {
 		return
 	}
 	n, who := g.caller.Node, string(g.caller.Peer.Principal)
-	n.Metrics.Failed(fail)
+	g.caller.failed(fail)
 	switch fail.Code() {
 	case protocol.CodeLimit, protocol.CodeExists, protocol.CodeInvalid:
 		if skipped, ok := n.LogLimiter.Allow(who, "Kafka group "+string(g.name)); ok {

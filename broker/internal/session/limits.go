@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -24,8 +25,9 @@ type Limits struct {
 	ConnectsPerSecond      int // connections that one identity opens
 	InFlightBytes          int // publishes of one identity that are not yet answered
 	WindowBytes            int // the same per connection; beyond it the broker stops reading
-	HandshakesAtOnce       int
-	HandshakesPerSecond    int
+	HandshakesAtOnce       int // of each port
+	HandshakesPerSecond    int // of each port
+	FailuresPerSecond      int // failed requests of one identity; beyond it the connections that fail are slowed down
 
 	Subscriptions             int // of one connection
 	PartitionsPerSubscription int
@@ -49,8 +51,9 @@ func DefaultLimits() Limits {
 		ConnectsPerSecond:         1_000,
 		InFlightBytes:             64 << 20,
 		WindowBytes:               8 << 20,
-		HandshakesAtOnce:          1_024,
-		HandshakesPerSecond:       2_000,
+		HandshakesAtOnce:          accept.AtOnceDefault,
+		HandshakesPerSecond:       accept.PerSecondDefault,
+		FailuresPerSecond:         100,
 		Subscriptions:             256,
 		PartitionsPerSubscription: 10_000,
 		Topics:                    100_000,
@@ -92,6 +95,7 @@ func (l *Limits) Problems() []LimitProblem {
 		{"window_bytes", l.WindowBytes, math.MaxInt32},
 		{"handshakes_at_once", l.HandshakesAtOnce, 100_000},
 		{"handshakes_per_second", l.HandshakesPerSecond, 1_000_000},
+		{"failures_per_second", l.FailuresPerSecond, 1_000_000},
 		{"subscriptions", l.Subscriptions, 100_000},
 		{"partitions_per_subscription", l.PartitionsPerSubscription, protocol.CursorsMax},
 		{"topics", l.Topics, 1_000_000},

@@ -27,7 +27,7 @@ type Node struct {
 	Store       *storage.Log
 	Identity    *identity.Source
 	Issuer      *issuer.Issuer // nil = this node issues no certificates
-	Handshakes  *HandshakeLimiter
+	Handshakes  Handshakes
 	Authority   *authority.Authority
 	Groups      *group.Coordinators
 	KafkaGroups *kafkagroup.Coordinator

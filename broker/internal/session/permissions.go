@@ -53,6 +53,7 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *requ
 	c.Node.Metrics.Denied.WithLabelValues(v.String()).Inc()
 	c.Audit("denied", "verb", v.String(), "resource", resource, "decision", "deny",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", d.Reason)
+	c.chargeFailure()
 	c.Node.noteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+d.Reason)
 	who := string(c.Peer.Principal)
 	if skipped, ok := c.Node.LogLimiter.Allow(who, v.String()+" "+resource); ok {

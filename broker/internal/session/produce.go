@@ -45,7 +45,7 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 	c := a.caller
 	answer := func(p Produced) {
 		if p.Fail != nil {
-			c.Node.Metrics.Failed(p.Fail)
+			c.failed(p.Fail)
 		}
 		done(p)
 	}
@@ -109,6 +109,9 @@ func (b *ProduceBatch) check(c *Caller, r Right, j cluster.AuthVersion) (cmd sta
 		cmd.Batches[i], fail = checkBatch(c.Node, ts[0].topic, &protocol.PublishBatch{Topic: b.Topic,
 			Partition: b.Partition, Epoch: b.Epoch, Sequence: b.Sequence, Count: blobs[i].Count,
 			Records: blobs[i].Records})
+	}
+	if fail == nil {
+		c.auditWrite(ts[0].topic)
 	}
 	return cmd, fail
 }

@@ -77,6 +77,7 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 		}
 		var b state.PublishBatch
 		if b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i]); t.fail == nil {
+			c.auditWrite(t.topic)
 			cmd.Batches = append(cmd.Batches, b)
 			p.counts = append(p.counts, recordCount{int(b.Info.Count), len(b.Records)})
 		}

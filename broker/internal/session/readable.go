@@ -68,6 +68,7 @@ func (t ReadableTopic) First(index uint32, start protocol.StartKind, value int64
 		return -1, -1, fail
 	}
 	r := t.caller.NewReader(policy.Subscribe)
+	r.offsetsOnly = true
 	stored, _, fail := r.Read(p.ID, at, 0, new([]byte))
 	if fail == errTrimmed { // just now; the client must ask again
 		fail = errBehind

@@ -27,6 +27,8 @@ type Reader struct {
 	verb   policy.Verb
 	policy *policy.Policy
 
+	offsetsOnly bool // the caller gets no records, so the audit log gets no line
+
 	// Of the last read.
 	partition topic.PartitionID
 	from      topic.Offset
@@ -63,6 +65,9 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 		return nil, from, n.ReadError(id, from, err)
 	}
 	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
+	if len(*buf) > start && !r.offsetsOnly {
+		r.c.auditRead(id)
+	}
 	return (*buf)[start:], next, nil
 }
 

@@ -101,8 +101,8 @@ func (s *testServer) liveAs(cert tls.Certificate) (int, error) {
 	return answer.StatusCode, err
 }
 
-// TestT13StalledCallers fills all handshake slots. A further connection is closed at once. After the deadline has ended
-// the stalled ones, others are served again.
+// TestT13StalledCallers fills all handshake slots. A health check is answered at once nevertheless, and the deadline
+// ends the stalled ones.
 func TestT13StalledCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestServer(t)
@@ -116,9 +116,8 @@ func TestT13StalledCallers(t *testing.T) {
 			stalled = append(stalled, s.dial())
 		}
 		synctest.Wait()
-		extra := s.dial()
-		if n, err := extra.Read(make([]byte, 1)); n > 0 || err == nil || time.Since(start) > 0 {
-			t.Errorf("one more: %d bytes, %v, after %v", n, err, time.Since(start))
+		if code, err := s.live("ops"); code != 200 || err != nil || time.Since(start) > 0 {
+			t.Errorf("among them: %d, %v, after %v", code, err, time.Since(start))
 		}
 		for _, c := range stalled {
 			if n, _ := c.Read(make([]byte, 1)); n > 0 {

@@ -58,10 +58,10 @@ type Server struct {
 	http         *http.Server
 	router       http.Handler
 	refused      *refusalLog
-	admit        func(net.Conn, identity.Port) *session.PendingConn // until there is a broker
-	sessionless  identityCounts                                     // of connections
-	refusedBytes identityCounts                                     // of open requests that no session counts
-	serving      sync.Mutex                                         // held by Serve
+	admit        session.Admission // until there is a broker
+	sessionless  identityCounts    // of connections
+	refusedBytes identityCounts    // of open requests that no session counts
+	serving      sync.Mutex        // held by Serve
 }
 
 // New builds a server; it opens nothing.
@@ -70,7 +70,7 @@ func New(o Options) *Server {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	s := &Server{options: o, refused: newRefusalLog()}
 	s.router = s.routes()
-	s.admit = session.AdmitWhileStarting(o.Identity, cmp.Or(o.Limits, session.DefaultLimits()), o.Logger, o.Audit)
+	s.admit = session.AdmitWhileStarting(o.Identity, nil, o.Limits, o.Logger, o.Audit)
 	s.sessionless.counts, s.refusedBytes.counts = map[identity.Principal]int{}, map[identity.Principal]int{}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),

@@ -28,11 +28,14 @@ func AuditOffline(dir, node, request, detail string, err error) {
 	if err != nil {
 		outcome, reason = "failed", err.Error()
 	}
-	l.Logger().Info(audit.Change, "port", "offline", "user", Operator(), "sudo_user", os.Getenv("SUDO_USER"),
+	l.Logger().Info(audit.Change, "port", audit.PortOffline, "user", Operator(), "sudo_user", os.Getenv("SUDO_USER"),
 		"request", request, "resource", dir, "detail", detail, "outcome", outcome, "reason", reason)
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
 	l.Run(ended)
+	if err == nil { // else the node may be running
+		l.RunChanges(ended, filepath.Join(dir, audit.ChangesDir), nil)
+	}
 }
 
 // Operator is the user who runs this program.

@@ -200,6 +200,9 @@ func (k *configChecker) log() {
 	if n := k.c.AuditBytes; n != 0 && n < cli.AuditBytesMin {
 		k.problem("audit.file_bytes", "%d: it must be at least %d, or 0", n, cli.AuditBytesMin)
 	}
+	if age := k.c.AuditChangesAge; age != "forever" && Duration(age) < 24*time.Hour {
+		k.problem("audit.changes_max_age", "%q: it must be a duration of at least one day, such as 400d, or forever", age)
+	}
 }
 
 func (k *configChecker) storage() {

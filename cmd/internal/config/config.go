@@ -58,6 +58,7 @@ type Config struct {
 	LogFormat        string
 	AuditFile        string
 	AuditBytes       int
+	AuditChangesAge  string
 
 	origins     map[string]cli.Origin   // by key
 	itemOrigins map[string][]cli.Origin // of a list, by key: one for each item

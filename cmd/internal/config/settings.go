@@ -114,9 +114,11 @@ func (c *Config) limitSettings() []setting {
 		{key: "limits.window_bytes", number: &c.Limits.WindowBytes,
 			doc: "Maximum size of the unanswered publishes of one connection. Beyond this, the broker stops reading from it."},
 		{key: "limits.handshakes_at_once", number: &c.Limits.HandshakesAtOnce,
-			doc: "Maximum number of unfinished TLS handshakes."},
+			doc: "Maximum number of unfinished TLS handshakes on each port."},
 		{key: "limits.handshakes_per_second", number: &c.Limits.HandshakesPerSecond,
-			doc: "Maximum number of new TLS handshakes per second."},
+			doc: "Maximum number of new TLS handshakes per second on each port."},
+		{key: "limits.failures_per_second", number: &c.Limits.FailuresPerSecond,
+			doc: "Failed requests of one identity per second, beyond which the connections that send them are slowed down."},
 		{key: "limits.subscriptions", number: &c.Limits.Subscriptions,
 			doc: "Maximum number of subscriptions of one connection."},
 		{key: "limits.partitions_per_subscription", number: &c.Limits.PartitionsPerSubscription,
@@ -166,5 +168,7 @@ func (c *Config) logSettings() []setting {
 		{key: "audit.file_bytes", number: &c.AuditBytes,
 			doc: "When the audit file reaches this size, it is renamed to FILE.1 and replaces the previous FILE.1. 0 = never; " +
 				"use this with logrotate (SIGHUP reopens the file)."},
+		{key: "audit.changes_max_age", text: &c.AuditChangesAge, def: "400d",
+			doc: "How long the signed log of changes (audit/ in node.data_dir) keeps a line, or forever. It has no size limit."},
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/about"
+	"github.com/waxwing-mq/waxwing/cmd/internal/audit"
 	"github.com/waxwing-mq/waxwing/cmd/internal/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cert"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -83,7 +84,8 @@ Exit codes:
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),
-		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a))
+		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a),
+		audit.NewCommand(a))
 	add("cert", cert.NewPKICommand(a), cert.NewCertCommand(a), cert.NewTokenCommand(a),
 		handshake.NewCommand(a), doctor.NewCommand(a))
 	root.AddCommand(about.NewVersionCommand(a))

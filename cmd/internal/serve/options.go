@@ -57,7 +57,7 @@ func peerOptions(c *config.Config) *cluster.PeerOptions {
 // auditOptions returns nil if there is no audit log.
 func auditOptions(c *config.Config) *audit.Options {
 	o := &audit.Options{File: cmp.Or(c.AuditFile, filepath.Join(c.DataDir, cli.AuditFile)),
-		BytesMax: int64(c.AuditBytes)}
+		BytesMax: int64(c.AuditBytes), ChangesAge: config.Duration(c.AuditChangesAge)}
 	switch c.AuditFile {
 	case "off":
 		return nil

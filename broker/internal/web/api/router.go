@@ -71,6 +71,7 @@ func (rt *Router) admit(r *Request) (err error) {
 		return err
 	}
 	caller := r.Session.Caller()
+	caller.Input.AwaitTurn(r.Context())
 	if rt.refusesOrigin(r) {
 		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text())
 		return errCrossOrigin

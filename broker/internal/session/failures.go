@@ -1,0 +1,45 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+const (
+	failuresBurst   = 10          // seconds of Limits.FailuresPerSecond that an identity may use at once
+	failurePauseMax = time.Second // so that pings and heartbeats still arrive in time
+)
+
+// failed counts a request error. If it is the client's fault, it counts against the identity's rate.
+func (c *Caller) failed(fail *request.Error) {
+	c.Node.Metrics.Failed(fail)
+	code := fail.Code()
+	if code != protocol.CodeDenied && !code.Retryable() && fail.Outcome() != protocol.OutcomeUnknown {
+		c.chargeFailure() // Denied has charged the denials
+	}
+}
+
+// chargeFailure delays the next request of this connection if the identity fails too often. Its other connections go
+// on, so a thief cannot hold up the owner of the identity.
+func (c *Caller) chargeFailure() {
+	failures, now, pause := c.Account.failures, time.Now(), failurePauseMax
+	if -failures.TokensAt(now) < float64(failures.Limit())*failurePauseMax.Seconds() {
+		pause = failures.ReserveN(now, 1).DelayFrom(now)
+	}
+	if pause > 0 {
+		c.Node.Metrics.Limits.WithLabelValues("failures_per_second").Inc()
+		c.Input.notBefore.Store(new(now.Add(pause)))
+	}
+}
+
+// AwaitTurn waits for the delay that failed requests have earned, or until ctx ends. Any goroutine may call it.
+func (in *Input) AwaitTurn(ctx context.Context) {
+	if at := in.notBefore.Load(); at != nil {
+		tick.Pause(ctx, time.Until(*at))
+		in.notBefore.CompareAndSwap(at, nil)
+	}
+}

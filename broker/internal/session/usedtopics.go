@@ -1,0 +1,60 @@
+package session
+
+import (
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// usedTopics remembers what a connection has read and written, so that the audit log gets one line for each.
+type usedTopics struct {
+	mu    sync.Mutex
+	words map[usedWord]uint64 // Guarded by mu. One bit for each id.
+}
+
+type usedWord uint64 // id/64 and the use
+
+// The uses of an id.
+const (
+	partitionRead usedWord = iota
+	topicRead
+	topicWritten
+	uses
+)
+
+// usedWordsMax is enough for all topics and partitions unless their ids are far apart. Beyond it, lines are repeated.
+const usedWordsMax = 4096
+
+// first notes a use, and reports whether it is new.
+func (u *usedTopics) first(use usedWord, id uint64) bool {
+	word, bit := usedWord(id/64)*uses+use, uint64(1)<<(id%64)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.words[word]&bit != 0 {
+		return false
+	}
+	if u.words == nil || len(u.words) >= usedWordsMax {
+		u.words = map[usedWord]uint64{}
+	}
+	u.words[word] |= bit
+	return true
+}
+
+// auditRead is called whenever records are read for the caller.
+func (c *Caller) auditRead(id topic.PartitionID) {
+	if !c.used.first(partitionRead, uint64(id)) {
+		return
+	}
+	if p, ok := c.Node.Replica.View().Partition(id); ok && c.used.first(topicRead, uint64(p.Incarnation)) {
+		c.Audit(audit.Read, "resource", string(p.Topic))
+	}
+}
+
+// auditWrite is called for each batch that has passed its checks.
+func (c *Caller) auditWrite(t *state.Topic) {
+	if c.used.first(topicWritten, uint64(t.Incarnation)) {
+		c.Audit(audit.Write, "resource", string(t.Name))
+	}
+}

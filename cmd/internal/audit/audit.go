@@ -1,0 +1,99 @@
+package audit
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/audit"
+)
+
+// NewCommand returns waxwing audit.
+func NewCommand(a *cli.App) *cobra.Command {
+	var file string
+	var known []string
+	c := &cobra.Command{
+		Use:   "verify [DIR]",
+		Short: "Find changed, removed or reordered lines in a node's log of changes (exit code 1: found)",
+		Long: `DIR is the data folder of a node, the folder audit in it, or a copy of that. The node may be running.
+The signatures must be the node's, under the roots of --ca or of the context. With -c, the folder, the
+roots, the node's ID and identity.rules are taken from the node's configuration.
+
+A folder cannot show that all of it was replaced by an older copy, or deleted. To find that too, keep the
+hash that this command prints on another machine, and pass it with --head the next time.`,
+		Args: cli.Args(cobra.MaximumNArgs(1)),
+		RunE: func(_ *cobra.Command, list []string) error {
+			conf, err := locate(a, file, list)
+			if err != nil {
+				return err
+			}
+			return verify(a, conf, known)
+		},
+	}
+	c.Flags().StringVarP(&file, "config", "c", "", "configuration `file` of the node")
+	c.Flags().StringSliceVar(&known, "head", nil,
+		"the log must have the line with this `hash`, from an earlier run or from the node's log; repeatable")
+	return cli.CommandGroup("audit", "Check the audit log of a node", c)
+}
+
+// locate returns the node's configuration, as far as it is known.
+func locate(a *cli.App, file string, list []string) (conf *config.Config, err error) {
+	conf = &config.Config{}
+	if file != "" {
+		if conf, err = config.Load(file, a.Env, nil); err != nil {
+			return nil, err
+		}
+	}
+	if len(list) == 1 {
+		conf.DataDir = list[0]
+	}
+	if conf.TLSCA = cmp.Or(a.Flags.CA, conf.TLSCA); conf.TLSCA == "" {
+		target, err := a.ResolveTarget()
+		if err != nil {
+			return nil, err
+		}
+		conf.TLSCA = target.CA.Value
+	}
+	if conf.DataDir == "" || conf.TLSCA == "" {
+		return nil, cli.UsageError("audit verify: give the node's data folder and --ca, or its configuration with -c")
+	}
+	return conf, nil
+}
+
+func verify(a *cli.App, conf *config.Config, known []string) error {
+	roots, err := identity.ReadCertificates(conf.TLSCA)
+	if err != nil {
+		return cli.UsageError("%w", err)
+	}
+	dir := filepath.Join(conf.DataDir, audit.ChangesDir)
+	if _, err := os.Stat(dir); err != nil {
+		dir = conf.DataDir
+	}
+	r, err := audit.Verify(dir, conf.NodeID,
+		identity.SignerTrust{Roots: roots, TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}, known)
+	if err != nil {
+		return fmt.Errorf("read the log of changes: %w", err)
+	}
+	t := &cli.Table{Head: []string{"NODE", "LINES", "FIRST", "LAST", "HEAD"}}
+	t.Add(r.Node, r.Lines, cli.FormatTime(r.First), cli.FormatTime(r.Last), r.Head)
+	if err := a.Print(r, t); err != nil {
+		return err
+	}
+	if r.Unsigned > 0 {
+		a.Infof("the last %d lines are of commands on the stopped node; its next start signs for them", r.Unsigned)
+	}
+	for _, p := range r.Problems {
+		fmt.Fprintln(a.Stderr, cli.Printable(p))
+	}
+	if len(r.Problems) > 0 {
+		return fmt.Errorf("the log of changes in %s is not intact; see above, and docs/audit.md", dir)
+	}
+	a.Infof("the log of changes is intact")
+	return nil
+}

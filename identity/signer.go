@@ -1,0 +1,110 @@
+package identity
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// Signer is a certificate of a node as the author of statements, such as the lines of its audit log. It never changes.
+type Signer struct {
+	chain []*x509.Certificate // the leaf first
+	key   crypto.Signer       // nil = it was parsed
+}
+
+// Signer returns the node's current certificate, with its key.
+func (s *Source) Signer() *Signer {
+	files := s.current.Load().files
+	key, _ := files.cert.PrivateKey.(crypto.Signer) // as TLS requires
+	return &Signer{files.chain, key}
+}
+
+// ParseSigner reads what Bytes returned. The result can check signatures, but not sign.
+func ParseSigner(der []byte) (*Signer, error) {
+	chain, err := x509.ParseCertificates(der)
+	if err == nil && len(chain) == 0 {
+		err = errors.New("there is no certificate")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &Signer{chain: chain}, nil
+}
+
+// Bytes returns the certificate and its intermediates, in DER.
+func (s *Signer) Bytes() (der []byte) {
+	for _, c := range s.chain {
+		der = append(der, c.Raw...)
+	}
+	return der
+}
+
+// Equal reports whether both have the same certificate. other may be nil.
+func (s *Signer) Equal(other *Signer) bool {
+	return other != nil && bytes.Equal(s.chain[0].Raw, other.chain[0].Raw)
+}
+
+// Key returns the SHA-256 of the public key, in hexadecimal.
+func (s *Signer) Key() string {
+	key := SPKIHash(s.chain[0])
+	return hex.EncodeToString(key[:])
+}
+
+// statementPrefix keeps a signed statement from being a signature of TLS or a signing request, and the reverse.
+const statementPrefix = "waxwing statement 1\n"
+
+var statementAlgorithms = map[x509.PublicKeyAlgorithm]x509.SignatureAlgorithm{
+	x509.ECDSA: x509.ECDSAWithSHA256, x509.RSA: x509.SHA256WithRSA, x509.Ed25519: x509.PureEd25519}
+
+// Sign signs a statement. The signer must be from a Source.
+func (s *Signer) Sign(statement []byte) ([]byte, error) {
+	hash := crypto.SHA256
+	if s.chain[0].PublicKeyAlgorithm == x509.Ed25519 {
+		hash = 0
+	}
+	return crypto.SignMessage(s.key, rand.Reader, append([]byte(statementPrefix), statement...), hash)
+}
+
+// Signed reports whether signature is from Sign with this statement. It does not say that the signer is trusted.
+func (s *Signer) Signed(statement, signature []byte) bool {
+	leaf := s.chain[0]
+	return leaf.CheckSignature(statementAlgorithms[leaf.PublicKeyAlgorithm],
+		append([]byte(statementPrefix), statement...), signature) == nil
+}
+
+// SignerTrust says which certificates may sign for a node.
+type SignerTrust struct {
+	Roots       []*x509.Certificate
+	TrustDomain string // "" = any that the roots certify
+	Rules       []Rule
+}
+
+// SignerTrust returns what the node trusts now.
+func (s *Source) SignerTrust() SignerTrust {
+	return SignerTrust{s.current.Load().files.cas, s.options.TrustDomain, s.options.Rules}
+}
+
+// Check returns why a certificate could not sign for a node at a time. Statements outlive certificates, and a node may
+// start with an expired one, so neither its end nor revocations count.
+func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
+	leaf := s.chain[0]
+	if at.Before(leaf.NotBefore) || at.After(leaf.NotAfter) {
+		at = leaf.NotAfter
+	}
+	if _, err := (&trust{roots: CertPool(t.Roots...)}).verify(s.chain, peerUsages, at); err != nil {
+		return err
+	}
+	if t.TrustDomain == "" && len(leaf.URIs) > 0 {
+		t.TrustDomain = leaf.URIs[0].Host
+	}
+	id, err := identify(leaf, t.TrustDomain, t.Rules)
+	if err == nil && (id.Role != RoleBroker || id.Node != node) {
+		err = fmt.Errorf("it is the certificate of %s, not of node %q", id.Principal, node)
+	}
+	return err
+}

@@ -1,0 +1,189 @@
+package audit
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// problemsMax is how many problems a Report lists.
+const problemsMax = 100
+
+// Report is what Verify has found.
+type Report struct {
+	Node     string    `json:"node"`
+	Lines    int       `json:"lines"`
+	First    time.Time `json:"first,omitzero"`
+	Last     time.Time `json:"last,omitzero"`
+	Head     string    `json:"head"`     // the hash of the last line
+	Unsigned int       `json:"unsigned"` // the last lines, if they are of commands on the stopped node
+	Problems []string  `json:"problems"` // none = the log is as the node wrote it
+}
+
+// verifier reads the lines in order.
+type verifier struct {
+	Report
+	trust    identity.SignerTrust
+	expired  time.Time
+	place    string // of the current line
+	firstSeq uint64
+	seq      uint64
+	hashes   map[string]bool
+	signer   *identity.Signer
+	refusal  error           // why signer is not trusted
+	trusted  map[string]bool // keys
+
+	// A signer may be of a root that has been replaced. Its lines are in doubt until a trusted one continues them.
+	doubt    string // the problem, if none does
+	doubtSeq uint64 // the last line in doubt
+}
+
+// Verify checks the log of changes in a folder, also while its node runs. node may be "" for any. known are hashes of
+// lines that the log must have. An error means that the log could not be read.
+func Verify(dir, node string, trust identity.SignerTrust, known []string) (Report, error) {
+	head, headSigner, headErr := readHead(dir) // first, so that the files have all that it names
+	names, err := dayFiles(dir)
+	if err != nil {
+		return Report{}, err
+	}
+	v := &verifier{Report: Report{Node: cmp.Or(node, head.Node), Problems: []string{}}, trust: trust,
+		expired: head.Chain.Expired, hashes: map[string]bool{}, trusted: map[string]bool{}}
+	for i, name := range names {
+		if err := v.file(filepath.Join(dir, name), i == len(names)-1); err != nil {
+			return Report{}, err
+		}
+	}
+	v.place = headFile
+	if headErr == nil {
+		headErr = trust.Check(headSigner, v.Node, head.Time)
+	}
+	if headErr != nil {
+		v.problem("the end of the log cannot be checked: %v", headErr)
+	} else if !v.hashes[head.Chain.Prev] {
+		v.problem("the log went up to seq %d, but that line was removed or changed", head.Chain.Seq)
+	}
+	v.endDoubt(0)
+	v.place = dir
+	for _, hash := range known {
+		if !v.hashes[hash] {
+			v.problem("no line has the hash %s: it has expired, or the log was shortened or replaced", hash)
+		}
+	}
+	return v.Report, nil
+}
+
+func (v *verifier) problem(format string, values ...any) {
+	if len(v.Problems) < problemsMax {
+		v.Problems = append(v.Problems, v.place+": "+fmt.Sprintf(format, values...))
+	}
+}
+
+func (v *verifier) file(name string, newest bool) error {
+	f, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	lines := bufio.NewReaderSize(f, tailBytes)
+	for n := 1; ; n++ {
+		v.place = fmt.Sprintf("%s:%d", filepath.Base(name), n)
+		switch line, err := lines.ReadSlice('\n'); {
+		case err == nil:
+			v.line(line)
+		case err == io.EOF && len(line) == 0:
+			return nil
+		case err == io.EOF && newest && !json.Valid(line): // it is being written, or a crash has torn it
+			return nil
+		case err == io.EOF, errors.Is(err, bufio.ErrBufferFull):
+			v.problem("the line has no end")
+			return nil
+		default:
+			return err
+		}
+	}
+}
+
+// line checks a line's place in the chain, and its signature.
+func (v *verifier) line(line []byte) {
+	var e entry
+	if json.Unmarshal(line, &e) != nil || e.Chain.Seq == 0 {
+		v.problem("the line was changed or inserted: it is no line of this log")
+		return
+	}
+	switch seq := e.Chain.Seq; {
+	case v.Lines == 0:
+		v.Node, v.First, v.firstSeq = cmp.Or(v.Node, e.Node), e.Time, seq
+	case seq != v.seq+1:
+		v.problem("seq %d follows seq %d: lines were removed, inserted or reordered", seq, v.seq)
+	case e.Chain.Prev != v.Head:
+		v.problem("the line before this one was changed or replaced")
+	}
+	if e.Event == eventLost {
+		v.problem("the node could not record some changes here, because its disk failed or hung")
+	}
+	if e.Sig == nil && e.Port == PortOffline {
+		v.Unsigned++
+	} else {
+		v.signed(&e, line)
+	}
+	v.Lines++
+	v.seq, v.Head, v.Last = e.Chain.Seq, hashOf(line), e.Time
+	v.hashes[v.Head] = true
+}
+
+func (v *verifier) signed(e *entry, line []byte) {
+	first := v.signer == nil
+	if signer, err := identity.ParseSigner(e.Chain.Signer); err == nil {
+		if v.signer, v.refusal = signer, v.trust.Check(signer, v.Node, e.Time); v.refusal == nil {
+			v.trusted[signer.Key()] = true
+		}
+	}
+	if !e.signedBy(v.signer, line) {
+		v.problem("the line was changed or inserted: its signature is wrong")
+		return
+	}
+	if first && v.firstSeq > 1 && !e.Time.Before(v.expired) {
+		v.problem("the log begins at seq %d, but the lines before had not expired: they were removed or moved", v.firstSeq)
+	}
+	if e.Event == eventStart && (!first || e.Chain.Found != nil && e.Chain.Found.Seq >= v.firstSeq) {
+		v.start(e.Chain.Found)
+	}
+	if v.Unsigned = 0; v.refusal == nil {
+		v.doubt = ""
+		return
+	}
+	v.doubtSeq = e.Chain.Seq
+	v.doubt = cmp.Or(v.doubt, fmt.Sprintf("%s: the signer from here on is not trusted (if the CA has changed, "+
+		"add the old root to the trusted ones): %v", v.place, v.refusal))
+}
+
+// start compares the log with the head that a starting node has found. The node does not vouch for anything else.
+func (v *verifier) start(found *foundHead) {
+	var vouched uint64
+	switch {
+	case found == nil:
+		v.problem("the node found no valid head at this start, so the lines before it may have been removed")
+	case !v.hashes[found.Hash] && found.Seq >= v.firstSeq:
+		v.problem("before this start the log went up to seq %d, but that line was removed or changed", found.Seq)
+	case found.Trusted:
+		vouched = found.Seq
+	case !v.trusted[found.Key] && v.doubt == "":
+		v.problem("the head at this start was not signed by the node, so the lines before it may have been removed")
+	}
+	v.endDoubt(vouched)
+}
+
+// endDoubt reports the lines in doubt if some are after seq.
+func (v *verifier) endDoubt(seq uint64) {
+	if v.doubt != "" && v.doubtSeq > seq {
+		v.Problems, v.doubt = append(v.Problems, v.doubt), ""
+	}
+}
