@@ -198,8 +198,8 @@ func TestTicketKeysBadKey(t *testing.T) {
 			down = "n2"
 		}
 		f.stop(down)
-		// a point of low order
-		bad := state.Encode(&state.SetEncryptionKey{Node: down, Key: state.EncryptionKey{1}})
+		noPoint := state.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
+		bad := state.Encode(&state.SetEncryptionKey{Node: down, Key: noPoint})
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(), bad); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -212,7 +212,7 @@ func TestTicketKeysBadKey(t *testing.T) {
 		}
 		n = f.ready(f.running()...)
 		time.Sleep(time.Minute)
-		if m, _ := n.Replica.View().Member(down); m.EncryptionKey != (state.EncryptionKey{1}) {
+		if m, _ := n.Replica.View().Member(down); m.EncryptionKey != noPoint {
 			t.Fatal("the key was replaced: the test proves nothing")
 		}
 		if now := n.Replica.View().TicketNumber(); now != number {

@@ -3,30 +3,42 @@ package identity
 import (
 	"bytes"
 	"crypto/ecdh"
+	"crypto/elliptic"
 	"crypto/hpke"
+	"errors"
 	"fmt"
+	"slices"
 )
 
 // EncryptionKey is a node's own key pair. Other nodes encrypt ticket secrets with the public key, so that only this
-// node can read them. The method is HPKE (RFC 9180) with X25519, HKDF-SHA256 and AES-256-GCM. The key has nothing to do
-// with the node's certificate.
+// node can read them. The method is HPKE (RFC 9180) with P-256, HKDF-SHA256 and AES-256-GCM, which FIPS 140 allows.
+// The key has nothing to do with the node's certificate.
 type EncryptionKey struct{ private hpke.PrivateKey }
 
-// hpkeKEM is the key encapsulation; its public and private keys have 32 bytes.
-var hpkeKEM = hpke.DHKEM(ecdh.X25519())
+// hpkeKEM is the key encapsulation. Only points with an even y are used, so a public key is the 32 bytes of its x.
+var hpkeKEM = hpke.DHKEM(ecdh.P256())
+
+func hasEvenY(k hpke.PrivateKey) bool { return k.PublicKey().Bytes()[64]&1 == 0 }
 
 // NewEncryptionKey generates a key pair.
 func NewEncryptionKey() (*EncryptionKey, error) {
-	k, err := hpkeKEM.GenerateKey()
-	if err != nil {
-		return nil, fmt.Errorf("create an encryption key: %w", err)
+	for {
+		k, err := hpkeKEM.GenerateKey()
+		if err != nil {
+			return nil, fmt.Errorf("create an encryption key: %w", err)
+		}
+		if hasEvenY(k) {
+			return &EncryptionKey{k}, nil
+		}
 	}
-	return &EncryptionKey{k}, nil
 }
 
 // ParseEncryptionKey reads what Bytes returned.
 func ParseEncryptionKey(b []byte) (*EncryptionKey, error) {
 	k, err := hpkeKEM.NewPrivateKey(b)
+	if err == nil && !hasEvenY(k) {
+		err = errors.New("its point has an odd y")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("encryption key: %w", err)
 	}
@@ -37,11 +49,15 @@ func ParseEncryptionKey(b []byte) (*EncryptionKey, error) {
 func (k *EncryptionKey) Bytes() ([]byte, error) { return k.private.Bytes() }
 
 // Public returns the public key, with which others encrypt.
-func (k *EncryptionKey) Public() [32]byte { return [32]byte(k.private.PublicKey().Bytes()) }
+func (k *EncryptionKey) Public() [32]byte { return [32]byte(k.private.PublicKey().Bytes()[1:33]) }
 
 // Encrypt encrypts a secret with a node's public key. Decrypt needs the same info.
 func Encrypt(to [32]byte, info []byte, secret TicketSecret) ([]byte, error) {
-	public, err := hpkeKEM.NewPublicKey(to[:])
+	x, y := elliptic.UnmarshalCompressed(elliptic.P256(), append([]byte{2}, to[:]...))
+	if x == nil || x.Sign() == 0 {
+		return nil, errors.New("encrypt: the key is zero or no point of P-256")
+	}
+	public, err := hpkeKEM.NewPublicKey(slices.Concat([]byte{4}, to[:], y.FillBytes(make([]byte, 32))))
 	if err != nil {
 		return nil, fmt.Errorf("encrypt: %w", err)
 	}

@@ -5,6 +5,8 @@ import (
 	"crypto"
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/fips140"
+	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
@@ -28,9 +30,11 @@ import (
 //
 // The AES key is Argon2id of the passphrase (RFC 9106, the second recommended option). The certificates are the
 // additional data, so none can be added, removed or exchanged.
+// FIPS 140 does not allow Argon2id, so in that mode the first byte is 0x81, and the key is PBKDF2 with HMAC-SHA256.
 const (
 	issuerBlock   = "WAXWING ENCRYPTED ISSUING KEY"
 	issuerVersion = 1
+	issuerPBKDF2  = 0x80 // added to the version
 	saltBytes     = 16
 
 	passphraseBytesMin = 12
@@ -44,7 +48,10 @@ func (a *Authority) Export(passphrase []byte) ([]byte, error) {
 	}
 	head := append([]byte{issuerVersion}, make([]byte, saltBytes)...)
 	rand.Read(head[1:])
-	aead, err := newCipher(passphrase, head[1:])
+	if fips140.Enabled() {
+		head[0] |= issuerPBKDF2
+	}
+	aead, err := newCipher(passphrase, head)
 	if err != nil {
 		return nil, err
 	}
@@ -70,14 +77,14 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	if block == nil || block.Type != issuerBlock || len(block.Bytes) <= saltBytes {
 		return nil, errors.New("this is not an issuer file; create one with 'waxwing pki export'")
 	}
-	if v := block.Bytes[0]; v != issuerVersion {
+	if v := block.Bytes[0] &^ issuerPBKDF2; v != issuerVersion {
 		return nil, fmt.Errorf("the file has format version %d, but this program only reads %d", v, issuerVersion)
 	}
 	a := &Authority{imported: sha256.Sum256(slices.Concat(text, passphrase))}
 	if err := a.parseChain("issuer file", rest); err != nil {
 		return nil, err
 	}
-	aead, err := newCipher(passphrase, block.Bytes[1:1+saltBytes])
+	aead, err := newCipher(passphrase, block.Bytes[:1+saltBytes])
 	if err != nil {
 		return nil, err
 	}
@@ -94,9 +101,23 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	return a, nil
 }
 
-func newCipher(passphrase, salt []byte) (cipher.AEAD, error) {
-	const passes, memoryKiB, threads, keyBytes = 3, 64 << 10, 4, 32
-	block, err := aes.NewCipher(argon2.IDKey(passphrase, salt, passes, memoryKiB, threads, keyBytes))
+// newCipher makes the cipher of a file that begins with head: the version and the salt.
+func newCipher(passphrase, head []byte) (_ cipher.AEAD, err error) {
+	const passes, memoryKiB, threads, iterations, keyBytes = 3, 64 << 10, 4, 600_000, 32
+	var key []byte
+	switch salt := head[1:]; {
+	case head[0]&issuerPBKDF2 != 0:
+		key, err = pbkdf2.Key(sha256.New, string(passphrase), salt, iterations, keyBytes)
+	case fips140.Enforced():
+		err = errors.New("the file is encrypted with Argon2id, which GODEBUG=fips140=only does not allow; " +
+			"run 'waxwing pki export' again with that setting")
+	default:
+		key = argon2.IDKey(passphrase, salt, passes, memoryKiB, threads, keyBytes)
+	}
+	if err != nil {
+		return nil, err
+	}
+	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,9 @@ package handshake
 
 import (
 	"context"
+	"crypto/fips140"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -30,6 +32,9 @@ type Dialer struct {
 
 // NewDialer reads the client's files.
 func NewDialer(o client.Options, kex Kex, resume bool) (*Dialer, error) {
+	if kex == X25519 && fips140.Enabled() {
+		return nil, errors.New("FIPS 140 mode (GODEBUG=fips140) does not allow the key exchange x25519; use pq or p256")
+	}
 	source, err := identity.OpenClient(o.Identity())
 	if err != nil {
 		return nil, err

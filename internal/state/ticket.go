@@ -21,7 +21,7 @@ const (
 	ciphertextBytesMax = 256
 )
 
-// EncryptionKey is the public key of a node (X25519), with which secrets for it are encrypted. Zero means that the node
+// EncryptionKey is the public key of a node (P-256), with which secrets for it are encrypted. Zero means that the node
 // has none.
 type EncryptionKey [32]byte
 

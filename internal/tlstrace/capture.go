@@ -1,7 +1,9 @@
 package tlstrace
 
 import (
+	"cmp"
 	"context"
+	"crypto/fips140"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -18,6 +20,10 @@ import (
 // ticketWait is how long a client waits at least after its handshake for what the server still sends: session tickets,
 // or the reason why it refuses the client's certificate.
 const ticketWait = 300 * time.Millisecond
+
+// ErrFIPS says that a handshake has succeeded, but that its Trace has no messages.
+var ErrFIPS = errors.New("GODEBUG=fips140=only does not allow decrypting a recorded handshake; " +
+	"run this command without that setting")
 
 // Capture is a recorded handshake.
 type Capture struct {
@@ -45,6 +51,11 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 	}
 	if c.Segments = r.recorded(); len(c.Segments) == 0 {
 		return nil, err
+	}
+	if fips140.Enforced() {
+		state := session.ConnectionState()
+		c.Trace = &Trace{Version: tls.VersionName(state.Version), CipherSuite: tls.CipherSuiteName(state.CipherSuite)}
+		return c, cmp.Or(err, ErrFIPS)
 	}
 	var undecoded error
 	c.Trace, undecoded = Decode(c.Segments, c.Secrets)

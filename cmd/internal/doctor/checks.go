@@ -123,7 +123,7 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 	ctx, cancel := context.WithTimeout(ctx, e.options.DialTimeout)
 	defer cancel()
 	c, err := tlstrace.Handshake(ctx, conn, e.source.Config(e.host))
-	if err == nil {
+	if err == nil || errors.Is(err, tlstrace.ErrFIPS) {
 		return c.Trace.Version + ", " + c.Trace.CipherSuite, nil
 	}
 	if explained := e.source.Explain(err); explained != nil {

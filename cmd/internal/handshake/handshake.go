@@ -2,6 +2,7 @@ package handshake
 
 import (
 	"context"
+	"crypto/fips140"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -61,6 +62,9 @@ connection after the handshake.`,
 
 // run does the handshakes. After an error the captures show how far they got.
 func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstrace.Capture, error) {
+	if fips140.Enforced() {
+		return nil, tlstrace.ErrFIPS
+	}
 	if o.tls12 {
 		if address != "" {
 			return nil, cli.UsageError("--tls12 starts its own server; omit %s", address)
