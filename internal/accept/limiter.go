@@ -172,7 +172,7 @@ func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, erro
 	next := conf.GetConfigForClient
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if err := c.awaitSlot(ctx); err != nil {
-			c.Close() // without an alert, which a client would take for a refusal of its certificate
+			c.SetWriteDeadline(time.Unix(1, 0)) // no alert: a client would take it for a refusal of its certificate
 			return nil, err
 		}
 		return next(hello)
