@@ -43,7 +43,7 @@ func stolenAdmin(s *runbookSite) {
 		}
 		var each []string
 		for _, id := range s.nodes.IDs {
-			each = append(each, strings.ReplaceAll(line, "DATA", s.nodes.File("data-"+id)))
+			each = append(each, strings.ReplaceAll(line, "DATA", s.nodes.File(id)))
 		}
 		if strings.HasPrefix(line, "grep") { // it finds nothing on a node that the thief has not used
 			line = "(" + strings.Join(each, "; ") + ") | grep ."
