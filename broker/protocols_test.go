@@ -171,6 +171,9 @@ func (l *decisionLog) Write(p []byte) (int, error) {
 		if line.Request == protocol.KindClockAccept.String() {
 			line.Outcome = "" // it depends on the time since the last entry
 		}
+		if line.Request == protocol.KindTokenCreate.String() {
+			line.Detail = line.Detail[strings.Index(line.Detail, "{")+1:] // the ID before it is random
+		}
 		if line.Event == "denied" || line.Event == "change" {
 			l.lines[path.Base(line.Identity)] += fmt.Sprintf("%+v", line)
 		}

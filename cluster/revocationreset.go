@@ -1,9 +1,9 @@
 package cluster
 
 import (
-	"time"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 )

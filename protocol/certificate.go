@@ -99,7 +99,7 @@ func (m *TokenList) AfterIndex() uint64 { return m.After }
 // Tokens answers TokenList.
 type Tokens struct {
 	Entries []PendingToken `json:"entries"`
-	Next    string      `json:"next"` // "" = this is the last page
+	Next    string         `json:"next"` // "" = this is the last page
 }
 
 func (*Tokens) Kind() Kind { return KindTokens }

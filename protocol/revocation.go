@@ -119,9 +119,9 @@ type Revoked struct {
 	CutsCaller bool     `json:"cuts_off_caller,omitempty" doc:"The caller's own certificate is refused."`
 	CutsNodes  []string `json:"cuts_off_nodes,omitempty" doc:"Nodes that the others refuse."`
 
-	Certificates []CertInfo  `json:"certificates,omitempty" doc:"Descendants: the latest renewal of each."`
+	Certificates []CertInfo     `json:"certificates,omitempty" doc:"Descendants: the latest renewal of each."`
 	Tokens       []PendingToken `json:"tokens,omitempty" doc:"Unused tokens of the entry and of its descendants."`
-	Omitted      uint32      `json:"omitted,omitempty" doc:"Descendants that do not fit into these lists."`
+	Omitted      uint32         `json:"omitted,omitempty" doc:"Descendants that do not fit into these lists."`
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }

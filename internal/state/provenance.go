@@ -83,7 +83,7 @@ func (v *View) RevokedBy(r Revocation, descendants bool, sinceMs int64) []Revoca
 }
 
 // RevokeSince revokes Entry with its Descendants since SinceMs, and removes their tokens. That is one step, so none of
-// them can undo it or create more. Descendants may exceed the limit of the list: otherwise enough of them would be safe.
+// them can undo it or create more. Descendants may exceed the limit of the list: otherwise many would be safe.
 //
 // With UndoMs, it first takes back the entries that were added from SinceMs to UndoMs, and Entry may name nothing.
 type RevokeSince struct {

@@ -1,9 +1,9 @@
 package issuer
 
 import (
-	"errors"
 	"bytes"
 	"crypto/x509"
+	"errors"
 	"slices"
 	"strings"
 

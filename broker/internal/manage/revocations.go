@@ -1,9 +1,9 @@
 package manage
 
 import (
-	"time"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
