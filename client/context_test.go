@@ -127,9 +127,10 @@ func dialCalls(t *testing.T, s *testCluster) map[string]reflect.Value {
 	fresh.CertFile, fresh.KeyFile, fresh.CAFile = dir+"/crt", dir+"/key", dir+"/ca"
 	token := identity.NewToken().Text()
 	return map[string]reflect.Value{
-		"Dial":   reflect.ValueOf(func(ctx context.Context) error { return errOf(client.Dial(ctx, o)) }),
-		"Renew":  reflect.ValueOf(func(ctx context.Context) error { return client.Renew(ctx, o) }),
-		"Enroll": reflect.ValueOf(func(ctx context.Context) error { return client.Enroll(ctx, fresh, token) }),
+		"Dial":    reflect.ValueOf(func(ctx context.Context) error { return errOf(client.Dial(ctx, o)) }),
+		"Renew":   reflect.ValueOf(func(ctx context.Context) error { return client.Renew(ctx, o) }),
+		"CheckCA": reflect.ValueOf(func(ctx context.Context) (bool, error) { return client.CheckCA(ctx, o) }),
+		"Enroll":  reflect.ValueOf(func(ctx context.Context) error { return client.Enroll(ctx, fresh, token) }),
 		"Dial with a provider": reflect.ValueOf(func(ctx context.Context) error {
 			return errOf(client.Dial(ctx, client.Options{Servers: o.Servers, Provider: silentProvider{}}))
 		}),
