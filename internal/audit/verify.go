@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -129,7 +132,7 @@ func (v *verifier) line(line []byte) {
 	if e.Event == eventLost {
 		v.problem("the node could not record some changes here, because its disk failed or hung")
 	}
-	if e.Sig == nil && e.Port == PortOffline {
+	if e.Port == PortOffline && hasOfflineKeys(line) {
 		v.Unsigned++
 	} else {
 		v.signed(&e, line)
@@ -137,6 +140,23 @@ func (v *verifier) line(line []byte) {
 	v.Lines++
 	v.seq, v.Head, v.Last = e.Chain.Seq, hashOf(line), e.Time
 	v.hashes[v.Head] = true
+}
+
+// hasOfflineKeys reports whether a line has only keys that an offline command writes, each once. Nobody has signed it,
+// so it must not be able to look like a line of the node, to any reader of JSON.
+func hasOfflineKeys(line []byte) bool {
+	left := strings.Fields("time event node port user sudo_user request resource detail outcome reason chain")
+	in := json.NewDecoder(bytes.NewReader(line))
+	in.Token() // the brace; the line is valid JSON
+	for in.More() {
+		key, _ := in.Token()
+		i := slices.IndexFunc(left, func(k string) bool { return key == k })
+		if i < 0 || in.Decode(new(json.RawMessage)) != nil {
+			return false
+		}
+		left = slices.Delete(left, i, i+1)
+	}
+	return true
 }
 
 func (v *verifier) signed(e *entry, line []byte) {

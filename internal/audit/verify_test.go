@@ -51,9 +51,9 @@ func (f *folder) must(err error) {
 
 // run starts the log, calls during, and stops it.
 func (f *folder) run(source *identity.Source, during func(change func())) {
-	l, port := audit.New(audit.Options{Node: "n1", ChangesAge: 3 * day}), "client"
+	l, port, who := audit.New(audit.Options{Node: "n1", ChangesAge: 3 * day}), "client", "identity"
 	if source == nil {
-		port = audit.PortOffline
+		port, who = audit.PortOffline, "user"
 	}
 	defer tick.Start(f.t.Context(), func(ctx context.Context) {
 		if err := l.RunChanges(ctx, f.dir, source); err != nil {
@@ -62,7 +62,7 @@ func (f *folder) run(source *identity.Source, during func(change func())) {
 	})()
 	synctest.Wait()
 	during(func() {
-		l.Logger().Info(audit.Change, "port", port, "identity", "admin", "outcome", "ok")
+		l.Logger().Info(audit.Change, "port", port, who, "admin", "outcome", "ok")
 		l.Logger().Info(audit.Change, "identity", "noise", "outcome", "not_found")
 		synctest.Wait()
 	})
@@ -157,6 +157,13 @@ func TestVerifyFindsTampering(t *testing.T) {
 				return []string{`{"time":"0000-01-01T00:00:00Z","port":"offline","chain":{"seq":9}}` + "\n"}
 			})
 		}, "went up to seq 5", "had not expired"},
+		"signed lines disguised as offline": {func(f *folder) {
+			os.Remove(f.days()[0])
+			os.Remove(f.head())
+			f.edit(func(l []string) []string {
+				return []string{strings.TrimSuffix(l[1], "}\n") + `,"Port":"offline","Sig":null,"Chain":{"seq":1}}` + "\n"}
+			})
+		}, "signature is wrong", "signature is wrong"},
 		"continued under another CA": {func(f *folder) { f.run(identitytest.New(f.t).Source("n1"), once) },
 			"cannot be checked", "not trusted"},
 		"continued by another node": {func(f *folder) { f.run(f.pki.Source("n2"), once) },
