@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
@@ -119,6 +120,26 @@ func TestFailuresAreRateLimited(t *testing.T) {
 			if mustSucceed(t, owner, &protocol.WhoAmI{}); time.Since(began) > 0 {
 				t.Errorf("%s: another connection waited for %v", name, time.Since(began))
 			}
+		}
+	})
+}
+
+// TestChangesOfNonAdminsArePaced: only time shortens the log of changes, so nobody may fill the disk with it.
+func TestChangesOfNonAdminsArePaced(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Policy: brokertest.PolicyFor("team", "manage", "t")})
+		team, admin := n.Dial(t, "team"), n.Dial(t, "admin")
+		began := time.Now()
+		for range session.ChangesBurst + 100 {
+			mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
+		}
+		if took := time.Since(began); took < 19*time.Second {
+			t.Errorf("100 changes beyond the burst took %v, want 20 s", took)
+		}
+		began = time.Now()
+		if mustSucceed(t, admin, &protocol.TopicDelete{Name: "t"}); time.Since(began) > 100*time.Millisecond {
+			t.Errorf("the admin waited for %v", time.Since(began))
 		}
 	})
 }

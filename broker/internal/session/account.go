@@ -19,6 +19,7 @@ type Account struct {
 	conns       int           // Guarded by Accounts.mu.
 	connectRate *rate.Limiter // of connections
 	failures    *rate.Limiter // of failed requests
+	changes     *rate.Limiter // of administrative changes
 
 	Unsent       *Unsent      // bytes that clients have not read yet
 	OpenRequests atomic.Int64 // requests to others without an answer
@@ -41,6 +42,12 @@ type Accounts struct {
 	byPrincipal map[identity.Principal]*Account // Guarded by mu.
 	sweepAt     int                             // Guarded by mu. The number of accounts at which some are forgotten.
 }
+
+// Administrative changes of an identity without the right admin. Each is a line in a log that only time shortens.
+const (
+	changesPerSecond = 5
+	ChangesBurst     = 10_000
+)
 
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
 const accountsKept = 1024
@@ -66,6 +73,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
 			creations: Budget{max: creationsMax}, Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
 		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
+		a.changes = rate.NewLimiter(changesPerSecond, ChangesBurst)
 		s.byPrincipal[p] = a
 	}
 	if !a.connectRate.AllowN(now, 1) {
@@ -102,7 +110,8 @@ func (s *Accounts) sweepLocked(now time.Time) {
 		return
 	}
 	for id, a := range s.byPrincipal {
-		if a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) {
+		if a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
+			a.changes.TokensAt(now) > ChangesBurst/2 {
 			delete(s.byPrincipal, id)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -71,6 +72,10 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 	d, fail := c.Authorize(r.Right, m)
 	if fail != nil {
 		return nil, d, fail
+	}
+	if r.changes() && eventOf(c, m) == audit.Change && !c.Subject().Has(policy.Admin).Allow &&
+		c.Account.changes.Wait(c.ctx) != nil {
+		return nil, d, request.Rejected(protocol.CodeOverloaded, "this identity makes too many changes; try again later")
 	}
 	answer, fail := h(j)
 	return answer, d, fail
