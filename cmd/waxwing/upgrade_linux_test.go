@@ -57,6 +57,7 @@ func TestU01RollingUpgrade(t *testing.T) {
 	u.start(u.next, "n4") // on the folder with which the old program was refused
 	u.expect(cli.ExitOK, "", u.next, "cluster", "join", u.member("n4"))
 	u.Await("n4")
+	u.work("n4") // so it has applied the upgrade
 	u.expect(cli.ExitNewer, "data folder format version", u.old, "storage", "verify", "data-n4")
 	u.work("n3")
 	u.load.check()
