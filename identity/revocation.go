@@ -1,7 +1,9 @@
 package identity
 
 import (
+	"crypto/x509"
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
@@ -51,4 +53,25 @@ func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
 	next := *now
 	next.revoked = &r
 	return refuses(&next) && !refuses(now)
+}
+
+// Authorities returns the SPKIHash of each CA in a client's verified chain, its issuer first and the root last. Of
+// several chains it takes that of the newest root. It is empty if the client is no longer accepted.
+func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
+	n, id := s.current.Load(), ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
+	newest := -1
+	verifyChain(n.clients, p.presented, n.trust, clientUsages, func(c *validChain) error {
+		root := slices.IndexFunc(n.files.cas, func(r *x509.Certificate) bool {
+			return SPKIHash(r) == c.certs[len(c.certs)-1].spki
+		})
+		if n.refusePath(p.port, id, c) == nil && root >= 0 &&
+			(newest < 0 || n.files.cas[root].NotBefore.After(n.files.cas[newest].NotBefore)) {
+			newest, keys = root, nil
+			for _, ca := range c.certs[1:] {
+				keys = append(keys, ca.spki)
+			}
+		}
+		return nil
+	})
+	return keys
 }

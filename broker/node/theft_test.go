@@ -4,6 +4,7 @@ import (
 	"crypto/elliptic"
 	"crypto/tls"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -254,5 +256,44 @@ func TestLockoutNeedsForce(t *testing.T) {
 		c.stop()
 		c.start(three...)
 		wantError(t, c.publish(c.enrolled("orders")), nil)
+	})
+}
+
+// TestTokenEndsWithTheCAOfItsCreator: a thief with the root's key has an issuing CA that nobody else knows.
+func TestTokenEndsWithTheCAOfItsCreator(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		dir := filepath.Join(t.TempDir(), "pki")
+		stolen, err := ca.Init(dir, identitytest.TrustDomain)
+		wantError(t, err, nil)
+		c.trust(stolen)
+		thiefs, err := ca.Rotate(dir, ca.Rotation{})
+		wantError(t, err, nil)
+		token, err := c.tokenOf(c.offline(thiefs, ca.Request{Name: "admin"}), orders)
+		wantError(t, err, nil)
+		c.revoke(client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(stolen.Root()))})
+		wantError(t, client.Enroll(t.Context(), c.service("n1"), token.Text), client.ErrDenied)
+	})
+}
+
+// TestThiefCannotHideADescendant behind a revocation of its own, which the operator would take back.
+func TestThiefCannotHideADescendant(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		thief := c.enrolled("thief")
+		backdoor := c.issued()[serial(t, thief.CertFile)]
+		backdoor.Serial = serial(t, c.childOf(thief, orders).CertFile)
+		wantError(t, c.as(thief, func(conn *client.Client) error {
+			_, err := conn.Revocations().Add(t.Context(),
+				client.Revocation{Serial: backdoor.Serial, Issuer: backdoor.Issuer, Reason: "routine"}, false)
+			return err
+		}), nil)
+		_, err := c.revokeWith(client.Revocation{Identity: clients + "thief"}, client.RevokeOptions{Descendants: true})
+		wantError(t, err, nil)
+		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
+			list, err := conn.Revocations().List(t.Context())
+			if slices.ContainsFunc(list, func(r client.Revocation) bool { return r.By != clients+"admin" }) {
+				t.Errorf("an entry still looks like the thief's: %+v", list)
+			}
+			return err
+		}), nil)
 	})
 }

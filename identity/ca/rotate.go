@@ -127,6 +127,9 @@ func (a *Authority) rotate(o Rotation) error {
 	a.TrustDomain = newest.PermittedURIDomains[0]
 	after := newest.NotBefore
 	switch err := a.loadChain(); {
+	case errors.Is(err, os.ErrNotExist) && o.Stolen:
+		return fmt.Errorf("--stolen needs the certificate of the stolen CA: copy it to %s from a node's certificate file, "+
+			"where it follows the node's own", a.path(CertFile))
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return err

@@ -105,3 +105,15 @@ func TestNameConstraintsBindAThief(t *testing.T) {
 		}
 	}
 }
+
+// TestStolenCAMustBeKnown: without its certificate, nothing could be marked as stolen or be retired.
+func TestStolenCAMustBeKnown(t *testing.T) {
+	dir := t.TempDir()
+	must(ca.Init(dir, "example.org"))
+	if err := os.Remove(filepath.Join(dir, ca.CertFile)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := ca.Rotate(dir, ca.Rotation{Stolen: true}); err == nil {
+		t.Error("--stolen is accepted, and has no effect")
+	}
+}

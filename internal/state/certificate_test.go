@@ -62,6 +62,17 @@ func TestTokens(t *testing.T) {
 	l.want(state.StatusOK, createToken(3))
 }
 
+// TestTokensOfARevokedCreatorMakeRoom: a thief has used up the limit.
+func TestTokensOfARevokedCreatorMakeRoom(t *testing.T) {
+	l := newLog(t, state.Limits{Tokens: 1})
+	l.want(state.StatusOK, state.Encode(&state.CreateToken{Token: state.Token{Creator: certificate(1, 0),
+		ExpiresMs: dayMs}}))
+	l.want(state.StatusLimit, createToken(1))
+	l.want(state.StatusOK, state.Encode(&state.RevokeSince{Revoke: state.Revoke{
+		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "orders"}}}))
+	l.want(state.StatusOK, createToken(1))
+}
+
 func TestLineages(t *testing.T) {
 	l := newLog(t, state.Limits{Lineages: 2})
 	for n := 1; n < state.LineageMax; n++ {

@@ -71,13 +71,11 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
 }
 
-// addRevocations adds the entries that are not on the list yet.
+// addRevocations adds entries. They replace equal ones, which a thief may have added to make them look harmless.
 func (m *Machine) addRevocations(list []Revocation, c *Revoke) {
 	for _, r := range list {
-		if !m.next.listed(r) {
-			r.By, r.AtMs = c.By, cmp.Or(c.Entry.AtMs, m.next.timeMs)
-			m.next.revocations.set(r.key(), r)
-		}
+		r.By, r.AtMs = c.By, cmp.Or(c.Entry.AtMs, m.next.timeMs)
+		m.next.revocations.set(r.key(), r)
 	}
 }
 

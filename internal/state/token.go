@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 // Limits of a token.
 const (
 	TokenTTLMax            = 24 * time.Hour
+	TokenCAsMax            = 8
 	CertificateLifetimeMax = 366 * 24 * time.Hour
 )
 
@@ -26,8 +28,9 @@ type Token struct {
 	LastDayMs  int64    // when it and its renewals end, unix ms; 0 = never
 	NoRenew    bool
 	Creator    Certificate
-	CreatedMs  int64 // by the clock of the node, as in its audit log; unix ms
-	ExpiresMs  int64 // log time, unix ms
+	CreatorCAs [][32]byte // SHA-256 of the keys of its chain, its issuer first
+	CreatedMs  int64      // by the clock of the node, as in its audit log; unix ms
+	ExpiresMs  int64      // log time, unix ms
 	Used       bool
 	Removed    bool
 }
@@ -46,6 +49,7 @@ func (t *Token) fields(f *codec.Fields) {
 	codec.UintMax(f, &t.LastDayMs, timeMsMax)
 	f.Bool(&t.NoRenew)
 	t.Creator.fields(f)
+	codec.List(f, &t.CreatorCAs, TokenCAsMax, func(f *codec.Fields, key *[32]byte) { f.Fixed(key[:]) })
 	codec.UintMax(f, &t.CreatedMs, timeMsMax)
 	codec.UintMax(f, &t.ExpiresMs, timeMsMax)
 	f.Bool(&t.Used)
@@ -67,6 +71,7 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 	}
 	if m.next.tokens.len >= m.limits.Tokens {
 		m.dropExpiredTokens()
+		m.next.tokens.deleteFunc(m.next.creatorRevoked) // or a thief could block enrolment for a day
 	}
 	if m.next.tokens.len >= m.limits.Tokens {
 		return Result{Status: StatusLimit, Limit: "tokens",
@@ -138,5 +143,12 @@ const UnusableToken = "the token is unknown, used, removed or expired, or its cr
 // UsableToken finds a token that is unused at the log time nowMs, and whose creator is not revoked.
 func (v *View) UsableToken(hash [32]byte, nowMs int64) (*Token, bool) {
 	t, ok := v.tokens.get(string(hash[:]))
-	return t, ok && t.open(nowMs) && !v.Revoked(&t.Creator)
+	return t, ok && t.open(nowMs) && !v.creatorRevoked(t)
+}
+
+// creatorRevoked reports whether the creator of a token is revoked, or the key of a CA in its chain.
+func (v *View) creatorRevoked(t *Token) bool {
+	return v.Revoked(&t.Creator) || slices.ContainsFunc(t.CreatorCAs, func(key [32]byte) bool {
+		return v.listed(Revocation{Kind: RevokeSPKI, Value: hex.EncodeToString(key[:])})
+	})
 }

@@ -81,10 +81,12 @@ func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
 	return slices.DeleteFunc(list, func(c *x509.Certificate) bool { return presented[0].CheckSignatureFrom(c) != nil })
 }
 
-// mayBeForged reports whether a certificate is from a stolen CA, and not in the log.
-func (i *Issuer) mayBeForged(c *state.Certificate) bool {
-	stolen := func(f ca.Former) bool { return f.Stolen && f.Subject.String() == c.Issuer }
-	return slices.ContainsFunc(i.options.Config().CA.Former(), stolen) && !i.options.Replica.View().Recorded(c)
+// mayBeForged reports whether a key was stolen, and the creator of a token is neither in the log nor from the new CA.
+// With a root's key, a thief can make issuing CAs that nobody else knows.
+func (i *Issuer) mayBeForged(t *state.Token) bool {
+	from := i.options.Config().CA
+	return slices.ContainsFunc(from.Former(), func(f ca.Former) bool { return f.Stolen }) &&
+		!slices.Contains(t.CreatorCAs, identity.SPKIHash(from.Issuer())) && !i.options.Replica.View().Recorded(&t.Creator)
 }
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and

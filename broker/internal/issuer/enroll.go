@@ -34,8 +34,9 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if err := a.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
 		return nil, request.New(protocol.CodeDenied, err.Error())
 	}
-	if i.mayBeForged(&token.Creator) {
-		return nil, request.New(protocol.CodeDenied, "the token's creator has a certificate of a stolen CA; get a new token")
+	if i.mayBeForged(token) {
+		return nil, request.New(protocol.CodeDenied, "a key of the CA was stolen, so the token's creator may be forged; "+
+			"create a new token with a certificate of the new CA")
 	}
 	r := requestOf(token)
 	if fail := i.checkHosts(&r); fail != nil {

@@ -48,6 +48,11 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 	t := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
+	if t.CreatorCAs = c.Node.Identity.Authorities(&c.Peer); len(t.CreatorCAs) > state.TokenCAsMax {
+		return nil, request.Invalid("your certificate has more than %d CAs above it; use another one", state.TokenCAsMax)
+	} else if len(t.CreatorCAs) == 0 {
+		return nil, request.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
+	}
 	if !spec.LastDay.IsZero() {
 		t.LastDayMs = spec.LastDay.UnixMilli()
 		t.ExpiresMs = min(t.ExpiresMs, t.LastDayMs)

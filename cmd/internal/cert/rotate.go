@@ -101,7 +101,7 @@ The command is refused while 'waxwing pki status' shows anybody.`,
 		RunE: withCA(a, func(ctx context.Context, c *client.Client, authority *ca.Authority) error {
 			return retire(ctx, a, c, authority, force)
 		})}
-	c.Flags().BoolVar(&force, "force", false, "cut off the clients that still use them; nodes and you must have changed")
+	c.Flags().BoolVar(&force, "force", false, "cut off those who still use them; you and most nodes must have changed")
 	return c
 }
 
