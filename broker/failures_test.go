@@ -163,15 +163,15 @@ func TestNoiseCannotPushChangesOut(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		n.Close()
-		var kept string
+		var kept strings.Builder
 		files, _ := filepath.Glob(filepath.Join(dir, "audit", "changes-*"))
 		for _, name := range files {
 			text, _ := os.ReadFile(name)
-			kept += string(text)
+			kept.WriteString(string(text))
 		}
-		if hash := fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(document))); !strings.Contains(kept, hash) ||
-			strings.Contains(kept, "stranger") {
-			t.Errorf("want the policy with %s, and no stranger; the log of changes has:\n%s", hash, kept)
+		if hash := fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(document))); !strings.Contains(kept.String(), hash) ||
+			strings.Contains(kept.String(), "stranger") {
+			t.Errorf("want the policy with %s, and no stranger; the log of changes has:\n%s", hash, kept.String())
 		}
 	})
 }
