@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -44,7 +45,8 @@ func (r Requirements) List() []protocol.Requirement {
 		list = append(list, protocol.Requirement{Name: "kex", Value: "hybrid", Line: r.KexLine})
 	}
 	if r.MaxAgeMs != 0 {
-		list = append(list, protocol.Requirement{Name: "max_age", Value: r.MaxAge().String(), Line: r.MaxAgeLine})
+		list = append(list, protocol.Requirement{Name: "max_age", Value: units.Duration(r.MaxAge()).String(),
+			Line: r.MaxAgeLine})
 	}
 	return list
 }
@@ -57,7 +59,7 @@ func (r Requirements) Check(c Connection) error {
 	}
 	if r.MaxAgeMs != 0 && c.CertificateAge >= r.MaxAge() {
 		return fmt.Errorf("%w (%v): line %d of the policy requires max_age: %v; renew the certificate",
-			ErrCertificateAge, c.CertificateAge.Round(time.Second), r.MaxAgeLine, r.MaxAge())
+			ErrCertificateAge, units.Duration(c.CertificateAge.Round(time.Second)), r.MaxAgeLine, units.Duration(r.MaxAge()))
 	}
 	return nil
 }

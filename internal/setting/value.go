@@ -136,6 +136,16 @@ func (v Value) SetJSON(value json.RawMessage) error {
 // String returns the value for people. Spaces separate the values of a list.
 func (v Value) String() string {
 	text := fmt.Sprint(v.field)
+	switch p := v.Pointer().(type) {
+	case *time.Duration:
+		text = units.Duration(*p).String()
+	case *[]time.Duration:
+		list := make([]units.Duration, len(*p))
+		for i, d := range *p {
+			list[i] = units.Duration(d)
+		}
+		text = fmt.Sprint(list)
+	}
 	if v.Type.List() {
 		return text[1 : len(text)-1]
 	}
@@ -180,7 +190,7 @@ func (v Value) checkDuration(d time.Duration) error {
 	case d != 0 && d < time.Millisecond: // it would be stored as 0, which has another meaning
 		return fmt.Errorf("%v is too short; give at least 1ms, or 0s", d)
 	case d > most:
-		return fmt.Errorf("%v is too long; give at most %v", d, most)
+		return fmt.Errorf("%v is too long; give at most %v", units.Duration(d), units.Duration(most))
 	}
 	return nil
 }

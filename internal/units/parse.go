@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
+const day = 24 * time.Hour
+
 // ParseDuration reads a duration that is not negative: 500ms, 90m, 7d, or 1d12h. A day has 24 hours.
 func ParseDuration(s string) (time.Duration, error) {
-	const day = 24 * time.Hour
 	var days uint64
 	var err error
 	rest := s
@@ -29,7 +30,20 @@ func ParseDuration(s string) (time.Duration, error) {
 // Duration is a time.Duration as text in JSON and in flags. It reads what ParseDuration does.
 type Duration time.Duration
 
-func (d Duration) String() string { return time.Duration(d).String() }
+// String writes the duration as people do: 365d, 1d12h, 1h30m or 1.5s.
+func (d Duration) String() string {
+	rest, text := time.Duration(d), ""
+	if days := rest / day; days > 0 && days <= math.MaxUint16 {
+		if rest, text = rest%day, fmt.Sprintf("%dd", days); rest == 0 {
+			return text
+		}
+	}
+	text += rest.String()
+	if rest != 0 && rest%time.Minute == 0 {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	return strings.Replace(text, "h0m", "h", 1)
+}
 
 // Set implements flag.Value.
 func (d *Duration) Set(text string) error {
@@ -41,8 +55,8 @@ func (d *Duration) Set(text string) error {
 // Type names the value of a flag in help texts.
 func (Duration) Type() string { return "duration" }
 
-// MarshalText implements encoding.TextMarshaler.
-func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
+// MarshalText writes no days, so that programs can read it with time.ParseDuration.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(text []byte) error { return d.Set(string(text)) }

@@ -34,3 +34,12 @@ func TestParseSize(t *testing.T) {
 		}
 	}
 }
+
+func TestDurationsPrintAsPeopleWriteThem(t *testing.T) {
+	for _, text := range []string{"365d", "1d12h", "1d30s", "1h30m", "10h", "10m", "1h5s", "1m30s", "1.5s", "20ms", "0s",
+		"2000000h"} {
+		if d, err := units.ParseDuration(text); err != nil || units.Duration(d).String() != text {
+			t.Errorf("%s is printed as %v, %v", text, units.Duration(d), err)
+		}
+	}
+}

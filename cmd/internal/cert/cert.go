@@ -49,7 +49,7 @@ func newCertIssue(a *cli.App) *cobra.Command {
 	p.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
 	p.StringVar(&f.id, "id", "",
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
-	p.StringVar(&f.ttl, "ttl", "720h", "lifetime, such as 24h or 30d")
+	p.StringVar(&f.ttl, "ttl", "30d", "lifetime, such as 24h or 30d")
 	f.addRole(c)
 	f.to.addFlags(c, "output", "o")
 	return c

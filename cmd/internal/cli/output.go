@@ -14,6 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
 // Table is rows of cells with a header. A terminal shows aligned columns, or one line per cell if a row is wider than
@@ -44,7 +45,7 @@ func (t *Table) writeFields(w io.Writer) error {
 			if size, ok := c.(Bytes); ok {
 				c = uint64(size)
 			}
-			cells[i] = Printable(fmt.Sprint(c))
+			cells[i] = cell(c)
 		}
 		if _, err := fmt.Fprintln(w, strings.Join(cells, "\t")); err != nil {
 			return err
@@ -149,9 +150,16 @@ func width(stream any) int {
 func printable(cells []any) []string {
 	out := make([]string, len(cells))
 	for i, c := range cells {
-		out[i] = Printable(fmt.Sprint(c))
+		out[i] = cell(c)
 	}
 	return out
+}
+
+func cell(value any) string {
+	if d, ok := value.(time.Duration); ok {
+		value = units.Duration(d)
+	}
+	return Printable(fmt.Sprint(value))
 }
 
 // Printable escapes unprintable characters.

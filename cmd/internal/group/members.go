@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -37,7 +38,7 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 
 func showLag(a *cli.App, lag *protocol.GroupLag) {
 	a.Infof("lag: %d records, the oldest is %v old", lag.Records,
-		time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond))
+		units.Duration(time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond)))
 }
 
 // describe lists the settings that are set.
