@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -107,7 +108,7 @@ func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error
 
 func newClient(opts Options, source *identity.ClientSource) *Client {
 	c := &Client{
-		opts: opts, log: opts.Logger, source: source,
+		opts: opts, log: cmp.Or(opts.Logger, slog.New(slog.DiscardHandler)), source: source,
 		servers: &serverList{addrs: opts.Servers},
 		events:  newEventQueue(opts.OnEvent),
 		changed: make(chan struct{}),

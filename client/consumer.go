@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/rows"
@@ -15,8 +16,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// DefaultConsumeWindow is the default of ConsumeOptions.Window.
-const DefaultConsumeWindow = 256
+// Defaults of ConsumeOptions.
+const (
+	DefaultConsumeWindow = 256
+	DefaultConsumeGrace  = 5 * time.Second
+)
 
 // ConsumeOptions say how to consume a group.
 type ConsumeOptions struct {
@@ -25,9 +29,12 @@ type ConsumeOptions struct {
 	// the work best. At most 10,000; 0 = DefaultConsumeWindow.
 	Window int
 	// OnError gets each error of the handler of Consume, after the record was nacked. If it returns nil, Consume
-	// continues; otherwise Consume returns that error. Default: Consume returns the handler's first error.
-	// OpenConsumer does not use it.
+	// continues; otherwise Consume returns that error. Default: Consume logs a warning and continues. Without
+	// Options.Logger that goes to slog.Default. OpenConsumer does not use it.
 	OnError func(*Delivery, error) error
+	// Grace is how long the handler of Consume may go on after the context of Consume has ended.
+	// 0 = DefaultConsumeGrace; negative = not at all. OpenConsumer does not use it.
+	Grace time.Duration
 }
 
 // ErrStaleDelivery says that a settlement did not count, because the record had been delivered again, perhaps to
@@ -44,6 +51,8 @@ type Consumer struct {
 	window int
 	opened chan struct{} // closed when the first CONSUME is accepted or the consumer ends
 	wake   chan struct{} // closed and replaced when queue or err changed; guarded by mu
+
+	handling atomic.Pointer[Delivery] // what the handler of Consume works on; nil = nothing
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -262,6 +271,9 @@ func (k *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	if k.err != nil {
 		k.mu.Unlock()
 		return nil, nil
+	}
+	if d := k.handling.Load(); d != nil && err == ErrClosed {
+		k.releaseLocked(d)
 	}
 	k.err = err
 	s, waiting := k.sess, k.waiting

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,7 +36,33 @@ func (d *Delivery) AckSync(ctx context.Context) error {
 }
 
 // Nack returns the record. It is delivered again, to any member, after the group's backoff.
-func (d *Delivery) Nack() { d.consumer.settle(d.resetCount, d.item(protocol.SettleNack), nil) }
+func (d *Delivery) Nack() { d.NackReason("") }
+
+// NackReason is Nack with the error that the program had. If this was the last delivery that the group allows, the dead
+// record keeps the first 512 bytes of it. Everybody who may read dead records sees them.
+func (d *Delivery) NackReason(reason string) {
+	item := d.item(protocol.SettleNack)
+	item.Reason = reason
+	d.consumer.settle(d.resetCount, item, nil)
+}
+
+// Release puts an unsettled record back, as if the program had never got it. Next returns it again, and Consumer.Close
+// passes it to other members without counting this delivery. Use it when the program stops before it is done.
+func (d *Delivery) Release() {
+	k := d.consumer
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.releaseLocked(d)
+}
+
+func (k *Consumer) releaseLocked(d *Delivery) {
+	attempt := k.held.Get(d.id, d.Offset)
+	current := attempt != nil && *attempt == d.Attempt && d.resetCount == k.resetCount
+	if current && k.err == nil && !slices.Contains(k.queue, d) {
+		k.queue = slices.Insert(k.queue, 0, d)
+		k.wakeLocked()
+	}
+}
 
 // NackDelay is Nack with another delay, from 0 (at once) to a year.
 func (d *Delivery) NackDelay(delay time.Duration) {

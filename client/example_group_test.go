@@ -51,8 +51,8 @@ func Example() {
 	// Output: 3 apples from spiffe://test.example/client/shop
 }
 
-// With OnError, a failure does not end Consume. The record returns after the backoff, and becomes a dead letter after
-// MaxDeliver deliveries.
+// A failure does not end Consume. The record returns after the backoff, and becomes a dead letter with the last error
+// after MaxDeliver deliveries. OnError sees each failure.
 func ExampleClient_Consume() {
 	broker, err := waxwingtest.Start(waxwingtest.Options{})
 	if err != nil {

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -102,7 +101,7 @@ type Options struct {
 	// leader.
 	StayOnServer bool
 
-	// Logger gets a line per connect, disconnect and reload. Default: discard.
+	// Logger gets a line per connect, disconnect and reload. Default: discard, but see ConsumeOptions.OnError.
 	Logger *slog.Logger
 	// OnEvent gets the events of the connection. It is called from one
 	// goroutine, in order; while it does not return, up to 64 events wait and the
@@ -154,7 +153,6 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Dialer == nil {
 		o.Dialer = new(net.Dialer).DialContext
 	}
-	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return o, nil
 }
 

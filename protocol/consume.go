@@ -138,7 +138,7 @@ type Settlement struct {
 	Attempt  uint64
 	HasDelay bool   // SettleNack: DelayMs counts; else the back-off of the group
 	DelayMs  uint64 // SettleNack
-	Reason   string // SettleTerm
+	Reason   string // SettleTerm; SettleNack: kept if that was the last delivery
 }
 
 func (s *Settlement) fields(f *codec.Fields) {

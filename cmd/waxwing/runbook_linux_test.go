@@ -156,7 +156,8 @@ func (s *runbookSite) startServices() {
 	t.Cleanup(s.stopPublishing)
 	t.Cleanup(tick.Start(t.Context(), func(ctx context.Context) {
 		defer close(s.consumed)
-		err := billing.Consume(ctx, "billing", client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
+		o := client.ConsumeOptions{OnError: func(_ *client.Delivery, err error) error { return err }}
+		err := billing.Consume(ctx, "billing", o, func(_ context.Context, d *client.Delivery) error {
 			n, err := strconv.Atoi(string(d.Body))
 			s.mu.Lock()
 			s.got[n] = true

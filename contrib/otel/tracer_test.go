@@ -54,7 +54,8 @@ func TestSpans(t *testing.T) {
 		inHandler = ctx
 		return busy
 	})
-	require.ErrorIs(t, c.Consume(ctx, "billing", client.ConsumeOptions{}, handler), busy)
+	stop := client.ConsumeOptions{OnError: func(_ *client.Delivery, err error) error { return err }}
+	require.ErrorIs(t, c.Consume(ctx, "billing", stop, handler), busy)
 
 	send, process := spans.Ended()[0], spans.Ended()[1]
 	want := map[string]any{"messaging.system": "waxwing", "messaging.operation.name": "send",

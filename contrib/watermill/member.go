@@ -61,8 +61,10 @@ func (m member) deliverNext(ctx context.Context, out chan<- *message.Message) er
 	switch {
 	case deliver(ctx, &d.Message, out):
 		d.Ack()
-	case ctx.Err() == nil: // otherwise Close returns the record
+	case ctx.Err() == nil:
 		d.Nack()
+	default: // Close returns the record
+		d.Release()
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ async function consume(group) {
         leases.push({ lease: record.lease, action: "ack" });
       } catch (error) {
         console.error(`offset ${record.offset}: ${error}`);
-        leases.push({ lease: record.lease, action: "nack" });
+        leases.push({ lease: record.lease, action: "nack", reason: String(error) });
       }
     }
     const body = JSON.stringify({ leases });

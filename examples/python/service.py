@@ -68,11 +68,11 @@ def consume(api, group):
         for record in api.post(f"/v1/groups/{group}/take?max=10&wait=20s")["records"]:
             try:
                 handle(record)
-                action = "ack"
+                outcome = {"action": "ack"}
             except Exception as error:
                 print(f"offset {record['offset']}: {error!r}", file=sys.stderr)
-                action = "nack"
-            leases.append({"lease": record["lease"], "action": action})
+                outcome = {"action": "nack", "reason": repr(error)}
+            leases.append({"lease": record["lease"], **outcome})
         if not leases:
             continue
         body = json.dumps({"leases": leases})

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// deadReason is the reason of records that were delivered too often.
+// deadReason begins the reason of records that were delivered too often.
 const deadReason = "delivered too often"
 
 // Settle implements Registration.
@@ -107,7 +107,7 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 		if out.DelayMs = backoff(nackDelays(spec), s.Attempt); s.HasDelay {
 			out.DelayMs = min(s.DelayMs, state.DelayMsMax)
 		}
-		return applyMaxDeliver(spec, out)
+		return applyMaxDeliver(spec, out, s.Reason)
 	case protocol.SettleTerm:
 		out.Op, out.DeadLetter = state.SettleDead, &state.DeadLetter{Reason: s.Reason}
 	}
@@ -126,10 +126,11 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
 		for _, e := range batch {
 			s := state.Settlement{Op: state.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
 				Attempt: e.Attempt}
+			cause := "the member left without settling it"
 			if late {
-				s.DelayMs = backoff(g.Spec.Backoff, e.Attempt)
+				s.DelayMs, cause = backoff(g.Spec.Backoff, e.Attempt), "not settled within the ack wait"
 			}
-			items = append(items, applyMaxDeliver(&g.Spec, s))
+			items = append(items, applyMaxDeliver(&g.Spec, s, cause))
 		}
 		l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *request.Error, _ uint64) {
 			if fail != nil && fail.Code() == protocol.CodeLimit {
@@ -155,12 +156,16 @@ func backoff(delays []time.Duration, attempt uint64) uint64 {
 	return min(ms-ms/10+rand.Uint64N(ms/5+1), state.DelayMsMax)
 }
 
-// applyMaxDeliver turns the settlement of a last allowed delivery into a dead record.
-func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement {
+// applyMaxDeliver turns the settlement of a last allowed delivery into a dead record. cause says why that delivery has
+// failed, or is empty.
+func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement, cause string) state.Settlement {
 	if spec.MaxDeliver == 0 || s.Attempt < spec.MaxDeliver {
 		return s
 	}
 	s.Op, s.DelayMs, s.DeadLetter = state.SettleDead, 0, &state.DeadLetter{Reason: deadReason}
+	if cause != "" {
+		s.DeadLetter.Reason += ": " + cause
+	}
 	return s
 }
 

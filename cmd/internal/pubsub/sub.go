@@ -34,11 +34,12 @@ type SubOptions struct {
 
 	group string
 	exec  string
+	grace time.Duration
 	ack   string
 }
 
 func NewSubCommand(a *cli.App) *cobra.Command {
-	var o SubOptions
+	o := SubOptions{grace: client.DefaultConsumeGrace}
 	var wait string
 	c := &cobra.Command{
 		Use:   "sub TOPIC... | sub -g GROUP",
@@ -72,7 +73,9 @@ are only shown, and the group delivers them again.
 With --exec, a shell command runs for each record. It gets the body on standard input, and in its
 environment WAXWING_TOPIC, WAXWING_PARTITION, WAXWING_OFFSET, WAXWING_ATTEMPT, WAXWING_PUBLISHER and
 one WAXWING_HEADER_NAME for each header. Exit code 0 acknowledges the record; any other exit code
-returns it to the group.`,
+returns it to the group, and a dead letter keeps the end of the command's standard error. After
+SIGTERM or Ctrl-C the command has --grace to finish. If it does not succeed, the record is returned
+and this delivery does not count.`,
 		Example: `  waxwing sub 'orders.>' --from earliest --stop-at-end
   waxwing sub logs.app --from -1h -o jsonl
   waxwing sub orders.eu -n 1 --wait 5s`,
@@ -94,6 +97,8 @@ returns it to the group.`,
 				return cli.UsageError("sub: name at least one topic, or a consumer group with -g")
 			case o.group == "" && (o.exec != "" || c.Flags().Changed("ack")):
 				return cli.UsageError("sub: --exec and --ack require -g")
+			case o.exec == "" && c.Flags().Changed("grace"):
+				return cli.UsageError("sub: --grace requires --exec")
 			case o.group == "":
 				return Subscribe(c.Context(), a, &o)
 			case len(list) > 0 || c.Flags().Changed("from") || o.hasPart || o.local:
@@ -106,6 +111,7 @@ returns it to the group.`,
 	f := c.Flags()
 	f.StringVarP(&o.group, "group", "g", "", "consume as a member of this consumer group")
 	f.StringVar(&o.exec, "exec", "", "with -g: run this shell command for each record")
+	f.Var((*units.Duration)(&o.grace), "grace", "with --exec: how long the command may go on after a signal to stop")
 	f.StringVar(&o.ack, "ack", "auto", "with -g: auto, manual (lines on the standard input) or none")
 	f.StringVar(&o.From, "from", "latest", "where to start: latest, earliest, OFFSET, -1h, a time or tail:N")
 	f.IntVarP(&o.Count, "count", "n", 0, "stop after `N` records (default: no limit)")

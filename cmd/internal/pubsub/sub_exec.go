@@ -5,42 +5,97 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// headerEnvBytes limits the size of all headers in a command's environment.
-const headerEnvBytes = 32 << 10
+const (
+	headerEnvBytes = 32 << 10    // of all headers in a command's environment
+	errorTailBytes = 400         // of a command's standard error; a dead letter keeps 512 bytes
+	signalDelay    = time.Second // between a signal to the command and the same one to this process
+)
 
-// run runs the command for a record. The exit code decides between ack and nack.
-func run(ctx context.Context, a *cli.App, command string, d *client.Delivery) {
-	c := exec.CommandContext(ctx, "sh", "-c", command)
-	c.Stdin, c.Stdout, c.Stderr = bytes.NewReader(d.Body), a.Stdout, a.Stderr
-	c.Env = append(os.Environ(), "WAXWING_TOPIC="+d.Topic, "WAXWING_PARTITION="+strconv.FormatUint(uint64(d.Partition),
+// run runs the command for a record. The exit code decides between ack and nack, unless ctx has ended.
+func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
+	stop := d.KeepAlive() // the command may take longer than the group's acknowledgement time
+	complaint := tailWriter{next: a.Stderr}
+	err := runWithGrace(ctx, a, o, d, &complaint)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && (!exit.Exited() || exit.ExitCode() > 128) {
+		tick.Pause(ctx, signalDelay) // systemd and terminals signal all processes, in any order
+	}
+	stop()
+	switch {
+	case err == nil:
+		if err := d.AckSync(context.WithoutCancel(ctx)); errors.Is(err, client.ErrStaleDelivery) {
+			a.Infof("record %d of %s: acknowledged too late; it is delivered again", d.Offset, d.Topic)
+		}
+	case ctx.Err() != nil:
+		a.Infof("record %d of %s: returned to the group; this delivery does not count", d.Offset, d.Topic)
+		d.Release()
+	default:
+		a.Infof("record %d of %s: %s: %v", d.Offset, d.Topic, o.exec, err)
+		d.NackReason(strings.TrimSuffix(fmt.Sprintf("%v: %s", err, bytes.TrimSpace(complaint.tail)), ": "))
+	}
+}
+
+// runWithGrace runs the command. Once ctx has ended and the grace period is over, the command gets SIGTERM, and
+// SIGKILL after pipeDelay.
+func runWithGrace(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery, stderr io.Writer) error {
+	working, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	defer interrupt()
+	defer context.AfterFunc(ctx, func() { tick.Pause(working, o.grace); interrupt() })()
+	c := exec.CommandContext(working, "sh", "-c", o.exec)
+	c.Stdin, c.Stdout, c.Stderr, c.Env, c.WaitDelay = bytes.NewReader(d.Body), a.Stdout, stderr, recordEnv(d), pipeDelay
+	// A process group lets signals reach the command's children, but would keep them from using the terminal.
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: !cli.IsTerminal(a.Stdin) && !cli.IsTerminal(a.Stderr)}
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
+	if c.SysProcAttr.Setpgid {
+		c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGTERM) }
+	}
+	err := c.Run()
+	if c.SysProcAttr.Setpgid && c.Process != nil && working.Err() != nil {
+		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // fails if no child is left
+	}
+	if errors.Is(err, exec.ErrWaitDelay) { // it has succeeded, and left a process in the background
+		return nil
+	}
+	return err
+}
+
+// tailWriter passes everything on, and keeps the end of it.
+type tailWriter struct {
+	next io.Writer
+	tail []byte
+}
+
+func (w *tailWriter) Write(p []byte) (int, error) {
+	w.tail = append(w.tail, p...)
+	w.tail = slices.Delete(w.tail, 0, max(len(w.tail)-errorTailBytes, 0))
+	_, _ = w.next.Write(p) // a lost log is no fault of the record
+	return len(p), nil
+}
+
+// recordEnv returns the environment of the command.
+func recordEnv(d *client.Delivery) []string {
+	env := append(os.Environ(), "WAXWING_TOPIC="+d.Topic, "WAXWING_PARTITION="+strconv.FormatUint(uint64(d.Partition),
 		10), "WAXWING_OFFSET="+strconv.FormatInt(d.Offset, 10),
 		"WAXWING_ATTEMPT="+strconv.FormatUint(d.Attempt, 10), "WAXWING_PUBLISHER="+d.Publisher)
-	c.Env = append(c.Env, "WAXWING_TOMBSTONE="+strconv.FormatBool(d.Body == nil))
+	env = append(env, "WAXWING_TOMBSTONE="+strconv.FormatBool(d.Body == nil))
 	if !d.EventTime.IsZero() {
-		c.Env = append(c.Env, fmt.Sprint("WAXWING_EVENT_TIME=", recordjson.FormatEventTime(d.EventTime)))
+		env = append(env, fmt.Sprint("WAXWING_EVENT_TIME=", recordjson.FormatEventTime(d.EventTime)))
 	}
-	c.Env = append(c.Env, headerEnv(d.Headers)...)
-	stop := d.KeepAlive() // the command may take longer than the group's acknowledgement time
-	err := c.Run()
-	stop()
-	if err != nil {
-		a.Infof("record %d of %s: %v", d.Offset, d.Topic, fmt.Errorf("%s: %w", command, err))
-		d.Nack()
-		return
-	}
-	if err := d.AckSync(context.WithoutCancel(ctx)); errors.Is(err, client.ErrStaleDelivery) {
-		a.Infof("record %d of %s: acknowledged too late; it is delivered again", d.Offset, d.Topic)
-	}
+	return append(env, headerEnv(d.Headers)...)
 }
 
 // headerEnv converts headers into environment variables. The variable is WAXWING_HEADER_ and the header's name in

@@ -115,6 +115,7 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 	case "manual":
 		m = newManualAcks(a)
 		p.handles = true
+		defer m.releaseIfEnded(ctx)
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
@@ -131,7 +132,9 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 		}
 		quiet.restart()
 		if o.exec != "" {
-			run(ctx, a, o.exec, d)
+			quiet.Stop() // a member that works is not idle
+			run(ctx, a, o, d)
+			quiet.restart()
 		} else {
 			if m != nil {
 				m.hold(d)
@@ -141,7 +144,7 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 				err = awaitReader(ctx, a.Stdout) // what waits in a pipe can still be lost
 			}
 			if err != nil {
-				d.NackDelay(0) // the record is not at fault
+				d.Release() // the record is not at fault
 				return shown, err
 			}
 			if o.ack == "auto" {

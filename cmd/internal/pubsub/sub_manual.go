@@ -108,6 +108,17 @@ func (m *manualAcks) wait(ctx context.Context) {
 	}
 }
 
+// releaseIfEnded returns the open records without counting their deliveries, if the member was told to stop.
+func (m *manualAcks) releaseIfEnded(ctx context.Context) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if ctx.Err() != nil {
+		for _, d := range m.held {
+			d.Release()
+		}
+	}
+}
+
 func (m *manualAcks) holdsAny() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

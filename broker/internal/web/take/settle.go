@@ -24,7 +24,7 @@ type Settlement struct {
 	Lease  string `json:"lease" doc:"The token from take."`
 	Action string `json:"action" enum:"ack,nack,extend,reject"`
 	Delay  string `json:"delay,omitempty" doc:"For nack: the time until redelivery, like 30s. Default: the back-off."`
-	Reason string `json:"reason,omitempty" doc:"For reject: kept with the dead letter, up to 512 bytes."`
+	Reason string `json:"reason,omitempty" doc:"For nack and reject: a dead letter keeps its first 512 bytes."`
 }
 
 // Settled is the answer of settle.
@@ -90,8 +90,8 @@ func (s *Settlement) parse() (protocol.Settlement, error) {
 	switch {
 	case out.Op == 0:
 		return out, fmt.Errorf("the action is %.40q; use ack, nack, extend or reject", s.Action)
-	case s.Reason != "" && out.Op != protocol.SettleTerm:
-		return out, errors.New("only reject takes a reason")
+	case s.Reason != "" && out.Op != protocol.SettleTerm && out.Op != protocol.SettleNack:
+		return out, errors.New("only nack and reject take a reason")
 	case s.Delay == "":
 		return out, nil
 	case out.Op != protocol.SettleNack:

@@ -32,7 +32,7 @@ func TestTakeAndSettle(t *testing.T) {
 	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
 	native := c.Native("orders")
 	for name, test := range map[string]func(fixture){"actions": testActions, "bad-requests": testBadRequests,
-		"cancelled": testCancelled} {
+		"cancelled": testCancelled, "last-error": testLastError} {
 		t.Run(name, func(t *testing.T) {
 			f := fixture{t, c, native, webtest.Dial(t, c.Nodes["n1"], "user"), name}
 			f.create(name+"-dead", "")
@@ -98,6 +98,17 @@ func (f fixture) settle(want string, list ...take.Settlement) {
 	}
 }
 
+func testLastError(f fixture) {
+	f.user.Do(http.MethodPatch, "/v1/groups/"+f.name, `{"max_deliver":2}`).Want(http.StatusOK)
+	f.publish("a")
+	for _, attempt := range []string{"a/1", "a/2"} {
+		lease := f.take("?wait=1m", attempt)[0].Lease
+		f.settle("done", take.Settlement{Lease: lease, Action: "nack", Delay: "0s", Reason: "error in " + attempt})
+	}
+	f.user.Do(http.MethodGet, "/v1/groups/"+f.name+"/dead-letters", "").
+		Want(http.StatusOK, `"reason":"delivered too often: error in a/2"`)
+}
+
 func testActions(f fixture) {
 	f.take("")
 	f.publish("a", "b", "c", "d", "\xff")
@@ -130,7 +141,7 @@ func testBadRequests(f fixture) {
 	f.post("take", `{"max": 5}`).Want(http.StatusBadRequest)
 	const ack = `{"action": "ack"}`
 	for _, list := range []string{`{}`, `1`, "null," + ack, `{"action": "ack", "delay": "1s"}`,
-		`{"action": "nack", "delay": "-1s"}`, `{"action": "nack", "reason": "x"}`, strings.Repeat(ack+",", 1000) + ack} {
+		`{"action": "nack", "delay": "-1s"}`, `{"action": "ack", "reason": "x"}`, strings.Repeat(ack+",", 1000) + ack} {
 		f.post("settle", `{"leases": [`+list+`]}`).Want(http.StatusBadRequest)
 	}
 	f.name = "missing"
