@@ -92,6 +92,7 @@ func sameOperations(t *testing.T) []sameOperation {
 					{Name: "retention.ms", Value: new("2592000000")}}}}}, ""},
 		{"", &protocol.TopicAlter{Name: "payments", Spec: protocol.TopicSpec{Partitions: 4}},
 			&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "payments", Count: 4}}}, ""},
+		{"purgeTopic", of(protocol.KindTopicPurge, "payments"), nil, ""},
 		{"deleteTopic", of(protocol.KindTopicDelete, "payments"),
 			&kmsg.DeleteTopicsRequest{TopicNames: []string{"payments"}}, ""},
 		{"deleteTopic", of(protocol.KindTopicDelete, "payments"),
@@ -394,7 +395,7 @@ func TestProtocolsHaveTheSameLimits(t *testing.T) {
 		large := batch.Record{Key: x(1), Body: x(900)}
 		publish(limitDifferences[0], [3]bool{false, true, true}, 5, large)
 		publish(limitDifferences[0], [3]bool{false, true, false}, 20, large)
-		// TestCompressionBombs shows that a native batch with this ratio is refused. HTTPS has no compression.
+		// TestCompressionBombs shows that a native batch with this ratio is refused.
 		compress := func(plain []byte) []byte { return zstd.EncodeTo(nil, plain) }
 		bomb := produceRequest("t", compress, slices.Repeat([]kmsg.Record{{Value: x(900)}}, 16)...)
 		if codes := kafkaCodes(kafkatest.Do[kmsg.Response](k, bomb)); codes != nil {

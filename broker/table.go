@@ -56,6 +56,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTopicList:     {right: filtered, handle: on(manage.ListTopics)},
 	protocol.KindTopicAlter:    {right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
 	protocol.KindTopicDelete:   {right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
+	protocol.KindTopicPurge:    {right: managing, handle: onWithAuthVersion(manage.PurgeTopic)},
 	protocol.KindPolicyGet:     {right: admin, logged: never, handle: on(manage.GetPolicy)},
 	protocol.KindPolicyApply:   {right: admin, handle: onWithAuthVersion(manage.ApplyPolicy)},
 	protocol.KindPolicyExplain: {right: anybody, handle: on(manage.ExplainPolicy)},

@@ -36,6 +36,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 			Spec: protocol.TopicSpec{MaxRecords: 5}}
 	case protocol.KindTopicDelete:
 		return &protocol.TopicDelete{Name: topicName}
+	case protocol.KindTopicPurge:
+		return &protocol.TopicPurge{Name: topicName}
 	case protocol.KindGroupCreate:
 		return &protocol.GroupCreate{Name: topicName, Spec: protocol.GroupSpec{Topics: []string{"mine"}},
 			Start: protocol.StartEarliest}

@@ -173,6 +173,8 @@ func (w *walker) request(k protocol.Kind) {
 		delete(w.topics, name)
 		delete(w.spec, name)
 		w.ask(&protocol.TopicDelete{Name: name}, code, protocol.KindOK)
+	case protocol.KindTopicPurge: // of no topic, because the model has no low offsets
+		w.ask(&protocol.TopicPurge{Name: "a.missing"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicGet:
 		w.ask(&protocol.TopicGet{Name: name}, code, protocol.KindTopic)
 	case protocol.KindTopicAlter:

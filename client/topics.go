@@ -82,6 +82,14 @@ func (t *Topics) Alter(ctx context.Context, name string, spec TopicSpec, reset .
 	return info, err
 }
 
+// Purge deletes all records that were acknowledged before the call, and returns the topic as it is then. Offsets are
+// not used again. As after retention, subscribers that are behind get a gap, and groups count records as lost.
+// It needs the right "manage".
+func (t *Topics) Purge(ctx context.Context, name string) (TopicInfo, error) {
+	info, _, err := t.call(ctx, "purge topic", name, once, &protocol.TopicPurge{Name: name})
+	return info, err
+}
+
 // call sends a request that is answered with a topic, and reports whether the topic is new.
 func (t *Topics) call(ctx context.Context, op, name string, r repeat, m protocol.Message) (TopicInfo, bool, error) {
 	answer, err := call[*protocol.Topic](ctx, t.c, op, name, r, m)

@@ -11,6 +11,7 @@ const (
 	KindTopicDelete Kind = 36 // (KindOK)
 	KindTopic       Kind = 37
 	KindTopics      Kind = 38
+	KindTopicPurge  Kind = 31 // (KindTopic)
 )
 
 var topicKinds = []kindInfo{
@@ -19,6 +20,7 @@ var topicKinds = []kindInfo{
 	requestOf[TopicList]("TOPIC_LIST"),
 	requestOf[TopicAlter]("TOPIC_ALTER"),
 	requestOf[TopicDelete]("TOPIC_DELETE"),
+	requestOf[TopicPurge]("TOPIC_PURGE"),
 	answerOf[Topic]("TOPIC"),
 	answerOf[Topics]("TOPICS"),
 }
@@ -108,6 +110,15 @@ func (*TopicDelete) Kind() Kind { return KindTopicDelete }
 
 func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "" }
 
+// TopicPurge deletes the records of a topic. Its settings, offsets and groups stay.
+type TopicPurge struct {
+	Name string `json:"name" max:"255"`
+}
+
+func (*TopicPurge) Kind() Kind { return KindTopicPurge }
+
+func (m *TopicPurge) AuditDetail() (resource, detail string) { return m.Name, "" }
+
 // PartitionInfo is the range of one partition: its records have offsets from Low up to, not including, Next.
 type PartitionInfo struct {
 	Partition uint32 `json:"partition" doc:"Its number in the topic, from 0."`
@@ -136,7 +147,7 @@ func (t TopicInfo) MarshalJSON() ([]byte, error) { return marshal(&t, nil) }
 // UnmarshalJSON reads what MarshalJSON writes.
 func (t *TopicInfo) UnmarshalJSON(b []byte) error { return unmarshal(b, t, false) }
 
-// Topic answers create, get and alter.
+// Topic answers create, get, alter and purge.
 type Topic struct {
 	Applied uint64    `json:"applied"`
 	Created bool      `json:"created"`

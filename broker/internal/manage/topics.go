@@ -106,6 +106,29 @@ func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDele
 	return &protocol.OK{Applied: index}, nil
 }
 
+// PurgeTopic deletes the records that were acknowledged before the request.
+func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge) (protocol.Message, *request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+	name, view := topic.Name(m.Name), c.Node.Replica.View()
+	t, ok := view.Topic(name)
+	if !ok {
+		return nil, topicNotFound(name)
+	}
+	var trim state.Trim
+	for _, id := range t.Partitions {
+		p, _ := view.Partition(id)
+		trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: id, Low: p.Next})
+	}
+	_, index, fail := c.Do(j, state.Encode(&trim))
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.Logger.Info("topic purged", "topic", name, "by", c.Peer.Principal)
+	return topicAnswer(c, index, false, t), nil
+}
+
 func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) *protocol.Topic {
 	return &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
 }

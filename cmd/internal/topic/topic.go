@@ -24,8 +24,9 @@ var usage = map[string]string{
 }
 
 func NewCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("topic", "Create, list, show, change and remove topics",
-		newTopicCreate(a), newTopicList(a), newTopicShow(a), newTopicAlter(a), newTopicRemove(a), newTopicPeek(a))
+	return cli.CommandGroup("topic", "Create, list, show, change, purge and remove topics",
+		newTopicCreate(a), newTopicList(a), newTopicShow(a), newTopicAlter(a), newTopicPurge(a), newTopicRemove(a),
+		newTopicPeek(a))
 }
 
 func newTopicCreate(a *cli.App) *cobra.Command {
@@ -125,6 +126,20 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 		}}
 	s.AddFlags(c, setting.Topic, usage, true)
 	return c
+}
+
+func newTopicPurge(a *cli.App) *cobra.Command {
+	return &cobra.Command{Use: "purge NAME", Short: "Delete the records of a topic, and keep the topic",
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
+			question := "Delete all records of topic " + list[0] + ", also those that groups have not consumed?"
+			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
+				info, err := c.Topics().Purge(ctx, list[0])
+				if err != nil {
+					return err
+				}
+				return showTopic(a, &info)
+			})
+		}}
 }
 
 func newTopicRemove(a *cli.App) *cobra.Command {

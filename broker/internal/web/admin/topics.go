@@ -21,6 +21,9 @@ func topicCalls() []api.Call {
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
 		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Path: path,
 			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
+		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Path: path + "/purge", Right: "manage",
+			Summary: "Delete the records of a topic, and keep the topic",
+			Example: api.Example{Path: "/v1/topics/payments/purge"}}),
 		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Path: path, Right: "manage",
 			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
 	}
@@ -64,6 +67,10 @@ func alterTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, err
 		return none, err
 	}
 	return askTopic(r, m)
+}
+
+func purgeTopic(r *api.Request) (protocol.TopicInfo, error) {
+	return askTopic(r, &protocol.TopicPurge{Name: r.PathValue("topic")})
 }
 
 func deleteTopic(r *api.Request) (done, error) {
