@@ -18,6 +18,23 @@ const (
 // Completion offers values for an argument or a flag.
 type Completion = func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective)
 
+// CompleteWords offers the same words every time.
+func CompleteWords(words ...string) Completion {
+	return cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
+}
+
+// completeOutputs offers the values of -o that a command has.
+func completeOutputs(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+	formats := []string{"table", "json"}
+	switch path := c.CommandPath(); {
+	case path == "waxwing sub", path == "waxwing topic peek":
+		formats = []string{"pretty", "raw", "jsonl"}
+	case strings.HasPrefix(path, "waxwing bench"):
+		formats = append(formats, BenchOutputs...)
+	}
+	return formats, cobra.ShellCompDirectiveNoFileComp
+}
+
 // CompleteTopics offers the topics that the caller may see, for the first argument.
 func (a *App) CompleteTopics() Completion {
 	return a.completeFirst(func(ctx context.Context, c *client.Client, add func(string) bool) error {

@@ -34,6 +34,8 @@ func (a *App) AddFlags(root *cobra.Command) {
 	p.BoolVar(&f.noInput, "no-input", false, "fail instead of asking for confirmation")
 	p.BoolVarP(&f.yes, "yes", "y", false, "confirm without asking")
 	cobra.CheckErr(root.RegisterFlagCompletionFunc("context", a.completeContexts))
+	cobra.CheckErr(root.RegisterFlagCompletionFunc("output", completeOutputs))
+	cobra.CheckErr(root.RegisterFlagCompletionFunc("color", CompleteWords("auto", "always", "never")))
 }
 
 // outputs are the values of -o.

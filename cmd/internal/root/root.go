@@ -91,11 +91,28 @@ Exit codes:
 	root.AddCommand(about.NewVersionCommand(a))
 	root.AddCommand(dev.NewDemoServiceCommands(a)...)
 	root.AddCommand(bench.NewBaselineCommand(a))
+	addAliases(root)
 	addCompletions(a, root)
 	return root
 }
 
-// addCompletions lets the shell complete topics and groups, wherever a command's usage asks for one first.
+// aliases are the words of nats and rpk, by the name of a command or by its path.
+var aliases = map[string][]string{
+	"ls": {"list"}, "show": {"describe", "info"}, "status": {"describe", "info"}, "create": {"add"},
+	"alter": {"edit", "update"}, "rm": {"delete", "del", "remove"}, "remove": {"delete", "rm"},
+
+	"waxwing topic": {"stream"}, "waxwing group": {"consumer"}, "waxwing group reset": {"seek"},
+	"waxwing pub": {"publish", "produce"}, "waxwing sub": {"subscribe", "consume"}, "waxwing req": {"request"},
+}
+
+func addAliases(c *cobra.Command) {
+	for _, sub := range c.Commands() {
+		sub.Aliases = slices.Concat(sub.Aliases, aliases[sub.Name()], aliases[sub.CommandPath()])
+		addAliases(sub)
+	}
+}
+
+// addCompletions lets the shell complete positions, and topics and groups where a usage asks for one first.
 func addCompletions(a *cli.App, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addCompletions(a, sub)
@@ -111,5 +128,10 @@ func addCompletions(a *cli.App, c *cobra.Command) {
 	}
 	if c.Flags().Lookup("group") != nil {
 		cobra.CheckErr(c.RegisterFlagCompletionFunc("group", a.CompleteGroupFlag()))
+	}
+	for _, name := range []string{"from", "to"} {
+		if f := c.Flags().Lookup(name); f != nil && strings.Contains(f.Usage+f.DefValue, "earliest") {
+			cobra.CheckErr(c.RegisterFlagCompletionFunc(name, cli.CompleteWords("earliest", "latest", "-1h", "-1d")))
+		}
 	}
 }
