@@ -3,8 +3,10 @@ package api
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -16,36 +18,39 @@ const jsonBytesMax = 2 << 20
 // bodyCopies is how often a record is copied on its way from a body to the log.
 const bodyCopies = 3
 
-// ReadBody reads a body of at most this many bytes. It counts against the identity until the handler returns.
+// ReadBody reads and decompresses a body of at most this many bytes. It counts against the identity until the handler
+// returns.
 func (r *Request) ReadBody(most int) (body []byte, err error) {
-	size := most
+	size, known := most, r.ContentLength > 0 && r.encoding.open == nil
 	switch {
 	case r.ContentLength == 0:
 		return nil, nil
 	case r.ContentLength > int64(most):
 		return nil, bodyTooLarge(most)
-	case r.ContentLength > 0:
+	case known:
 		size = int(r.ContentLength)
 	}
 	r.releaseBody()
-	reserved := size
+	reserved := size + r.encoding.memoryBytes
 	if l := r.Session.Caller().Limits; l.MemoryBytes > 0 { // a handler converts up to a batch at a time
 		reserved += bodyCopies * min(size, l.BatchBytes)
 	}
 	if r.release, err = r.Session.Reserve(r.Context(), reserved); err != nil {
 		return nil, err
 	}
-	if r.ContentLength > 0 {
+	if known {
 		body = make([]byte, size)
 		_, err = io.ReadFull(r.Body, body)
 	} else {
-		body, err = io.ReadAll(io.LimitReader(r.Body, int64(most)+1))
+		body, err = r.encoding.readAll(r.Body, most)
 	}
-	switch {
+	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	case tooLarge:
+		return nil, bodyTooLarge(most)
+	case err != nil && r.encoding.open != nil:
+		return nil, request.Invalid("the body cannot be decompressed: %v; check its Content-Encoding", err)
 	case err != nil:
 		return nil, request.Invalid("the body is incomplete: %v; send the request again", err)
-	case len(body) > most:
-		return nil, bodyTooLarge(most)
 	}
 	return body, nil
 }

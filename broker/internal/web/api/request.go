@@ -24,9 +24,10 @@ type Request struct {
 	Session *mux.Session
 	Caller  *session.Access // checks the right of the call
 
-	call    *Call
-	query   url.Values
-	release func() // of the body's reservation; nil = there is none
+	call     *Call
+	query    url.Values
+	encoding coding
+	release  func() // of the body's reservation; nil = there is none
 }
 
 // authorize checks the right of the call on the topic or group that the request names. No call has two of these

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
@@ -43,6 +44,10 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	if err := rt.admit(r); err != nil {
 		p := ProblemOf(err)
 		p.Outcome = protocol.OutcomeRejected.String()
+		if errors.Is(err, errEncoding) {
+			w.Header().Set("Accept-Encoding", "gzip, zstd")
+			p.Status, p.Title = http.StatusUnsupportedMediaType, http.StatusText(http.StatusUnsupportedMediaType)
+		}
 		p.write(w, hr)
 		return
 	}
@@ -78,6 +83,10 @@ func (rt *Router) admit(r *Request) (err error) {
 	}
 	if err := r.Session.CheckQuorum(); err != nil && !r.call.NoQuorum {
 		return err
+	}
+	var known bool
+	if r.encoding, known = encodingOf(r.Header); !known {
+		return errEncoding
 	}
 	return r.parseQuery()
 }

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bytes"
+	"fmt"
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -21,32 +22,61 @@ const (
 )
 
 // publishLines stores one chunk after the other. It sends none after one that has failed, so records keep their order.
+// The response begins only when a line is stored, so that a request without effect gets the status of an error.
 func (p *publication) publishLines(w http.ResponseWriter) error {
 	rest, err := p.readLines()
 	if err != nil {
 		return err
 	}
 	var failed error
+	var answers []byte
+	var bad badStart
 	for first := 1; len(rest) > 0; {
 		var text lines
 		text, rest = cutLines(rest, first)
-		var answers []byte
 		if failed != nil {
 			answers = text.unsent(failed)
 		} else {
 			var c *chunk
-			if c, failed = p.store(first, text.fill); failed != nil && first == 1 {
+			if c, failed = p.store(first, text.fill); failed != nil && !bad.over {
 				return failed
 			}
-			answers = c.answers(failed)
+			bad.add(c)
+			answers = append(answers, c.answers(failed)...)
+		}
+		if first += text.count; !bad.over {
+			if len(rest) == 0 || bad.count >= chunkLines {
+				return bad.error()
+			}
+			continue
 		}
 		w.Header().Set("Content-Type", api.MediaNDJSON)
 		if err := writeCounted(w, p.Session, answers); err != nil {
 			return err
 		}
-		first += text.count
+		answers = nil
 	}
 	return nil
+}
+
+// badStart is the bad lines of a request before anything is stored. Their answers wait in memory, so a request is given
+// up after chunkLines of them.
+type badStart struct {
+	over  bool // a line is stored
+	count int
+	first entry
+}
+
+func (b *badStart) add(c *chunk) {
+	if b.count == 0 && len(c.entries) > 0 {
+		b.first = c.entries[0]
+	}
+	b.over, b.count = b.over || c.stored != nil, b.count+len(c.entries)
+}
+
+func (b *badStart) error() error {
+	return request.Rejected(b.first.fail.Code(),
+		fmt.Sprintf("no line was stored (%d refused); line %d: %s", b.count, b.first.line, b.first.fail.Text()))
 }
 
 // readLines reads the whole body before anything is stored, because many clients read no answer while they send.

@@ -45,6 +45,7 @@ func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream boo
 	media := api.MediaNDJSON
 	if eventStream {
 		media = api.MediaEvents
+		w.Header().Set("X-Accel-Buffering", "no") // else nginx holds events back until its buffer is full
 	}
 	w.Header().Set("Content-Type", media)
 	return o

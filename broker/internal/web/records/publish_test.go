@@ -3,6 +3,7 @@ package records_test
 import (
 	"bytes"
 	"cmp"
+	"compress/gzip"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
@@ -122,7 +125,39 @@ func TestPublish(t *testing.T) {
 	limits := session.DefaultLimits()
 	limits.RecordBytes, limits.BatchBytes, limits.KeyBytes, limits.HeaderBytes = 2<<10, 2<<10, 512, 512
 	inBubble(t, brokertest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats,
-		failedChunk)
+		failedChunk, compressedBodies)
+}
+
+func compressedBodies(f *fixture) {
+	gzipped := func(text string) string {
+		var b bytes.Buffer
+		w := gzip.NewWriter(&b)
+		io.WriteString(w, text)
+		w.Close()
+		return b.String()
+	}
+	const header = "Content-Encoding"
+	for coding, pack := range map[string]func(string) string{"gzip": gzipped,
+		"ZSTD": func(text string) string { return string(zstd.EncodeTo(nil, []byte(text))) }} {
+		f.Do("PUT", "/v1/topics/"+coding, pack(`{"partitions":2}`), header, coding).Want(200, `"partitions":2`)
+		lines := pack(numbered(50))
+		f.postLines(coding, lines[:len(lines)-2], header, coding).Want(400, "rejected")
+		f.postLines(coding, numbered(50), header, coding).Want(400, "rejected")
+		f.postLines(coding, lines).Want(400, "no line was stored")
+		f.post(coding, pack(strings.Repeat("x", 1<<20)), header, coding).Want(413)
+		f.post(coding, strings.Repeat(pack(""), 1000)+pack("x"), header, coding).Want(413)
+		f.wantNumbered(coding, 50, f.lines(f.postLines(coding, lines, header, coding)))
+		f.post(coding, pack("plain"), header, coding).Want(200)
+		f.get(coding, "").Want(200, `"body":"plain"`)
+	}
+	const hugeWindow = "\x28\xb5\x2f\xfd\x00\x90\x09\x00\x00x" // 256 MiB, for the text "x"
+	f.post("bad", hugeWindow, header, "zstd").Want(400, "window")
+	for _, coding := range []string{"br", "deflate", "gzip, gzip"} {
+		if r := f.post("bad", "x", header, coding).Want(415, "rejected"); r.Header.Get("Accept-Encoding") != "gzip, zstd" {
+			f.t.Errorf("headers of the refusal: %v", r.Header)
+		}
+	}
+	f.post("bad", "x", header, "identity").Want(200, `"offset":0`)
 }
 
 func singleRecord(f *fixture) {
@@ -151,7 +186,9 @@ func badRequests(f *fixture) {
 	f.post("bad", strings.Repeat("x", 2<<10)).Want(413)
 	f.postLines("bad", "\n").Want(400)
 	f.postLines("bad", "{}", "Waxwing-Key", "k").Want(400)
-	f.postLines("bad", strings.Repeat("x\n", 2)).Want(200, `{"line":2,"error"`)
+	f.postLines("bad", strings.Repeat("x\n", 2)).Want(400, "no line was stored", "line 1: ", "rejected")
+	f.postLines("bad", strings.Repeat("\n", 2000)+`{"partition":1}`).Want(404, "line 2001: ")
+	f.postLines("bad", strings.Repeat("x\n", 2000)+"{}").Want(400, "no line was stored")
 	f.wantNumbered("bad", 0, nil)
 }
 
@@ -167,6 +204,8 @@ func badLines(f *fixture) {
 	if strings.Join(got, ", ") != "1 0, 3 invalid, 4 invalid, 5 not_found, 6 too_large, 7 invalid, 8 1" {
 		f.t.Errorf("answers: %q", got)
 	}
+	// A long line is a chunk of its own, and no more than one bad line.
+	f.postLines("table", strings.Repeat("x", 600<<10)+"\n"+`{"key":"b"}`).Want(200, `{"line":1,"error"`, `"offset":2`)
 }
 
 func cloudEvents(f *fixture) {

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Request headers that describe a record, in the spelling of package http.
@@ -42,16 +43,36 @@ func (p *publication) publishSingle(w http.ResponseWriter, media string) error {
 	if err != nil {
 		return err
 	}
-	c, err := p.store(1, func(c *chunk) { c.add(0, &s.Record, s.partition) })
+	c, err := p.storeOne(&s.Record, s.partition)
 	if err != nil {
 		return err
-	}
-	if fail := c.entries[0].fail; fail != nil {
-		return fail
 	}
 	w.Header().Set("Content-Type", api.MediaJSON)
 	_, err = w.Write(c.answers(nil))
 	return err
+}
+
+func (p *publication) storeOne(r *batch.Record, partition int64) (*chunk, error) {
+	c, err := p.store(1, func(c *chunk) { c.add(0, r, partition) })
+	if fail := c.entries[0].fail; fail != nil {
+		return nil, fail
+	}
+	return c, err
+}
+
+// Publish stores one record for a call that has the right to, and returns where. This node can then serve it, unless it
+// is far behind.
+func Publish(r *api.Request, name topic.Name, record *batch.Record) (partition uint32, offset int64, err error) {
+	p := &publication{Request: r, caller: r.Session.Caller(), name: name}
+	if err := p.resolve(); err != nil {
+		return 0, 0, rejected(err)
+	}
+	c, err := p.storeOne(record, -1)
+	if err != nil {
+		return 0, 0, rejected(err)
+	}
+	_ = p.caller.After(c.stored.Applied) // the record is stored in any case
+	return c.batches[0].Partition, c.stored.Offsets[0], nil
 }
 
 func (p *publication) readSingle(media string) (*single, error) {

@@ -1,0 +1,59 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// windowBytesMax is the largest window of zstd in HTTP (RFC 9659).
+const windowBytesMax = 8 << 20
+
+var errEncoding = request.Rejected(protocol.CodeUnsupported,
+	"this Content-Encoding is not supported; send the body as it is, or compress it once with gzip or zstd")
+
+// coding is a value of Content-Encoding.
+type coding struct {
+	open        func(io.Reader) (io.ReadCloser, error) // nil = the body is not compressed
+	memoryBytes int                                    // that a decoder needs at most
+}
+
+var (
+	gzipEncoding = coding{func(r io.Reader) (io.ReadCloser, error) { return gzip.NewReader(r) }, 64 << 10}
+	encodings    = map[string]coding{"": {}, "identity": {}, "gzip": gzipEncoding, "x-gzip": gzipEncoding,
+		"zstd": {openZstd, windowBytesMax + 2<<20}}
+)
+
+func encodingOf(h http.Header) (coding, bool) {
+	e, ok := encodings[strings.ToLower(strings.Join(h.Values("Content-Encoding"), ","))]
+	return e, ok
+}
+
+func openZstd(r io.Reader) (io.ReadCloser, error) {
+	d, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(windowBytesMax))
+	if err != nil {
+		return nil, err
+	}
+	return d.IOReadCloser(), nil
+}
+
+// readAll decodes a body of unknown size. It returns an *http.MaxBytesError if that has more than most bytes, before or
+// after decoding.
+func (e coding) readAll(body io.ReadCloser, most int) ([]byte, error) {
+	body = http.MaxBytesReader(nil, body, int64(most))
+	if e.open == nil {
+		return io.ReadAll(body)
+	}
+	plain, err := e.open(body)
+	if err != nil {
+		return nil, err
+	}
+	defer plain.Close()
+	return io.ReadAll(http.MaxBytesReader(nil, plain, int64(most)))
+}
