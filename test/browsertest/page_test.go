@@ -28,6 +28,7 @@ func TestInChromium(t *testing.T) {
 	b.audit("overview", nil)
 	findTopicByKeyboard(b, s)
 	readRecords(b, s)
+	useForms(b, p.URL())
 	changePolicy(b)
 	comeFromAnotherPort(b, p.URL())
 	replayWithoutScript(b, p.URL())
@@ -65,6 +66,36 @@ func readRecords(b *browser, s *pagetest.Site) {
 	b.check(`all(".row").length === 4 && document.activeElement.textContent === "2" && !panel.checkVisibility()`)
 	b.load(click("#new a"))
 	b.check(`all(".row").length === 6`)
+}
+
+func useForms(b *browser, url string) {
+	fill := func(name, text string) { b.do(chromedp.SendKeys(chromedp.CSS("[name="+name+"]"), text)) }
+	b.open(url + "topics")
+	b.audit("topics", nil)
+	b.load(click("[href=new-topic]"))
+	fill("name", "refunds")
+	fill("max_age", "soon")
+	b.load(click("button.primary"))
+	b.audit("new topic", nil)
+	b.check(`$(".notice") && ($("[name=max_age]").value = "7d")`)
+	b.load(click("button.primary"))
+	b.load(click("[href^=publish]"))
+	fill("body", "money back")
+	b.audit("publish", nil)
+	b.load(click("button.primary"))
+	b.check(`$("[name=by]").value = "body"`)
+	b.load(chromedp.SendKeys(chromedp.CSS("#search"), "back"+kb.Enter))
+	b.check(`$(".records").textContent.includes("money back")`)
+
+	b.open(url + "topic?name=orders.eu")
+	b.load(click("#groups a"))
+	b.load(click("[name=paused]"))
+	b.await("#facts", "paused")
+	b.load(click("[href^=reset]"))
+	b.load(chromedp.SendKeys(chromedp.CSS("[name=to]"), "latest"+kb.Enter))
+	b.audit("reset", nil)
+	b.load(click("button.danger"))
+	b.check(`$("#facts dd").textContent === "0"`)
 }
 
 func changePolicy(b *browser) {

@@ -37,7 +37,8 @@ func TestScreenshots(t *testing.T) {
 	b.visit(url, "topics", "topics", "groups", "groups", "group", "group?name=billing", "clients", "clients",
 		"confirm", "confirm?group=billing&op=purge", "hex", "record?topic=uploads&offset=0",
 		"policy", "policy?identity=spiffe://test.example/client/billing&verb=subscribe&resource=orders.secret",
-		"topic", "topic?name=orders.eu")
+		"topic", "topic?name=orders.eu", "new-topic", "new-topic", "publish", "publish?topic=orders.eu",
+		"reset", "reset?group=billing")
 	for name, path := range map[string]string{"record": "topic?name=orders.eu", "hostile": "topic?name=uploads",
 		"dead-letter": "group?name=billing"} {
 		b.open(url + path)

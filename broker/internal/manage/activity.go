@@ -30,6 +30,36 @@ type GroupLag struct {
 	Complete bool // else there were too many partitions, and the lag may be higher
 }
 
+// TopicGroups measures the lag in one topic of the groups that consume it and that the caller may describe, by name. It
+// ends when yield returns false.
+func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
+	view, subject := c.Node.Replica.View(), c.Subject()
+	found := false
+	meter := activity.LagMeter{View: view, Include: func(name topic.Name) bool {
+		found = found || name == t
+		return name == t
+	}}
+	for name, g := range allGroups(view, "") {
+		if g.native != nil && !g.native.Spec.Matches(t) || !session.DescribingGroup.Decide(subject, name).Allow {
+			continue
+		}
+		var row GroupLag
+		if found = g.native != nil; found {
+			only := *g.native
+			only.Spec.Topics = []string{string(t)} // its patterns may match many topics
+			row.Lag, row.Complete = meter.Lag(&only)
+		} else {
+			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
+		}
+		if !found {
+			continue
+		}
+		if row.GroupInfo = g.info(subject, view); !yield(row) {
+			return
+		}
+	}
+}
+
 // GroupLags measures the groups after from that the caller may describe, by name. It leaves out those that do not
 // match, and ends when yield returns false.
 func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {

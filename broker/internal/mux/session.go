@@ -68,6 +68,11 @@ func (s *Session) Caller() *session.Access { return s.access }
 // Activity is manage.Activity.
 func (s *Session) Activity() activity.Report { return manage.Activity(s.inner.Caller()) }
 
+// TopicGroups is manage.TopicGroups for the caller, who must have a right on the topic.
+func (s *Session) TopicGroups(t topic.Name, yield func(manage.GroupLag) bool) {
+	manage.TopicGroups(s.inner.Caller(), t, yield)
+}
+
 // GroupLags is manage.GroupLags.
 func (s *Session) GroupLags(from string, match func(topic.Name) bool, yield func(manage.GroupLag) bool) {
 	manage.GroupLags(s.inner.Caller(), from, match, yield)

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -67,8 +66,5 @@ func settleDead(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.lacksOn(session.DescribingGroup, m.Group) != nil { // the group's page would look like a refusal
-		return redirect("groups"), nil
-	}
-	return redirect(link("group", "name", m.Group, "done", v.Query("op"), "count", answer.Count)), nil
+	return v.backToGroup("done", v.Query("op"), "count", answer.Count), nil
 }

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -49,7 +49,7 @@ func submitDraft(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &draftPage{Document: strings.ReplaceAll(v.form.Get("document"), "\r\n", "\n")} // browsers send CRLF
+	p := &draftPage{Document: v.text("document")}
 	if p.Version, err = strconv.ParseUint(v.form.Get("version"), 10, 64); err != nil {
 		return nil, request.Invalid("the form does not say which version of the policy it replaces")
 	}
@@ -124,7 +124,7 @@ func rulesOf(s *policy.Subject) map[string]bool {
 		rules["require a post-quantum key exchange"] = true
 	}
 	if age := s.Requirements().MaxAge(); age > 0 {
-		rules["require a certificate younger than "+age.String()] = true
+		rules["require a certificate younger than "+units.Duration(age).String()] = true
 	}
 	return rules
 }

@@ -19,6 +19,7 @@ var functions = template.FuncMap{
 	"relative": relative, "soon": expiresSoon, "verbs": policy.Verbs,
 	"bytes": func(n uint64) units.Bytes { return units.Bytes(n) },
 	"age":   age,
+	"minus": func(a, b int64) int64 { return a - b },
 	"span":  span,
 	"date":  func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) },
 	"clock": func(ms int64) string { return time.UnixMilli(ms).UTC().Format("15:04:05.000") },
@@ -62,7 +63,7 @@ func age(d time.Duration) string {
 	if d%day == 0 {
 		return plural(int64(d/day), "day")
 	}
-	return d.String()
+	return units.Duration(d).String()
 }
 
 func relative(unixMs int64) string {

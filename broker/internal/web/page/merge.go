@@ -1,6 +1,7 @@
 package page
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,6 +23,7 @@ type merger struct {
 	reader  *topicReader
 	forward bool
 	key     string // "" = all records
+	text    []byte // that a body must contain
 	cursors []*cursor
 }
 
@@ -33,40 +35,46 @@ type cursor struct {
 	rows   []recordRow // read, but not listed yet
 }
 
-// list returns the next rows. With errReadLimit, they and the position are valid.
+// list returns the next rows. With errReadLimit, they and the position are valid. A search in bodies then lists all
+// that it has found, although the next page may have newer records of other partitions.
 func (m *merger) list() (rows []recordRow, err error) {
 	for len(rows) < recordRows {
+		if err == nil {
+			err = m.fill()
+		}
 		var best *cursor
 		for _, c := range m.cursors {
-			if err := m.fill(c); err != nil {
-				return rows, err
-			}
 			if len(c.rows) > 0 && (best == nil || m.forward == (c.rows[0].TimeMs < best.rows[0].TimeMs)) {
 				best = c
 			}
 		}
-		if best == nil {
+		if best == nil || err != nil && len(m.text) == 0 {
 			break
 		}
 		rows, best.rows = append(rows, best.rows[0]), best.rows[1:]
 	}
-	return rows, nil
+	return rows, err
 }
 
-// fill reads until a cursor has a row or has reached the end.
-func (m *merger) fill(c *cursor) (err error) {
-	for len(c.rows) == 0 && err == nil {
-		c.window = min(2*c.window+2, 1<<40)
-		switch {
-		case m.forward && c.at < c.Next:
-			err = m.readForward(c)
-		case !m.forward && c.at > c.Low:
-			err = m.readBackward(c)
-		default:
-			return nil
+// fill reads until each cursor has a row or has reached the end. They take turns, so that they share the read limit.
+func (m *merger) fill() error {
+	read := m.readBackward
+	if m.forward {
+		read = m.readForward
+	}
+	for again := true; again; {
+		again = false
+		for _, c := range m.cursors {
+			if len(c.rows) > 0 || m.forward && c.at >= c.Next || !m.forward && c.at <= c.Low {
+				continue
+			}
+			c.window, again = min(2*c.window+2, 1<<40), true
+			if err := read(c); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 func (m *merger) readForward(c *cursor) error {
@@ -101,11 +109,13 @@ func (m *merger) readBackward(c *cursor) error {
 }
 
 func (m *merger) appendMatch(rows []recordRow, c *cursor, at int64, b *batch.Meta, r *batch.Record) []recordRow {
-	if m.key != "" && m.key != string(r.Key) {
+	match := bytes.Index(r.Body, m.text)
+	if match < 0 || m.key != "" && m.key != string(r.Key) {
 		return rows
 	}
 	return append(rows, recordRow{Partition: c.Partition, Offset: at, TimeMs: b.TimeMs, Key: oneLine(r.Key, 60),
-		Publisher: b.Publisher, Preview: preview(r.Body), Bytes: uint64(len(r.Body)), Tombstone: r.Body == nil})
+		Publisher: b.Publisher, Preview: previewAt(r.Body, match), Bytes: uint64(len(r.Body)),
+		Tombstone: r.Body == nil})
 }
 
 // position returns how far the list has come, and whether there are offsets before and after that.

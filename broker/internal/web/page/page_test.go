@@ -23,7 +23,8 @@ func TestPages(t *testing.T) {
 		ops := s.Client("ops")
 		for _, step := range []func(*testing.T, *pagetest.Site, *webtest.Client){
 			emptyPagesTeach, ratesAndLag, onlyOwnRights, otherSites, topicList, recordPaging, recordSearch, hostileRecords,
-			badInput, confirmation, simulator, drafts, revoked,
+			badInput, confirmation, topicDetails, bodySearch, createAndPublish, pauseAndReset, harmlessCommands, simulator,
+			drafts, revoked,
 		} {
 			step(t, s, ops)
 		}
@@ -121,7 +122,8 @@ func topicList(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 
 func badInput(t *testing.T, _ *pagetest.Site, ops *webtest.Client) {
 	for _, path := range []string{"topics?q=", "topics?after=", "topic?name=", "topic?name=orders.eu&q=",
-		"topic?name=orders.eu&by=time&q=", "topic?name=orders.eu&partition=", "topic?name=orders.eu&before=",
+		"topic?name=orders.eu&by=time&q=", "topic?name=orders.eu&by=body&q=", "publish?topic=", "reset?group=",
+		"topic?name=orders.eu&published=", "topic?name=orders.eu&partition=", "topic?name=orders.eu&before=",
 		"record?topic=orders.eu&offset=", "record?topic=orders.eu&partition=", "group?name=billing&at=", "clients?q=",
 		"dead-letter?group=billing&at=", "confirm?group=billing&op=", "policy?identity=", "policy?verb=manage&resource="} {
 		for _, value := range []string{pagetest.Attack, "-1", "9223372036854775807", "1.9223372036854775807"} {

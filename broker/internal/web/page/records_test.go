@@ -95,5 +95,13 @@ func TestSearchContinuesAfterItsLimit(t *testing.T) {
 		ops := s.Client("ops")
 		page := see(t, get(ops, "topic?name=large&by=key&q=first"), 200, "read as much as it may")
 		see(t, get(ops, find(page, `id="older" href="(.*?)"`)[0]), 200, "0 first client/ops")
+
+		// A partition without a match does not hide the matches of another.
+		if _, err := s.Ops.Topics().Alter(t.Context(), "large", client.TopicSpec{Partitions: 2}); err != nil {
+			t.Fatal(err)
+		}
+		ops.Do("POST", "/v1/topics/large/records", "one needle", "Waxwing-Partition", "1").Want(200)
+		page = see(t, get(ops, "topic?name=large&by=body&q=needle"), 200, "one needle", "read as much as it may")
+		see(t, get(ops, find(page, `id="older" href="(.*?)"`)[0]), 200, "No records found")
 	})
 }

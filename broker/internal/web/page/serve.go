@@ -2,6 +2,7 @@ package page
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"embed"
@@ -78,7 +79,7 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 		w.Header().Set("Content-Disposition", `attachment; filename="record.bin"`)
 		return v.WriteBody(w, http.StatusOK, "application/octet-stream", data)
 	}
-	return v.render(w, http.StatusOK, r.template, data)
+	return v.render(w, cmp.Or(v.status, http.StatusOK), r.template, data)
 }
 
 // refuse shows an error in place of the page.

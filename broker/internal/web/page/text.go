@@ -51,6 +51,19 @@ func preview(body []byte) string {
 	return oneLine(bytes.Join(bytes.Fields(body[:min(len(body), 1024)]), []byte(" ")), 160)
 }
 
+// previewAt is preview from shortly before a position on.
+func previewAt(body []byte, at int) string {
+	const before = 16
+	if at <= 2*before {
+		return preview(body)
+	}
+	start := at - before
+	for start < at && !utf8.RuneStart(body[start]) {
+		start++
+	}
+	return "…" + preview(body[start:])
+}
+
 // hexDump shows eight bytes on each line, which fits a phone.
 func hexDump(body []byte) string {
 	var out strings.Builder

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/units"
@@ -30,6 +31,12 @@ type topicPage struct {
 	Limited               bool   // the list ends at readBytesMax
 	Older, Newer          string // URLs
 	Commands              []string
+
+	Listed     []protocol.PartitionInfo // the first partitions
+	Groups     []manage.GroupLag
+	MoreGroups bool
+	MayPublish bool
+	Published  []int64 // partition and offset of the record that the caller has just published
 }
 
 // readableTopic describes a topic. Reading its records needs subscribe.
@@ -49,6 +56,18 @@ func loadTopic(v *visit) (any, error) {
 	p := &topicPage{topicFacts: factsOf(*reader.topic, v.Session.Activity().Rates),
 		By: v.Query("by"), Search: v.Query("q"), Partition: v.Query("partition")}
 	v.frame.Title, v.frame.Live = p.Name, link("topic", "name", p.Name, "seen", p.Appended)
+	p.Listed, p.MayPublish = p.Offsets[:min(len(p.Offsets), listRows)], v.lacksOn(session.Publishing, p.Name) == nil
+	v.Session.TopicGroups(topic.Name(p.Name), func(g manage.GroupLag) bool {
+		if p.MoreGroups = len(p.Groups) == listRows; !p.MoreGroups {
+			p.Groups = append(p.Groups, g)
+		}
+		return !p.MoreGroups
+	})
+	if at := v.Query("published"); at != "" {
+		if p.Published, err = parsePosition(at, 2); err != nil {
+			return nil, err
+		}
+	}
 	if v.Query("seen") != "" { // a live update leaves the list alone
 		seen, err := v.Int("seen", 0, 0, math.MaxInt)
 		p.New = max(0, p.Appended-int64(seen))
@@ -80,8 +99,11 @@ func (p *topicPage) listRecords(v *visit, reader *topicReader) error {
 
 func (p *topicPage) newMerger(v *visit, reader *topicReader) (*merger, error) {
 	m := &merger{reader: reader}
-	if p.By == "key" {
+	switch p.By {
+	case "key":
 		m.key = p.Search
+	case "body":
+		m.text = []byte(p.Search)
 	}
 	partitions, err := p.choosePartitions(v, m.key)
 	if err != nil {
@@ -123,7 +145,7 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 		return parsePosition(at, len(partitions))
 	}
 	search := strings.TrimSpace(p.Search)
-	if p.Forward = search != "" && p.By != "key"; !p.Forward {
+	if p.Forward = search != "" && p.By != "key" && p.By != "body"; !p.Forward {
 		return slices.Repeat([]int64{math.MaxInt64}, len(partitions)), nil
 	}
 	if p.By == "time" {
@@ -135,7 +157,7 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 	}
 	offset, err := strconv.ParseUint(search, 10, 63)
 	if err != nil {
-		return nil, request.Invalid("%.40q is not an offset; write a number, or choose Time or Key", search)
+		return nil, request.Invalid("%.40q is not an offset; write a number, or choose Time, Key or Body", search)
 	}
 	return slices.Repeat([]int64{int64(offset)}, len(partitions)), nil
 }
@@ -155,7 +177,7 @@ func parseTime(text string) (time.Time, error) {
 // setLink sets the link that continues from the merger's position in one direction.
 func (p *topicPage) setLink(m *merger, forward bool) {
 	at, older, newer := m.position()
-	base := link("topic", "name", p.Name, "partition", p.Partition, "by", p.By, "q", m.key)
+	base := link("topic", "name", p.Name, "partition", p.Partition, "by", p.By, "q", m.key+string(m.text))
 	if forward && newer {
 		p.Newer = base + "&from=" + at
 	} else if !forward && older {

@@ -41,9 +41,14 @@ func factsOf(info protocol.TopicInfo, rates map[topic.Name]float64) topicFacts {
 	return f
 }
 
+type topicsPage struct {
+	list[topicFacts]
+	MayCreate bool
+}
+
 func loadTopics(v *visit) (any, error) {
 	v.updateLive()
-	p := &list[topicFacts]{Search: v.Query("q")}
+	p := &topicsPage{list[topicFacts]{Search: v.Query("q")}, v.managesAny()}
 	match, rates := matcher(p.Search), v.Session.Activity().Rates
 	for after := v.Query("after"); ; {
 		answer, err := call[*protocol.Topics](v, &protocol.TopicList{From: after})

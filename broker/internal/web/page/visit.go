@@ -25,6 +25,7 @@ type visit struct {
 	ctx    context.Context // of the request, with a time limit
 	caller *session.Access
 	form   url.Values // the body of a POST
+	status int        // of a page; 0 = 200
 	frame  frame
 }
 
@@ -100,6 +101,16 @@ func (v *visit) updateLive() { v.frame.Live = "." + v.URL.RequestURI() }
 // lacks explains why a part of a page is left out, or returns nil. Sending the part's request instead would write a
 // denial into the audit log with every live update.
 func (v *visit) lacks(verb policy.Verb) *problem { return v.lacksOn(session.Right{Verb: verb}, "") }
+
+// managesAny reports whether a rule lets the caller manage some topic.
+func (v *visit) managesAny() bool {
+	for _, r := range v.caller.Subject().Rights() {
+		if r.Allow && r.Verb == policy.Manage {
+			return true
+		}
+	}
+	return false
+}
 
 // lacksOn is lacks for a right on a topic or group.
 func (v *visit) lacksOn(r session.Right, name string) *problem {
