@@ -2,9 +2,14 @@ package setting
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
+
+// PartitionsMax is the most partitions of one topic.
+const PartitionsMax = 4_096
 
 // Topic has the settings of a topic.
 var Topic = newTable("topic", checkTopic,
@@ -28,6 +33,18 @@ func checkTopic(s *protocol.TopicSpec) error {
 	if s.Compact && s.MaxRecords > 0 {
 		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
 			"records; use max_bytes instead")
+	}
+	return nil
+}
+
+// CheckPartitions reports whether a topic that has some partitions can get the number in its new settings.
+func CheckPartitions(name topic.Name, have uint32, s *protocol.TopicSpec) error {
+	switch want := s.Partitions; {
+	case want < have:
+		return fmt.Errorf("topic %s has %d partitions; they can grow, not shrink to %d", name, have, want)
+	case want > have && s.Compact:
+		return fmt.Errorf("topic %s is compacted: with more partitions, keys would move and leave old values behind; "+
+			"copy it to a new topic", name)
 	}
 	return nil
 }

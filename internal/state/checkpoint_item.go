@@ -90,7 +90,7 @@ func (t *Topic) item(f *codec.Fields) {
 	codec.UintMax(f, &t.CreatedMs, timeMsMax)
 	codec.Str(f, &t.CreatedBy, principalBytesMax)
 	setting.Topic.Fields(f, &t.Spec, nil)
-	codec.List(f, &t.Partitions, topicPartitionsMax, codec.Uint[topic.PartitionID])
+	codec.List(f, &t.Partitions, setting.PartitionsMax, codec.Uint[topic.PartitionID])
 }
 
 func (p *Partition) item(f *codec.Fields) {

@@ -4,15 +4,13 @@ import (
 	"math"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // WindowBatches is how many batches per producer and partition are remembered to recognise repeats. A producer may have
 // at most that many unacknowledged.
 const WindowBatches = 64
-
-// topicPartitionsMax is the most partitions of one topic.
-const topicPartitionsMax = 4_096
 
 // ProducerTTL is the log time after which an unused producer is forgotten.
 const ProducerTTL = 24 * time.Hour
@@ -69,7 +67,7 @@ func (l Limits) withDefaults() Limits {
 	}
 	fill(&l.Topics, 200_000)
 	fill(&l.Partitions, 200_000)
-	fill(&l.TopicPartitions, topicPartitionsMax)
+	fill(&l.TopicPartitions, setting.PartitionsMax)
 	fill(&l.Producers, 100_000)
 	fill(&l.PrincipalProducers, 10_000)
 	fill(&l.Windows, 250_000)

@@ -73,7 +73,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
 	t.Spec = spec
 	have := uint32(len(old.Partitions))
-	if err := cmp.Or(err, t.checkPartitions()); err != nil {
+	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
 		r.Status, r.Text = StatusInvalid, err.Error()
 		return r
 	}
@@ -91,18 +91,6 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	m.setTopic(&t, e)
 	r.Topic = &t
 	return r
-}
-
-// checkPartitions reports whether a topic can get the number of partitions in its settings.
-func (t *Topic) checkPartitions() error {
-	switch have, want := uint32(len(t.Partitions)), t.Spec.Partitions; {
-	case want < have:
-		return fmt.Errorf("topic %s has %d partitions; they can grow, not shrink to %d", t.Name, have, want)
-	case want > have && t.Spec.Compact:
-		return fmt.Errorf("topic %s is compacted: with more partitions, keys would move and leave old values behind; "+
-			"copy it to a new topic", t.Name)
-	}
-	return nil
 }
 
 func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {

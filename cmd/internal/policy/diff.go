@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// diffLines compares two texts by line. "-" marks lines only in a, "+" lines only in b; a few equal lines surround each
+// DiffLines compares two texts by line. "-" marks lines only in a, "+" lines only in b; a few equal lines surround each
 // change. Texts that differ only in the last newline are equal.
-func diffLines(a, b string) []string {
+func DiffLines(a, b string) []string {
 	a, b = strings.TrimSuffix(a, "\n"), strings.TrimSuffix(b, "\n")
 	if a == b {
 		return []string{}

@@ -23,12 +23,12 @@ func TestDiffLines(t *testing.T) {
 		"moved":          {"a\nb\nc\n", "c\na\nb\n", []string{"+c", " a", " b", "-c"}},
 		"only a newline": {"a", "a\n", []string{}},
 	} {
-		if got := diffLines(c.a, c.b); !slices.Equal(got, c.want) {
+		if got := DiffLines(c.a, c.b); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 	// Two texts whose table would be too large: all lines are removed and added.
-	if got := diffLines(many("x"), many("y")); len(got) != 6000 || got[0] != "-x" || got[5999] != "+y" {
+	if got := DiffLines(many("x"), many("y")); len(got) != 6000 || got[0] != "-x" || got[5999] != "+y" {
 		t.Errorf("%d lines", len(got))
 	}
 }

@@ -257,7 +257,7 @@ func newPolicyDiff(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return showDiff(a, &diffJSON{d.Version, file, diffLines(string(d.Document), string(doc))})
+				return showDiff(a, &diffJSON{d.Version, file, DiffLines(string(d.Document), string(doc))})
 			})
 		}}
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/about"
+	"github.com/waxwing-mq/waxwing/cmd/internal/apply"
 	"github.com/waxwing-mq/waxwing/cmd/internal/audit"
 	"github.com/waxwing-mq/waxwing/cmd/internal/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cert"
@@ -83,6 +84,7 @@ Exit codes:
 		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
+	add("admin", apply.NewCommand(a), apply.NewExportCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),
 		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a),
 		audit.NewCommand(a))

@@ -1,0 +1,114 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func NewCommand(a *cli.App) *cobra.Command {
+	var files []string
+	var dryRun, prune bool
+	var match string
+	c := &cobra.Command{Use: "apply -f FILE", Short: "Make topics, groups and the policy match YAML files",
+		Long: `Make topics, groups and the policy match YAML files, such as the one that 'waxwing export' writes:
+
+  topics:
+    orders.eu: {partitions: 3, max_age: 7d}
+  groups:
+    billing: {topics: [orders.eu], max_deliver: 5}
+  policy: {file: policy.yaml}
+
+A setting that is omitted gets its default. All files and changes are checked before the first change is
+made. Nothing is deleted without --prune.`,
+		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
+			switch err := checkMatch(match); {
+			case len(files) == 0:
+				return cli.UsageError("apply: -f FILE is required")
+			case match != "" && !prune:
+				return cli.UsageError("apply: --match only limits --prune; give both, or omit it")
+			case err != nil:
+				return err
+			case prune:
+				match = cmp.Or(match, ">")
+			}
+			m, err := readManifest(a, files)
+			if err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				p, err := newPlan(ctx, c, m, match)
+				if err == nil {
+					err = p.checkRights(ctx, dryRun)
+				}
+				if err != nil {
+					return err
+				}
+				return run(ctx, a, p.changes, dryRun)
+			})
+		}}
+	f := c.Flags()
+	f.StringArrayVarP(&files, "file", "f", nil,
+		"YAML `file`, or a folder with *.yaml and *.yml files; - reads standard input; repeatable")
+	f.BoolVar(&dryRun, "dry-run", false, "only show the changes; the exit code is 1 if there are any")
+	f.BoolVar(&prune, "prune", false, "also delete the topics and groups that the files do not declare")
+	f.StringVar(&match, "match", "", "with --prune: only delete names that match this `pattern`")
+	return c
+}
+
+func checkMatch(pattern string) error {
+	if _, err := topic.ParsePattern(cmp.Or(pattern, ">")); err != nil {
+		return cli.UsageError("--match: %w", err)
+	}
+	return nil
+}
+
+// run prints the changes and makes them. JSON comes last, because it says which ones were made.
+func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err error) {
+	if a.Flags.Output == "json" {
+		defer func() { err = cmp.Or(err, a.PrintJSON(append([]*change{}, changes...))) }()
+	} else if _, err := io.WriteString(a.Stdout, describe(changes)); err != nil {
+		// Not wrapped: a closed pipe would count as success.
+		return fmt.Errorf("nothing was changed, because the changes could not be printed: %v", err)
+	}
+	count := cli.Plural(len(changes), "change")
+	switch {
+	case len(changes) == 0:
+		a.Infof("the cluster matches the files")
+		return nil
+	case dryRun:
+		a.Infof("%s needed; none was made (--dry-run)", count)
+		return &cli.ExitError{Code: cli.ExitFailure}
+	case changes[len(changes)-1].Action == "delete": // deletions come last
+		if err := a.Confirm("Make " + count + ", including the deletions?"); err != nil {
+			return err
+		}
+	}
+	for i, c := range changes {
+		if err := c.do(ctx); err != nil {
+			return fmt.Errorf("stopped after %d of %s; to continue, apply the files again: %w", i, count, err)
+		}
+		c.Done = true
+	}
+	a.Infof("%s made", count)
+	return nil
+}
+
+func describe(changes []*change) string {
+	var text strings.Builder
+	for _, c := range changes {
+		fmt.Fprintln(&text, c)
+		for _, line := range c.Details {
+			fmt.Fprintln(&text, "   ", cli.Printable(line))
+		}
+	}
+	return text.String()
+}

@@ -1,0 +1,175 @@
+package apply
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func NewExportCommand(a *cli.App) *cobra.Command {
+	var match string
+	c := &cobra.Command{Use: "export", Short: "Print topics, groups and the policy as a file for 'waxwing apply'",
+		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
+			if a.Flags.Output != "" {
+				return cli.UsageError("export always prints YAML; omit -o, and use > FILE")
+			}
+			if err := checkMatch(match); err != nil {
+				return err
+			}
+			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				return export(ctx, a, c, match)
+			})
+		}}
+	c.Flags().StringVar(&match, "match", "", "only topics and groups whose names match this `pattern`, and no policy")
+	return c
+}
+
+// resources are the topics and groups of a cluster that the caller may see, by name.
+type resources struct {
+	topics map[string]client.TopicInfo
+	groups map[string]client.GroupInfo
+}
+
+func list(ctx context.Context, c *client.Client) (*resources, error) {
+	r := &resources{map[string]client.TopicInfo{}, map[string]client.GroupInfo{}}
+	for t, err := range c.Topics().List(ctx, ">") {
+		if err != nil {
+			return nil, err
+		}
+		r.topics[t.Name] = t
+	}
+	for g, err := range c.Groups().List(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		r.groups[g.Name] = g
+	}
+	return r, nil
+}
+
+// matching yields the entries whose names match a pattern, by name. It omits the broker's own, which begin with $.
+func matching[T any](all map[string]T, pattern string) iter.Seq2[string, T] {
+	return func(yield func(string, T) bool) {
+		for _, name := range slices.Sorted(maps.Keys(all)) {
+			if name[0] != '$' && topic.Match(pattern, topic.Name(name)) && !yield(name, all[name]) {
+				return
+			}
+		}
+	}
+}
+
+func export(ctx context.Context, a *cli.App, c *client.Client, match string) error {
+	have, err := list(ctx, c)
+	if err != nil {
+		return err
+	}
+	topics, groups := &yaml.Node{Kind: yaml.MappingNode}, &yaml.Node{Kind: yaml.MappingNode}
+	for name, t := range matching(have.topics, cmp.Or(match, ">")) {
+		add(topics, name, settingsNode(setting.Topic, &t.TopicSpec))
+	}
+	for name, g := range matching(have.groups, cmp.Or(match, ">")) {
+		if !g.Kafka() {
+			add(groups, name, settingsNode(setting.Group, &g.GroupSpec))
+		}
+	}
+	file := &yaml.Node{Kind: yaml.MappingNode}
+	add(file, "topics", topics)
+	add(file, "groups", groups)
+	if match == "" {
+		switch p, err := c.Policy().Get(ctx); {
+		case errors.Is(err, client.ErrDenied):
+			a.Infof("the policy is omitted, because reading it needs the right 'admin'")
+		case err != nil:
+			return err
+		default:
+			add(file, "policy", &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Style: yaml.LiteralStyle, Value: p.Document})
+		}
+	}
+	text, err := yaml.Dump(file, yaml.WithIndent(2))
+	if err == nil {
+		_, err = a.Stdout.Write(text)
+	}
+	return err
+}
+
+func add(mapping *yaml.Node, key string, value *yaml.Node) {
+	mapping.Content = append(mapping.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key}, value)
+}
+
+func settingsNode[S any](table *setting.Table[S], spec *S) *yaml.Node {
+	mapping := &yaml.Node{Kind: yaml.MappingNode}
+	for v := range table.Values(spec) {
+		if v.IsZero() {
+			continue
+		}
+		n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+		for _, text := range texts(v) {
+			item := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
+			if v.Type == setting.Text || v.Type.List() {
+				item.Tag = "!!str" // a topic may be called null
+			}
+			n.Content = append(n.Content, item)
+		}
+		if !v.Type.List() {
+			n = n.Content[0]
+		}
+		add(mapping, v.Name, n)
+	}
+	return mapping
+}
+
+// texts returns a value, or each one of a list, so that Set reads exactly the same again.
+func texts(v setting.Value) (list []string) {
+	switch p := v.Pointer().(type) {
+	case *[]string:
+		return *p
+	case *time.Duration:
+		return []string{durationText(*p)}
+	case *[]time.Duration:
+		for _, d := range *p {
+			list = append(list, durationText(d))
+		}
+		return list
+	case *[]protocol.HeaderFilter:
+		for _, h := range *p {
+			text, again := h.Name+"="+string(h.Value), protocol.HeaderFilter{}
+			if again.Set(text) != nil || protocol.CompareFilters(h, again) != 0 || cli.Printable(text) != text {
+				object, _ := json.Marshal(h) // cannot fail
+				text = string(object)
+			}
+			list = append(list, text)
+		}
+		return list
+	case *uint64:
+		for shift := 40; v.Type == setting.Size && shift > 0; shift -= 10 {
+			if *p%(1<<shift) == 0 {
+				return []string{fmt.Sprintf("%d%ciB", *p>>shift, " KMGT"[shift/10])}
+			}
+		}
+	}
+	return []string{v.String()}
+}
+
+// durationText returns 7d or 1h, not 168h0m0s or 1h0m0s.
+func durationText(d time.Duration) string {
+	if days := d / (24 * time.Hour); days > 0 && days < 1<<16 && d%(24*time.Hour) == 0 {
+		return fmt.Sprintf("%dd", days)
+	}
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+}

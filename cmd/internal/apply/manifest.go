@@ -1,0 +1,283 @@
+package apply
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	policycmd "github.com/waxwing-mq/waxwing/cmd/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// fileBytesMax leaves room for the export of a cluster at its limits.
+const fileBytesMax = 64 << 20
+
+// manifest is what all files together declare.
+type manifest struct {
+	topics map[string]*declared[client.TopicSpec] // nil = no file has the key
+	groups map[string]*declared[client.GroupSpec] // nil = no file has the key
+
+	policy     *policy.Policy // nil = no file has one
+	document   []byte         // of policy
+	policyAt   cli.Origin
+	policyFile string // that holds document, if it has one of its own
+
+	file     string // that is being read
+	problems []cli.ValueError
+}
+
+// declared is a topic or a group, with the defaults filled in.
+type declared[S any] struct {
+	at   cli.Origin
+	spec S
+	from client.Start // of a new group
+}
+
+// readManifest reads files, folders and "-". The error lists all problems.
+func readManifest(a *cli.App, paths []string) (*manifest, error) {
+	m := &manifest{}
+	for _, path := range paths {
+		files, err := filesOf(path)
+		if err != nil {
+			return nil, cli.UsageError("apply: %w", err)
+		}
+		for _, m.file = range files {
+			var text []byte
+			if m.file == "-" {
+				m.file = "stdin"
+				text, err = io.ReadAll(io.LimitReader(a.Stdin, fileBytesMax+1))
+			} else {
+				text, err = cli.ReadBounded(m.file, fileBytesMax)
+			}
+			if len(text) > fileBytesMax {
+				err = fmt.Errorf("%s has more than %v; split it", m.file, cli.Bytes(fileBytesMax))
+			}
+			if err != nil {
+				return nil, cli.UsageError("apply: %w", err)
+			}
+			m.readFile(text)
+		}
+	}
+	// The policy's own file may lie in one of the folders, and is no manifest.
+	m.problems = slices.DeleteFunc(m.problems, func(p cli.ValueError) bool {
+		return p.At.Text != m.policyAt.Text && cli.SameFile(p.At.Text, m.policyFile)
+	})
+	if len(m.problems) == 0 && m.topics == nil && m.groups == nil && m.policy == nil {
+		return nil, cli.UsageError("apply: there are no topics, groups or policy in %s", strings.Join(paths, ", "))
+	}
+	return m, failure(cli.ExitUsage, m.problems)
+}
+
+// filesOf returns the YAML files in and below a folder, except hidden ones. Any other path stands for itself.
+func filesOf(path string) (files []string, err error) {
+	if info, err := os.Stat(path); path == "-" || err != nil || !info.IsDir() {
+		return []string{path}, nil
+	}
+	err = fs.WalkDir(os.DirFS(path), ".", func(name string, d fs.DirEntry, err error) error {
+		switch hidden := name != "." && strings.HasPrefix(filepath.Base(name), "."); {
+		case err != nil:
+			return fmt.Errorf("%s: %w", path, err)
+		case hidden && d.IsDir():
+			return fs.SkipDir
+		case !hidden && !d.IsDir() && slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(name)):
+			files = append(files, filepath.Join(path, name))
+		}
+		return nil
+	})
+	return files, err
+}
+
+// failure returns an error that lists problems, or nil if there are none.
+func failure(code int, problems []cli.ValueError) error {
+	if len(problems) == 0 {
+		return nil
+	}
+	var text strings.Builder
+	for _, p := range problems {
+		text.WriteString("\n" + p.Error())
+	}
+	return &cli.ExitError{Code: code,
+		Err: fmt.Errorf("%s; nothing was changed:%s", cli.Plural(len(problems), "problem"), &text)}
+}
+
+func (m *manifest) origin(n *yaml.Node) cli.Origin { return cli.Origin{Text: m.file, Line: n.Line} }
+
+func (m *manifest) problem(at cli.Origin, format string, values ...any) {
+	m.problems = append(m.problems, cli.ValueError{At: at, Text: fmt.Sprintf(format, values...)})
+}
+
+func (m *manifest) readFile(text []byte) {
+	var documents []yaml.Node
+	if err := yaml.Load(text, &documents, yaml.WithAllDocuments()); err != nil {
+		at := cli.Origin{Text: m.file}
+		if load, ok := errors.AsType[*yaml.LoadError](err); ok {
+			at.Line, err = load.Mark.Line, errors.New(load.Message)
+		}
+		m.problem(at, "not valid YAML: %v", err)
+		return
+	}
+	for _, d := range documents {
+		for _, root := range d.Content {
+			m.entries(root, "a file", m.readSection)
+		}
+	}
+}
+
+// entries visits the keys of a mapping. An empty value counts as an empty mapping.
+func (m *manifest) entries(n *yaml.Node, what string, visit func(key, value *yaml.Node)) {
+	if n.Kind != yaml.MappingNode {
+		if n.Tag != "!!null" {
+			m.problem(m.origin(n), "%s must have the form KEY: VALUE", what)
+		}
+		return
+	}
+	seen := map[string]bool{}
+	for pair := range slices.Chunk(n.Content, 2) {
+		key := resolved(pair[0])
+		if seen[key.Value] {
+			m.problem(m.origin(key), "%.64q is given twice", key.Value)
+			continue
+		}
+		seen[key.Value] = true
+		visit(key, resolved(pair[1]))
+	}
+}
+
+func resolved(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
+
+func (m *manifest) readSection(key, value *yaml.Node) {
+	switch key.Value {
+	case "topics":
+		readAll(m, value, "topic", setting.Topic, &m.topics)
+	case "groups":
+		readAll(m, value, "group", setting.Group, &m.groups)
+	case "policy":
+		m.readPolicy(key, value)
+	default:
+		m.problem(m.origin(key), "unknown key %.64q; a file has topics, groups and policy", key.Value)
+	}
+}
+
+// readAll adds the topics or the groups of one section to all.
+func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table[S], all *map[string]*declared[S]) {
+	if *all == nil {
+		*all = map[string]*declared[S]{}
+	}
+	m.entries(n, kind+"s", func(name, settings *yaml.Node) {
+		d, before := &declared[S]{at: m.origin(name)}, len(m.problems)
+		if _, err := topic.ParseName(name.Value); err != nil {
+			m.problem(d.at, "%s: %v", kind, err)
+			return
+		}
+		what := kind + " " + name.Value
+		if first := (*all)[name.Value]; first != nil {
+			m.problem(d.at, "%s is already declared at %v", what, first.at)
+			return
+		}
+		(*all)[name.Value] = d
+		m.entries(settings, what, func(key, value *yaml.Node) {
+			v, err := table.Find(&d.spec, key.Value)
+			if kind == "group" && key.Value == "from" {
+				d.from, err = startOf(value.Value)
+			} else if err == nil {
+				err = set(v, value)
+			}
+			if err != nil {
+				m.problem(m.origin(key), "%s: %s: %v", what, cli.Printable(key.Value), err)
+			}
+		})
+		if err := complete(table, &d.spec); err != nil && len(m.problems) == before {
+			m.problem(d.at, "%s: %v", what, err)
+		}
+	})
+}
+
+func startOf(text string) (client.Start, error) {
+	switch text {
+	case "earliest":
+		return client.Earliest(), nil
+	case "latest":
+		return client.Latest(), nil
+	}
+	return client.Start{}, errors.New("use earliest or latest")
+}
+
+// set reads a value as the setting's flag does.
+func set(v setting.Value, n *yaml.Node) error {
+	items := []*yaml.Node{n}
+	if n.Tag == "!!null" {
+		return nil
+	} else if v.Type.List() && n.Kind == yaml.SequenceNode {
+		items = n.Content
+	}
+	for _, item := range items {
+		if item = resolved(item); item.Kind != yaml.ScalarNode || v.Type.List() && item.Value == "" {
+			return errors.New("a text or a number is expected here")
+		}
+		if err := v.Set(item.Value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// complete fills in the defaults, and checks settings as a broker does.
+func complete[S any](table *setting.Table[S], spec *S) error {
+	switch s := any(spec).(type) {
+	case *client.TopicSpec:
+		if s.Partitions > setting.PartitionsMax {
+			return fmt.Errorf("a topic has at most %d partitions", setting.PartitionsMax)
+		}
+	case *client.GroupSpec:
+		slices.SortFunc(s.Filters, protocol.CompareFilters)
+		const lengthBytes = 4 // before the body of a frame
+		frame := protocol.AppendFrame(nil, &protocol.GroupCreate{Spec: *s}, 1)
+		if _, _, err := protocol.Decode(frame[lengthBytes:]); err != nil {
+			return fmt.Errorf("a list or a text is too long: %w", err)
+		}
+	}
+	return table.Complete(spec, format.Latest)
+}
+
+// readPolicy reads the document itself, or {file: PATH}, and runs its tests.
+func (m *manifest) readPolicy(key, n *yaml.Node) {
+	at := m.origin(key)
+	if m.policyAt.Text != "" {
+		m.problem(at, "the policy is already declared at %v; a cluster has one", m.policyAt)
+		return
+	}
+	m.policyAt = at
+	var err error
+	switch {
+	case n.Kind == yaml.ScalarNode && strings.Contains(n.Value, ":"):
+		m.document = []byte(n.Value)
+		// With the empty lines, errors have the line numbers of the file.
+		m.policy, err = policycmd.Compile(m.file, []byte(strings.Repeat("\n", n.Line)+n.Value))
+	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "file":
+		if m.policyFile = n.Content[1].Value; !filepath.IsAbs(m.policyFile) {
+			m.policyFile = filepath.Join(filepath.Dir(m.file), m.policyFile)
+		}
+		if m.document, err = cli.ReadBounded(m.policyFile, policy.DocumentBytesMax); err == nil {
+			m.policy, err = policycmd.Compile(m.policyFile, m.document)
+		}
+	default:
+		err = errors.New(`write "policy: {file: PATH}", or "policy: |" with the document indented below it`)
+	}
+	if err != nil {
+		m.problem(at, "%v", err)
+	}
+}
