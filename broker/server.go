@@ -93,6 +93,9 @@ func New(o Options) (*Server, error) {
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
 	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
+	for kind := range requests {
+		n.Metrics.Requests.WithLabelValues(kind.String())
+	}
 	s.calls = call.NewRouter(n)
 	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost
 	n.EnforceRequirements(n.Authority.Policy())

@@ -45,6 +45,9 @@ func (s *Server) Refused(remote string, peer *identity.Peer, fail *request.Error
 	s.node.Refused(remote, peer, fail)
 }
 
+// ExpectRequest lets the counter of a front end's own kind of request start at 0.
+func (s *Server) ExpectRequest(kind string) { s.node.Metrics.Requests.WithLabelValues(kind) }
+
 // Caller returns the caller of the session.
 func (c *Session) Caller() *session.Caller { return c.caller }
 

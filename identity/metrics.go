@@ -6,15 +6,16 @@ import "time"
 type Metrics interface {
 	Refused(Port, Reason)
 	Reloaded(error)
-	// Expires gets the end of the node's certificate, and the next updates of the revocation lists that have one.
-	Expires(certificate time.Time, lists []time.Time)
+	// Expires gets the end and the Lifetime of the node's certificate, and the next updates of the revocation lists
+	// that have one.
+	Expires(certificate time.Time, lifetime time.Duration, lists []time.Time)
 }
 
 type noMetrics struct{}
 
-func (noMetrics) Refused(Port, Reason)           {}
-func (noMetrics) Reloaded(error)                 {}
-func (noMetrics) Expires(time.Time, []time.Time) {}
+func (noMetrics) Refused(Port, Reason)                          {}
+func (noMetrics) Reloaded(error)                                {}
+func (noMetrics) Expires(time.Time, time.Duration, []time.Time) {}
 
 func (m *material) nextUpdates() (times []time.Time) {
 	for _, l := range m.lists {

@@ -17,6 +17,13 @@ const (
 	ReasonHandshake Reason = "handshake" // anything else
 )
 
+// Reasons returns every Reason, in a new slice.
+func Reasons() []Reason {
+	return []Reason{ReasonNoIdentity, ReasonManyURIs, ReasonBadIdentity, ReasonAmbiguous, ReasonRole, ReasonRevoked,
+		ReasonIssuer, ReasonOldCRL, ReasonRemoved, ReasonExpired, ReasonUntrusted, ReasonUsage, ReasonWeakKey,
+		ReasonALPN, ReasonNone, ReasonNotTLS, ReasonVersion, ReasonTimeout, ReasonAlert, ReasonHandshake}
+}
+
 // Refusal says why a handshake on a port failed, whichever side ended it, and counts the refusal. The identity is what
 // the certificate claims; if the reason is "untrusted", nobody has verified it.
 func (s *Source) Refusal(port Port, err error) *RefusedError {

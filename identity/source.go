@@ -278,7 +278,7 @@ func (s *Source) installLocked(n *snapshot) {
 	}
 	s.current.Store(n)
 	s.status.NotAfter, s.status.Generation = n.files.cert.Leaf.NotAfter, n.generation
-	s.options.Metrics.Expires(n.files.cert.Leaf.NotAfter, n.files.nextUpdates())
+	s.options.Metrics.Expires(n.files.cert.Leaf.NotAfter, Lifetime(n.files.cert.Leaf), n.files.nextUpdates())
 }
 
 // notifyLocked tells the watchers.

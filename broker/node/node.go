@@ -112,6 +112,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if o.Source == nil {
 		n.run("certificates", func() error { return n.identity.Run(background) })
 	}
+	n.registerMetrics(background)
 	n.serveHTTPS(background)
 	if err := n.startStore(ctx, background); err != nil {
 		return nil, err

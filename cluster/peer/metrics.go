@@ -3,6 +3,8 @@ package peer
 import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // metrics are the counters of the links, of all nodes together; what raft knows of each is in cluster/figures.go.
@@ -13,12 +15,17 @@ type metrics struct {
 
 func newMetrics(r prometheus.Registerer) *metrics {
 	auto := promauto.With(r)
-	return &metrics{
+	m := &metrics{
 		links: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_peer_links",
 			Help: "Open links to other nodes, accepted and dialed."}),
 		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_refused_total",
 			Help: "Links refused by this node, by reason."}, []string{"reason"}),
 	}
+	m.refusals.WithLabelValues("tls")
+	for _, code := range protocol.Codes() {
+		m.refusals.WithLabelValues(code.String())
+	}
+	return m
 }
 
 func (m *metrics) refused(reason string) { m.refusals.WithLabelValues(reason).Inc() }

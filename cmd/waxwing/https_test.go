@@ -258,8 +258,8 @@ func TestNodeMetricsAreClean(t *testing.T) {
 	for _, p := range problems {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
-	for _, want := range []string{"waxwing_errors_total{", "waxwing_tls_refused_total{", "waxwing_requests_total{",
-		"go_goroutines ", "process_open_fds "} {
+	for _, want := range []string{`waxwing_errors_total{code="not_found"} 1`, "waxwing_tls_refused_total{",
+		`waxwing_requests_total{kind="TOPIC_GET"} 1`, "go_goroutines ", "process_open_fds ", "waxwing_ready 1"} {
 		if !strings.Contains(text, "\n"+want) {
 			t.Errorf("no %s", want)
 		}
@@ -288,14 +288,21 @@ func TestMetricsAreDocumented(t *testing.T) {
 			t.Errorf("%s is served and not documented", m[1])
 		}
 	}
-	lazy := map[string]bool{"waxwing_refused_total": true, "waxwing_errors_total": true, "waxwing_denied_total": true,
-		"waxwing_limit_reached_total": true, "waxwing_tls_refused_total": true, "waxwing_handshakes_total": true,
-		"waxwing_requests_total": true, "waxwing_peer_refused_total": true, "waxwing_forward_refused_total": true,
-		"waxwing_calls_total": true, "waxwing_certificate_requests_total": true, "waxwing_memory_used_ratio": true,
+	lazy := map[string]bool{"waxwing_certificate_requests_total": true, "waxwing_memory_used_ratio": true,
 		"waxwing_raft_peer_contact_seconds": true, "waxwing_raft_peer_lag_entries": true} // of a leader with others
 	for _, m := range regexp.MustCompile("`(waxwing_\\w+)").FindAllStringSubmatch(string(doc), -1) {
 		if !served[m[1]] && !lazy[m[1]] {
 			t.Errorf("%s is documented and not served", m[1])
+		}
+	}
+	// Prometheus does not see the first increase of a counter that appears with it.
+	limits, err := os.ReadFile("../../docs/limits.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile(`\| .limit_reached. (\w+)`).FindAllStringSubmatch(string(limits), -1) {
+		if !strings.Contains(text, `waxwing_limit_reached_total{limit="`+m[1]+`"} 0`) {
+			t.Errorf("the counter of the limit %s does not start at 0; add it to countedLimits", m[1])
 		}
 	}
 	if len(served) < 10 {

@@ -15,6 +15,7 @@ type metrics struct {
 	refusals *prometheus.CounterVec
 	reloads  *prometheus.CounterVec
 	notAfter prometheus.Gauge
+	lifetime prometheus.Gauge
 	listsEnd prometheus.Gauge
 	lists    atomic.Pointer[[]time.Time] // next updates
 }
@@ -29,8 +30,17 @@ func New(r prometheus.Registerer) identity.Metrics {
 			Help: "Reloads of certificate files, by result."}, []string{"result"}),
 		notAfter: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_expiry_seconds",
 			Help: "When the node's certificate ends, as unix time."}),
+		lifetime: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_lifetime_seconds",
+			Help: "For how long the node's certificate was issued."}),
 		listsEnd: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
 			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
+	}
+	m.reloads.WithLabelValues("ok")
+	m.reloads.WithLabelValues("failed")
+	for port := range identity.KafkaPort + 1 {
+		for _, reason := range identity.Reasons() {
+			m.refusals.WithLabelValues(port.String(), string(reason))
+		}
 	}
 	m.lists.Store(new([]time.Time))
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
@@ -50,8 +60,9 @@ func (m *metrics) Reloaded(err error) {
 	m.reloads.WithLabelValues(result).Inc()
 }
 
-func (m *metrics) Expires(certificate time.Time, lists []time.Time) {
+func (m *metrics) Expires(certificate time.Time, lifetime time.Duration, lists []time.Time) {
 	m.notAfter.Set(float64(certificate.Unix()))
+	m.lifetime.Set(lifetime.Seconds())
 	first := math.Inf(1)
 	for _, next := range lists {
 		first = min(first, float64(next.Unix()))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/activity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -21,14 +20,19 @@ const (
 
 // groupMetrics reads the state of groups on each scrape and, on the leader, their leases.
 type groupMetrics struct {
-	c                                       *Coordinators
-	pending, inFlight, retries, dead, times *prometheus.Desc
+	c *Coordinators
+
+	pending, age, inFlight, retries, dead, times *prometheus.Desc
+
+	appended appendTimes
 }
 
 // groupFigures are the values of one label.
 type groupFigures struct {
 	pending, inFlight, retries, dead uint64
 	times                            settleTimes
+	backlogs                         []backlog
+	ageMs                            int64 // of the oldest backlog
 }
 
 // Collector exports the state of all groups to Prometheus.
@@ -36,16 +40,17 @@ func (c *Coordinators) Collector() prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("waxwing_group_"+name, help, []string{"group"}, nil)
 	}
-	return &groupMetrics{c, desc("pending_records", "Records that a group has not settled."),
-		desc("in_flight_records", "Records that members of a group hold; on the leader."),
-		desc("redeliveries_total", "Deliveries of a group that failed."),
-		desc("dead_records_total", "Records of a group that nobody could handle."),
-		desc("settle_seconds", "Time from a settlement to its place in the log; on the leader.")}
+	return &groupMetrics{c: c, pending: desc("pending_records", "Records that a group has not settled."),
+		age:      desc("lag_seconds", "Age of the oldest record that a group has not settled; 0 if there is none."),
+		inFlight: desc("in_flight_records", "Records that members of a group hold; on the leader."),
+		retries:  desc("redeliveries_total", "Deliveries of a group that failed."),
+		dead:     desc("dead_records_total", "Records of a group that nobody could handle."),
+		times:    desc("settle_seconds", "Time from a settlement to its place in the log; on the leader.")}
 }
 
 // Describe implements prometheus.Collector.
 func (m *groupMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.pending, m.inFlight, m.retries, m.dead, m.times} {
+	for _, d := range []*prometheus.Desc{m.pending, m.age, m.inFlight, m.retries, m.dead, m.times} {
 		ch <- d
 	}
 }
@@ -54,6 +59,7 @@ func (m *groupMetrics) Describe(ch chan<- *prometheus.Desc) {
 func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	for label, f := range m.figures() {
 		ch <- prometheus.MustNewConstMetric(m.pending, prometheus.GaugeValue, float64(f.pending), label)
+		ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(f.ageMs)/1000, label)
 		ch <- prometheus.MustNewConstMetric(m.inFlight, prometheus.GaugeValue, float64(f.inFlight), label)
 		ch <- prometheus.MustNewConstMetric(m.retries, prometheus.CounterValue, float64(f.retries), label)
 		ch <- prometheus.MustNewConstMetric(m.dead, prometheus.CounterValue, float64(f.dead), label)
@@ -83,19 +89,53 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 			l.mu.Unlock()
 		}
 	}
-	addKafkaGroups(view, figures)
+	addKafkaGroups(view, figures, &left)
+	m.addAges(figures)
 	return figures
 }
 
-// addKafkaGroups adds the lag of Kafka groups. They get the series that native groups have left, by name.
-func addKafkaGroups(view *state.View, figures map[string]*groupFigures) {
-	meter := activity.LagMeter{View: view, Include: func(topic.Name) bool { return true }}
-	for g := range view.KafkaGroups("") {
-		if lag, _ := meter.KafkaLag(g); len(figures) <= groupSeries {
-			figures[string(g.Name)] = &groupFigures{pending: lag}
-		} else {
-			figures[otherGroups].pending += lag
+// addAges sets the age of each label's oldest backlog.
+func (m *groupMetrics) addAges(figures map[string]*groupFigures) {
+	times := map[backlog]int64{}
+	for _, f := range figures {
+		for _, b := range f.backlogs {
+			times[b] = 0
 		}
+	}
+	m.appended.fill(m.c.options.Store, times)
+	nowMs := m.c.options.Replica.LogTimeMs()
+	for _, f := range figures {
+		for _, b := range f.backlogs {
+			if times[b] != 0 {
+				f.ageMs = max(f.ageMs, nowMs-times[b])
+			}
+		}
+	}
+}
+
+// addKafkaGroups adds the lag of Kafka groups. They get the series that native groups have left, by name.
+func addKafkaGroups(view *state.View, figures map[string]*groupFigures, left *int) {
+	for g := range view.KafkaGroups("") {
+		f := figures[otherGroups]
+		if len(figures) <= groupSeries {
+			f = &groupFigures{}
+			figures[string(g.Name)] = f
+		}
+		for o := range g.Offsets() {
+			if *left--; *left < 0 {
+				break
+			}
+			part, _ := view.Partition(o.Partition)
+			f.addLag(o.Lag(&part), &part, o.Offset)
+		}
+	}
+}
+
+// addLag adds the records of a partition that a group has not settled. It has settled all below floor.
+func (f *groupFigures) addLag(records uint64, p *state.Partition, floor topic.Offset) {
+	f.pending += records
+	if floor = max(floor, p.Low); records > 0 && floor < p.Next {
+		f.backlogs = append(f.backlogs, backlog{p.ID, floor})
 	}
 }
 
@@ -108,7 +148,7 @@ func (f *groupFigures) positions(view *state.View, g *state.Group, left *int) {
 			}
 			part, _ := view.Partition(id)
 			if c, ok := view.Cursor(g.ID, id); ok {
-				f.pending += c.Pending(part.Next)
+				f.addLag(c.Pending(part.Next), &part, c.AckFloor)
 				f.retries += c.Retries
 				f.dead += c.Dead
 			}

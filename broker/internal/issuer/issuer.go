@@ -46,11 +46,18 @@ type Issuer struct {
 // New builds an issuer.
 func New(o Options) *Issuer {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
-	return &Issuer{options: o, addresses: newRateLimiter(), identities: newRateLimiter(),
+	i := &Issuer{options: o, addresses: newRateLimiter(), identities: newRateLimiter(),
 		unrecorded: map[string][]*state.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},
 			[]string{"request", "result"})}
+	for _, kind := range []string{"enroll", "renew"} {
+		i.requests.WithLabelValues(kind, "ok")
+		for _, code := range protocol.Codes() {
+			i.requests.WithLabelValues(kind, code.String())
+		}
+	}
+	return i
 }
 
 // Describe returns what the state machine knows of a certificate.

@@ -41,6 +41,7 @@ func New(o Options) *Server {
 	for _, c := range Calls() {
 		c.BytesMax = cmp.Or(c.BytesMax, api.BytesMaxDefault)
 		s.calls[c.Key] = &c
+		o.Broker.ExpectRequest("KAFKA_" + c.Key.Name())
 	}
 	return s
 }

@@ -5,6 +5,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/accept"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Metrics are the counters of a node's callers. Identities and topics are never labels, because clients control how
@@ -71,13 +75,46 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
 		Help: "Open snapshots. Their records keep their disk space."},
 		func() float64 { return float64(len(n.Snapshots)) })
-	for _, outcome := range []string{"delivered", "held", "dropped"} {
-		m.Scheduled.WithLabelValues(outcome)
-	}
+	m.startAtZero()
 	if r != nil {
 		r.MustRegister(n.Groups.Collector(), expiryCollector{n})
 	}
 	return m
+}
+
+// countedLimits are the labels of Metrics.Limits. A test compares them with docs/limits.md.
+var countedLimits = []string{
+	"record_bytes", "batch_bytes", "batch_records", "key_bytes", "header_bytes", "header_count", "frame_bytes",
+	"connections", "connections_per_identity", "connects_per_second", "failures_per_second", "write_timeout",
+	"in_flight_bytes", "requests", "requests_per_identity", "subscriptions", "partitions_per_subscription",
+	"partitions_per_identity", "leases_per_identity", "topics", "partitions", "groups", "group_bytes",
+	"group_partitions", "kafka_members", "parked_records", "idempotency_keys", "scheduled", "scheduled_bytes",
+	"tokens", "certificates", "renewals", "revocations", "snapshots",
+}
+
+// startAtZero creates every series. Prometheus does not see the first increase of one that appears with it.
+func (m *Metrics) startAtZero() {
+	start := func(v *prometheus.CounterVec, labels ...string) {
+		for _, label := range labels {
+			v.WithLabelValues(label)
+		}
+	}
+	start(m.Limits, countedLimits...)
+	start(m.Handshakes, "full", "resumed")
+	start(m.Scheduled, "delivered", "held", "dropped")
+	start(m.Calls, "answered", "failed")
+	start(m.Refusals, "limit_"+string(accept.ErrAtOnce), "limit_"+string(accept.ErrPerSecond))
+	for _, reason := range identity.Reasons() {
+		start(m.Refusals, string(reason))
+	}
+	for _, code := range protocol.Codes() {
+		start(m.Errors, code.String())
+		start(m.Refusals, code.String())
+		start(m.Calls, code.String())
+	}
+	for _, verb := range policy.Verbs() {
+		start(m.Denied, verb.String())
+	}
 }
 
 // Refused counts a connection that was refused.

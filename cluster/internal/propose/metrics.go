@@ -14,7 +14,7 @@ type Metrics struct {
 // NewMetrics makes the counters and registers them, unless r is nil.
 func NewMetrics(r prometheus.Registerer) *Metrics {
 	auto := promauto.With(r)
-	return &Metrics{
+	m := &Metrics{
 		sent: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_sent_total",
 			Help: "Commands that this node sent to the leader."}),
 		unknown: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_unknown_total",
@@ -26,4 +26,9 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		refused: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_forward_refused_total",
 			Help: "Forwarded commands that were refused before they were proposed, by reason."}, []string{"reason"}),
 	}
+	m.refused.WithLabelValues(codeOf(nil).String())
+	for _, c := range forwardCodes {
+		m.refused.WithLabelValues(c.code.String())
+	}
+	return m
 }

@@ -1,0 +1,25 @@
+package node
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
+
+// registerMetrics adds the metrics that belong to no single part of the node.
+func (n *Node) registerMetrics(background context.Context) {
+	auto := promauto.With(n.registry)
+	auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_build_info", Help: "Always 1; the labels describe the program.",
+		ConstLabels: prometheus.Labels{"version": n.options.Version, "goversion": runtime.Version()}}).Set(1)
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_ready", Help: "1 while every check of /readyz passes."},
+		func() float64 {
+			for _, c := range n.checks() {
+				if c.Func(background) != nil {
+					return 0
+				}
+			}
+			return 1
+		})
+}
