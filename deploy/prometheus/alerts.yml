@@ -1,0 +1,223 @@
+# Alerts for Waxwing. A cluster is the nodes of one job, in one namespace if they have that label.
+# After a change, run: promtool test rules alerts_test.yml
+groups:
+  - name: waxwing
+    rules:
+      - alert: WaxwingNodeDown
+        expr: up{job=~".*waxwing.*"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}"
+          description: >-
+            Run `waxwing cluster status`. If the node answers there, the fault is in the scrape: the page Targets of
+            Prometheus shows the error, often an expired certificate or a missing right `observe`. A node also refuses
+            scrapes while it starts. If its process has ended, the exit code and the last line of its log say why
+            (docs/cli.md). Of three nodes only one may be down, so postpone maintenance of the others.
+
+      - alert: WaxwingNodeNotReady
+        expr: waxwing_ready == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs, but is not ready"
+          description: >-
+            On the node, run `waxwing healthcheck -c FILE --page /readyz`, which names the check that fails: the node
+            has no contact with a majority, has damaged data, cannot use the policy, or its certificate has expired. A
+            restart cures none of these.
+
+      - alert: WaxwingNoLeader
+        expr: min by (namespace, job) (waxwing_raft_leader_contact_seconds) > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster {{ $labels.job }} has no leader and acknowledges nothing"
+          description: >-
+            A majority of the nodes is down, or they cannot reach each other's peer port. `waxwing cluster status` shows
+            which nodes answer, also without a leader. Bring them back with their disks; then nothing is lost. Only if
+            their disks are gone, follow docs/runbooks/lost-majority.md.
+
+      - alert: WaxwingPeerUnreachable
+        expr: waxwing_raft_peer_contact_seconds > 10
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader gets no answer from {{ $labels.peer }}"
+          description: >-
+            The cluster has one copy fewer than it should. If the node runs, look for `peer refused` in its log and in
+            the leader's, and check the network between their peer ports. If it is gone for good, replace it
+            (docs/runbooks/nodes.md).
+
+      - alert: WaxwingFrequentElections
+        expr: max by (namespace, job) (changes(waxwing_raft_term[15m])) > 6
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster {{ $labels.job }} keeps electing leaders"
+          description: >-
+            Each election pauses publishers, and this is more than a rolling restart causes. Look for nodes that
+            restart, for CPU throttling, for a slow disk (`waxwing_raft_append_seconds`) and for a slow network
+            (`waxwing_raft_peer_roundtrip_seconds`).
+
+      - alert: WaxwingDiskFilling
+        expr: waxwing_storage_free_bytes < 2 * waxwing_storage_guard_bytes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full"
+          description: >-
+            Free space is less than twice the guard, below which publishes are refused. Find the large topics and those
+            without retention with `waxwing topic ls`, and limit them with `waxwing topic alter NAME --max-age 7d` or
+            `--max-bytes`. Or enlarge the disks. Every node stores every topic, so more nodes add no space.
+
+      - alert: WaxwingDiskFull
+        expr: waxwing_storage_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full"
+          description: >-
+            The node has freed all that it can. Once a majority is full, publishes are refused; reading continues. Lower
+            the retention of large topics, remove a topic, or enlarge the disk. Never delete files in the data folder.
+            Publishing resumes by itself.
+
+      - alert: WaxwingDiskSlow
+        expr: histogram_quantile(0.99, rate(waxwing_raft_append_seconds_bucket[5m])) > 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "An fsync on {{ $labels.instance }} often takes over 100 ms"
+          description: >-
+            Every acknowledgement waits for the disks of a majority. Check whether another process uses this disk, and
+            whether a cloud volume has reached its limit of operations or bytes per second. If the node leads, `waxwing
+            cluster transfer-leader` helps until it has a faster disk.
+
+      - alert: WaxwingDiskStalled
+        expr: increase(waxwing_raft_stalls_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A write on {{ $labels.instance }} took over 5 s"
+          description: >-
+            The disk hung. If a write takes 10 s, the broker exits with code 72. No acknowledged record is lost. Read
+            the kernel's log for errors of the device, and move the node to another disk if this repeats.
+
+      - alert: WaxwingDamagedData
+        expr: waxwing_storage_damaged_segments > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that was not repaired"
+          description: >-
+            A node repairs a segment from another node by itself, so no intact copy is in reach. Start all other nodes.
+            On a single node, stop it, run `waxwing storage verify DATA-DIR` to see which records are affected, and
+            restore a backup if you need them. Then replace the disk.
+
+      - alert: WaxwingDivergentData
+        expr: waxwing_cluster_divergent_segments > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has other data than another node"
+          description: >-
+            Nodes must store the same records, so this is a bug or failing hardware. The nodes' logs name the segment.
+            Stop the node that differs from the majority, keep a copy of its data folder for a bug report, and replace
+            it (docs/runbooks/nodes.md).
+
+      - alert: WaxwingErasureLate
+        expr: waxwing_storage_unerased_seconds > 24 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Deleted records are still on the disk of {{ $labels.instance }}"
+          description: >-
+            `waxwing cluster status` says why erasing cannot go on, usually because the disk is full or a segment is
+            damaged (docs/erasure.md). This rule has the default of `storage.erase_within`; change it with that setting,
+            and remove it if erasure is off.
+
+      - alert: WaxwingClockSkew
+        expr: abs(waxwing_clock_ahead_seconds) > 5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from that of the cluster"
+          description: >-
+            One wrong clock does no harm to records, but the node checks certificates with it. Repair NTP on that
+            machine. If all nodes report this after a stop of more than 7 days, check their clocks and run `waxwing
+            cluster accept-clock`.
+
+      - alert: WaxwingCertificateNotRenewed
+        expr: |-
+          waxwing_tls_certificate_expiry_seconds - timestamp(waxwing_tls_certificate_expiry_seconds)
+          < clamp_max(waxwing_tls_certificate_lifetime_seconds / 4, 30 * 86400)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: >-
+            Waxwing and cert-manager renew a certificate when a third of its lifetime is left, and SPIRE at half. This
+            one has less than a quarter left, and less than 30 days. The log of the node, or of the program that renews
+            for it, has the reason. To renew by hand, run `waxwing cert renew FILE`, or replace the files. The node
+            loads them without a restart. Once the certificate has expired, nobody can connect to the node.
+
+      - alert: WaxwingCertificateReloadFailing
+        expr: |-
+          increase(waxwing_tls_reloads_total{result="failed"}[5m]) > 0
+          unless ignoring (result) increase(waxwing_tls_reloads_total{result="ok"}[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its certificate files"
+          description: >-
+            The node goes on with the last valid content, but would not start again with these files. Its log names the
+            file and the fault, and so does `waxwing config check FILE`. Often the key does not match the certificate,
+            or the broker may not read it.
+
+      - alert: WaxwingRevocationListExpired
+        expr: waxwing_tls_expired_crls > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses an expired revocation list"
+          description: >-
+            The node does not know recent revocations of your CA and, depending on its settings, refuses clients. Put a
+            current list into the file of `tls.crl`, and repair the job that fetches it. For Waxwing's own CA, `waxwing
+            pki crl DIR` writes one.
+
+      - alert: WaxwingAuditLinesLost
+        expr: increase(waxwing_audit_lines_total{result="lost"}[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost lines of its audit log"
+          description: >-
+            The audit log could not be written, or not fast enough. Look for errors in the node's log, and check the
+            disk. The lines before the gap show whether one client caused a flood (docs/audit.md).
+
+      - alert: WaxwingLimitReached
+        expr: |-
+          sum by (namespace, job, limit) (increase(waxwing_limit_reached_total{limit!="in_flight_bytes"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.job }} reach the limit {{ $labels.limit }}"
+          description: >-
+            Requests or connections were refused. docs/limits.md says what the limit protects, and whether you can raise
+            it. `waxwing clients` shows who is connected; a client that leaks connections or subscriptions is the usual
+            cause. The rule leaves out `in_flight_bytes`, which mostly slows fast publishers down.
+
+      - alert: WaxwingGroupLagging
+        expr: max by (namespace, job, group) (waxwing_group_lag_seconds) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.group }} is {{ $value | humanizeDuration }} behind"
+          description: >-
+            Run `waxwing group show GROUP`. If it has no members, start its consumers; if it is paused, resume it. If
+            retries grow while the ack floor stands still, one record keeps failing: set `--max-deliver` and
+            `--dead-letter` with `waxwing group alter`. Otherwise add members. Act before retention deletes the records.
+
+      - alert: WaxwingDeadRecords
+        expr: max by (namespace, job, group) (increase(waxwing_group_dead_records_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The group {{ $labels.group }} has given up on records"
+          description: >-
+            They were rejected, or delivered too often. `waxwing dlq ls GROUP` lists them with the reason. Repair the
+            consumer and run `waxwing dlq replay GROUP`, or discard them with `waxwing dlq purge GROUP`.

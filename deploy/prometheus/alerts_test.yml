@@ -1,0 +1,284 @@
+# promtool test rules alerts_test.yml
+#
+# Each test lists all alerts that fire, so the healthy series in it must fire none.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: a node is down; a restart and other jobs do not count
+    interval: 1m
+    input_series:
+      - {series: 'up{job="waxwing", instance="a"}', values: 0x10}
+      - {series: 'up{job="waxwing", instance="b"}', values: 1 1 1 0 0 1x5}
+      - {series: 'up{job="postgres", instance="c"}', values: 0x10}
+    promql_expr_test:
+      - expr: &firing count by (alertname, job, instance, peer, group, limit) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="WaxwingNodeDown", job="waxwing", instance="a"}', value: 1}
+
+  - name: a node is not ready
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_ready{job="waxwing", instance="a"}', values: 0x10}
+      - {series: 'waxwing_ready{job="waxwing", instance="b"}', values: 1 1 1 0 0 1x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="WaxwingNodeNotReady", job="waxwing", instance="a"}', value: 1}
+
+  - name: no node hears a leader; in the other cluster only one does not
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_leader_contact_seconds{job="waxwing", instance="a"}', values: 0+60x5}
+      - {series: 'waxwing_raft_leader_contact_seconds{job="waxwing", instance="b"}', values: 0+60x5}
+      - {series: 'waxwing_raft_leader_contact_seconds{instance="a", job="waxwing-2"}', values: 0+60x5}
+      - {series: 'waxwing_raft_leader_contact_seconds{instance="b", job="waxwing-2"}', values: 0x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="WaxwingNoLeader", job="waxwing"}', value: 1}
+
+  - name: a follower does not answer
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_peer_contact_seconds{job="waxwing", peer="a"}', values: 0+60x5}
+      - {series: 'waxwing_raft_peer_contact_seconds{job="waxwing", peer="b"}', values: 0.1x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingPeerUnreachable", job="waxwing", peer="a"}', value: 1}
+
+  - name: more elections than a rolling restart causes
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_term{job="waxwing"}', values: 1+1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WaxwingFrequentElections", job="waxwing"}', value: 1}
+
+  - name: a disk fills up
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_storage_free_bytes{job="waxwing", instance="a"}', values: 190x30}
+      - {series: 'waxwing_storage_free_bytes{job="waxwing", instance="b"}', values: 210x30}
+      - {series: 'waxwing_storage_guard_bytes{job="waxwing", instance="a"}', values: 100x30}
+      - {series: 'waxwing_storage_guard_bytes{job="waxwing", instance="b"}', values: 100x30}
+      - {series: 'waxwing_storage_full{job="waxwing", instance="a"}', values: 0x20 1x10}
+      - {series: 'waxwing_storage_full{job="waxwing", instance="b"}', values: 0x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDiskFilling", job="waxwing", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDiskFilling", job="waxwing", instance="a"}', value: 1}
+          - {labels: '{alertname="WaxwingDiskFull", job="waxwing", instance="a"}', value: 1}
+
+  - name: a disk is slow
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_append_seconds_bucket{job="waxwing", instance="a", le="0.05"}', values: 0+90x20}
+      - {series: 'waxwing_raft_append_seconds_bucket{job="waxwing", instance="b", le="0.05"}', values: 0+100x20}
+      - {series: 'waxwing_raft_append_seconds_bucket{job="waxwing", instance="a", le="1"}', values: 0+100x20}
+      - {series: 'waxwing_raft_append_seconds_bucket{job="waxwing", instance="b", le="1"}', values: 0+100x20}
+      - {series: 'waxwing_raft_append_seconds_bucket{job="waxwing", instance="a", le="+Inf"}', values: 0+100x20}
+      - {series: 'waxwing_raft_append_seconds_bucket{job="waxwing", instance="b", le="+Inf"}', values: 0+100x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDiskSlow", job="waxwing", instance="a"}', value: 1}
+
+  - name: a disk hangs once
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_raft_stalls_total{job="waxwing", instance="a"}', values: 0 0 1x20}
+      - {series: 'waxwing_raft_stalls_total{job="waxwing", instance="b"}', values: 3x22}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDiskStalled", job="waxwing", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples: []
+
+  - name: damage stays; damage that is repaired does not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_storage_damaged_segments{job="waxwing", instance="a"}', values: 1x15}
+      - {series: 'waxwing_storage_damaged_segments{job="waxwing", instance="b"}', values: 0x8 1 1 1 0x3}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDamagedData", job="waxwing", instance="a"}', value: 1}
+
+  - name: nodes differ
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_cluster_divergent_segments{job="waxwing", instance="a"}', values: 1x15}
+      - {series: 'waxwing_cluster_divergent_segments{job="waxwing", instance="b"}', values: 0x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDivergentData", job="waxwing", instance="a"}', value: 1}
+
+  - name: erasure is late
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_storage_unerased_seconds{job="waxwing", instance="a"}', values: 86400+60x20}
+      - {series: 'waxwing_storage_unerased_seconds{job="waxwing", instance="b"}', values: 80000+60x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="WaxwingErasureLate", job="waxwing", instance="a"}', value: 1}
+
+  - name: a clock is behind
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_clock_ahead_seconds{job="waxwing", instance="a"}', values: -6x15}
+      - {series: 'waxwing_clock_ahead_seconds{job="waxwing", instance="b"}', values: 2x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WaxwingClockSkew", job="waxwing", instance="a"}', value: 1}
+
+  - name: a certificate of an hour is renewed after 40 minutes, and another is not
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tls_certificate_expiry_seconds{job="waxwing", instance="a"}', values: 3600x100}
+      - {series: 'waxwing_tls_certificate_lifetime_seconds{job="waxwing", instance="a"}', values: 3600x100}
+      - {series: 'waxwing_tls_certificate_expiry_seconds{job="waxwing", instance="b"}', values: 3600x40 6000x39 8400x19}
+      - {series: 'waxwing_tls_certificate_lifetime_seconds{job="waxwing", instance="b"}', values: 3600x100}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 48m
+        exp_samples:
+          - {labels: '{alertname="WaxwingCertificateNotRenewed", job="waxwing", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 80m
+        exp_samples:
+          - {labels: '{alertname="WaxwingCertificateNotRenewed", job="waxwing", instance="a"}', value: 1}
+
+  - name: a certificate of 30 days has 7 left, and another is due with 10
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tls_certificate_expiry_seconds{job="waxwing", instance="a"}', values: 604800x5}
+      - {series: 'waxwing_tls_certificate_lifetime_seconds{job="waxwing", instance="a"}', values: 2592000x5}
+      - {series: 'waxwing_tls_certificate_expiry_seconds{job="waxwing", instance="b"}', values: 864000x5}
+      - {series: 'waxwing_tls_certificate_lifetime_seconds{job="waxwing", instance="b"}', values: 2592000x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingCertificateNotRenewed", job="waxwing", instance="a"}', value: 1}
+
+  - name: a certificate of a year has 29 days left, and another 60
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tls_certificate_expiry_seconds{job="waxwing", instance="a"}', values: 2505600x5}
+      - {series: 'waxwing_tls_certificate_lifetime_seconds{job="waxwing", instance="a"}', values: 31536000x5}
+      - {series: 'waxwing_tls_certificate_expiry_seconds{job="waxwing", instance="b"}', values: 5184000x5}
+      - {series: 'waxwing_tls_certificate_lifetime_seconds{job="waxwing", instance="b"}', values: 31536000x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingCertificateNotRenewed", job="waxwing", instance="a"}', value: 1}
+
+  - name: files cannot be loaded; a failure between the two files of a renewal does not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tls_reloads_total{job="waxwing", instance="a", result="failed"}', values: 0+1x12}
+      - {series: 'waxwing_tls_reloads_total{job="waxwing", instance="b", result="failed"}', values: 0 1x11}
+      - {series: 'waxwing_tls_reloads_total{job="waxwing", instance="a", result="ok"}', values: 1x12}
+      - {series: 'waxwing_tls_reloads_total{job="waxwing", instance="b", result="ok"}', values: 1+1x12}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WaxwingCertificateReloadFailing", job="waxwing", instance="a"}', value: 1}
+
+  - name: a revocation list has expired
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tls_expired_crls{job="waxwing", instance="a"}', values: 1x10}
+      - {series: 'waxwing_tls_expired_crls{job="waxwing", instance="b"}', values: 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WaxwingRevocationListExpired", job="waxwing", instance="a"}', value: 1}
+
+  - name: audit lines are lost
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_audit_lines_total{job="waxwing", instance="a", result="lost"}', values: 0 0 1x5}
+      - {series: 'waxwing_audit_lines_total{job="waxwing", instance="b", result="written"}', values: 0+9x7}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingAuditLinesLost", job="waxwing", instance="a"}', value: 1}
+
+  - name: the first refusal counts, and back-pressure does not
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_limit_reached_total{job="waxwing", limit="topics"}', values: 0 0 1x20}
+      - {series: 'waxwing_limit_reached_total{job="waxwing", limit="in_flight_bytes"}', values: 0+9x22}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="WaxwingLimitReached", job="waxwing", limit="topics"}', value: 1}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples: []
+
+  - name: a group is stuck, and all nodes report it
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_group_lag_seconds{job="waxwing", instance="a", group="stuck"}', values: 0+60x25}
+      - {series: 'waxwing_group_lag_seconds{job="waxwing", instance="b", group="stuck"}', values: 0+60x25}
+      - {series: 'waxwing_group_lag_seconds{job="waxwing", instance="a", group="busy"}', values: 30x25}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="WaxwingGroupLagging", job="waxwing", group="stuck"}', value: 1}
+
+  - name: a record is dead
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_group_dead_records_total{job="waxwing", instance="a", group="new"}', values: 0 0 1x5}
+      - {series: 'waxwing_group_dead_records_total{job="waxwing", instance="b", group="new"}', values: 0 0 1x5}
+      - {series: 'waxwing_group_dead_records_total{job="waxwing", instance="a", group="old"}', values: 7x7}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDeadRecords", job="waxwing", group="new"}', value: 1}
