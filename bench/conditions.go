@@ -200,7 +200,7 @@ func firstOf(file, key string) string {
 
 // lines returns the conditions as text.
 func (k *Conditions) lines() [][2]string {
-	where := "clients and brokers on different machines"
+	where := "brokers at other addresses: on other machines, or in other containers"
 	if k.SameMachine {
 		where = "clients and brokers share this machine"
 	}

@@ -18,7 +18,7 @@ type Target struct {
 	Client      client.Options // how to connect
 	Nodes       []Node         // brokers whose processes can be measured; may be empty
 	Own         bool           // the brokers were started for this run
-	SameMachine bool           // the brokers run on this machine
+	SameMachine bool           // the brokers are known to run on this machine
 	OneProcess  bool           // the broker runs in this process
 	Notes       []string       // how the brokers differ from the defaults
 	// Other is measured instead of Waxwing; nil = Client counts. It has one empty topic with one partition, whatever

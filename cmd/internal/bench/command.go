@@ -30,6 +30,8 @@ type runFlags struct {
 	kex      []string
 	reuse    []string
 	profile  string
+
+	sameMachine bool
 }
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -93,6 +95,8 @@ func (f *runFlags) target(p *pflag.FlagSet) {
 	p.StringSliceVar(&f.metrics, "metrics", nil,
 		"also measure CPU and memory of the existing broker with this HTTPS `HOST:PORT`; repeatable; needs the "+
 			"right 'observe'")
+	p.BoolVar(&f.sameMachine, "same-machine", false,
+		"state in the result that the existing brokers share this machine, as containers with addresses of their own do")
 	p.StringVar(&f.profile, "profile", "",
 		"folder for pprof profiles (cpu, allocs, mutex, block) of the benchmark and the brokers that it starts")
 	p.StringVar(&f.dir, "dir", "", "folder for the data of the brokers that it starts (default: a temporary folder)")

@@ -72,7 +72,7 @@ func contextTarget(a *cli.App, f *runFlags) (*bench.Target, error) {
 		return nil, err
 	}
 	t := &bench.Target{Name: cmp.Or(a.Flags.Context, strings.Join(o.Servers, ",")), Client: o,
-		SameMachine: onThisMachine(o.Servers)}
+		SameMachine: f.sameMachine || onThisMachine(o.Servers)}
 	for _, address := range f.metrics {
 		m, err := newMetrics(o, address)
 		if err != nil {
