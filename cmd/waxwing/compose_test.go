@@ -15,6 +15,7 @@ type composeService struct {
 	Command     []string          `yaml:"command"`
 	Volumes     []string          `yaml:"volumes"`
 	Environment map[string]string `yaml:"environment"`
+	Ports       []string          `yaml:"ports"`
 	NetworkMode string            `yaml:"network_mode"`
 }
 
@@ -67,6 +68,11 @@ func TestComposeKeys(t *testing.T) {
 			continue
 		}
 		running++
+		for _, port := range s.Ports {
+			if !strings.HasPrefix(port, "127.0.0.1:") {
+				t.Errorf("%s publishes %s to other machines", name, port)
+			}
+		}
 		own := path.Base(s.Environment["WAXWING_TLS_KEY"] + s.Environment["WAXWING_KEY"])
 		var sees []string
 		for _, v := range s.Volumes {
@@ -85,12 +91,12 @@ func TestComposeKeys(t *testing.T) {
 			data[v] = true
 		}
 	}
-	if running != 5 || len(keys) != 4 {
+	if running != 6 || len(keys) != 4 {
 		t.Errorf("%d services that stay, %d volumes with keys", running, len(keys))
 	}
 }
 
-// TestDockerfiles: the image that users build needs no prebuilt binary, and is otherwise the one that .ci/compose runs.
+// TestDockerfiles: the image for users without Go needs no binary, and is otherwise the one that .ci/compose runs.
 func TestDockerfiles(t *testing.T) {
 	var ends []string
 	for _, target := range []string{"release", "prebuilt"} {

@@ -1,10 +1,11 @@
 # The image of release.Dockerfile, from a binary that exists already. It needs no other image:
 #
-#   make static && docker build -f deploy/docker/prebuilt.Dockerfile .
+#   CGO_ENABLED=0 GOOS=linux go build -o bin/waxwing-linux ./cmd/waxwing
+#   docker build -f deploy/docker/prebuilt.Dockerfile .
 #
 # It is a file of its own because Docker without buildx also builds the stages that a target does not need.
 FROM scratch
-ARG BINARY=bin/waxwing-linux-amd64
+ARG BINARY=bin/waxwing-linux
 COPY ${BINARY} /waxwing
 # A named volume takes over the owner and mode of the folder it covers.
 COPY --chown=65532:65532 deploy/docker/empty /data

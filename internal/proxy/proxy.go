@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
@@ -23,6 +24,7 @@ import (
 // Options say where a proxy listens and forwards to.
 type Options struct {
 	Port     int      // on 127.0.0.1; 0 = a free one
+	Bind     string   // the IP address to listen on instead, where 127.0.0.1:Port is forwarded to it; "" = none
 	Brokers  []string // HOST:PORT of their HTTPS listeners, at least one; the first that answers is used
 	Identity *identity.ClientSource
 }
@@ -40,7 +42,7 @@ type Proxy struct {
 func Open(ctx context.Context, o Options) (_ *Proxy, err error) {
 	p := &Proxy{upstream: newUpstream(o), secret: rand.Text(), oneTime: rand.Text()}
 	if err = p.upstream.check(ctx); err == nil {
-		p.listener, err = net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(o.Port))
+		p.listener, err = net.Listen("tcp", net.JoinHostPort(cmp.Or(o.Bind, loopback), strconv.Itoa(o.Port)))
 	}
 	if err != nil {
 		p.upstream.transport.CloseIdleConnections()
@@ -49,7 +51,14 @@ func Open(ctx context.Context, o Options) (_ *Proxy, err error) {
 	return p, nil
 }
 
-func (p *Proxy) origin() string { return "http://" + p.listener.Addr().String() }
+const loopback = "127.0.0.1"
+
+// host is the only one that browsers may use, because the secret must not cross a network in plain text.
+func (p *Proxy) host() string {
+	return loopback + ":" + strconv.Itoa(p.listener.Addr().(*net.TCPAddr).Port)
+}
+
+func (p *Proxy) origin() string { return "http://" + p.host() }
 
 // URL is the address of the page. It contains the secret.
 func (p *Proxy) URL() string { return p.origin() + "/" + p.secret + "/" }
@@ -81,7 +90,7 @@ func (p *Proxy) guard(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		first, _, hasSlash := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 		switch {
-		case r.Host != p.listener.Addr().String():
+		case r.Host != p.host():
 			http.Error(w, "wrong host; open the address that waxwing ui has printed", http.StatusForbidden)
 		case p.isCrossOrigin(r.Header):
 			http.Error(w, "other sites may not use this proxy; paste its address into a new tab", http.StatusForbidden)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os/exec"
 	"runtime"
 	"syscall"
@@ -32,11 +33,16 @@ rights.`,
 	c.Flags().StringSliceVar(&o.Brokers, "https", nil,
 		"`HOST:PORT` of a broker's HTTPS listener, repeatable (default: each server, with its port + 2)")
 	c.Flags().IntVar(&o.Port, "port", 0, "local port (default: a free one)")
+	c.Flags().StringVar(&o.Bind, "bind", "",
+		"in a container whose --port is published on 127.0.0.1: listen on this `IP`, such as 0.0.0.0")
 	c.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
 	return c
 }
 
 func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
+	if o.Bind != "" && (net.ParseIP(o.Bind) == nil || o.Port == 0) {
+		return cli.UsageError("ui: --bind needs an IP address, and the published port as --port")
+	}
 	if len(o.Brokers) > 0 {
 		a.Flags.Servers = o.Brokers // no other server is needed
 	}
