@@ -20,7 +20,7 @@ func withCompanyCA(t *testing.T, node, more string) *pageCommands {
 	return w
 }
 
-// TestReadmeCompanyCA follows the README with a company's root and intermediate. TestReadmeCommands uses our own CA.
+// TestReadmeCompanyCA follows docs/getting-started.md with a company's root and intermediate.
 func TestReadmeCompanyCA(t *testing.T) {
 	lane.Slow(t)
 	for name, c := range map[string]struct{ file, identity string }{
@@ -31,12 +31,12 @@ func TestReadmeCompanyCA(t *testing.T) {
 			w := withCompanyCA(t, "node-1", `mkdir node-1 orders; mv node-1.* node-1
 				for end in crt key; do mv `+c.file+`.$end orders/orders.$end; done
 				cp root.crt node-1/roots.crt; cp root.crt orders/roots.crt`)
-			w.write("waxwing.yaml", blockWith(t, "README.md", "trust_domain:").text+
-				blockWith(t, "README.md", "rules:").text)
-			w.write("policy.yaml", strings.ReplaceAll(blockWith(t, "README.md", "bindings:").text,
+			w.write("waxwing.yaml", blockWith(t, gettingStarted, "trust_domain:").text+
+				blockWith(t, gettingStarted, "rules:").text)
+			w.write("policy.yaml", strings.ReplaceAll(blockWith(t, gettingStarted, "bindings:").text,
 				"spiffe://example.org/client/orders", c.identity))
 			var out string
-			for _, line := range blockWith(t, "README.md", "./waxwing serve").script() {
+			for _, line := range blockWith(t, gettingStarted, "waxwing serve").script() {
 				out = w.readmeStep(line)
 			}
 			if !strings.Contains(out, "hello") || !strings.Contains(out, c.identity) {

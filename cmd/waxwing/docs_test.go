@@ -21,10 +21,14 @@ var testedCommands = []struct {
 	by          string
 }{
 	{"README.md", `^go (run ./cmd/waxwing demo|test ./...)`, ".ci/run"},
-	{"README.md", `^go build -o waxwing `, "make static"},
-	{"README.md", `\./waxwing `, "TestReadmeCommands"},
-	{"README.md", `^\$ waxwing (cluster|serve) `, "TestR04Processes and TestB04Processes"},
-	{"README.md", `^docker-compose `, ".ci/compose"},
+	{"README.md", `^go install ./cmd/waxwing`, "make static"},
+	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
+	{"docs/getting-started.md", `^waxwing `, "TestReadmeCommands"},
+	{"docs/backup.md", `^waxwing `, "TestReadmeCommands"},
+	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
+	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
+	{"docs/compose.md", `.`, ".ci/compose"},
+	{"docs/apply.md", `^\$ waxwing `, "TestApplyPage"},
 	{"docs/audit.md", `^waxwing audit verify `, "TestAuditFile"},
 	{"docs/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
 	{"docs/web-page.md", `^waxwing ui$`, "TestUI"},
@@ -139,6 +143,26 @@ func TestCertificatePage(t *testing.T) {
 	}
 }
 
+// TestApplyPage follows docs/apply.md.
+func TestApplyPage(t *testing.T) {
+	lane.Slow(t)
+	t.Parallel()
+	const page = "docs/apply.md"
+	w := newPageCommands(t)
+	w.broker, _ = w.dev()
+	w.step("mkdir cluster; waxwing policy show > cluster/policy.yaml")
+	w.write("cluster/shop.yaml", blockWith(t, page, "groups:").text)
+	for _, block := range blocksOf(t, page) {
+		for _, line := range block.script() {
+			_, shown, _ := strings.Cut(block.text, line+"\n")
+			shown, _, _ = strings.Cut(shown, "$ ")
+			if out := w.step(line); !strings.HasPrefix(out, shown) {
+				t.Errorf("%s prints\n%s\nbut the page shows\n%s", line, out, shown)
+			}
+		}
+	}
+}
+
 // TestBadEntryPage skips the last entry of a node with the command of docs/bad-entry.md, and starts the node again.
 func TestBadEntryPage(t *testing.T) {
 	lane.Slow(t)
@@ -238,7 +262,7 @@ func expected(line string) int {
 	if strings.HasPrefix(line, "waxwing pub payments") || strings.HasPrefix(line, "waxwing policy explain") {
 		return cli.ExitDenied
 	}
-	if strings.Contains(line, " --expect-offset ") {
+	if strings.Contains(line, " --expect-offset ") || strings.HasSuffix(line, "# exit code 1") {
 		return cli.ExitFailure
 	}
 	return cli.ExitOK
@@ -265,17 +289,24 @@ func (w *pageCommands) serve() {
 	w.broker = p
 }
 
-// TestReadmeCommands runs the quick start of the README, with dev and with own certificates.
+const gettingStarted = "docs/getting-started.md"
+
+// TestReadmeCommands runs the quick start of the README, and the pages that continue it with own certificates.
 func TestReadmeCommands(t *testing.T) {
 	lane.Slow(t)
 	w := newPageCommands(t)
-	w.write("waxwing.yaml", blockWith(t, "README.md", "trust_domain:").text)
-	w.write("policy.yaml", blockWith(t, "README.md", "bindings:").text)
+	w.write("waxwing.yaml", blockWith(t, gettingStarted, "trust_domain:").text)
+	w.write("policy.yaml", blockWith(t, gettingStarted, "bindings:").text)
 	var out strings.Builder
-	for _, block := range blocksOf(t, "README.md") {
-		for _, line := range block.script() {
-			if !block.excused && strings.Contains(line, "./waxwing ") {
-				out.WriteString(w.readmeStep(line))
+	for _, page := range []string{"README.md", gettingStarted, "docs/backup.md", "BENCHMARKS.md"} {
+		for _, block := range blocksOf(t, page) {
+			for _, line := range block.script() {
+				if !block.excused && regexp.MustCompile(`^(echo .*)?waxwing `).MatchString(line) {
+					out.WriteString(w.readmeStep(line))
+				}
+			}
+			if page == "BENCHMARKS.md" {
+				break // the others take minutes
 			}
 		}
 	}
@@ -287,7 +318,6 @@ func TestReadmeCommands(t *testing.T) {
 // readmeStep is step for the README, where some commands keep running in another terminal.
 func (w *pageCommands) readmeStep(line string) string {
 	w.t.Helper()
-	line = strings.ReplaceAll(line, "./waxwing", "waxwing")
 	switch {
 	case strings.HasPrefix(line, "waxwing dev"):
 		w.broker, _ = w.dev()

@@ -82,27 +82,26 @@ func role(c *client.ClusterInfo, node string) string {
 	return ""
 }
 
-// readmeCluster returns the README's commands for members, by subcommand.
+// readmeCluster returns the runbook's commands for members, by subcommand.
 func (s *threeNodes) readmeCluster() map[string][]string {
 	s.t.Helper()
-	page, err := os.ReadFile("../../README.md")
+	page, err := os.ReadFile("../../docs/runbooks/nodes.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	// TestB04Processes covers that section
-	text, _, _ := strings.Cut(string(page), "### When the majority is lost permanently")
+	text := string(page)
 	commands := map[string][]string{}
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing (cluster [^#\n]*)`).FindAllStringSubmatch(text, -1) {
 		list := strings.Fields(strings.ReplaceAll(m[1], "HOST:7421", s.Address("n4").Peer))
 		commands[list[1]] = list
 	}
 	if len(commands) != 5 {
-		s.t.Fatalf("the README has %v", commands)
+		s.t.Fatalf("the runbook has %v", commands)
 	}
 	return commands
 }
 
-// TestR04Processes lets a fourth node join, kills the leader and removes a node, with the commands of the README, while
+// TestR04Processes lets a fourth node join, kills the leader and removes a node, with the commands of its page, while
 // a client publishes. No acknowledged record is lost, duplicated or reordered.
 func TestR04Processes(t *testing.T) {
 	lane.Need(t, 2, "R-04")

@@ -20,15 +20,14 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// runbook returns the README's commands for a lost majority, in order.
+// runbook returns the documented commands for a lost majority, in order.
 func (s *threeNodes) runbook() (list [][]string) {
 	s.t.Helper()
-	page, err := os.ReadFile("../../README.md")
+	page, err := os.ReadFile("../../docs/runbooks/lost-majority.md")
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, text, _ := strings.Cut(string(page), "### When the majority is lost permanently")
-	text, _, _ = strings.Cut(text, "\n## ")
+	text := string(page)
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing ([^#\n]*)`).FindAllStringSubmatch(text, -1) {
 		line := strings.ReplaceAll(m[1], "n1.yaml", s.path("n1.yaml"))
 		for _, number := range []string{"4", "5"} {
@@ -125,7 +124,7 @@ func (s *sender) finish(t *testing.T, number int64, since time.Time) (told map[i
 	return told, before
 }
 
-// TestB04Processes loses the majority of three nodes permanently under load, and follows the runbook of the README. The
+// TestB04Processes loses the majority of three nodes permanently under load, and follows the runbook. The
 // survivor's records are intact, include everything that all three had acknowledged, and end where the command said.
 // Clients that live through it are told about every loss. The cluster then grows with new nodes, survives the loss of
 // one, and refuses an old node that starts again.
