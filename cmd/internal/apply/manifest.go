@@ -265,8 +265,9 @@ func (m *manifest) readPolicy(key, n *yaml.Node) {
 	switch {
 	case n.Kind == yaml.ScalarNode && strings.Contains(n.Value, ":"):
 		m.document = []byte(n.Value)
-		// With the empty lines, errors have the line numbers of the file.
-		m.policy, err = policycmd.Compile(m.file, []byte(strings.Repeat("\n", n.Line)+n.Value))
+		if m.policy, err = policycmd.Compile(m.file, m.document); err != nil { // again, for the file's line numbers
+			err = cmp.Or(errorOf(policycmd.Compile(m.file, []byte(strings.Repeat("\n", n.Line)+n.Value))), err)
+		}
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "file":
 		if m.policyFile = n.Content[1].Value; !filepath.IsAbs(m.policyFile) {
 			m.policyFile = filepath.Join(filepath.Dir(m.file), m.policyFile)
