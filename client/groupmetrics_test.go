@@ -52,3 +52,41 @@ func TestGroupMetrics(t *testing.T) {
 		t.Errorf("missing: %v", want)
 	}
 }
+
+// TestLagAgeOfManyPartitions: a scrape reads only some partitions, but a few scrapes find the oldest record.
+func TestLagAgeOfManyPartitions(t *testing.T) {
+	const partitions = 1000
+	node, c := groupFixture(t, 1, client.GroupSpec{})
+	ctx := t.Context()
+	if _, err := c.Topics().Create(ctx, "wide", client.TopicSpec{Partitions: partitions}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range 5 * partitions {
+		c.PublishAsync(ctx, "wide", client.Record{Key: fmt.Append(nil, i), Body: []byte("x")})
+	}
+	if err := c.Flush(ctx); err != nil {
+		t.Fatal(err)
+	}
+	for name, topics := range map[string][]string{"both": {"orders", "wide"}, "newer": {"wide"}} {
+		if _, _, err := c.Groups().Create(ctx, name, client.GroupSpec{Topics: topics}, client.Earliest()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ages := map[string]float64{}
+	for range partitions/256 + 1 {
+		families, err := node.Registry.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range families {
+			for _, m := range f.GetMetric() {
+				if f.GetName() == "waxwing_group_lag_seconds" {
+					ages[m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
+				}
+			}
+		}
+	}
+	if ages["billing"] == 0 || ages["both"] != ages["billing"] || ages["newer"] > ages["both"] {
+		t.Errorf("the ages are %v; billing and both wait for the same, oldest record", ages)
+	}
+}

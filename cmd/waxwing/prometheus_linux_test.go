@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -241,14 +240,12 @@ func TestPrometheusWithRenewals(t *testing.T) {
 	t.Parallel()
 	m := startMonitored(t, time.Minute)
 	stop := tick.Start(t.Context(), func(ctx context.Context) {
-		var loops sync.WaitGroup
-		for _, id := range m.IDs {
-			loops.Go(func() {
-				renew.Run(ctx, m.path(id+".crt"), func(context.Context) error { m.certify(id, time.Minute); return nil },
-					func(err error) { t.Error(err) })
-			})
-		}
-		loops.Wait()
+		renew.Run(ctx, m.path("n1.crt"), func(context.Context) error {
+			for _, id := range m.IDs {
+				m.certify(id, time.Minute)
+			}
+			return nil
+		}, func(err error) { t.Error(err) })
 	})
 	defer stop()
 	m.await("min(changes(waxwing_tls_certificate_expiry_seconds[1h])) >= 2")

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
@@ -172,6 +173,10 @@ func overHTTPS(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 		"/metrics":            {`waxwing_group_pending_records{group="billing"} 3`},
 	} {
 		h.Do("GET", path, "").Want(200, texts...)
+	}
+	tick.Pause(t.Context(), time.Second)
+	if text := h.Do("GET", "/metrics", "").Want(200).Body; strings.Contains(text, `lag_seconds{group="billing"} 0`+"\n") {
+		t.Error("the lag of the Kafka group has no age")
 	}
 }
 
