@@ -193,14 +193,17 @@ groups:
 
       - alert: WaxwingLimitReached
         expr: |-
-          sum by (namespace, job, limit) (increase(waxwing_limit_reached_total{limit!="in_flight_bytes"}[15m])) > 0
+          sum by (namespace, job, limit) (
+            increase(waxwing_limit_reached_total{limit!~"in_flight_bytes|publish_quota|read_quota"}[15m])
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "Clients of {{ $labels.job }} reach the limit {{ $labels.limit }}"
           description: >-
             Requests or connections were refused. docs/limits.md says what the limit protects, and whether you can raise
             it. `waxwing clients` shows who is connected; a client that leaks connections or subscriptions is the usual
-            cause. The rule leaves out `in_flight_bytes`, which mostly slows fast publishers down.
+            cause. For `storage_quota`, lower the retention of the topics or raise their quota in the policy. The rule
+            leaves out the limits that slow clients down instead of refusing them.
 
       - alert: WaxwingGroupLagging
         expr: max by (namespace, job, group) (waxwing_group_lag_seconds) > 900

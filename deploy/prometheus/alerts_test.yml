@@ -247,6 +247,7 @@ tests:
     input_series:
       - {series: 'waxwing_limit_reached_total{job="waxwing", limit="topics"}', values: 0 0 1x20}
       - {series: 'waxwing_limit_reached_total{job="waxwing", limit="in_flight_bytes"}', values: 0+9x22}
+      - {series: 'waxwing_limit_reached_total{job="waxwing", limit="publish_quota"}', values: 0+9x22}
     promql_expr_test:
       - expr: *firing
         eval_time: 3m

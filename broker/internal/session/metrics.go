@@ -89,7 +89,7 @@ var countedLimits = []string{
 	"in_flight_bytes", "requests", "requests_per_identity", "subscriptions", "partitions_per_subscription",
 	"partitions_per_identity", "leases_per_identity", "topics", "partitions", "groups", "group_bytes",
 	"group_partitions", "kafka_members", "parked_records", "idempotency_keys", "scheduled", "scheduled_bytes",
-	"tokens", "certificates", "renewals", "revocations", "snapshots",
+	"tokens", "certificates", "renewals", "revocations", "snapshots", "publish_quota", "read_quota", "storage_quota",
 }
 
 // startAtZero creates every series. Prometheus does not see the first increase of one that appears with it.
