@@ -139,6 +139,7 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"getCluster", &protocol.ClusterStatus{}, &kmsg.DescribeClusterRequest{}, "see the addresses of nodes"},
 		{"listClients", &protocol.ClientList{}, nil, ""},
 		{"addMember", &protocol.MemberJoin{Node: "n4", Address: "127.0.0.1:7451"}, nil, ""},
+		{"replaceMember", &protocol.MemberReplace{Node: "n4"}, nil, ""},
 		{"removeMember", &protocol.MemberRemove{Node: "n4"}, nil, ""},
 		{"transferLeader", &protocol.LeaderTransfer{Node: "n2"}, nil, ""},
 		{"acceptClock", &protocol.ClockAccept{}, nil, ""},

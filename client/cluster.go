@@ -38,16 +38,25 @@ func (m *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
 // changeTimeout bounds a change of members if ctx does not: the leader may have to transfer its leadership first.
 const changeTimeout = 30 * time.Second
 
-// Join adds a node to the cluster. The node votes once it has caught up. For a member it changes the address. Repeating
-// it is harmless. It needs the right "admin".
+// Join adds a node to the cluster. The node votes once it has caught up; a node that was removed needs an empty data
+// folder. For a member it changes the address. It fails with ErrConflict if the node answers and would be refused.
+// Repeating it is harmless. It needs the right "admin".
 func (m *Cluster) Join(ctx context.Context, node, address string) error {
 	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
 }
 
-// Remove removes a node from the cluster permanently; its id cannot be used again. Repeating it is harmless. With force
+// Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. With force
 // it removes the node even if the cluster then stops until other nodes return. It needs the right "admin".
 func (m *Cluster) Remove(ctx context.Context, node string, force bool) error {
 	return m.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: force})
+}
+
+// Replace makes a member that runs with an empty data folder a new member under its name; the old folder is refused for
+// ever. The node votes once it has caught up, and repeating the call until then is harmless. It fails with ErrConflict
+// if the node does not answer with an empty folder, no majority is in contact without it, or another node is catching
+// up. It needs the right "admin".
+func (m *Cluster) Replace(ctx context.Context, node string) error {
+	return m.change(ctx, "cluster replace", node, again, &protocol.MemberReplace{Node: node})
 }
 
 // TransferLeader transfers leadership to another node; "" is the node with the most complete log. It needs the right

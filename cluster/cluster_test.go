@@ -470,9 +470,10 @@ func TestR08NewDisk(t *testing.T) {
 				}
 				f.start("n2")
 				f.ready("n2", other2(lost)).fill(t, p, 40, 60)
+				time.Sleep(5 * time.Second) // until the empty node has asked for the members
 
 				f.stop(lost)
-				if text := "remove it, and join under a new id"; !strings.Contains(warned.String(), text) {
+				if text := "waxwing cluster replace " + lost; !strings.Contains(warned.String(), text) {
 					t.Errorf("the node does not warn: %q; want %q", warned.String(), text)
 				}
 				if err := errors.Join(os.RemoveAll(f.dir(lost)),

@@ -13,7 +13,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -198,7 +197,9 @@ func TestMembersRefused(t *testing.T) {
 				protocol.CodeInvalid},
 			"a member's address": {protocol.MemberChange{Action: protocol.ActionJoin, Node: "n5",
 				Address: f.address("n1")}, protocol.CodeConflict},
-			"removed": {protocol.MemberChange{Action: protocol.ActionJoin, Node: "n4", Address: "n4:1"},
+			"replace a removed": {protocol.MemberChange{Action: protocol.ActionReplace, Node: "n4"},
+				protocol.CodeNotFound},
+			"replace a healthy": {protocol.MemberChange{Action: protocol.ActionReplace, Node: "n2"},
 				protocol.CodeConflict},
 			"moved to nowhere": {protocol.MemberChange{Action: protocol.ActionJoin,
 				Node: string(f.follower(leader).id), Address: "nowhere:7421"}, protocol.CodeConflict},
@@ -330,8 +331,8 @@ func TestR07Removed(t *testing.T) {
 	}
 }
 
-// TestR07RemovedWhileDown: a node that was away when it was removed, and comes back with its old disk, is refused in
-// TLS, and disturbs nobody, not even when it asks for votes.
+// TestR07RemovedWhileDown: a node that was away when it was removed, and comes back with its old disk, is refused,
+// learns why, and disturbs nobody, not even when it asks for votes.
 func TestR07RemovedWhileDown(t *testing.T) {
 	lane.Slow(t)
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
@@ -352,13 +353,14 @@ func TestR07RemovedWhileDown(t *testing.T) {
 		}
 		key := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
 		_, err := again.Replica.Links().Dial(t.Context(), string(leader.id), f.address(string(leader.id)), key)
-		if err == nil || refusedWith(err) != 0 || !strings.Contains(err.Error(), "remote error: tls") {
-			t.Errorf("the removed node dials, and is not refused in TLS: %v", err)
+		if refusedWith(err) != protocol.CodeRemoved {
+			t.Errorf("the removed node dials: %v", err)
 		}
 		_, err = leader.Replica.Links().Dial(t.Context(), gone, f.address(gone), key)
-		if refused, ok := errors.AsType[*identity.RefusedError](err); !ok || refused.Reason != identity.ReasonRemoved {
+		if refusedWith(err) != protocol.CodeRemoved {
 			t.Errorf("the leader dials the removed node: %v", err)
 		}
+		again.gone(t)
 	})
 }
 

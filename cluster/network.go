@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -56,6 +57,11 @@ type PeerOptions struct {
 	Join            []Node
 	BootstrapExpect int
 
+	// ReplaceLost lets this node, as leader, replace a member that comes back with an empty disk. AcceptNew lets an
+	// empty node with a broker's certificate add itself, under any name that no member has. Each must be the same on
+	// every node.
+	ReplaceLost, AcceptNew bool
+
 	// Election is how long the leader may be silent before a follower starts an election; half of it if the leader has
 	// closed its links. The same on every node, from ElectionMin to ElectionMax (ElectionDefault).
 	Election time.Duration
@@ -64,7 +70,7 @@ type PeerOptions struct {
 
 	Handshakes *accept.Limiter // of the listener; nil = the default limits
 
-	Audit *slog.Logger // logs connections (package audit)
+	Audit *slog.Logger // logs connections, and changes of members without an admin (package audit)
 
 	versionMax format.ClusterVersion             // for tests: what this node says in place of format.Latest
 	logs       func(raft.LogStore) raft.LogStore // for tests: wraps the raft log
@@ -177,7 +183,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	times := leadership.TimeoutsOf(p.Election)
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = times.Election, times.Election, times.Early
 	join := &membership.JoinList{Nodes: p.Join, Expect: p.BootstrapExpect}
-	members := membership.Options{Node: g.node, View: g.View, Propose: g.ProposeAndWait, Logger: log}
+	members := g.memberOptions()
 	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: g.options.NodeID,
 		Disk: g.dir.Disk(), Client: p.Client, Software: p.Software, EncryptionKey: public})
 
@@ -197,7 +203,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 
 	members.Control = n.control
 	n.removal = membership.NewRemoval(members, g.dir, g.fail)
-	n.bootstrapper = membership.NewBootstrapper(members, join, n.links)
+	n.bootstrapper = membership.NewBootstrapper(members, join, n.links, g.dir.Disk())
 	n.discovery = membership.NewDiscovery(members, n.directory)
 	n.registrar = membership.NewRegistrar(members, n.directory, &g.clock, g.changes)
 
@@ -210,6 +216,16 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 		Propose: g.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: g.metrics.tickets, Logger: log})
 	return &peers{transport: n.transport, segments: segment.Dialer(n.links)}, nil
+}
+
+// memberOptions returns what package membership needs. Control is nil until connect has made it.
+func (g *Replica) memberOptions() membership.Options {
+	o := membership.Options{Node: g.node, View: g.View, Propose: g.ProposeAndWait, Control: g.network.control,
+		Logger: g.options.Logger}
+	if p := g.options.Peers; p != nil {
+		o.ReplaceLost, o.AcceptNew, o.Audit = p.ReplaceLost, p.AcceptNew, cmp.Or(p.Audit, slog.New(slog.DiscardHandler))
+	}
+	return o
 }
 
 // handlers serve the links that other nodes open.
@@ -248,7 +264,8 @@ func (g *Replica) runNetwork(ctx context.Context) {
 		run("peers", func() error { return n.links.Serve(ctx, l) })
 	}
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
-		n.removal.AnnounceStart, g.reconciler.Run, n.promises.Run, n.early.Run, n.health.Run, n.commits.Run} {
+		n.removal.AnnounceStart, g.reconciler.Run, g.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
+		n.commits.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
 	n.work.Go(func() {
@@ -259,7 +276,7 @@ func (g *Replica) runNetwork(ctx context.Context) {
 	n.work.Go(func() {
 		changed, stop := g.WatchMetadata()
 		defer stop()
-		n.directory.RecheckLinks(ctx, changed, n.links, g.options.Peers.Identity)
+		n.directory.RecheckLinks(ctx, changed, n.links)
 	})
 }
 

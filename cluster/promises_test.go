@@ -48,7 +48,7 @@ func (f *testCluster) endsOutdated(id string) {
 	f.start(id)
 	select {
 	case err := <-failed:
-		if !errors.Is(err, datadir.ErrOutdated) || !strings.Contains(err.Error(), "waxwing cluster remove "+id) {
+		if !errors.Is(err, datadir.ErrOutdated) || !strings.Contains(err.Error(), "waxwing cluster replace "+id) {
 			f.t.Errorf("%s ends with %v", id, err)
 		}
 	case <-time.After(time.Minute):

@@ -129,6 +129,7 @@ func (g *Replica) open() error {
 	}
 	if several {
 		node.WrapLog = g.options.Peers.logs
+		node.Committed = func() uint64 { return g.network.promises.CommittedIndex() }
 	}
 	if g.node, err = raftnode.New(node); err != nil {
 		return err
@@ -188,13 +189,12 @@ func (g *Replica) startRaft() (err error) {
 	g.reads = readindex.New(readindex.Options{Node: g.node, Progress: n.progress, Links: n.links,
 		CurrentAuth: g.fsm.authVersion, Applied: g.fsm.applied, Logger: log, Registerer: g.options.Registerer})
 
-	members := membership.Options{Node: g.node, View: g.View, Propose: g.ProposeAndWait, Control: n.control,
-		Logger: log}
+	members := g.memberOptions()
 	g.lister = membership.NewLister(members, &g.clock, g.timeSync, g.figures)
 	g.reconciler = membership.NewReconciler(members, g.transferer, g.changes)
 	g.changer = membership.NewChanger(membership.ChangerOptions{Options: members, CurrentAuth: g.fsm.authVersion,
 		Reconciler: g.reconciler, Transferer: g.transferer, Lock: g.changes, AcceptClocks: g.timeSync.AcceptClocks,
-		Lister: g.lister, Stopped: g.stopped})
+		Directory: n.directory, Lister: g.lister, Stopped: g.stopped})
 
 	trimmer := &retention.LogTrimmer{Log: g.options.Log, RaftLog: g.log, Node: g.node, Pin: g.segments.Pin,
 		Progress: n.progress}
@@ -423,7 +423,23 @@ func (g *Replica) ChangeMembers(ctx context.Context, j AuthVersion, c *protocol.
 
 // Members returns all nodes that this one knows, by ID, with their current figures. A node that does not answer within
 // 2 s has none.
-func (g *Replica) Members(ctx context.Context) *protocol.Cluster { return g.lister.List(ctx) }
+func (g *Replica) Members(ctx context.Context) *protocol.Cluster {
+	c := g.lister.List(ctx)
+	c.Advice = g.Advice()
+	return c
+}
+
+// Advice says what an admin must do about lost disks that the cluster cannot replace; "" if there are none.
+func (g *Replica) Advice() string { return g.network.directory.Advice() }
+
+// Votes says whether this node has a vote with its disk.
+func (g *Replica) Votes() bool {
+	if g.network.directory == nil {
+		return true
+	}
+	_, voter := g.network.directory.IsMember(g.options.NodeID, g.dir.Disk())
+	return voter
+}
 
 // Removed is closed when this node knows that it was removed, and should end.
 func (g *Replica) Removed() <-chan struct{} {

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,9 +12,10 @@ import (
 )
 
 // handleControl answers a request of another node (package control). Only members may ask for more than the status.
-func (g *Replica) handleControl(ctx context.Context, from string, m protocol.Message) protocol.Message {
-	if m.Kind() != protocol.KindNodeStatus && !raftnode.Contains(g.node.Servers(), from) {
-		return &protocol.Error{Code: protocol.CodeNotMember, Text: fmt.Sprintf("node %s is no member of the cluster", from)}
+func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
+	from := h.From
+	if member, _ := g.network.directory.IsMember(from, h.Disk); !member && m.Kind() != protocol.KindNodeStatus {
+		return g.changer.OnStranger(ctx, h, m)
 	}
 	switch m := m.(type) {
 	case *protocol.NodeStatus:
@@ -30,8 +30,10 @@ func (g *Replica) handleControl(ctx context.Context, from string, m protocol.Mes
 }
 
 func addresses(servers []raft.Server) (list []protocol.NodeAddress) {
-	for _, n := range raftnode.Nodes(servers) {
-		list = append(list, protocol.NodeAddress{Node: n.ID, Address: n.Address})
+	for _, s := range servers {
+		if node, address, err := raftnode.SplitAddress(s.Address); err == nil {
+			list = append(list, protocol.NodeAddress{Node: node, Address: address, Disk: raftnode.Disk(s.Address)})
+		}
 	}
 	return list
 }

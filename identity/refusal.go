@@ -20,7 +20,7 @@ const (
 // Reasons returns every Reason, in a new slice.
 func Reasons() []Reason {
 	return []Reason{ReasonNoIdentity, ReasonManyURIs, ReasonBadIdentity, ReasonAmbiguous, ReasonRole, ReasonRevoked,
-		ReasonIssuer, ReasonOldCRL, ReasonRemoved, ReasonExpired, ReasonUntrusted, ReasonUsage, ReasonWeakKey,
+		ReasonIssuer, ReasonOldCRL, ReasonExpired, ReasonUntrusted, ReasonUsage, ReasonWeakKey,
 		ReasonALPN, ReasonNone, ReasonNotTLS, ReasonVersion, ReasonTimeout, ReasonAlert, ReasonHandshake}
 }
 

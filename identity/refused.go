@@ -15,7 +15,6 @@ const (
 	ReasonRevoked     Reason = "revoked"
 	ReasonIssuer      Reason = "issuer"      // its issuers may not certify the identity
 	ReasonOldCRL      Reason = "crl_expired" // a revocation list is past its next update, and clients are refused then
-	ReasonRemoved     Reason = "removed"     // a node that was removed from the cluster
 	ReasonExpired     Reason = "expired"     // or not yet valid
 	ReasonUntrusted   Reason = "untrusted"
 	ReasonUsage       Reason = "usage" // extended key usage, or a CA certificate

@@ -158,10 +158,6 @@ func (n *snapshot) allowed(port Port, id ID) error {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
 			Detail: "this port is for nodes (spiffe://TRUST-DOMAIN/broker/NODE); clients connect to the client port"}
 	}
-	if _, removed := n.removed[id.Node]; removed && port == PeerPort {
-		return &RefusedError{Reason: ReasonRemoved, Identity: string(id.Principal),
-			Detail: "the node was removed from the cluster; its id cannot be used again: join under a new one"}
-	}
 	if _, revoked := n.revoked.Identities[id.Principal]; revoked {
 		return &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal),
 			Detail: "the identity is revoked; ask an admin"}

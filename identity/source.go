@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -98,10 +97,10 @@ type Source struct {
 
 	loading sync.Mutex // One reload at a time: the files that were read last are the ones in use.
 
-	mu       sync.Mutex
-	revoked  *Revocations               // Guarded by mu.
-	issuers  issuers                    // Guarded by mu. Not changed once it is there.
-	removed  map[string]struct{}        // Guarded by mu. Node ids; not changed once it is there.
+	mu      sync.Mutex
+	revoked *Revocations // Guarded by mu.
+	issuers issuers      // Guarded by mu. Not changed once it is there.
+
 	status   Status                     // Guarded by mu.
 	expired  []*revocationList          // Guarded by mu. The lists in the last warning.
 	warned   time.Duration              // Guarded by mu. The last step of expirySteps that was logged.
@@ -120,11 +119,11 @@ type snapshot struct {
 	issuers       issuers
 	refuseExpired bool
 	revoked       *Revocations
-	removed       map[string]struct{} // node ids
-	clients       *chainCache
-	brokers       *chainCache
-	generation    uint64
-	configs       [KafkaPort + 1]*tls.Config
+
+	clients    *chainCache
+	brokers    *chainCache
+	generation uint64
+	configs    [KafkaPort + 1]*tls.Config
 }
 
 // Status describes the state of a Source.
@@ -247,26 +246,9 @@ func (s *Source) nextGenerationLocked(n *snapshot) {
 	s.own = []TicketSecret{NewTicketSecret()}
 }
 
-// SetRemoved replaces the list of nodes that were removed from the cluster. The peer port refuses their certificates.
-func (s *Source) SetRemoved(nodes []string) {
-	removed := make(map[string]struct{}, len(nodes))
-	for _, n := range nodes {
-		removed[n] = struct{}{}
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if maps.Equal(removed, s.removed) {
-		return
-	}
-	s.removed = removed
-	next := *s.current.Load()
-	s.installLocked(&next)
-	s.notifyLocked()
-}
-
 // installLocked makes a snapshot the current one.
 func (s *Source) installLocked(n *snapshot) {
-	n.revoked, n.removed, n.issuers = s.revoked, s.removed, s.issuers
+	n.revoked, n.issuers = s.revoked, s.issuers
 	n.roots = n.rootsOf(n.files.chain)
 	secrets := s.shared
 	if len(secrets) == 0 {

@@ -24,6 +24,7 @@ const (
 	KindNodeFull       Kind = 146 // node, on a link of purpose control (KindOK)
 
 	KindUpgradeFinalize Kind = 196 // (KindOK)
+	KindMemberReplace   Kind = 199 // (KindOK)
 )
 
 var clusterKinds = []kindInfo{
@@ -40,6 +41,7 @@ var clusterKinds = []kindInfo{
 	kindOf[ReadPoint]("READ_POINT"),
 	kindOf[NodeFull]("NODE_FULL"),
 	requestOf[UpgradeFinalize]("UPGRADE_FINALIZE"),
+	requestOf[MemberReplace]("MEMBER_REPLACE"),
 }
 
 // ClusterStatus asks for the nodes of the cluster. The answering node waits at most 2 s for the figures of the others.
@@ -53,7 +55,8 @@ type Cluster struct {
 	Node    string          `json:"node" doc:"The node that answers."`
 	Leader  string          `json:"leader" doc:"Empty if that node knows of none."`
 	Members []MemberInfo    `json:"members" doc:"By id."`
-	Removed []RemovedMember `json:"removed" doc:"Their ids are never used again."`
+	Removed []RemovedMember `json:"removed" doc:"They can join again only with an empty disk."`
+	Advice  string          `json:"advice" doc:"What to do if too many disks are lost; empty otherwise."`
 }
 
 func (*Cluster) Kind() Kind { return KindCluster }
@@ -135,7 +138,7 @@ func (*MemberJoin) Kind() Kind { return KindMemberJoin }
 
 func (m *MemberJoin) AuditDetail() (resource, detail string) { return m.Node, m.Address }
 
-// MemberRemove removes a node from the cluster permanently. Repeating it changes nothing.
+// MemberRemove removes a node from the cluster. Its disk is refused for ever. Repeating it changes nothing.
 type MemberRemove struct {
 	Node  string `json:"node" max:"128"`
 	Force bool   `json:"force"` // even if the cluster then stops until others are back
@@ -146,6 +149,16 @@ func (*MemberRemove) Kind() Kind { return KindMemberRemove }
 func (m *MemberRemove) AuditDetail() (resource, detail string) {
 	return m.Node, fmt.Sprintf("forced %v", m.Force)
 }
+
+// MemberReplace makes a node that has come back with an empty disk a member in place of its old disk. It votes once it
+// has caught up. Repeating it until then changes nothing.
+type MemberReplace struct {
+	Node string `json:"node" max:"128"`
+}
+
+func (*MemberReplace) Kind() Kind { return KindMemberReplace }
+
+func (m *MemberReplace) AuditDetail() (resource, detail string) { return m.Node, "" }
 
 // LeaderTransfer transfers leadership to another node.
 type LeaderTransfer struct {
@@ -210,6 +223,7 @@ func (*NodeState) Kind() Kind { return KindNodeState }
 type NodeAddress struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
+	Disk    string `json:"disk"` // "" = not known yet
 }
 
 // MemberAction is what a MemberChange is about.
@@ -222,6 +236,7 @@ const (
 	ActionTransfer MemberAction = 3
 	ActionClock    MemberAction = 4 // see ClockAccept
 	ActionFinalize MemberAction = 5 // see UpgradeFinalize
+	ActionReplace  MemberAction = 6 // see MemberReplace
 )
 
 // MemberChange asks the leader for a change that an administrator wants. (KindOK)

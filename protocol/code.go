@@ -44,6 +44,7 @@ const (
 	CodeApart          Code = 36 // reserved: these topics belong to different cells
 	CodeOutdated       Code = 40 // a node whose disk has less than it had promised
 	CodeOldProgram     Code = 41 // a node whose program is too old for the cluster version
+	CodeRemoved        Code = 47 // a node whose disk was removed from the cluster, or replaced
 )
 
 // Retryable reports whether the same request may succeed after a pause, without any action by a person.

@@ -46,6 +46,7 @@ var codeNames = map[Code]string{
 	CodeApart:          "apart",
 	CodeOutdated:       "outdated",
 	CodeOldProgram:     "old_program",
+	CodeRemoved:        "removed",
 }
 
 // String is the code's stable name.

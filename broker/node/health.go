@@ -31,15 +31,19 @@ func (n *Node) checks() []web.Check {
 	}
 }
 
-// replicaError says what the replica waits for; nil once it was ready.
+// replicaError says what the replica waits for; nil once it was ready and while it votes.
 func (n *Node) replicaError() error {
 	store := n.opened.Load()
 	if store == nil {
 		return errors.New("storage and the raft log are being opened")
 	}
-	switch s := store.Replica.Status(); {
-	case s.Ready:
+	switch s, advice := store.Replica.Status(), store.Replica.Advice(); {
+	case s.Ready && store.Replica.Votes():
 		return nil
+	case s.Ready:
+		return errors.New("the node does not vote yet: it is catching up")
+	case advice != "" && s.Leader == "":
+		return errors.New("no leader: " + advice)
 	case s.Last == 0 && s.Leader == "":
 		return errors.New("the log is empty: the node waits for the others of cluster.join, or to be added to a cluster")
 	case s.Leader == "":

@@ -18,8 +18,8 @@ const (
 
 var (
 	// ErrRemoved says that this node was removed from its cluster.
-	ErrRemoved = errors.New("this node was removed from the cluster, and its id cannot be used again: to use the " +
-		"machine again, empty the data folder and join under a new id")
+	ErrRemoved = errors.New("this node was removed from the cluster, or replaced by one with another disk: to use it " +
+		"again, empty its data folder and run waxwing cluster join")
 
 	// ErrOutdated says that this node came back with less than it had promised, as another node remembers.
 	ErrOutdated error = corruptError("this node came back with less than it had promised, and must not vote: its data " +

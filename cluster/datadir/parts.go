@@ -38,7 +38,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // errPart says that a part of the data folder is missing, or is not the one that was there.
 var errPart = corruptError("if it is a volume, mount it and start again; if it is lost, this node has lost what it " +
 	"promised and must not vote: " +
-	"of several nodes, remove this one (waxwing cluster remove NODE), empty its data folder, and join under a new id; " +
+	"of several nodes, start this one with an empty data folder, and run waxwing cluster replace NODE; " +
 	"of a node that is alone, restore the data folder from a backup")
 
 // start is the contents of a file START.

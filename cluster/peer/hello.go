@@ -22,6 +22,9 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("peer link refused (%s): %s", e.Code, e.Text)
 }
 
+// IsEmpty says whether a node has started without a log, and knows no cluster yet.
+func IsEmpty(h *protocol.PeerHello) bool { return h.Start.Last == 0 && h.Cluster == "" }
+
 // readHello reads the first frame of an accepted link.
 func readHello(t *tls.Conn) (*protocol.PeerHello, uint64, error) {
 	id, m, err := readFirst(t)
@@ -39,7 +42,10 @@ func readHello(t *tls.Conn) (*protocol.PeerHello, uint64, error) {
 
 // ErrRefusedInTLS says that another node does not take this node's certificate. TLS does not say why.
 var ErrRefusedInTLS = errors.New("the other node refuses this node's certificate; it has expired or is revoked, " +
-	"this node was removed from the cluster, or that node does not know its authority: its log says which")
+	"or that node does not know its authority: its log says which")
+
+// ErrRemoved says that the other node refuses this one as removed, and not the reverse.
+var ErrRemoved = errors.New("this node was removed")
 
 // refusedInTLS explains the alert of a node that refused this one's certificate.
 func refusedInTLS(err error) error {
@@ -64,6 +70,9 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 		}
 		return m, nil
 	case *protocol.Refused:
+		if m.Code == protocol.CodeRemoved {
+			return nil, fmt.Errorf("%w: %w", ErrRemoved, &RefusedError{m.Code, m.Text})
+		}
 		return nil, &RefusedError{m.Code, m.Text}
 	}
 	return nil, &RefusedError{protocol.CodeMalformed, fmt.Sprintf("PEER_HELLO was answered by %v", m.Kind())}

@@ -52,7 +52,13 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 	case RecoveryNotNeeded:
 		return nil
 	case LogShortened:
-		if err := s.write(o, func(log *raftlog.Log) error { return log.ExpectLast(s.Report.Last) }); err != nil {
+		err := s.write(o, func(log *raftlog.Log) error {
+			if err := log.Set([]byte(transport.PromisesKey), nil); err != nil { // they may name the lost entries
+				return err
+			}
+			return log.ExpectLast(s.Report.Last)
+		})
+		if err != nil {
 			return fmt.Errorf("recover: accept the loss: %w", err)
 		}
 		s.Report.State, s.Report.Missing = RecoveryNotNeeded, ""

@@ -251,7 +251,7 @@ func (s *Survivor) classify() error {
 		}
 		voter := server.Suffrage == raft.Voter
 		f.Members = append(f.Members, SurvivorMember{node, address, voter})
-		if node == f.Node {
+		if disk := raftnode.Disk(server.Address); node == f.Node && (disk == "" || disk == s.dir.Disk()) {
 			own = i
 		} else if voter {
 			others++

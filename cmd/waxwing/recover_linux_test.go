@@ -274,7 +274,7 @@ func (s *threeNodes) grow(steps [][]string, book *logBuffer) {
 		s.t.Fatal(err)
 	}
 	s.Spawn("n2")
-	book.await(s.t, "the other node refuses this node's certificate")
+	book.await(s.t, "peer link refused (")
 	some()
 	after := s.status("nothing has changed", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
 	if after.Leader != before.Leader || after.Members[0].Term != before.Members[0].Term || role(after, "n2") != "" {

@@ -25,7 +25,7 @@ import (
 //	4 partitions   id, low, next; by id
 //	5 revocations  by key
 //	6 producers    in order of use: 0, principal, id, used; then its windows: 1, partition, epoch, next, batches
-//	8 members      by node id; not there if there are none
+//	8 members      by node id, with their former disks if they have any; not there if there are none
 //	9 tickets      one item: number, how many of both follow; then 0, node, key by node; then 1, number, time, copies,
 //	               the newest first; not there if there are none
 //	10 groups      first one item: the next id, how many groups and positions follow; then 0 and a group, by name; then
@@ -157,7 +157,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		w.begin(chunkRevocations)
 		addAll(&w, chunkRevocations, v.revocations.all(), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
-		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item })
+		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item(m.Former != "") })
 		c.tickets(&w)
 		c.groups(&w)
 		c.schedule(&w)

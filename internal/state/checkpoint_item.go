@@ -116,10 +116,19 @@ func (p *checkpointProducer) item(f *codec.Fields) {
 	codec.UintMax(f, &p.usedMs, timeMsMax)
 }
 
-func (m *Member) item(f *codec.Fields) {
-	m.fields(f)
-	codec.UintMax(f, &m.AtMs, timeMsMax)
-	f.Bool(&m.Removed)
+// memberItemFields is the number of fields of a node without former disks.
+const memberItemFields = 7
+
+func (m *Member) item(hasFormer bool) itemFields {
+	return func(f *codec.Fields) {
+		m.fields(f)
+		codec.UintMax(f, &m.AtMs, timeMsMax)
+		f.Bool(&m.Removed)
+		if hasFormer {
+			codec.Str(f, &m.Former, formerMax*(nodeBytesMax+1))
+			f.Require(m.Former != "", codec.ErrRange)
+		}
+	}
 }
 
 func (c *SetEncryptionKey) item(f *codec.Fields) {

@@ -180,6 +180,29 @@ func goldenCheckpoint(t *testing.T, path string, cmds [][]byte) {
 	}
 }
 
+// TestCheckpointKeepsRetiredDisks: the latest retired disks stay refused, even if they have the longest names.
+func TestCheckpointKeepsRetiredDisks(t *testing.T) {
+	m := state.New(crowded)
+	disk := func(i int) string { return string(bytes.Repeat([]byte{'a' + byte(i)}, topic.NodeBytesMax)) }
+	entry := state.AppendEntryHeader(nil, 1)
+	for i := range 10 {
+		entry = state.AppendCommand(entry, state.Encode(&state.ReplaceMember{Node: "n1", Disk: disk(i)}))
+	}
+	if err := m.Apply(1, entry, &state.Effects{}); err != nil {
+		t.Fatal(err)
+	}
+	restored, err := state.Restore(crowded, from(encoded(m.Checkpoint())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	n1, _ := restored.View().Member("n1")
+	for i := range 10 {
+		if want := i > 0 && i < 9; n1.Retired(disk(i)) != want {
+			t.Errorf("disk %d: retired is not %v", i, want)
+		}
+	}
+}
+
 // TestCheckpointOfCluster: under a new cluster id, everything stays except the old cluster's nodes. The original
 // checkpoint does not change.
 func TestCheckpointOfCluster(t *testing.T) {

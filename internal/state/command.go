@@ -71,6 +71,7 @@ const (
 	kindSetMemory         kind = 63
 	kindRemoveToken       kind = 70
 	kindRevokeSince       kind = 71
+	kindReplaceMember     kind = 79
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -106,6 +107,7 @@ var handlers = [...]handler{
 	kindTrim:              handle("trim partitions", (*Machine).onTrim),
 	kindSetMember:         handle("add or change a node", (*Machine).onSetMember),
 	kindRemoveMember:      handle("remove a node", (*Machine).onRemoveMember),
+	kindReplaceMember:     handle("replace the disk of a node", (*Machine).onReplaceMember),
 	kindSetEncryptionKey:  handle("set the key of a node", (*Machine).onSetEncryptionKey),
 	kindSetKafkaAddress:   handle("set the Kafka address of a node", (*Machine).onSetKafkaAddress),
 	kindSetMemory:         handle("set the memory of a node", (*Machine).onSetMemory),

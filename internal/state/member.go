@@ -1,8 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -16,8 +18,14 @@ type Member struct {
 	Client        string        // HOST:PORT for clients
 	Software      string        // version of its program
 	AtMs          int64         // log time of the last change, unix ms
-	Removed       bool          // a tombstone: the id is never used again
+	Removed       bool          // a tombstone: only ReplaceMember brings the id back, with another disk
+	Former        string        // its latest disks before Disk, oldest first, separated by spaces
 	EncryptionKey EncryptionKey // with which secrets for it are encrypted; set by SetEncryptionKey
+}
+
+// Retired says whether a disk of the node was removed or replaced. Such a disk is never a member again.
+func (m *Member) Retired(disk string) bool {
+	return disk != "" && (m.Removed && disk == m.Disk || slices.Contains(strings.Fields(m.Former), disk))
 }
 
 // fields lists what SetMember and checkpoints have in common.
@@ -32,7 +40,7 @@ func (m *Member) fields(f *codec.Fields) {
 // SetMember adds or changes a node. Repeating it changes nothing. A node that was removed, or that has another disk
 // than before, is a conflict.
 type SetMember struct {
-	Member Member // AtMs, Removed and EncryptionKey are set by the machine
+	Member Member // AtMs, Removed, Former and EncryptionKey are set by the machine
 }
 
 func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
@@ -47,8 +55,25 @@ func (c *RemoveMember) fields(f *codec.Fields) {
 	codec.Str(f, &c.Node, nodeBytesMax)
 }
 
+// ReplaceMember makes a node a new member, even one that was removed, and retires its disk. Like RemoveMember, it
+// deletes all ticket keys. Repeating it with the same new disk changes nothing.
+type ReplaceMember struct {
+	Node string
+	Old  string // the disk to retire, if the state does not know it
+	Disk string // the new one; "" = the first that a SetMember names
+	Peer string
+}
+
+func (c *ReplaceMember) fields(f *codec.Fields) {
+	codec.Str(f, &c.Node, nodeBytesMax)
+	codec.Str(f, &c.Old, nodeBytesMax)
+	codec.Str(f, &c.Disk, nodeBytesMax)
+	codec.Str(f, &c.Peer, addressBytesMax)
+}
+
 // Limits of members. Tombstones count.
 const (
+	formerMax       = 8 // retired disks of one node
 	membersMax      = 1_000
 	nodeBytesMax    = topic.NodeBytesMax
 	addressBytesMax = 512
@@ -61,16 +86,14 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	case next.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
 	case there && old.Removed:
-		return Result{Status: StatusConflict,
-			Text: fmt.Sprintf("node %s was removed; its id cannot be used again: join under a new one", next.Node)}
-	case there && old.Disk != "" && old.Disk != next.Disk:
-		return Result{Status: StatusConflict,
-			Text: fmt.Sprintf("node %s joined with another disk: remove it, and join under a new id", next.Node)}
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", next.Node)}
+	case there && old.Disk != "" && old.Disk != next.Disk, old.Retired(next.Disk):
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s is a member with another disk", next.Node)}
 	case !there && m.next.members.len >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
-	next.AtMs, next.Removed, next.EncryptionKey = old.AtMs, false, old.EncryptionKey
+	next.AtMs, next.Removed, next.Former, next.EncryptionKey = old.AtMs, false, old.Former, old.EncryptionKey
 	if there && next == old {
 		return Result{Status: StatusOK}
 	}
@@ -92,6 +115,26 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 	old.Node, old.Removed, old.EncryptionKey = c.Node, true, EncryptionKey{}
 	m.dropTickets(e)
 	m.putMember(old, e)
+	return Result{Status: StatusOK}
+}
+
+func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
+	old, there := m.next.members.get(c.Node)
+	switch {
+	case c.Node == "":
+		return Result{Status: StatusInvalid, Text: "the node has no id"}
+	case old.Retired(c.Disk):
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("that disk of node %s was removed", c.Node)}
+	case c.Disk != "" && c.Disk == old.Disk:
+		return Result{Status: StatusOK}
+	case !there && m.next.members.len >= membersMax:
+		return Result{Status: StatusLimit,
+			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
+	}
+	former := strings.Fields(old.Former + " " + cmp.Or(old.Disk, c.Old))
+	m.dropTickets(e)
+	m.putMember(Member{Node: c.Node, Disk: c.Disk, Peer: c.Peer,
+		Former: strings.Join(former[max(0, len(former)-formerMax):], " ")}, e)
 	return Result{Status: StatusOK}
 }
 

@@ -42,8 +42,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	case m.next.clusterID != c.From:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("this is cluster %s, not %s", m.next.clusterID, c.From)}
 	case there && own.Removed:
-		return Result{Status: StatusConflict,
-			Text: fmt.Sprintf("node %s was removed; its id cannot be used again", c.Node)}
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
 	}
 	lost, unknown := m.lost(c)
 	if m.next.members.len+unknown > membersMax {

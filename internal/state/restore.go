@@ -281,7 +281,9 @@ func (r *restorer) window(c *codec.Cursor) error {
 
 func (r *restorer) member(c *codec.Cursor) error {
 	var m Member
-	if read(c, m.item) && (m.Node == "" || !r.m.next.members.append(m.Node, m)) {
+	peek := *c
+	hasFormer := peek.Array(codec.FieldsMax) > memberItemFields
+	if read(c, m.item(hasFormer)) && (m.Node == "" || !r.m.next.members.append(m.Node, m)) {
 		return checkpointError("node %q is out of order", m.Node)
 	}
 	return nil

@@ -202,6 +202,9 @@ func (s *scenarioRun) command(name string, a args) []byte {
 				Client: a.text("client", ""), Software: a.text("software", "")}})
 	case "remove":
 		return state.Encode(&state.RemoveMember{Node: a.text("node", a.pos[0])})
+	case "replace":
+		return state.Encode(&state.ReplaceMember{Node: a.text("node", a.pos[0]), Old: a.text("old", ""),
+			Disk: a.text("disk", ""), Peer: a.text("peer", "")})
 	case "recover":
 		return state.Encode(
 			&state.Recover{From: a.text("from", ""), Cluster: a.text("cluster", ""), Node: a.pos[0], Lost: a.pos[1:]})

@@ -22,7 +22,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 		return request.From(i.options.Logger, err)
 	}
 	if member, _ := view.Member(node); member.Removed {
-		return request.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join under a new ID")
+		return request.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join it again first")
 	}
 	if view.Revoked(&c.Previous) {
 		return request.New(protocol.CodeRevoked, state.RevokedLineage)

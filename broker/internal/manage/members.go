@@ -23,9 +23,14 @@ func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *re
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionJoin, Node: m.Node, Address: m.Address})
 }
 
-// RemoveMember removes a node permanently.
+// RemoveMember removes a node, and refuses its disk for ever.
 func RemoveMember(c *session.Caller, m *protocol.MemberRemove) (protocol.Message, *request.Error) {
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionRemove, Node: m.Node, Force: m.Force})
+}
+
+// ReplaceMember accepts the empty disk of a member in place of its old one.
+func ReplaceMember(c *session.Caller, m *protocol.MemberReplace) (protocol.Message, *request.Error) {
+	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionReplace, Node: m.Node})
 }
 
 // TransferLeadership makes another node the leader.
@@ -60,4 +65,4 @@ func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Messag
 
 var actions = map[protocol.MemberAction]string{protocol.ActionJoin: "join", protocol.ActionRemove: "remove",
 	protocol.ActionTransfer: "transfer", protocol.ActionClock: "accept the clocks",
-	protocol.ActionFinalize: "finalize the upgrade"}
+	protocol.ActionFinalize: "finalize the upgrade", protocol.ActionReplace: "replace"}

@@ -30,7 +30,7 @@ const (
 
 // Serve answers the request of a link with the result of handle, which returns nil for a message that it does not know.
 func Serve(c *peer.Conn, log *slog.Logger,
-	handle func(ctx context.Context, from string, m protocol.Message) protocol.Message) {
+	handle func(ctx context.Context, from *protocol.PeerHello, m protocol.Message) protocol.Message) {
 	ctx, cancel := context.WithTimeout(context.Background(), serveTimeout)
 	defer cancel()
 	var link *peer.Link
@@ -44,7 +44,7 @@ func Serve(c *peer.Conn, log *slog.Logger,
 			}
 			asked = true
 			handling.Go(func() { // the link answers pings meanwhile; these requests keep no bytes of its buffer
-				if answer := handle(ctx, c.Node(), m); answer != nil {
+				if answer := handle(ctx, c.Hello(), m); answer != nil {
 					link.Reply(id, answer)
 					return
 				}
@@ -93,13 +93,9 @@ func exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.M
 
 // State asks a node for its figures and the members that it knows. The leader sends log time with the request.
 func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.NodeState, error) {
-	node, address, err := raftnode.SplitAddress(to)
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
-	conn, err := c.Links.Dial(ctx, node, address, LinkKey)
+	conn, err := raftnode.Dial(ctx, c.Links, to, LinkKey)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +109,7 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 	}
 	s, ok := answer.(*protocol.NodeState)
 	if !ok {
-		return nil, fmt.Errorf("node %s answers with %v", node, answer.Kind())
+		return nil, fmt.Errorf("node %s answers with %v", conn.Node(), answer.Kind())
 	}
 	s.Figures.AheadMs = s.Figures.ClockMs + time.Since(sent).Milliseconds()/2 - c.Clock.NowMs()
 	return s, nil

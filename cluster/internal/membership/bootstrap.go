@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
+	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,31 +24,33 @@ const (
 	bootstrapPauseMax = 5 * time.Second
 )
 
+// bootstrapGrace is how long empty nodes wait for a survivor that their join list does not name. A node without a
+// leader contacts each member within an election timeout or two, and within discoveryInterval.
+const bootstrapGrace = 5 * time.Second
+
 // Bootstrapper begins a cluster. Each node of the join list starts with an empty log and says so on its links
 // (JoinList.Bootstrap). When the node with the lowest ID knows that all others are empty, too, and wait for the same
 // nodes, it writes the first entry, which makes all of them voters. No other node ever writes a first entry. After a
 // crash before that entry it starts again; after that entry the node has a log, and the Bootstrapper does nothing.
 //
-// If one of the others has a log, nothing begins: a majority may have acknowledged records with it, and this node may
-// have lost its disk.
+// If one of the others has a log, or any node with a log has contacted one of them, nothing begins: a majority may have
+// acknowledged records with it, and this node may have lost its disk.
 type Bootstrapper struct {
 	options Options
 	join    *JoinList
 	links   *peer.Links
+	disk    string // of this node
 }
 
 // NewBootstrapper makes a bootstrapper.
-func NewBootstrapper(o Options, join *JoinList, links *peer.Links) *Bootstrapper {
-	return &Bootstrapper{options: o, join: join, links: links}
+func NewBootstrapper(o Options, join *JoinList, links *peer.Links, disk string) *Bootstrapper {
+	return &Bootstrapper{options: o, join: join, links: links, disk: disk}
 }
 
-// Run tries to begin a cluster until this node has a log, its own or that of a leader.
+// Run tries to begin a cluster until this node has a log, or has met a node that has one.
 func (b *Bootstrapper) Run(ctx context.Context) {
-	if b.join.Expect == 0 {
-		return
-	}
 	logged, pause := "", bootstrapPause
-	for len(b.options.Node.Servers()) == 0 {
+	for b.join.Bootstrap(b.options.Node) != "" {
 		if err := b.try(ctx); err != nil && ctx.Err() == nil && err.Error() != logged {
 			logged = err.Error()
 			level := slog.LevelInfo
@@ -64,41 +68,59 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 
 // try begins the cluster if this node is the one to do it. The error says what is missing.
 func (b *Bootstrapper) try(ctx context.Context) error {
-	nodes := b.join.sorted()
-	errs := make([]error, len(nodes))
-	var requests sync.WaitGroup
-	for i, n := range nodes {
-		if n.ID != b.options.Node.ID() {
-			requests.Go(func() { errs[i] = b.checkEmpty(ctx, n) })
-		}
-	}
-	requests.Wait()
-	if err := errors.Join(errs...); err != nil {
+	servers, err := b.gather(ctx)
+	if err != nil {
 		return err
 	}
-	if first := nodes[0].ID; first != b.options.Node.ID() {
+	if first := string(servers[0].ID); first != b.options.Node.ID() {
 		return fmt.Errorf("all nodes are here; node %s begins", first)
 	}
-	err := b.options.Node.Raft().BootstrapCluster(raft.Configuration{Servers: b.join.servers()}).Error()
-	if err != nil {
+	if b.options.ReplaceLost && tick.Pause(ctx, bootstrapGrace) { // where disks come and go, all of them may be lost
+		servers, err = b.gather(ctx)
+	}
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return err
+	}
+	if node := b.join.Found(); node != "" {
+		return fmt.Errorf("node %s has a log", node)
+	}
+	if err := b.options.Node.Raft().BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
 		return fmt.Errorf("begin the cluster: %w", err)
 	}
-	b.options.Logger.Info("the cluster begins", "nodes", len(nodes))
+	b.options.Logger.Info("the cluster begins", "nodes", len(servers))
 	return nil
 }
 
-// checkEmpty returns nil if a node is empty and waits for the same nodes as this one.
-func (b *Bootstrapper) checkEmpty(ctx context.Context, n peer.Node) error {
-	c, err := b.links.Dial(ctx, n.ID, n.Address, transport.RaftLink)
+// gather returns the first configuration, by ID, if all of its nodes are empty.
+func (b *Bootstrapper) gather(ctx context.Context) ([]raft.Server, error) {
+	nodes := b.join.sorted()
+	servers, errs := make([]raft.Server, len(nodes)), make([]error, len(nodes))
+	var requests sync.WaitGroup
+	for i, n := range nodes {
+		requests.Go(func() {
+			disk := b.disk
+			if n.ID != b.options.Node.ID() {
+				disk, errs[i] = b.checkEmpty(ctx, n)
+			}
+			servers[i] = raft.Server{ID: raft.ServerID(n.ID), Address: raftnode.DiskAddress(n.ID, disk, n.Address)}
+		})
+	}
+	requests.Wait()
+	return servers, errors.Join(errs...)
+}
+
+// checkEmpty returns the disk of a node that is empty and waits for the same nodes as this one.
+func (b *Bootstrapper) checkEmpty(ctx context.Context, n peer.Node) (disk string, err error) {
+	c, err := b.links.Dial(ctx, n.ID, n.Address, control.LinkKey)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer c.Close()
 	switch c.Hello().Bootstrap {
 	case b.join.digest():
-		return nil
+		return c.Hello().Disk, nil
 	case "":
-		return fmt.Errorf("node %s has a log: its leader must contact this node", n.ID)
+		return "", fmt.Errorf("node %s has a log, or knows a node that has: a leader must contact this node", n.ID)
 	}
-	return fmt.Errorf("node %s waits for other nodes: the join lists differ", n.ID)
+	return "", fmt.Errorf("node %s waits for other nodes: the join lists differ", n.ID)
 }

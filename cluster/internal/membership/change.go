@@ -16,6 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -45,6 +47,7 @@ const (
 type ChangerOptions struct {
 	Options
 	CurrentAuth  func() (propose.AuthVersion, uint64)
+	Directory    *Directory // nil on a single node
 	Lister       *Lister
 	Reconciler   *Reconciler
 	Transferer   *leadership.Transferer
@@ -123,7 +126,11 @@ func changeError(leader string, e *protocol.Error) error {
 
 // OnMemberChange makes a change that another member has forwarded to this one, as leader.
 func (c *Changer) OnMemberChange(ctx context.Context, m *protocol.MemberChange) protocol.Message {
-	index, err := c.change(ctx, m)
+	return answerOf(c.change(ctx, m))
+}
+
+// answerOf tells another node how its change has ended.
+func answerOf(index uint64, err error) protocol.Message {
 	if err == nil {
 		return &protocol.OK{Applied: index}
 	}
@@ -134,15 +141,23 @@ func (c *Changer) OnMemberChange(ctx context.Context, m *protocol.MemberChange) 
 	return &protocol.Error{Code: a.Code, Outcome: a.Outcome, Text: a.Text}
 }
 
+// lock takes the lock, if this node leads.
+func (c *Changer) lock(ctx context.Context) error {
+	if c.options.Lock.Acquire(ctx) == nil {
+		if c.options.Node.Leader().AwaitReady(ctx) {
+			return nil
+		}
+		c.options.Lock.Release()
+	}
+	return propose.RejectedBy(propose.ErrNotLeader)
+}
+
 // change makes a change on the leader, one at a time.
 func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
-	if err := c.options.Lock.Acquire(ctx); err != nil {
-		return 0, propose.RejectedBy(propose.ErrNotLeader)
+	if err := c.lock(ctx); err != nil {
+		return 0, err
 	}
 	defer c.options.Lock.Release()
-	if !c.options.Node.Leader().AwaitReady(ctx) {
-		return 0, propose.RejectedBy(propose.ErrNotLeader)
-	}
 	if own, _ := c.options.CurrentAuth(); m.PolicyVer < own.Policy || m.RevocationVer < own.Revocations {
 		return 0, propose.RejectedBy(propose.ErrStaleAuth)
 	}
@@ -151,6 +166,8 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		return c.join(ctx, m)
 	case protocol.ActionRemove:
 		return c.remove(ctx, m)
+	case protocol.ActionReplace:
+		return c.replace(ctx, m.Node)
 	case protocol.ActionTransfer:
 		return c.transfer(ctx, m.Node)
 	case protocol.ActionFinalize:
@@ -165,21 +182,22 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 	return 0, refusal(protocol.CodeUnsupported, "this node knows no action %d on members", m.Action)
 }
 
-// join adds a node, or changes the address of a member.
+// join adds a node, even one that was removed, or changes the address of a member.
 func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
 	if host, port, err := net.SplitHostPort(m.Address); err != nil || host == "" || port == "" || port == "0" {
 		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", m.Address,
 			m.Node)
 	}
-	list, removed := allMembers(c.options.Node.Servers(), c.options.View())
-	if isRemoved(removed, m.Node) {
-		return 0, refusal(protocol.CodeConflict,
-			"node %s was removed; its id cannot be used again: join under a new one", m.Node)
+	next, _ := c.options.View().Member(m.Node)
+	if next.Removed && raftnode.Contains(c.options.Node.Servers(), m.Node) {
+		return 0, refusal(protocol.CodeConflict, "node %s is still being removed; try again", m.Node)
 	}
-	members := 0
+	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
+	members, disk := 0, ""
 	for _, i := range list {
 		switch {
 		case i.ID == m.Node:
+			disk = i.Disk
 			continue
 		case i.Peer == m.Address:
 			return 0, refusal(protocol.CodeConflict, "%s is the address of node %s", m.Address, i.ID)
@@ -190,12 +208,15 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 		return 0, refusal(protocol.CodeLimit, "the cluster has %d members, which is the most; remove one first",
 			members)
 	}
-	if err := c.checkMove(ctx, m); err != nil {
+	if err := c.checkJoin(ctx, m, disk); err != nil {
 		return 0, err
 	}
-	next, _ := c.options.View().Member(m.Node)
 	next.Node, next.Peer = m.Node, m.Address
-	index, err := c.propose(ctx, state.Encode(&state.SetMember{Member: next}))
+	cmd := state.Encode(&state.SetMember{Member: next})
+	if next.Removed {
+		cmd = state.Encode(&state.ReplaceMember{Node: m.Node, Peer: m.Address})
+	}
+	index, err := c.propose(ctx, cmd)
 	if err == nil {
 		c.options.Logger.Info("a node may join", "joining", m.Node, "address", m.Address)
 		c.options.Reconciler.Wake()
@@ -203,23 +224,35 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	return index, err
 }
 
-// checkMove refuses a new address of a voter that answers only at its old one: the other nodes would lose it.
-func (c *Changer) checkMove(ctx context.Context, m *protocol.MemberChange) error {
-	server, found := raftnode.Find(c.options.Node.Voters(), m.Node)
-	if !found || m.Node == c.options.Node.ID() {
+// checkJoin refuses a node that answers and would not be let in. It also refuses a new address of a voter that answers
+// only at its old one: the other nodes would lose it. disk is that of a member, or "".
+func (c *Changer) checkJoin(ctx context.Context, m *protocol.MemberChange, disk string) error {
+	if m.Node == c.options.Node.ID() {
 		return nil
 	}
-	node, address, err := raftnode.SplitAddress(server.Address)
-	if err != nil || address == m.Address {
-		return nil
+	_, err := c.options.Control.State(ctx, raftnode.DiskAddress(m.Node, disk, m.Address))
+	if isFinal(err) {
+		return refusal(protocol.CodeConflict, "node %s cannot join: %v", m.Node, err)
 	}
-	if _, err := c.options.Control.State(ctx, raftnode.Address(node, m.Address)); err == nil {
-		return nil
-	} else if _, lost := c.options.Control.State(ctx, server.Address); lost == nil {
-		return refusal(protocol.CodeConflict, "node %s answers at %s, and not at %s (%v); start it there first", node,
-			address, m.Address, err)
+	server, votes := raftnode.Find(c.options.Node.Voters(), m.Node)
+	if _, address, _ := raftnode.SplitAddress(server.Address); err != nil && votes && address != m.Address {
+		if _, lost := c.options.Control.State(ctx, server.Address); lost == nil {
+			return refusal(protocol.CodeConflict, "node %s answers at %s, and not at %s (%v); start it there first", m.Node,
+				address, m.Address, err)
+		}
 	}
 	return nil
+}
+
+// isFinal says whether a node has answered a dial, and would get no link even as a member.
+func isFinal(err error) bool {
+	if refused, ok := errors.AsType[*peer.RefusedError](err); ok {
+		return slices.Contains([]protocol.Code{protocol.CodeRemoved, protocol.CodeOutdated, protocol.CodeOldProgram,
+			protocol.CodeWrongCluster, protocol.CodeWrongNode, protocol.CodeUnsupported}, refused.Code)
+	}
+	_, otherDisk := errors.AsType[*raftnode.OtherDiskError](err)
+	_, certificate := errors.AsType[*identity.RefusedError](err)
+	return otherDisk || certificate || errors.Is(err, peer.ErrRefusedInTLS)
 }
 
 // propose proposes a command about members.

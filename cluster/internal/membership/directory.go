@@ -1,16 +1,19 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -31,7 +34,8 @@ type Directory struct {
 
 	mu         sync.Mutex
 	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
-	discovered []peer.Node             // Guarded by mu. Members that another member named.
+	discovered []protocol.NodeAddress  // Guarded by mu. Members that another member named.
+	lost       map[string]bool         // Guarded by mu. By ID: it was last heard with a new, empty disk.
 
 	versions map[string]format.ClusterVersion // Guarded by mu. The highest that each node can work in.
 }
@@ -39,37 +43,106 @@ type Directory struct {
 // NewDirectory makes a directory. self describes this node.
 func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self state.Member) *Directory {
 	return &Directory{options: o, join: join, promises: promises, self: self, changed: make(chan struct{}, 1),
-		hellos: map[string]state.Member{}, versions: map[string]format.ClusterVersion{}}
+		hellos: map[string]state.Member{}, lost: map[string]bool{}, versions: map[string]format.ClusterVersion{}}
 }
 
-// CheckHello says why a node may not have a link to this one, or nil (docs/design.md section 2, rule 5). The node must
-// be in raft's newest configuration, or a member must have named it, and it must have the disk that it is known by. A
-// removed node may keep its links as long as raft counts its vote. A node without a log accepts the nodes of its join
-// list. Nodes of the join list may always ask who belongs to the cluster.
+// CheckHello says why a node may not have a link to this one, or nil (docs/design.md section 2, rule 5). Its name and
+// its disk must be in raft's newest configuration, or a member must have named them. A removed node may keep its links
+// as long as raft counts its vote. A node without a log accepts the nodes of its join list. Nodes that are no members
+// (yet) may only ask who belongs to the cluster, and must be known by name unless new nodes are accepted.
 func (d *Directory) CheckHello(h *protocol.PeerHello) error {
-	m, known := d.options.View().Member(h.From)
 	servers := d.options.Node.Servers()
-	switch {
-	case known && m.Removed && !raftnode.Contains(servers, h.From):
-		return fmt.Errorf("node %s was removed from the cluster; its id cannot be used again: join under a new one",
-			h.From)
-	case known && m.Disk != "" && m.Disk != h.Disk:
-		return transport.OtherDiskError(h.From)
+	if len(servers) == 0 && !peer.IsEmpty(h) {
+		d.join.found.Store(&h.From)
+	}
+	m, _ := d.options.View().Member(h.From)
+	server, named := raftnode.Find(servers, h.From)
+	disk := d.diskOf(server)
+	if m.Retired(h.Disk) && disk != h.Disk {
+		return &peer.RefusedError{Code: protocol.CodeRemoved, Text: fmt.Sprintf(
+			"disk %s of node %s was removed from the cluster, or replaced; the node needs an empty data folder", h.Disk,
+			h.From)}
 	}
 	if err := d.checkProgram(h); err != nil {
 		return err
 	}
-	if raftnode.Contains(servers, h.From) { // only servers have promised anything
+	member := named && (disk == "" || disk == h.Disk)
+	if named {
+		d.setLost(h.From, !member && peer.IsEmpty(h))
+	}
+	if member { // only servers have promised anything
 		if err := d.promises.Check(h); err != nil {
 			return err
 		}
 	}
-	named := d.join.Contains(h.From) && (len(servers) == 0 || h.Purpose == protocol.PeerControl)
-	if named || raftnode.Contains(servers, h.From) || d.isDiscovered(h.From) {
+	switch {
+	case member, d.isDiscovered(h), len(servers) == 0 && d.join.Contains(h.From):
 		d.note(h)
 		return nil
+	case h.Purpose == protocol.PeerControl && (named || d.join.Contains(h.From) || d.options.AcceptNew && peer.IsEmpty(h)):
+		return nil
+	case named:
+		return &raftnode.OtherDiskError{Node: h.From, Disk: h.Disk, Empty: peer.IsEmpty(h)}
 	}
 	return fmt.Errorf("node %s is no member of the cluster", h.From)
+}
+
+// diskOf returns the disk that a server is known by, or "". raft's configuration comes first, because the state of a
+// node that has just started is only as new as its last segment.
+func (d *Directory) diskOf(s raft.Server) string {
+	m, _ := d.options.View().Member(string(s.ID))
+	disk := cmp.Or(raftnode.Disk(s.Address), m.Disk)
+	if disk == "" && s.Suffrage == raft.Voter {
+		return d.promises.Disk(string(s.ID))
+	}
+	return disk
+}
+
+// IsMember says whether raft's newest configuration has a node with this disk, and whether it votes.
+func (d *Directory) IsMember(node, disk string) (member, voter bool) {
+	s, named := raftnode.Find(d.options.Node.Servers(), node)
+	member = named && cmp.Or(d.diskOf(s), disk) == disk
+	return member, member && s.Suffrage == raft.Voter
+}
+
+// setLost notes whether a member has come back with an empty disk.
+func (d *Directory) setLost(node string, lost bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lost[node] = lost
+}
+
+// lostOf returns the servers that had an empty disk in place of theirs when they were last heard.
+func (d *Directory) lostOf(servers []raft.Server) (nodes []string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, s := range servers {
+		if d.lost[string(s.ID)] {
+			nodes = append(nodes, string(s.ID))
+		}
+	}
+	return nodes
+}
+
+// Advice says what to do if so many disks are lost that no majority is left, or if this node is empty and another one
+// is not. Otherwise it is "". A nil Directory is that of a single node.
+func (d *Directory) Advice() string {
+	if d == nil {
+		return ""
+	}
+	voters := d.options.Node.Voters()
+	if node := d.join.Found(); node != "" && d.join.Expect > 0 && len(voters) == 0 {
+		return fmt.Sprintf("node %s has the data of a cluster, so this node begins no other one; if it waits for long, "+
+			"ask that node: waxwing cluster status", node)
+	}
+	lost := d.lostOf(voters)
+	if len(lost) == 0 || len(voters)-len(lost) > len(voters)/2 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d voters have lost their disks (%s), so nothing is replaced: the others may lack "+
+		"acknowledged records. If the old disks exist, start the nodes with them. Otherwise stop the node that has most, "+
+		"run 'waxwing cluster recover' on its data folder, start it, and add the others with 'waxwing cluster join'",
+		len(lost), len(voters), strings.Join(lost, ", "))
 }
 
 // note stores a node's description of itself.
@@ -99,21 +172,20 @@ func (d *Directory) latest(node string) (state.Member, bool) {
 	return m, ok
 }
 
-// isDiscovered says whether another member has named a node.
-func (d *Directory) isDiscovered(node string) bool {
+// isDiscovered says whether another member has named a node with its disk.
+func (d *Directory) isDiscovered(h *protocol.PeerHello) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return slices.ContainsFunc(d.discovered, func(n peer.Node) bool { return n.ID == node })
+	return slices.ContainsFunc(d.discovered, func(n protocol.NodeAddress) bool {
+		return n.Node == h.From && cmp.Or(n.Disk, h.Disk) == h.Disk
+	})
 }
 
 // setDiscovered stores the members that another member has named.
 func (d *Directory) setDiscovered(list []protocol.NodeAddress) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.discovered = nil
-	for _, n := range list {
-		d.discovered = append(d.discovered, peer.Node{ID: n.Node, Address: n.Address})
-	}
+	d.discovered = list
 }
 
 // candidates returns the other nodes that this one has heard of.
@@ -121,7 +193,10 @@ func (d *Directory) candidates() (list []peer.Node) {
 	servers := raftnode.Nodes(d.options.Node.Servers())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, n := range slices.Concat(servers, d.discovered, d.join.Nodes) {
+	for _, n := range d.discovered {
+		servers = append(servers, peer.Node{ID: n.Node, Address: n.Address})
+	}
+	for _, n := range slices.Concat(servers, d.join.Nodes) {
 		if n.ID != d.self.Node && !slices.Contains(list, n) {
 			list = append(list, n)
 		}
@@ -129,12 +204,9 @@ func (d *Directory) candidates() (list []peer.Node) {
 	return list
 }
 
-// RecheckLinks refuses removed nodes in TLS, and closes the links of nodes that are no members any more, after each
-// change of the state until ctx ends.
-func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, links *peer.Links,
-	id *identity.Source) {
+// RecheckLinks closes the links of nodes that are no members any more, after each change of the state until ctx ends.
+func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, links *peer.Links) {
 	for {
-		id.SetRemoved(d.removed())
 		links.Recheck()
 		select {
 		case <-changed:
@@ -145,15 +217,4 @@ func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, l
 			return
 		}
 	}
-}
-
-// removed returns the nodes that were removed and that raft's configuration does not name any more.
-func (d *Directory) removed() (list []string) {
-	servers := d.options.Node.Servers()
-	for _, m := range d.options.View().Members() {
-		if m.Removed && !raftnode.Contains(servers, m.Node) {
-			list = append(list, m.Node)
-		}
-	}
-	return list
 }

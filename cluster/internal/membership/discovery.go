@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // discoveryInterval is how often a node without a leader asks for the members.
@@ -18,7 +19,7 @@ const discoveryInterval = 2 * time.Second
 
 // Discovery asks other nodes who belongs to the cluster, while this node knows no leader. A new node knows only its
 // join list, and a node that was away for long may know no current member. The answer only decides which nodes may have
-// links to this one, until the log has a newer configuration. Removed nodes and known disks are refused all the same.
+// links to this one, until the log has a newer configuration. Retired disks are refused all the same.
 type Discovery struct {
 	options   Options
 	directory *Directory
@@ -37,10 +38,9 @@ func (d *Discovery) Run(ctx context.Context) {
 				continue
 			}
 			err := d.discover(ctx)
-			if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != logged {
+			if text := fmt.Sprint(d.advice(), err); err != nil && ctx.Err() == nil && text != logged {
 				logged = text
-				d.options.Logger.Warn("this node hears of no leader, and no member tells it who belongs to the cluster; "+
-					d.advice(), "error", err)
+				d.options.Logger.Warn("this node hears of no leader; "+d.advice(), "error", err)
 			}
 		}
 	}
@@ -48,6 +48,9 @@ func (d *Discovery) Run(ctx context.Context) {
 
 func (d *Discovery) advice() string {
 	self := d.options.Node.ID()
+	if advice := d.directory.Advice(); advice != "" {
+		return advice
+	}
 	if slices.ContainsFunc(d.options.Node.Servers(), func(s raft.Server) bool { return string(s.ID) == self }) {
 		return "it is a member, so check the other nodes and the network"
 	}
@@ -65,9 +68,41 @@ func (d *Discovery) discover(ctx context.Context) error {
 		}
 		if err == nil {
 			d.directory.setDiscovered(s.Members)
-			return nil
+			return d.enter(ctx, s)
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// enter says what keeps an empty node out of a cluster that has a leader. If new nodes are accepted, it asks the leader
+// to add this one.
+func (d *Discovery) enter(ctx context.Context, s *protocol.NodeState) error {
+	if len(d.options.Node.Servers()) > 0 {
+		return nil
+	}
+	self := d.directory.self
+	var leader string
+	for _, n := range s.Members {
+		switch {
+		case n.Node == self.Node && n.Disk != "" && n.Disk != self.Disk:
+			return &raftnode.OtherDiskError{Node: self.Node, Disk: self.Disk, Empty: true}
+		case n.Node == self.Node:
+			return nil
+		case n.Node == s.Figures.Leader:
+			leader = n.Address
+		}
+	}
+	join := &protocol.MemberChange{Action: protocol.ActionJoin, Node: self.Node,
+		Address: d.directory.join.Address(self.Node)}
+	if !d.options.AcceptNew {
+		return fmt.Errorf("it is no member; run: waxwing cluster join %s", raftnode.Address(join.Node, join.Address))
+	}
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	answer, err := d.options.Control.Request(ctx, s.Figures.Leader, leader, join)
+	if refused, ok := answer.(*protocol.Error); ok {
+		return fmt.Errorf("node %s does not add it: %s", s.Figures.Leader, refused.Text)
+	}
+	return err
 }

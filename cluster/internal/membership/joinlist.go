@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/hashicorp/raft"
+	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
@@ -17,6 +16,16 @@ import (
 type JoinList struct {
 	Nodes  []peer.Node
 	Expect int // how many nodes begin a cluster: all of the list; 0 = this node waits to be added to one
+
+	found atomic.Pointer[string] // a node that has shown a log while this one had none
+}
+
+// Found names a node that has a log, if this node has met one while it was empty. It then never begins a cluster.
+func (l *JoinList) Found() string {
+	if node := l.found.Load(); node != nil {
+		return *node
+	}
+	return ""
 }
 
 // Contains says whether a node is in the list.
@@ -28,14 +37,6 @@ func (l *JoinList) Contains(node string) bool {
 func (l *JoinList) Address(node string) string {
 	i := slices.IndexFunc(l.Nodes, func(n peer.Node) bool { return n.ID == node })
 	return l.Nodes[i].Address
-}
-
-// servers returns the first configuration of a cluster.
-func (l *JoinList) servers() (list []raft.Server) {
-	for _, n := range l.sorted() {
-		list = append(list, raft.Server{ID: raft.ServerID(n.ID), Address: raftnode.Address(n.ID, n.Address)})
-	}
-	return list
 }
 
 func (l *JoinList) sorted() []peer.Node {
@@ -54,7 +55,7 @@ func (l *JoinList) digest() string {
 // Bootstrap returns what a node tells others when it opens a link: the digest of its list while it has no log and waits
 // to begin a cluster, else "".
 func (l *JoinList) Bootstrap(n *raftnode.Node) string {
-	if l.Expect == 0 || len(n.Servers()) > 0 {
+	if l.Expect == 0 || l.Found() != "" || len(n.Servers()) > 0 {
 		return ""
 	}
 	return l.digest()

@@ -1,7 +1,9 @@
 package membership
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -71,7 +73,11 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 		m.Error = "no answer: this node runs without cluster.join"
 		return
 	}
-	s, err := l.options.Control.State(ctx, raftnode.Address(m.ID, m.Peer))
+	s, err := l.options.Control.State(ctx, raftnode.DiskAddress(m.ID, m.Disk, m.Peer))
+	if _, other := errors.AsType[*raftnode.OtherDiskError](err); other {
+		m.Error = err.Error()
+		return
+	}
 	if err != nil {
 		m.Error = fmt.Sprintf("no answer: %v", err)
 		return
@@ -91,11 +97,12 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 			Disk: m.Disk, Changed: codec.TimeOf(m.AtMs)})
 	}
 	for _, s := range servers {
-		if isRemoved(removed, string(s.ID)) {
+		if m, _ := view.Member(string(s.ID)); isLeaving(&m, s) {
 			continue
 		}
 		at := slices.IndexFunc(list, func(i protocol.MemberInfo) bool { return i.ID == string(s.ID) })
 		if at < 0 {
+			removed = slices.DeleteFunc(removed, func(r protocol.RemovedMember) bool { return r.ID == string(s.ID) })
 			at = len(list)
 			list = append(list, protocol.MemberInfo{ID: string(s.ID), Role: protocol.MemberLearner})
 		}
@@ -103,6 +110,7 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 		if _, address, err := raftnode.SplitAddress(s.Address); err == nil {
 			m.Peer = address
 		}
+		m.Disk = cmp.Or(raftnode.Disk(s.Address), m.Disk)
 		if s.Suffrage == raft.Voter {
 			m.Role, m.Voter = protocol.MemberFollower, true
 		}
@@ -111,6 +119,9 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 	return list, removed
 }
 
-func isRemoved(removed []protocol.RemovedMember, id string) bool {
-	return slices.ContainsFunc(removed, func(r protocol.RemovedMember) bool { return r.ID == id })
+// isLeaving says whether a server is to leave raft's configuration: the state has removed or replaced it. The state of
+// a node that has just started may still have the tombstone of an earlier disk.
+func isLeaving(m *state.Member, s raft.Server) bool {
+	disk := raftnode.Disk(s.Address)
+	return m.Retired(disk) || m.Removed && (disk == "" || m.Disk == "")
 }

@@ -16,4 +16,8 @@ type Options struct {
 	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error) // cluster.Replica.ProposeAndWait
 	Control *control.Client                                                     // nil = single node
 	Logger  *slog.Logger
+
+	// What the leader does without an admin, and where it reports that (package audit).
+	ReplaceLost, AcceptNew bool
+	Audit                  *slog.Logger
 }

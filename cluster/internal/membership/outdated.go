@@ -21,6 +21,9 @@ func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.Refuse
 	if refused.Code == protocol.CodeOldProgram {
 		r.fail(fmt.Errorf("read the log of node %s: %s: %w", node, refused.Text, format.ErrNewer))
 	}
+	if refused.Code == protocol.CodeRemoved && !r.told.Swap(true) {
+		r.options.Logger.Warn("another node refuses this one", "peer", node, "reason", refused.Text)
+	}
 	if refused.Code != protocol.CodeOutdated || !raftnode.Contains(r.options.Node.Servers(), node) {
 		return
 	}

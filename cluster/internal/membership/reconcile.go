@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,8 +68,8 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 	servers := r.options.Node.Servers()
 	for _, m := range r.options.View().Members() { // nodes that the state does not know yet are left alone
 		server, found := raftnode.Find(servers, m.Node)
-		switch address := raftnode.Address(m.Node, m.Peer); {
-		case m.Removed && found:
+		switch address := raftnode.DiskAddress(m.Node, cmp.Or(m.Disk, raftnode.Disk(server.Address)), m.Peer); {
+		case found && (m.Removed || m.Retired(raftnode.Disk(server.Address))):
 			return r.remove(ctx, server)
 		case !m.Removed && m.Peer != "" && server.Address != address: // a member keeps its vote
 			return r.awaitChange(ctx, "added, or moved", m.Node,
@@ -83,6 +84,7 @@ func (r *Reconciler) remove(ctx context.Context, s raft.Server) error {
 	if string(s.ID) == r.options.Node.ID() {
 		return r.transferer.Transfer(ctx, "", leadership.AnyVoter)
 	}
+	delete(r.caughtUp.since, string(s.ID))
 	r.notifyRemoved(ctx, s)
 	return r.awaitChange(ctx, "removed", string(s.ID),
 		r.options.Node.Raft().RemoveServer(s.ID, anyIndex, configureTimeout))
@@ -146,7 +148,7 @@ func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 // isCaughtUp says whether a node is close behind this leader. Its disk must be known, so that the loss of the disk
 // would be noticed.
 func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error) {
-	if m, known := r.options.View().Member(string(s.ID)); !known || m.Removed || m.Disk == "" {
+	if m, known := r.options.View().Member(string(s.ID)); !known || m.Removed || raftnode.Disk(s.Address) == "" {
 		return false, nil
 	}
 	last := r.options.Node.Raft().LastIndex()

@@ -39,7 +39,7 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 	var errs []error
 	for _, s := range r.options.Node.Servers() {
 		next, ok := r.directory.latest(string(s.ID))
-		if !ok {
+		if !ok || cmp.Or(raftnode.Disk(s.Address), next.Disk) != next.Disk {
 			continue
 		}
 		if string(s.Address) == r.options.Node.ID() { // it was a single node; the Reconciler gives raft the address
@@ -55,12 +55,12 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 // register proposes a node's description if it has changed.
 func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	old, _ := r.options.View().Member(next.Node)
-	if old.Removed {
+	if old.Removed || old.Retired(next.Disk) {
 		return nil
 	}
 	next.Peer = cmp.Or(old.Peer, next.Peer) // raft's follows the state's, see reconcile
 	key := next.EncryptionKey
-	next.AtMs, next.EncryptionKey = old.AtMs, old.EncryptionKey
+	next.AtMs, next.Former, next.EncryptionKey = old.AtMs, old.Former, old.EncryptionKey
 	var cmds [][]byte
 	if next != old {
 		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -18,6 +19,7 @@ type Removal struct {
 	dir     *datadir.Dir
 	fail    func(error) // ends the process
 	removed chan struct{}
+	told    atomic.Bool // another node has refused this one as removed
 }
 
 // NewRemoval makes a removal.
@@ -28,10 +30,9 @@ func NewRemoval(o Options, dir *datadir.Dir, fail func(error)) *Removal {
 // Removed is closed when this node knows that it was removed, and should end.
 func (r *Removal) Removed() <-chan struct{} { return r.removed }
 
-// Run waits until this node knows that it was removed: the replicated state says so, and raft's configuration does not
-// name it. From then on no other node needs it. raft sends the new configuration only once to a node that it removes.
-// If that was lost, a majority of the other nodes refuses this node's certificate, which none does before its own
-// configuration is without this node.
+// Run waits until this node knows that it was removed: the replicated state has retired its disk, and raft's
+// configuration does not name it. From then on no other node needs it. If this node has missed either, a majority of
+// the other nodes refuses it as removed, which none does before its own configuration is without this node.
 func (r *Removal) Run(ctx context.Context) {
 	for !r.isRemoved(ctx) {
 		if !tick.Pause(ctx, reconcileInterval) {
@@ -46,17 +47,20 @@ func (r *Removal) Run(ctx context.Context) {
 }
 
 func (r *Removal) isRemoved(ctx context.Context) bool {
-	m, known := r.options.View().Member(r.options.Node.ID())
-	servers := r.options.Node.Servers()
-	return known && m.Removed && len(servers) > 0 &&
-		(!raftnode.Contains(servers, r.options.Node.ID()) || r.isRefusedByMajority(ctx, servers))
+	m, _ := r.options.View().Member(r.options.Node.ID())
+	servers, retired := r.options.Node.Servers(), m.Retired(r.dir.Disk())
+	if !retired && !r.told.Load() {
+		return false
+	}
+	return !raftnode.Contains(servers, r.options.Node.ID()) || r.isRefusedByMajority(ctx, servers)
 }
 
-// isRefusedByMajority says whether a majority of the other nodes refuses this one in TLS.
+// isRefusedByMajority says whether a majority of the other nodes refuses this one as removed.
 func (r *Removal) isRefusedByMajority(ctx context.Context, servers []raft.Server) bool {
 	others, refused := raftnode.Without(servers, r.options.Node.ID()), 0
 	for _, s := range others {
-		if _, err := r.options.Control.State(ctx, s.Address); errors.Is(err, peer.ErrRefusedInTLS) {
+		_, err := r.options.Control.State(ctx, s.Address)
+		if errors.Is(err, peer.ErrRemoved) {
 			refused++
 		}
 	}

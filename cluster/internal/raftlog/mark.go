@@ -35,8 +35,8 @@ const (
 
 // ErrIncomplete says that entries at the end of the log are missing, or that nobody can tell. Then the node must not
 // vote.
-var ErrIncomplete = errors.New("of several nodes, remove this one (waxwing cluster remove NODE) and let it join " +
-	"under a new id; " +
+var ErrIncomplete = errors.New("of several nodes, start this one with an empty data folder, and run waxwing " +
+	"cluster replace NODE; " +
 	"of a node that is alone, restore the data folder from a backup, or accept the loss: waxwing cluster recover")
 
 // mark is the open file.

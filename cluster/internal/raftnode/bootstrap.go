@@ -1,7 +1,9 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -45,4 +47,36 @@ func isFresh(logs raft.LogStore, stable raft.StableStore, sealed func() (storage
 		return true, stable.SetUint64([]byte(TermKey), 0)
 	}
 	return true, nil
+}
+
+// votes is raft's stable store. It keeps a node that lacks committed entries from electing itself alone: a new disk
+// replays old configurations, and one of them may have its name as the only voter. If there are more voters, the
+// transport refuses to ask them.
+type votes struct {
+	raft.StableStore
+	node *Node
+}
+
+func (v votes) SetUint64(key []byte, value uint64) error {
+	if n := v.node; string(key) == voteTermKey && n.options.Committed != nil {
+		if voters := n.Voters(); len(voters) == 1 && Contains(voters, n.ID()) &&
+			n.Raft().LastIndex() < n.options.Committed() {
+			n.suspendElections(true)
+			return errors.New("this node lacks entries that are known to be committed")
+		}
+	}
+	return v.StableStore.SetUint64(key, value)
+}
+
+// suspendElections makes a candidate wait for a leader, or ends that. Each attempt raises its term, and each higher
+// term costs the other nodes an election.
+func (n *Node) suspendElections(suspend bool) {
+	const never = 24 * time.Hour
+	r := n.Running()
+	if c := r.ReloadableConfig(); suspend != (c.ElectionTimeout == never) {
+		if c.ElectionTimeout = c.HeartbeatTimeout; suspend {
+			c.ElectionTimeout = never
+		}
+		_ = r.ReloadConfig(c) // it only requires that the election timeout is not the shorter one
+	}
 }

@@ -47,6 +47,7 @@ func (n *Node) announce() {
 	} else if id != "" && string(id) != n.ID() {
 		l.ID, l.Term = string(id), r.CurrentTerm()
 		_, l.Address, _ = SplitAddress(address)
+		n.suspendElections(false)
 	}
 	n.leader.Set(l)
 }

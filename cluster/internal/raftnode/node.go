@@ -35,6 +35,9 @@ type Options struct {
 	CacheEntries int                // how many of the newest entries are sent to followers from memory
 	PaceRead     func(index uint64) // may wait before raft reads an entry; nil = it never does
 
+	// Committed returns an index that is known to be committed. It may be nil.
+	Committed func() uint64
+
 	WrapLog func(raft.LogStore) raft.LogStore // for tests: a log between raft and Log
 }
 
@@ -88,7 +91,7 @@ func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore,
 			return fmt.Errorf("bootstrap: %w", err)
 		}
 	}
-	r, err := newRaft(c, fsm, n.logs, n.options.Log, snapshots, t)
+	r, err := newRaft(c, fsm, n.logs, votes{n.options.Log, n}, snapshots, t)
 	if err == nil {
 		n.raft.Store(r)
 		n.observe()

@@ -145,7 +145,7 @@ var LinkKey = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerSegments}
 // Dialer returns a function that opens links to the Server of another node.
 func Dialer(links *peer.Links) func(ctx context.Context, to raft.Server) (net.Conn, error) {
 	return func(ctx context.Context, to raft.Server) (net.Conn, error) {
-		return raftnode.Dial(ctx, links, to.Address, LinkKey)
+		return raftnode.DialConn(ctx, links, to.Address, LinkKey)
 	}
 }
 

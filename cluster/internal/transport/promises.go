@@ -74,7 +74,15 @@ func OpenPromises(store raft.StableStore) (*Promises, error) {
 	return p, nil
 }
 
-// Check checks a member's hello when a link begins. It stores a new start of the member before it returns.
+// Disk returns the disk with which a node has made its promise, or "".
+func (p *Promises) Disk(node string) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.nodes[node].Disk
+}
+
+// Check checks a member's hello when a link begins. It stores a new start of the member before it returns. The caller
+// has checked the disk: another one is a new member, which has promised nothing.
 func (p *Promises) Check(h *protocol.PeerHello) error {
 	if known, err := p.compare(h); known || err != nil {
 		return err
@@ -85,7 +93,13 @@ func (p *Promises) Check(h *protocol.PeerHello) error {
 		return err
 	}
 	p.mu.Lock()
-	p.nodes[h.From] = promise{h.Disk, h.Start.Number, h.Start.Run, p.nodes[h.From].entryID}
+	next := promise{Disk: h.Disk, Starts: h.Start.Number, Run: h.Start.Run}
+	if old := p.nodes[h.From]; old.Disk == h.Disk {
+		next.entryID = old.entryID
+	} else {
+		p.holdsLocked(anyNode, old.entryID)
+	}
+	p.nodes[h.From] = next
 	p.dirty = true
 	p.mu.Unlock()
 	return p.saveLocked()
@@ -98,10 +112,8 @@ func (p *Promises) compare(h *protocol.PeerHello) (known bool, err error) {
 	old, there := p.nodes[h.From]
 	last := entryID{h.Start.Term, h.Start.Last}
 	switch {
-	case !there:
+	case !there, old.Disk != h.Disk:
 		return false, nil
-	case old.Disk != h.Disk:
-		return false, OtherDiskError(h.From)
 	case old.Run == h.Start.Run:
 		return true, nil // the hello states the log as of the start; the node may have promised more since
 	case h.Start.Number <= old.Starts:
@@ -115,18 +127,12 @@ func (p *Promises) compare(h *protocol.PeerHello) (known bool, err error) {
 	return false, nil
 }
 
-// OtherDiskError returns the error for a node that came back with another data folder.
-func OtherDiskError(node string) error {
-	return fmt.Errorf("node %s has another disk than the one it is known by: it has lost what it promised, and may not "+
-		"vote; remove it, and join under a new id", node)
-}
-
 // outdated returns the refusal of a node that has less than it promised.
 func outdated(node, why string) error {
 	return &peer.RefusedError{Code: protocol.CodeOutdated,
 		Text: fmt.Sprintf("node %s came back with less than it had promised: %s; its data folder is an older copy, or has "+
 			"lost the end of its log. "+
-			"Remove it (waxwing cluster remove %s), and join under a new id with an empty data folder; if that happened to a "+
+			"Start it with an empty data folder, and run waxwing cluster replace %s; if that happened to a "+
 			"majority, waxwing cluster recover makes a cluster of the one that has most", node, why, node)}
 }
 
@@ -134,13 +140,35 @@ func outdated(node, why string) error {
 func (p *Promises) holds(node string, e entryID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.holdsLocked(node, e)
+}
+
+func (p *Promises) holdsLocked(node string, e entryID) {
 	old, known := p.nodes[node]
-	if next := old.max(e); known && next != old.entryID {
+	if next := old.max(e); (known || node == anyNode) && next != old.entryID {
 		old.entryID = next
 		p.nodes[node] = old
 		p.dirty = true
 	}
 }
+
+// anyNode is the name under which Promises keeps committed entries that no promise of a member may cover.
+const anyNode = ""
+
+// onCommitted notes that a leader calls an entry committed. The first one is stored at once: a new disk must not act
+// on the old configurations that it is about to replay, not even after a crash.
+func (p *Promises) onCommitted(leader string, e entryID) error {
+	first := e.Index > 0 && p.CommittedIndex() == 0
+	p.holds(leader, e)
+	p.holds(anyNode, e)
+	if first {
+		return p.Save()
+	}
+	return nil
+}
+
+// CommittedIndex returns an index that the cluster has committed.
+func (p *Promises) CommittedIndex() uint64 { return p.committed().Index }
 
 // committed returns a lower bound of what the cluster has committed. A node with less cannot lead.
 func (p *Promises) committed() (e entryID) {

@@ -46,7 +46,7 @@ type Options struct {
 // that sends requests has an inbound one of its own, so that each request can be checked against the node at the other
 // end of its link: raft itself accepts any name of a sender (docs/design.md section 2, rule 5).
 //
-// Addresses are NODE@HOST:PORT (raftnode.Address).
+// Addresses are NODE/DISK@HOST:PORT (raftnode.DiskAddress).
 type Transport struct {
 	*raft.NetworkTransport                        // outbound
 	brief                  *raft.NetworkTransport // outbound, with timeoutNowTimeout
@@ -196,7 +196,7 @@ func (s streamLayer) Addr() net.Addr { return address(s.t.options.Address) }
 func (s streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
 	defer cancel()
-	return raftnode.Dial(ctx, s.t.options.Links, to, RaftLink)
+	return raftnode.DialConn(ctx, s.t.options.Links, to, RaftLink)
 }
 
 // address is a net.Addr.

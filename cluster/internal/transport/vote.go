@@ -44,9 +44,9 @@ func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 	switch request := r.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if t.options.Promises != nil {
-			t.options.Promises.holds(node, committedBy(request))
+			err = t.options.Promises.onCommitted(node, committedBy(request))
 		}
-		if t.options.Admit != nil && len(request.Entries) > 0 {
+		if err == nil && t.options.Admit != nil && len(request.Entries) > 0 {
 			err = t.options.Admit(t.ctx, request)
 		}
 	case *raft.RequestVoteRequest:

@@ -25,7 +25,7 @@ func awaitVote(ctx context.Context, a *cli.App, c *client.Client, node string) e
 			return err
 		}
 		if slices.ContainsFunc(info.Removed, func(r protocol.RemovedMember) bool { return r.ID == node }) {
-			return fmt.Errorf("node %s was removed in the meantime; join it under a new ID", node)
+			return fmt.Errorf("node %s was removed in the meantime", node)
 		}
 		for _, m := range info.Members {
 			switch {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -16,8 +17,8 @@ import (
 
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cluster", "Show, add and remove the nodes of a cluster", newClusterStatus(a),
-		newClusterMembers(a), newClusterJoin(a), newClusterRemove(a), newClusterTransfer(a), newClusterAcceptClock(a),
-		newClusterFinalize(a), newClusterRecover(a))
+		newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a), newClusterTransfer(a),
+		newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a))
 }
 
 func statusTable(c *client.ClusterInfo) *cli.Table {
@@ -91,8 +92,8 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 			}
 			if info.Leader == "" {
 				return &cli.ExitError{Code: cli.ExitNoQuorum,
-					Err: fmt.Errorf("no quorum: node %s knows no leader; check the nodes that do not answer",
-						info.Node)}
+					Err: fmt.Errorf("no quorum: node %s knows no leader; %s", info.Node,
+						cmp.Or(info.Advice, "check the nodes that do not answer"))}
 			}
 			return nil
 		})
@@ -108,7 +109,8 @@ Start the new node before or after this command, with cluster.bootstrap_expect 0
 that lists the node itself and at least one member.
 
 The leader then sends the node all data. The node can vote once it has stayed within 1,000 entries
-of the leader for 3 s.
+of the leader for 3 s. A node that was removed needs an empty data folder. The command fails if the
+node answers and would be refused; for a member that has lost its disk, see 'cluster replace'.
 
 If NODE is already a member, the command changes its address. Start the node at the new address with
 its data folder. The command can be repeated.`,
@@ -122,7 +124,8 @@ its data folder. The command can be repeated.`,
 				if err := c.Cluster().Join(ctx, n.ID, n.Address); err != nil {
 					return err
 				}
-				a.Infof("node %s can now join from %s; see: waxwing cluster status", n.ID, n.Address)
+				a.Infof("node %s is expected at %s; it votes once it runs and has caught up; see: waxwing cluster status",
+					n.ID, n.Address)
 				if !wait {
 					return nil
 				}
@@ -134,34 +137,109 @@ its data folder. The command can be repeated.`,
 	return c
 }
 
+func newClusterReplace(a *cli.App) *cobra.Command {
+	var wait bool
+	c := &cobra.Command{
+		Use:   "replace NODE",
+		Short: "Accept the empty disk of a member in place of its lost one",
+		Long: `Accept the empty disk of a member in place of its lost one. Start the node first, with its
+certificate, its configuration and an empty data folder. The leader removes the old member and adds
+the new one, which votes once it has caught up. The old data folder is refused from then on.
+
+A majority must be in contact without this node, and no other node may be catching up. With
+cluster.replace_lost_nodes the leader does all this by itself.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+			if err := c.Cluster().Replace(ctx, list[0]); err != nil {
+				return err
+			}
+			a.Infof("node %s is a member with its new disk; it votes once it has caught up", list[0])
+			if !wait {
+				return nil
+			}
+			return awaitVote(ctx, a, c, list[0])
+		}),
+	}
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the node can vote, and show its progress")
+	return c
+}
+
 func newClusterRemove(a *cli.App) *cobra.Command {
 	var force bool
+	var keep []string
 	c := &cobra.Command{
-		Use:   "remove NODE",
+		Use:   "remove NODE | --all-but NODE,...",
 		Short: "Remove a node from the cluster permanently",
-		Long: `Remove a node from the cluster permanently. The other nodes refuse it from then on, and its ID can
-never be used again. If it is running, it exits with code 76. If it is the leader, it transfers
-leadership first. No acknowledged record is lost.
+		Long: `Remove a node from the cluster permanently. The other nodes refuse its data folder from then on; its
+ID can join again with an empty one. If it is running, it exits with code 76. If it is the leader,
+it transfers leadership first. No acknowledged record is lost.
+
+--all-but removes every member that the list does not name, one at a time. It succeeds if there is
+none, and ignores names that are no members. It also needs the right "observe".
 
 The command fails if the leader is not in contact with a majority of the remaining voters, because
 the cluster would stop. With --force, the node is removed nevertheless, and the cluster continues,
 without losing anything, once enough of the other nodes are back. The last node in contact cannot be
 removed.`,
-		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			question := fmt.Sprintf("Remove node %s permanently?", list[0])
+		Args: cli.Args(cobra.MaximumNArgs(1)),
+		RunE: func(c *cobra.Command, list []string) (err error) {
+			if (len(list) > 0) == (len(keep) > 0) {
+				return cli.UsageError("cluster remove: name either one node, or the nodes that stay with --all-but")
+			}
+			question := fmt.Sprintf("Remove node %s permanently?", cmp.Or(list...))
+			if len(keep) > 0 {
+				question = fmt.Sprintf("Remove all nodes except %s permanently?", strings.Join(keep, ", "))
+			}
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
-				if err := c.Cluster().Remove(ctx, list[0], force); err != nil {
-					return err
+				if len(keep) > 0 {
+					if list, err = allBut(ctx, c, keep); err != nil {
+						return err
+					}
 				}
-				a.Infof("node %s is removed; its ID cannot be used again", list[0])
+				if len(list) == 0 {
+					a.Infof("there is no other member")
+				}
+				for _, node := range list {
+					if err := c.Cluster().Remove(ctx, node, force); err != nil {
+						return err
+					}
+					a.Infof("node %s is removed", node)
+				}
 				return nil
 			})
 		},
 	}
+	c.Flags().StringSliceVar(&keep, "all-but", nil, "remove every member except these `nodes`")
 	c.Flags().BoolVar(&force, "force", false,
 		"remove the node even if the cluster then stops until other nodes are back")
 	return c
+}
+
+// allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them
+// for a majority. The leader comes last, so that leadership moves only once.
+func allBut(ctx context.Context, c *client.Client, keep []string) ([]string, error) {
+	info, err := c.Cluster().Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var silent, others, leader []string
+	voterStays := false
+	for _, m := range info.Members {
+		switch {
+		case slices.Contains(keep, m.ID):
+			voterStays = voterStays || m.Voter
+		case m.Error != "":
+			silent = append(silent, m.ID)
+		case m.ID == info.Leader:
+			leader = append(leader, m.ID)
+		default:
+			others = append(others, m.ID)
+		}
+	}
+	if !voterStays {
+		return nil, cli.UsageError("cluster remove: --all-but names no node that votes; list them: waxwing cluster members")
+	}
+	return slices.Concat(silent, others, leader), nil
 }
 
 func newClusterAcceptClock(a *cli.App) *cobra.Command {

@@ -34,8 +34,8 @@ command lets it continue without that end.
 
 After the recovery, the node is the only member of a new cluster with a new ID. It keeps its records
 with their offsets, and topics, policy, revocations and producers. Acknowledged records that this
-node does not have are lost. The IDs of the other nodes can never be used again, so new nodes must
-join with new IDs. If the command is interrupted, no broker starts on the folder until you have run
+node does not have are lost. The other nodes are removed, and can join again only with empty data
+folders. If the command is interrupted, no broker starts on the folder until you have run
 it again. It can be repeated.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -87,7 +87,7 @@ type SurvivorJSON struct {
 	State      string            `json:"state"` // lost, unfinished, shortened or alone
 	Cluster    string            `json:"cluster"`
 	Members    []foundMemberJSON `json:"members"`
-	Removed    []string          `json:"removed"` // IDs that cannot be used again after a recovery
+	Removed    []string          `json:"removed"` // nodes whose data folders are refused after a recovery
 	Log        foundLogJSON      `json:"log"`
 	Missing    string            `json:"missing"` // what is missing at the end of the log; "" = nothing known
 	Segment    uint64            `json:"segment"` // newest sealed segment; 0 = none
@@ -221,7 +221,7 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 		a.Infof("Node %s can start again, with the records above.", j.Node)
 	} else if !done {
 		j.Recovered = &recoveredJSON{s.Report.Cluster, s.Report.LastTerm, s.Report.Last}
-		a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. Start it. Then add nodes with new IDs: "+
+		a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. Start it. Then add the other nodes: "+
 			"waxwing cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data folders.",
 			j.Node, s.Report.Cluster, orNobody(j.Removed))
 	}

@@ -118,6 +118,8 @@ func (k *configChecker) cluster(misread map[string]bool) {
 		k.problem("cluster.election_timeout", "%q: it must be a duration from %v to %v", c.Election, cluster.ElectionMin,
 			cluster.ElectionMax)
 	}
+	k.oneOf("cluster.replace_lost_nodes", c.ReplaceLost, "true", "false")
+	k.oneOf("cluster.accept_new_nodes", c.AcceptNew, "true", "false")
 	if misread["cluster.join"] {
 		return
 	}
@@ -141,14 +143,16 @@ func (k *configChecker) cluster(misread map[string]bool) {
 		k.problem("cluster.bootstrap_expect",
 			"%d: it must be from 2 to %d, or 0 for a single node and for one that joins later",
 			c.BootstrapExpect, cluster.NodesMax)
-	case c.BootstrapExpect == 0 && len(c.Join) == 1:
+	case c.BootstrapExpect == 0 && len(c.Join) == 1 && (ids[c.NodeID] || c.AdvertisePeer == ""):
 		k.problem("cluster.join", "it names only one node; list this node and at least one member of the cluster")
 	case c.BootstrapExpect != 0 && c.BootstrapExpect != len(c.Join):
 		k.problem("cluster.bootstrap_expect",
 			"%d, but cluster.join names %s; both must have the same number, on every node",
 			c.BootstrapExpect, cli.Plural(len(c.Join), "node"))
 	case len(c.Join) > 0 && c.NodeID != "" && !ids[c.NodeID]:
-		k.problem("cluster.join", "this node, %s, is missing", c.NodeID)
+		if _, err := ParseNode(c.NodeID + "@" + c.AdvertisePeer); err != nil {
+			k.problem("cluster.join", "this node, %s, is missing; list it, or set advertise.peer if it joins later", c.NodeID)
+		}
 	}
 	if len(c.Join) > 0 && c.ListenPeer == "" {
 		k.problem("listen.peer", "it must not be empty, because the nodes of a cluster connect to each other")

@@ -28,6 +28,8 @@ type Config struct {
 	AdvertiseClient  string
 	AdvertisePeer    string
 	BootstrapExpect  int
+	ReplaceLost      string
+	AcceptNew        string
 	Join             []string // ID@HOST:PORT
 	Election         string
 	TLSCert          string

@@ -48,7 +48,14 @@ func (c *Config) nodeSettings() []setting {
 		{key: "cluster.join", list: &c.Join,
 			example: "[node-1@node-1.example.org:7421, node-2@node-2.example.org:7421, node-3@node-3.example.org:7421]",
 			doc: "Nodes that form a new cluster, including this one, as ID@HOST:PORT with their peer ports. The list is the " +
-				"same on every node. A node that joins later lists itself and at least one member."},
+				"same on every node. A node that joins later lists itself and at least one member. With " +
+				"advertise.peer it may leave itself out; it then ignores cluster.bootstrap_expect."},
+		{key: "cluster.replace_lost_nodes", text: &c.ReplaceLost, def: "false",
+			doc: "true: a member that comes back with an empty data folder is replaced without 'waxwing cluster replace'. " +
+				"It must be the same on every node."},
+		{key: "cluster.accept_new_nodes", text: &c.AcceptNew, def: "false",
+			doc: "true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', " +
+				"even if its name was removed before. It must be the same on every node."},
 		{key: "cluster.election_timeout", text: &c.Election, def: cluster.ElectionDefault.String(),
 			doc: "Nodes elect a new leader when they have not heard from the leader for this long, or for half of it if the " +
 				"leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart."},

@@ -38,8 +38,7 @@ func fatalReason(err error) fatalError {
 		return fatalError{cli.ExitStuck, "a database does not close: check the disk before you start the node again"}
 	case errors.Is(err, datadir.ErrOutdated):
 		return fatalError{cli.ExitUnreadable,
-			"the data folder has lost acknowledged data: remove the node from the cluster and let it join under a new ID with " +
-				"an empty folder"}
+			"the data folder has lost acknowledged data: start the node with an empty folder, and run waxwing cluster replace"}
 	case errors.Is(err, cluster.ErrCorrupt), errors.Is(err, storage.ErrCorrupt),
 		errors.Is(err, cluster.ErrDiskUnreadable) && !durable.IsShortage(err):
 		return fatalError{cli.ExitUnreadable,

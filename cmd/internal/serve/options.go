@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -46,10 +47,14 @@ func peerOptions(c *config.Config) *cluster.PeerOptions {
 	if len(c.Join) == 0 {
 		return nil
 	}
-	p := &cluster.PeerOptions{BootstrapExpect: c.BootstrapExpect, Election: config.Duration(c.Election)}
+	p := &cluster.PeerOptions{BootstrapExpect: c.BootstrapExpect, Election: config.Duration(c.Election),
+		ReplaceLost: c.ReplaceLost == "true", AcceptNew: c.AcceptNew == "true"}
 	for _, item := range c.Join {
 		member, _ := config.ParseNode(item) // checked with the rest of the configuration
 		p.Join = append(p.Join, member)
+	}
+	if !slices.ContainsFunc(p.Join, func(n cluster.Node) bool { return n.ID == c.NodeID }) { // it joins later
+		p.Join, p.BootstrapExpect = append(p.Join, cluster.Node{ID: c.NodeID, Address: c.AdvertisePeer}), 0
 	}
 	return p
 }

@@ -17,6 +17,9 @@ func clusterCalls() []api.Call {
 			Right: "admin", Summary: "Remove a node permanently", Example: api.Example{Path: path + "/members/n4"},
 			Params: []api.Param{{Name: "force", Type: api.Boolean,
 				Doc: "Even if the cluster then stops until other nodes are back."}}}),
+		jsonCall(replaceMember, api.Call{Name: "replaceMember", Method: "POST", Path: path + "/members/{node}/replace",
+			Right: "admin", Summary: "Accept the empty disk of a member in place of its lost one",
+			Example: api.Example{Path: path + "/members/n4/replace"}}),
 		jsonBodyCall(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Path: path + "/transfer-leader",
 			Right: "admin", Summary: "Transfer leadership", Example: api.Example{Body: `{"node":"n2"}`}}),
 		jsonCall(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Path: path + "/accept-clock",
@@ -44,6 +47,10 @@ func removeMember(r *api.Request) (done, error) {
 		return done{}, err
 	}
 	return change(r, &protocol.MemberRemove{Node: r.PathValue("node"), Force: force})
+}
+
+func replaceMember(r *api.Request) (done, error) {
+	return change(r, &protocol.MemberReplace{Node: r.PathValue("node")})
 }
 
 type newLeader struct {

@@ -1,0 +1,132 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// replace makes a node that answers with an empty disk at the address of its member a new member. That is one command
+// in the log. The Reconciler of this leader or a later one then removes the old disk from raft's configuration, adds
+// the new one without a vote, and promotes it.
+func (c *Changer) replace(ctx context.Context, node string) (uint64, error) {
+	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
+	at := slices.IndexFunc(list, func(m protocol.MemberInfo) bool { return m.ID == node })
+	if at < 0 {
+		return 0, refusal(protocol.CodeNotFound, "there is no member %s; add it: waxwing cluster join %[1]s@HOST:PORT", node)
+	}
+	m := &list[at]
+	err := c.probe(ctx, m)
+	other, lost := errors.AsType[*raftnode.OtherDiskError](err)
+	switch {
+	case err == nil && !m.Voter: // a repeat
+		return c.options.View().Applied(), nil
+	case err == nil:
+		return 0, refusal(protocol.CodeConflict, "node %s has its disk and votes; there is nothing to replace", node)
+	case !lost || !other.Empty:
+		return 0, refusal(protocol.CodeConflict, "start node %s with an empty data folder first: %v", node, err)
+	}
+	if err := c.checkReplace(ctx, m, list); err != nil {
+		return 0, err
+	}
+	index, err := c.propose(ctx,
+		state.Encode(&state.ReplaceMember{Node: node, Old: m.Disk, Disk: other.Disk, Peer: m.Peer}))
+	if err == nil {
+		c.options.Logger.Warn("a lost disk is replaced", "member", node, "old_disk", m.Disk, "disk", other.Disk)
+		c.options.Reconciler.Wake()
+	}
+	return index, err
+}
+
+// probe returns nil if a member answers with its disk.
+func (c *Changer) probe(ctx context.Context, m *protocol.MemberInfo) (err error) {
+	if m.ID != c.options.Node.ID() {
+		_, err = c.options.Control.State(ctx, raftnode.DiskAddress(m.ID, m.Disk, m.Peer))
+	}
+	return err
+}
+
+// checkReplace refuses to replace a voter unless a majority is in contact without it, and no other node catches up.
+func (c *Changer) checkReplace(ctx context.Context, m *protocol.MemberInfo, list []protocol.MemberInfo) error {
+	if !m.Voter {
+		return nil
+	}
+	voters := c.options.Node.Voters()
+	if server, _ := raftnode.Find(voters, m.ID); raftnode.Disk(server.Address) == "" {
+		return refusal(protocol.CodeConflict, "raft's configuration does not name the disk of node %s yet; try again", m.ID)
+	}
+	if here := c.countFollowing(ctx, raftnode.Without(voters, m.ID)); here <= len(voters)/2 {
+		return refusal(protocol.CodeConflict, "without node %s only %d of %d voters are in contact; bring one back first",
+			m.ID, here, len(voters))
+	}
+	for i := range list {
+		if !list[i].Voter && c.probe(ctx, &list[i]) == nil {
+			return refusal(protocol.CodeConflict, "node %s is catching up; node %s can be replaced once that one votes",
+				list[i].ID, m.ID)
+		}
+	}
+	return nil
+}
+
+// Run replaces lost disks while this node leads, if the options say so, until ctx ends.
+func (c *Changer) Run(ctx context.Context) {
+	if c.options.ReplaceLost {
+		leaderTask{c.options.Lock, nil, c.replaceLost,
+			"a node that has lost its disk is not replaced yet"}.run(ctx, c.options.Options)
+	}
+}
+
+// replaceLost tries to replace the nodes that were heard with an empty disk. If they stay, they are heard again.
+func (c *Changer) replaceLost(ctx context.Context) error {
+	var errs []error
+	for _, node := range c.options.Directory.lostOf(c.options.Node.Servers()) {
+		c.options.Directory.setLost(node, false)
+		before, _ := c.options.View().Member(node)
+		_, err := c.replace(ctx, node)
+		if after, _ := c.options.View().Member(node); after.Former != before.Former {
+			c.audit("cluster.replace_lost_nodes", node, fmt.Sprintf("disk %s in place of %s", after.Disk, before.Disk), nil)
+		} else if err != nil {
+			c.audit("cluster.replace_lost_nodes", node, "", err)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// OnStranger answers a node that is no member. If new nodes are accepted, an empty one may add itself, and nothing
+// else.
+func (c *Changer) OnStranger(ctx context.Context, from *protocol.PeerHello, request protocol.Message) protocol.Message {
+	m, ok := request.(*protocol.MemberChange)
+	if !ok || m.Action != protocol.ActionJoin || m.Node != from.From || !c.options.AcceptNew || !peer.IsEmpty(from) {
+		return &protocol.Error{Code: protocol.CodeNotMember,
+			Text: fmt.Sprintf("node %s is no member of the cluster", from.From)}
+	}
+	if err := c.lock(ctx); err != nil {
+		return answerOf(0, err)
+	}
+	defer c.options.Lock.Release()
+	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
+	if slices.ContainsFunc(list, func(i protocol.MemberInfo) bool { return i.ID == m.Node }) { // it may not move one
+		return answerOf(0, nil)
+	}
+	index, err := c.join(ctx, m)
+	c.audit("cluster.accept_new_nodes", m.Node, m.Address, err)
+	return answerOf(index, err)
+}
+
+// audit logs a change that the leader has made, or may have made, because of a setting.
+func (c *Changer) audit(setting, node, detail string, err error) {
+	list := []any{"port", "peer", "request", setting, "resource", node, "detail", detail}
+	if e, ok := errors.AsType[*propose.OutcomeError](err); ok && e.Outcome == propose.Unknown {
+		c.options.Audit.Info("change", append(list, "outcome", protocol.CodeUnknownOutcome.String(), "effect", "unknown")...)
+	} else if err == nil {
+		c.options.Audit.Info("change", append(list, "outcome", "ok")...)
+	}
+}
