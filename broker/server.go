@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
+	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/schedule"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -73,6 +74,7 @@ func New(o Options) (*Server, error) {
 		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits, o.Registerer),
 		Snapshots: make(chan struct{}, manage.SnapshotsMax),
 		Issuer:    o.Issuer, Handshakes: session.NewHandshakes(o.Limits), Compressors: session.NewCompressors(),
+		Usage: quota.NewUsage(), Storage: &quota.Storage{View: o.Replica.View, Log: o.Log},
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
 	s := &Server{
@@ -121,7 +123,7 @@ func (s *Server) Run(ctx context.Context) error {
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
 	work.Go(func() { s.calls.Run(ctx) })
-	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View) })
+	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
 	l := leadership{announced: s.leader()}
 	s.followLeader(&l)

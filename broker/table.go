@@ -95,6 +95,7 @@ var requests = map[protocol.Kind]operation{
 
 	protocol.KindClusterStatus:   {right: observing, handle: on(manage.ClusterStatus)},
 	protocol.KindClientList:      {right: observing, handle: onWithID(callsOf, (*call.Client).ListClients)},
+	protocol.KindTrafficList:     {right: observing, handle: onWithID(callsOf, (*call.Client).ListTraffic)},
 	protocol.KindMemberJoin:      {right: admin, handle: on(manage.AddMember)},
 	protocol.KindMemberReplace:   {right: admin, handle: on(manage.ReplaceMember)},
 	protocol.KindMemberRemove:    {right: admin, handle: on(manage.RemoveMember)},

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"runtime/debug"
+	"slices"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -33,6 +34,25 @@ func (m *Cluster) Clients(ctx context.Context) (list []Connection, silent []stri
 		list = append(list, page.Clients...)
 	}
 	return list, silent, nil
+}
+
+// IdentityTraffic is what an identity publishes and reads, over all nodes and protocols.
+type IdentityTraffic = protocol.IdentityTraffic
+
+// Traffic lists the identities that are connected or have had traffic, sorted by identity. It also returns the nodes
+// that did not answer, whose share is missing. It needs the right "observe".
+func (m *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent []string, err error) {
+	for from := ""; ; from = list[len(list)-1].Identity {
+		page, err := call[*protocol.Traffic](ctx, m.c, "list traffic", "", again, &protocol.TrafficList{From: from})
+		if err != nil {
+			return nil, nil, err
+		}
+		list, silent = append(list, page.Identities...), append(silent, page.Silent...)
+		if !page.More || len(page.Identities) == 0 {
+			slices.Sort(silent)
+			return list, slices.Compact(silent), nil
+		}
+	}
 }
 
 // defaultName is the name and version of this library.

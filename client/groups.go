@@ -22,8 +22,8 @@ const OrderKey = protocol.OrderKey
 // GroupPosition is the position of a group in a partition.
 type GroupPosition = protocol.GroupPosition
 
-// GroupInfo describes a group. List leaves out the positions, and only Get sets Lag and Members. Members.Known is false
-// if a local Get could not ask the leader.
+// GroupInfo describes a group. Lists leave out the positions, and only Get and ListWithLag set Lag and Members.
+// Members.Known is false if a local Get could not ask the leader.
 type GroupInfo = protocol.GroupInfo
 
 // GroupMember is a member of a group.
@@ -88,12 +88,19 @@ func (g *Groups) Get(ctx context.Context, name string) (GroupInfo, error) {
 
 // List iterates over the groups that the caller may describe, sorted by name. It loads one page at a time. An error
 // ends it.
-func (g *Groups) List(ctx context.Context) iter.Seq2[GroupInfo, error] {
+func (g *Groups) List(ctx context.Context) iter.Seq2[GroupInfo, error] { return g.list(ctx, false) }
+
+// ListWithLag is List, and also sets Lag and counts the Members. For each group that costs the broker as much as Get.
+func (g *Groups) ListWithLag(ctx context.Context) iter.Seq2[GroupInfo, error] {
+	return g.list(ctx, true)
+}
+
+func (g *Groups) list(ctx context.Context, lag bool) iter.Seq2[GroupInfo, error] {
 	return func(yield func(GroupInfo, error) bool) {
 		from := ""
 		for more := true; more; {
 			page, err := call[*protocol.ConsumerGroups](ctx, g.c, "list groups", "", again,
-				&protocol.GroupList{From: from, After: g.c.after(g.local)})
+				&protocol.GroupList{From: from, Lag: lag, After: g.c.after(g.local)})
 			if err != nil {
 				yield(GroupInfo{}, err)
 				return

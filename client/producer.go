@@ -47,6 +47,7 @@ type producer struct {
 	free         [][]byte                 // buffers for the records of new batches
 	freeBytes    int                      // their capacity
 	oldest       time.Time                // no unresolved batch was made before it
+	throttled    time.Time                // until when the broker is known to delay publishes for their quota
 	lookedAt     time.Time                // when topics were last checked for new partitions
 }
 
@@ -342,11 +343,20 @@ func (p *producer) unresolved() []*pubBatch {
 	return all
 }
 
+// onThrottled notes that publishes wait for their quota. The broker says so about once a second.
+func (p *producer) onThrottled() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.throttled = time.Now().Add(2 * time.Second)
+}
+
 // expire ends batches that are older than the request timeout. It looks at the topics only when one may be that old.
+// Waiting for a quota is no failure, so the time starts again when it ends.
 func (p *producer) expire(now time.Time, lastErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if limit := p.client.opts.RequestTimeout; limit < 0 || now.Sub(p.oldest) <= limit {
+	if limit := p.client.opts.RequestTimeout; limit < 0 || now.Sub(p.oldest) <= limit ||
+		now.Sub(p.throttled) <= limit {
 		return
 	}
 	p.deactivateLocked()

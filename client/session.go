@@ -294,6 +294,9 @@ func (s *session) onDeliver(body []byte) error {
 
 func (s *session) onEvent(m *protocol.Event) {
 	switch {
+	case m.Type == protocol.EventThrottled:
+		s.client.producer.onThrottled()
+		return
 	case m.Sub == 0 && !s.publishes:
 		s.client.onEvent(m)
 		return

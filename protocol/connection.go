@@ -183,6 +183,8 @@ const (
 	EventAssigned EventType = 8
 	EventDenied   EventType = 9  // policy cut Topic out of subscription Sub
 	EventLimited  EventType = 10 // Value partitions are left out of subscription Sub; Code and Text name the limit
+	// publishes wait for their quota of Value bytes per second; repeated at most once a second
+	EventThrottled EventType = 11
 )
 
 // Event tells the client something that it did not ask for.

@@ -70,6 +70,7 @@ type GroupList struct {
 	From  string `json:"from" max:"255"`
 	Max   uint32 `json:"max"`
 	After uint64 `json:"after"`
+	Lag   bool   `json:"lag"` // also measure lag, members and dead records; pages may then be shorter
 }
 
 func (*GroupList) Kind() Kind { return KindGroupList }
@@ -132,8 +133,8 @@ type GroupInfo struct {
 	GroupSpec
 
 	Positions []GroupPosition `json:"positions,omitempty" doc:"By topic and partition. Lists leave them out."`
-	Lag       *GroupLag       `json:"lag,omitempty" doc:"Only when one group is read."`
-	Members   GroupMembers    `json:"members,omitzero" doc:"Only when one group is read, and the leader answers."`
+	Lag       *GroupLag       `json:"lag,omitempty" doc:"In lists only on request."`
+	Members   GroupMembers    `json:"members,omitzero" doc:"Like lag, if the leader answers. Lists only count them."`
 }
 
 // Kafka reports whether the group belongs to Kafka clients.
@@ -153,6 +154,7 @@ func (g *GroupInfo) UnmarshalJSON(b []byte) error { return unmarshal(b, g, false
 type GroupLag struct {
 	Records uint64  `json:"records"`
 	Seconds float64 `json:"seconds" doc:"Age of the oldest record that is not settled."`
+	Dead    uint64  `json:"dead" doc:"Parked records and dead letters that were neither replayed nor purged."`
 }
 
 // ConsumerGroup answers GroupCreate, GroupGet and GroupPause.

@@ -62,6 +62,7 @@ var kinds = tableOf(
 	certificateKinds,
 	callKinds,
 	identityKinds,
+	quotaKinds,
 	storageKinds,
 	snapshotKinds,
 	clusterKinds,

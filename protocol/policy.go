@@ -74,6 +74,7 @@ type Decision struct {
 	Version uint64        `json:"version" doc:"Of the policy."`
 	Reason  string        `json:"reason"`
 	Require []Requirement `json:"require" doc:"Of the identity."`
+	Quotas  []Quota       `json:"quotas,omitempty" doc:"Those that apply to the action, if it is allowed."`
 }
 
 func (*Decision) Kind() Kind { return KindDecision }

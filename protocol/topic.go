@@ -135,10 +135,13 @@ type TopicInfo struct {
 	CreatedBy   string    `json:"created_by"`
 	TopicSpec
 
-	MaxBytesTotal   uint64          `json:"max_bytes_total" doc:"max_bytes times partitions."`
-	MaxRecordsTotal uint64          `json:"max_records_total" doc:"max_records times partitions."`
-	Records         int64           `json:"records" doc:"In all partitions, with those that compaction has removed."`
-	Offsets         []PartitionInfo `json:"offsets" doc:"One for each partition."`
+	MaxBytesTotal    uint64          `json:"max_bytes_total" doc:"max_bytes times partitions."`
+	MaxRecordsTotal  uint64          `json:"max_records_total" doc:"max_records times partitions."`
+	Records          int64           `json:"records" doc:"In all partitions, with those that compaction has removed."`
+	Bytes            uint64          `json:"bytes" doc:"Stored on each node, after compression."`
+	BytesPerSecond   uint64          `json:"bytes_per_second" doc:"Stored, in a recent interval of 5 seconds."`
+	RecordsPerSecond float64         `json:"records_per_second" doc:"In the same interval."`
+	Offsets          []PartitionInfo `json:"offsets" doc:"One for each partition."`
 }
 
 // MarshalJSON writes durations as text.

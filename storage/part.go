@@ -23,6 +23,7 @@ type part struct {
 	low     topic.Offset // Guarded by mu. First readable offset.
 	stored  topic.Offset // Guarded by mu. Badger has all records below it.
 	removed topic.Offset // Guarded by mu. Below it, the tail may have records that a merge removes.
+	fresh   uint64       // Guarded by mu. Bytes that were appended since DrainAppended.
 
 	id topic.PartitionID
 }
@@ -47,6 +48,7 @@ func (p *part) append(b *Batch, chunk uint64) ([]*Waiter, error) {
 	p.tail = append(p.tail, *b)
 	p.tail[len(p.tail)-1].chunk = chunk
 	p.end = b.End()
+	p.fresh += uint64(len(b.Raw))
 	return p.takeWaitersLocked(), nil
 }
 

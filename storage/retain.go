@@ -79,7 +79,8 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 	return low, nil
 }
 
-// PartitionBytes returns the size of a partition's batches. A segment counts in full until all its records are trimmed.
+// PartitionBytes returns the size of a partition's readable batches. For a segment whose first records are trimmed, it
+// assumes that all records have the same size.
 func (l *Log) PartitionBytes(id topic.PartitionID) (bytes uint64) {
 	p := l.part(id)
 	if p == nil {
@@ -88,12 +89,22 @@ func (l *Log) PartitionBytes(id topic.PartitionID) (bytes uint64) {
 	stored, _ := p.bounds()
 	for _, s := range l.set.segments() {
 		if e, ok := s.extent(id); ok && e.Next > stored {
-			bytes, stored = bytes+e.Bytes, e.Next
+			bytes, stored = bytes+e.bytesFrom(stored), e.Next
 		}
 	}
 	const all = 1 << 62
 	left, _ := p.newest(stored, all)
 	return bytes + all - left
+}
+
+// DrainAppended returns the bytes that were appended to a partition since the last call. It is for one observer.
+func (l *Log) DrainAppended(id topic.PartitionID) (bytes uint64) {
+	if p := l.part(id); p != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		bytes, p.fresh = p.fresh, 0
+	}
+	return bytes
 }
 
 // bounds returns the first readable offset and the next offset.

@@ -6,6 +6,7 @@ type document struct {
 	bindings []*binding
 	auto     []autoRule
 	tests    []testCase
+	quotas   quotas
 	require  Requirements // of every identity
 }
 

@@ -22,6 +22,7 @@ func parse(doc []byte) (*document, error) {
 			field{"roles", p.roles},
 			field{"bindings", p.bindings},
 			field{"auto_create", p.autoCreate},
+			field{"quotas", p.quotas},
 			field{"tests", p.tests},
 			p.require(&p.doc.require),
 		)

@@ -15,6 +15,7 @@ type Policy struct {
 	doc      []byte
 	auto     []autoRule
 	tests    []testCase
+	quotas   quotas
 	literal  map[string][]*binding // by the one identity they match
 	wild     []*binding
 	nobody   *Subject // for identities that no binding matches
@@ -34,6 +35,7 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		doc:     bytes.Clone(doc),
 		auto:    d.auto,
 		tests:   d.tests,
+		quotas:  d.quotas,
 		literal: map[string][]*binding{},
 		nobody:  noSubject(version, ReasonNoBinding),
 	}

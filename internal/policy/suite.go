@@ -5,12 +5,16 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // testCase is one entry of the document's tests.
 type testCase struct {
 	identity string
 	checks   []check
+	topic    topic.Name // in place of identity, for a storage quota
+	quotas   []Quota
 }
 
 // check is one line under can or cannot.
@@ -28,9 +32,13 @@ type TestFailure struct {
 	Test     string // as written, like "publish orders.eu"
 	Want     bool   // it is listed under can
 	Got      Decision
+	Quota    Quota // in place of Want and Got: what applies to Identity, which may then be a topic
 }
 
 func (f TestFailure) String() string {
+	if f.Quota.Name != "" {
+		return fmt.Sprintf("line %d: %s should have the quota %s, but has %v", f.Line, f.Identity, f.Test, f.Quota)
+	}
 	want, got := "can", "cannot"
 	if !f.Want {
 		want, got = got, want
@@ -49,7 +57,12 @@ func (p *Policy) Test() []TestFailure {
 		s := p.For(t.identity)
 		for _, c := range t.checks {
 			if d := c.ask(s); d.Allow != c.want {
-				failures = append(failures, TestFailure{c.line, t.identity, c.text, c.want, d})
+				failures = append(failures, TestFailure{Line: c.line, Identity: t.identity, Test: c.text, Want: c.want, Got: d})
+			}
+		}
+		for _, want := range t.quotas {
+			if failure, ok := p.testQuota(&t, want); !ok {
+				failures = append(failures, failure)
 			}
 		}
 	}
@@ -61,19 +74,28 @@ func (p *parser) tests(n *yaml.Node) {
 	p.list(n, "tests", testsMax, func(_ int, item *yaml.Node) {
 		var t testCase
 		before := len(p.problems)
-		p.fields(item, "a test",
-			field{"identity", func(n *yaml.Node) { p.testIdentity(n, &t.identity) }},
-			field{"can", func(n *yaml.Node) { p.checks(n, "can", true, &t) }},
-			field{"cannot", func(n *yaml.Node) { p.checks(n, "cannot", false, &t) }},
-		)
-		if len(p.problems) == before && (t.identity == "" || len(t.checks) == 0) {
-			p.problem(item, "a test needs an identity, and can or cannot")
+		p.fields(item, "a test", append([]field{
+			{"identity", func(n *yaml.Node) { p.testIdentity(n, &t.identity) }},
+			{"can", func(n *yaml.Node) { p.checks(n, "can", true, &t) }},
+			{"cannot", func(n *yaml.Node) { p.checks(n, "cannot", false, &t) }},
+			{"topic", func(n *yaml.Node) { t.topic, _ = parsed(p, n, "topic", topic.ParseName) }},
+		}, p.limits(&t.quotas)...)...)
+		if len(p.problems) == before && !t.complete() {
+			p.problem(item, "a test needs an identity with can, cannot, publish or read, or a topic with storage")
 		}
 		if checks += len(t.checks); checks > checksMax && checks-len(t.checks) <= checksMax {
 			p.problem(item, "the document has more than %d lines of can and cannot", checksMax)
 		}
 		p.doc.tests = append(p.doc.tests, t)
 	})
+}
+
+// complete reports whether the test asks something, and names whom it asks about.
+func (t *testCase) complete() bool {
+	if len(t.checks) > 0 && (t.identity == "" || t.topic != "") {
+		return false
+	}
+	return len(t.checks) > 0 && len(t.quotas) == 0 || fit(t.quotas, t.identity != "", t.topic != "")
 }
 
 // testIdentity reads an identity without wildcards.

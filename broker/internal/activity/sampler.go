@@ -2,12 +2,14 @@ package activity
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const (
@@ -27,6 +29,7 @@ type Sample struct {
 type Report struct {
 	History []Sample               // the oldest first
 	Rates   map[topic.Name]float64 // records per second in the last interval, without idle topics
+	Bytes   map[topic.Name]uint64  // stored bytes per second, likewise
 }
 
 // Sampler makes reports. The zero value is ready.
@@ -45,24 +48,33 @@ func (s *Sampler) Report() Report {
 }
 
 // Run takes samples until ctx ends.
-func (s *Sampler) Run(ctx context.Context, view func() *state.View) {
+func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *storage.Log) {
 	before, since := view(), time.Now()
+	before.Topics("", func(t *state.Topic) bool { // the start has appended the raft log again
+		appended(log, t)
+		return true
+	})
 	for range tick.Every(ctx, interval) {
 		after, now := view(), time.Now()
 		if seconds := now.Sub(since).Seconds(); seconds >= 1 { // after a pause, two ticks can come at once
-			s.sample(before, after, now, seconds)
+			s.sample(log, before, after, now, seconds)
 			before, since = after, now
 		}
 	}
 }
 
-func (s *Sampler) sample(before, after *state.View, now time.Time, seconds float64) {
+func (s *Sampler) sample(log *storage.Log, before, after *state.View, now time.Time, seconds float64) {
 	history := s.Report().History
 	next, sample := &Report{}, Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
 	if len(history) > 0 && before.Applied() == after.Applied() {
 		sample.Lag = history[len(history)-1].Lag
 	} else {
 		next.Rates, sample.Lag = rates(before, after, seconds), totalLag(after)
+		next.Bytes = make(map[topic.Name]uint64, len(next.Rates))
+		for name := range next.Rates {
+			t, _ := after.Topic(name)
+			next.Bytes[name] = uint64(math.Ceil(float64(appended(log, t)) / seconds))
+		}
 	}
 	for _, rate := range next.Rates {
 		sample.In += rate
@@ -83,6 +95,14 @@ func rates(before, after *state.View, seconds float64) map[topic.Name]float64 {
 		return true
 	})
 	return rates
+}
+
+// appended returns the bytes that a topic has got since the last call.
+func appended(log *storage.Log, t *state.Topic) (bytes uint64) {
+	for _, id := range t.Partitions {
+		bytes += log.DrainAppended(id)
+	}
+	return bytes
 }
 
 func totalLag(view *state.View) (total uint64) {

@@ -35,8 +35,12 @@ func (rt *Router) Client(c *session.Caller) *Client {
 	return &Client{router: rt, caller: c}
 }
 
-// Request passes a request to a responder on this node or, if there is none, on another node. It does not block.
+// Request passes a request to a responder on this node or, if there is none, on another node. It only waits for the
+// publish quota.
 func (c *Client) Request(id uint64, m *protocol.Request) error {
+	if err := c.caller.PacePublish(len(m.Record)); err != nil {
+		return err
+	}
 	if fail := c.request(id, m); fail != nil {
 		fail = fail.WithOutcome(protocol.OutcomeRejected)
 		c.router.node.Metrics.Calls.WithLabelValues(callResult(nil, fail)).Inc()

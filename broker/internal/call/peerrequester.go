@@ -43,6 +43,7 @@ type peerRequester struct {
 func (rt *Router) Run(ctx context.Context) {
 	var links sync.WaitGroup
 	defer links.Wait()
+	links.Go(func() { rt.usageLoop(ctx) })
 	ends := map[peer.Node]context.CancelFunc{}
 	for range tick.NowAndEvery(ctx, peersInterval) {
 		others := rt.node.Replica.OtherNodes()

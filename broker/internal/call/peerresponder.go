@@ -60,6 +60,12 @@ func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
 	case *protocol.ClientList:
 		l.link.Reply(id, l.clients(m))
 		return nil
+	case *protocol.TrafficList:
+		l.link.Reply(id, l.traffic(m))
+		return nil
+	case *protocol.PeerUsage:
+		l.router.node.ChargeUsage(m)
+		return nil
 	case *protocol.PeerCall:
 		return l.onCall(id, m)
 	}

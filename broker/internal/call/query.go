@@ -12,8 +12,8 @@ import (
 // queryTimeout is how long another node may take to answer a question about its clients.
 const queryTimeout = 2 * time.Second
 
-// query asks another node about its clients. It returns nil if the node does not answer.
-func (rt *Router) query(ctx context.Context, node string, m protocol.Message) protocol.Message {
+// linkTo returns the link to another node, or nil if there is none or it is congested.
+func (rt *Router) linkTo(node string) *peer.Link {
 	rt.mu.Lock()
 	var link *peer.Link
 	if a := rt.peers[node]; a != nil {
@@ -21,6 +21,15 @@ func (rt *Router) query(ctx context.Context, node string, m protocol.Message) pr
 	}
 	rt.mu.Unlock()
 	if link == nil || link.QueuedBytes() >= nodeLinkBytes {
+		return nil
+	}
+	return link
+}
+
+// query asks another node about its clients. It returns nil if the node does not answer.
+func (rt *Router) query(ctx context.Context, node string, m protocol.Message) protocol.Message {
+	link := rt.linkTo(node)
+	if link == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)

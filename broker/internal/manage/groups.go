@@ -3,6 +3,7 @@ package manage
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -126,28 +127,63 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 	if g, ok := view.KafkaGroup(name); ok {
 		return kafkaGroupAnswer(c, view, g), nil
 	}
+	g, ok := view.Group(name)
+	if !ok {
+		return nil, group.NotFound(name)
+	}
 	m, fail := groupAnswer(c, 0, false, name)
-	if g, ok := view.Group(name); ok && fail == nil {
+	if fail == nil {
 		answer := m.(*protocol.ConsumerGroup)
 		answer.Info.Lag = measureLag(c.Node, view, answer.Info.Positions)
+		answer.Info.Lag.Dead = countDead(c, view, g, answer.Info.Positions)
 		answer.Info.Members = c.Node.Groups.Leases(c.Context(), g)
 	}
 	return m, fail
 }
 
+// countDead counts the parked records of a group and its dead letters, without reading them. Other groups may share the
+// dead-letter topic, so it counts at most as many letters as the group has written and not settled.
+func countDead(c *session.Caller, view *state.View, g *state.Group, list []protocol.GroupPosition) uint64 {
+	var parked, died, pending, settled uint64
+	for _, p := range list {
+		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
+			cur, _ := view.Cursor(g.ID, t.Partitions[p.Partition])
+			parked, died = parked+uint64(cur.ParkedCount()), died+cur.Dead
+		}
+	}
+	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && session.MayUse(c.Subject(), t.Name) {
+		for _, id := range t.Partitions {
+			cur, _ := view.Cursor(g.ID, id)
+			pending += cur.Pending(view.NextOffset(id))
+			settled += uint64(cur.AckFloor) + cur.SettledCount() - min(cur.Lost, uint64(cur.AckFloor))
+		}
+	}
+	return parked + min(pending, died-min(died, parked+settled))
+}
+
+// measuringMax is the time after which a page of groups with their lag ends. Each group may have many partitions.
+const measuringMax = time.Second
+
 // ListGroups lists the groups that the client may describe, a page at a time.
 func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *request.Error) {
 	most := pageOf(m.Max, pageEntriesMax)
 	answer, subject, view := &protocol.ConsumerGroups{}, c.Subject(), c.Node.Replica.View()
+	began := time.Now()
 	for name, g := range allGroups(view, m.From) {
 		if !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
-		if len(answer.Groups) == most {
+		if len(answer.Groups) == most || m.Lag && len(answer.Groups) > 0 && time.Since(began) > measuringMax {
 			answer.More = true
 			break
 		}
-		answer.Groups = append(answer.Groups, g.info(subject, view))
+		if !m.Lag {
+			answer.Groups = append(answer.Groups, g.info(subject, view))
+		} else if one, fail := GetGroup(c, &protocol.GroupGet{Name: string(name)}); fail == nil { // else it was just deleted
+			info := one.(*protocol.ConsumerGroup).Info
+			info.Positions, info.Members.List = nil, nil
+			answer.Groups = append(answer.Groups, info)
+		}
 	}
 	return answer, nil
 }

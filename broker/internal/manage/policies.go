@@ -99,11 +99,17 @@ func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Messa
 	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
-	subject := c.Node.Authority.Policy().For(who)
+	p := c.Node.Authority.Policy()
+	subject := p.For(who)
 	d, err := subject.Explain(verb, m.Resource)
 	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
-	return &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
-		Require: subject.Requirements().List()}, nil
+	answer := &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
+		Require: subject.Requirements().List()}
+	if d.Allow {
+		answer.Quotas = p.Quotas(who, verb, m.Resource,
+			func(q *policy.StorageQuota) uint64 { return c.Node.Storage.Used(p, q, 0) })
+	}
+	return answer, nil
 }

@@ -72,7 +72,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 			answer.More = true
 			return false
 		}
-		bytes += 256 + len(t.Name) + len(t.CreatedBy) + 48*len(t.Partitions)
+		bytes += 320 + len(t.Name) + len(t.CreatedBy) + 48*len(t.Partitions)
 		answer.Topics = append(answer.Topics, topicInfo(c, t))
 		return true
 	})
@@ -137,7 +137,9 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation),
 		Created: codec.TimeOf(t.CreatedMs), CreatedBy: t.CreatedBy, TopicSpec: t.Spec,
 		MaxBytesTotal: total(t.Spec.MaxBytes, t), MaxRecordsTotal: total(t.Spec.MaxRecords, t)}
-	view := c.Node.Replica.View()
+	view, recent := c.Node.Replica.View(), c.Node.Activity.Report()
+	info.Bytes, info.BytesPerSecond = c.Node.Storage.TopicBytes(t), recent.Bytes[t.Name]
+	info.RecordsPerSecond = recent.Rates[t.Name]
 	for n, id := range t.Partitions {
 		p, _ := view.Partition(id)
 		info.Records += int64(p.Next - p.Low)

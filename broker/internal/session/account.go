@@ -9,17 +9,22 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
 // Account is shared by all connections of one identity. It is kept after the last one has ended until the limit on the
-// connection rate has recovered.
+// connection rate has recovered, its traffic is no longer recent, and its quotas have no debt.
 type Account struct {
+	principal   identity.Principal
 	conns       int           // Guarded by Accounts.mu.
 	connectRate *rate.Limiter // of connections
 	failures    *rate.Limiter // of failed requests
 	changes     *rate.Limiter // of administrative changes
+
+	rates           atomic.Pointer[rates] // never nil
+	published, read quota.Meter
 
 	Unsent       *Unsent      // bytes that clients have not read yet
 	OpenRequests atomic.Int64 // requests to others without an answer
@@ -63,19 +68,7 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	a := s.byPrincipal[p]
-	if a == nil {
-		s.sweepLocked(now)
-		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
-		a = &Account{connectRate: rate.NewLimiter(rate.Limit(most), most),
-			publishes: Budget{max: bytes, wait: budgetWait, pool: s.pools.publishes},
-			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
-			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
-			creations: Budget{max: creationsMax}, Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
-		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
-		a.changes = rate.NewLimiter(changesPerSecond, ChangesBurst)
-		s.byPrincipal[p] = a
-	}
+	a := s.accountLocked(p, now)
 	if !a.connectRate.AllowN(now, 1) {
 		return nil, request.LimitReached("connects_per_second", s.limits.ConnectsPerSecond)
 	}
@@ -84,6 +77,25 @@ func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
 	}
 	a.conns++
 	return a, nil
+}
+
+// accountLocked returns the account of an identity. It makes one if there is none.
+func (s *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
+	a := s.byPrincipal[p]
+	if a == nil {
+		s.sweepLocked(now)
+		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
+		a = &Account{principal: p, connectRate: rate.NewLimiter(rate.Limit(most), most),
+			publishes: Budget{max: bytes, wait: budgetWait, pool: s.pools.publishes},
+			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
+			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
+			creations: Budget{max: creationsMax}, Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
+		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
+		a.changes = rate.NewLimiter(changesPerSecond, ChangesBurst)
+		a.rates.Store(&rates{})
+		s.byPrincipal[p] = a
+	}
+	return a
 }
 
 // Disconnect undoes Connect when the connection has ended.
@@ -110,8 +122,9 @@ func (s *Accounts) sweepLocked(now time.Time) {
 		return
 	}
 	for id, a := range s.byPrincipal {
-		if a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
-			a.changes.TokensAt(now) > ChangesBurst/2 {
+		if r := a.rates.Load(); a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
+			a.changes.TokensAt(now) > ChangesBurst/2 && a.published.Idle(r.publish.Bytes, now) &&
+			a.read.Idle(r.read.Bytes, now) {
 			delete(s.byPrincipal, id)
 		}
 	}

@@ -3,6 +3,8 @@ package session
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -30,6 +32,10 @@ type Caller struct {
 	requests chan struct{}  // one per request that is being handled
 	work     sync.WaitGroup // requests, and loops of streams
 	used     usedTopics
+
+	toldThrottled time.Time    // Owned by whoever passes requests to the session.
+	readTicket    atomic.Int64 // a quota.Ticket: the next delivery waits for it
+	readTimer     atomic.Bool  // a timer will wake the streams
 
 	mu      sync.Mutex
 	streams map[uint64]Stream // Guarded by mu. By the client's number.

@@ -27,6 +27,9 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 		n.callers = map[*Caller]struct{}{}
 	}
 	c := newCaller(ctx, n, peer, account, t)
+	if rate := c.rates().read.Bytes; rate > 0 { // a new connection does not escape the debt
+		c.readTicket.Store(account.read.Take(rate, 0))
+	}
 	c.Input = Input{caller: c, room: make(chan struct{}, 1)}
 	n.lastCaller++
 	c.Lifetime = &Lifetime{caller: c, end: t.End, number: n.lastCaller}

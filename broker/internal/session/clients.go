@@ -43,6 +43,34 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 	return page
 }
 
+// Traffic describes the identities after from that are connected to this node, or have published or read here.
+func (n *Node) Traffic(from string) *protocol.Traffic {
+	conns := map[*Account]int{}
+	n.Accounts.mu.Lock()
+	for id, a := range n.Accounts.byPrincipal {
+		if string(id) > from {
+			conns[a] = a.conns
+		}
+	}
+	n.Accounts.mu.Unlock()
+	page := &protocol.Traffic{}
+	byName := func(a, b *Account) int { return cmp.Compare(a.principal, b.principal) }
+	for _, a := range slices.SortedFunc(maps.Keys(conns), byName) {
+		t := protocol.IdentityTraffic{Identity: string(a.principal), Connections: uint64(conns[a]),
+			Publish: a.published.Flow(), Read: a.read.Flow()}
+		if t.Connections+t.Publish.Bytes+t.Read.Bytes == 0 {
+			continue
+		}
+		if page.More = len(page.Identities) == protocol.ClientsMax; page.More {
+			break
+		}
+		r := n.ratesOf(a)
+		t.Publish.Quota, t.Read.Quota = r.publish.Bytes, r.read.Bytes
+		page.Identities = append(page.Identities, t)
+	}
+	return page
+}
+
 // expirySeriesMax bounds the identities in the metric, because clients decide how many there are.
 const expirySeriesMax = 10
 

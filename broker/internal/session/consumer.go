@@ -54,6 +54,7 @@ type consumer struct {
 type pendingLease struct {
 	lease.Range
 	index uint64
+	since time.Time
 }
 
 // Consume makes the client a member of a group, at any node.
@@ -126,6 +127,7 @@ func (k *consumer) runOnce() *request.Error {
 		return fail
 	}
 	k.sendSettlements()
+	k.giveBackThrottled()
 	for !k.full && k.mayDeliver() {
 		k.reader = k.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
 		if fail := k.c.Require(Consuming, k.group); fail != nil {
@@ -152,6 +154,24 @@ func (k *consumer) runOnce() *request.Error {
 		k.putBack(g, registration)
 	}
 	return nil
+}
+
+// giveBackThrottled returns the leases that have waited for the read quota for a quarter of their time. If they
+// expired, they would count as failed deliveries. The coordinator leases them again.
+func (k *consumer) giveBackThrottled() {
+	if k.c.rates().read.Bytes == 0 {
+		return
+	}
+	var old []pendingLease
+	var from group.Registration
+	k.mu.Lock()
+	if len(k.leases) > 0 && k.membership.registration != nil && time.Since(k.leases[0].since) > k.ackWait()/4 {
+		old, from, k.leases = k.leases, k.membership.registration, nil
+	}
+	k.mu.Unlock()
+	for _, g := range old {
+		from.GiveBack(g.Range, 0)
+	}
 }
 
 // next takes the oldest lease and its registration. It returns a nil registration if there is none.
@@ -202,7 +222,7 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 		return nil
 	}
 	*buffer = (*buffer)[:0]
-	stored, _, fail := k.reader.Read(g.Partition, g.Offset, deliverBytes, buffer)
+	stored, _, fail := k.reader.Read(g.Partition, g.Offset, k.c.portion(deliverBytes), buffer)
 	switch {
 	case !k.reader.InForce():
 		giveBack(g.Count, 0)
@@ -304,7 +324,7 @@ func (k *consumer) push(m *protocol.Leased) {
 }
 
 func (k *consumer) countDelivered(m *protocol.Leased) {
-	k.c.Node.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
+	k.c.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
 }
 
 // Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first

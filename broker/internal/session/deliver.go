@@ -88,7 +88,8 @@ type delivery struct {
 func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) {
 	var d delivery
 	*buffer = (*buffer)[:0]
-	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < deliverBytes/2 {
+	portion := s.c.portion(deliverBytes)
+	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < portion/2 {
 		cur, most := s.next(d.cost)
 		if cur == nil {
 			break
@@ -96,7 +97,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 		if served = true; cur.removed {
 			continue
 		}
-		part, fail := s.read(cur, min(most, deliverBytes-len(*buffer)), buffer)
+		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
 		if fail != nil {
 			s.send(&d)
 			return true, s.onReadError(cur, fail)
@@ -151,7 +152,7 @@ func (s *subscription) send(d *delivery) {
 		}
 		s.c.Output.Deliver(m)
 		s.spend(d.cost)
-		n.countDelivered(d.cost)
+		s.c.countDelivered(d.cost)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}

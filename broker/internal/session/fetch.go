@@ -87,6 +87,7 @@ func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 // Run fills in the outcomes. The output counts against the identity's budget until release frees it.
 func (m *Fetch) Run(a *Access) (release func()) {
 	c := a.caller
+	m.MaxBytes = c.portion(m.MaxBytes)
 	f := &fetching{Fetch: m, stream: stream{c: c}, right: a.right}
 	if fail := f.run(); fail != nil {
 		f.discard()
@@ -99,7 +100,7 @@ func (m *Fetch) Run(a *Access) (release func()) {
 			c.Node.Metrics.Failed(fail)
 		}
 	}
-	c.Node.countDelivered(f.cost)
+	c.countDelivered(f.cost)
 	return f.discard
 }
 

@@ -24,8 +24,9 @@ func (p *membership) Leased(ranges []lease.Range, index uint64) {
 		return
 	}
 	p.idle = p.idle || len(ranges) == 0
+	now := time.Now()
 	for _, g := range ranges {
-		p.k.leases = append(p.k.leases, pendingLease{g, index})
+		p.k.leases = append(p.k.leases, pendingLease{g, index, now})
 	}
 	p.k.Signal()
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -34,6 +35,8 @@ type Node struct {
 	Limits      Limits
 	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
 	Accounts    *Accounts
+	Usage       *quota.Usage
+	Storage     *quota.Storage
 	Compressors Compressors
 	Unpacked    batch.UnpackCache
 	Activity    activity.Sampler

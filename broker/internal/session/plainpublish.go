@@ -17,10 +17,10 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 		publish.Batches[i] = protocol.PublishBatch{Topic: m.Topic, Incarnation: m.Incarnation, Partition: b.Partition,
 			Count: b.Count, Records: b.Records}
 	}
-	size, saved := publishSize(publish)
+	size, saved, records := publishSize(publish)
 	size += state.PlainPublishOverheadBytes
 	p := &publication{c: c}
-	return c.propose(id, size+saved, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return c.propose(id, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		cmd, fail := p.check(j, publish)
 		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {
 			return nil, fail

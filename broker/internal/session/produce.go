@@ -26,6 +26,7 @@ type ProduceBatch struct {
 	// the right to publish, and these bytes fit its budget.
 	Convert  func() ([]protocol.PlainBatch, error)
 	BytesMax int // at most Limits.ProduceBytes
+	Received int // its bytes in the request
 }
 
 // Produced says where a ProduceBatch is stored, or why it is not.
@@ -56,6 +57,9 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 
 // produce either returns an error or proposes the batch.
 func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.Error {
+	if c.PacePublish(b.Received) != nil {
+		return request.ErrShutdown
+	}
 	n, j := c.Node, c.Node.Authority.Version()
 	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, overhead+b.BytesMax); errors.Is(err, ErrBudget) {
@@ -70,6 +74,10 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.
 	}
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	c.window.release(b.BytesMax - count.bytes)
+	if more := count.bytes - b.Received; more > 0 { // it was compressed
+		c.chargePublish(more)
+		c.Account.published.Count(int64(more))
+	}
 	n.Replica.Submit(j, encoded, func(r state.Result, _ uint64, err error) {
 		c.window.release(overhead + count.bytes)
 		fail := request.FromResult(&r)

@@ -15,9 +15,9 @@ import (
 // Publish appends batches to their partitions, and answers when they are committed. It waits while the caller has too
 // many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
 func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
-	size, saved := publishSize(m)
+	size, saved, records := publishSize(m)
 	p := &publication{c: c}
-	return c.propose(id, size+saved, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return c.propose(id, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		cmd, fail := p.check(j, m)
 		if fail != nil || len(cmd.Batches) == 0 {
 			return nil, fail
@@ -27,14 +27,15 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 }
 
 // publishSize returns the most that the command takes without its principal, and what compression has saved. Both
-// count against window and budget.
-func publishSize(m *protocol.Publish) (size, saved int) {
+// count against window and budget. The bytes of the unpacked records count against the quota.
+func publishSize(m *protocol.Publish) (size, saved, records int) {
 	size = state.PublishOverheadBytes
 	for i := range m.Batches {
 		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
-		saved += batch.UnpackedLen(m.Batches[i].Records) - len(m.Batches[i].Records)
+		unpacked := batch.UnpackedLen(m.Batches[i].Records)
+		saved, records = saved+unpacked-len(m.Batches[i].Records), records+unpacked
 	}
-	return size, saved
+	return size, saved, records
 }
 
 // publication is a publish between its checks and its answer.
@@ -132,6 +133,9 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	if info.Count != m.Count {
 		return b, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
+	if fail := n.checkStorage(t.Name, len(m.Records)); fail != nil {
+		return b, fail
+	}
 	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
 		Sequence: m.Sequence, Acked: m.Acked, Expects: m.Expects, Expect: topic.Offset(m.Expect), Info: info,
 		Records: m.Records}, nil
@@ -174,9 +178,13 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 
 // propose proposes what a caller publishes, and answers when it is committed. command checks the request and encodes
 // it; nil means that nothing is left to propose. answer gets the outcome. size is the most that the command takes,
-// without the principal. propose waits only for the window, so that the publishes of a connection keep their order.
-func (c *Caller) propose(id uint64, size int, command func(cluster.AuthVersion) ([]byte, *request.Error),
+// without the principal, and records are the bytes for the quota. propose waits only for the quota and the window, so
+// that the publishes of a connection keep their order.
+func (c *Caller) propose(id uint64, size, records int, command func(cluster.AuthVersion) ([]byte, *request.Error),
 	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
+	if err := c.PacePublish(min(records, c.Node.Limits.FrameBytes())); err != nil { // more will be refused
+		return err
+	}
 	size += len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, size); errors.Is(err, ErrBudget) {
 		c.Answer(id, nil, overBudget(c))

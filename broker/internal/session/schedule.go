@@ -13,7 +13,8 @@ import (
 // Schedule stores a record that is to be delivered later. It is checked like a publish, now and when it is due.
 func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	n := recordCount{1, len(p.Records)}
-	return c.propose(id, state.ScheduleOverheadBytes+n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	size := state.ScheduleOverheadBytes + n.bytes
+	return c.propose(id, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		return c.scheduleCommand(j, p, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
 		if fail != nil {

@@ -103,6 +103,9 @@ func (t *take) collect(wait time.Duration) *request.Error {
 		case <-waited:
 			waited = nil
 		case <-timeout:
+			if t.c.readWait() > 0 {
+				return nil
+			}
 			return group.ErrUnreachable
 		case <-t.ctx.Done():
 			return nil

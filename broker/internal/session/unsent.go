@@ -14,16 +14,16 @@ const readsMax = 2
 // readBuffers holds buffers for deliveries until they are in the outbox.
 var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// acquireBuffer waits for a free read slot and returns a buffer for a delivery. It returns nil if ctx has ended or the
-// outbox is full. In the second case the connection's subscriptions are woken when there is space. The caller must
-// call releaseBuffer.
+// acquireBuffer waits for a free read slot and returns a buffer for a delivery. It returns nil if ctx has ended, the
+// outbox is full or the read quota is used up. The connection's subscriptions are then woken when there is space. The
+// caller must call releaseBuffer.
 func (c *Caller) acquireBuffer(ctx context.Context) *[]byte {
 	select {
 	case c.reads <- struct{}{}:
 	case <-ctx.Done():
 		return nil
 	}
-	if c.Output.HasRoom() && c.Account.Unsent.reserve(c) {
+	if c.withinReadQuota() && c.Output.HasRoom() && c.Account.Unsent.reserve(c) {
 		return readBuffers.Get().(*[]byte)
 	}
 	<-c.reads
@@ -41,7 +41,7 @@ func (c *Caller) releaseBuffer(buf *[]byte) {
 
 // hasRoom reports whether a subscription may deliver. If not, it is woken when there is space.
 func (c *Caller) hasRoom() bool {
-	return c.Output.HasRoom() && c.Account.Unsent.below(&c.Account.Unsent.deliveries, c)
+	return c.withinReadQuota() && c.Output.HasRoom() && c.Account.Unsent.below(&c.Account.Unsent.deliveries, c)
 }
 
 // wake lets everything that waits for space on this connection check again.

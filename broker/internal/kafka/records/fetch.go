@@ -30,6 +30,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		}
 	}
 	r.Hold(f.Run(r.Caller()))
+	a.ThrottleMillis = throttleMillis(r.Caller(), protocol.QuotaRead)
 	parts := f.Parts
 	for _, t := range q.Topics {
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))

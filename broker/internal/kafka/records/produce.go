@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -53,7 +54,20 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 		}
 	}
 	silent := q.Acks == 0
-	return func() error { return p.finish(ctx, silent) }
+	return func() error {
+		err := p.finish(ctx, silent)
+		a.ThrottleMillis = throttleMillis(p.caller, protocol.QuotaPublish)
+		return err
+	}
+}
+
+// throttleMax limits the pause that a client is asked for, so that it soon notices a higher quota.
+const throttleMax = 5 * time.Second
+
+// throttleMillis is how long the next request would wait for a quota. Clients pause for this time by themselves.
+func throttleMillis(c *session.Access, quota string) int32 {
+	_, wait := c.Throttle(quota)
+	return int32(min(wait, throttleMax).Milliseconds())
 }
 
 func checkProduce(q *kmsg.ProduceRequest) error {
@@ -69,7 +83,8 @@ func checkProduce(q *kmsg.ProduceRequest) error {
 // propose passes one batch to the session.
 func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
 	parsed, err := recordbatch.Parse(raw)
-	b := session.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed()}
+	b := session.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
+		Received: len(raw)}
 	var key uint64
 	if parsed.Producer >= 0 {
 		b.Producer, b.Epoch, b.Sequence = producerOf(parsed.Producer), uint64(parsed.Epoch), uint64(parsed.Sequence)

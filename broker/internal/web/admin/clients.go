@@ -12,21 +12,46 @@ import (
 func clientCalls() []api.Call {
 	return []api.Call{
 		jsonCall(listClients, api.Call{Name: "listClients", Method: "GET", Path: "/v1/clients", Right: "observe",
-			Summary: "List the client connections of all nodes", Params: []api.Param{pageParam}}),
+			Summary: "List the client connections of all nodes, and the traffic of each identity",
+			Params:  []api.Param{pageParam}}),
 	}
 }
 
 type clientPage struct {
 	page[protocol.ClientInfo]
-	Silent []string `json:"silent_nodes,omitempty" doc:"Nodes that did not answer. Their clients are missing."`
+	Traffic []protocol.IdentityTraffic `json:"traffic,omitempty" doc:"It begins on the page with the last items."`
+	Silent  []string                   `json:"silent_nodes,omitempty" doc:"Nodes that did not answer, and are left out."`
 }
 
-// listClients asks the nodes in the order of their ids, so that any node can continue the list.
+// clientPosition is where a page begins: among the connections, or after an identity of the traffic.
+type clientPosition struct {
+	protocol.ClientList
+	Identity string
+}
+
 func listClients(r *api.Request) (p clientPage, err error) {
-	var m protocol.ClientList
-	if _, err := readPage(r, &m); err != nil {
+	var at clientPosition
+	if _, err := readPage(r, &at); err != nil {
 		return p, err
 	}
+	if p.Items = []protocol.ClientInfo{}; at.Identity == "" {
+		if p, err = listConnections(r, at.ClientList); err != nil || p.Next != "" {
+			return p, err
+		}
+	}
+	a, err := mux.Call[*protocol.Traffic](r.Context(), r.Session, &protocol.TrafficList{From: at.Identity})
+	if err != nil {
+		return p, err
+	}
+	p.Traffic, p.Silent = a.Identities, slices.Compact(slices.Sorted(slices.Values(append(p.Silent, a.Silent...))))
+	if a.More {
+		p.Next = token(r, pageKind(r), clientPosition{Identity: p.Traffic[len(p.Traffic)-1].Identity})
+	}
+	return p, nil
+}
+
+// listConnections asks the nodes in the order of their ids, so that any node can continue the list.
+func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err error) {
 	self, err := mux.Call[*protocol.Clients](r.Context(), r.Session, &protocol.ClientList{From: math.MaxInt64})
 	if err != nil {
 		return p, err

@@ -15,7 +15,8 @@ const groupPath = "/v1/groups/{group}"
 func groupCalls() []api.Call {
 	return []api.Call{
 		jsonCall(listGroups, api.Call{Name: "listGroups", Method: "GET", Path: "/v1/groups", Right: api.Filtered,
-			Summary: "List the groups that you may describe or consume", Params: []api.Param{pageParam, limitParam}}),
+			Summary: "List the groups that you may describe or consume", Params: []api.Param{pageParam, limitParam,
+				{Name: "lag", Type: api.Boolean, Doc: "Also show lag, members and dead records."}}}),
 		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Path: groupPath, Right: "describe",
 			Summary: "Show a group with its positions, lag and members"}),
 		settingsCall(createGroup, newGroup{}, api.Call{Name: "createGroup", Method: "PUT", Path: groupPath,
@@ -41,6 +42,9 @@ func askGroup(r *api.Request, m protocol.Message) (protocol.GroupInfo, error) {
 func listGroups(r *api.Request) (none page[protocol.GroupInfo], err error) {
 	m := &protocol.GroupList{After: protocol.AfterLinearizable}
 	if m.Max, err = readPage(r, &m.From); err != nil {
+		return none, err
+	}
+	if m.Lag, err = r.Bool("lag"); err != nil {
 		return none, err
 	}
 	return ask(r, m, func(a *protocol.ConsumerGroups) page[protocol.GroupInfo] {

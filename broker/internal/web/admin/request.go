@@ -13,7 +13,7 @@ import (
 func requestCalls() []api.Call {
 	return []api.Call{
 		jsonCall(sendRequest, api.Call{Name: "sendRequest", Method: "POST", Path: "/v1/topics/{topic}/requests",
-			Right: "publish", Summary: "Send a request to a responder and wait for the reply",
+			Right: "publish", Quota: "publish", Summary: "Send a request to a responder and wait for the reply",
 			Params: []api.Param{{Name: "timeout", Type: api.Duration,
 				Doc: "How long to wait; default 10s, at most 5m."}},
 			Body: api.JSON(recordjson.Fields{}), Example: api.Example{Body: `{"body":"ping"}`}}),

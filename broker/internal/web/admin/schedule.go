@@ -21,7 +21,7 @@ func scheduleCalls() []api.Call {
 	pool := make(producerPool, producersKept)
 	return []api.Call{
 		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
-			Right: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
+			Right: "publish", Quota: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
 			Params:  []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."}},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
 		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",

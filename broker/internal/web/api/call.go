@@ -32,6 +32,7 @@ type Call struct {
 	Summary  string
 	Tag      string  // its section in OpenAPI
 	Right    string  // the verb that the router demands, or Anybody, or Filtered
+	Quota    string  // the quota that slows the call down, "publish" or "read"; "" = none
 	Params   []Param // other query parameters are refused
 	Body     Content
 	Answer   Content

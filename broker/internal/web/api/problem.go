@@ -83,7 +83,7 @@ func (p Problem) write(w http.ResponseWriter, r *http.Request) {
 		}
 		p.Outcome = ""
 	}
-	if p.Retryable {
+	if p.Retryable && w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "1")
 	}
 	w.Header().Set("Content-Type", MediaProblem)

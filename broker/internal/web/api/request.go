@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -46,6 +47,19 @@ func (r *Request) authorize() error {
 		return fail
 	}
 	return nil
+}
+
+// quotaPatience is the longest wait for a quota with which a call still begins. Once it has begun, it is only slowed.
+const quotaPatience = time.Second
+
+// checkQuota refuses a call before its body is read, and says when to repeat it.
+func (r *Request) checkQuota(w http.ResponseWriter) error {
+	wait, fail := r.Caller.CheckQuota(r.call.Quota, quotaPatience)
+	if fail == nil {
+		return nil
+	}
+	w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
+	return fail
 }
 
 // parseQuery refuses unknown parameters, so that a misspelt one cannot change what a call does.

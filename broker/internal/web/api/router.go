@@ -54,6 +54,9 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	defer r.releaseBody()
 	out := &response{ResponseWriter: w}
 	err := r.authorize()
+	if err == nil && c.Quota != "" {
+		err = r.checkQuota(w)
+	}
 	if err == nil {
 		err = c.Handle(out, r)
 	} else if c.Refuse != nil {

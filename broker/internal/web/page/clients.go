@@ -13,6 +13,7 @@ import (
 type clientsPage struct {
 	Search                          string
 	Connected                       []*clientRow
+	Traffic                         []protocol.IdentityTraffic // the busiest
 	Issued                          []protocol.CertInfo
 	ConnectedCount, IssuedCount     int
 	ConnectedProblem, IssuedProblem *problem
@@ -31,7 +32,7 @@ func loadClients(v *visit) (_ any, err error) {
 	p := &clientsPage{Search: v.Query("q"), ConnectedProblem: v.lacks(policy.Observe),
 		IssuedProblem: v.lacks(policy.Admin)}
 	if p.ConnectedProblem == nil {
-		err = p.loadConnected(v)
+		err = cmp.Or(p.loadConnected(v), p.loadTraffic(v))
 	}
 	if p.IssuedProblem == nil && err == nil {
 		err = p.loadIssued(v)
@@ -59,6 +60,23 @@ func (p *clientsPage) loadConnected(v *visit) (err error) {
 			cmp.Compare(a.Serial, b.Serial))
 	})[:min(len(rows), listRows)]
 	return err
+}
+
+func (p *clientsPage) loadTraffic(v *visit) error {
+	for from, more := "", true; more; {
+		answer, err := call[*protocol.Traffic](v, &protocol.TrafficList{From: from})
+		if err != nil {
+			return err
+		}
+		for _, t := range answer.Identities {
+			if from = t.Identity; strings.Contains(from, p.Search) && t.Publish.Bytes+t.Read.Bytes > 0 {
+				p.Traffic = append(p.Traffic, t)
+			}
+		}
+		slices.SortFunc(p.Traffic, protocol.BusiestFirst)
+		p.Traffic, more = p.Traffic[:min(len(p.Traffic), listRows)], answer.More
+	}
+	return nil
 }
 
 func (p *clientsPage) loadIssued(v *visit) error {

@@ -61,7 +61,7 @@ func find(page, expression string) (found []string) {
 
 func emptyPagesTeach(t *testing.T, _ *pagetest.Site, ops *webtest.Client) {
 	see(t, get(ops, ""), 200, "1 node, healthy", "n1 leader", "waxwing topic create", "waxwing group create")
-	see(t, get(ops, "clients"), 200, "client/ops in ", "waxwing token create")
+	see(t, get(ops, "clients"), 200, "client/ops in ", "Nothing published or read", "waxwing token create")
 }
 
 func ratesAndLag(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
@@ -199,7 +199,8 @@ func TestOverviewShowsLostNodes(t *testing.T) {
 		ops := s.Client("ops")
 		get(webtest.Dial(t, s.Nodes["n2"], "shop"), "").Want(200)
 		time.Sleep(time.Second)
-		see(t, get(ops, "clients"), 200, "client/shop")
+		see(t, get(ops, "clients"), 200, "client/shop", "Publishes Reads client/")
+		see(t, get(ops, "topics"), 200, "Stored Bytes/s", " B/s")
 		s.Stop("n3")
 		time.Sleep(5 * time.Second)
 		see(t, get(ops, ""), 200, "1 of 3 nodes unhealthy", "n3 No answer", "billing")

@@ -9,7 +9,7 @@ import (
 // Calls returns the calls of this package.
 func Calls() []api.Call {
 	return api.Tagged("groups", []api.Call{{
-		Name: "takeRecords", Method: http.MethodPost, Path: "/v1/groups/{group}/take", Right: "consume",
+		Name: "takeRecords", Method: http.MethodPost, Path: "/v1/groups/{group}/take", Right: "consume", Quota: "read",
 		Summary: "Lease records of a consumer group",
 		Params: []api.Param{
 			{Name: "max", Type: api.Integer, Doc: "The most records to return, from 1 (default) to 1000."},

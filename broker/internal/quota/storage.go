@@ -1,0 +1,97 @@
+package quota
+
+import (
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	measureEvery = 250 * time.Millisecond
+	measureShare = 20 // measuring one quota takes at most a twentieth of the time, however many partitions it has
+)
+
+// Storage knows how full the storage quotas are. Every node stores every topic, so it only looks at this node. It
+// measures when it is asked. Many goroutines may use it.
+type Storage struct {
+	View func() *state.View
+	Log  *storage.Log
+
+	mu     sync.Mutex
+	policy *policy.Policy                  // Guarded by mu. That of usages.
+	usages map[*policy.StorageQuota]*usage // Guarded by mu.
+}
+
+// usage is the last measurement of one quota.
+type usage struct {
+	mu sync.Mutex
+	// Guarded by mu.
+	bytes    uint64
+	admitted uint64 // since then
+	at       time.Time
+	took     time.Duration
+}
+
+// Admit returns a full quota that covers a topic, or else notes that bytes are about to be stored in the topic.
+func (s *Storage) Admit(p *policy.Policy, name topic.Name, bytes int) (_ policy.Quota, full bool) {
+	var room [4]*policy.StorageQuota
+	for _, q := range p.StorageQuotas(room[:0], name) {
+		if used := s.Used(p, q, bytes); used >= q.Bytes {
+			limit := q.Quota
+			limit.Used = used
+			return limit, true
+		}
+	}
+	return policy.Quota{}, false
+}
+
+// Used returns the stored bytes of a quota's topics, before more are added. Those may never be stored, or be
+// compressed, so they only bring the next measurement forward.
+func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint64 {
+	u := s.usageOf(p, q)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	now, filled := time.Now(), u.bytes < q.Bytes && u.bytes+u.admitted >= q.Bytes
+	if age := now.Sub(u.at); age >= measureShare*u.took && (filled || age >= measureEvery) {
+		u.bytes, u.admitted = s.measure(q), 0
+		u.at, u.took = now, time.Since(now)
+	}
+	u.admitted += uint64(more)
+	return u.bytes
+}
+
+func (s *Storage) usageOf(p *policy.Policy, q *policy.StorageQuota) *usage {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.policy != p {
+		s.policy, s.usages = p, map[*policy.StorageQuota]*usage{}
+	}
+	if s.usages[q] == nil {
+		s.usages[q] = &usage{}
+	}
+	return s.usages[q]
+}
+
+func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
+	before := q.Prefix[:max(len(q.Prefix)-1, 0)] // Topics begins after this name
+	s.View().Topics(before, func(t *state.Topic) bool {
+		if q.Covers(t.Name) {
+			bytes += s.TopicBytes(t)
+		}
+		return string(t.Name) < q.Prefix || strings.HasPrefix(string(t.Name), q.Prefix)
+	})
+	return bytes
+}
+
+// TopicBytes returns the stored bytes of a topic.
+func (s *Storage) TopicBytes(t *state.Topic) (bytes uint64) {
+	for _, id := range t.Partitions {
+		bytes += s.Log.PartitionBytes(id)
+	}
+	return bytes
+}

@@ -1,0 +1,171 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/quota"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+const (
+	quotaRecheck   = 250 * time.Millisecond // how often a waiting caller looks for a new quota
+	throttledEvery = time.Second            // how often it is told that it waits
+
+	portionsPerSecond = 10 // deliveries into which a read quota is divided
+	portionMin        = 4 << 10
+)
+
+// rates are the quotas of an identity in one version of the policy.
+type rates struct {
+	version       uint64
+	publish, read policy.Quota
+}
+
+// ratesOf returns the current quotas of an account.
+func (n *Node) ratesOf(a *Account) *rates {
+	p, r := n.Authority.Policy(), a.rates.Load()
+	if r.version != p.Version() {
+		r = &rates{p.Version(), p.Rate(protocol.QuotaPublish, string(a.principal)),
+			p.Rate(protocol.QuotaRead, string(a.principal))}
+		a.rates.Store(r)
+	}
+	return r
+}
+
+func (c *Caller) rates() *rates { return c.Node.ratesOf(c.Account) }
+
+// PacePublish counts bytes that the caller publishes, and waits until the earlier ones of its identity are within the
+// quota. The goroutine that reads requests calls it, so TCP slows the client down. An error means that the session has
+// ended.
+func (c *Caller) PacePublish(bytes int) error {
+	meter, ticket := &c.Account.published, c.chargePublish(bytes)
+	for first := true; ; first = false {
+		rate := c.rates().publish.Bytes
+		wait := meter.Wait(rate, ticket)
+		if wait == 0 {
+			meter.Count(int64(bytes))
+			return nil
+		}
+		if first {
+			c.Node.Metrics.Limits.WithLabelValues("publish_quota").Inc()
+		}
+		if now := time.Now(); now.Sub(c.toldThrottled) >= throttledEvery {
+			c.toldThrottled = now
+			c.Output.Push(&protocol.Event{Type: protocol.EventThrottled, Value: rate}, 0)
+		}
+		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
+			c.chargePublish(-bytes)
+			return context.Cause(c.ctx)
+		}
+	}
+}
+
+// chargePublish takes bytes from the publish quota, on this node and soon on the others.
+func (c *Caller) chargePublish(bytes int) quota.Ticket {
+	rate := c.rates().publish.Bytes
+	if rate == 0 {
+		return 0
+	}
+	c.Node.Usage.Add(string(c.Peer.Principal), int64(bytes))
+	return c.Account.published.Take(rate, int64(bytes))
+}
+
+// ChargeUsage takes what was published on another node from the quotas on this one. That includes identities which are
+// not connected here, or they could escape their debts by changing the node.
+func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
+	for _, u := range m.Identities {
+		n.Accounts.mu.Lock()
+		a := n.Accounts.accountLocked(identity.Principal(u.Identity), time.Now())
+		n.Accounts.mu.Unlock()
+		if rate := n.ratesOf(a).publish.Bytes; rate > 0 {
+			a.published.Take(rate, u.Bytes)
+		}
+	}
+}
+
+// chargeRead counts bytes that are sent to the caller. It gets more once its identity has paid for everything up to
+// these, so the connections of an identity take turns.
+func (c *Caller) chargeRead(bytes int64) {
+	c.Account.read.Count(bytes)
+	if rate := c.rates().read.Bytes; rate > 0 && bytes > 0 {
+		c.readTicket.Store(c.Account.read.Take(rate, bytes) + bytes)
+		if c.readWait() > 0 {
+			c.Node.Metrics.Limits.WithLabelValues("read_quota").Inc()
+		}
+	}
+}
+
+func (c *Caller) readWait() time.Duration {
+	return c.Account.read.Wait(c.rates().read.Bytes, c.readTicket.Load())
+}
+
+// withinReadQuota reports whether the quota allows a delivery. If not, the caller's streams are woken later.
+func (c *Caller) withinReadQuota() bool {
+	wait := c.readWait()
+	if wait > 0 && c.readTimer.CompareAndSwap(false, true) {
+		time.AfterFunc(min(wait, quotaRecheck), func() {
+			c.readTimer.Store(false)
+			c.WakeStreams()
+		})
+	}
+	return wait == 0
+}
+
+// portion returns how many of most bytes one delivery should have, so that a low quota gives no long pauses.
+func (c *Caller) portion(most int) int {
+	if rate := c.rates().read.Bytes; rate > 0 {
+		return min(most, int(min(max(rate/portionsPerSecond, portionMin), math.MaxInt32)))
+	}
+	return most
+}
+
+// Throttle returns the caller's quota of a name, "publish" or "read", and how long it would make the caller wait now.
+func (a *Access) Throttle(name string) (policy.Quota, time.Duration) {
+	c := a.caller
+	r, meter := c.rates(), &c.Account.published
+	switch {
+	case name == protocol.QuotaRead:
+		return r.read, c.readWait()
+	case r.publish.Bytes == 0:
+		return r.publish, 0
+	}
+	return r.publish, meter.Wait(r.publish.Bytes, meter.Take(r.publish.Bytes, 0))
+}
+
+// CheckQuota is for a front end that refuses a request rather than let it wait for longer than patience.
+func (a *Access) CheckQuota(name string, patience time.Duration) (wait time.Duration, _ *request.Error) {
+	q, wait := a.Throttle(name)
+	if wait <= patience {
+		return 0, nil
+	}
+	fail := quotaError(protocol.CodeOverloaded, a.caller.rates().version, q,
+		fmt.Sprintf("this identity has used up its quota %v; try again in %v", q, wait))
+	a.CountFailure(fail)
+	return wait, fail
+}
+
+// checkStorage refuses bytes for a topic whose storage quota is full.
+func (n *Node) checkStorage(name topic.Name, bytes int) *request.Error {
+	p := n.Authority.Policy()
+	q, full := n.Storage.Admit(p, name, bytes)
+	if !full {
+		return nil
+	}
+	return quotaError(protocol.CodeLimit, p.Version(), q, fmt.Sprintf("the storage quota of topic %s is full: the topics "+
+		"of %s in line %d of the policy have %v of %v; shorten their retention, remove one, or ask an admin to raise "+
+		"the quota", name, q.Rule, q.Line, units.Bytes(q.Used), units.Bytes(q.Bytes)))
+}
+
+func quotaError(code protocol.Code, version uint64, q policy.Quota, text string) *request.Error {
+	return request.Rejected(code, text).WithLimit(q.Name + "_quota").
+		WithDecision(policy.Decision{Rule: q.Rule, Line: int(q.Line), Version: version})
+}

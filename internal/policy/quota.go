@@ -1,0 +1,190 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/internal/principal"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Quota is one limit of the document. The zero value limits nothing.
+type Quota = protocol.Quota
+
+// rateRule limits a rate of each identity that matches.
+type rateRule struct {
+	Quota
+	identity identityPattern
+}
+
+// StorageQuota limits the stored bytes of some topics together.
+type StorageQuota struct {
+	Quota
+	Prefix string // of all names that it covers
+
+	topics []topic.Pattern
+}
+
+// Covers reports whether a topic counts against the quota.
+func (q *StorageQuota) Covers(name topic.Name) bool {
+	return slices.ContainsFunc(q.topics, func(p topic.Pattern) bool { return p.Match(name) })
+}
+
+// quotas are the quotas of a document, in its order.
+type quotas struct {
+	rates   []rateRule
+	storage []*StorageQuota
+	byStart map[string][]*StorageQuota // by the first segment of their topics; "" = it is not always the same
+}
+
+// Rate returns the quota "publish" or "read" of a principal: that of the first matching rule that has one. It looks at
+// every rule, so keep the result.
+func (p *Policy) Rate(name, id string) Quota {
+	id = principal.Fold(id)
+	for i := range p.quotas.rates {
+		if r := &p.quotas.rates[i]; r.Name == name && principal.Match(r.identity.text, id, nil) {
+			return r.Quota
+		}
+	}
+	return Quota{}
+}
+
+// StorageQuotas appends the quotas that cover a topic to list. All of them apply.
+func (p *Policy) StorageQuotas(list []*StorageQuota, name topic.Name) []*StorageQuota {
+	start, _, _ := strings.Cut(string(name), ".")
+	for _, key := range [...]string{start, ""} {
+		for _, q := range p.quotas.byStart[key] {
+			if q.Covers(name) {
+				list = append(list, q)
+			}
+		}
+	}
+	return list
+}
+
+// Quotas lists the quotas that apply when a principal uses a verb on a resource, which is written as for Explain. used
+// measures the topics of a storage quota; it may be nil.
+func (p *Policy) Quotas(id string, v Verb, resource string, used func(*StorageQuota) uint64) (list []Quota) {
+	name := map[Verb]string{Publish: protocol.QuotaPublish, Subscribe: protocol.QuotaRead, Consume: protocol.QuotaRead}[v]
+	if q := p.Rate(name, id); q.Rule != "" {
+		list = append(list, q)
+	}
+	pattern, err := topic.ParsePattern(resource)
+	for _, q := range p.quotas.storage {
+		if v == Publish && err == nil && slices.ContainsFunc(q.topics, pattern.Overlaps) {
+			if list = append(list, q.Quota); used != nil {
+				list[len(list)-1].Used = used(q)
+			}
+		}
+	}
+	return list
+}
+
+func (p *parser) quotas(n *yaml.Node) {
+	p.doc.quotas.byStart = map[string][]*StorageQuota{}
+	p.list(n, "quotas", quotasMax, func(i int, item *yaml.Node) {
+		var id identityPattern
+		var topics []topic.Pattern
+		var limits []Quota
+		before := len(p.problems)
+		p.fields(item, "a quota", append(p.limits(&limits),
+			field{"identity", func(n *yaml.Node) { p.identity(n, &id) }},
+			field{"topics", func(n *yaml.Node) { p.autoTopics(n, &topics) }})...)
+		if len(p.problems) > before {
+			return
+		}
+		if !fit(limits, id.text != "", len(topics) > 0) {
+			p.problem(item, "a quota needs either identity with publish or read, or topics with storage")
+			return
+		}
+		for _, q := range limits {
+			if q.Rule = fmt.Sprintf("quotas[%d]", i); q.Name == protocol.QuotaStorage {
+				p.addStorage(q, topics)
+			} else {
+				p.addRate(q, id)
+			}
+		}
+	})
+}
+
+// fit reports whether there are limits, and they are either rates of an identity or the storage of topics.
+func fit(limits []Quota, identity, topics bool) bool {
+	return len(limits) > 0 && identity != topics &&
+		!slices.ContainsFunc(limits, func(q Quota) bool { return (q.Name == protocol.QuotaStorage) != topics })
+}
+
+// limits are the fields with the values of a quota, or of its test.
+func (p *parser) limits(into *[]Quota) (fields []field) {
+	for _, name := range []string{protocol.QuotaPublish, protocol.QuotaRead, protocol.QuotaStorage} {
+		fields = append(fields, field{name, func(n *yaml.Node) {
+			bytes, _ := parsed(p, n, name, func(text string) (uint64, error) { return parseLimit(name, text) })
+			*into = append(*into, Quota{Name: name, Bytes: bytes, Line: uint64(n.Line)})
+		}})
+	}
+	return fields
+}
+
+func parseLimit(name, text string) (uint64, error) {
+	if text == "unlimited" {
+		return 0, nil
+	}
+	size, isRate := strings.CutSuffix(text, "/s")
+	bytes, err := units.ParseSize(size)
+	switch valid := err == nil && bytes > 0; {
+	case name == protocol.QuotaStorage && (!valid || isRate):
+		return 0, fmt.Errorf("storage must be a size above 0 like 200GiB, not %.32q", text)
+	case name != protocol.QuotaStorage && (!valid || !isRate):
+		return 0, fmt.Errorf("%s must be a rate above 0 like 10MiB/s, or unlimited, not %.32q", name, text)
+	}
+	return bytes, nil
+}
+
+// addRate refuses a rate that can never apply, because an earlier rule matches all its identities.
+func (p *parser) addRate(q Quota, id identityPattern) {
+	for _, r := range p.doc.quotas.rates {
+		if r.Name == q.Name && (r.identity.tail || !id.tail) && principal.Match(r.identity.text, id.text, nil) {
+			p.problemAt(int(q.Line), "%s has no effect: %s in line %d matches first; move this rule above it", q.Name,
+				r.Rule, r.Line)
+			return
+		}
+	}
+	p.doc.quotas.rates = append(p.doc.quotas.rates, rateRule{q, id})
+}
+
+func (p *parser) addStorage(limit Quota, topics []topic.Pattern) {
+	if limit.Bytes == 0 {
+		p.problemAt(int(limit.Line), "storage: unlimited has no effect, because every quota that covers a topic applies")
+		return
+	}
+	q := &StorageQuota{Quota: limit, Prefix: topics[0].String(), topics: topics}
+	for _, t := range topics {
+		for strings.ContainsAny(q.Prefix, "*>") || !strings.HasPrefix(t.String(), q.Prefix) {
+			q.Prefix = q.Prefix[:len(q.Prefix)-1]
+		}
+	}
+	start, _, whole := strings.Cut(q.Prefix, ".")
+	if !whole {
+		start = ""
+	}
+	all := &p.doc.quotas
+	all.storage, all.byStart[start] = append(all.storage, q), append(all.byStart[start], q)
+}
+
+// testQuota compares a quota of a test with the one that applies. Of several storage quotas, that is the smallest.
+func (p *Policy) testQuota(t *testCase, want Quota) (TestFailure, bool) {
+	got := p.Rate(want.Name, t.identity)
+	for _, q := range p.StorageQuotas(nil, t.topic) {
+		if want.Name == protocol.QuotaStorage && (got.Bytes == 0 || q.Bytes < got.Bytes) {
+			got = q.Quota
+		}
+	}
+	got.Name = want.Name
+	return TestFailure{Line: int(want.Line), Identity: cmp.Or(t.identity, string(t.topic)), Test: want.String(),
+		Quota: got}, got.Bytes == want.Bytes
+}

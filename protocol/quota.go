@@ -1,0 +1,105 @@
+package protocol
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/units"
+)
+
+// Kinds of messages in this file. A comment names the answer.
+const (
+	KindTrafficList Kind = 160 // also from a node, on a link of purpose request (KindTraffic)
+	KindTraffic     Kind = 161
+	KindPeerUsage   Kind = 162 // node, on a link of purpose request; no answer
+)
+
+var quotaKinds = []kindInfo{
+	requestOf[TrafficList]("TRAFFIC_LIST"),
+	answerOf[Traffic]("TRAFFIC"),
+	answerOf[PeerUsage]("PEER_USAGE"),
+}
+
+// Names of quotas, as in the policy.
+const (
+	QuotaPublish = "publish" // bytes per second of one identity, on all nodes together
+	QuotaRead    = "read"    // bytes per second of one identity, on each node
+	QuotaStorage = "storage" // stored bytes of some topics together
+)
+
+// Quota is one limit that the policy sets.
+type Quota struct {
+	Name  string `json:"name" enum:"publish,read,storage"`
+	Bytes uint64 `json:"bytes" doc:"For publish and read: per second. 0 means unlimited."`
+	Used  uint64 `json:"used,omitzero" doc:"For storage: the bytes that its topics have now."`
+	Rule  string `json:"rule"`
+	Line  uint64 `json:"line" doc:"Where the policy says so."`
+}
+
+// String returns the quota for people.
+func (q Quota) String() string {
+	text := fmt.Sprint(q.Name, ": ", units.Bytes(q.Bytes))
+	switch {
+	case q.Bytes == 0:
+		text = q.Name + ": unlimited"
+	case q.Name != QuotaStorage:
+		text += "/s"
+	case q.Used > 0:
+		text += fmt.Sprintf(", %v used", units.Bytes(q.Used))
+	}
+	if q.Rule == "" {
+		return text
+	}
+	return fmt.Sprintf("%s (%s, line %d)", text, q.Rule, q.Line)
+}
+
+// TrafficList asks for the traffic of the identities after From, sorted by identity, at most ClientsMax.
+type TrafficList struct {
+	From string `json:"from" max:"2048"`
+}
+
+func (*TrafficList) Kind() Kind { return KindTrafficList }
+
+// Traffic answers TrafficList.
+type Traffic struct {
+	Identities []IdentityTraffic `json:"identities"`
+	More       bool              `json:"more"`   // the list continues after the last identity
+	Silent     []string          `json:"silent"` // nodes that did not answer; their share is missing
+}
+
+func (*Traffic) Kind() Kind { return KindTraffic }
+
+// IdentityTraffic is what an identity publishes and reads, over all nodes and protocols.
+type IdentityTraffic struct {
+	Identity    string `json:"identity"`
+	Connections uint64 `json:"connections"`
+	Publish     Flow   `json:"publish" doc:"Records before compression, including refused ones."`
+	Read        Flow   `json:"read" doc:"Records as they are sent."`
+}
+
+// BusiestFirst orders identities by their current traffic, then by name.
+func BusiestFirst(a, b IdentityTraffic) int {
+	return cmp.Or(cmp.Compare(b.Publish.BytesPerSecond+b.Read.BytesPerSecond,
+		a.Publish.BytesPerSecond+a.Read.BytesPerSecond), cmp.Compare(a.Identity, b.Identity))
+}
+
+// Flow is the traffic of an identity in one direction.
+type Flow struct {
+	Bytes          uint64 `json:"bytes" doc:"Since the nodes started, or last forgot the idle identity."`
+	BytesPerSecond uint64 `json:"bytes_per_second" doc:"In the last 5 seconds."`
+	Quota          uint64 `json:"quota" doc:"Bytes per second; for reads, on each node. 0 means unlimited."`
+	Throttled      bool   `json:"throttled" doc:"The quota has slowed the identity down in the last 5 seconds."`
+}
+
+// PeerUsage tells another node what identities with a publish quota have published since the last such message.
+type PeerUsage struct {
+	Identities []Usage `json:"identities"`
+}
+
+func (*PeerUsage) Kind() Kind { return KindPeerUsage }
+
+// Usage is one entry of PeerUsage.
+type Usage struct {
+	Identity string `json:"identity"`
+	Bytes    int64  `json:"bytes"` // negative if waiting publishes were given up
+}
