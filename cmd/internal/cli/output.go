@@ -77,6 +77,13 @@ func (t *Table) write(w io.Writer, width int) error {
 	return err
 }
 
+// Lines returns the table in aligned columns, however wide they are.
+func (t *Table) Lines() []string {
+	var text strings.Builder
+	t.write(&text, 0)
+	return strings.Split(strings.TrimSuffix(text.String(), "\n"), "\n")
+}
+
 // long returns a row for each cell, and an empty one between the rows of the table.
 func (t *Table) long() (rows [][]string) {
 	for n, r := range t.rows {
@@ -135,15 +142,21 @@ func widest(text string) int {
 
 // width is the number of columns of a terminal, or 0.
 func width(stream any) int {
+	columns, _ := Size(stream)
+	return columns
+}
+
+// Size returns the columns and rows of a terminal, or zeros.
+func Size(stream any) (columns, rows int) {
 	f, ok := stream.(*os.File)
 	if !ok {
-		return 0
+		return 0, 0
 	}
-	columns, _, err := term.GetSize(int(f.Fd()))
+	columns, rows, err := term.GetSize(int(f.Fd()))
 	if err != nil {
-		return 0
+		return 0, 0
 	}
-	return columns
+	return columns, rows
 }
 
 // printable escapes control characters, which could drive the terminal.

@@ -16,8 +16,9 @@ import (
 
 // clientsJSON is what the command clients prints.
 type clientsJSON struct {
-	Clients []client.Connection `json:"clients"`
-	Silent  []string            `json:"silent_nodes"`
+	Clients []client.Connection      `json:"clients"`
+	Traffic []client.IdentityTraffic `json:"traffic"`
+	Silent  []string                 `json:"silent_nodes"`
 }
 
 // NewClientsCommand makes the command that lists client connections.
@@ -26,6 +27,9 @@ func NewClientsCommand(a *cli.App) *cobra.Command {
 		Long: `List the client connections of all nodes, those that expire soonest first. A connection expires with
 its certificate, or earlier if the policy sets a maximum age. This needs the right 'observe'.
 
+PUBLISH/S and READ/S are bytes per second of the whole identity, over all nodes and protocols. An
+identity that has traffic but no connection just now has a row, too.
+
 If a node does not answer, the clients of the others are listed and the exit code is 1.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
@@ -33,18 +37,35 @@ If a node does not answer, the clients of the others are listed and the exit cod
 			if err != nil {
 				return err
 			}
-			return showClients(a, list, silent)
+			traffic, missing, err := c.Cluster().Traffic(ctx)
+			if err != nil {
+				return err
+			}
+			return showClients(a, list, traffic, slices.Compact(slices.Sorted(slices.Values(append(silent, missing...)))))
 		})}
 }
 
-func showClients(a *cli.App, list []client.Connection, silent []string) error {
+func showClients(a *cli.App, list []client.Connection, traffic []client.IdentityTraffic, silent []string) error {
 	slices.SortStableFunc(list, func(a, b client.Connection) int {
 		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal))
 	})
-	out := clientsJSON{append([]client.Connection{}, list...), append([]string{}, silent...)}
-	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES"}}
+	out := clientsJSON{append([]client.Connection{}, list...), append([]client.IdentityTraffic{}, traffic...),
+		append([]string{}, silent...)}
+	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES", "PUBLISH/S",
+		"READ/S"}}
+	byIdentity := map[string]client.IdentityTraffic{}
+	for _, i := range traffic {
+		byIdentity[i.Identity] = i
+	}
 	for _, c := range list {
-		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339))
+		i := byIdentity[c.Principal]
+		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339),
+			cli.Bytes(i.Publish.BytesPerSecond), cli.Bytes(i.Read.BytesPerSecond))
+	}
+	for _, i := range traffic {
+		if i.Connections == 0 && i.Publish.BytesPerSecond+i.Read.BytesPerSecond > 0 {
+			t.Add(i.Identity, "-", "-", "-", "-", "-", cli.Bytes(i.Publish.BytesPerSecond), cli.Bytes(i.Read.BytesPerSecond))
+		}
 	}
 	if err := a.Print(out, t); err != nil || len(silent) == 0 {
 		return err

@@ -58,11 +58,13 @@ there is only one partition), -1h for records of the last hour, or a time such a
 }
 
 func newGroupList(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "ls", Short: "List the groups that you may consume", Args: cli.Args(cobra.NoArgs),
+	return &cobra.Command{Use: "ls", Short: "List groups with their lag, members and dead records",
+		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			groups := []client.GroupInfo{}
-			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND"}}
-			for info, err := range c.Groups().List(ctx) {
+			t := &cli.Table{Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND", "LAG", "AGE", "MEMBERS",
+				"DEAD"}}
+			for info, err := range c.Groups().ListWithLag(ctx) {
 				if err != nil {
 					return err
 				}
@@ -71,7 +73,8 @@ func newGroupList(a *cli.App) *cobra.Command {
 				if info.Kafka() {
 					ackWait, paused = "-", "-"
 				}
-				t.Add(info.Name, strings.Join(info.Topics, " "), ackWait, paused, info.Kind)
+				t.Add(append([]any{info.Name, strings.Join(info.Topics, " "), ackWait, paused, info.Kind},
+					LagCells(&info)...)...)
 			}
 			return a.Print(groups, t)
 		})}

@@ -41,6 +41,18 @@ func showLag(a *cli.App, lag *protocol.GroupLag) {
 		units.Duration(time.Duration(lag.Seconds*float64(time.Second)).Round(time.Millisecond)))
 }
 
+// LagCells returns the cells for the lag of a group, its age, the members and the dead records.
+func LagCells(i *client.GroupInfo) []any {
+	var members, dead any = i.Members.Count, i.Lag.Dead
+	if !i.Members.Known {
+		members = "-"
+	}
+	if i.Kafka() {
+		dead = "-"
+	}
+	return []any{i.Lag.Records, units.Duration(time.Duration(i.Lag.Seconds) * time.Second), members, dead}
+}
+
 // describe lists the settings that are set.
 func describe(i *client.GroupInfo) string {
 	var words []string

@@ -137,6 +137,9 @@ func decisionTable(d *client.Decision) *cli.Table {
 	for _, r := range d.Require {
 		t.Add("require", r)
 	}
+	for _, q := range d.Quotas {
+		t.Add("quota", q)
+	}
 	return t
 }
 
@@ -174,9 +177,13 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*clien
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
-	return &client.Decision{Allow: d.Allow, Rule: d.Rule,
+	out := &client.Decision{Allow: d.Allow, Rule: d.Rule,
 		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
-		Require: p.For(identity).Requirements().List()}, nil
+		Require: p.For(identity).Requirements().List()}
+	if d.Allow {
+		out.Quotas = p.Quotas(identity, verb, resource, nil)
+	}
+	return out, nil
 }
 
 func newPolicyApply(a *cli.App) *cobra.Command {

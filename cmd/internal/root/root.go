@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/cmd/internal/storage"
+	"github.com/waxwing-mq/waxwing/cmd/internal/top"
 	"github.com/waxwing-mq/waxwing/cmd/internal/topic"
 	"github.com/waxwing-mq/waxwing/cmd/internal/ui"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -84,7 +85,7 @@ Exit codes:
 		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
-	add("admin", apply.NewCommand(a), apply.NewExportCommand(a))
+	add("admin", apply.NewCommand(a), apply.NewExportCommand(a), top.NewCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),
 		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a),
 		audit.NewCommand(a))

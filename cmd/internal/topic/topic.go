@@ -74,14 +74,15 @@ func newTopicList(a *cli.App) *cobra.Command {
 			}
 			topics := []client.TopicInfo{}
 			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
-				"MAX RECORDS IN ALL"}}
+				"MAX RECORDS IN ALL", "STORED", "IN/S"}}
 			for info, err := range topicsAs(c, local).List(ctx, pattern) {
 				if err != nil {
 					return err
 				}
 				topics = append(topics, info)
 				t.Add(info.Name, info.Partitions, info.Records, orUnlimited(info.MaxAge),
-					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal))
+					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal), cli.Bytes(info.Bytes),
+					cli.Bytes(info.BytesPerSecond))
 			}
 			return a.Print(topics, t)
 		})}
@@ -187,6 +188,8 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 		}
 	}
 	t.Add("records", i.Records)
+	t.Add("bytes", cli.Bytes(i.Bytes))
+	t.Add("bytes_per_second", cli.Bytes(i.BytesPerSecond))
 	for _, p := range i.Offsets {
 		t.Add(fmt.Sprint("partition ", p.Partition), fmt.Sprintf("offsets %d to %d", p.Low, p.Next))
 	}

@@ -1,0 +1,157 @@
+package top
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/group"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/units"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// NewCommand makes the command top.
+func NewCommand(a *cli.App) *cobra.Command {
+	interval, count := units.Duration(2*time.Second), uint(0)
+	c := &cobra.Command{Use: "top", Short: "Watch the busiest topics and identities, and the lag of groups",
+		Long: `Show the busiest topics and identities, and the groups with most lag, until Ctrl-C. Rates are
+averages over 5 seconds. You see the topics and groups that you may describe; identities need the
+right 'observe'. In a pipe or with -o json, it prints all rows, once unless -n is given.`,
+		Args: cli.Args(cobra.NoArgs), RunE: func(cmd *cobra.Command, _ []string) error {
+			if time.Duration(interval) < 100*time.Millisecond {
+				return cli.UsageError("top: --interval must be at least 100ms")
+			}
+			live := cli.IsTerminal(a.Stdout) && a.Flags.Output != "json"
+			if !live {
+				count = max(count, 1)
+			}
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				return watch(ctx, a, c, time.Duration(interval), count, live)
+			})
+		}}
+	c.Flags().Var(&interval, "interval", "time between two updates")
+	c.Flags().UintVarP(&count, "count", "n", 0, "stop after `N` updates")
+	return c
+}
+
+// watch shows count updates; 0 means no end. A live view outlasts errors, because people watch it during failovers.
+func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Duration, count uint, live bool) error {
+	for now := range tick.NowAndEvery(ctx, interval) {
+		v, err := load(ctx, c)
+		v.Time = now.UTC()
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case live:
+			if err != nil {
+				v.note = err.Error()
+			}
+			_, err = io.WriteString(a.Stdout, v.screen(cli.Size(a.Stdout)))
+		case err != nil:
+		case a.Flags.Output == "json":
+			err = a.PrintJSON(v)
+		default:
+			_, err = io.WriteString(a.Stdout, strings.Join(v.lines(0), "\n")+"\n\n")
+		}
+		if count--; err != nil || count == 0 {
+			return err
+		}
+	}
+	return nil
+}
+
+// view is one update. The lists begin with the busiest.
+type view struct {
+	Time    time.Time                `json:"time"`
+	Topics  []client.TopicInfo       `json:"topics"`
+	Traffic []client.IdentityTraffic `json:"traffic"` // null without the right observe
+	Groups  []client.GroupInfo       `json:"groups"`
+	Silent  []string                 `json:"silent_nodes,omitempty"`
+
+	note string
+}
+
+func load(ctx context.Context, c *client.Client) (v view, err error) {
+	if v.Topics, err = collect(c.Topics().List(ctx, ">")); err != nil {
+		return v, err
+	}
+	slices.SortStableFunc(v.Topics, func(a, b client.TopicInfo) int {
+		return cmp.Or(cmp.Compare(b.BytesPerSecond, a.BytesPerSecond), cmp.Compare(b.Bytes, a.Bytes))
+	})
+	if v.Groups, err = collect(c.Groups().ListWithLag(ctx)); err != nil {
+		return v, err
+	}
+	slices.SortStableFunc(v.Groups, func(a, b client.GroupInfo) int { return cmp.Compare(b.Lag.Records, a.Lag.Records) })
+	// A denied request would be a line in the audit log at each update.
+	if d, err := c.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
+		v.note = "identities need the right observe"
+		return v, err
+	}
+	if v.Traffic, v.Silent, err = c.Cluster().Traffic(ctx); len(v.Silent) > 0 {
+		v.note = "no answer from " + strings.Join(v.Silent, ", ")
+	}
+	slices.SortFunc(v.Traffic, protocol.BusiestFirst)
+	return v, err
+}
+
+func collect[T any](items iter.Seq2[T, error]) ([]T, error) {
+	list := []T{}
+	for item, err := range items {
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, item)
+	}
+	return list, nil
+}
+
+// screen returns what replaces the content of a terminal. It overwrites each line, so nothing flickers.
+func (v *view) screen(width, height int) string {
+	const home, clearLine, clearRest = "\x1b[H", "\x1b[K", "\x1b[J"
+	var text strings.Builder
+	for _, line := range v.lines(cmp.Or(height, 24) - 1) {
+		fmt.Fprintf(&text, "%.*s%s\n", cmp.Or(width, 80)-1, line, clearLine)
+	}
+	return home + text.String() + clearRest
+}
+
+// lines returns the view in about height lines; 0 means all. Short tables leave their room to the others.
+func (v *view) lines(height int) []string {
+	const frameLines = 7 // the title, and an empty line and a heading for each table
+	most := max(len(v.Topics), len(v.Traffic), len(v.Groups))
+	for height > 0 && most > 1 &&
+		frameLines+min(len(v.Topics), most)+min(len(v.Traffic), most)+min(len(v.Groups), most) > height {
+		most--
+	}
+	topics := &cli.Table{Head: []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "RECORDS"}}
+	for _, t := range v.Topics[:min(len(v.Topics), most)] {
+		topics.Add(t.Name, cli.Bytes(t.BytesPerSecond), fmt.Sprintf("%.1f", t.RecordsPerSecond), cli.Bytes(t.Bytes),
+			t.Records)
+	}
+	identities := &cli.Table{Head: []string{"IDENTITY", "PUBLISH/S", "READ/S", "CONNS", "THROTTLED"}}
+	for _, t := range v.Traffic[:min(len(v.Traffic), most)] {
+		identities.Add(t.Identity, cli.Bytes(t.Publish.BytesPerSecond), cli.Bytes(t.Read.BytesPerSecond), t.Connections,
+			cli.YesNo(t.Publish.Throttled || t.Read.Throttled))
+	}
+	groups := &cli.Table{Head: []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD"}}
+	for _, g := range v.Groups[:min(len(v.Groups), most)] {
+		groups.Add(append([]any{g.Name}, group.LagCells(&g)...)...)
+	}
+	title := fmt.Sprintf("%s  topics: %d  identities: %d  groups: %d  %s", v.Time.Format(time.TimeOnly), len(v.Topics),
+		len(v.Traffic), len(v.Groups), cli.Printable(v.note))
+	lines := []string{strings.TrimSpace(title)}
+	for _, t := range []*cli.Table{topics, identities, groups} {
+		lines = append(append(lines, ""), t.Lines()...)
+	}
+	return lines
+}
