@@ -123,56 +123,62 @@ func (s *replicated) oneAtATime(b *testing.B, records int) {
 }
 
 func (s *replicated) steady(b *testing.B, d time.Duration) {
-	const every = time.Millisecond
 	publisher, reader := s.dialLeader(b), s.dialLeader(b)
 	var p50s, p99s []float64
 	for b.Loop() {
-		name := s.newTopic(b, publisher)
-		sub, err := reader.Subscribe(b.Context(), client.SubscribeOptions{Topics: []string{name},
-			From: client.Earliest()})
-		if err != nil {
-			b.Fatal(err)
-		}
-		waits := make([]time.Duration, d/every)
-		begin := time.Now()
-		read := make(chan error, 1)
-		go func() {
-			defer sub.Close()
-			n := 0
-			for m, err := range sub.Messages(b.Context()) {
-				if err != nil {
-					read <- err
-					return
-				}
-				if due := binary.BigEndian.Uint64(m.Body); due != uint64(n) {
-					read <- fmt.Errorf("record %d came as number %d", due, n)
-					return
-				}
-				waits[n] = time.Since(begin.Add(time.Duration(n) * every))
-				if n++; n == len(waits) {
-					read <- nil
-					return
-				}
-			}
-			read <- errors.New("the subscription ended")
-		}()
-		tick := time.NewTicker(every)
-		for i := 0; i < len(waits); {
-			<-tick.C
-			for ; i < len(waits) && time.Since(begin) >= time.Duration(i)*every; i++ {
-				body := make([]byte, recordBytes)
-				binary.BigEndian.PutUint64(body, uint64(i))
-				publisher.PublishAsync(b.Context(), name, client.Record{Body: body})
-			}
-		}
-		tick.Stop()
-		if err := <-read; err != nil {
-			b.Fatal(err)
-		}
+		waits := s.steadyWaits(b, publisher, reader, d)
 		p50s, p99s = append(p50s, ms(at(waits, 0.5))), append(p99s, ms(at(waits, 0.99)))
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(p50s), "p50-ms")
 	b.ReportMetric(median(p99s), "p99-ms")
 	b.Logf("p50 %.2f ms, p99 %.2f ms", p50s, p99s)
+}
+
+// steadyWaits publishes 1,000 records per second, and returns how long after it was due each one was read.
+func (s *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client, d time.Duration) []time.Duration {
+	const every = time.Millisecond
+	name := s.newTopic(b, publisher)
+	sub, err := reader.Subscribe(b.Context(), client.SubscribeOptions{Topics: []string{name},
+		From: client.Earliest()})
+	if err != nil {
+		b.Fatal(err)
+	}
+	waits := make([]time.Duration, d/every)
+	begin := time.Now()
+	read := make(chan error, 1)
+	go func() {
+		defer sub.Close()
+		n := 0
+		for m, err := range sub.Messages(b.Context()) {
+			if err != nil {
+				read <- err
+				return
+			}
+			if due := binary.BigEndian.Uint64(m.Body); due != uint64(n) {
+				read <- fmt.Errorf("record %d came as number %d", due, n)
+				return
+			}
+			waits[n] = time.Since(begin.Add(time.Duration(n) * every))
+			if n++; n == len(waits) {
+				read <- nil
+				return
+			}
+		}
+		read <- errors.New("the subscription ended")
+	}()
+	tick := time.NewTicker(every)
+	for i := 0; i < len(waits); {
+		<-tick.C
+		for ; i < len(waits) && time.Since(begin) >= time.Duration(i)*every; i++ {
+			body := make([]byte, recordBytes)
+			binary.BigEndian.PutUint64(body, uint64(i))
+			publisher.PublishAsync(b.Context(), name, client.Record{Body: body})
+		}
+	}
+	tick.Stop()
+	if err := <-read; err != nil {
+		b.Fatal(err)
+	}
+	return waits
 }
