@@ -11,7 +11,7 @@ FUZZTIME ?= 2s
 
 # The nested modules that `make modules` checks.
 MODULES := $(patsubst %/go.mod,%,$(wildcard contrib/*/go.mod))
-MODULES += test/browsertest test/kafkaclients test/openapiclient
+MODULES += test/browsertest test/kafkaclients test/kubernetes test/openapiclient
 
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
 # many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.
@@ -19,14 +19,18 @@ ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards2551
 RACE       := $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
 RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
-.PHONY: build man check lint background test race modules kafka-clients tidy nightly mutants
+.PHONY: build man release test-release kubernetes check lint background test race modules kafka-clients tidy nightly mutants
 .PHONY: fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
 
-man: ## the man pages
-	$(GO) run ./cmd/internal/man $(VERSION) $(BIN)/man1
+man: ## the man pages and completions
+	$(GO) run ./cmd/internal/man $(VERSION) $(BIN)
+
+release: ## everything that users install, in dist/; PLATFORMS=linux/amd64 builds less
+	rm -rf dist
+	$(GO) run -C deploy/release . -version '$(VERSION)' $(if $(PLATFORMS),-platforms '$(PLATFORMS)')
 
 check: fmt ## everything a merge needs
 	$(MAKE) -j2 race background
@@ -50,12 +54,19 @@ modules: ## vets and tests the nested modules, without the race detector
 kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
 	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h .
 
+test-release: ## builds the release twice, and installs the deb under systemd; needs root
+	$(GO) vet -C deploy/release .
+	$(GO) test -C deploy/release -count=1 -v -timeout 1h .
+
+kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
+	WAXWING_LANE=3 $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
+
 tidy: ## after a change of go.mod: the nested modules must follow it
-	@set -e; for m in . bench/peers $(MODULES); do $(GO) mod tidy -C $$m; done
+	@set -e; for m in . bench/peers deploy/release $(MODULES); do $(GO) mod tidy -C $$m; done
 
 nightly: ## lanes 1 to 3
 	WAXWING_LANE=3 $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
-	$(MAKE) cross test-peers kafka-clients fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
+	$(MAKE) cross test-peers test-release kubernetes kafka-clients fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
@@ -108,4 +119,4 @@ bench: ## the benchmarks of the hot paths
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
 clean:
-	rm -rf $(BIN)
+	rm -rf $(BIN) dist

@@ -38,6 +38,8 @@ var testedCommands = []struct {
 	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-issuing-key.md", `^\$ `, "TestRunbooks"},
+	{"docs/install.md", `^\$ `, "TestDebUnderSystemd in deploy/release"},
+	{"docs/kubernetes.md", `^\$ `, "TestChart in test/kubernetes"},
 	{"docs/http.md", `.`, "TestHTTPPage in package web"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},

@@ -108,7 +108,7 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 
 // TestServiceRestartsAfterACrash: systemd's unit gives up for a wrong configuration, but not for a crash.
 func TestServiceRestartsAfterACrash(t *testing.T) {
-	unit, err := os.ReadFile("../../docs/systemd/waxwing.service")
+	unit, err := os.ReadFile("../../deploy/package/waxwing.service")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra/doc"
 
@@ -23,11 +24,16 @@ func run(args []string) error {
 		return errors.New("usage: man VERSION DIR")
 	}
 	version, dir := args[0], args[1]
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	pages, completions := filepath.Join(dir, "man1"), filepath.Join(dir, "completions")
+	if err := errors.Join(os.MkdirAll(pages, 0o755), os.MkdirAll(completions, 0o755)); err != nil {
 		return err
 	}
 	// The pages must not depend on the environment of whoever builds them.
 	c := root.NewCommand(&cli.App{Version: version, Env: func(string) string { return "" }})
 	c.InitDefaultCompletionCmd()
-	return doc.GenManTree(c, &doc.GenManHeader{Title: "WAXWING", Section: "1", Source: "waxwing " + version}, dir)
+	c.DisableAutoGenTag = true // it has today's date
+	script := filepath.Join(completions, "waxwing")
+	return errors.Join(c.GenBashCompletionFileV2(script+".bash", true), c.GenZshCompletionFile(script+".zsh"),
+		c.GenFishCompletionFile(script+".fish", true),
+		doc.GenManTree(c, &doc.GenManHeader{Title: "WAXWING", Section: "1", Source: "waxwing " + version}, pages))
 }

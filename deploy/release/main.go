@@ -1,0 +1,140 @@
+// Command release builds everything that users install; docs/install.md lists the files. `make release` runs it.
+//
+// The same commit and the same version of Go give the same bytes: all times are that of the commit, and nothing depends
+// on the folder, the umask or the machine. It is a module of its own, so that its libraries stay out of the broker.
+package main
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+func main() {
+	root := flag.String("root", "../..", "folder of the project")
+	out := flag.String("out", "dist", "folder for the files, from the root; it must be empty or missing")
+	version := flag.String("version", "", "such as v1.2.3; anything else becomes 0.0.0-dev.TIME.COMMIT")
+	platforms := flag.String("platforms", "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64", "OS/ARCH ...")
+	flag.Parse()
+	if err := run(*root, *out, *version, strings.Fields(*platforms)); err != nil {
+		fmt.Fprintln(os.Stderr, "release:", err)
+		os.Exit(1)
+	}
+}
+
+type release struct {
+	version   string // semantic, without the v
+	time      time.Time
+	out, work string
+}
+
+// binary is the program for one platform.
+type binary struct{ os, arch, path string }
+
+var semantic = regexp.MustCompile(`^v?(\d+\.\d+\.\d+(-(alpha|beta|rc)\.?\d+)?)$`)
+
+func run(root, out, version string, platforms []string) error {
+	if err := os.Chdir(root); err != nil {
+		return err
+	}
+	if old, _ := os.ReadDir(out); len(old) > 0 {
+		return fmt.Errorf("%s is not empty; remove it, or choose another folder", out)
+	}
+	commit, err := output(nil, "git", "log", "-1", "--format=%ct %H")
+	if err != nil {
+		return err
+	}
+	seconds, hash, _ := strings.Cut(string(commit), " ")
+	unix, err := strconv.ParseInt(seconds, 10, 64)
+	if err != nil {
+		return err
+	}
+	r := &release{version: fmt.Sprintf("0.0.0-dev.%d.g%.8s", unix, hash), time: time.Unix(unix, 0).UTC(), out: out}
+	if m := semantic.FindStringSubmatch(version); m != nil {
+		r.version = m[1]
+	}
+	if r.work, err = os.MkdirTemp("", "release"); err != nil {
+		return err
+	}
+	defer os.RemoveAll(r.work)
+	if err := cmp.Or(os.MkdirAll(out, 0o755), r.writeShare()); err != nil {
+		return err
+	}
+	var binaries []binary
+	for _, platform := range platforms {
+		b, err := r.build(platform)
+		if err == nil {
+			err = errors.Join(r.writeArchive(b), r.writePackages(b), r.writeSBOM(b))
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", platform, err)
+		}
+		binaries = append(binaries, b)
+	}
+	if err := errors.Join(r.writeImage(binaries), r.writeChart()); err != nil {
+		return err
+	}
+	return r.writeChecksums()
+}
+
+// output runs a program with some more variables.
+func output(env []string, program string, args ...string) ([]byte, error) {
+	c := exec.Command(program, args...)
+	c.Env, c.Stderr = append(os.Environ(), env...), os.Stderr
+	text, err := c.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", program, strings.Join(args, " "), err)
+	}
+	return text, nil
+}
+
+// goCommand runs go without those settings of the machine that would change the binary.
+func (r *release) goCommand(goos, arch string, args ...string) ([]byte, error) {
+	return output([]string{"GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false", "CGO_ENABLED=0", "GOWORK=off",
+		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOOS=" + goos, "GOARCH=" + arch, "TZ=UTC",
+		fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix())}, "go", args...)
+}
+
+func (r *release) build(platform string) (binary, error) {
+	goos, arch, _ := strings.Cut(platform, "/")
+	b := binary{goos, arch, filepath.Join(r.work, goos+"-"+arch)}
+	_, err := r.goCommand(goos, arch, "build", "-ldflags=-s -w -buildid= -X main.version=v"+r.version, "-o", b.path,
+		"./cmd/waxwing")
+	return b, err
+}
+
+// share is the folder with man1 and completions.
+func (r *release) share() string { return filepath.Join(r.work, "share") }
+
+func (r *release) writeShare() error {
+	_, err := r.goCommand("", "", "run", "./cmd/internal/man", "v"+r.version, r.share())
+	return err
+}
+
+// path names a file of the release.
+func (r *release) path(parts ...string) string {
+	return filepath.Join(r.out, "waxwing_"+r.version+"_"+strings.Join(parts, "_"))
+}
+
+// writeChecksums writes and prints SHA256SUMS, in the format of sha256sum.
+func (r *release) writeChecksums() error {
+	files, err := readTree(r.out)
+	if err != nil {
+		return err
+	}
+	var sums []byte
+	for _, f := range files {
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(f.data), f.name)
+	}
+	fmt.Print(string(sums))
+	return os.WriteFile(filepath.Join(r.out, "SHA256SUMS"), sums, 0o644)
+}
