@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/doctor"
 	"github.com/waxwing-mq/waxwing/cmd/internal/group"
 	"github.com/waxwing-mq/waxwing/cmd/internal/handshake"
+	"github.com/waxwing-mq/waxwing/cmd/internal/kubernetes"
 	"github.com/waxwing-mq/waxwing/cmd/internal/policy"
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
@@ -93,7 +94,7 @@ Exit codes:
 		handshake.NewCommand(a), doctor.NewCommand(a))
 	root.AddCommand(about.NewVersionCommand(a))
 	root.AddCommand(dev.NewDemoServiceCommands(a)...)
-	root.AddCommand(bench.NewBaselineCommand(a))
+	root.AddCommand(bench.NewBaselineCommand(a), kubernetes.NewCommand(a))
 	addAliases(root)
 	addCompletions(a, root)
 	return root

@@ -1,0 +1,96 @@
+package kubernetes
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+// accountDir is where Kubernetes mounts the service account of a pod.
+const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+var errNotFound = errors.New("not found")
+
+// api calls the core API of Kubernetes, in the namespace of the pod and as its service account.
+type api struct {
+	base, token string
+	http        *http.Client
+}
+
+func openAPI(env func(string) string) (*api, error) {
+	token, tokenErr := os.ReadFile(filepath.Join(accountDir, "token"))
+	namespace, namespaceErr := os.ReadFile(filepath.Join(accountDir, "namespace"))
+	roots, err := identity.ReadCertificates(filepath.Join(accountDir, "ca.crt"))
+	if err = cmp.Or(tokenErr, namespaceErr, err); err != nil {
+		return nil, cli.UsageError("this command runs only in a pod with a service account: %w", err)
+	}
+	server := net.JoinHostPort(env("KUBERNETES_SERVICE_HOST"), env("KUBERNETES_SERVICE_PORT"))
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: identity.CertPool(roots...)}}
+	return &api{base: fmt.Sprintf("https://%s/api/v1/namespaces/%s/", server, namespace), token: string(token),
+		http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}, nil
+}
+
+// object has the fields that we use of a Secret, and of the Status with which a request fails.
+type object struct {
+	APIVersion string            `json:"apiVersion"`
+	Kind       string            `json:"kind"`
+	Metadata   map[string]any    `json:"metadata"`
+	Immutable  bool              `json:"immutable,omitempty"`
+	Data       map[string][]byte `json:"data"`
+	Message    string            `json:"message,omitempty"`
+}
+
+func (k *api) call(ctx context.Context, method, path string, body []byte) (answer object, err error) {
+	request, err := http.NewRequestWithContext(ctx, method, k.base+path, bytes.NewReader(body))
+	if err != nil {
+		return answer, err
+	}
+	request.Header.Set("Authorization", "Bearer "+k.token)
+	if body != nil {
+		request.Header.Set("Content-Type", "application/apply-patch+yaml")
+	}
+	response, err := k.http.Do(request)
+	if err != nil {
+		return answer, err
+	}
+	defer response.Body.Close()
+	err = json.NewDecoder(response.Body).Decode(&answer)
+	switch {
+	case response.StatusCode == http.StatusNotFound:
+		err = errNotFound
+	case response.StatusCode >= 300:
+		err = fmt.Errorf("%s: %s", response.Status, answer.Message)
+	}
+	if err != nil {
+		return answer, fmt.Errorf("%s %s: %w", method, path, err)
+	}
+	return answer, nil
+}
+
+// secret returns the files of a Secret, or errNotFound.
+func (k *api) secret(ctx context.Context, name string) (map[string][]byte, error) {
+	answer, err := k.call(ctx, http.MethodGet, "secrets/"+name, nil)
+	return answer.Data, err
+}
+
+// putSecret creates or replaces a Secret by server-side apply. Unlike POST, a role can limit that to some names.
+func (k *api) putSecret(ctx context.Context, name string, files map[string][]byte, immutable bool) error {
+	body, err := json.Marshal(object{APIVersion: "v1", Kind: "Secret", Metadata: map[string]any{"name": name},
+		Immutable: immutable, Data: files})
+	if err == nil {
+		_, err = k.call(ctx, http.MethodPatch, "secrets/"+name+"?fieldManager=waxwing&force=true", body)
+	}
+	return err
+}

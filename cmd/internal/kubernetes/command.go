@@ -1,0 +1,42 @@
+package kubernetes
+
+import (
+	"errors"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// NewCommand returns `waxwing kubernetes`, which the help does not list.
+func NewCommand(a *cli.App) *cobra.Command {
+	certificates := &cobra.Command{Use: "certificates PREFIX TRUST-DOMAIN [CLIENT...]",
+		Short: "Create the Secrets of a CA unless they exist, and those of clients unless they are current",
+		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, list []string) error {
+			k, err := openAPI(a.Env)
+			if err != nil {
+				return err
+			}
+			s := secrets{api: k, prefix: list[0], infof: a.Infof}
+			return s.update(c.Context(), list[1], list[2:])
+		}}
+	claims := &cobra.Command{Use: "delete-claims CLAIM...",
+		Short: "Delete the volumes of removed nodes; Kubernetes does that when their pods have ended",
+		Args:  cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {
+			k, err := openAPI(a.Env)
+			if err != nil {
+				return err
+			}
+			for _, name := range list {
+				_, err := k.call(c.Context(), http.MethodDelete, "persistentvolumeclaims/"+name, nil)
+				if err != nil && !errors.Is(err, errNotFound) {
+					return err
+				}
+			}
+			return nil
+		}}
+	c := cli.CommandGroup("kubernetes", "What the jobs of the Helm chart run", certificates, claims)
+	c.Hidden = true
+	return c
+}

@@ -1,0 +1,122 @@
+package kubernetes
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/renew"
+)
+
+// The files that `waxwing pki export` writes for issuing nodes.
+const issuerFile, passphraseFile = "issuer.pem", "passphrase"
+
+// secrets keeps a CA in Secrets:
+//
+//	PREFIX-root         the folder of `waxwing pki init`. No pod mounts it, and the operator may take it away.
+//	PREFIX-issuer       that folder without root.key, and the files of `waxwing pki export`
+//	PREFIX-client-NAME  tls.crt, tls.key and ca.crt, as cert-manager names them
+//
+// Each is written in one step and only from the one above it, so an interrupted update can be repeated.
+type secrets struct {
+	*api
+	prefix string
+	infof  func(format string, values ...any)
+}
+
+// update creates what is missing, and replaces the certificates of clients that are due or from another CA.
+func (s secrets) update(ctx context.Context, trustDomain string, clients []string) error {
+	dir, err := os.MkdirTemp("", "pki")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	authority, err := s.load(ctx, "issuer", trustDomain, dir)
+	if errors.Is(err, errNotFound) {
+		authority, err = s.createIssuer(ctx, trustDomain, dir)
+	}
+	for _, name := range clients {
+		if err == nil {
+			err = s.updateClient(ctx, authority, name)
+		}
+	}
+	return err
+}
+
+// load copies a Secret to dir, and opens the CA there.
+func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca.Authority, error) {
+	name := s.prefix + "-" + suffix
+	files, err := s.secret(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	for file, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600); err != nil {
+			return nil, err
+		}
+	}
+	authority, err := ca.Open(dir)
+	if err != nil {
+		return nil, fmt.Errorf("secret %s: %w", name, err)
+	}
+	if authority.TrustDomain != trustDomain {
+		return nil, fmt.Errorf("secret %s has a CA for %s, not for %s; set trustDomain to that, or delete the release "+
+			"with its secrets and volumes", name, authority.TrustDomain, trustDomain)
+	}
+	return authority, nil
+}
+
+// store copies files of dir to a Secret, together with those that every folder of a CA has. The root is immutable, so
+// of two jobs that create one at the same time, one fails.
+func (s secrets) store(ctx context.Context, suffix, dir string, names ...string) (err error) {
+	files := map[string][]byte{}
+	for _, name := range append(names, ca.RootsFile, ca.CertFile, ca.KeyFile, ca.MetaFile) {
+		if files[name], err = os.ReadFile(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	s.infof("creating secret %s-%s", s.prefix, suffix)
+	return s.putSecret(ctx, s.prefix+"-"+suffix, files, suffix == "root")
+}
+
+func (s secrets) createIssuer(ctx context.Context, trustDomain, dir string) (*ca.Authority, error) {
+	authority, err := s.load(ctx, "root", trustDomain, dir)
+	if errors.Is(err, errNotFound) {
+		if authority, err = ca.Init(dir, trustDomain); err == nil {
+			err = s.store(ctx, "root", dir, ca.RootKeyFile)
+		}
+	}
+	if err == nil {
+		err = authority.ExportFile(filepath.Join(dir, issuerFile), filepath.Join(dir, passphraseFile))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return authority, s.store(ctx, "issuer", dir, issuerFile, passphraseFile)
+}
+
+func (s secrets) updateClient(ctx context.Context, authority *ca.Authority, client string) error {
+	name := s.prefix + "-client-" + client
+	files, err := s.secret(ctx, name)
+	if err != nil && !errors.Is(err, errNotFound) {
+		return err
+	}
+	chain, err := identity.ParseCertificates(name, files["tls.crt"])
+	if err == nil && time.Now().Before(renew.DueAt(chain[0])) && chain[0].CheckSignatureFrom(authority.Issuer()) == nil &&
+		bytes.Equal(files["ca.crt"], authority.RootsPEM()) {
+		return nil
+	}
+	issued, err := authority.Issue(ca.Request{Name: client})
+	if err != nil {
+		return err
+	}
+	s.infof("issuing %s into secret %s, serial %s", issued.ID, name, identity.SerialText(issued.Leaf.SerialNumber))
+	files = map[string][]byte{"tls.crt": issued.CertPEM, "tls.key": issued.KeyPEM, "ca.crt": authority.RootsPEM()}
+	return s.putSecret(ctx, name, files, false)
+}

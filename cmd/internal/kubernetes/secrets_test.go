@@ -1,0 +1,86 @@
+package kubernetes
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity/ca"
+)
+
+// secretStore answers like the API server. test/kubernetes uses the real one, whose clock cannot be advanced.
+type secretStore struct {
+	secrets map[string]object
+	refuse  string // name of a Secret that cannot be read or written
+}
+
+func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
+	w, name := httptest.NewRecorder(), path.Base(r.URL.Path)
+	secret, exists := s.secrets[name]
+	switch {
+	case name == s.refuse:
+		w.WriteHeader(http.StatusForbidden)
+		secret = object{Message: "no role allows it"}
+	case r.Method == http.MethodPatch:
+		secret = object{}
+		if err := json.NewDecoder(r.Body).Decode(&secret); err != nil {
+			return nil, err
+		}
+		s.secrets[name] = secret
+	case !exists:
+		w.WriteHeader(http.StatusNotFound)
+	}
+	err := json.NewEncoder(w).Encode(secret)
+	return w.Result(), err
+}
+
+func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &secretStore{secrets: map[string]object{}}
+		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", t.Logf}
+		update := func(step string, wantChanged ...string) {
+			t.Helper()
+			before := maps.Clone(store.secrets)
+			if err := s.update(t.Context(), "example.org", []string{"admin"}); err != nil {
+				t.Fatalf("%s: %v", step, err)
+			}
+			for name, secret := range store.secrets {
+				changed := !maps.EqualFunc(secret.Data, before[name].Data, bytes.Equal)
+				if changed != strings.Contains(strings.Join(wantChanged, " "), name) {
+					t.Fatalf("%s: %s changed: %v; want changes of %v", step, name, changed, wantChanged)
+				}
+			}
+		}
+		store.refuse = "mq-issuer"
+		err := s.update(t.Context(), "example.org", nil)
+		if err == nil || !strings.Contains(err.Error(), "no role allows it") || len(store.secrets) > 0 {
+			t.Fatalf("an unreadable CA must not be replaced: %v, %d secrets", err, len(store.secrets))
+		}
+		store.refuse = ""
+		update("install", "mq-root", "mq-issuer", "mq-client-admin")
+		if store.secrets["mq-issuer"].Data[ca.RootKeyFile] != nil || store.secrets["mq-root"].Data[ca.RootKeyFile] == nil {
+			t.Fatal("the root's key must be in mq-root, and only there")
+		}
+		delete(store.secrets, "mq-issuer")
+		update("interrupted install", "mq-issuer")
+
+		delete(store.secrets, "mq-root")
+		time.Sleep(19 * 24 * time.Hour)
+		update("root taken away, certificate not due")
+		time.Sleep(2 * 24 * time.Hour)
+		update("certificate due", "mq-client-admin")
+
+		if err := s.update(t.Context(), "example.com", nil); err == nil || !strings.Contains(err.Error(), "trustDomain") {
+			t.Fatalf("another trust domain: %v", err)
+		}
+		delete(store.secrets, "mq-issuer")
+		update("new CA", "mq-root", "mq-issuer", "mq-client-admin")
+	})
+}

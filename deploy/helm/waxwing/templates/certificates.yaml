@@ -1,0 +1,105 @@
+{{/* (list $ ACCOUNT): the job that creates and renews the Secrets of Waxwing's own CA. */}}
+{{- define "waxwing.certificatesJob" -}}
+{{- $ := first . -}}
+backoffLimit: 4
+template:
+  metadata:
+    labels: {{- include "waxwing.labels" $ | nindent 6 }}
+  spec:
+    {{- include "waxwing.pod" $ | nindent 4 }}
+    restartPolicy: Never
+    serviceAccountName: {{ include "waxwing.name" $ }}{{ last . }}
+    containers:
+      - name: certificates
+        {{- include "waxwing.command" $ | nindent 8 }}
+        {{- $command := list "kubernetes" "certificates" (include "waxwing.name" $) $.Values.trustDomain }}
+        args: {{ concat $command (include "waxwing.clients" $ | fromJsonArray) | toJson }}
+        volumeMounts: [{name: tmp, mountPath: /tmp}]
+    volumes: [{name: tmp, emptyDir: {medium: Memory, sizeLimit: 1Mi}}]
+{{- end }}
+
+{{- $name := include "waxwing.name" . }}
+{{- $given := .Values.certificates }}
+{{- $clients := include "waxwing.clients" . | fromJsonArray }}
+{{- $spiffe := print "spiffe://" .Values.trustDomain }}
+{{- if and $given.clients (has $given.source (list "spire" "secrets")) }}
+{{- fail "certificates.clients needs certificates.source waxwing or cert-manager" }}
+{{- end }}
+{{- if ne (empty $given.issuerRef) (ne $given.source "cert-manager") }}
+{{- fail "set both certificates.source=cert-manager and certificates.issuerRef, or neither" }}
+{{- end }}
+
+{{- if eq $given.source "waxwing" }}
+{{- $secrets := list }}
+{{- range $clients }}{{ $secrets = append $secrets (print $name "-client-" .) }}{{ end }}
+{{- $issuer := print $name "-issuer" }}
+{{- $write := dict "apiGroups" (list "") "resources" (list "secrets") "verbs" (list "get" "create" "patch") }}
+{{- $setup := merge (dict "resourceNames" (concat $secrets (list $issuer (print $name "-root")))) $write }}
+{{- $renew := merge (dict "resourceNames" $secrets) $write }}
+{{- $read := merge (dict "resourceNames" (list $issuer) "verbs" (list "get")) $write }}
+{{- /* Only this account can read the root, and it exists only while Helm runs. */}}
+{{- include "waxwing.account" (list . "-setup" (include "waxwing.hook" (list "pre-install,pre-upgrade" -20)) (list $setup)) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "waxwing.metadata" (list . "-setup") | nindent 2 }}
+  {{- include "waxwing.hook" (list "pre-install,pre-upgrade" -10) | nindent 2 }}
+spec: {{- include "waxwing.certificatesJob" (list . "-setup") | nindent 2 }}
+{{- include "waxwing.account" (list . "-renew" "" (list $read $renew)) }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {{- include "waxwing.metadata" (list . "-renew") | nindent 2 }}
+spec:
+  schedule: "17 3 * * *"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec: {{- include "waxwing.certificatesJob" (list . "-renew") | nindent 6 }}
+
+{{- else if eq $given.source "cert-manager" }}
+{{- $specs := dict }}
+{{- range until (int .Values.replicas) }}
+{{- $pod := printf "%s-%d" $name . }}
+{{- $_ := set $specs (printf "-%d-tls" .) (dict "uris" (list (print $spiffe "/broker/" $pod)) "commonName" $pod
+      "dnsNames" (include "waxwing.hosts" (list $ $pod) | fromJsonArray)
+      "usages" (list "digital signature" "client auth" "server auth")) }}
+{{- end }}
+{{- range $clients }}
+{{- $_ := set $specs (print "-client-" .) (dict "uris" (list (print $spiffe "/client/" .)) "commonName" .
+      "usages" (list "digital signature" "client auth")) }}
+{{- end }}
+{{- range $suffix, $spec := $specs }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: {{- include "waxwing.metadata" (list $ $suffix) | nindent 2 }}
+spec:
+  secretName: {{ $name }}{{ $suffix }}
+  issuerRef: {{ toJson $given.issuerRef }}
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
+  {{- toYaml $spec | nindent 2 }}
+{{- end }}
+
+{{- else if eq $given.source "spire" }}
+{{- range $component, $path := dict "broker" "/broker/{{ .PodMeta.Name }}" "job" "/client/admin" }}
+---
+apiVersion: spire.spiffe.io/v1alpha1
+kind: ClusterSPIFFEID
+metadata:
+  name: {{ $.Release.Namespace }}-{{ $name }}-{{ $component }}
+  labels: {{- include "waxwing.labels" $ | nindent 4 }}
+spec:
+  {{- with $given.spireClassName }}
+  className: {{ . }}
+  {{- end }}
+  spiffeIDTemplate: {{ print $spiffe $path | quote }}
+  namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ $.Release.Namespace }}}}
+  podSelector:
+    matchLabels: {{- include (printf "waxwing.%sLabels" $component) $ | nindent 6 }}
+  {{- if eq $component "broker" }}
+  dnsNameTemplates: {{ include "waxwing.hosts" (list $ "{{ .PodMeta.Name }}") }}
+  {{- end }}
+{{- end }}
+{{- end }}

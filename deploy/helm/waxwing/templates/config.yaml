@@ -1,0 +1,73 @@
+{{/* The settings that the chart depends on. cluster.join has all nodes, so that some empty ones never begin a cluster. */}}
+{{- define "waxwing.settings" -}}
+node: {data_dir: /data/node}
+trust_domain: {{ .Values.trustDomain }}
+listen: {client: ":7420", peer: ":7421", https: ":7422"{{ if .Values.kafka.enabled }}, kafka: ":9093"{{ end }}}
+policy: {file: /config/policy.yaml}
+cluster:
+  bootstrap_expect: {{ .Values.replicas }}
+  join:
+    {{- range until (int .Values.replicas) }}
+    {{- $pod := printf "%s-%d" (include "waxwing.name" $) . }}
+    - {{ $pod }}@{{ $pod }}.{{ include "waxwing.nodes" $ }}:7421
+    {{- end }}
+{{- if eq .Values.certificates.source "waxwing" }}
+issuer: {file: /issuer/issuer.pem, passphrase_file: /issuer/passphrase}
+{{- end }}
+{{- end }}
+
+{{- define "waxwing.config" -}}
+{{- $own := include "waxwing.settings" . | fromYaml -}}
+{{- $given := deepCopy .Values.config -}}
+{{- range $section, $keys := $own }}{{ range $key, $_ := ternary $keys (dict "" 0) (kindIs "map" $keys) -}}
+{{- if and (hasKey $given $section) (or (not $key) (hasKey (get $given $section) $key)) -}}
+{{- fail (printf "the chart sets config.%s; remove it from your values" (trimSuffix "." (print $section "." $key))) -}}
+{{- end }}{{ end }}{{ end -}}
+{{- $defaults := dict "cluster" (dict "replace_lost_nodes" true "accept_new_nodes" true) -}}
+{{- mergeOverwrite $defaults $given $own | toYaml -}}
+{{- end }}
+
+{{- define "waxwing.bindings" -}}
+- identity: spiffe://{{ .Values.trustDomain }}/client/admin
+  allow:
+    - {verbs: [publish, subscribe, consume, manage, describe], topics: [">"], groups: [">"]}
+    - {verbs: [observe, admin, backup]}
+    - {verbs: [issue], identities: ["spiffe://{{ .Values.trustDomain }}/client/*"]}
+- identity: spiffe://{{ .Values.trustDomain }}/client/prometheus
+  allow:
+    - {verbs: [observe]}
+{{- end }}
+
+{{- $policy := deepCopy .Values.policy }}
+{{- $_ := set $policy "bindings" (concat (include "waxwing.bindings" . | fromYamlArray) ($policy.bindings | default list)) }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
+data:
+  waxwing.yaml: | {{- include "waxwing.config" . | nindent 4 }}
+  policy.yaml: | {{- toYaml $policy | nindent 4 }}
+{{- if .Values.policy }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata: # brokers read the file only at the first start
+  {{- include "waxwing.metadata" (list . "-policy") | nindent 2 }}
+  {{- include "waxwing.hook" (list "post-upgrade,post-rollback" 0) | nindent 2 }}
+spec:
+  backoffLimit: 4
+  template:
+    metadata:
+      labels: {{- include "waxwing.jobLabels" . | nindent 8 }}
+    spec:
+      {{- include "waxwing.pod" . | nindent 6 }}
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      containers:
+        - name: apply
+          args: [policy, apply, -f, /config/policy.yaml]
+          {{- include "waxwing.admin" . | nindent 10 }}
+            - {name: config, mountPath: /config}
+      volumes:
+        {{- include "waxwing.adminVolume" . | nindent 8 }}
+        - {name: config, configMap: {name: {{ include "waxwing.name" . }}}}
+{{- end }}

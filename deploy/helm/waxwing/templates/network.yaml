@@ -1,0 +1,96 @@
+{{- $name := include "waxwing.name" . }}
+{{- $ports := include "waxwing.ports" . | fromJson }}
+apiVersion: v1
+kind: Service
+metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
+spec:
+  selector: {{- include "waxwing.brokerLabels" . | nindent 4 }}
+  ports:
+    {{- range $port, $number := $ports }}
+    - {name: {{ $port }}, port: {{ $number }}}
+    {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "waxwing.metadata" (list . "-nodes") | nindent 2 }}
+    app.kubernetes.io/component: broker
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # nodes must find each other to become ready
+  selector: {{- include "waxwing.brokerLabels" . | nindent 4 }}
+  ports:
+    - {name: peer, port: 7421}
+    - {name: https, port: 7422}
+{{- with $external := .Values.external }}{{ if .enabled }}
+{{- if and (eq .type "LoadBalancer") (not (contains "{pod}" .host)) }}
+{{- fail "each node has a load balancer of its own, so external.host needs {pod}, as in {pod}.mq.example.org" }}
+{{- end }}
+{{- range $index := until (int $.Values.replicas) }}
+{{- $pod := printf "%s-%d" $name $index }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "waxwing.metadata" (list $ (printf "-%d" $index)) | nindent 2 }}
+  annotations: {{ toJson $external.annotations | replace "{pod}" $pod }}
+spec:
+  type: {{ $external.type }}
+  selector: {statefulset.kubernetes.io/pod-name: {{ $pod }}}
+  ports:
+    {{- range $port, $number := $ports }}
+    - name: {{ $port }}
+      port: {{ $number }}
+      {{- if eq $external.type "NodePort" }}
+      nodePort: {{ add (get $external.nodePorts $port) $index }}
+      {{- end }}
+    {{- end }}
+{{- end }}
+{{- end }}{{ end }}
+{{- if .Values.networkPolicy.enabled }}
+{{- $brokers := dict "podSelector" (dict "matchLabels" (include "waxwing.brokerLabels" . | fromYaml)) }}
+{{- $jobs := dict "podSelector" (dict "matchLabels" (include "waxwing.jobLabels" . | fromYaml)) }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
+spec:
+  podSelector: {{ toJson $brokers.podSelector }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    - {from: [{{ toJson $brokers }}], ports: [{port: 7421}]}
+    - ports:
+        {{- range $ports }}
+        - port: {{ . }}
+        {{- end }}
+      {{- with .Values.networkPolicy.from }}
+      from: {{ append . $jobs | toJson }}
+      {{- end }}
+  egress:
+    - {to: [{{ toJson $brokers }}], ports: [{port: 7421}]}
+    - ports: [{port: 53, protocol: UDP}, {port: 53}]
+{{- end }}
+{{- if .Values.serviceMonitor.enabled }}
+{{- $secret := print $name "-client-prometheus" }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "waxwing.metadata" (list . "") | nindent 2 }}
+    {{- range $key, $value := .Values.serviceMonitor.labels }}
+    {{ $key }}: {{ quote $value }}
+    {{- end }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels: {{- include "waxwing.brokerLabels" . | nindent 6 }}
+  endpoints:
+    - port: https
+      scheme: https
+      interval: {{ .Values.serviceMonitor.interval }}
+      tlsConfig:
+        serverName: {{ include "waxwing.service" . }}
+        ca: {secret: {name: {{ $secret }}, key: ca.crt}}
+        cert: {secret: {name: {{ $secret }}, key: tls.crt}}
+        keySecret: {name: {{ $secret }}, key: tls.key}
+{{- end }}

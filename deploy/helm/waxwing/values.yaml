@@ -1,0 +1,83 @@
+# docs/kubernetes.md explains these values.
+
+# 3, 5 or 7. Change it with `helm upgrade`, which also changes the members, and not with `kubectl scale`.
+replicas: 3
+
+# Of all identities, such as spiffe://cluster.local/client/admin. It cannot be changed later.
+trustDomain: cluster.local
+
+# The DNS domain of Kubernetes.
+clusterDomain: cluster.local
+
+# Default: the name of the release, followed by -waxwing unless it contains that.
+fullnameOverride: ""
+
+image:
+  repository: localhost/waxwing # where you have put the image of `make release`
+  tag: "" # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # names
+
+certificates:
+  # waxwing       Waxwing's own CA. A job creates it, unless the Secret NAME-issuer exists.
+  # cert-manager  a Certificate for each node and client, from issuerRef
+  # spire         the SPIFFE CSI driver, with entries from spire-controller-manager
+  # secrets       your own Secrets NAME-0-tls, NAME-1-tls, ... and NAME-client-admin, with tls.crt, tls.key and ca.crt
+  source: waxwing
+  # With waxwing and cert-manager, each gets the Secret NAME-client-CLIENT, which is renewed. So does admin.
+  clients: []
+  issuerRef: {} # such as {kind: ClusterIssuer, name: company-ca}; it must fill in ca.crt
+  spireClassName: ""
+  spireSocket: spire-agent.sock
+
+# A policy (docs/policy.md). The chart adds the bindings of admin and prometheus. If it is set, each upgrade applies it.
+# Leave it empty if you use `waxwing policy apply` or `waxwing apply`.
+policy: {}
+
+# More settings of waxwing.yaml, such as {limits: {topics: 1000}}. `waxwing config init` lists them.
+config: {}
+
+kafka:
+  enabled: false
+
+# A Service for each node, for clients outside Kubernetes.
+external:
+  enabled: false
+  type: LoadBalancer # or NodePort
+  host: "" # the DNS name of each node, in which {pod} is the pod's name: "{pod}.mq.example.org"
+  annotations: {} # {pod} is replaced here, too
+  nodePorts: {client: 30420, https: 30430, kafka: 30440} # of the first node; the others follow
+
+storage:
+  size: 20Gi
+  className: "" # default: that of the cluster
+
+resources: # a node fits itself to its memory limit
+  requests: {cpu: 250m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+# ScheduleAnyway spreads the nodes over zones where it can. DoNotSchedule insists, and needs the label of the zone.
+zones: ScheduleAnyway
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+podAnnotations: {}
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+networkPolicy:
+  enabled: true
+  from: [] # peers of a NetworkPolicy that may reach the ports for clients; default: everybody
+
+serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-client-prometheus
+  enabled: false
+  interval: 30s
+  labels: {}

@@ -1,0 +1,93 @@
+package kubernetes
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+// dirVariable tells the test that it runs in its namespaces, and names its folder.
+const dirVariable = "WAXWING_KUBERNETES_DIR"
+
+// cluster is a Kubernetes, and a folder in which commands run.
+type cluster struct {
+	t   *testing.T
+	dir string
+}
+
+// startCluster returns nil after it has run the calling test again in new namespaces. There it returns the cluster.
+func startCluster(t *testing.T) *cluster {
+	lane.Need(t, 3, "Kubernetes")
+	here, _ := os.Getwd()
+	if dir := os.Getenv(dirVariable); dir != "" {
+		c := &cluster{t, dir}
+		t.Cleanup(c.stop)
+		c.run(filepath.Join(here, "testdata/cluster.sh"))
+		return c
+	}
+	for _, program := range []string{"containerd", "/usr/lib/cni/ptp", "catatonit", "nft", "ip", "kcat", "curl"} {
+		if _, err := exec.LookPath(program); err != nil || os.Geteuid() != 0 {
+			t.Skipf("this needs root, and the packages that doc.go lists: %v", err)
+		}
+	}
+	dir := t.TempDir()
+	if out, err := exec.CommandContext(t.Context(), "testdata/build.sh", dir).CombinedOutput(); err != nil {
+		t.Fatalf("build: %v\n%s", err, out)
+	}
+	again := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--uts", "--pid", "--mount-proc",
+		"--kill-child", "catatonit", "--", os.Args[0], "-test.v", "-test.timeout=1h", "-test.run=^"+t.Name()+"$")
+	again.Env = []string{dirVariable + "=" + dir, "WAXWING_LANE=3", "HOME=" + dir, "KUBECONFIG=" + dir + "/kubeconfig",
+		"PATH=" + dir + "/bin:" + os.Getenv("PATH")}
+	again.Stdout, again.Stderr = os.Stdout, os.Stderr
+	if err := again.Run(); err != nil {
+		t.Error(err)
+	}
+	return nil
+}
+
+// stop describes a failure, and ends the pods, so that containerd removes their cgroups.
+func (c *cluster) stop() {
+	if c.t.Failed() {
+		out, _ := c.try(`set +e; kubectl get pods,pvc,jobs -o wide; kubectl get events | tail -n 30
+			for pod in $(kubectl get pods -o name); do echo "== $pod"; kubectl logs --all-containers --tail 30 $pod; done
+			waxwing cluster status -s waxwing-0.mq.test:30420; tail -n 5 logs/kubelet.log`)
+		c.t.Log(out)
+	}
+	c.try("kubectl delete statefulsets,jobs,pods --all --timeout 1m")
+}
+
+func (c *cluster) try(script string) (string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
+	defer cancel()
+	command := exec.CommandContext(ctx, "bash", "-eo", "pipefail", "-c", script)
+	command.Dir, command.WaitDelay = c.dir, time.Second
+	out, err := command.CombinedOutput()
+	return string(out), err
+}
+
+// run runs a script that must succeed, and returns its output.
+func (c *cluster) run(script string) string {
+	c.t.Helper()
+	out, err := c.try(script)
+	if err != nil {
+		c.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return out
+}
+
+// await tries something each second, for at most five minutes.
+func (c *cluster) await(what string, try func() error) {
+	c.t.Helper()
+	for end := time.Now().Add(5 * time.Minute); ; <-time.After(time.Second) {
+		if err := try(); err == nil {
+			return
+		} else if time.Now().After(end) {
+			c.t.Fatalf("%s: %v", what, err)
+		}
+	}
+}
