@@ -184,6 +184,28 @@ func TestPublishQuotaSlowsAndDoesNotFail(t *testing.T) {
 	})
 }
 
+// A connection that ends while it waits gets its bytes back. That must not pay the debt of those ahead of it.
+func TestAbandonedPublishPaysNoDebt(t *testing.T) {
+	withAllPorts(t, brokertest.Options{Policy: noisyMay("publish: 1KiB/s")}, func(t *testing.T, n *brokertest.Node) {
+		c, began := clientAt(t, n, "noisy"), time.Now()
+		fillTopic(t, c, "t", 1, 20<<10)
+		waiting := c.PublishAsync(t.Context(), "t", client.Record{})
+		time.Sleep(time.Second)
+		r := n.Dial(t, "noisy")
+		r.Send(&protocol.Request{Topic: "t", Record: make([]byte, 40<<10)})
+		time.Sleep(time.Second)
+		behind := clientAt(t, n, "noisy").PublishAsync(t.Context(), "t", client.Record{})
+		time.Sleep(time.Second)
+		r.Close()
+		if _, err := waiting.Wait(t.Context()); err != nil || time.Since(began) < 19*time.Second {
+			t.Errorf("the publish ahead has waited for %v: %v", time.Since(began), err)
+		}
+		if _, err := behind.Wait(t.Context()); err != nil || time.Since(began) > 25*time.Second {
+			t.Errorf("the publish behind has waited for %v: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestReadQuotaHoldsInAllProtocols(t *testing.T) {
 	withAllPorts(t, brokertest.Options{Policy: noisyMay("read: 100KiB/s")}, func(t *testing.T, n *brokertest.Node) {
 		const rate, size = 100 << 10, 4 << 10

@@ -36,17 +36,14 @@ type Meter struct {
 	seconds   [windowSeconds + 1]uint64 // bytes by Unix second; a ring that ends at newest
 }
 
-// Take takes bytes, and returns the ticket from before. Negative bytes are given back to those who wait.
+// Take takes bytes, and returns the ticket from before. Negative bytes are given back. They shorten the queue and
+// pay nothing, or those ahead would get their turns early.
 func (m *Meter) Take(rate uint64, bytes int64) Ticket {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.payLocked(rate)
 	before := m.taken
-	if bytes < 0 {
-		m.paid -= float64(bytes)
-	} else {
-		m.taken += bytes
-	}
+	m.taken += bytes
 	return before
 }
 
@@ -58,7 +55,7 @@ func (m *Meter) Wait(rate uint64, t Ticket) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.payLocked(rate)
-	debt := float64(t) - m.paid
+	debt := float64(min(t, m.taken)) - m.paid // the queue may have become shorter
 	if debt <= 0 {
 		return 0
 	}
