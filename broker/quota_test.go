@@ -206,6 +206,28 @@ func TestAbandonedPublishPaysNoDebt(t *testing.T) {
 	})
 }
 
+// The size of a compressed Kafka batch is known only after its wait.
+func TestCompressedBatchesTakeTurns(t *testing.T) {
+	withAllPorts(t, brokertest.Options{Policy: noisyMay("publish: 100KiB/s")}, func(t *testing.T, n *brokertest.Node) {
+		const producers, size = 5, 100 << 10
+		fillTopic(t, clientAt(t, n, "noisy"), "t", 1, size)
+		encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
+		pack, began := func(b []byte) []byte { return encoder.EncodeAll(b, nil) }, time.Now()
+		var running sync.WaitGroup
+		for range producers {
+			kafka, produce := kafkatest.Dial(t, n, "noisy"), produceRequest("t", pack, kmsg.Record{Value: make([]byte, size)})
+			running.Go(func() {
+				if a := kafkatest.Do[*kmsg.ProduceResponse](kafka, produce); a.Topics[0].Partitions[0].ErrorCode != 0 {
+					t.Errorf("produce: %+v", a)
+				}
+			})
+		}
+		if running.Wait(); time.Since(began).Round(time.Second) != producers*time.Second {
+			t.Errorf("%d seconds of the quota have passed in %v", producers, time.Since(began))
+		}
+	})
+}
+
 func TestReadQuotaHoldsInAllProtocols(t *testing.T) {
 	withAllPorts(t, brokertest.Options{Policy: noisyMay("read: 100KiB/s")}, func(t *testing.T, n *brokertest.Node) {
 		const rate, size = 100 << 10, 4 << 10

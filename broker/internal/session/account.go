@@ -34,6 +34,7 @@ type Account struct {
 	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
 	publishes Budget // unanswered publishes
 	creations Budget // counts topics, not bytes, that auto_create rules are making
+	unpacking Budget // counts the one compressed Kafka batch whose full size the publish quota does not know yet
 	requests  Budget // open requests of a front end that reads several at once
 	streams   Budget // open streams, and their positions
 }
@@ -89,7 +90,8 @@ func (s *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 			publishes: Budget{max: bytes, wait: budgetWait, pool: s.pools.publishes},
 			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
 			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
-			creations: Budget{max: creationsMax}, Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
+			creations: Budget{max: creationsMax}, unpacking: Budget{max: 1},
+			Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
 		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
 		a.changes = rate.NewLimiter(changesPerSecond, ChangesBurst)
 		a.rates.Store(&rates{})

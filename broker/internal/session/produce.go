@@ -57,6 +57,12 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 
 // produce either returns an error or proposes the batch.
 func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.Error {
+	if b.Compress && c.rates().publish.Bytes > 0 { // else all that wait with their small sizes would pass at once
+		if c.Account.unpacking.Acquire(c.ctx, 1) != nil {
+			return request.ErrShutdown
+		}
+		defer c.Account.unpacking.Release(1)
+	}
 	if c.PacePublish(b.Received) != nil {
 		return request.ErrShutdown
 	}
