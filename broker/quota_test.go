@@ -300,6 +300,32 @@ func TestReadQuotaMakesNoDeadLetters(t *testing.T) {
 	})
 }
 
+func TestReadQuotaHoldsForDeadRecords(t *testing.T) {
+	withAllPorts(t, brokertest.Options{Policy: noisyMay("read: 20KiB/s")}, func(t *testing.T, n *brokertest.Node) {
+		const records, size = 20, 10 << 10
+		other := clientAt(t, n, "other")
+		fillTopic(t, other, "t", records, size)
+		_, _, err := other.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"t"}}, client.Earliest())
+		noError(t, err)
+		k, err := other.OpenConsumer(t.Context(), "g", client.ConsumeOptions{})
+		noError(t, err)
+		defer k.Close()
+		for range records {
+			d, err := k.Next(t.Context())
+			noError(t, err)
+			noError(t, d.Term(t.Context(), "no"))
+		}
+		began := time.Now()
+		for _, err := range clientAt(t, n, "noisy").Groups().PeekDeadRecords(t.Context(), "g") {
+			noError(t, err)
+		}
+		took, read := time.Since(began), trafficOf(t, other, noisy).Read.Bytes
+		if took < 9*time.Second || read < records*size {
+			t.Errorf("it took %v, and %d bytes were counted", took, read)
+		}
+	})
+}
+
 func TestStorageQuotaRefusesItsTopicsOnly(t *testing.T) {
 	document := withQuota(`{topics: ["team.>", team], storage: 100KiB}`)
 	withAllPorts(t, brokertest.Options{Policy: document}, func(t *testing.T, n *brokertest.Node) {

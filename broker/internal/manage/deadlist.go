@@ -33,14 +33,24 @@ type deadLetterPage struct {
 	reader  session.Reader
 	records group.RecordReader
 
-	answer *protocol.DeadRecords
-	most   int
-	bodies bool
-	bytes  int
+	answer          *protocol.DeadRecords
+	most            int
+	bodies          bool
+	bytes, bytesMax int
 }
 
 // ListDeadRecords shows the dead records of a group, a page at a time: partition after partition, by id.
 func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message, *request.Error) {
+	bytesMax := deadBodiesMax
+	if m.Bodies {
+		var fail *request.Error
+		if bytesMax, fail = c.AwaitRead(bytesMax); fail != nil {
+			return nil, fail
+		}
+		if fail := c.Require(session.Consuming, topic.Name(m.Group)); fail != nil { // the right may have ended meanwhile
+			return nil, fail
+		}
+	}
 	name := topic.Name(m.Group)
 	view := c.Node.Replica.View()
 	g, ok := view.Group(name)
@@ -52,7 +62,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	}
 	p := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
 		records: group.RecordReader{Log: c.Node.Store},
-		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies}
+		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
 	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
 		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
 			p.answer.Hidden = true
@@ -74,6 +84,9 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	}
 	if !p.reader.InForce() {
 		return nil, request.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
+	}
+	if m.Bodies {
+		c.ChargeRead(int64(p.bytes))
 	}
 	return p.answer, nil
 }
@@ -190,7 +203,7 @@ func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
 }
 
 func (p *deadLetterPage) full() bool {
-	return len(p.answer.Records) >= p.most || p.bytes >= deadBodiesMax
+	return len(p.answer.Records) >= p.most || p.bytes >= p.bytesMax
 }
 
 // refuse ends the page before a record that cannot be read. Only a page that begins there fails.

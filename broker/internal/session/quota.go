@@ -92,9 +92,9 @@ func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
 	}
 }
 
-// chargeRead counts bytes that are sent to the caller. It gets more once its identity has paid for everything up to
+// ChargeRead counts bytes that are sent to the caller. It gets more once its identity has paid for everything up to
 // these, so the connections of an identity take turns.
-func (c *Caller) chargeRead(bytes int64) {
+func (c *Caller) ChargeRead(bytes int64) {
 	c.Account.read.Count(bytes)
 	if rate := c.rates().read.Bytes; rate > 0 && bytes > 0 {
 		c.readTicket.Store(c.Account.read.Take(rate, bytes) + bytes)
@@ -118,6 +118,20 @@ func (c *Caller) withinReadQuota() bool {
 		})
 	}
 	return wait == 0
+}
+
+// AwaitRead waits for the read quota, for a request whose answer has records. It returns how many of most bytes the
+// answer should have. Pass its size to ChargeRead.
+func (c *Caller) AwaitRead(most int) (int, *request.Error) {
+	for ticket := c.readTicket.Load(); ; {
+		wait := c.Account.read.Wait(c.rates().read.Bytes, ticket)
+		if wait == 0 {
+			return c.portion(most), nil
+		}
+		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
+			return 0, request.ErrShutdown
+		}
+	}
 }
 
 // portion returns how many of most bytes one delivery should have, so that a low quota gives no long pauses.

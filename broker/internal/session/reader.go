@@ -165,7 +165,7 @@ func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *reques
 // countDelivered counts records that are sent to a caller.
 func (c *Caller) countDelivered(cost credit) {
 	n := c.Node
-	c.chargeRead(cost.bytes)
+	c.ChargeRead(cost.bytes)
 	n.Metrics.Delivered.Add(float64(cost.records))
 	n.Metrics.DeliveredBytes.Add(float64(cost.bytes))
 	n.Activity.Delivered.Add(cost.records)
