@@ -50,7 +50,8 @@ func TestReleaseIsReproducible(t *testing.T) {
 		t.Errorf("want the same 14 files twice, got\n%s\nand\n%s", sums, again)
 	}
 	for _, c := range []struct{ program, script, want string }{
-		{"tar", "tar xOf *_linux_" + runtime.GOARCH + ".tar.gz --wildcards '*/waxwing' >w; chmod +x w; ./w version", "v1.2.3"},
+		{"tar", "tar xOf *_linux_" + runtime.GOARCH + ".tar.gz --wildcards '*/waxwing' >w; chmod +x w; ./w version",
+			"v1.2.3"},
 		{"file", "tar xOf *_darwin_arm64.tar.gz --wildcards '*/waxwing' | file -", "Mach-O 64-bit arm64"},
 		{"tar", "tar xOf waxwing-1.2.3.tgz waxwing/Chart.yaml", "appVersion: 1.2.3"},
 		{"jq", "jq -r '.components[].purl' *_linux_arm64.cdx.json", "pkg:golang/github.com/hashicorp/raft@v"},

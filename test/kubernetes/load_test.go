@@ -50,7 +50,8 @@ func (c *cluster) startLoad() *load {
 		})
 	}
 	consumer.Go(func() {
-		err := conn.Consume(c.t.Context(), "load", client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
+		err := conn.Consume(c.t.Context(), "load", client.ConsumeOptions{}, func(_ context.Context,
+			d *client.Delivery) error {
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			l.consumed[string(d.Body)] = true
