@@ -304,3 +304,32 @@ func TestNewDiskDoesNotLeadThePast(t *testing.T) {
 		f.same()
 	})
 }
+
+// TestRetiredDisksStayOutAfterARestart: copies of two replaced disks elect a leader. The third node has just started,
+// so its state knows no replacement. It must not follow them, or they would overwrite its records.
+func TestRetiredDisksStayOutAfterARestart(t *testing.T) {
+	inPods(t, threeIDs, func(t *testing.T, s *pods) {
+		s.stopAll()
+		copies := []func(){keep(t, s.dir("n1")), keep(t, s.dir("n2"))}
+		s.run(threeIDs...)
+		s.voting()
+		for _, id := range []string{"n1", "n2"} {
+			s.wipe(id)
+			s.run(id)
+			s.write()
+		}
+		s.stopAll()
+		for _, back := range copies {
+			back()
+		}
+		s.run(threeIDs...)
+		time.Sleep(15 * time.Second)
+		if status := s.nodes["n3"].Replica.Status(); status.Leader != "" {
+			t.Fatalf("n3 follows a retired disk: %+v", status)
+		}
+		s.stopAll()
+		recoverFolder(t, s.dir("n3"))
+		s.run("n3")
+		s.write()
+	})
+}

@@ -58,7 +58,7 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	m, _ := d.options.View().Member(h.From)
 	server, named := raftnode.Find(servers, h.From)
 	disk := d.diskOf(server)
-	if m.Retired(h.Disk) && disk != h.Disk {
+	if disk != h.Disk && (m.Retired(h.Disk) || slices.Contains(d.promises.Known().Retired, h.From+"/"+h.Disk)) {
 		return &peer.RefusedError{Code: protocol.CodeRemoved, Text: fmt.Sprintf(
 			"disk %s of node %s was removed from the cluster, or replaced; the node needs an empty data folder", h.Disk,
 			h.From)}
@@ -204,12 +204,28 @@ func (d *Directory) candidates() (list []peer.Node) {
 	return list
 }
 
+// remember keeps what CheckHello needs of the state for the next start.
+func (d *Directory) remember() {
+	view := d.options.View()
+	k := transport.Known{Applied: view.Applied()}
+	for _, m := range view.Members() {
+		for disk := range strings.FieldsSeq(m.Former + " " + m.Disk) {
+			if m.Retired(disk) {
+				k.Retired = append(k.Retired, m.Node+"/"+disk)
+			}
+		}
+	}
+	d.promises.Remember(k)
+}
+
 // RecheckLinks closes the links of nodes that are no members any more, after each change of the state until ctx ends.
 func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, links *peer.Links) {
 	for {
+		d.remember()
 		links.Recheck()
 		select {
 		case <-changed:
+			d.remember() // this node may stop during the pause
 		case <-ctx.Done():
 			return
 		}

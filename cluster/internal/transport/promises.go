@@ -1,9 +1,11 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +38,15 @@ type promise struct {
 	Starts uint64
 	Run    string // of its last start
 	entryID
+
+	Known *Known `json:",omitempty"` // only of anyNode
+}
+
+// Known is what a node must not forget when it starts again, although its state is then only as new as its last
+// segment.
+type Known struct {
+	Applied uint64   // the state was that of this entry
+	Retired []string // the disks that were removed or replaced, as NODE/DISK
 }
 
 // entryID identifies an entry of the raft log.
@@ -165,6 +176,25 @@ func (p *Promises) onCommitted(leader string, e entryID) error {
 		return p.Save()
 	}
 	return nil
+}
+
+// Remember keeps k, unless a later state was remembered. It is stored with the next Save.
+func (p *Promises) Remember(k Known) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n := p.nodes[anyNode]
+	old := cmp.Or(n.Known, &Known{})
+	if k.Applied > old.Applied && !slices.Equal(k.Retired, old.Retired) {
+		n.Known = &k
+		p.nodes[anyNode], p.dirty = n, true
+	}
+}
+
+// Known returns what Remember has kept, also before this start. The caller must not change it.
+func (p *Promises) Known() *Known {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return cmp.Or(p.nodes[anyNode].Known, &Known{})
 }
 
 // CommittedIndex returns an index that the cluster has committed.
