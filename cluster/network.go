@@ -190,7 +190,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.links = peer.New(peer.Options{Node: g.options.NodeID, Software: p.Software, Identity: p.Identity,
 		Disk: g.dir.Disk(), Client: p.Client, VersionMax: p.latest(), EncryptionKey: public[:], Start: start,
 		OnRefused: func(node string, err *peer.RefusedError) { n.removal.OnRefused(n.links, node, err) },
-		Cluster:   func() string { return g.View().ClusterID() },
+		Cluster:   func() string { return cmp.Or(g.View().ClusterID(), n.promises.Known().Cluster) },
 		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: n.directory.CheckHello,
 		Handlers: handlers(g), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: g.options.Registerer,
 		Handshakes: p.Handshakes})

@@ -130,7 +130,7 @@ func TestB04Recover(t *testing.T) {
 			t.Errorf("%s follows %s", late.id, leader)
 		}
 		if err := next.change(t, protocol.MemberChange{Action: protocol.ActionJoin, Node: others[0],
-			Address: f.address(others[0])}); codeOfChange(err) == 0 || !strings.Contains(err.Error(), "was removed") {
+			Address: f.address(others[0])}); codeOfChange(err) == 0 || !strings.Contains(err.Error(), "is of cluster") {
 			t.Errorf("a node that was left behind joins: %v", err)
 		}
 	})

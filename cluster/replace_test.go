@@ -333,3 +333,25 @@ func TestRetiredDisksStayOutAfterARestart(t *testing.T) {
 		s.write()
 	})
 }
+
+// TestDiskOfAnEarlierClusterCannotJoin: it has no sealed segment, so after a start its state names no cluster. raft
+// would take its entries for those of the new cluster, since they have the same indexes and terms.
+func TestDiskOfAnEarlierClusterCannotJoin(t *testing.T) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.startWithRecords()
+		f.settle()
+		f.stopAll()
+		back := keep(t, f.dir("n3"))
+		f.wipe(threeIDs...)
+		f.startWithRecords()
+		f.stop("n3")
+		leader := f.ready("n1", "n2")
+		f.remove(leader, "n3")
+		back()
+		f.start("n3")
+		err := leader.change(t, protocol.MemberChange{Action: protocol.ActionJoin, Node: "n3", Address: f.address("n3")})
+		if codeOfChange(err) != protocol.CodeConflict || !strings.Contains(err.Error(), "is of cluster") {
+			t.Errorf("join: %v", err)
+		}
+	})
+}

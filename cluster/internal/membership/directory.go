@@ -204,10 +204,10 @@ func (d *Directory) candidates() (list []peer.Node) {
 	return list
 }
 
-// remember keeps what CheckHello needs of the state for the next start.
+// remember keeps what links need of the state for the next start.
 func (d *Directory) remember() {
 	view := d.options.View()
-	k := transport.Known{Applied: view.Applied()}
+	k := transport.Known{Applied: view.Applied(), Cluster: view.ClusterID()}
 	for _, m := range view.Members() {
 		for disk := range strings.FieldsSeq(m.Former + " " + m.Disk) {
 			if m.Retired(disk) {

@@ -46,6 +46,7 @@ type promise struct {
 // segment.
 type Known struct {
 	Applied uint64   // the state was that of this entry
+	Cluster string   // its id
 	Retired []string // the disks that were removed or replaced, as NODE/DISK
 }
 
@@ -184,7 +185,7 @@ func (p *Promises) Remember(k Known) {
 	defer p.mu.Unlock()
 	n := p.nodes[anyNode]
 	old := cmp.Or(n.Known, &Known{})
-	if k.Applied > old.Applied && !slices.Equal(k.Retired, old.Retired) {
+	if k.Applied > old.Applied && (k.Cluster != old.Cluster || !slices.Equal(k.Retired, old.Retired)) {
 		n.Known = &k
 		p.nodes[anyNode], p.dirty = n, true
 	}
