@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -175,14 +176,14 @@ ID can join again with an empty one. If it is running, it exits with code 76. If
 it transfers leadership first. No acknowledged record is lost.
 
 --all-but removes every member that the list does not name, one at a time. It succeeds if there is
-none, and ignores names that are no members. It also needs the right "observe".
+none. Otherwise each name must be a member. It also needs the right "observe".
 
 The command fails if the leader is not in contact with a majority of the remaining voters, because
 the cluster would stop. With --force, the node is removed nevertheless, and the cluster continues,
 without losing anything, once enough of the other nodes are back. The last node in contact cannot be
 removed.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
-		RunE: func(c *cobra.Command, list []string) (err error) {
+		RunE: func(c *cobra.Command, list []string) error {
 			if (len(list) > 0) == (len(keep) > 0) {
 				return cli.UsageError("cluster remove: name either one node, or the nodes that stay with --all-but")
 			}
@@ -192,7 +193,11 @@ removed.`,
 			}
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				if len(keep) > 0 {
-					if list, err = allBut(ctx, c, keep); err != nil {
+					info, err := c.Cluster().Status(ctx)
+					if err != nil {
+						return err
+					}
+					if list, err = allBut(&info, keep); err != nil {
 						return err
 					}
 				}
@@ -217,11 +222,7 @@ removed.`,
 
 // allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them
 // for a majority. The leader comes last, so that leadership moves only once.
-func allBut(ctx context.Context, c *client.Client, keep []string) ([]string, error) {
-	info, err := c.Cluster().Status(ctx)
-	if err != nil {
-		return nil, err
-	}
+func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 	var silent, others, leader []string
 	voterStays := false
 	for _, m := range info.Members {
@@ -239,7 +240,14 @@ func allBut(ctx context.Context, c *client.Client, keep []string) ([]string, err
 	if !voterStays {
 		return nil, cli.UsageError("cluster remove: --all-but names no node that votes; list them: waxwing cluster members")
 	}
-	return slices.Concat(silent, others, leader), nil
+	list := slices.Concat(silent, others, leader)
+	for _, name := range keep {
+		if len(list) > 0 && !slices.ContainsFunc(info.Members, func(m protocol.MemberInfo) bool { return m.ID == name }) {
+			return nil, cli.UsageError("cluster remove: --all-but: %q is no member, so nothing was removed; list them: "+
+				"waxwing cluster members", name)
+		}
+	}
+	return list, nil
 }
 
 func newClusterAcceptClock(a *cli.App) *cobra.Command {

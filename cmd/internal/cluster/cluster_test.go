@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+func TestAllBut(t *testing.T) {
+	info := &client.ClusterInfo{Node: "n1", Leader: "n3"}
+	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
+		info.Members = append(info.Members, protocol.MemberInfo{ID: id, Voter: true})
+	}
+	for keep, want := range map[string]string{
+		"n1,n2":             "n4 n5 n3",
+		"n1,n2,n3,n4,n5,n6": "",
+		"n1,n2,m3":          `"m3" is no member`,
+		"n1, n2, n3":        `" n2" is no member`,
+	} {
+		list, err := allBut(info, strings.Split(keep, ","))
+		got := strings.Join(list, " ")
+		if err == nil && got != want || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
+			t.Errorf("all but %s: %q, %v; want %q", keep, got, err, want)
+		}
+	}
+}
