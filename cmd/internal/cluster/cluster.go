@@ -221,9 +221,10 @@ removed.`,
 }
 
 // allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them
-// for a majority. The leader comes last, so that leadership moves only once.
+// for a majority. The leader comes late, so that leadership seldom moves. The node that was asked comes last, because
+// it may be the only one that this client knows.
 func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
-	var silent, others, leader []string
+	var silent, others, leader, asked []string
 	voterStays := false
 	for _, m := range info.Members {
 		switch {
@@ -231,6 +232,8 @@ func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 			voterStays = voterStays || m.Voter
 		case m.Error != "":
 			silent = append(silent, m.ID)
+		case m.ID == info.Node:
+			asked = append(asked, m.ID)
 		case m.ID == info.Leader:
 			leader = append(leader, m.ID)
 		default:
@@ -240,7 +243,7 @@ func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 	if !voterStays {
 		return nil, cli.UsageError("cluster remove: --all-but names no node that votes; list them: waxwing cluster members")
 	}
-	list := slices.Concat(silent, others, leader)
+	list := slices.Concat(silent, others, leader, asked)
 	for _, name := range keep {
 		if len(list) > 0 && !slices.ContainsFunc(info.Members, func(m protocol.MemberInfo) bool { return m.ID == name }) {
 			return nil, cli.UsageError("cluster remove: --all-but: %q is no member, so nothing was removed; list them: "+

@@ -15,6 +15,7 @@ func TestAllBut(t *testing.T) {
 	}
 	for keep, want := range map[string]string{
 		"n1,n2":             "n4 n5 n3",
+		"n4,n5":             "n2 n3 n1",
 		"n1,n2,n3,n4,n5,n6": "",
 		"n1,n2,m3":          `"m3" is no member`,
 		"n1, n2, n3":        `" n2" is no member`,
