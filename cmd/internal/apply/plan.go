@@ -189,8 +189,8 @@ func (p *plan) prune(pattern string) {
 	usedBy := map[string]string{} // a group that stays, by topic
 	for name, g := range matching(p.have.groups, ">") {
 		switch {
-		case g.Kafka() || p.groups[name] != nil:
-		case p.groups != nil && topic.Match(pattern, topic.Name(name)):
+		case p.groups[name] != nil:
+		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
 			p.changes = append(p.changes, &change{Action: "delete", Kind: "group", Name: name,
 				do: func(ctx context.Context) error { return p.c.Groups().Delete(ctx, name) }})
 		default:
