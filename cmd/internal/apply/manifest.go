@@ -82,22 +82,30 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 	return m, failure(cli.ExitUsage, m.problems)
 }
 
-// filesOf returns the YAML files in and below a folder, except hidden ones. Any other path stands for itself.
-func filesOf(path string) (files []string, err error) {
-	if info, err := os.Stat(path); path == "-" || err != nil || !info.IsDir() {
+// filesOf returns the YAML files in and below a folder, except hidden ones. Any other path stands for itself. Links are
+// followed, since --prune would delete what a skipped folder declares. above are the folders that led here.
+func filesOf(path string, above ...fs.FileInfo) (files []string, err error) {
+	info, err := os.Stat(path)
+	switch {
+	case len(above) == 0 && (path == "-" || err != nil || !info.IsDir()):
 		return []string{path}, nil
+	case err != nil:
+		return nil, err
+	case !info.IsDir() && slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(path)):
+		return []string{path}, nil
+	case !info.IsDir():
+		return nil, nil
+	case slices.ContainsFunc(above, func(dir fs.FileInfo) bool { return os.SameFile(dir, info) }):
+		return nil, fmt.Errorf("%s is a link to a folder that contains it; delete the link", path)
 	}
-	err = fs.WalkDir(os.DirFS(path), ".", func(name string, d fs.DirEntry, err error) error {
-		switch hidden := name != "." && strings.HasPrefix(filepath.Base(name), "."); {
-		case err != nil:
-			return fmt.Errorf("%s: %w", path, err)
-		case hidden && d.IsDir():
-			return fs.SkipDir
-		case !hidden && !d.IsDir() && slices.Contains([]string{".yaml", ".yml"}, filepath.Ext(name)):
-			files = append(files, filepath.Join(path, name))
+	entries, err := os.ReadDir(path)
+	for _, e := range entries {
+		if err == nil && !strings.HasPrefix(e.Name(), ".") {
+			var more []string
+			more, err = filesOf(filepath.Join(path, e.Name()), append(above, info)...)
+			files = append(files, more...)
 		}
-		return nil
-	})
+	}
 	return files, err
 }
 
