@@ -77,6 +77,14 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 	old, exists := p.have.topics[name]
+	if exists && want.spec.Compact && !old.Compact {
+		for group, g := range matching(p.have.groups, ">") {
+			if d := p.groups[group]; g.DeadLetter == name && (d == nil || d.spec.DeadLetter == name) {
+				p.problem(want.at, "topic %s has the dead letters of group %s; compacted, they would replace each other",
+					name, group)
+			}
+		}
+	}
 	d, err := compare(setting.Topic, &old.TopicSpec, &want.spec, exists)
 	if err != nil {
 		p.problem(want.at, "topic %s: %v", name, err)
