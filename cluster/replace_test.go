@@ -139,6 +139,9 @@ func TestLostDiskNeedsACommand(t *testing.T) {
 		if err := leader.change(t, replace); codeOfChange(err) != protocol.CodeConflict {
 			t.Errorf("replace a node that is down: %v", err)
 		}
+		if err := leader.change(t, replace); !strings.Contains(err.Error(), "waxwing cluster remove n1") {
+			t.Errorf("no advice for a node with a new address: %v", err)
+		}
 		f.start("n1")
 		f.staysEmpty("n1")
 		const advice = "waxwing cluster replace n1"
@@ -204,6 +207,9 @@ func TestLostDisksOfFive(t *testing.T) {
 		s.stop("n4")
 		s.stop("n5")
 		s.staysEmpty(threeIDs...)
+		if advice := s.nodes["n1"].Replica.Advice(); !strings.Contains(advice, "restart") {
+			t.Errorf("no way to begin anew: %q", advice)
+		}
 	})
 }
 

@@ -133,7 +133,7 @@ func (d *Directory) Advice() string {
 	voters := d.options.Node.Voters()
 	if node := d.join.Found(); node != "" && d.join.Expect > 0 && len(voters) == 0 {
 		return fmt.Sprintf("node %s has the data of a cluster, so this node begins no other one; if it waits for long, "+
-			"ask that node: waxwing cluster status", node)
+			"ask that node: waxwing cluster status. If no node has data any more, restart this one to begin anew", node)
 	}
 	lost := d.lostOf(voters)
 	if len(lost) == 0 || len(voters)-len(lost) > len(voters)/2 {

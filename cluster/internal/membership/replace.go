@@ -31,7 +31,8 @@ func (c *Changer) replace(ctx context.Context, node string) (uint64, error) {
 	case err == nil:
 		return 0, refusal(protocol.CodeConflict, "node %s has its disk and votes; there is nothing to replace", node)
 	case !lost || !other.Empty:
-		return 0, refusal(protocol.CodeConflict, "start node %s with an empty data folder first: %v", node, err)
+		return 0, refusal(protocol.CodeConflict, "start node %[1]s with an empty data folder at %[2]s first (%[3]v); "+
+			"for another address, run waxwing cluster remove %[1]s, and then waxwing cluster join", node, m.Peer, err)
 	}
 	if err := c.checkReplace(ctx, m, list); err != nil {
 		return 0, err
