@@ -27,6 +27,6 @@ scripts:
   preremove: deploy/package/preremove.sh
 overrides: # useradd, and kill for a reload
   deb: {depends: [passwd, procps]}
-  rpm: {depends: [/usr/sbin/useradd]}
+  rpm: {depends: [/usr/sbin/useradd, /usr/bin/kill]}
 rpm:
   buildhost: localhost

@@ -6,5 +6,6 @@ getent passwd waxwing >/dev/null ||
 [ -d /etc/waxwing/tls ] || install -d -o waxwing -g waxwing -m 0700 /etc/waxwing/tls
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
-  systemctl try-restart waxwing
+  # On Debian, the first one obeys policy-rc.d.
+  "$(command -v deb-systemd-invoke || echo systemctl)" try-restart waxwing.service
 fi

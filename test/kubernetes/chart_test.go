@@ -50,10 +50,9 @@ external: {enabled: true, type: NodePort, host: "{pod}.mq.test"}`
 	l.step("upgrade", 3, "ln -sfn 0.0.2 dist; cat >values.yaml <<'END'\n"+values+"\nEND\n"+block(t, "helm upgrade"))
 	c.checkOutsideClients()
 
-	grow, shrink, _ := strings.Cut(block(t, "replicas=5"), "\n")
 	for range 2 { // the second time, the names have been members before
-		l.step("grow", 5, grow)
-		l.step("shrink", 3, shrink)
+		l.step("grow", 5, "echo 'replicas: 5' >>values.yaml\n"+block(t, "helm upgrade"))
+		l.step("shrink", 3, "sed -i /^replicas/d values.yaml\n"+block(t, "helm upgrade"))
 	}
 	for i := range 3 {
 		l.step(fmt.Sprint("lose volume ", i), 3, strings.ReplaceAll(block(t, "delete pvc"), "-1", fmt.Sprint("-", i)))
@@ -61,6 +60,10 @@ external: {enabled: true, type: NodePort, host: "{pod}.mq.test"}`
 	l.step("new issuing CA", 3, "waxwing pki rotate pki\n"+block(t, "pki export")+"\n"+block(t, "rollout restart")+`
 		kubectl logs job/renew-now | grep 'issuing .*client/orders'
 		if kubectl auth can-i get secret/waxwing-root --as system:serviceaccount:default:waxwing-renew; then exit 1; fi`)
+	l.check()
+
+	c.run("kubectl delete pvc/data-waxwing-{1,2} pod/waxwing-{1,2}")
+	l.step("recover", 3, block(t, "templates/repair.yaml"))
 	l.check()
 	c.checkOwnSecrets()
 }
@@ -84,6 +87,7 @@ func (c *cluster) checkValues() {
 		"external.enabled=true":            "external.host",
 		"certificates.source=cert-manager": "issuerRef",
 		"config.cluster.join={a}":          "the chart sets config.cluster.join",
+		"config.tls.cert=a":                "the chart sets config.tls.cert",
 		"config.trust_domain=a":            "the chart sets config.trust_domain",
 	} {
 		if out, err := c.try(render + "--set " + values); err == nil || !strings.Contains(out, want) {

@@ -11,16 +11,18 @@ import (
 
 // NewCommand returns `waxwing kubernetes`, which the help does not list.
 func NewCommand(a *cli.App) *cobra.Command {
+	var create bool
 	certificates := &cobra.Command{Use: "certificates PREFIX TRUST-DOMAIN [CLIENT...]",
-		Short: "Create the Secrets of a CA unless they exist, and those of clients unless they are current",
+		Short: "Issue the certificates of clients into Secrets, unless they are current",
 		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, list []string) error {
 			k, err := openAPI(a.Env)
 			if err != nil {
 				return err
 			}
-			s := secrets{api: k, prefix: list[0], infof: a.Infof}
+			s := secrets{api: k, prefix: list[0], create: create, infof: a.Infof}
 			return s.update(c.Context(), list[1], list[2:])
 		}}
+	certificates.Flags().BoolVar(&create, "create", false, "create the CA if it is missing")
 	claims := &cobra.Command{Use: "delete-claims CLAIM...",
 		Short: "Delete the volumes of removed nodes; Kubernetes does that when their pods have ended",
 		Args:  cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {

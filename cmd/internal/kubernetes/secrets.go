@@ -27,6 +27,7 @@ const issuerFile, passphraseFile = "issuer.pem", "passphrase"
 type secrets struct {
 	*api
 	prefix string
+	create bool // a missing CA; later on, a new one would cut off every node and client
 	infof  func(format string, values ...any)
 }
 
@@ -39,6 +40,9 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 	defer os.RemoveAll(dir)
 	authority, err := s.load(ctx, "issuer", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
+		if !s.create {
+			return fmt.Errorf("secret %s-issuer is missing; create it from the CA's folder (docs/kubernetes.md)", s.prefix)
+		}
 		authority, err = s.createIssuer(ctx, trustDomain, dir)
 	}
 	for _, name := range clients {

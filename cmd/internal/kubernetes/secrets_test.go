@@ -44,7 +44,7 @@ func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &secretStore{secrets: map[string]object{}}
-		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", t.Logf}
+		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", true, t.Logf}
 		update := func(step string, wantChanged ...string) {
 			t.Helper()
 			before := maps.Clone(store.secrets)
@@ -81,6 +81,11 @@ func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
 			t.Fatalf("another trust domain: %v", err)
 		}
 		delete(store.secrets, "mq-issuer")
+		s.create = false
+		if err := s.update(t.Context(), "example.org", nil); err == nil || len(store.secrets) != 1 {
+			t.Fatalf("an upgrade must not replace a lost CA: %v, %d secrets", err, len(store.secrets))
+		}
+		s.create = true
 		update("new CA", "mq-root", "mq-issuer", "mq-client-admin")
 	})
 }

@@ -48,7 +48,7 @@ external:
   annotations: {} # {pod} is replaced here, too
   nodePorts: {client: 30420, https: 30430, kafka: 30440} # of the first node; the others follow
 
-storage:
+storage: # Kubernetes cannot change these in a StatefulSet; to get more space, edit the claims
   size: 20Gi
   className: "" # default: that of the cluster
 
@@ -81,3 +81,6 @@ serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-c
   enabled: false
   interval: 30s
   labels: {}
+
+# A command for the volume of a stopped node. Use it only with `helm template`, as docs/kubernetes.md shows.
+repair: {pod: "", args: []}

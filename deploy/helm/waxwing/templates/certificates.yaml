@@ -12,7 +12,8 @@ template:
     containers:
       - name: certificates
         {{- include "waxwing.command" $ | nindent 8 }}
-        {{- $command := list "kubernetes" "certificates" (include "waxwing.name" $) $.Values.trustDomain }}
+        {{- $create := printf "--create=%t" (and $.Release.IsInstall (eq (last .) "-setup")) }}
+        {{- $command := list "kubernetes" "certificates" $create (include "waxwing.name" $) $.Values.trustDomain }}
         args: {{ concat $command (include "waxwing.clients" $ | fromJsonArray) | toJson }}
         volumeMounts: [{name: tmp, mountPath: /tmp}]
     volumes: [{name: tmp, emptyDir: {medium: Memory, sizeLimit: 1Mi}}]
@@ -34,11 +35,12 @@ template:
 {{- range $clients }}{{ $secrets = append $secrets (print $name "-client-" .) }}{{ end }}
 {{- $issuer := print $name "-issuer" }}
 {{- $write := dict "apiGroups" (list "") "resources" (list "secrets") "verbs" (list "get" "create" "patch") }}
-{{- $setup := merge (dict "resourceNames" (concat $secrets (list $issuer (print $name "-root")))) $write }}
 {{- $renew := merge (dict "resourceNames" $secrets) $write }}
 {{- $read := merge (dict "resourceNames" (list $issuer) "verbs" (list "get")) $write }}
-{{- /* Only this account can read the root, and it exists only while Helm runs. */}}
-{{- include "waxwing.account" (list . "-setup" (include "waxwing.hook" (list "pre-install,pre-upgrade" -20)) (list $setup)) }}
+{{- /* Only this account can read the root, and only during the first install. */}}
+{{- $create := merge (dict "resourceNames" (list $issuer (print $name "-root"))) $write }}
+{{- $setup := list (ternary $create $read .Release.IsInstall) $renew }}
+{{- include "waxwing.account" (list . "-setup" (include "waxwing.hook" (list "pre-install,pre-upgrade" -20)) $setup) }}
 ---
 apiVersion: batch/v1
 kind: Job

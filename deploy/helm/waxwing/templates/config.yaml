@@ -19,7 +19,8 @@ issuer: {file: /issuer/issuer.pem, passphrase_file: /issuer/passphrase}
 {{- define "waxwing.config" -}}
 {{- $own := include "waxwing.settings" . | fromYaml -}}
 {{- $given := deepCopy .Values.config -}}
-{{- range $section, $keys := $own }}{{ range $key, $_ := ternary $keys (dict "" 0) (kindIs "map" $keys) -}}
+{{- $variables := fromYaml "{node: {id: 0}, advertise: 0, tls: {cert: 0, key: 0, ca: 0, workload_api: 0}}" -}}
+{{- range $section, $keys := mergeOverwrite $variables (deepCopy $own) }}{{ range $key, $_ := ternary $keys (dict "" 0) (kindIs "map" $keys) -}}
 {{- if and (hasKey $given $section) (or (not $key) (hasKey (get $given $section) $key)) -}}
 {{- fail (printf "the chart sets config.%s; remove it from your values" (trimSuffix "." (print $section "." $key))) -}}
 {{- end }}{{ end }}{{ end -}}
