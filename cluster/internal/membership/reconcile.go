@@ -72,11 +72,25 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		case found && (m.Removed || m.Retired(raftnode.Disk(server.Address))):
 			return r.remove(ctx, server)
 		case !m.Removed && m.Peer != "" && server.Address != address: // a member keeps its vote
-			return r.awaitChange(ctx, "added, or moved", m.Node,
-				r.options.Node.Raft().AddNonvoter(raft.ServerID(m.Node), address, anyIndex, configureTimeout))
+			return r.add(ctx, m.Node, address, found && server.Suffrage != raft.Voter)
 		}
 	}
 	return r.promote(ctx, servers)
+}
+
+// add adds a server, or changes its address. A nonvoter gets a new address when its disk becomes known, while it
+// receives entries. raft 1.8 has a data race then (updateLastAppended reads the server without its lock), so such a
+// server is taken out first.
+func (r *Reconciler) add(ctx context.Context, node string, address raft.ServerAddress, isNonvoter bool) error {
+	id := raft.ServerID(node)
+	if isNonvoter {
+		err := raftnode.AwaitFor(ctx, configureTimeout, r.options.Node.Raft().RemoveServer(id, anyIndex, configureTimeout))
+		if err != nil {
+			return fmt.Errorf("node %s, to be moved: %w", node, err)
+		}
+	}
+	return r.awaitChange(ctx, "added, or moved", node,
+		r.options.Node.Raft().AddNonvoter(id, address, anyIndex, configureTimeout))
 }
 
 // remove removes a server from raft's configuration. If that is this node, the next leader does it.
