@@ -39,16 +39,19 @@ func (r *Readable) filter(dst []byte, id topic.PartitionID, batches []byte, c *b
 	return w.Flush(dst), err
 }
 
-// PlanErase looks at the first sealed segment with a number from the given one on, and returns the merge or deletion
+// PlanErase looks at the first sealed segment with a number from..to, and returns the merge or deletion
 // that erases its unreadable records; nil = it has none. next is the number to go on with after that. The error is
 // ErrTryLater while another merge is pending.
-func (l *Log) PlanErase(from uint64, readable *Readable) (m *plan.Merge, next uint64, err error) {
+func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, next uint64, err error) {
 	r := l.replica()
 	i := slices.IndexFunc(r.Layout.Segments, func(id plan.ID) bool { return id.Last >= from })
 	if pending, _ := r.Pending(); i < 0 || len(pending) > 0 {
 		return nil, from, ErrTryLater
 	}
 	id, next := r.Layout.Segments[i], r.Layout.Segments[i].Last+1
+	if id.First > to { // those before it were deleted meanwhile, and it may be too new to be rewritten
+		return nil, next, nil
+	}
 	s := r.segments[id]
 	if s == nil {
 		return nil, next, fmt.Errorf("segment %s is not here until damaged segments are repaired", id)

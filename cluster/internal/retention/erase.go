@@ -149,7 +149,7 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 		errs = append(errs, e.Cleaning.compact(ctx, true))
 	}
 	for from := uint64(1); from <= round.Segment && ctx.Err() == nil; {
-		m, next, err := log.PlanErase(from, Readable(view(), round.AtMs))
+		m, next, err := log.PlanErase(from, round.Segment, Readable(view(), round.AtMs))
 		if m != nil {
 			err = e.merge(ctx, m)
 		}
