@@ -31,8 +31,8 @@ func FuzzSAN(f *testing.F) {
 	seeds := [][]byte{san(ordersID), san(ordersID, ordersID), san(), san("https://x"), san(strings.Repeat("a", 3000)),
 		{0x30, 0x84, 0xff, 0xff, 0xff, 0xff}, {0x30, 0x80, 0, 0}, {0x31, 0}, nil,
 		append(san(ordersID), 0), {0x30, 0x03, 0x86, 0x7f, 0x61}, []byte("\x30\x0a\x82\x08a.b.test"), constructed,
-		[]byte("\x30\x0a\xa2\x08a.b.test")}
-	if len(seeds) != 14 {
+		[]byte("\x30\x0a\xa2\x08a.b.test"), []byte("\x30\x0a\x82\x08A.b.test")}
+	if len(seeds) != 15 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 	_, key, err := ed25519.GenerateKey(nil)
@@ -100,9 +100,13 @@ func agree(t *testing.T, c *x509.Certificate) {
 	case "spiffe":
 		good = len(c.URIs) == 1 && c.URIs[0].String() == string(id.Principal)
 	case "dns":
-		good = len(c.URIs) == 0 && slices.Contains(c.DNSNames, name)
+		good = len(c.URIs) == 0 &&
+			slices.ContainsFunc(c.DNSNames, func(n string) bool { return strings.ToLower(n) == name })
 	case "email":
-		good = len(c.URIs) == 0 && slices.Contains(c.EmailAddresses, name)
+		good = len(c.URIs) == 0 && slices.ContainsFunc(c.EmailAddresses, func(address string) bool {
+			at := strings.LastIndex(address, "@") + 1
+			return address[:at]+strings.ToLower(address[at:]) == name
+		})
 	case "cn":
 		good = len(c.URIs) == 0 && strings.Contains(string(c.RawSubject), name)
 	}
