@@ -79,7 +79,7 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 }
 
 // add adds a server, or changes its address. A nonvoter gets a new address when its disk becomes known, while it
-// receives entries. raft 1.8 has a data race then (updateLastAppended reads the server without its lock), so such a
+// receives entries. raft 1.8 has a data race then (its replication reads the server without the lock), so such a
 // server is taken out first.
 func (r *Reconciler) add(ctx context.Context, node string, address raft.ServerAddress, isNonvoter bool) error {
 	id := raft.ServerID(node)
