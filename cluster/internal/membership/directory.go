@@ -218,18 +218,22 @@ func (d *Directory) remember() {
 	d.promises.Remember(k)
 }
 
-// RecheckLinks closes the links of nodes that are no members any more, after each change of the state until ctx ends.
+// RecheckLinks follows the state until ctx ends. It remembers each change at once, and after recheckDelay closes the
+// links of nodes that are no members any more.
 func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, links *peer.Links) {
+	d.remember()
+	links.Recheck()
+	var due <-chan time.Time // nil = no check is waiting
 	for {
-		d.remember()
-		links.Recheck()
 		select {
 		case <-changed:
-			d.remember() // this node may stop during the pause
+			if d.remember(); due == nil {
+				due = time.After(recheckDelay)
+			}
+		case <-due:
+			due = nil
+			links.Recheck()
 		case <-ctx.Done():
-			return
-		}
-		if !tick.Pause(ctx, recheckDelay) {
 			return
 		}
 	}

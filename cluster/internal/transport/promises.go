@@ -179,15 +179,19 @@ func (p *Promises) onCommitted(leader string, e entryID) error {
 	return nil
 }
 
-// Remember keeps k, unless a later state was remembered. It is stored with the next Save.
+// Remember stores k before it returns, unless a later state was remembered.
 func (p *Promises) Remember(k Known) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	n := p.nodes[anyNode]
 	old := cmp.Or(n.Known, &Known{})
-	if k.Applied > old.Applied && (k.Cluster != old.Cluster || !slices.Equal(k.Retired, old.Retired)) {
+	changed := k.Applied > old.Applied && (k.Cluster != old.Cluster || !slices.Equal(k.Retired, old.Retired))
+	if changed {
 		n.Known = &k
 		p.nodes[anyNode], p.dirty = n, true
+	}
+	p.mu.Unlock()
+	if changed {
+		_ = p.Save() // an error of the store is final, and the store has reported it
 	}
 }
 
