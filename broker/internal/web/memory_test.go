@@ -25,7 +25,7 @@ func TestRightComesBeforeTheBody(t *testing.T) {
 	inBubble(t, brokertest.Options{Policy: rightsPolicy()}, func(t *testing.T, c *brokertest.Cluster) {
 		h := webtest.Dial(t, c.Nodes["n1"], "nobody")
 		for _, call := range web.Calls() {
-			if call.Body == nil || call.Right == api.Anybody || call.Right == api.Filtered { // its body names the resource
+			if call.Body == nil || call.Right == api.Anybody {
 				continue
 			}
 			path := strings.NewReplacer("{topic}", "orders", "{group}", "billing").Replace(cmp.Or(call.Example.Path, call.Path))

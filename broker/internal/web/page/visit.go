@@ -50,6 +50,13 @@ func newVisit(ctx context.Context, r *api.Request, section string) *visit {
 // load returns the data of a page.
 func (v *visit) load(r route) (any, error) {
 	if v.Method == http.MethodPost {
+		// The router could not check this form, whose body names the topic. Without any such right, each name is denied.
+		if r.right == api.Filtered && !v.managesAny() {
+			if fail := v.caller.For(session.Managing).Check(r.template); fail != nil {
+				v.caller.CountFailure(fail)
+				return nil, fail
+			}
+		}
 		if err := v.readForm(); err != nil {
 			return nil, err
 		}
