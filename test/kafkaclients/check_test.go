@@ -79,12 +79,8 @@ func (c *cell) check(partition int32, processes ...*process) []history.Record {
 		}
 	}
 	all := history.CheckLog(name, log, ops, identityOf)
-	// kcat does not say which record an answer is for. Counting them fails once a retry has changed the order.
-	miscounted := c.library.name == kcat &&
-		slices.ContainsFunc(all, func(v history.Violation) bool { return v.Kind == history.Reordered })
 	violations := slices.DeleteFunc(all, func(v history.Violation) bool {
-		return mayRepeat && (v.Kind == history.Doubled || v.Kind == history.Reordered && c.library.hasIdempotence() ||
-			v.Kind == history.Misplaced && miscounted)
+		return mayRepeat && (v.Kind == history.Doubled || v.Kind == history.Reordered && c.library.hasIdempotence())
 	})
 	if repeated := len(all) - len(violations); repeated > 0 {
 		c.Logf("%d repeated or reordered records of a producer that is not idempotent", repeated)

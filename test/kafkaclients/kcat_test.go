@@ -29,6 +29,9 @@ func kcatCommand(job driver.Job, sample driver.Record) []string {
 	case driver.Join:
 		return append(args, "-u", "-f", format, "-G", job.Topic, job.Topic)
 	}
+	if !job.Idempotent { // answers are matched to records by counting, so a retry must not be overtaken
+		args = append(args, "-X", "max.in.flight=1")
+	}
 	for _, h := range sample.Headers {
 		if h.Value != nil {
 			h.Key += "=" + string(h.Value)
