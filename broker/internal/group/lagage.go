@@ -37,16 +37,22 @@ func (a *appendTimes) fill(store *storage.Log, times map[backlog]int64) {
 			continue
 		}
 		reads++
-		var err error
-		if buf, _, _, err = store.Read(at.partition, at.offset, 1, buf[:0]); err != nil {
-			continue
-		}
-		var b batch.Batch
-		if _, err := batch.Parse(buf, &b); err == nil {
-			times[at] = b.TimeMs
-		}
+		times[at] = AppendTime(store, at.partition, at.offset, &buf)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.last = times
+}
+
+// AppendTime returns the log time at which a record was appended, in Unix ms; 0 if it cannot be read. It reuses buf.
+func AppendTime(store *storage.Log, id topic.PartitionID, offset topic.Offset, buf *[]byte) int64 {
+	var err error
+	var b batch.Batch
+	if *buf, _, _, err = store.Read(id, offset, 1, (*buf)[:0]); err == nil {
+		_, err = batch.Parse(*buf, &b)
+	}
+	if err != nil {
+		return 0
+	}
+	return b.TimeMs
 }

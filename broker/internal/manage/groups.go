@@ -14,7 +14,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -270,14 +269,8 @@ func addOldestTimes(n *session.Node, view *state.View, list []protocol.GroupPosi
 			continue
 		}
 		reads++
-		var err error
-		buf, _, _, err = n.Store.Read(t.Partitions[p.Partition], topic.Offset(p.AckFloor), 1, buf[:0])
-		if err != nil || len(buf) == 0 {
-			continue
-		}
-		var b batch.Batch
-		if _, err := batch.Parse(buf, &b); err == nil {
-			p.Oldest, p.AgeMs = codec.TimeOf(b.TimeMs), max(n.Replica.LogTimeMs()-b.TimeMs, 0)
+		if ms := group.AppendTime(n.Store, t.Partitions[p.Partition], topic.Offset(p.AckFloor), &buf); ms != 0 {
+			p.Oldest, p.AgeMs = codec.TimeOf(ms), max(n.Replica.LogTimeMs()-ms, 0)
 		}
 	}
 }
