@@ -9,7 +9,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -139,11 +139,9 @@ func texts(v setting.Value) (list []string) {
 	switch p := v.Pointer().(type) {
 	case *[]string:
 		return *p
-	case *time.Duration:
-		return []string{durationText(*p)}
 	case *[]time.Duration:
 		for _, d := range *p {
-			list = append(list, durationText(d))
+			list = append(list, units.Duration(d).String())
 		}
 		return list
 	case *[]protocol.HeaderFilter:
@@ -164,12 +162,4 @@ func texts(v setting.Value) (list []string) {
 		}
 	}
 	return []string{v.String()}
-}
-
-// durationText returns 7d or 1h, not 168h0m0s or 1h0m0s.
-func durationText(d time.Duration) string {
-	if days := d / (24 * time.Hour); days > 0 && days < 1<<16 && d%(24*time.Hour) == 0 {
-		return fmt.Sprintf("%dd", days)
-	}
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }
