@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,9 +31,12 @@ func startCluster(t *testing.T) *cluster {
 		c.run(filepath.Join(here, "testdata/cluster.sh"))
 		return c
 	}
-	for _, program := range []string{"containerd", "/usr/lib/cni/ptp", "catatonit", "nft", "ip", "kcat", "curl"} {
-		if _, err := exec.LookPath(program); err != nil || os.Geteuid() != 0 {
-			t.Skipf("this needs root, and the packages that doc.go lists: %v", err)
+	if os.Geteuid() != 0 {
+		t.Skip("this needs root")
+	}
+	for _, program := range strings.Fields("containerd /usr/lib/cni/ptp catatonit nft ip kcat curl openssl") {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("this needs the packages that doc.go lists: %v", err)
 		}
 	}
 	dir := t.TempDir()
