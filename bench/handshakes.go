@@ -33,6 +33,7 @@ const (
 	jobPublish  = "publish"  // HELLO and one record
 	jobConnect  = "connect"  // HELLO
 	jobBaseline = "baseline" // one byte, to the plain crypto/tls server
+	jobExchange = "exchange" // no connection: only the key exchange of both sides
 )
 
 // handshakeRun measures one mode after the other.
@@ -86,6 +87,9 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 		}
 	}
 	for _, kex := range r.o.Kex {
+		if bare {
+			list = append(list, reuseMode{name: "key exchange " + string(kex) + " alone", kex: kex, job: jobExchange})
+		}
 		for _, reuse := range r.o.Reuse {
 			add := func(job, what string, servers []string, baseline string) {
 				list = append(list, reuseMode{fmt.Sprintf("%s %s %s", what, kex, reuse), kex, reuse, job, servers,

@@ -2,6 +2,7 @@ package bench_test
 
 import (
 	"context"
+	"math"
 	"net"
 	"strings"
 	"sync"
@@ -48,6 +49,7 @@ func TestHandshakeShares(t *testing.T) {
 	f, own := n.PKI.ClientFiles("bench"), n.PKI.Save("n1", n.PKI.Broker("n1"))
 	target := &bench.Target{Name: "a node", OneProcess: true, SameMachine: true, Client: client.Options{
 		Servers: []string{n.Addr}, CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, DialTimeout: time.Minute}}
+	target.ClientDelay = 10 * time.Millisecond
 	target.Nodes = []bench.Node{{ID: "n1", Usage: func(context.Context) (bench.Usage, error) {
 		return bench.Usage{},
 			nil
@@ -80,7 +82,7 @@ func TestHandshakeShares(t *testing.T) {
 	for _, row := range r.Runs[0].Rows {
 		rows[row.Name] = row
 	}
-	if len(rows) != len(o.Kex)*7 {
+	if len(rows) != len(o.Kex)*8 {
 		t.Fatalf("%d rows: %+v", len(rows), rows)
 	}
 	for name, row := range rows {
@@ -90,6 +92,15 @@ func TestHandshakeShares(t *testing.T) {
 				t.Errorf("%s: no figure %q in %+v", name, figure, row.Figures)
 			}
 			return f.Value
+		}
+		if strings.HasPrefix(name, "key exchange") {
+			if get("handshakes") != 50 || get("latency p50") <= 0 {
+				t.Errorf("%+v", row)
+			}
+			continue
+		}
+		if got, want := get("round trips"), get("latency p50")/10; math.Abs(got-want) > want/1000 {
+			t.Errorf("%s: %v round trips, want %v", name, got, want)
 		}
 		var what, kex, reuse string
 		if f := strings.Fields(name); len(f) == 4 {
@@ -108,6 +119,10 @@ func TestHandshakeShares(t *testing.T) {
 			t.Errorf("%s %s: %+v, want share %v", kex, what, row.Figures, want)
 		}
 		if what == "bare TLS" {
+			broker := rows["connect "+kex+" "+reuse]
+			if sent, _ := broker.Get("bytes sent"); get("bytes sent") >= sent.Value {
+				t.Errorf("%s is no floor: %v bytes sent, to a broker %v", name, get("bytes sent"), sent.Value)
+			}
 			continue
 		}
 		if get("share resumed, WELCOME") != want || get("share resumed, metrics") != want ||

@@ -10,6 +10,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // handshakeCounts counts what the workers of a phase did.
@@ -170,12 +171,24 @@ func (r *handshakeRun) runWorkers(ctx context.Context, workers []*handshakeWorke
 
 // work connects if necessary and does the job of the mode once.
 func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due time.Time) error {
+	if s.mode.job == jobExchange {
+		err := s.mode.kex.Exchange()
+		got.connections.Add(1)
+		got.recorder.record(time.Since(due))
+		return err
+	}
+	var unsent []protocol.Message
+	if s.mode.job == jobPublish {
+		st := stamp{run: s.run, stream: s.stream, number: s.acked[s.stream], due: int64(due.Sub(s.epoch))}
+		unsent = append(unsent, s.producer.Next(s.payloads.next(&st)))
+	}
 	l := s.conn
 	if l == nil {
 		var err error
-		if l, err = s.connect(ctx, got); err != nil {
+		if l, err = s.connect(ctx, got, unsent); err != nil { // the record leaves with HELLO, as with client.DialPublish
 			return err
 		}
+		unsent = nil
 		if s.mode.reuse == handshake.Conn {
 			s.conn = l
 		} else {
@@ -183,8 +196,7 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 		}
 	}
 	if s.mode.job == jobPublish {
-		st := stamp{run: s.run, stream: s.stream, number: s.acked[s.stream], due: int64(due.Sub(s.epoch))}
-		if err := l.Publish(&s.producer, s.payloads.next(&st)); err != nil {
+		if err := l.Publish(unsent...); err != nil {
 			return err
 		}
 		s.acked[s.stream]++
@@ -195,13 +207,15 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 }
 
 // connect opens the next connection and counts it.
-func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts) (*handshake.Connection, error) {
-	dial, addr := s.dialer.Dial, s.mode.servers[s.turn%len(s.mode.servers)]
+func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
+	behind []protocol.Message) (l *handshake.Connection, err error) {
+	addr := s.mode.servers[s.turn%len(s.mode.servers)]
 	s.turn++
 	if s.mode.job == jobBaseline {
-		dial = s.dialer.DialBaseline
+		l, err = s.dialer.DialBaseline(ctx, addr)
+	} else {
+		l, err = s.dialer.Dial(ctx, addr, behind...)
 	}
-	l, err := dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -230,6 +244,13 @@ func (l *measurement) row(baseline *measurement) Row {
 	add("handshakes", "connections", float64(n))
 	add("handshake rate", "handshakes/s", l.rate())
 	row.Figures = append(row.Figures, latencyFigures("latency", h)...)
+	if l.mode.job == jobExchange {
+		add("CPU of client and server", "us/handshake", micros(l.cost.client, max(n, 1)))
+		return row
+	}
+	if trip := l.target.ClientDelay; trip > 0 {
+		add(roundTrips, "round trips", float64(h.ValueAtQuantile(50))/float64(trip))
+	}
 	per, unit := n, "us/handshake"
 	if l.mode.reuse == handshake.Conn {
 		per, unit = messages, "us/message"
@@ -258,6 +279,9 @@ func (l *measurement) row(baseline *measurement) Row {
 	}
 	return row
 }
+
+// roundTrips is the median latency, divided by Target.ClientDelay.
+const roundTrips = "round trips"
 
 // Figures that compare with a plain crypto/tls server.
 const (

@@ -47,7 +47,7 @@ func (r *Result) WriteTable(w io.Writer) error {
 // handshakeColumns are the figures of the handshake table and their column titles.
 var handshakeColumns = [][2]string{
 	{"message rate", "msgs/s"}, {"handshake rate", "shakes/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
-	{"latency p99.9", "p99.9 ms"},
+	{"latency p99.9", "p99.9 ms"}, {roundTrips, "trips"},
 	{"client CPU", "client us"}, {"server CPU", "server us"}, {"CPU of client and server", "both us"},
 	{"bytes sent", "B up"}, {"bytes received", "B down"},
 	{"share resumed, client", "resumed"}, {"share resumed, metrics", "by broker"}, {rateOfBare, "rate/bare"},

@@ -21,6 +21,7 @@ type Target struct {
 	SameMachine bool           // the brokers are known to run on this machine
 	OneProcess  bool           // the broker runs in this process
 	Notes       []string       // how the brokers differ from the defaults
+	ClientDelay time.Duration  // the round trip that Client.Dialer adds to connections; 0 = none
 	// Other is measured instead of Waxwing; nil = Client counts. It has one empty topic with one partition, whatever
 	// name a run gives it, and serves one run of Pub, Sub, E2E, Latency, Fanout or Group.
 	Other Broker

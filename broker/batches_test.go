@@ -52,7 +52,7 @@ func TestBatchesHaveOwnOutcomes(t *testing.T) {
 		batchTo("a.y", 3), expects, batchTo("a.x", 1), batchTo("a.y", 0))
 	wantOutcomes(t, c, "denied =1 1 =0", batchTo("secret", 0), batchTo("a.x", 1), batchTo("a.y", 1), batchTo("a.x", 0))
 	wantOutcomes(t, c, "denied sequence", batchTo("secret", 0), batchTo("a.x", 9))
-	wantOutcomes(t, c, "denied invalid", batchTo("missing", 0), batchTo("a..x", 0))
+	wantOutcomes(t, c, "denied invalid", batchTo("missing", 0), batchTo("a/x", 0))
 	wantOutcomes(t, c, "2 sequence =1", acked, batchTo("a.x", 0), batchTo("a.x", 1))
 
 	both := &protocol.Publish{Atomic: true, Batches: []protocol.PublishBatch{batchTo("a.x", 3), batchTo("secret", 0)}}

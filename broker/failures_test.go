@@ -44,6 +44,7 @@ func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
 			&protocol.TopicCreate{Name: "t", Spec: protocol.TopicSpec{Partitions: 2}},
 			&protocol.GroupCreate{Name: "g", Spec: spec})
 		time.Sleep(time.Second)
+		applied := func() uint64 { return c.Leader().Replica.View().Applied() } // a follower learns of entries late
 		for _, n := range c.Nodes {
 			r := n.Dial(t, "admin")
 			for _, q := range []protocol.Message{
@@ -60,20 +61,20 @@ func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
 				&protocol.GroupReset{Name: "g", Start: protocol.StartEarliest, Resets: 7},
 			} {
 				synctest.Wait()
-				before := n.Replica.View().Applied()
+				before := applied()
 				m := r.Request(q)
-				if after := n.Replica.View().Applied(); brokertest.Code(m) == 0 || after != before {
+				if after := applied(); brokertest.Code(m) == 0 || after != before {
 					t.Errorf("%s: %#v got %v and wrote %d entries", n.ID, q, brokertest.Code(m), after-before)
 				}
 			}
-			before, kafka := n.Replica.View().Applied(), kafkatest.Dial(t, n, "admin") // g is no Kafka group
+			before, kafka := applied(), kafkatest.Dial(t, n, "admin") // g is no Kafka group
 			joined := kafkatest.Do[*kmsg.JoinGroupResponse](kafka, &kmsg.JoinGroupRequest{Version: 3, Group: "g",
 				SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000, ProtocolType: "consumer",
 				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}})
 			kafkatest.Do[*kmsg.OffsetCommitResponse](kafka, &kmsg.OffsetCommitRequest{Version: 7, Group: "g", Generation: -1,
 				Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t",
 					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}})
-			if after := n.Replica.View().Applied(); joined.ErrorCode == 0 || after != before {
+			if after := applied(); joined.ErrorCode == 0 || after != before {
 				t.Errorf("%s: Kafka requests got %d and wrote %d entries", n.ID, joined.ErrorCode, after-before)
 			}
 		}

@@ -241,7 +241,7 @@ func TestP09RecordLimits(t *testing.T) {
 		"count lies": {Topic: "t", Sequence: sequence, Count: 2, Records: batch.AppendRecord(nil, &batch.Record{})},
 		"no record":  {Topic: "t", Sequence: sequence},
 		"no records": {Topic: "t", Sequence: sequence, Count: 1, Records: []byte{0xc0}},
-		"bad topic": {Topic: "t..u", Sequence: sequence, Count: 1,
+		"bad topic": {Topic: "t/u", Sequence: sequence, Count: 1,
 			Records: batch.AppendRecord(nil, &batch.Record{})},
 		"wildcard": {Topic: "t.*", Sequence: sequence, Count: 1, Records: batch.AppendRecord(nil, &batch.Record{})},
 		"bad UTF-8": {Topic: "t", Sequence: sequence, Count: 1,

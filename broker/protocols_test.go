@@ -62,10 +62,14 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"", of(protocol.KindPublish, "orders"), produceRequest("orders", nil, kmsg.Record{}), ""},
 		{"", of(protocol.KindTopicResolve, "new.a"), produceRequest("new.a", nil, kmsg.Record{}), ""},
 		{"", &protocol.Ping{}, &kmsg.InitProducerIDRequest{}, ""},
+		{"", &protocol.Ping{}, &kmsg.ConsumerGroupHeartbeatRequest{}, ""},
+		{"", &protocol.Ping{}, &kmsg.ShareGroupHeartbeatRequest{}, ""},
 		{"getOpenAPI", &protocol.Ping{}, &kmsg.ApiVersionsRequest{}, ""},
 		{"readRecords", of(protocol.KindSubscribe, "orders"), &kmsg.FetchRequest{Version: 4,
 			Topics: []kmsg.FetchRequestTopic{{Topic: "orders", Partitions: []kmsg.FetchRequestTopicPartition{{}}}}}, ""},
 		{"scheduleRecord", of(protocol.KindSchedule, "orders"), nil, ""},
+		{"listTransactions", &protocol.TransactionList{}, &kmsg.ListTransactionsRequest{}, ""},
+		{"abortTransaction", &protocol.TransactionAbort{ID: "orders-1"}, nil, ""},
 		{"listScheduled", &protocol.ScheduleList{}, nil, ""},
 		{"cancelScheduled", &protocol.ScheduleCancel{}, nil, ""},
 		{"sendRequest", of(protocol.KindRequest, "orders"), nil, ""},
@@ -90,9 +94,20 @@ func sameOperations(t *testing.T) []sameOperation {
 			&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
 				{ResourceType: topicConfig, ResourceName: "orders", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
 					{Name: "retention.ms", Value: new("2592000000")}}}}}, ""},
+		{"", &protocol.TopicAlter{Name: "payments", Reset: []string{"max_age"}}, &kmsg.AlterConfigsRequest{
+			Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topicConfig, ResourceName: "payments"}}}, ""},
 		{"", &protocol.TopicAlter{Name: "payments", Spec: protocol.TopicSpec{Partitions: 4}},
 			&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "payments", Count: 4}}}, ""},
 		{"purgeTopic", of(protocol.KindTopicPurge, "payments"), nil, ""},
+		{"", &protocol.TopicPurge{Name: "orders", Below: []protocol.PurgeBelow{{Offset: 1}}},
+			&kmsg.DeleteRecordsRequest{Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: "orders",
+				Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}}}, ""},
+		{"", orders, &kmsg.ElectLeadersRequest{
+			Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}, ""},
+		{"", &protocol.Ping{}, &kmsg.ListPartitionReassignmentsRequest{}, ""},
+		{"", of(protocol.KindTopicAlter, "orders"), &kmsg.AlterPartitionAssignmentsRequest{
+			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders",
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}}}, "make a change that cannot succeed"},
 		{"deleteTopic", of(protocol.KindTopicDelete, "payments"),
 			&kmsg.DeleteTopicsRequest{TopicNames: []string{"payments"}}, ""},
 		{"deleteTopic", of(protocol.KindTopicDelete, "payments"),
@@ -110,6 +125,7 @@ func sameOperations(t *testing.T) []sameOperation {
 			Dry: true}, &kmsg.OffsetCommitRequest{Version: 2, Group: "billing", Generation: -1,
 			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders",
 				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}}, "move a group's position"},
+		{"", of(protocol.KindGroupReset, "billing"), &kmsg.OffsetDeleteRequest{Group: "billing"}, "move a group's position"},
 		{"deleteGroup", of(protocol.KindGroupDelete, "shipping"), &kmsg.DeleteGroupsRequest{Groups: []string{"shipping"}},
 			""},
 		{"alterGroup", &protocol.GroupAlter{Name: "billing", Spec: protocol.GroupSpec{AckWait: time.Minute},
@@ -119,7 +135,7 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"takeRecords", &protocol.Take{Sub: 2, Group: "billing", Max: 10},
 			&kmsg.SyncGroupRequest{Group: "billing"}, ""},
 		{"settleLeases", member, &kmsg.HeartbeatRequest{Group: "billing"}, ""},
-		{"", member, &kmsg.LeaveGroupRequest{Group: "billing"}, ""},
+		{"", member, &kmsg.LeaveGroupRequest{Group: "billing"}, "remove a member of a group"},
 		{"listDeadLetters", of(protocol.KindDeadList, "billing"), nil, ""},
 		{"replayDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadReplay}, nil, ""},
 		{"purgeDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadPurge}, nil, ""},
@@ -308,7 +324,8 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 // needsOtherVerbs reports whether the right in a row is not all that a request asks for.
 func needsOtherVerbs(op sameOperation, overKafka bool) bool {
 	if overKafka && op.kafka != nil {
-		return op.kafka.Key() == int16(kmsg.OffsetCommit) // also subscribe on the topic
+		return op.kafka.Key() == int16(kmsg.OffsetCommit) || // also subscribe on the topic
+			op.kafka.Key() == int16(kmsg.InitProducerID) // nothing without a transactional id
 	}
 	create, ok := op.native.(*protocol.TopicCreate)
 	return ok && create.Auto // publish is enough
@@ -321,7 +338,7 @@ func TestEveryRowIsCompared(t *testing.T) {
 		if compared[op.https] = true; op.kafka != nil {
 			compared[kmsg.NameForKey(op.kafka.Key())] = true
 		}
-		if op.difference != "" {
+		if op.difference != "" && !slices.Contains(differences, op.difference) {
 			differences = append(differences, op.difference)
 		}
 	}
@@ -331,7 +348,9 @@ func TestEveryRowIsCompared(t *testing.T) {
 		}
 	}
 	for _, c := range kafka.Calls() {
-		if !compared[c.Key.Name()] {
+		onlyKafka := strings.Contains(c.Key.Name(), "Txn") || c.Key == kmsg.DescribeTransactions ||
+			c.Key == kmsg.DescribeProducers
+		if !compared[c.Key.Name()] && !onlyKafka {
 			t.Errorf("add the Kafka request %s to sameOperations", c.Key.Name())
 		}
 	}
@@ -395,7 +414,7 @@ func TestProtocolsHaveTheSameLimits(t *testing.T) {
 		}
 		large := batch.Record{Key: x(1), Body: x(900)}
 		publish(limitDifferences[0], [3]bool{false, true, true}, 5, large)
-		publish(limitDifferences[0], [3]bool{false, true, false}, 20, large)
+		publish(limitDifferences[0], [3]bool{false, true, false}, 80, large)
 		// TestCompressionBombs shows that a native batch with this ratio is refused.
 		compress := func(plain []byte) []byte { return zstd.EncodeTo(nil, plain) }
 		bomb := produceRequest("t", compress, slices.Repeat([]kmsg.Record{{Value: x(900)}}, 16)...)

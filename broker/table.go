@@ -74,12 +74,15 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindScheduleList:   {right: anybody, handle: on(manage.ListScheduled)}, // only the caller's own
 	protocol.KindScheduleCancel: {right: anybody, logged: always, handle: onWithAuthVersion(manage.CancelScheduled)},
 
+	protocol.KindTransactionList:  {right: filtered, handle: on(manage.ListTransactions)},
+	protocol.KindTransactionAbort: {right: admin, handle: onWithAuthVersion(manage.AbortTransaction)},
+
 	protocol.KindGroupCreate: {right: managing, handle: onWithAuthVersion(manage.CreateGroup)},
 	protocol.KindGroupGet:    {right: session.DescribingGroup, handle: on(manage.GetGroup)},
 	protocol.KindGroupList:   {right: filtered, handle: on(manage.ListGroups)},
 	protocol.KindGroupPause:  {right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
-	protocol.KindGroupDelete: {right: managing, handle: onWithAuthVersion(manage.DeleteGroup)},
-	protocol.KindGroupReset:  {right: managing, handle: onWithAuthVersion(manage.ResetGroup)},
+	protocol.KindGroupDelete: {right: session.ManagingGroup, handle: onWithAuthVersion(manage.DeleteGroup)},
+	protocol.KindGroupReset:  {right: session.ManagingGroup, handle: onWithAuthVersion(manage.ResetGroup)},
 	protocol.KindGroupAlter:  {right: managing, handle: onWithAuthVersion(manage.AlterGroup)},
 	protocol.KindDeadList:    {right: consuming, handle: on(manage.ListDeadRecords)},
 	protocol.KindDeadSettle:  {right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},

@@ -71,6 +71,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.PolicyExplain{Action: "publish", Resource: topicName}
 	case protocol.KindTokenCreate:
 		return &protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "new"}}
+	case protocol.KindTransactionAbort:
+		return &protocol.TransactionAbort{ID: "id"}
 	case protocol.KindTokenRemove:
 		return &protocol.TokenRemove{ID: "0123456789abcdef"}
 	case protocol.KindRevoke:
@@ -89,7 +91,7 @@ var free = map[protocol.Kind]protocol.Kind{
 	// no such record
 	protocol.KindScheduleList: protocol.KindSchedules, protocol.KindScheduleCancel: protocol.KindError,
 	protocol.KindGroupList: protocol.KindGroups, protocol.KindSettle: protocol.KindError,
-	protocol.KindAnswer: protocol.KindError,
+	protocol.KindAnswer: protocol.KindError, protocol.KindTransactionList: protocol.KindTransactions,
 }
 
 // TestA01EveryKindNeedsItsRight sends each kind of the table without any right, with every right but
@@ -150,7 +152,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			}
 			m := n.Dial(t, "one-verb").Request(request)
 			denied := brokertest.Code(m) == protocol.CodeDenied
-			may := verb == v.String() || k == protocol.KindTopicGet && v.HasResource() ||
+			may := verb == v.String() || k == protocol.KindTopicGet && v.HasResource() && v != policy.Transact ||
 				k == protocol.KindGroupGet && v == policy.Consume || v == policy.Issue &&
 				(k == protocol.KindTokenList || k == protocol.KindTokenRemove || k == protocol.KindCertList)
 			if denied == may {
@@ -165,6 +167,8 @@ func ruleFor(v policy.Verb) string {
 	switch {
 	case v == policy.Issue:
 		return `{verbs: [issue], identities: ["spiffe://test.example/client/*"]}`
+	case v == policy.Transact:
+		return `{verbs: [transact], transactional_ids: [">"]}`
 	case v.HasGroups():
 		return fmt.Sprintf(`{verbs: [%v], topics: [">"], groups: [">"]}`, v)
 	case v.HasResource():

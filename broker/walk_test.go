@@ -141,11 +141,11 @@ func (w *walker) want(m protocol.Message, code protocol.Code, kind protocol.Kind
 // request sends a good or bad request and compares its answer.
 func (w *walker) request(k protocol.Kind) {
 	w.t.Helper()
-	name := []string{"a.x", "a.y", "a.z", "b.x", "a..x", "a.*"}[w.random.IntN(6)]
+	name := []string{"a.x", "a.y", "a.z", "b.x", "a/x", "a.*"}[w.random.IntN(6)]
 	_, exists := w.topics[name]
 	code := protocol.Code(0)
 	switch {
-	case name == "a..x" || name == "a.*":
+	case name == "a/x" || name == "a.*":
 		code = protocol.CodeInvalid
 	case name == "b.x":
 		code = protocol.CodeDenied
@@ -218,6 +218,8 @@ func (w *walker) request(k protocol.Kind) {
 		// not while this runs
 		m.Producer, m.DelayMs = [16]byte{byte(w.steps), byte(w.steps >> 8), byte(w.steps >> 16), 3}, 3_600_000
 		w.ask(m, code, protocol.KindScheduled)
+	case protocol.KindTransactionList:
+		w.ask(&protocol.TransactionList{}, 0, protocol.KindTransactions)
 	case protocol.KindScheduleList:
 		w.ask(&protocol.ScheduleList{}, 0, protocol.KindSchedules)
 	case protocol.KindScheduleCancel:
@@ -230,12 +232,9 @@ func (w *walker) request(k protocol.Kind) {
 		}
 		w.ask(askFor(name, ""), code, 0)
 	case protocol.KindTake, protocol.KindTakeSettle: // the walker may not consume
-		if code != protocol.CodeInvalid {
-			code = protocol.CodeDenied
-		}
-		w.ask(requestOf(w.t, k, name), code, 0)
+		w.ask(requestOf(w.t, k, name), protocol.CodeDenied, 0)
 	case protocol.KindRespond:
-		if name != "a..x" {
+		if name != "a/x" {
 			code = protocol.CodeDenied
 		}
 		w.ask(requestOf(w.t, k, name), code, 0)
@@ -243,6 +242,14 @@ func (w *walker) request(k protocol.Kind) {
 		protocol.KindConsume,
 		protocol.KindGroupAlter, protocol.KindGroupReset, protocol.KindDeadList, protocol.KindDeadSettle:
 		consumes := k == protocol.KindGroupGet || k == protocol.KindConsume || k == protocol.KindDeadList
+		if consumes || k == protocol.KindGroupDelete || k == protocol.KindGroupReset { // any text can be a Kafka group
+			switch name {
+			case "a/x":
+				code = protocol.CodeDenied
+			case "a.*":
+				code = protocol.CodeNotFound
+			}
+		}
 		switch {
 		case code == protocol.CodeInvalid:
 		case consumes:

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Deadlines of connection setup.
@@ -23,6 +24,7 @@ const (
 // welcome takes a connection from its first byte to WELCOME. It is served on a goroutine of its own: a handshake takes
 // a large stack, which the goroutine that reads frames would keep for as long as the connection lives.
 func (s *Server) welcome(ctx context.Context, raw *session.PendingConn) {
+	growStack(0)
 	c := s.greet(ctx, raw)
 	if c == nil {
 		raw.Close()
@@ -119,6 +121,7 @@ func (c *conn) hello() *request.Error {
 	if fail := c.caller.Lifetime.Admit(ctx, hello.Client, statusOnly); fail != nil {
 		return fail
 	}
+	c.caller.Welcomed = c.caller.DescribeQuietly(topic.Name(hello.Topic))
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	c.frames.SetMax(c.s.node.Limits.FrameBytes())
 	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(version, statusOnly), id)); err != nil {
@@ -144,6 +147,14 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 		Version:  version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),
 		Broker:   s.node.Version,
 		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.caller.Lifetime.ExpiresMs(),
-		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(),
+		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(), Topic: c.caller.Welcomed,
 	}
+}
+
+// growStack makes the stack large enough for a handshake while it is still empty, and so cheap to copy.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [12 << 10]byte
+	return frame[i]
 }

@@ -75,6 +75,9 @@ func (s *session) takeSentLocked(id uint64) ([]*pubBatch, bool) {
 	batches, ok := s.pubs[id]
 	delete(s.pubs, id)
 	s.client.producer.sent -= len(batches)
+	if s == s.client.producer.sess {
+		s.client.producer.trip.answered(id)
+	}
 	s.client.producer.drainedLocked(s)
 	s.client.producer.wakeWriterLocked()
 	return batches, ok

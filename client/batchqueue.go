@@ -72,7 +72,7 @@ func (q *batchQueue) sendable() bool {
 	case q.renumber || q.numbered == len(q.batches) || q.sent >= inFlightMax:
 		return false
 	}
-	return q.sent < eagerBatches || q.urgent()
+	return q.sent < eagerBatches+q.topic.producer.trip.steps() || q.urgent()
 }
 
 // urgent reports whether the next batch to send gains nothing by waiting. There must be one.

@@ -70,7 +70,10 @@ type lastSession struct {
 // Errors: ErrOptions when the options or the files they name cannot be used,
 // *TLSError when TLS fails, *RefusedError when the broker refuses the identity,
 // *ConnectError when no broker can be reached.
-func Dial(ctx context.Context, opts Options) (*Client, error) {
+func Dial(ctx context.Context, opts Options) (*Client, error) { return dial(ctx, opts, nil) }
+
+// dial is Dial. first may be nil.
+func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
 		return nil, err
@@ -85,9 +88,12 @@ func Dial(ctx context.Context, opts Options) (*Client, error) {
 			return nil, withEnd(ctx, err)
 		}
 	}
-	s, err := c.connect(ctx)
+	s, err := c.connect(ctx, first)
 	if err != nil {
 		return nil, withEnd(ctx, err)
+	}
+	if first != nil {
+		c.producer.adopt(s, first)
 	}
 	c.run(s)
 	return c, nil
@@ -161,7 +167,7 @@ func (c *Client) connectLoop(ctx context.Context, s *session) {
 func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 	pause := wait.next()
 	for sleep(ctx, pause) == nil {
-		s, err := c.connect(ctx)
+		s, err := c.connect(ctx, nil)
 		if err == nil {
 			c.attach(s)
 			return s

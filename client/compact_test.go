@@ -104,16 +104,16 @@ func TestCompactedCluster(t *testing.T) {
 		middle := time.Now()
 		time.Sleep(time.Second)
 		put(t, c, "a=3")
-		put(t, c, "a=4", "c")
+		put(t, c, "c", "a=4")
 		compact(t, s.Leader())
-		wantLog(t, c, client.Earliest(), "1:b=1 5:a=4 6:c")
-		wantLog(t, c, client.AtOffset(4), "5:a=4 6:c")
-		wantLog(t, c, client.At(middle), "5:a=4 6:c")
+		wantLog(t, c, client.Earliest(), "1:b=1 5:c 6:a=4")
+		wantLog(t, c, client.AtOffset(4), "5:c 6:a=4")
+		wantLog(t, c, client.At(middle), "5:c 6:a=4")
 
 		late := s.IDs[slices.IndexFunc(s.IDs, func(id string) bool { return s.Nodes[id] == s.Leader() })]
 		s.Kill(late)
 		time.Sleep(45 * time.Second)
-		wantLog(t, c, client.Earliest(), "1:b=1 5:a=4")
+		wantLog(t, c, client.Earliest(), "1:b=1 6:a=4")
 		s.Start(late)
 		time.Sleep(3 * time.Second)
 		want := s.Leader().Log.Status()[0]
@@ -123,15 +123,15 @@ func TestCompactedCluster(t *testing.T) {
 			}
 		}
 
-		fresh := openTable(t, c, nil) // the last offset has no record
+		fresh := openTable(t, c, nil)
 		put(t, c, "d=1")
 		for _, table := range []*client.Table{live, fresh} {
 			err := table.Sync(t.Context())
-			if got := describe(table.Snapshot()...); err != nil || got != "1:b=1 5:a=4 7:d=1" || table.Len() != 3 {
+			if got := describe(table.Snapshot()...); err != nil || got != "1:b=1 6:a=4 7:d=1" || table.Len() != 3 {
 				t.Errorf("table %s, %v", got, err)
 			}
 		}
-		if got := describe(changes...); got != "1:b=1 2:c=1 3:a=2 4:a=3 5:a=4 6:c 7:d=1" {
+		if got := describe(changes...); got != "1:b=1 2:c=1 3:a=2 4:a=3 5:c 6:a=4 7:d=1" {
 			t.Errorf("changes %s", got)
 		}
 		if err := c.Topics().Delete(t.Context(), "orders"); err != nil {
@@ -243,7 +243,7 @@ func TestTableBehind(t *testing.T) {
 		}), nil)
 		offline.Store(true)
 		s.cut(away.Addr)
-		put(t, c, "a")
+		put(t, c, "a", "b=1")
 		compact(t, s.Leader())
 		time.Sleep(45 * time.Second)
 		offline.Store(false)
@@ -326,7 +326,10 @@ func TestCompactedBackup(t *testing.T) {
 		}
 		wantLog(t, c, client.Earliest(), "3:a=3 4:b")
 		time.Sleep(45 * time.Second)
-		wantLog(t, c, client.Earliest(), "3:a=3")
+		wantLog(t, c, client.Earliest(), "3:a=3 4:b") // the last record stays
+		put(t, c, "c=1")
+		time.Sleep(45 * time.Second)
+		wantLog(t, c, client.Earliest(), "3:a=3 5:c=1")
 	})
 }
 

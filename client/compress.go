@@ -11,7 +11,7 @@ const (
 	skipBatchesMax   = 127     // of a topic whose records do not compress
 )
 
-// compressor compresses the batches of one frame at a time. The writeLoop of a session owns it.
+// compressor compresses the batches of one frame at a time. Each session has one.
 type compressor struct {
 	batch.Compressor
 	blobs []byte // of the current frame

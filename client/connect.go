@@ -15,18 +15,21 @@ import (
 // frameBytesMax limits the frames of a broker, whatever it announces.
 const frameBytesMax = 64 << 20
 
-// connect tries each server once and returns the first session.
-func (c *Client) connect(ctx context.Context) (*session, error) {
+// connect tries each server once and returns the first session. first may be nil.
+func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, error) {
 	var errs []error
 	servers := c.servers.order(!c.opts.StayOnServer && c.producer.inUse())
 	for i, addr := range servers {
 		attempt, cancel := share(ctx, len(servers)-i)
-		s, err := c.connectTo(attempt, addr)
+		s, err := c.connectTo(attempt, addr, first)
 		cancel()
 		if err == nil {
 			c.servers.welcomed(addr)
 			c.hint(s.welcome.Leader)
 			return s, nil
+		}
+		if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown {
+			return nil, err
 		}
 		errs = append(errs, err)
 		if ctx.Err() != nil {
@@ -54,22 +57,36 @@ func share(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 
 // connectTo makes one attempt: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's handshake succeeds before the
 // broker has checked its certificate, so only WELCOME means success.
-func (c *Client) connectTo(ctx context.Context, addr string) (*session, error) {
+func (c *Client) connectTo(ctx context.Context, addr string, first *firstRecord) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
 	raw, err := c.opts.Dialer(ctx, "tcp", addr)
 	if err != nil {
 		return nil, &ConnectError{Server: addr, Err: err}
 	}
+	leaf := c.source.Leaf()
+	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
+	if err != nil {
+		raw.Close()
+		return nil, connectFailed(c.source.Explain, addr, attemptError(ctx, err))
+	}
+	if first != nil { // only this server can tell what becomes of the record, so it also gets the time of the others
+		ctx, cancel = context.WithTimeout(first.dialing, c.opts.DialTimeout)
+		defer cancel()
+	}
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
-	s, err := c.doHandshake(ctx, raw, addr)
+	s, err := c.greet(conn, addr, first)
 	if !stop() && err == nil {
 		err = context.Cause(ctx) // the connection's deadline is no longer usable
 	}
 	if err != nil {
 		raw.Close()
-		return nil, connectFailed(c.source.Explain, addr, attemptError(ctx, err))
+		if err = connectFailed(c.source.Explain, addr, attemptError(ctx, err)); first != nil {
+			err = first.failed(err)
+		}
+		return nil, err
 	}
+	s.leaf, s.leaveAt = leaf, s.born.Add(leaveAfter)
 	return s, nil
 }
 
@@ -84,18 +101,18 @@ func attemptError(ctx context.Context, err error) error {
 	return ctx.Err()
 }
 
-func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*session, error) {
-	leaf := c.source.Leaf()
-	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
-	if err != nil {
-		return nil, err
-	}
+// greet sends HELLO, with first unless that is nil, and waits for WELCOME.
+func (c *Client) greet(conn *tls.Conn, addr string, first *firstRecord) (*session, error) {
 	hello := protocol.Hello{Versions: format.Wire.Offer(), Client: c.opts.Name,
 		Features: []string{protocol.FeatureZstd, protocol.FeatureShortBatches}}
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
 	}
-	_, writeErr := conn.Write(protocol.AppendFrame(nil, &hello, 0))
+	var behind []byte
+	if first != nil {
+		hello.Topic, behind = first.topic, first.frame(c.producer.id)
+	}
+	_, writeErr := conn.Write(append(protocol.AppendFrame(nil, &hello, 0), behind...))
 	// Read even if that failed: the broker may have hung up, and its alert says why.
 	in := &activityReader{Reader: conn}
 	frames := protocol.NewFrameReader(in, frameBytesMax)
@@ -103,9 +120,7 @@ func (c *Client) doHandshake(ctx context.Context, raw net.Conn, addr string) (*s
 	if err != nil {
 		return nil, errors.Join(err, writeErr)
 	}
-	s := newSession(c, addr, conn, in, frames, welcome)
-	s.leaf, s.leaveAt = leaf, s.born.Add(leaveAfter)
-	return s, nil
+	return newSession(c, addr, conn, in, frames, welcome), nil
 }
 
 func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, frames *protocol.FrameReader,
@@ -137,6 +152,9 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 			return nil, &RefusedError{Server: addr, Code: protocol.CodeUnsupported, Identity: m.Identity,
 				Text: fmt.Sprintf("the broker chose protocol version %d, this client speaks %d; upgrade the older of the two",
 					m.Version, protocol.Version)}
+		}
+		if m.Topic.Partitions > partitionsMax {
+			return nil, fmt.Errorf("%w: a topic of %d partitions", errUnwelcome, m.Topic.Partitions)
 		}
 		return m, nil
 	case *protocol.Refused:

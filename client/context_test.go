@@ -131,6 +131,10 @@ func dialCalls(t *testing.T, s *testCluster) map[string]reflect.Value {
 		"Renew":   reflect.ValueOf(func(ctx context.Context) error { return client.Renew(ctx, o) }),
 		"CheckCA": reflect.ValueOf(func(ctx context.Context) (bool, error) { return client.CheckCA(ctx, o) }),
 		"Enroll":  reflect.ValueOf(func(ctx context.Context) error { return client.Enroll(ctx, fresh, token) }),
+		"DialPublish": reflect.ValueOf(func(ctx context.Context) error {
+			_, _, err := client.DialPublish(ctx, o, "orders", client.Record{})
+			return err
+		}),
 		"Dial with a provider": reflect.ValueOf(func(ctx context.Context) error {
 			return errOf(client.Dial(ctx, client.Options{Servers: o.Servers, Provider: silentProvider{}}))
 		}),

@@ -45,7 +45,8 @@
 //
 // Publish sends one record and waits until it is durable on a majority of the brokers. PublishAsync returns a Future
 // instead. The client sends a single record at once, and combines records into batches while others are in flight, so
-// there is no timer to tune. Options.WindowBytes limits the unacknowledged records; beyond it PublishAsync waits.
+// there is no timer to tune. Options.WindowBytes limits the unacknowledged records; beyond it PublishAsync waits. A
+// program that connects for one record saves two round trips with DialPublish.
 //
 // A record is stored exactly once, even if the client sends it again: every batch has a producer id, an epoch and a
 // sequence, and a batch without an answer is sent again with the same numbers. Every publish ends in one of three ways:

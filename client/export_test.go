@@ -103,3 +103,20 @@ func (c *Client) ProducerTopics() (known, active int) {
 	defer c.producer.mu.Unlock()
 	return len(c.producer.topics), len(c.producer.active)
 }
+
+// WrittenAlone returns the last frame that a caller of Publish has written itself.
+func (c *Client) WrittenAlone() []byte {
+	c.producer.mu.Lock()
+	s := c.producer.sess
+	c.producer.mu.Unlock()
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	return s.alone
+}
+
+// Resolved reports whether a record has its outcome, and no longer counts for the window.
+func (c *Client) Resolved(f *Future) bool {
+	c.producer.mu.Lock()
+	defer c.producer.mu.Unlock()
+	return f.batch.done.completed()
+}

@@ -105,7 +105,7 @@ func (c *Client) target() (target, at string) {
 // follow connects to the leader and moves the producer there. If the leader is the node of the client's own connection
 // under another address, it remembers that.
 func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
-	s, err := c.connectTo(ctx, leader)
+	s, err := c.connectTo(ctx, leader, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -31,8 +31,9 @@ type producer struct {
 	refused      error         // why new records are refused, nil if they are not
 	closed       bool
 	recordLimits batch.Limits
-	window       int // bytes that may be unresolved
-	used         int // unresolved bytes
+	window       int  // bytes that may be unresolved
+	used         int  // unresolved bytes
+	single       bool // nothing was unresolved when the latest record was added
 	waiters      []chan struct{}
 	topics       map[string]*topicState
 	active       map[*topicState]struct{} // topics that may have unresolved batches
@@ -40,6 +41,7 @@ type producer struct {
 	latest       *topicState              // of the latest record: saves the map look-up
 	ready        []*batchQueue            // sendable ones, first come first served
 	sent         int                      // batches in session.pubs
+	trip         roundTrip                // of sess
 	gathered     int                      // about the bytes that were added since ready was empty
 	asking       []*topicState            // to be named in the next TOPIC_RESOLVE
 	unrouted     int                      // batches that wait for their topic to be resolved
@@ -105,10 +107,14 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 		return nil, err
 	}
 	p.activateLocked(t)
+	// The first record of a burst waits for writeLoop, so that others may join it. A program that sent only one last
+	// time probably does so again.
+	alone := p.used == 0 && p.single
+	p.single = p.used == 0
 	before := b.bytes()
 	f := b.add(0, r)
 	p.used += b.bytes() - before
-	if b.queue != nil {
+	if b.queue != nil && !(alone && p.writeAloneLocked(b.queue)) {
 		p.gathered += n
 		p.offerLocked(b.queue)
 	}
@@ -252,7 +258,7 @@ func (p *producer) leave(s *session) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.sent = 0
+	p.sent, p.trip = 0, roundTrip{}
 	for id := range s.pubs {
 		s.pubs[id] = nil
 	}

@@ -1,7 +1,10 @@
 package client
 
 import (
+	"cmp"
+	"net"
 	"slices"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,6 +16,26 @@ const (
 	frameBytes         = 256 << 10 // a larger batch is sent alone
 	batchOverheadBytes = 80        // what a broker counts for a batch, besides its topic's name and its records
 )
+
+// Over a distance, eagerFrames and eagerBatches grow by one for each step of the round trip. So a record need not wait
+// for the answer to earlier ones.
+const distanceStep, stepsMax = 500 * time.Microsecond, 48
+
+// roundTrip is the shortest time in which a session has answered a frame that waited for no other.
+type roundTrip struct {
+	shortest time.Duration // 0 = not known
+	id       uint64        // of the latest such frame
+	sent     time.Time
+}
+
+func (r *roundTrip) answered(id uint64) {
+	if id == r.id {
+		took := max(time.Since(r.sent), 1)
+		r.shortest = min(cmp.Or(r.shortest, took), took)
+	}
+}
+
+func (r *roundTrip) steps() int { return min(int(r.shortest/distanceStep), stepsMax) }
 
 // sentBatchesMax is about the most batches in flight. More would only wait at the broker; here they grow meanwhile, and
 // a broker's work depends on the number of batches.
@@ -35,7 +58,8 @@ func (p *producer) offerLocked(q *batchQueue) {
 
 // frameDueLocked reports whether a frame should be sent now.
 func (p *producer) frameDueLocked() bool {
-	return len(p.ready) > 0 && p.sent < sentBatchesMax && (len(p.sess.pubs) < eagerFrames || p.gathered >= eagerBytes)
+	return len(p.ready) > 0 && p.sent < sentBatchesMax &&
+		(len(p.sess.pubs) < eagerFrames+p.trip.steps() || p.gathered >= eagerBytes)
 }
 
 func (p *producer) wakeWriterLocked() {
@@ -49,18 +73,46 @@ func (p *producer) fill(s *session, buf []byte, limit int) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for p.sess == s && len(buf) < limit && p.frameDueLocked() {
-		batches := p.takeReadyLocked()
-		if len(batches) == 0 {
-			continue
+		if batches := p.takeReadyLocked(); len(batches) > 0 {
+			buf = p.sendLocked(s, buf, batches)
 		}
-		id := s.ids.Add(1)
-		s.pubs[id] = batches
-		for _, b := range batches {
-			p.offerLocked(b.queue)
-		}
-		buf = p.appendFrameLocked(s, buf, batches, id)
 	}
 	return buf
+}
+
+// sendLocked notes that batches are in flight, and appends their frame. It may release mu for a while.
+func (p *producer) sendLocked(s *session, buf []byte, batches []*pubBatch) []byte {
+	id := s.ids.Add(1)
+	p.sent += len(batches)
+	if s.pubs[id] = batches; len(s.pubs) == 1 {
+		p.trip.id, p.trip.sent = id, time.Now()
+	}
+	for _, b := range batches {
+		p.offerLocked(b.queue)
+	}
+	return p.appendFrameLocked(s, buf, batches, id)
+}
+
+// aloneBytesMax is the most that writeAloneLocked writes. Its frame fits into the smallest send buffer of a socket.
+const aloneBytesMax = 2 << 10
+
+// writeAloneLocked writes the next batch of q in the caller's goroutine, which saves waking writeLoop, and releases mu
+// meanwhile. It reports false unless the write cannot wait. That is so if the connection is a plain socket, and the
+// broker has answered the last frame that was written: then it has read everything.
+func (p *producer) writeAloneLocked(q *batchQueue) bool {
+	s := p.sess
+	if s == nil || len(s.pubs) > 0 || !q.sendable() || q.peek().bytes() > aloneBytesMax || !s.writing.TryLock() {
+		return false
+	}
+	defer s.writing.Unlock()
+	if _, plain := s.conn.NetConn().(*net.TCPConn); !plain || !s.batchesLast || s.hasControl() {
+		return false
+	}
+	s.alone = p.sendLocked(s, s.alone[:0], []*pubBatch{q.pop()})
+	p.mu.Unlock()
+	defer p.mu.Lock()
+	s.write(s.alone)
+	return true
 }
 
 // takeReadyLocked takes the batches of one frame: one from each of the first ready queues, or one atomic batch.
@@ -78,7 +130,6 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 		q.ready = false
 		n++
 	}
-	p.sent += len(batches)
 	if p.ready = slices.Delete(p.ready, 0, n); len(p.ready) == 0 {
 		p.gathered = 0
 	}

@@ -24,7 +24,7 @@ var (
 )
 
 // session is one connection that a broker has accepted. It lives from connect to the first error and is never reused.
-// readLoop is the only reader, writeLoop the only writer.
+// readLoop is the only reader.
 type session struct {
 	client  *Client
 	server  string
@@ -65,9 +65,12 @@ type session struct {
 	pubs     map[uint64][]*pubBatch // the batches of each frame without an answer
 	resolves int                    // TOPIC_RESOLVE without an answer
 
-	// Owned by writeLoop.
-	publish    protocol.Publish
-	compressor compressor
+	writing sync.Mutex // held from taking frames until they are written
+	// Guarded by writing.
+	batchesLast bool   // the last frame that was written has batches
+	alone       []byte // the last frame of writeAloneLocked
+	publish     protocol.Publish
+	compressor  compressor
 }
 
 // start lets the two loops run; waitOr waits for their end.
@@ -151,25 +154,38 @@ func (s *session) sendOneWay(m protocol.Message) {
 	tick.Wake(s.wake)
 }
 
-// writeLoop is the only writer: control frames first, then batches that are ready.
+// writeLoop writes until the session ends: control frames first, then batches that are ready.
 func (s *session) writeLoop() {
 	var buf []byte
-	for {
+	for !s.ended() {
+		s.writing.Lock()
 		buf = s.takeControl(buf[:0])
-		buf = s.client.producer.fill(s, buf, writeBytes)
+		control := len(buf)
+		if buf = s.client.producer.fill(s, buf, writeBytes); len(buf) > 0 {
+			s.batchesLast = len(buf) > control
+			s.write(buf)
+		}
+		s.writing.Unlock()
 		if len(buf) == 0 {
 			select {
 			case <-s.wake:
-				continue
 			case <-s.done:
-				return
 			}
 		}
-		if _, err := s.conn.Write(buf); err != nil {
-			s.fail(fmt.Errorf("write: %w", err))
-			return
-		}
 	}
+}
+
+// write writes frames, or ends the session.
+func (s *session) write(frames []byte) {
+	if _, err := s.conn.Write(frames); err != nil {
+		s.fail(fmt.Errorf("write: %w", err))
+	}
+}
+
+func (s *session) hasControl() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.control) > 0
 }
 
 func (s *session) takeControl(buf []byte) []byte {

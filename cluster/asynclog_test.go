@@ -57,7 +57,12 @@ func (s *slowLog) IsMonotonic() bool { return true }
 // TestLeaderWritesBeside: the followers store a record before the leader does. No node acknowledges or applies it until
 // the leader has written it, too.
 func TestLeaderWritesBeside(t *testing.T) {
-	inTestCluster(t, func(t *testing.T, f *testCluster) {
+	leaderWritesBeside(t, inTestCluster)
+	leaderWritesBeside(t, inFarCluster)
+}
+
+func leaderWritesBeside(t *testing.T, in func(*testing.T, func(*testing.T, *testCluster))) {
+	in(t, func(t *testing.T, f *testCluster) {
 		logs := map[string]*slowLog{}
 		for _, id := range threeIDs {
 			logs[id] = &slowLog{}
@@ -68,6 +73,7 @@ func TestLeaderWritesBeside(t *testing.T) {
 		leader := f.ready(threeIDs...)
 		p := createTopic(t, leader.Replica, "orders")
 		f.settle()
+		time.Sleep(time.Second) // heartbeats measure the distance
 		leader.fill(t, p, 0, 5) // after settle, so that the last entry is a command and not a barrier
 		time.Sleep(time.Second) // the followers apply it
 		synctest.Wait()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -31,6 +32,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
+var distance = flag.Duration("distance", 0, "the round trip between the nodes of a testCluster")
+
 // testCluster is several complete nodes that form a cluster by themselves, with real mutual TLS, links, raft, raft-wal
 // and storage. Only the network is in memory. Use it in a synctest bubble.
 type testCluster struct {
@@ -52,8 +55,8 @@ type testCluster struct {
 }
 
 func newTestCluster(t *testing.T, ids ...string) *testCluster {
-	f := &testCluster{t: t, root: t.TempDir(), pki: identitytest.New(t), network: &memnet.Network{}, ids: ids,
-		nodes: map[string]*member{}, registries: map[string]*prometheus.Registry{}}
+	f := &testCluster{t: t, root: t.TempDir(), pki: identitytest.New(t), network: &memnet.Network{RoundTrip: *distance},
+		ids: ids, nodes: map[string]*member{}, registries: map[string]*prometheus.Registry{}}
 	t.Cleanup(f.stopAll)
 	return f
 }
@@ -71,6 +74,9 @@ func (f *testCluster) address(id string) string {
 func (f *testCluster) options(id string) *cluster.PeerOptions {
 	p := &cluster.PeerOptions{Identity: f.pki.Source(id), Software: "test", Client: id + ":7420",
 		BootstrapExpect: len(f.ids), Dial: f.network.DialContext}
+	if f.network.RoundTrip > 0 {
+		p.Dial = f.network.From(id)
+	}
 	for _, n := range f.ids {
 		p.Join = append(p.Join, cluster.Node{ID: n, Address: f.address(n)})
 	}

@@ -63,7 +63,7 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 	a.metrics.queue.Set(float64(a.queue.Bytes()))
 	future := a.node.Raft().ApplyLog(entry, enqueueTimeout)
 	return func() []propose.Reply {
-		if err := a.node.Await(future, a.stall.began()); err != nil {
+		if err := raftnode.Await(a.stall.untilStall(), future); err != nil {
 			return propose.Failed(len(cmds), outcomeOf(err))
 		}
 		a.metrics.commit.Observe(time.Since(start).Seconds())

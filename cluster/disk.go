@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -61,7 +62,8 @@ func (g *Replica) stuck() error {
 }
 
 const (
-	admitBytesMin = 64 << 10 // less is always admitted: it may be the command that frees the disk
+	admitBytesMin = 64 << 10 // less in admitWindow is always admitted: it may be the command that frees the disk
+	admitWindow   = 50 * time.Millisecond
 	admitEvery    = 10 * time.Millisecond
 	admitWaitMax  = 2 * time.Second
 )
@@ -72,6 +74,24 @@ type refusal struct {
 	last uint64
 }
 
+// unchecked counts the bytes that were admitted without a look at the disk. A pipeline brings them in small requests.
+type unchecked struct {
+	mu    sync.Mutex
+	since time.Time // Guarded by mu.
+	bytes uint64    // Guarded by mu.
+}
+
+// add reports whether they are still few. If not, the count begins again.
+func (u *unchecked) add(bytes uint64) (few bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.bytes >= admitBytesMin || time.Since(u.since) > admitWindow {
+		u.since, u.bytes = time.Now(), 0
+	}
+	u.bytes += bytes
+	return u.bytes < admitBytesMin
+}
+
 // admit keeps the raft log of a follower from filling its disk. It holds entries back while there is no room for them
 // and for those that are not applied yet. Then it refuses them, and the leader sends them again, unless the cluster
 // needs this node to commit them: they would block the commands that free the disk.
@@ -80,7 +100,7 @@ func (g *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 	for _, e := range entries {
 		bytes += uint64(len(e.Data))
 	}
-	if bytes < admitBytesMin || g.node.Running() == nil {
+	if g.unchecked.add(bytes) || g.node.Running() == nil {
 		return nil
 	}
 	for range admitWaitMax / admitEvery {

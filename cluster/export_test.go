@@ -177,3 +177,6 @@ func (g *Replica) Compact(ctx context.Context) error {
 		}
 	}
 }
+
+// NewUnchecked returns the method add of a new unchecked.
+func NewUnchecked() func(bytes uint64) bool { return new(unchecked).add }

@@ -135,7 +135,7 @@ func (f *fsm) store(l *raft.Log) error {
 	f.batches = f.batches[:0]
 	for _, a := range f.effects.Appends {
 		f.batches = append(f.batches, storage.Batch{Partition: a.Partition, Base: a.Base, Count: a.Count,
-			TimeMs: a.TimeMs, Raw: a.Raw})
+			Removed: a.Removed, TimeMs: a.TimeMs, Raw: a.Raw})
 	}
 	if err := f.log.Append(f.batches); err != nil {
 		return err

@@ -79,7 +79,12 @@ func TestR09FsyncPerWrite(t *testing.T) {
 				t.Errorf("%s %d returned without an fsync", what, i+1)
 			}
 		}
-		seen[what] = len(synced)
+		if seen[what] = len(synced); what == "append" && synced[0] < 2 {
+			t.Error("the first append did not sync both the file and its folder")
+		}
+	}
+	if n := strings.Count(string(text), "fdatasync("); n < fsyncWrites-1 {
+		t.Errorf("%d syncs left out the times of the file, want one for each append but the first", n)
 	}
 	if want := fmt.Sprint(map[string]int{"append": fsyncWrites, "cut": 1, "term": fsyncWrites,
 		"vote": fsyncWrites}); fmt.Sprint(seen) != want {

@@ -32,6 +32,9 @@ const (
 	checkLimit        = time.Minute      // for porcupine, which needs milliseconds
 )
 
+// distances are the round trips between the nodes, by seed. Their number and that of scenarios have no common divisor.
+var distances = []time.Duration{roundTrip, 0, 2 * time.Millisecond, 0, 50 * time.Millisecond}
+
 // TestR01Histories: clients on all nodes publish and read while the network is cut, nodes stop and start, and
 // leadership moves. Their answers are linearizable, nothing that was acknowledged is lost, and after each fault the
 // cluster serves again in time.
@@ -91,7 +94,8 @@ func runHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Dur
 	synctest.Test(t, func(t *testing.T) {
 		s.t, s.random = t, rand.New(rand.NewPCG(uint64(seed), 0))
 		s.recorder = history.NewRecorder() // its clock is the bubble's
-		s.Cluster = brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
+		s.Cluster = brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true,
+			Distance: distances[seed%len(distances)]})
 		s.play(what, uint64(seed), rounds)
 	})
 	return s.check(t, seed)

@@ -1,7 +1,9 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -423,6 +425,37 @@ func TestMembersRemoveStops(t *testing.T) {
 		f.remove(leader, away) // now it is there, and one is a majority of one
 		f.stop(away)
 		f.ready(f.running()...).fill(t, p, 60, 80)
+	})
+}
+
+// TestRemovedHearsItFromOne: a node knows its tombstone, but misses the configuration without it. The one node that it
+// can still reach is enough.
+func TestRemovedHearsItFromOne(t *testing.T) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, _ := f.startWithRecords()
+		id := string(f.follower(leader).id)
+		f.stop(id)
+		gone := f.start(id, func(p *cluster.PeerOptions) {
+			p.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if address != f.address(string(leader.id)) {
+					return nil, errors.New("no route")
+				}
+				return f.network.DialContext(ctx, network, address)
+			}
+		})
+		f.settle()
+		release := leader.Replica.HoldChanges()
+		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
+			state.Encode(&state.RemoveMember{Node: id})); err != nil || !r.Status.Done() {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		time.Sleep(time.Second)
+		gone.Replica.Links().Suspend(errors.New("the test cuts it off"))
+		release()
+		eventually(t, "it is removed", func() bool { return !leader.voter(id) })
+		time.Sleep(time.Second)
+		gone.Replica.Links().Resume()
+		gone.gone(t)
 	})
 }
 

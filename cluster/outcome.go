@@ -10,6 +10,7 @@ import (
 type (
 	AuthVersion  = propose.AuthVersion
 	Done         = propose.Done
+	Recheck      = propose.Recheck
 	Outcome      = propose.Outcome
 	OutcomeError = propose.OutcomeError
 )

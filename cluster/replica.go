@@ -24,6 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Replica is this node's copy of the replicated log and its state machine. Make it with Open, keep it going with Run.
@@ -56,6 +57,7 @@ type Replica struct {
 	reclaimer *retention.Reclaimer
 	eraser    *retention.Eraser
 	noRoom    atomic.Pointer[refusal] // the last one
+	unchecked unchecked
 
 	revocationReset atomic.Pointer[state.RevokeSince] // of `waxwing revoke reset`, until it is applied
 
@@ -176,14 +178,18 @@ func (g *Replica) startRaft() (err error) {
 	}
 	appender := &appender{node: g.node, view: g.View, clock: &g.clock, metrics: g.metrics, logger: log}
 	forwarding := propose.NewMetrics(g.options.Registerer)
+	var distance func() time.Duration
+	if n.progress != nil {
+		distance = n.progress.Distance
+	}
 	g.queue = propose.NewQueue(propose.Options{Leader: g.node.Leader(), Links: n.links, Check: appender.check,
 		Append: appender.append, CurrentAuth: g.fsm.authVersion, BytesMax: g.options.QueueBytes, Logger: log,
-		Metrics: forwarding})
+		Metrics: forwarding, Distance: distance})
 	g.forwarded = propose.ForwardServer{Propose: g.Propose, AwaitReady: g.node.Leader().AwaitReady,
 		CurrentAuth: g.fsm.authVersion, CheckSpace: g.CheckSpace, Logger: log, Metrics: forwarding}
 	g.stall = &stallMonitor{writes: &g.log.Writes, reject: g.options.StallReject, end: g.options.StallEnd,
-		queue: g.queue, links: n.links, stalls: g.metrics.stalls, logger: log, fail: g.fail,
-		stalled: make(chan struct{})}
+		queue: g.queue, links: n.links, stalls: g.metrics.stalls, logger: log, fail: g.fail, raft: g.node.Context()}
+	g.stall.working, g.stall.cancel = context.WithCancelCause(g.stall.raft)
 	appender.queue, appender.stall = g.queue, g.stall
 	g.timeSync = logtime.NewSynchronizer(timeOptions)
 	g.reads = readindex.New(readindex.Options{Node: g.node, Progress: n.progress, Links: n.links,
@@ -204,11 +210,12 @@ func (g *Replica) startRaft() (err error) {
 	g.fsm.installer = g.installer
 	g.options.Log.OnSeal(trimmer.Trim)
 	g.rotator = &retention.Rotator{Segment: g.fsm.active, Age: g.options.SegmentAge, Node: g.node, View: g.View,
-		Propose: g.ProposeAndWait, Logger: log}
+		EndsEarly: g.options.Log.EndsEarly, Propose: g.ProposeAndWait, Logger: log}
 	g.retention = &retention.Retention{Log: g.options.Log, Node: g.node, View: g.View, Clock: &g.clock,
 		Propose: g.ProposeAndWait, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
+	forecast := &retention.Forecast{View: g.View, NowMs: g.clock.NowMs, Limit: g.options.Log.Scheduler().PublishLimit}
 	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, Propose: g.ProposeAndWait,
-		AppliedBytes: g.fsm.replayed.Load, Logger: log}
+		AppliedBytes: g.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
 	g.reclaimer = &retention.Reclaimer{Retention: g.retention, Merger: g.merger, Rotator: g.rotator, Trimmer: trimmer,
 		Queued: g.queue.Bytes, Others: n.health.OtherDisks}
 	g.eraser = &retention.Eraser{Within: g.options.EraseWithin, Retention: g.retention, Rotator: g.rotator,
@@ -353,6 +360,11 @@ func (g *Replica) WatchCommits() (stop func()) {
 		return func() {}
 	}
 	return g.network.commits.Begin()
+}
+
+// KafkaProducers is state.Machine.KafkaProducers.
+func (g *Replica) KafkaProducers(id topic.PartitionID) []state.ProducerState {
+	return g.fsm.machine.KafkaProducers(id)
 }
 
 // LogTimeMs returns log time, unix ms. Times in the log may be compared only with it, on any node.

@@ -30,16 +30,19 @@ type stallMonitor struct {
 	logger      *slog.Logger
 	fail        func(error) // ends the process
 
+	raft context.Context // ends when raft has shut down
+
 	mu      sync.Mutex
-	stalled chan struct{} // Guarded by mu. Closed while the disk does not answer.
-	is      bool          // Guarded by mu. stalled is closed.
+	working context.Context         // Guarded by mu. Has ended while the disk does not answer.
+	cancel  context.CancelCauseFunc // Guarded by mu. Of working.
+	is      bool                    // Guarded by mu. The disk does not answer.
 }
 
-// began returns a channel that is closed while the disk does not answer.
-func (m *stallMonitor) began() <-chan struct{} {
+// untilStall returns a context that ends with ErrStalled when the disk does not answer, or when raft has shut down.
+func (m *stallMonitor) untilStall() context.Context {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.stalled
+	return m.working
 }
 
 func (m *stallMonitor) isStalled() bool {
@@ -56,9 +59,9 @@ func (m *stallMonitor) set(is bool) (changed bool) {
 		return false
 	}
 	if m.is = is; is {
-		close(m.stalled)
+		m.cancel(ErrStalled)
 	} else {
-		m.stalled = make(chan struct{})
+		m.working, m.cancel = context.WithCancelCause(m.raft)
 	}
 	return true
 }

@@ -12,13 +12,19 @@ import (
 // goes to whichever node leads. auth is what the request was allowed under. Answers come in the order of Submit. The
 // replica owns cmd from now on. Submit waits while the queue is full.
 func (g *Replica) Submit(auth AuthVersion, cmd []byte, done Done) {
+	g.SubmitRechecked(auth, nil, cmd, done)
+}
+
+// SubmitRechecked is Submit for a command that keeps its place if the leader has a newer policy or revocation list,
+// and recheck allows it under these.
+func (g *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte, done Done) {
 	switch {
 	case g.network.links == nil:
 		g.Propose(cmd, done)
 	case g.stall.isStalled():
 		done(state.Result{}, 0, propose.RejectedBy(ErrStalled))
 	default:
-		g.queue.Submit(auth, cmd, done)
+		g.queue.SubmitRechecked(auth, recheck, cmd, done)
 	}
 }
 

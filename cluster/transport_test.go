@@ -45,7 +45,7 @@ func (w *tlsNet) wire(node string) *wire {
 	end := &wire{}
 	key := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
 	segments := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerSegments}
-	end.links = peer.New(peer.Options{Node: node, Identity: w.pki.Source(node), Dial: w.network.DialContext,
+	end.links = peer.New(peer.Options{Node: node, Identity: w.pki.Source(node), Dial: w.network.From(node),
 		Member: func(*protocol.PeerHello) error { return nil },
 		Handlers: map[peer.Key]func(*peer.Conn){key: func(c *peer.Conn) { end.Transport.Handle(c) },
 			segments: func(c *peer.Conn) {

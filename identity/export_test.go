@@ -30,3 +30,15 @@ func ParseCRLs(text []byte, issuers []*x509.Certificate) (int, error) {
 	}
 	return named, err
 }
+
+// NewTicketCache returns a function that adds to the cache of a ticketCodec, and returns the bytes in it.
+func NewTicketCache() func(certs, packed string) int {
+	c := newTicketCodec(nil, nil)
+	return func(certs, packed string) (held int) {
+		c.remember(certs, packed)
+		for packed, certs := range c.inflated {
+			held += len(certs) + len(packed)
+		}
+		return max(held, len(c.deflated)*len(certs))
+	}
+}

@@ -40,8 +40,11 @@ func SPKIHash(c *x509.Certificate) [32]byte { return sha256.Sum256(c.RawSubjectP
 // SerialText formats a serial number: lower-case hex without leading zeros.
 func SerialText(n *big.Int) string { return fmt.Sprintf("%x", n) }
 
-// describe adds what TLS negotiated.
+// describe adds what the rules do not need: the names of the certificate, and what TLS negotiated.
 func (p *Peer) describe(cs *tls.ConnectionState) {
+	if p.Leaf != nil {
+		p.SPKI, p.Serial, p.Issuer = SPKIHash(p.Leaf), SerialText(p.Leaf.SerialNumber), p.Leaf.Issuer.String()
+	}
 	p.TLSVersion = tls.VersionName(cs.Version)
 	p.Cipher = tls.CipherSuiteName(cs.CipherSuite)
 	p.Group = cs.CurveID.String()
@@ -60,6 +63,14 @@ func PostQuantum(id tls.CurveID) bool {
 
 // Presented returns the certificates that the peer has sent, the leaf first. The result is read-only.
 func (p *Peer) Presented() []*x509.Certificate { return p.presented }
+
+// Chain returns Presented in DER, for Source.Revoked.
+func (p *Peer) Chain() (der []byte) {
+	for _, c := range p.presented {
+		der = append(der, c.Raw...)
+	}
+	return der
+}
 
 // Who returns the attributes of the peer for log lines.
 func (p *Peer) Who() []any {

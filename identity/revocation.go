@@ -2,6 +2,7 @@ package identity
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -36,6 +37,14 @@ func (r *Revocations) of(c chainCert) string {
 		return fmt.Sprintf("the certificate with serial %s is on the revocation list of its issuer", c.serial.Serial)
 	}
 	return ""
+}
+
+// Revoked reports whether a client with this Peer.Chain is refused because of a revocation, of whatever kind.
+func (s *Source) Revoked(chain []byte) bool {
+	presented, _ := x509.ParseCertificates(chain) // they were parsed before
+	_, err := s.examine(ClientPort, presented)
+	refused, ok := errors.AsType[*RefusedError](err)
+	return ok && refused.Reason == ReasonRevoked
 }
 
 // WouldRefuse reports whether replacing the revocation list by r would end a connection that is accepted now. For nil,

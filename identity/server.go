@@ -40,7 +40,8 @@ func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.C
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
 	if port == ClientPort {
-		c.SetSessionTicketKeys(ticketKeys)
+		tickets := newTicketCodec(ticketKeys, n.files.cas)
+		c.WrapSession, c.UnwrapSession = tickets.wrap, tickets.unwrap
 	}
 	return c
 }
@@ -102,8 +103,7 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 		return Peer{}, &RefusedError{Reason: ReasonNone, Detail: "no certificate was presented"}
 	}
 	leaf := presented[0]
-	p := Peer{SPKI: SPKIHash(leaf), Serial: SerialText(leaf.SerialNumber), Issuer: leaf.Issuer.String(), Leaf: leaf,
-		presented: presented, port: port}
+	p := Peer{Leaf: leaf, presented: presented, port: port}
 	id, identityErr := identify(leaf, s.options.TrustDomain, s.options.Rules)
 	p.Principal, p.Role, p.Node = id.Principal, id.Role, id.Node
 	until, err := n.chain(port, id, presented)

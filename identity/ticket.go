@@ -29,7 +29,7 @@ func (TicketSecret) Format(f fmt.State, _ rune) { io.WriteString(f, hiddenSecret
 func (TicketSecret) MarshalText() ([]byte, error) { return []byte(hiddenSecret), nil }
 
 // ticketPurpose separates ticket keys from other keys that may be derived from a secret in future.
-const ticketPurpose = "waxwing/1 session tickets"
+const ticketPurpose = "waxwing/1 compressed session tickets"
 
 // ticketKeys derives ticket keys from secrets and from everything that a snapshot verifies by. With another revocation
 // list, other roots or other identity rules the keys are different, so earlier tickets need a full handshake. Nodes

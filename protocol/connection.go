@@ -43,6 +43,7 @@ type Hello struct {
 	Versions []uint64 // protocol versions the client speaks, best first, at most 16
 	Client   string   // name and version of the client program, for logs, at most 128 bytes
 	Features []string // at most 32 of at most 64 bytes; unknown ones are ignored
+	Topic    string   // for Welcome to describe; "" = none
 }
 
 func (*Hello) Kind() Kind { return KindHello }
@@ -50,6 +51,9 @@ func (m *Hello) fields(f *codec.Fields) {
 	codec.List(f, &m.Versions, versionsMax, codec.Uint[uint64])
 	f.Text(&m.Client, nameBytes)
 	codec.List(f, &m.Features, featuresMax, feature)
+	if !f.Missing() {
+		codec.Str(f, &m.Topic, topic.MaxBytes)
+	}
 	trialField(f)
 }
 
@@ -70,6 +74,8 @@ type Welcome struct {
 	Features  []string
 	Realm     string // reserved: the name of several clusters that act as one; "" = the cluster stands alone
 	Cell      string // reserved: the name of this cluster in its realm
+
+	Topic ResolvedTopic // of Hello.Topic; zero if it is missing or the client may not publish to it
 }
 
 func (*Welcome) Kind() Kind { return KindWelcome }
@@ -87,6 +93,9 @@ func (m *Welcome) fields(f *codec.Fields) {
 	codec.List(f, &m.Features, featuresMax, feature)
 	codec.Str(f, &m.Realm, nameBytes)
 	codec.Str(f, &m.Cell, nameBytes)
+	if !f.Missing() {
+		f.Struct(m.Topic.fields)
+	}
 	trialField(f)
 }
 

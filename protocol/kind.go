@@ -51,6 +51,7 @@ var kinds = tableOf(
 	publishKinds,
 	plainPublishKinds,
 	scheduleKinds,
+	transactionKinds,
 	subscribeKinds,
 	topicKinds,
 	deadKinds,

@@ -27,7 +27,7 @@ func DefaultLimits() Limits {
 		RecordBytes:   1 << 20,
 		KeyBytes:      32 << 10,
 		HeaderBytes:   64 << 10,
-		HeaderCount:   128,
+		HeaderCount:   1024,
 		BatchRecords:  65535,
 		WindowBytes:   8 << 20,
 		Subscriptions: 256,

@@ -49,7 +49,7 @@ func (m *Publish) fields(f *codec.Fields) {
 type PublishBatch struct {
 	Topic       string
 	Partition   uint32
-	Incarnation uint64 // 0 = any
+	Incarnation uint64 // 0 = any; see also IncarnationWelcomed
 	Epoch       uint64
 	Sequence    uint64 // of the first record, counted per producer, partition and epoch from 0
 	Acked       uint64 // the producer will not repeat records below this sequence
@@ -132,6 +132,21 @@ func (m *TopicsResolved) fields(f *codec.Fields) {
 type ResolvedTopic struct {
 	Incarnation uint64
 	Partitions  uint32
+}
+
+// A client can publish one batch before it has read Welcome, to the topic that Welcome will describe.
+const (
+	IncarnationWelcomed = 1<<64 - 1 // stands for the incarnation in Welcome.Topic; no topic has it
+	PartitionHashed     = 1 << 31   // with it, the other bits of that batch's partition are a hash
+)
+
+// Route returns the partition for a batch with IncarnationWelcomed: the one that it names, or its hash modulo the
+// number of partitions. ok is false if there is none; the broker then rejects the batch.
+func (t *ResolvedTopic) Route(partition uint32) (n uint32, ok bool) {
+	if partition >= PartitionHashed && t.Partitions > 0 {
+		return (partition - PartitionHashed) % t.Partitions, true
+	}
+	return partition, partition < t.Partitions
 }
 
 func (t *ResolvedTopic) fields(f *codec.Fields) {

@@ -94,6 +94,8 @@ type Flow struct {
 // PeerUsage tells another node what identities with a publish quota have published since the last such message.
 type PeerUsage struct {
 	Identities []Usage `json:"identities"`
+	// From the leader, while compaction is behind: bytes per second that an identity may publish to compacted topics.
+	CompactedLimit uint64 `json:"compacted_limit,omitempty"`
 }
 
 func (*PeerUsage) Kind() Kind { return KindPeerUsage }

@@ -1,6 +1,9 @@
 package protocol
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // Kinds of messages in this file. A comment names the answer.
 const (
@@ -43,6 +46,18 @@ type TopicSpec struct {
 	MinAge time.Duration `json:"min_age"`
 	// TombstoneAge is the least time that a tombstone outlives the older records of its key. The default is a day.
 	TombstoneAge time.Duration `json:"tombstone_age"`
+
+	// AppendTime makes the append time the timestamp that Kafka's clients see in new records (LogAppendTime).
+	AppendTime bool `json:"append_time"`
+	// CompactWithin is the age at which a record has replaced older ones at the latest, give or take a minute. 0 leaves
+	// that to the broker.
+	CompactWithin time.Duration `json:"compact_within"`
+	// MaxMessageBytes limits an encoded record, or the batch of a Kafka producer as it is sent. The broker's limits apply
+	// as well.
+	MaxMessageBytes uint64 `json:"max_message_bytes"`
+	// KafkaConfigs has no effect. It keeps what Kafka's clients have set and the other settings cannot say, so that they
+	// read it back: NAME=VALUE, separated by spaces.
+	KafkaConfigs string `json:"kafka_configs" max:"1024"`
 }
 
 // MarshalJSON writes durations as text.
@@ -112,12 +127,25 @@ func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "
 
 // TopicPurge deletes the records of a topic. Its settings, offsets and groups stay.
 type TopicPurge struct {
-	Name string `json:"name" max:"255"`
+	Name        string       `json:"name" max:"255"`
+	Incarnation uint64       `json:"incarnation"`      // 0 = any
+	Below       []PurgeBelow `json:"below" max:"4096"` // only these records; none = all
+}
+
+// PurgeBelow names the records of a partition that are below an offset.
+type PurgeBelow struct {
+	Partition uint32 `json:"partition"`
+	Offset    int64  `json:"offset"`
 }
 
 func (*TopicPurge) Kind() Kind { return KindTopicPurge }
 
-func (m *TopicPurge) AuditDetail() (resource, detail string) { return m.Name, "" }
+func (m *TopicPurge) AuditDetail() (resource, detail string) {
+	if len(m.Below) > 0 {
+		detail = fmt.Sprint("below {partition offset}: ", m.Below)
+	}
+	return m.Name, detail
+}
 
 // PartitionInfo is the range of one partition: its records have offsets from Low up to, not including, Next.
 type PartitionInfo struct {
@@ -125,6 +153,7 @@ type PartitionInfo struct {
 	ID        uint64 `json:"id" doc:"Unique in the cluster, and never used again."`
 	Low       int64  `json:"low" doc:"The first readable offset."`
 	Next      int64  `json:"next" doc:"The offset that the next record gets."`
+	Held      int64  `json:"held,omitempty" doc:"The last offsets, which readers do not get until a transaction ends."`
 }
 
 // TopicInfo describes a topic.

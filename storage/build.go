@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
@@ -28,8 +29,9 @@ type builder struct {
 	room      room
 	shortener batch.Shortener
 	logged    *firstError
-	written   int    // how many of the batches passed to write are written
-	values    values // of the current write; the next one reuses their memory
+	written   int              // how many of the batches passed to write are written
+	values    values           // of the current write; the next one reuses their memory
+	task      *background.Task // paces writing and sealing; nil = full speed
 }
 
 // firstError keeps the first error that Badger has logged, because Badger does not return the errors of its background
@@ -138,8 +140,13 @@ func (b *builder) discard() error {
 // write adds batches, sorted by partition and base offset. After an error because of a full disk, call it again with
 // the same batches, and it continues where it stopped.
 func (b *builder) write(sorted []Batch, m *metrics) error {
+	step := uint64(chunkBytesMin)
+	if b.task != nil {
+		step = valueBytesMax
+	}
 	for b.written < len(sorted) {
-		b.values.fill(sorted[b.written:], &b.shortener, b.room.table/2)
+		b.task.Yield()
+		b.values.fill(sorted[b.written:], &b.shortener, step, b.room.table/2)
 		if err := b.writeValues(m); err != nil {
 			return err
 		}

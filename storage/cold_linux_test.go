@@ -30,7 +30,7 @@ func BenchmarkCold(b *testing.B) {
 		logs = append(logs, coldLog(b, dir, end, i == 0))
 	}
 	start := time.Now()
-	check(b, logs[2].Lead(b.Context(), logs[2].PlanSort))
+	check(b, logs[2].Lead(b.Context(), storage.Keeping(logs[2].PlanSort)))
 	merging := time.Since(start)
 	measure := func(b *testing.B, partitions int) {
 		var took [3]time.Duration

@@ -185,3 +185,8 @@ func ReencodeManifest(b []byte) ([]byte, error) {
 
 // TailCapacity is how many batches fit into the memory of a partition's tail.
 func (l *Log) TailCapacity(id topic.PartitionID) int { return cap(l.part(id).tail) }
+
+// Keeping plans as if retention deleted nothing soon.
+func Keeping(next func(Expiring) *plan.Merge) func() *plan.Merge {
+	return func() *plan.Merge { return next(nil) }
+}

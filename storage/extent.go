@@ -18,6 +18,8 @@ type Extent struct {
 	FirstEnd        topic.Offset // offset after the first batch
 	Bytes           uint64       // of stored batches
 	FirstMs, LastMs int64        // append times of the first and the last batch, unix ms
+	MaxMs           int64        // no record has a larger timestamp (batch.MaxTimestamp); at least 0
+	AheadMs         int64        // no timestamp is further ahead of its append time; at least 0
 }
 
 // grow adds the next batch.
@@ -26,6 +28,8 @@ func (e *Extent) grow(b *Batch) {
 		e.Partition, e.Base, e.FirstEnd, e.FirstMs = b.Partition, b.Base, b.End(), b.TimeMs
 	}
 	e.Next, e.LastMs = b.End(), b.TimeMs
+	ms := max(batch.MaxTimestamp(b.Raw), 0)
+	e.MaxMs, e.AheadMs = max(e.MaxMs, ms), max(e.AheadMs, ms-b.TimeMs)
 	e.Bytes += uint64(len(b.Raw))
 }
 

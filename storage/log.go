@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -38,7 +40,7 @@ type Batch struct {
 	Partition topic.PartitionID
 	Base      topic.Offset
 	Count     uint32
-	removed   uint32 // of Count, by compaction
+	Removed   uint32 // of Count, the offsets without a record
 	TimeMs    int64
 	Raw       []byte // owned by the log after Append; must not change
 	chunk     uint64 // the number of its chunk, while it is in a tail
@@ -119,15 +121,17 @@ func (o *Options) setDefaults() {
 // Log stores the batches of one raft log. Its methods can be called concurrently, except Append, Rotate,
 // RestorePartition, Trim and DropPartition: only one goroutine at a time may call any of these.
 type Log struct {
-	options Options
-	parts   partTable
-	gone    part // used for all dropped partitions
-	set     set
-	head    atomic.Pointer[Head]
-	queue   queue
-	metrics metrics
-	failed  sync.Once
-	space   sync.Mutex // held while a database is opened or closed, since each needs free disk space
+	options   Options
+	parts     partTable
+	gone      part // used for all dropped partitions
+	set       set
+	head      atomic.Pointer[Head]
+	queue     queue
+	metrics   metrics
+	adapts    bool // the owner has not chosen the size of segments
+	scheduler *background.Scheduler
+	failed    sync.Once
+	space     sync.Mutex // held while a database is opened or closed, since each needs free disk space
 
 	// Owned by the goroutine that appends.
 	number    uint64  // of the segment for new batches
@@ -161,6 +165,7 @@ const sealQueue = 2
 // because the raft log has it.
 func Open(o Options) (*Log, error) {
 	catchFatal()
+	adapts := o.SegmentBytes == 0
 	if err := o.fitDisk(); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
@@ -170,7 +175,7 @@ func Open(o Options) (*Log, error) {
 			SegmentBytesMin)
 	}
 	l := &Log{options: o, sealing: make(chan sealing, sealQueue), swaps: make(chan *swap), onSeal: func(Head) {},
-		verifying: make(chan struct{}, 1)}
+		verifying: make(chan struct{}, 1), adapts: adapts, scheduler: background.New(runtime.GOMAXPROCS(0))}
 	l.scrub.init()
 	l.repairs.signal = make(chan struct{}, 1)
 	l.pins.count = map[plan.ID]int{}
@@ -199,6 +204,9 @@ func Open(o Options) (*Log, error) {
 // delete the part of the raft log that the segment replaces. Call OnSeal before Run.
 func (l *Log) OnSeal(f func(Head)) { l.onSeal = f }
 
+// Scheduler returns what paces the background work of the log, and of its owner.
+func (l *Log) Scheduler() *background.Scheduler { return l.scheduler }
+
 // fail reports the first fatal error. From then on Append fails, because it would wait for space forever.
 func (l *Log) fail(err error) {
 	l.failed.Do(func() {
@@ -224,6 +232,7 @@ func (l *Log) Append(bs []Batch) error {
 	}
 	waiters, bytes, err := l.queue.put(l.appending, bs)
 	l.disk.taken.Add(bytes)
+	l.scheduler.Appended(bytes)
 	for _, w := range waiters {
 		w.Wake()
 	}

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -59,6 +61,7 @@ func keptBytes(m *plan.Merge, s *segment) (n uint64) {
 
 // writeMerged writes and seals the output of a merge. It depends on nothing but m and the inputs.
 func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs []*segment) error {
+	b.task = l.mergeTask()
 	if err := l.copyBatches(ctx, b, m, inputs); err != nil {
 		return err
 	}
@@ -75,6 +78,18 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 		end.Checkpoint = slices.Values(chunks)
 	}
 	return l.seal(sealing{builder: b, rotation: end, from: inputs[0].summary.Load().From}, atOnce)
+}
+
+// mergeTask returns the task of a merge. It looks once a second whether merging has fallen behind.
+func (l *Log) mergeTask() *background.Task {
+	var looked time.Time
+	behind := false
+	return l.scheduler.Task(func() bool {
+		if time.Since(looked) >= time.Second {
+			looked, behind = time.Now(), l.replica().Behind(l.options.SegmentBytes)
+		}
+		return behind
+	})
 }
 
 // abandon deletes a segment that is not part of the log.
@@ -168,6 +183,7 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 			return err
 		}
 		at = r.next
+		c.to.task.Yield()
 	}
 	return nil
 }
@@ -181,7 +197,7 @@ func (c *copier) add(raw []byte) error {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		c.chunk = append(c.chunk, Batch{Partition: b.Partition, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
-			Raw: b.Raw, removed: b.Count - b.Len()})
+			Raw: b.Raw, Removed: b.Count - b.Len()})
 		c.bytes += len(b.Raw)
 		raw = rest
 	}

@@ -134,7 +134,7 @@ func TestSort(t *testing.T) {
 		flush(t, l)
 	}
 	before := l.Status()[1].Contents
-	check(t, l.Lead(t.Context(), l.PlanSort))
+	check(t, l.Lead(t.Context(), storage.Keeping(l.PlanSort)))
 	after := l.Status()[1].Contents
 	if fmt.Sprint(sealedNames(l), checkpointOf(t, l)) != "[1-1 2-2.1] [state at 2]" || after.Digest != before.Digest ||
 		after.Values > before.Values/2 {

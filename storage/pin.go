@@ -102,7 +102,9 @@ func (l *Log) forCopy(name string) *segment {
 func (l *Log) sweep() error {
 	l.pins.sweeping.Lock()
 	defer l.pins.sweeping.Unlock()
+	task := l.scheduler.Task(nil)
 	for s := l.pins.takeUnpinned(); s != nil; s = l.pins.takeUnpinned() {
+		task.Yield()
 		if err := s.close(); err != nil {
 			return err
 		}

@@ -66,9 +66,32 @@ func (l *Log) usage(s *segment) (u plan.Usage) {
 	return u
 }
 
-// PlanMerge returns the next deletion, or merge that frees space, for the leader to propose; nil = there is none.
-func (l *Log) PlanMerge() *plan.Merge {
+// Expiring reports whether retention is about to delete all records of an extent. A nil function never does.
+type Expiring func(Extent) bool
+
+// planner is replica for the leader. A segment is expiring if most of its readable bytes are.
+func (l *Log) planner(expiring Expiring) *replica {
 	r := l.replica()
+	if expiring == nil {
+		return r
+	}
+	r.Expiring = func(id plan.ID) bool {
+		var goes, stays uint64
+		r.segments[id].each(func(e Extent) {
+			if n := e.bytesFrom(l.lowIn(e)); n > 0 && expiring(e) {
+				goes += n
+			} else {
+				stays += n
+			}
+		})
+		return goes > stays
+	}
+	return r
+}
+
+// PlanMerge returns the next deletion, or merge that frees space, for the leader to propose; nil = there is none.
+func (l *Log) PlanMerge(expiring Expiring) *plan.Merge {
+	r := l.planner(expiring)
 	m := r.Choose(l.options.SegmentBytes)
 	if m == nil {
 		m = r.ChooseAgain(func(id plan.ID) bool { return !l.options.Replicated || l.repairs.isUnavailable(id) })
@@ -78,7 +101,7 @@ func (l *Log) PlanMerge() *plan.Merge {
 
 // PlanShort is PlanMerge for a cluster in which a disk is short of space: it also rewrites segments that gain little.
 func (l *Log) PlanShort() *plan.Merge {
-	if m := l.PlanMerge(); m != nil {
+	if m := l.PlanMerge(nil); m != nil {
 		return m
 	}
 	r, room := l.replica(), l.Space()
@@ -99,11 +122,11 @@ func (l *Log) NewestDeadBytes() (n uint64) {
 }
 
 // PlanSort returns a merge that sorts a segment by partition; nil = none needs it, or space is short.
-func (l *Log) PlanSort() *plan.Merge {
+func (l *Log) PlanSort(expiring Expiring) *plan.Merge {
 	if s := l.Space(); s.Free < s.Guard+2*uint64(l.options.SegmentBytes) {
 		return nil
 	}
-	r := l.replica()
+	r := l.planner(expiring)
 	return l.withLows(r, r.ChooseSort(func(id plan.ID) bool { return r.segments[id].summary.Load().isScattered() }))
 }
 

@@ -98,6 +98,13 @@ func (q *queue) isDueLocked() bool {
 	return len(q.chunks) > 1 || len(q.chunks) == 1 && q.chunks[0].isFull(q.chunkBytesMax())
 }
 
+// isBehind reports whether the writer must not pause: the next chunk waits for it, or memory gets short.
+func (q *queue) isBehind() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.isDueLocked() || q.bytes.Load() > q.max/2
+}
+
 // putRotation adds a rotation. The caller has called wait.
 func (q *queue) putRotation(c *queuedRotation) {
 	q.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -37,6 +38,21 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 		next, records = bs[i].End(), records+bs[i].Count
 	}
 	return dst, next, records, nil
+}
+
+// pacedBytesMin is the size from which a read is worth pacing.
+const pacedBytesMin = 16 << 10
+
+// PaceRead counts the stored bytes by which a client has advanced from an offset, and returns how long it should wait
+// for more. Only reads of sealed segments wait. It is not for leased records, whose time would run out meanwhile.
+func (l *Log) PaceRead(id topic.PartitionID, from topic.Offset, bytes int) time.Duration {
+	if bytes < pacedBytesMin {
+		return 0
+	}
+	if s, _ := l.set.find(id, from); s == nil || s.summary.Load() == nil {
+		return 0
+	}
+	return l.scheduler.ColdRead(bytes)
 }
 
 // readCold reads from the segment that contains the offset.

@@ -256,7 +256,8 @@ func (r *Receiver) Close() error { return r.endFile() }
 func (r *Receiver) Finish(ctx context.Context) error {
 	err := failpoint.Step("install.sync", r.sync)
 	if err == nil {
-		err = r.log.verifyFolder(ctx, r.dir, r.m, func(n int) error { return r.limit.WaitN(ctx, min(n, receiveBurst)) })
+		err = r.log.verifyFolder(ctx, r.dir, r.m,
+			func(n int) error { return r.limit.WaitN(ctx, min(n, receiveBurst)) }, nil)
 	}
 	if err == nil {
 		err = failpoint.Step("install.seal", r.seal)

@@ -70,7 +70,7 @@ func TestDeadSegmentsGo(t *testing.T) {
 
 func compact(t testing.TB, l *storage.Log) {
 	t.Helper()
-	if err := l.Lead(t.Context(), l.PlanMerge); err != nil {
+	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -169,7 +169,7 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 					}
 				}
 				failpoint.Arm(step, action, 1)
-				err = l.Lead(t.Context(), l.PlanMerge)
+				err = l.Lead(t.Context(), storage.Keeping(l.PlanMerge))
 				failpoint.Disarm()
 				if !errors.Is(err, failpoint.ErrInjected) {
 					t.Errorf("%v", err)

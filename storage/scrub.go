@@ -122,7 +122,7 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 		return limit.WaitN(ctx, n)
 	}
 	began := time.Now()
-	err := l.verifyOnce(ctx, s, pace)
+	err := l.verifyOnce(ctx, s, pace, l.scheduler.Task(nil))
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

@@ -345,14 +345,14 @@ func TestDamagedStays(t *testing.T) {
 	}
 	perSegment := l.Status()[0].Extents[0].Next
 	l.Trim(1, 2*perSegment-2)
-	if err := l.Lead(t.Context(), l.PlanMerge); err != nil {
+	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
 		t.Fatal(err)
 	}
 	if st := l.Status(); st[0].Name != second || st[0].Error == "" {
 		t.Errorf("after compaction: %+v", st[0])
 	}
 	l.Trim(1, 2*perSegment)
-	if err := l.Lead(t.Context(), l.PlanMerge); err != nil {
+	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
 		t.Fatal(err)
 	}
 	if st := l.Status(); st[0].Name == second || l.CheckSegments() != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -60,7 +61,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	b.describe(m)
 	step("seal.close", func() error { return l.closeBuilder(b, until) })
 	step("seal.sync", func() error { return b.sync() })
-	step("seal.verify", func() error { return l.readBack(b.seg, m) })
+	step("seal.verify", func() error { return l.readBack(b.seg, m, b.task) })
 	temporary := filepath.Join(b.seg.dir, summaryFile+".tmp")
 	step("seal.summary", func() error {
 		return until(func() error {
@@ -199,7 +200,7 @@ func isSealedFile(name string) bool {
 }
 
 // readBack opens the closed segment read-only, admits readers again, and compares the whole segment with its summary.
-func (l *Log) readBack(s *segment, m *Summary) (err error) {
+func (l *Log) readBack(s *segment, m *Summary, task *background.Task) (err error) {
 	if m.Files, err = files(s.dir); err != nil {
 		return err
 	}
@@ -213,7 +214,7 @@ func (l *Log) readBack(s *segment, m *Summary) (err error) {
 		return err
 	}
 	defer s.leave()
-	return verify(context.Background(), s, m, db, s.markCorrupt, nil)
+	return verify(context.Background(), s, m, db, s.markCorrupt, func(int) error { task.Yield(); return nil }, task)
 }
 
 // opener returns a function that checks the small files of a sealed segment and opens it for reading. onError is called

@@ -60,6 +60,24 @@ func segmentBytesFor(total, guard uint64) int64 {
 // SegmentBytes returns Options.SegmentBytes, or its default for this disk.
 func (l *Log) SegmentBytes() int64 { return l.options.SegmentBytes }
 
+// While little is retained, segments of the default size end early: at a part of what is retained, but not below
+// SegmentBytesEarly. Otherwise the passingSegments would take many times the space of the records.
+const (
+	SegmentBytesEarly = 64 << 20
+	retainedSegments  = 16
+)
+
+// EndsEarly reports whether an active segment with so many bytes should be rotated although it is not full.
+func (l *Log) EndsEarly(bytes int64) bool {
+	left := retainedSegments * bytes
+	for _, s := range l.set.segments() {
+		if left -= int64(l.usage(s).Live); left < 0 {
+			return false
+		}
+	}
+	return l.adapts && bytes >= SegmentBytesEarly
+}
+
 // LogFileBytes returns the size of the files of the raft log for a given size of segments. The guard depends on it.
 func LogFileBytes(segmentBytes int64) int64 { return min(max(segmentBytes/4, 4<<20), 64<<20) }
 

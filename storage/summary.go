@@ -115,6 +115,8 @@ func (e *Extent) fields(f *codec.Fields) {
 	codec.Uint(f, &e.Bytes)
 	f.Int(&e.FirstMs)
 	f.Int(&e.LastMs)
+	f.Int(&e.MaxMs)
+	f.Int(&e.AheadMs)
 }
 
 func (file *File) fields(f *codec.Fields) {

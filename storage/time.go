@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"math"
 	"sort"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -20,6 +21,63 @@ func (l *Log) OffsetAt(id topic.PartitionID, timeMs int64) (topic.Offset, error)
 		return behind, nil
 	}
 	return l.searchCold(id, low, behind, timeMs)
+}
+
+// TimeSpan says that no record from Base to Next-1 has a timestamp above MaxMs; see batch.MaxTimestamp.
+type TimeSpan struct {
+	Base, Next topic.Offset
+	MaxMs      int64
+
+	aheadMs int64 // as in Extent
+}
+
+// unknownMs is a bound that excludes nothing.
+const unknownMs = math.MaxInt64
+
+// SearchFrom returns an offset of a span before which no record has a timestamp of timeMs or more, which must not be
+// negative. Timestamps are rarely far ahead of append times, so a binary search mostly gets close to the first match.
+func (l *Log) SearchFrom(id topic.PartitionID, s TimeSpan, timeMs int64) (topic.Offset, error) {
+	if timeMs <= s.aheadMs {
+		return s.Base, nil
+	}
+	at, err := l.searchCold(id, s.Base, s.Next, timeMs-s.aheadMs)
+	return max(at, s.Base), err
+}
+
+// TimeSpans covers the readable offsets of a partition, in order, with about one span for each segment. It does not
+// read from disk. Offsets that no segment has get the largest possible time, so that a search meets the damage.
+func (l *Log) TimeSpans(id topic.PartitionID) (spans []TimeSpan) {
+	p := l.part(id)
+	if p == nil {
+		return nil
+	}
+	from, _ := p.bounds()
+	add := func(next topic.Offset, maxMs, aheadMs int64) {
+		if next > from {
+			spans, from = append(spans, TimeSpan{from, next, maxMs, aheadMs}), next
+		}
+	}
+	for _, s := range l.set.segments() {
+		if e, ok := s.extent(id); ok {
+			add(e.Base, unknownMs, unknownMs)
+			add(e.Next, e.MaxMs, e.AheadMs)
+		}
+	}
+	unwritten := p.tailFrom(from)
+	add(unwritten.Base, unknownMs, unknownMs)
+	add(unwritten.Next, unwritten.MaxMs, unknownMs)
+	return spans
+}
+
+// tailFrom returns the span of the batches in memory that end after an offset.
+func (p *part) tailFrom(from topic.Offset) TimeSpan {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	span := TimeSpan{Base: p.end, Next: p.end}
+	for i := len(p.tail) - 1; i >= 0 && p.tail[i].End() > from; i-- {
+		span.Base, span.MaxMs = p.tail[i].Base, max(span.MaxMs, batch.MaxTimestamp(p.tail[i].Raw))
+	}
+	return span
 }
 
 // searchTail returns the first batch of the tail that was appended at or after timeMs, or the end. found is false if

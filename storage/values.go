@@ -39,10 +39,10 @@ func firstValue(sorted []Batch) (v value) {
 	return v
 }
 
-// fill replaces the values by those of the first batches: about chunkBytesMin, and about tableBytesMax in a memtable.
-func (vs *values) fill(sorted []Batch, s *batch.Shortener, tableBytesMax int64) {
+// fill replaces the values by those of the first batches: about bytesMax, and about tableBytesMax in a memtable.
+func (vs *values) fill(sorted []Batch, s *batch.Shortener, bytesMax uint64, tableBytesMax int64) {
 	vs.list, vs.bytes, vs.contents, vs.tableBytes = vs.list[:0], vs.bytes[:0], Contents{}, 0
-	for len(sorted) > 0 && vs.contents.Bytes < chunkBytesMin && vs.tableBytes < tableBytesMax {
+	for len(sorted) > 0 && vs.contents.Bytes < bytesMax && vs.tableBytes < tableBytesMax {
 		v := firstValue(sorted)
 		vs.add(v, s)
 		sorted = sorted[len(v.batches):]
@@ -61,7 +61,7 @@ func (vs *values) add(v value, s *batch.Shortener) {
 	for i := range v.batches {
 		b := &v.batches[i]
 		vs.bytes = s.Append(vs.bytes, b.Raw)
-		vs.contents.add(b.Raw, b.Count-b.removed)
+		vs.contents.add(b.Raw, b.Count-b.Removed)
 	}
 	v.bytes = len(vs.bytes) - start
 	vs.list = append(vs.list, v)

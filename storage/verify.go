@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -23,11 +24,15 @@ import (
 type pacer func(bytes int) error
 
 // verify reads a whole segment and compares it with its summary: the CRC of each batch, dense offsets, extents,
-// counts, digest and checkpoint. onCorrupt is called as in guarded. A difference is reported as ErrCorrupt.
-func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrupt func(), pace pacer) (err error) {
+// counts, digest and checkpoint. onCorrupt is called as in guarded. pace slows the reading, and task the
+// comparing. A difference is reported as ErrCorrupt.
+func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrupt func(), pace pacer,
+	task *background.Task) (err error) {
 	err = warm(s.dir, m, pace)
 	if err == nil {
-		err = guarded(onCorrupt, func() error { return compare(ctx, m, db, nil) })
+		err = guarded(onCorrupt, func() error {
+			return compare(ctx, m, db, func(*badger.Item) error { task.Yield(); return nil })
+		})
 	}
 	if err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
@@ -206,7 +211,7 @@ func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 			return context.Cause(ctx)
 		}
 		st := s.status()
-		if err := l.verifyOnce(ctx, s, nil); isShort(err) {
+		if err := l.verifyOnce(ctx, s, nil, nil); isShort(err) {
 			return err
 		} else if err != nil {
 			st.Error = err.Error()
@@ -219,20 +224,20 @@ func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 // verifyOnce verifies a sealed segment and its file SEALED. It drops the files from the page cache before, so that it
 // reads the disk, and after that, so that the cache keeps what readers need. Pages that readers have mapped stay in the
 // cache.
-func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer) error {
+func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
 	m := s.summary.Load()
 	if err := checkSummary(s.dir, m); err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
 	}
 	forget(s.dir, m)
 	defer forget(s.dir, m)
-	return l.verifyFolder(ctx, s.dir, m, pace)
+	return l.verifyFolder(ctx, s.dir, m, pace, task)
 }
 
 // verifyFolder compares the database in a folder with a summary.
-func (l *Log) verifyFolder(ctx context.Context, dir string, m *Summary, pace pacer) error {
+func (l *Log) verifyFolder(ctx context.Context, dir string, m *Summary, pace pacer, task *background.Task) error {
 	return l.openSeparately(dir, m, func(s *segment, db *badger.DB) error {
-		return verify(ctx, s, m, db, s.markCorrupt, pace)
+		return verify(ctx, s, m, db, s.markCorrupt, pace, task)
 	})
 }
 

@@ -18,6 +18,8 @@ const (
 	chunkBytesMax    = 16 << 20        // maximum size of one write of a checkpoint
 	valueBytesMax    = 256 << 10       // maximum size of a value, unless it is a single larger batch
 	writeAtLatest    = 4 * time.Second // maximum delay of a write, so that an idle node frees its memory
+
+	pacedBytesPerSecond = 16 << 20 // if more is appended, the writer has no time to pause
 )
 
 // Run writes queued batches to Badger, and seals segments, until ctx ends. It does not write the batches that are still
@@ -123,6 +125,9 @@ func (l *Log) writeQueued(ctx context.Context, all bool) error {
 func (l *Log) write(ctx context.Context, c *chunk) error {
 	var memory []Batch
 	cached := c.bytes <= l.options.TailBytes // its batches share allocations, so a part would keep all in memory
+	if l.active.task = nil; l.scheduler.Rate() < pacedBytesPerSecond {
+		l.active.task = l.scheduler.Task(l.queue.isBehind)
+	}
 	for c.sort(); len(c.shares) > 0; {
 		batches, shares, bytes := c.next(memory[:0])
 		if err := l.until(ctx)(func() error { return l.active.write(batches, &l.metrics) }); err != nil {
@@ -229,6 +234,10 @@ func (l *Log) sealLoop(ctx context.Context) error {
 // sealOne seals a segment and makes it the head. An error ends the process. If the folder has no SEALED then, the next
 // start rebuilds the segment from the raft log.
 func (l *Log) sealOne(ctx context.Context, s sealing) error {
+	began, half := time.Now(), float64(s.builder.contents.Bytes/2)
+	s.builder.task = l.scheduler.Task(func() bool { // it must be done well before the next segment ends
+		return len(l.sealing) > 0 || l.scheduler.Rate()*time.Since(began).Seconds() > half
+	})
 	err := l.seal(s, l.until(ctx))
 	if err == nil {
 		err = l.until(ctx)(func() error { return l.commit(edit{}) })

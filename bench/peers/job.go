@@ -22,6 +22,8 @@ var allJobs = []job{
 	{"publish, 1 connection", bench.Pub, 1, 1, inFlight},
 	{"publish, 8 connections", bench.Pub, 8, 1, inFlight},
 	{"one at a time", bench.Pub, 1, 1, 1},
+	{"one at a time, 8 publishers", bench.Pub, 8, 1, 1},
+	{"one at a time, 64 publishers", bench.Pub, 64, 1, 1},
 	{"read", bench.Sub, 1, 1, inFlight},
 	{"share and acknowledge, 1 member", bench.Group, 1, 1, inFlight},
 	{"share and acknowledge, 8 members", bench.Group, 1, 8, inFlight},
@@ -41,7 +43,7 @@ func (j job) options(s *settings) bench.Options {
 	case j.scenario == bench.Latency:
 		o.Messages, o.Duration = 0, s.steady
 	case j.window == 1:
-		o.Messages = s.slow
+		o.Messages = s.slow * uint64(j.conns)
 	}
 	return o
 }

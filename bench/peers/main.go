@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -49,6 +50,7 @@ type settings struct {
 	records uint64
 	slow    uint64
 	steady  time.Duration
+	delay   time.Duration
 	size    int
 	systems string
 	jobs    string
@@ -61,7 +63,8 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.SetOutput(stderr)
 	f.IntVar(&s.rounds, "rounds", 3, "how often each system does each job; the tables have medians")
 	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
-	f.Uint64Var(&s.slow, "slow", 2_000, "records of the job that sends one at a time")
+	f.Uint64Var(&s.slow, "slow", 2_000, "records of each publisher that sends one at a time")
+	f.Var((*units.Duration)(&s.delay), "delay", "add this round trip between the nodes, such as 10ms")
 	s.steady, s.size = 5*time.Second, 256
 	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read")
 	f.Var((*units.Size)(&s.size), "size", "bytes of a record's body, at least 40; random")
@@ -183,6 +186,18 @@ func (s *settings) once(ctx context.Context, dir string, k kind, j job) (_ *benc
 	if err := running.prepare(at, k.nodes); err != nil {
 		return nil, err
 	}
+	var notes []string
+	if s.delay > 0 {
+		if k.nodes == 1 {
+			return nil, errors.New("-delay is between nodes, and this system has only one")
+		}
+		stop, err := launch.Delay(s.delay).Separate(running.nodes)
+		defer stop()
+		if err != nil {
+			return nil, err
+		}
+		notes = append(notes, fmt.Sprintf("the nodes have an added round trip of %v", s.delay))
+	}
 	starting, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	sys, err := k.start(starting, s, &running)
@@ -190,7 +205,7 @@ func (s *settings) once(ctx context.Context, dir string, k kind, j job) (_ *benc
 		return nil, err
 	}
 	r, err := bench.Run(ctx, &bench.Target{Name: k.name, Client: sys.client, Other: sys.other, Nodes: running.measured(),
-		Own: true, SameMachine: true}, j.options(s))
+		Own: true, SameMachine: true, Notes: notes}, j.options(s))
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,8 +42,8 @@ func serveNATS(text string) error {
 		JetStream: true, StoreDir: c.Dir, SyncAlways: c.Always,
 		TLS: true, TLSVerify: true, TLSConfig: tlsConfig, TLSTimeout: 10, TLSHandshakeFirst: true}
 	if len(c.All) > 1 {
-		o.Cluster = server.ClusterOpts{Name: "peers", Host: "127.0.0.1", Port: port(c.Node.Peer), TLSConfig: tlsConfig,
-			TLSTimeout: 10}
+		o.Cluster = server.ClusterOpts{Name: "peers", Host: "127.0.0.1", Port: port(cmp.Or(c.Node.BehindRelay, c.Node.Peer)),
+			Advertise: c.Node.Peer, TLSConfig: tlsConfig, TLSTimeout: 10}
 		for _, n := range c.All {
 			o.Routes = append(o.Routes, &url.URL{Scheme: "nats", Host: n.Peer})
 		}

@@ -58,8 +58,8 @@ var benchScenarios = []struct {
 		"dev1": 1, "dev3": 1}},
 	{"connections", false, []string{"--conns", "20"}, map[string]int{"self": 1, "dev1": 1, "dev3": 2}},
 	{"failover", false, []string{"--conns", "2", "--duration", "2s"}, map[string]int{"dev3": 1}},
-	{"handshake", false, []string{"--conns", "2", "--kex", "x25519", "--msgs", "50"}, map[string]int{"self": 7,
-		"dev1": 7, "dev3": 8}},
+	{"handshake", false, []string{"--conns", "2", "--kex", "x25519", "--msgs", "50"}, map[string]int{"self": 8,
+		"dev1": 8, "dev3": 9}},
 }
 
 // TestBench runs each scenario briefly on brokers that the bench starts, and checks that all figures are there, not
@@ -152,6 +152,16 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 	}
 }
 
+// TestBenchDelay: no acknowledgement is faster than the round trips that were added.
+func TestBenchDelay(t *testing.T) {
+	lane.Need(t, 2, "bench")
+	r := newCommandLine(t).result("pub", "--against", "dev3", "--delay", "40ms", "--delay-on", "nodes,clients",
+		"--window", "1", "--msgs", "5", "--warmup", "0s")
+	if f, _ := r.Runs[0].Rows[0].Get("publish p50"); f.Value < 79 {
+		t.Errorf("%+v, with 40 ms to the leader and 40 ms from there to a majority", f)
+	}
+}
+
 // TestBenchContext measures an existing broker through its metrics, and checks that impossible requests are refused.
 func TestBenchContext(t *testing.T) {
 	lane.Slow(t)
@@ -177,6 +187,8 @@ func TestBenchContext(t *testing.T) {
 		"duration 0s":                     {"--duration", "0s"},
 		"no such file":                    {"--against", "dev1", "--dir", d.path("nowhere")},
 		"bench has table":                 {"--against", "dev", "-o", "raw"},
+		"or nodes with --against dev3":    {"--against", "dev", "--delay", "1ms", "--delay-on", "nodes"},
+		"give a round trip":               {"--against", "dev", "--delay-on", "clients"},
 		"end in .svg":                     {"--against", "dev", "--plot", "x.gif"},
 	} {
 		if out, code := d.run(append([]string{"bench", "pub"}, list...)...); code != cli.ExitUsage &&

@@ -29,8 +29,8 @@ type eioCall struct {
 
 // eioCalls are the system calls that change the disk (found with strace -f -c). write is missing: the network uses it
 // as well, and what it writes to disk is fsynced.
-var eioCalls = []eioCall{{"fsync", 80}, {"pwrite64", 80}, {"msync", 3}, {"ftruncate", 6}, {"fallocate", 6},
-	{"rename,renameat,renameat2", 4}, {"unlink,unlinkat", 3}}
+var eioCalls = []eioCall{{"fsync,fdatasync", 80}, {"pwrite64", 80}, {"msync", 3}, {"ftruncate", 6},
+	{"fallocate", 6}, {"rename,renameat,renameat2", 4}, {"unlink,unlinkat", 3}}
 
 // needStrace returns the path of strace, and skips the test if it is missing or may not trace.
 func needStrace(t *testing.T, row string) string {
@@ -268,8 +268,8 @@ func TestD01Stall(t *testing.T) {
 	s := newBrokerProcess(t)
 	s.Log = book
 	hang := func() (gone <-chan struct{}, release func()) {
-		cmd := exec.Command(strace, "-f", "-qq", "-o", filepath.Join(t.TempDir(), "log"), "-e", "trace=fsync", "-e",
-			"inject=fsync:delay_enter=600000000", "-p", strconv.Itoa(s.process().PID()))
+		cmd := exec.Command(strace, "-f", "-qq", "-o", filepath.Join(t.TempDir(), "log"), "-e", "trace=fsync,fdatasync",
+			"-e", "inject=fsync,fdatasync:delay_enter=600000000", "-p", strconv.Itoa(s.process().PID()))
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}

@@ -266,6 +266,26 @@ func TestNodeMetricsAreClean(t *testing.T) {
 	}
 }
 
+// TestPubDoesNotResolve: 'waxwing pub' sends its only record with HELLO, so it asks nothing before.
+func TestPubDoesNotResolve(t *testing.T) {
+	s := newBrokerProcess(t)
+	s.issue(ca.Request{Name: "observer"})
+	s.start()
+	if _, err := s.dial("orders").Publish(t.Context(), "orders", client.Record{}); err != nil { // resolves it
+		t.Fatal(err)
+	}
+	if words, err := s.program("orders", nil, "pub", "orders", "x"); err != nil ||
+		!strings.Contains(words, "1 acknowledged") {
+		t.Errorf("%q, %v", words, err)
+	}
+	_, text, err := s.page("observer", "/metrics")
+	for _, want := range []string{`{kind="TOPIC_RESOLVE"} 1`, `{kind="PUBLISH"} 2`} {
+		if !strings.Contains(text, "\nwaxwing_requests_total"+want+"\n") {
+			t.Errorf("no requests %s; %v", want, err)
+		}
+	}
+}
+
 // TestMetricsAreDocumented compares docs/metrics.md with the metrics of a broker.
 func TestMetricsAreDocumented(t *testing.T) {
 	s := newBrokerProcess(t)

@@ -132,7 +132,7 @@ func TestC04FirstStartCut(t *testing.T) {
 }
 
 // newCluster prepares power cuts for three nodes, or skips the test.
-func newCluster(t *testing.T, under ...string) *powercut.Cluster {
+func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cluster {
 	t.Helper()
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
@@ -140,7 +140,7 @@ func newCluster(t *testing.T, under ...string) *powercut.Cluster {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	c, err := powercut.OpenCluster(t.Context(), powercut.Options{Dir: t.TempDir(), Start: programUnderCut, Seed: seed,
-		Under: under, Keep: t.ArtifactDir()})
+		Under: under, Keep: t.ArtifactDir(), Delay: delay})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,13 +156,17 @@ func newCluster(t *testing.T, under ...string) *powercut.Cluster {
 // acknowledged is on each node, and the nodes continue.
 func TestC03PowerCutOfThree(t *testing.T) {
 	lane.Need(t, 2, "C-03")
-	c := newCluster(t)
-	for i := range lane.Pick(0, 2, 100) {
-		cut, err := c.Cut(t.Context())
-		t.Logf("%d: %v", i+1, cut)
-		if err != nil {
-			t.Fatal(err)
-		}
+	for _, delay := range []time.Duration{0, 10 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			c := newCluster(t, delay)
+			for i := range lane.Pick(0, 2, 50) {
+				cut, err := c.Cut(t.Context())
+				t.Logf("%d: %v", i+1, cut)
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
 	}
 }
 
@@ -189,7 +193,7 @@ func lostSomething(t *testing.T, cut *powercut.Cut, err error) {
 // TestC03Control shows that the test notices records that were on no disk.
 func TestC03Control(t *testing.T) {
 	lane.Need(t, 2, "C-03")
-	c := newCluster(t, noFsync(t, "C-03")...)
+	c := newCluster(t, 0, noFsync(t, "C-03")...)
 	cut, err := c.Cut(t.Context())
 	lostSomething(t, cut, err)
 }

@@ -171,10 +171,11 @@ func TestHalfOfTheDiskIsRetained(t *testing.T) {
 func TestReturningNodeMakesRoom(t *testing.T) {
 	lane.Need(t, 2, "small disk")
 	logtest.Expect(t, "below its guard", "no space left on device")
-	const keptMiB = 100
-	s := startOnDisks(t, "tmpfs", 300, 300, 300)
+	// Besides its old segments, the node may free 50 MiB of raft log and reserved space. That must not be enough.
+	const oldMiB, keptMiB = 90, 160
+	s := startOnDisks(t, "tmpfs", 400, 400, 400)
 	s.create("orders", keptMiB)
-	s.flood(keptMiB, "orders")
+	s.flood(oldMiB, "orders")
 	s.awaitCaughtUp("n3")
 	s.Kill("n3")
 	s.flood(keptMiB+20, "orders")
@@ -183,8 +184,8 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 	s.Spawn("n3")
 	s.awaitMember("n3", "the reason",
 		func(m *client.MemberInfo) bool { return strings.Contains(m.Stuck, "MiB are needed") })
-	s.Kill("n3")                                        // it starts without the segments that it has deleted
-	if err := os.Truncate(filler, 70<<20); err != nil { // the disk has room for one copy of the topic, not for two
+	s.Kill("n3")                                         // it starts without the segments that it has deleted
+	if err := os.Truncate(filler, 115<<20); err != nil { // the disk has room for the current segments, not for all
 		t.Fatal(err)
 	}
 	s.Start("n3")

@@ -194,7 +194,8 @@ groups:
       - alert: WaxwingLimitReached
         expr: |-
           sum by (namespace, job, limit) (
-            increase(waxwing_limit_reached_total{limit!~"in_flight_bytes|publish_quota|read_quota"}[15m])
+            increase(waxwing_limit_reached_total{
+              limit!~"in_flight_bytes|publish_quota|read_quota|compaction_backlog"}[15m])
           ) > 0
         labels: {severity: warning}
         annotations:

@@ -56,3 +56,9 @@ func IsShortage(err error) bool {
 	return IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
 		errors.Is(err, syscall.ENOMEM)
 }
+
+// File is an open file, such as an *os.File.
+type File interface {
+	syscall.Conn
+	Sync() error
+}

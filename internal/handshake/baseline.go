@@ -2,6 +2,7 @@ package handshake
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -18,7 +19,8 @@ import (
 const alpn = "waxwing/1"
 
 // ServeBaseline is a plain crypto/tls server with the certificate of a broker: it verifies the client's certificate,
-// issues session tickets and echoes each byte. It serves until ctx ends.
+// and echoes each byte. Its sessions stay in memory and a ticket only names one, which is the cheapest way to resume,
+// but works on one server only. It serves until ctx ends.
 func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFile string) error {
 	defer l.Close()
 	conf, err := launch.Files{Cert: certFile, Key: keyFile, CA: caFile}.PlainTLS()
@@ -26,6 +28,17 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 		return err
 	}
 	conf.NextProtos = []string{alpn}
+	var sessions sync.Map
+	conf.WrapSession = func(_ tls.ConnectionState, s *tls.SessionState) ([]byte, error) {
+		ticket := rand.Text()
+		sessions.Store(ticket, s)
+		return []byte(ticket), nil
+	}
+	conf.UnwrapSession = func(ticket []byte, _ tls.ConnectionState) (*tls.SessionState, error) {
+		stored, _ := sessions.LoadAndDelete(string(ticket))
+		s, _ := stored.(*tls.SessionState)
+		return s, nil
+	}
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
 	var all sync.WaitGroup
@@ -41,7 +54,8 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 func echo(raw net.Conn, conf *tls.Config) {
 	_ = raw.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
 	c := tls.Server(raw, conf)
-	defer c.Close()
+	// It closes without an alert, like a broker whose client has left.
+	defer raw.Close()
 	_, _ = io.CopyBuffer(struct{ io.Writer }{c}, struct{ io.Reader }{c}, make([]byte, 1)) // the client sees the error
 }
 

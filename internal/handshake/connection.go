@@ -28,6 +28,7 @@ type Dialer struct {
 	name     string // host name in the broker's certificate; "" = the host of its address
 	curve    tls.CurveID
 	sessions tls.ClientSessionCache
+	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 // NewDialer reads the client's files.
@@ -39,7 +40,10 @@ func NewDialer(o client.Options, kex Kex, resume bool) (*Dialer, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Dialer{source: source, name: o.ServerName, curve: curves[kex]}
+	d := &Dialer{source: source, name: o.ServerName, curve: curves[kex], dial: o.Dialer}
+	if d.dial == nil {
+		d.dial = new(net.Dialer).DialContext
+	}
 	if resume {
 		d.sessions = tls.NewLRUClientSessionCache(1)
 	}
@@ -86,7 +90,7 @@ func (c *countingConn) Write(b []byte) (int, error) {
 
 // connect connects and does the TLS handshake.
 func (d *Dialer) connect(ctx context.Context, addr string) (*tls.Conn, *countingConn, error) {
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	raw, err := d.dial(ctx, "tcp", addr)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -106,15 +110,16 @@ func (d *Dialer) connect(ctx context.Context, addr string) (*tls.Conn, *counting
 	return conn, c, nil
 }
 
-// Dial connects to a broker and returns after WELCOME.
-func (d *Dialer) Dial(ctx context.Context, addr string) (*Connection, error) {
+// Dial connects to a broker and returns after WELCOME. behind is sent together with HELLO.
+func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Message) (*Connection, error) {
 	conn, raw, err := d.connect(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
 	l := &Connection{conn: conn, frames: protocol.NewFrameReader(conn, frameBytesMax),
 		Resumed: conn.ConnectionState().DidResume}
-	m, err := l.ask(&protocol.Hello{Versions: []uint64{protocol.Version}, Client: "waxwing bench handshake"})
+	hello := &protocol.Hello{Versions: []uint64{protocol.Version}, Client: "waxwing bench handshake"}
+	m, err := l.ask(append([]protocol.Message{hello}, behind...)...)
 	if err == nil {
 		w, ok := m.(*protocol.Welcome)
 		if ok {
@@ -127,10 +132,14 @@ func (d *Dialer) Dial(ctx context.Context, addr string) (*Connection, error) {
 	return nil, fmt.Errorf("connect to %s: %w", addr, err)
 }
 
-// ask sends a request and returns its answer. It skips events in between.
-func (l *Connection) ask(m protocol.Message) (protocol.Message, error) {
-	l.next++
-	if _, err := l.conn.Write(protocol.AppendFrame(nil, m, l.next)); err != nil {
+// ask sends requests, if any, and returns the next answer. It skips events in between.
+func (l *Connection) ask(requests ...protocol.Message) (protocol.Message, error) {
+	var frames []byte
+	for _, m := range requests {
+		l.next++
+		frames = protocol.AppendFrame(frames, m, l.next)
+	}
+	if _, err := l.conn.Write(frames); err != nil {
 		return nil, err
 	}
 	for {
@@ -168,19 +177,24 @@ type Producer struct {
 	blob      []byte
 }
 
-// Publish publishes one record and waits for its acknowledgement.
-func (l *Connection) Publish(p *Producer, body []byte) error {
-	_ = l.conn.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
+// Next returns the request for the next record. It is valid until the next call.
+func (p *Producer) Next(body []byte) *protocol.Publish {
 	p.blob = batch.AppendRecord(p.blob[:0], &batch.Record{Body: body})
-	m, err := l.ask(&protocol.Publish{Producer: p.ID, Batches: []protocol.PublishBatch{{Topic: p.Topic,
-		Partition: p.Partition, Sequence: p.next, Count: 1, Records: p.blob}}})
+	p.next++
+	return &protocol.Publish{Producer: p.ID, Batches: []protocol.PublishBatch{{Topic: p.Topic,
+		Partition: p.Partition, Sequence: p.next - 1, Count: 1, Records: p.blob}}}
+}
+
+// Publish sends a record, unless Dial has done that, and waits for its acknowledgement.
+func (l *Connection) Publish(unsent ...protocol.Message) error {
+	_ = l.conn.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
+	m, err := l.ask(unsent...)
 	if err != nil {
 		return fmt.Errorf("publish: %w", err)
 	}
 	if _, ok := m.(*protocol.Published); !ok {
 		return fmt.Errorf("publish: %w", unexpected(m))
 	}
-	p.next++
 	return nil
 }
 

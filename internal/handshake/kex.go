@@ -1,7 +1,10 @@
 package handshake
 
 import (
+	"crypto/ecdh"
+	"crypto/mlkem"
 	"crypto/tls"
+	"errors"
 	"fmt"
 )
 
@@ -27,6 +30,35 @@ var curves = map[Kex]tls.CurveID{PQ: tls.X25519MLKEM768, X25519: tls.X25519, P25
 
 // Group is the only TLS group that a Dialer with this key exchange offers.
 func (k Kex) Group() string { return curves[k].String() }
+
+// Exchange computes both sides of one key exchange, without TLS or a network. A resumed handshake needs that too.
+func (k Kex) Exchange() error {
+	curve := ecdh.X25519()
+	if k == P256 {
+		curve = ecdh.P256()
+	}
+	ours, ourErr := curve.GenerateKey(nil)
+	theirs, theirErr := curve.GenerateKey(nil)
+	if err := errors.Join(ourErr, theirErr); err != nil {
+		return err
+	}
+	_, ourErr = ours.ECDH(theirs.PublicKey())
+	_, theirErr = theirs.ECDH(ours.PublicKey())
+	if err := errors.Join(ourErr, theirErr); err != nil || k != PQ {
+		return err
+	}
+	private, err := mlkem.GenerateKey768()
+	if err != nil {
+		return err
+	}
+	public, err := mlkem.NewEncapsulationKey768(private.EncapsulationKey().Bytes())
+	if err != nil {
+		return err
+	}
+	_, ciphertext := public.Encapsulate()
+	_, err = private.Decapsulate(ciphertext)
+	return err
+}
 
 // Reuse says what one message keeps for the next.
 type Reuse string

@@ -1,6 +1,7 @@
 package launch
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +16,8 @@ type Node struct {
 	Peer   string `json:"peer"`
 	HTTPS  string `json:"https,omitempty"`
 	Kafka  string `json:"-"` // no other node needs it, so it may change at each start
+
+	BehindRelay string `json:"behind_relay,omitempty"` // where it listens if Peer is a relay (Delay.Separate)
 }
 
 // ReserveNodes reserves a client port and a peer port of host for each node.
@@ -33,8 +36,8 @@ func (p *Ports) ReserveNodes(host string, ids []string) (nodes []Node, err error
 
 // Settings returns the node's ID and addresses, by configuration key. If all has several nodes, they form a cluster.
 func (n Node) Settings(all []Node) map[string]string {
-	s := map[string]string{"node.id": n.ID, "listen.client": n.Client, "listen.peer": n.Peer, "listen.https": n.HTTPS,
-		"listen.kafka": n.Kafka}
+	s := map[string]string{"node.id": n.ID, "listen.client": n.Client, "listen.peer": cmp.Or(n.BehindRelay, n.Peer),
+		"listen.https": n.HTTPS, "listen.kafka": n.Kafka}
 	if len(all) > 1 {
 		var join []string
 		for _, m := range all {

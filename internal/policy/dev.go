@@ -11,6 +11,8 @@ roles:
       - verbs: [publish, subscribe, consume, manage, describe]
         topics: [">"]
         groups: [">"]
+      - verbs: [transact]
+        transactional_ids: [">"]
       - verbs: [observe, admin, backup]
       - verbs: [issue]
         identities: ["spiffe://TRUST-DOMAIN/>", "spiffe://TRUST-DOMAIN/broker/*"]

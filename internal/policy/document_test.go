@@ -400,3 +400,35 @@ func FuzzCompile(f *testing.F) {
 		}
 	})
 }
+
+// A pattern that looks like a prefix would never match, and a deny rule with it would deny nothing.
+func TestPatternsOfIDsHaveOneSpelling(t *testing.T) {
+	for rule, valid := range map[string]bool{
+		`{verbs: [consume], groups: ["%2A"]}`:      true,
+		`{verbs: [manage], topics: ["50%25.%2A"]}`: true,
+		`{verbs: [consume], groups: ["shop::*"]}`:  false,
+		`{verbs: [consume], groups: [">.a"]}`:      false,
+		`{verbs: [consume], groups: ["a%20b"]}`:    false,
+		`{verbs: [consume], groups: ["%2a"]}`:      false,
+		`{topics: ["a b"], verbs: [publish]}`:      false,
+	} {
+		p, err := policy.Compile([]byte("bindings: [{identity: 'cn:a', allow: ["+rule+"]}]"), 1)
+		if (err == nil) != valid || valid && !p.For("cn:a").HasAnyRight() {
+			t.Errorf("%s: %v", rule, err)
+		}
+	}
+}
+
+func TestEmptySegmentsSurpriseNoRule(t *testing.T) {
+	if _, err := policy.Compile([]byte("bindings: [{identity: 'cn:a', deny: [{verbs: [publish], topics: [a.]}]}]"),
+		1); err == nil {
+		t.Error("a deny rule that looks like a prefix was accepted")
+	}
+	p, err := policy.Compile([]byte("quotas: [{topics: ['>'], storage: 1GiB}]"), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := p.StorageQuotas(nil, ".a"); len(got) != 1 {
+		t.Errorf("%d quotas apply, want 1", len(got))
+	}
+}

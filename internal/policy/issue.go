@@ -7,6 +7,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/waxwing-mq/waxwing/internal/principal"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // issueGrant is one identity pattern of a rule for Issue. Its captures stand for those of the binding.
@@ -72,6 +73,9 @@ func (s *Subject) HasAnyRight() bool {
 		for n := range witnessTail {
 			tail := strings.Repeat("_"+separator, n) + freshSegment
 			witness := strings.NewReplacer("*", freshSegment, ">", tail).Replace(r.Pattern)
+			if r.Verb != Issue && r.Verb != Manage { // their resources are patterns
+				witness = topic.Unescape(witness)
+			}
 			if d, err := s.Explain(r.Verb, witness); d.Allow || err != nil && n == 0 { // err: no room for the witness
 				return true
 			}

@@ -2,8 +2,11 @@ package policy
 
 import (
 	"fmt"
+	"slices"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // parser reads a document from YAML nodes. It names rules by their position.
@@ -69,12 +72,28 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 		r.on.Reason = ReasonAllowed
 	}
 	before := len(p.problems)
+	var topics, ids *yaml.Node
 	p.fields(n, "a rule",
 		field{"verbs", func(n *yaml.Node) { p.verbs(n, r) }},
-		field{"topics", func(n *yaml.Node) { p.templates(n, "topics", &r.topics) }},
-		field{"groups", func(n *yaml.Node) { p.templates(n, "groups", &r.groups) }},
+		field{"topics", func(n *yaml.Node) { topics = n }},
+		field{"groups", func(n *yaml.Node) { p.templates(n, "groups", topic.ParseIDPattern, &r.groups) }},
 		field{"identities", func(n *yaml.Node) { p.identities(n, r) }},
+		field{"transactional_ids", func(n *yaml.Node) { ids = n }},
 	)
+	switch {
+	case ids != nil || r.verbs.has(Transact):
+		if ids != nil {
+			p.templates(ids, "transactional_ids", topic.ParseIDPattern, &r.topics)
+		}
+		if len(p.problems) == before && (r.verbs != 1<<Transact || len(r.topics) == 0 || topics != nil) {
+			p.problem(n, "transact needs a rule of its own, such as {verbs: [transact], transactional_ids: [\"orders.>\"]}")
+		}
+	case topics == nil:
+	case r.verbs == 1<<Manage: // it finds groups among its topics
+		p.templates(topics, "topics", topic.ParseIDPattern, &r.topics)
+	default:
+		p.templates(topics, "topics", topic.ParsePattern, &r.topics)
+	}
 	if len(p.problems) == before {
 		p.checkRule(n, r)
 	}
@@ -92,9 +111,9 @@ func (p *parser) verbs(n *yaml.Node, r *rule) {
 	})
 }
 
-func (p *parser) templates(n *yaml.Node, what string, into *[]template) {
+func (p *parser) templates(n *yaml.Node, what string, g grammar, into *[]template) {
 	p.list(n, what, patternsMax, func(_ int, item *yaml.Node) {
-		if t, ok := parsed(p, item, "a pattern", parseTemplate); ok {
+		if t, ok := parsed(p, item, "a pattern", g.template); ok {
 			*into = append(*into, t)
 			p.countPattern(item)
 		}
@@ -113,6 +132,8 @@ func (p *parser) checkRule(n *yaml.Node, r *rule) {
 	switch {
 	case r.verbs == 0:
 		p.problem(n, "a rule needs verbs")
+	case !r.allow && slices.ContainsFunc(slices.Concat(r.topics, r.groups), template.endsWithDot):
+		p.problem(n, "a pattern that ends with a dot is no prefix, and would deny only one name; end it with .> or .*")
 	case r.verbs.has(Issue) || len(r.identities) > 0:
 		if r.verbs != 1<<Issue || len(r.identities) == 0 || len(r.identities) != r.patterns() {
 			p.problem(n, "issue needs a rule of its own, such as {verbs: [issue], identities: [\"spiffe://TD/client/*\"]}")

@@ -17,11 +17,12 @@ type question struct {
 	verb    Verb
 	pattern topic.Pattern // without wildcard it is a name
 	group   topic.Name
-	id      string // of Issue
+	id      string     // of Issue
+	name    topic.Name // of Transact
 }
 
-// Explain decides on a resource as text: a topic, a pattern, "group:" and a group, an identity for Issue, or ""
-// for a verb without a resource. The error says what is wrong with the arguments.
+// Explain decides on a resource as text: a topic, a pattern, "group:" and a group, an identity for Issue, an
+// id for Transact, or "" for a verb without a resource. The error says what is wrong with the arguments.
 func (s *Subject) Explain(v Verb, resource string) (Decision, error) {
 	q, err := parseQuestion(v, resource)
 	if err != nil {
@@ -37,6 +38,8 @@ func (q *question) ask(s *Subject) Decision {
 		return s.DecideIssue(q.id)
 	case !q.verb.HasResource():
 		return s.Has(q.verb)
+	case q.verb == Transact:
+		return s.Decide(Transact, q.name)
 	case q.group != "":
 		return s.DecideOnGroup(q.verb, q.group)
 	}
@@ -57,12 +60,16 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 	case !v.HasResource() && resource != "":
 		err = fmt.Errorf("%s has no resource; omit %.64q", v, resource)
 	case !v.HasResource():
+	case v == Transact:
+		q.name, err = topic.ParseID(resource)
 	case resource == "":
 		err = fmt.Errorf("%s needs a topic", v)
 	case isGroup && !v.HasGroups():
 		err = fmt.Errorf("only consume and describe have groups, not %s", v)
 	case isGroup:
-		q.group, err = topic.ParseName(group)
+		q.group, err = topic.ParseID(group)
+	case v == Manage:
+		q.pattern, err = topic.ParseIDPattern(resource)
 	default:
 		q.pattern, err = topic.ParsePattern(resource)
 	}

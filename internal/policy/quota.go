@@ -64,6 +64,9 @@ func (p *Policy) StorageQuotas(list []*StorageQuota, name topic.Name) []*Storage
 				list = append(list, q)
 			}
 		}
+		if start == "" { // the name begins with a dot
+			break
+		}
 	}
 	return list
 }

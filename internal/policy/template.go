@@ -12,17 +12,21 @@ type template struct {
 	text    string
 	uses    []string      // names of the captures; none = pattern is final
 	pattern topic.Pattern // final, or with '>' from the first capture on
+	parse   grammar
 }
 
-func parseTemplate(s string) (template, error) {
+// grammar is topic.ParsePattern or topic.ParseIDPattern.
+type grammar func(string) (topic.Pattern, error)
+
+func (parse grammar) template(s string) (template, error) {
 	if !strings.ContainsAny(s, "{}") {
-		p, err := topic.ParsePattern(s)
+		p, err := parse(s)
 		return template{text: s, pattern: p}, err
 	}
 	if len(s) > 2*topic.MaxBytes {
 		return template{}, fmt.Errorf("pattern of %d bytes is too long", len(s))
 	}
-	t := template{text: s}
+	t := template{text: s, parse: parse}
 	segments := strings.Split(s, ".")
 	first := -1
 	for i, seg := range segments {
@@ -38,13 +42,15 @@ func parseTemplate(s string) (template, error) {
 			}
 		}
 	}
-	if _, err := topic.ParsePattern(strings.Join(segments, ".")); err != nil {
+	if _, err := parse(strings.Join(segments, ".")); err != nil {
 		return template{}, err
 	}
 	var err error
-	t.pattern, err = topic.ParsePattern(strings.Join(append(segments[:first], ">"), "."))
+	t.pattern, err = parse(strings.Join(append(segments[:first], ">"), "."))
 	return t, err
 }
+
+func (t template) endsWithDot() bool { return strings.HasSuffix(t.text, ".") }
 
 // fill replaces the captures. If ok is false, one of them cannot be part of a topic. The pattern then matches
 // everything that starts like the template; that is right for a deny and must not be used for an allow.
@@ -64,7 +70,7 @@ func (t *template) fill(caps captures) (p topic.Pattern, ok bool) {
 		}
 		segments[i] = value
 	}
-	p, err := topic.ParsePattern(strings.Join(segments, "."))
+	p, err := t.parse(strings.Join(segments, "."))
 	if err != nil {
 		return t.pattern, false
 	}

@@ -63,6 +63,7 @@ func (n *node) child(seg string) *node {
 		}
 		return n.star
 	}
+	seg = topic.Unescape(seg)
 	kid := n.children[seg]
 	if kid == nil {
 		kid = &node{}
@@ -74,7 +75,8 @@ func (n *node) child(seg string) *node {
 	return kid
 }
 
-// find merges the hits of all patterns that match the rest of a name.
+// find merges the hits of all patterns that match the rest of a name. Wildcards are not among the children, so
+// a "*" in an id is only text.
 func (n *node) find(rest string, best *hit) {
 	best.merge(&n.tail)
 	seg, rest, more := strings.Cut(rest, ".")

@@ -19,16 +19,17 @@ const (
 	Admin                     // policy, members, revocation; no resource
 	Backup                    // download a snapshot, which has all records; no resource
 	Issue                     // create tokens for certificates; its rules name identities
+	Transact                  // use Kafka's transactions; its rules name transactional ids
 
 	verbEnd
 )
 
 var verbNames = [verbEnd]string{"", "publish", "subscribe", "consume", "manage", "describe", "observe", "admin",
-	"backup", "issue"}
+	"backup", "issue", "transact"}
 
 // Verbs are all verbs.
 func Verbs() []Verb {
-	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup, Issue}
+	return []Verb{Publish, Subscribe, Consume, Manage, Describe, Observe, Admin, Backup, Issue, Transact}
 }
 
 // String is the verb as the policy document writes it.
@@ -39,7 +40,7 @@ func (v Verb) String() string {
 	return verbNames[v]
 }
 
-// HasResource reports whether the verb is about a topic (or group).
+// HasResource reports whether the verb is about a topic, a group or a transactional id.
 func (v Verb) HasResource() bool { return resourceVerbs.has(v) }
 
 // HasGroups reports whether rules name groups for the verb. Manage finds a group's name among its topics instead.
@@ -67,5 +68,5 @@ func (s *verbSet) add(v Verb) { *s |= 1 << v }
 
 const (
 	groupVerbs    = verbSet(1<<Consume | 1<<Describe)
-	resourceVerbs = verbSet(1<<Publish|1<<Subscribe|1<<Manage) | groupVerbs
+	resourceVerbs = verbSet(1<<Publish|1<<Subscribe|1<<Manage|1<<Transact) | groupVerbs
 )

@@ -21,7 +21,7 @@ type Setting struct {
 	Choices []string // of a Choice
 	Default string   // replaces the zero value; "" = none
 	Limit   bool     // 0 means no limit
-	Max     uint64   // of a number, or a duration in nanoseconds; 0 = math.MaxInt64
+	Max     uint64   // of a number, a duration in nanoseconds, or the bytes of a Text; 0 = the most of its type
 	With    string   // an earlier Bool, without which this setting must be zero
 	Fixed   bool     // it cannot change
 

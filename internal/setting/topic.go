@@ -27,9 +27,20 @@ var Topic = newTable("topic", checkTopic,
 		Doc: "A record replaces older ones of its key only at this age."},
 	Setting{Number: 7, Name: "tombstone_age", Type: Duration, Default: "24h", With: "compact", Since: 1,
 		Kafka: "delete.retention.ms", Doc: "Tombstones are kept at least this long."},
+	Setting{Number: 8, Name: "append_time", Type: Bool, Since: 1, Kafka: "message.timestamp.type",
+		Doc: "Kafka's clients see the append time of new records, not their event time."},
+	Setting{Number: 9, Name: "compact_within", Type: Duration, Limit: true, With: "compact", Since: 1,
+		Kafka: "max.compaction.lag.ms", Doc: "Compaction starts when a record has this age, however little it gains."},
+	Setting{Number: 10, Name: "max_message_bytes", Type: Size, Limit: true, Since: 1, Kafka: "max.message.bytes",
+		Doc: "Larger records are refused; from Kafka's clients, larger batches."},
+	Setting{Number: 11, Name: "kafka_configs", Type: Text, Max: 1024, Since: 1,
+		Doc: "Configs without an effect that Kafka's clients have set, and read back."},
 )
 
 func checkTopic(s *protocol.TopicSpec) error {
+	if s.CompactWithin > 0 && s.CompactWithin < s.MinAge {
+		return errors.New("compact_within (max.compaction.lag.ms) must be at least min_age (min.compaction.lag.ms)")
+	}
 	if s.Compact && s.MaxRecords > 0 {
 		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
 			"records; use max_bytes instead")

@@ -152,10 +152,13 @@ func (v Value) String() string {
 	return text
 }
 
-// most is the highest number, or duration in nanoseconds.
+// most is the highest number, duration in nanoseconds, or length of a text.
 func (v Value) most() uint64 {
-	if v.Type == Count {
+	switch v.Type {
+	case Count:
 		return cmp.Or(v.Max, math.MaxUint32)
+	case Text, Choice:
+		return cmp.Or(v.Max, textBytesMax)
 	}
 	return cmp.Or(v.Max, math.MaxInt64)
 }
@@ -165,6 +168,10 @@ func (v Value) check() (err error) {
 	case Count, Number, Size:
 		if n := v.field.Uint(); n > v.most() {
 			return fmt.Errorf("%d is too much; give at most %d", n, v.most())
+		}
+	case Text:
+		if n := v.field.Len(); uint64(n) > v.most() {
+			return fmt.Errorf("%d bytes are too many; give at most %d", n, v.most())
 		}
 	case Duration:
 		return v.checkDuration(time.Duration(v.field.Int()))
@@ -219,7 +226,7 @@ func (v Value) visit(f *codec.Fields) {
 		})
 	default:
 		text := v.field.String()
-		if str(f, &text); f.Reading() {
+		if codec.Str(f, &text, int(v.most())); f.Reading() {
 			v.field.SetString(text)
 		}
 	}

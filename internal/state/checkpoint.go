@@ -43,8 +43,11 @@ import (
 //	               before the first rotation
 //	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
 //	26 kafka       node id and Kafka address, by member number; not there if there are none
-//	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset; not there if there
-//	               are none
+//	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset, 3 and an offset of
+//	               an open transaction; not there if there are none
+//	40 transaction 0 and a transactional id, by id and principal; after it 1 and a partition, 2 and a group; not there
+//	               if there are none
+//	41 aborted     partition, producer, first offset, end, principal; not there if there are none
 //	29 erasure     one item; not there before the first deletion or round
 //	33 memory      node id and bytes, in the order of their commands; not there if there are none
 //	7 end          one item: the number of chunks before it
@@ -57,28 +60,30 @@ const CheckpointChunkBytes = 256 << 10
 type chunkKind byte
 
 const (
-	chunkHead        chunkKind = 1
-	chunkPolicy      chunkKind = 2
-	chunkTopics      chunkKind = 3
-	chunkPartitions  chunkKind = 4
-	chunkRevocations chunkKind = 5
-	chunkProducers   chunkKind = 6
-	chunkEnd         chunkKind = 7
-	chunkMembers     chunkKind = 8  // comes before the end
-	chunkTickets     chunkKind = 9  // comes before the end; always one chunk
-	chunkGroups      chunkKind = 10 // comes before the end
-	chunkSchedule    chunkKind = 11 // comes before the end
-	chunkSkipped     chunkKind = 12 // comes before the end
-	chunkTime        chunkKind = 15 // comes before the end; always one chunk
-	chunkTokens      chunkKind = 16
-	chunkLineages    chunkKind = 17
-	chunkLayout      chunkKind = 19
-	chunkIdempotency chunkKind = 24
-	chunkKafka       chunkKind = 26
-	chunkKafkaGroups chunkKind = 28
-	chunkErasure     chunkKind = 29
-	chunkMemory      chunkKind = 33
-	chunkOrigins     chunkKind = 34
+	chunkHead         chunkKind = 1
+	chunkPolicy       chunkKind = 2
+	chunkTopics       chunkKind = 3
+	chunkPartitions   chunkKind = 4
+	chunkRevocations  chunkKind = 5
+	chunkProducers    chunkKind = 6
+	chunkEnd          chunkKind = 7
+	chunkMembers      chunkKind = 8  // comes before the end
+	chunkTickets      chunkKind = 9  // comes before the end; always one chunk
+	chunkGroups       chunkKind = 10 // comes before the end
+	chunkSchedule     chunkKind = 11 // comes before the end
+	chunkSkipped      chunkKind = 12 // comes before the end
+	chunkTime         chunkKind = 15 // comes before the end; always one chunk
+	chunkTokens       chunkKind = 16
+	chunkLineages     chunkKind = 17
+	chunkLayout       chunkKind = 19
+	chunkIdempotency  chunkKind = 24
+	chunkKafka        chunkKind = 26
+	chunkKafkaGroups  chunkKind = 28
+	chunkErasure      chunkKind = 29
+	chunkMemory       chunkKind = 33
+	chunkOrigins      chunkKind = 34
+	chunkTransactions chunkKind = 40
+	chunkAborted      chunkKind = 41
 )
 
 // Tags of items in a chunk of producers.
@@ -170,6 +175,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
 		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })
 		c.kafkaGroups(&w)
+		c.transactions(&w)
 		if e := v.erasure; e != (Erasure{}) {
 			w.begin(chunkErasure)
 			w.put(e.fields)

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"math"
+
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -10,6 +12,7 @@ const (
 	kafkaGroupTag  = 0
 	kafkaMemberTag = 1
 	kafkaOffsetTag = 2
+	kafkaStagedTag = 3
 )
 
 func (g *KafkaGroup) item(f *codec.Fields) {
@@ -32,6 +35,13 @@ func (o *CommittedOffset) item(f *codec.Fields) {
 	codec.UintMax(f, &o.timeMs, timeMsMax)
 }
 
+func (s *stagedOffset) item(f *codec.Fields) {
+	tag(f, kafkaStagedTag)
+	s.fields(f)
+	codec.UintMax(f, &s.timeMs, timeMsMax)
+	codec.UintMax(f, &s.producer, math.MaxInt64)
+}
+
 // kafkaGroups writes no chunk if there are no Kafka groups.
 func (c *Checkpoint) kafkaGroups(w *chunkWriter) {
 	if c.view.kafkaGroups.len > 0 {
@@ -47,6 +57,9 @@ func (c *Checkpoint) kafkaGroups(w *chunkWriter) {
 		for o := range g.Offsets() {
 			w.add(o.item)
 		}
+		for s := range g.staged.all() {
+			w.add(s.item)
+		}
 	}
 }
 
@@ -57,6 +70,11 @@ func (r *restorer) kafkaItem(c *codec.Cursor) error {
 		return r.kafkaGroup(c)
 	case t == kafkaMemberTag:
 		return r.kafkaMember(c, r.lastKafka)
+	case t == kafkaStagedTag:
+		if s := new(stagedOffset); read(c, s.item) {
+			r.lastKafka.stage(s)
+		}
+		return nil
 	}
 	return r.kafkaOffset(c, r.lastKafka)
 }
@@ -66,7 +84,7 @@ func (r *restorer) kafkaGroup(c *codec.Cursor) error {
 	if !read(c, g.item) {
 		return nil
 	}
-	_, err := topic.ParseName(string(g.Name))
+	_, err := topic.ParseID(string(g.Name))
 	if _, native := r.m.next.Group(g.Name); err != nil || native || r.lastKafka != nil && g.Name <= r.lastKafka.Name {
 		return checkpointError("the name of Kafka group %q is invalid, in use or out of order", g.Name)
 	}

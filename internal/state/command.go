@@ -63,6 +63,7 @@ const (
 	kindSetGeneration     kind = 54
 	kindCommitOffsets     kind = 55
 	kindDeleteKafkaGroup  kind = 56
+	kindDeleteOffsets     kind = 85
 	kindProduce           kind = 52
 	kindCreateTopics      kind = 57
 	kindPauseGroup        kind = 58
@@ -72,6 +73,11 @@ const (
 	kindRemoveToken       kind = 70
 	kindRevokeSince       kind = 71
 	kindReplaceMember     kind = 79
+	kindInitTransactions  kind = 90
+	kindAddToTransaction  kind = 91
+	kindStageOffsets      kind = 92
+	kindEndTransaction    kind = 93
+	kindAbortTransaction  kind = 94
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -123,6 +129,12 @@ var handlers = [...]handler{
 	kindSetGeneration:     handle("store a generation of a Kafka group", (*Machine).onSetGeneration),
 	kindCommitOffsets:     handle("commit offsets", (*Machine).onCommitOffsets),
 	kindDeleteKafkaGroup:  handle("delete a Kafka group", (*Machine).onDeleteKafkaGroup),
+	kindDeleteOffsets:     handle("delete offsets of a Kafka group", (*Machine).onDeleteOffsets),
+	kindInitTransactions:  handle("initialise a transactional producer", (*Machine).onInitTransactions),
+	kindAddToTransaction:  handle("add to a transaction", (*Machine).onAddToTransaction),
+	kindStageOffsets:      handle("commit offsets in a transaction", (*Machine).onStageOffsets),
+	kindEndTransaction:    handle("end a transaction", (*Machine).onEndTransaction),
+	kindAbortTransaction:  handle("abort a transaction", (*Machine).onAbortTransaction),
 	kindReplayDead:        handle("replay dead records", (*Machine).onReplayDead),
 	kindPurgeDead:         handle("purge dead records", (*Machine).onPurgeDead),
 	kindSchedule:          {name: "schedule a record", checkInPlace: checkSchedule, applyInPlace: (*Machine).schedule},

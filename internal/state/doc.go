@@ -17,6 +17,7 @@
 //   - A (principal, idempotency key) is appended at most once within IdempotencyTTL.
 //   - One entry publishes a scheduled record and removes it from the schedule.
 //   - One entry appends all batches of an atomic publish, or none.
+//   - One entry ends a transaction, in all its partitions and groups.
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.
 //   - A name belongs to a native group or to a Kafka group. While a Kafka group has members, only they commit offsets.
 //   - Every command except publishes is idempotent or carries a version to compare.

@@ -13,13 +13,14 @@ type Result struct {
 	PolicyVersion     uint64            // SetPolicy: after the command
 	RevocationVersion uint64            // Revoke: after the command
 	Resets            uint64            // of the group, after the command
-	Count             uint64            // records that were replayed or purged
+	Count             uint64            // records that were replayed or purged; transactions that ended
 	FailedBatch       uint32            // publish: the number of the batch that made it fail
 	DueMs             int64             // Schedule: when the record is due, in log time
 	Memo              uint64            // PlainPublish: of the first command with the key
 	Text              string            // why not, when Status is not done
 	Limit             string            // StatusLimit: which one, as docs/limits.md names it
 	Topic             *Topic            // create and alter: the topic as it is now; read-only
+	Transaction       *Transaction      // as it is now; only on the leader, because AppendResult leaves it out
 	Offsets           []topic.Offset    // positions in the command: of items that Settle left out, or of topics created
 	Batches           []BatchResult     // publish: one for each batch
 }
@@ -37,6 +38,7 @@ type Append struct {
 	Partition topic.PartitionID
 	Base      topic.Offset
 	Count     uint32
+	Removed   uint32 // of these offsets, those without a record
 	TimeMs    int64
 	Raw       []byte // as batch.Append writes it
 }

@@ -111,7 +111,7 @@ func every() [][]byte {
 		state.Encode(
 			&state.PostponeScheduled{ID: 300, NextMs: 1_700_000_090_000, Reason: "no right"}),
 		state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_001}),
-		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Spec: spec,
+		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Specs: []state.Spec{spec, spec},
 			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
 		state.Encode(&state.PauseGroup{Name: "billing", Paused: true}),
 	}
@@ -275,7 +275,7 @@ func TestPublishFields(t *testing.T) {
 		"no batch":            func(p *state.Publish) { p.Batches = nil },
 		"too many batches":    func(p *state.Publish) { p.Batches = slices.Repeat(p.Batches, 1025) },
 		"too many at once":    func(p *state.Publish) { p.Atomic, p.Batches = true, slices.Repeat(p.Batches, 129) },
-		"unknown flags":       func(p *state.Publish) { p.Batches[0].Info.Flags = 0x10 },
+		"unknown flags":       func(p *state.Publish) { p.Batches[0].Info.Flags = 0x80 },
 		"no principal":        func(p *state.Publish) { p.Principal = "" },
 		"long principal":      func(p *state.Publish) { p.Principal = strings.Repeat("x", 2_049) },
 		"principal not UTF-8": func(p *state.Publish) { p.Principal = "\xff" },

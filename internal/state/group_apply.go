@@ -117,7 +117,7 @@ func (m *Machine) starts(c *CreateGroup) (list []Position) {
 		for _, id := range t.Partitions {
 			at := m.parts[id].low
 			if c.Start == StartAtEnd {
-				at = m.parts[id].next
+				at = max(at, m.next.Stable(id)) // or it would get only a part of an open transaction
 			}
 			if at > 0 {
 				list = append(list, Position{id, at})

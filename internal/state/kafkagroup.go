@@ -17,6 +17,7 @@ const (
 	KafkaProtocolsMax     = 16        // of one member
 	KafkaNameBytesMax     = 255       // an id of a member, instance or client; a host; a name of a protocol
 	KafkaMemberBytesMax   = 256 << 10 // the metadata of all protocols of a member; also its assignment
+	KafkaChainBytesMax    = 64 << 10  // the certificates of a member
 	KafkaMetadataBytesMax = 4 << 10   // of a committed offset
 )
 
@@ -34,8 +35,10 @@ type KafkaGroup struct {
 	ChangedMs int64 // when the generation was stored
 	KafkaGeneration
 
-	offsets btree[topic.PartitionID, *CommittedOffset]
-	bytes   int // of members and offsets
+	offsets  btree[topic.PartitionID, *CommittedOffset]
+	staged   btree[string, *stagedOffset]  // by producer and partition
+	unstable btree[topic.PartitionID, int] // how many of these each partition has
+	bytes    int                           // of members and offsets
 }
 
 // KafkaGeneration is the outcome of a rebalance.
@@ -65,6 +68,7 @@ type KafkaMember struct {
 	ID                 string
 	InstanceID         string // of a static member
 	Principal          string // nobody else may use the two ids
+	Chain              []byte // its certificates in DER, for a leader that has not seen them
 	ClientID, Host     string
 	SessionTimeoutMs   uint32
 	RebalanceTimeoutMs uint32
@@ -76,6 +80,7 @@ func (m *KafkaMember) fields(f *codec.Fields) {
 	codec.Str(f, &m.ID, KafkaNameBytesMax)
 	codec.Str(f, &m.InstanceID, KafkaNameBytesMax)
 	codec.Str(f, &m.Principal, principalBytesMax)
+	f.Bin(&m.Chain, KafkaChainBytesMax)
 	codec.Str(f, &m.ClientID, KafkaNameBytesMax)
 	codec.Str(f, &m.Host, KafkaNameBytesMax)
 	codec.Uint(f, &m.SessionTimeoutMs)
@@ -97,7 +102,7 @@ func (m *KafkaMember) MetadataBytes() (n int) {
 func (m *KafkaMember) Bytes() int {
 	const structs = 1 << 10
 	return structs + len(m.ID) + len(m.InstanceID) + len(m.Principal) + len(m.ClientID) + len(m.Host) +
-		m.MetadataBytes() + len(m.Assignment)
+		len(m.Chain) + m.MetadataBytes() + len(m.Assignment)
 }
 
 // Metadata returns what the member has sent for a protocol, and whether it supports that protocol.
@@ -175,5 +180,5 @@ func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, 
 		}
 	}
 	unused := g.ChangedMs < v.ExpiryMs(nowMs, KafkaEmptyGroupTTL)
-	return offsets, unused && len(offsets) == g.offsets.len
+	return offsets, unused && len(offsets) == g.offsets.len && g.staged.len == 0
 }

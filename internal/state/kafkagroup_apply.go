@@ -58,13 +58,12 @@ func (c *CommitOffsets) fields(f *codec.Fields) {
 
 func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 	g, r := m.editKafkaGroup(c.Group, c.By)
-	commits := func(k KafkaMember) bool { return k.ID == c.Member && k.Principal == c.By }
 	switch {
 	case g == nil:
 		return r
 	case c.Member == "" && len(g.Members) > 0:
 		return g.notEmpty()
-	case c.Member != "" && (c.Generation != g.Generation || !slices.ContainsFunc(g.Members, commits)):
+	case c.Member != "" && !g.hasCommitter(c):
 		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s has rebalanced; join it again", g.Name)}
 	}
 	for _, o := range c.Offsets {
@@ -74,6 +73,12 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 		}
 	}
 	return m.setKafkaGroup(g)
+}
+
+// hasCommitter reports whether the member of a commit is in the stored generation.
+func (g *KafkaGroup) hasCommitter(c *CommitOffsets) bool {
+	return c.Generation == g.Generation &&
+		slices.ContainsFunc(g.Members, func(k KafkaMember) bool { return k.ID == c.Member && k.Principal == c.By })
 }
 
 // DeleteKafkaGroup removes a Kafka group that has no members, with its offsets.
@@ -103,6 +108,32 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 	m.next.kafkaGroups.delete(g.Name)
 	m.usage.kafkaGroup(g, -1)
 	return Result{}
+}
+
+// DeleteOffsets removes offsets of a Kafka group.
+type DeleteOffsets struct {
+	Group   topic.Name
+	Offsets []CommittedOffset // only their partitions
+}
+
+func (c *DeleteOffsets) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.Packed(f, &c.Offsets, PositionsMax, func(o *CommittedOffset, f *codec.Fields) { codec.Uint(f, &o.Partition) })
+}
+
+func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
+	g, ok := m.next.KafkaGroup(c.Group)
+	if !ok {
+		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
+	}
+	g = g.without(nil)
+	for _, asked := range c.Offsets {
+		if o, ok := g.Offset(asked.Partition); ok {
+			g.offsets.delete(o.Partition)
+			g.bytes -= o.bytes()
+		}
+	}
+	return m.setKafkaGroup(g)
 }
 
 // NotNative is the answer if a Kafka group is used like a native one.
@@ -141,7 +172,7 @@ func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r R
 	if g, ok := m.next.KafkaGroup(name); ok {
 		return g.without(nil), r
 	}
-	if _, err := topic.ParseName(string(name)); err != nil {
+	if _, err := topic.ParseID(string(name)); err != nil {
 		return nil, Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	if _, ok := m.next.Group(name); ok {
@@ -179,6 +210,8 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 func (g *KafkaGroup) without(offsets []*CommittedOffset) *KafkaGroup {
 	c := *g
 	c.offsets.freeze()
+	c.staged.freeze()
+	c.unstable.freeze()
 	for _, o := range offsets {
 		c.offsets.delete(o.Partition)
 		c.bytes -= o.bytes()

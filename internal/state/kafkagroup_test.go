@@ -96,6 +96,8 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 		{"the last moment", ttl - 51, expire, 0, "1"},
 		{"expired", 1, expire, 0, "no group"},
 		{"its place is free", 0, commitOffsets("p", "", 0, nine), 0, "9"},
+		{"an offset is deleted twice", 0,
+			state.Encode(&state.DeleteOffsets{Group: "g", Offsets: []at{nine, nine, {Partition: 99}}}), 0, ""},
 		{"deleted", 0, deleteKafkaGroup("g", false), 0, "no group"},
 	} {
 		l.at += c.afterMs
@@ -116,8 +118,9 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 }
 
 func kafkaGroupCommands() [][]byte {
-	return [][]byte{setGeneration("g", 1, "m"), deleteKafkaGroup("g", true),
-		commitOffsets("p", "", 0, state.CommittedOffset{Partition: 1, Offset: -1, Metadata: []byte{0xff}})}
+	return append(transactionCommands(), setGeneration("g", 1, "m"), deleteKafkaGroup("g", true),
+		state.Encode(&state.DeleteOffsets{Group: "g", Offsets: []state.CommittedOffset{{Partition: 1}}}),
+		commitOffsets("p", "", 0, state.CommittedOffset{Partition: 1, Offset: -1, Metadata: []byte{0xff}}))
 }
 
 func TestKafkaGroupCommandsAreReadStrictly(t *testing.T) {

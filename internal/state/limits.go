@@ -49,6 +49,10 @@ type Limits struct {
 	// can have half of them.
 	IdempotentBatches int
 
+	// Transactional ids (default 100,000), and memory for the partitions and groups of open transactions and for aborted
+	// ranges, in bytes (default 256 MiB). One principal can have half of each.
+	Transactions, TransactionBytes int
+
 	GroupParked int // parked records of a group in one partition; default 10,000
 
 	// Memory for the cursors of groups and for what they know about single records (Cursor.recordBytes), in bytes: for
@@ -78,6 +82,8 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.Tokens, 10_000)
 	fill(&l.Lineages, 100_000)
 	fill(&l.Groups, 50_000)
+	fill(&l.Transactions, 100_000)
+	fill(&l.TransactionBytes, 256<<20)
 	fill(&l.GroupParked, 10_000)
 	fill(&l.Scheduled, 100_000)
 	fill(&l.PrincipalScheduled, 10_000)

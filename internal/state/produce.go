@@ -14,23 +14,31 @@ import (
 type Produce struct {
 	// Oldest says that the producer has no earlier batch for this partition that may still come. Only then may a
 	// producer that was forgotten continue at any sequence.
-	Oldest  bool
-	Publish Publish
+	Oldest bool
+	// Transaction is nil outside transactions. Publish must have its KafkaProducer, epoch and principal.
+	Transaction *TransactionRef
+	Adds        bool // the partition need not have been added to the transaction (KIP-890)
+	Publish     Publish
 }
 
 const (
-	produceFields = 2
+	produceFields = 4
 	sequenceMask  = math.MaxInt32
 
 	produceWindowBatches = 16 // Kafka's clients have at most 5 batches without an answer
 )
 
-// ProduceOverheadBytes is the most that AppendProduce adds to AppendPublish.
-const ProduceOverheadBytes = 2
+// ProduceOverheadBytes is the most that AppendProduce adds to AppendPublish, outside transactions.
+const ProduceOverheadBytes = 4
 
 // AppendProduce encodes c.
 func AppendProduce(dst []byte, c *Produce) []byte {
 	dst = codec.AppendBool(appendHead(dst, kindProduce, produceFields), c.Oldest)
+	if dst = codec.AppendBool(dst, c.Adds); c.Transaction == nil {
+		dst = codec.AppendNil(dst)
+	} else {
+		dst = codec.AppendStruct(dst, c.Transaction.fields)
+	}
 	return appendPublishFields(codec.AppendArray(dst, publishFields), &c.Publish)
 }
 
@@ -40,11 +48,21 @@ func decodeProduce(body []byte) (p Produce, err error) {
 	if c.Array(produceFields) != produceFields {
 		c.Fail(codec.ErrCount)
 	}
-	if p.Oldest = c.Bool(); c.Err() != nil {
+	if p.Oldest, p.Adds = c.Bool(), c.Bool(); !c.Nil() {
+		p.Transaction, c = readTransactionRef(c)
+	}
+	if c.Err() != nil {
 		return p, fmt.Errorf("%w: produce: %w", ErrMalformed, c.Err())
 	}
 	err = p.Publish.decode(c.Rest())
 	return p, err
+}
+
+// readTransactionRef takes a copy of the cursor, so that only batches of transactions allocate one.
+func readTransactionRef(c codec.Cursor) (*TransactionRef, codec.Cursor) {
+	ref := new(TransactionRef)
+	read(&c, ref.fields)
+	return ref, c
 }
 
 func checkProduce(body []byte) error {
@@ -63,11 +81,22 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 		whole.Info.Count += b.Info.Count
 	}
 	part, refusal := m.targetOf(&whole, nil)
+	var joined *Transaction
+	if refusal == nil && c.Transaction != nil {
+		var r Result
+		if joined, r = m.joinTransaction(&c, part); !r.Status.Done() {
+			return r, nil
+		}
+	}
 	if refusal == nil && c.Publish.Producer != [16]byte{} {
-		refusal = m.advanceSequence(&c, part, &whole)
+		refusal = m.advanceSequence(&c, part, &whole, joined == nil)
 	}
 	if refusal != nil {
 		return refusal.result(part, 0), nil
+	}
+	if joined != nil {
+		m.setTransaction(joined)
+		m.next.addOpen(joined, Position{part.id, part.next})
 	}
 	r := BatchResult{Offset: part.next, TimeMs: m.next.timeMs}
 	for _, b := range c.Publish.Batches {
@@ -77,15 +106,20 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	return r.result(part, 0), nil
 }
 
-// advanceSequence checks the sequence of b. If b is to be stored, it notes b in the producer's window.
-func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch) (refusal *BatchResult) {
+// advanceSequence checks the sequence of b. If b is to be stored, it notes b in the producer's window. follows
+// says that a transaction has records in the partition already.
+func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, follows bool) (refusal *BatchResult) {
 	key := producerKey{c.Publish.Principal, c.Publish.Producer}
 	p := m.producers.byKey[key]
 	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
-	if w != nil || !c.Oldest {
+	switch {
+	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && (follows || w == nil && c.Oldest && b.Sequence != 0):
+		// A gap or a repeat would go unnoticed, and be committed.
+		refusal = &BatchResult{Status: StatusConflict, Text: "the sequences of this producer are forgotten; abort"}
+	case w != nil || !c.Oldest:
 		refusal = w.check(b)
-	} else if b.Sequence != 0 && part.next == 0 {
+	case b.Sequence != 0 && part.next == 0:
 		refusal = &BatchResult{Status: StatusConflict,
 			Text: fmt.Sprintf("sequence %d, but the partition is new; start again at 0", b.Sequence)}
 	}

@@ -42,13 +42,13 @@ type PublishBatch struct {
 
 const (
 	publishFields      = 6
-	publishBatchFields = 10
+	publishBatchFields = 10 // and the largest event time, if there is one
 )
 
 // The most that AppendPublish adds to principal and records: once, and for each batch.
 const (
 	PublishOverheadBytes = 2 + 1 + 18 + 3 + 34 + 9 + 1 + 3
-	BatchOverheadBytes   = 1 + 7*9 + 5 + 2 + 5
+	BatchOverheadBytes   = 1 + 8*9 + 5 + 2 + 5
 )
 
 // AppendPublish encodes c.
@@ -70,7 +70,7 @@ func appendPublishFields(dst []byte, c *Publish) []byte {
 }
 
 func (b *PublishBatch) append(dst []byte) []byte {
-	dst = codec.AppendArray(dst, publishBatchFields)
+	dst = codec.AppendArray(dst, b.fieldCount())
 	dst = codec.AppendUint(dst, uint64(b.Partition))
 	dst = codec.AppendUint(dst, uint64(b.Incarnation))
 	dst = codec.AppendUint(dst, b.Epoch)
@@ -84,7 +84,28 @@ func (b *PublishBatch) append(dst []byte) []byte {
 	dst = codec.AppendUint(dst, uint64(b.Info.Count))
 	dst = codec.AppendUint(dst, uint64(b.Info.Flags))
 	dst = codec.AppendUint(dst, b.Info.MinTTLMs)
+	if b.Info.Flags&batch.HasEventTime != 0 {
+		dst = codec.AppendInt(dst, b.Info.MaxEventMs)
+	}
 	return codec.AppendBin(dst, b.Records)
+}
+
+func (b *PublishBatch) fieldCount() int {
+	if b.Info.Flags&batch.HasEventTime != 0 {
+		return publishBatchFields + 1
+	}
+	return publishBatchFields
+}
+
+// infoFields are the fields of the Info of a single record.
+func infoFields(f *codec.Fields, info *batch.Info) {
+	if f.Reading() {
+		info.Count = 1
+	}
+	codec.UintMax(f, &info.Flags, uint64(batch.KnownFlags))
+	if codec.Uint(f, &info.MinTTLMs); info.Flags&batch.HasEventTime != 0 {
+		f.Int(&info.MaxEventMs)
+	}
 }
 
 // countMax limits the records of a batch (docs/design.md section 4).
@@ -136,9 +157,7 @@ func (p *Publish) decode(body []byte) error {
 }
 
 func (b *PublishBatch) read(c *codec.Cursor) {
-	if c.Array(publishBatchFields) != publishBatchFields {
-		c.Fail(codec.ErrCount)
-	}
+	fields := c.Array(publishBatchFields + 1)
 	b.Partition = topic.PartitionID(c.Uint())
 	b.Incarnation = topic.Incarnation(c.Uint())
 	b.Epoch = c.Uint()
@@ -149,7 +168,12 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 	}
 	b.Info.Count = uint32(c.UintMax(countMax))
 	b.Info.Flags = batch.Flags(c.UintMax(uint64(batch.KnownFlags)))
-	b.Info.MinTTLMs = c.Uint()
+	b.Info.MinTTLMs, b.Info.MaxEventMs = c.Uint(), 0
+	if fields != b.fieldCount() {
+		c.Fail(codec.ErrCount)
+	} else if fields > publishBatchFields {
+		b.Info.MaxEventMs = c.Int()
+	}
 	b.Records = c.Bin(math.MaxInt32)
 	if b.Info.Count == 0 || int(b.Info.Count) > batch.UnpackedLen(b.Records) {
 		c.Fail(codec.ErrRange)

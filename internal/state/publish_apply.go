@@ -158,6 +158,7 @@ func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Ef
 		Flags:         b.Info.Flags,
 		Count:         b.Info.Count,
 		MinTTLMs:      b.Info.MinTTLMs,
+		MaxEventMs:    b.Info.MaxEventMs,
 		Publisher:     c.Principal,
 		SPKI:          c.SPKI,
 		PolicyVersion: c.PolicyVersion,
@@ -172,10 +173,14 @@ func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Ef
 // store assigns offset and time to a batch and adds it to the effects.
 func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Effects) {
 	meta.Partition, meta.BaseOffset, meta.TimeMs = part.id, part.next, m.next.timeMs
+	if meta.Flags&batch.HasEventTime != 0 && m.next.TopicByIncarnation(part.incarnation).Spec.AppendTime {
+		meta.Flags &^= batch.HasEventTime | batch.LacksEventTime
+	}
 	e.Appends = append(e.Appends, Append{
 		Partition: part.id,
 		Base:      meta.BaseOffset,
 		Count:     meta.Count,
+		Removed:   meta.Count - meta.Len(),
 		TimeMs:    meta.TimeMs,
 		Raw:       m.encode(meta, records),
 	})

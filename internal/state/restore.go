@@ -31,6 +31,8 @@ type restorer struct {
 	groups      *restoredGroups // nil = none yet
 	home        *partition      // partition of the schedule; nil = none
 	producer    *producer
+
+	lastTransaction *Transaction
 }
 
 // optionalCounts are the numbers of items that the first items of optional kinds announce.
@@ -136,6 +138,8 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
 	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},
 	{kind: chunkKafkaGroups, read: (*restorer).kafkaItem, optional: true},
+	{kind: chunkTransactions, read: (*restorer).transaction, optional: true},
+	{kind: chunkAborted, read: (*restorer).aborted, optional: true},
 	{kind: chunkErasure, read: (*restorer).erasure, optional: true, once: true},
 	{kind: chunkMemory, read: (*restorer).memory, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},

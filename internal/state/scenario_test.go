@@ -177,9 +177,9 @@ func (s *scenarioRun) command(name string, a args) []byte {
 			TopicsMax: a.num("topics_max", 0), PartitionsMax: a.num("partitions_max", 0),
 		})
 	case "createall":
-		c := state.CreateTopics{Spec: spec, By: a.text("by", "test"), TopicsMax: a.num("topics_max", 0)}
+		c := state.CreateTopics{By: a.text("by", "test"), TopicsMax: a.num("topics_max", 0)}
 		for _, name := range a.pos {
-			c.Names = append(c.Names, topic.Name(name))
+			c.Names, c.Specs = append(c.Names, topic.Name(name)), append(c.Specs, spec)
 		}
 		return state.Encode(&c)
 	case "alter":

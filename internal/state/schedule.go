@@ -51,11 +51,7 @@ type PublishScheduled struct {
 func (c *PublishScheduled) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ID, math.MaxInt64)
 	codec.Uint(f, &c.PolicyVersion)
-	if f.Reading() {
-		c.Info.Count = 1
-	}
-	codec.UintMax(f, &c.Info.Flags, uint64(batch.KnownFlags))
-	codec.Uint(f, &c.Info.MinTTLMs)
+	infoFields(f, &c.Info)
 	f.Fixed(c.SPKI[:])
 	f.BinInPlace(&c.Records, math.MaxInt32)
 	f.Require(len(c.Records) > 0, codec.ErrRange)

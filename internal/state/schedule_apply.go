@@ -77,7 +77,7 @@ func (m *Machine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
 	m.unschedule(s, e)
 	target := m.parts[s.Target]
 	meta := batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
-		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion,
+		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, MaxEventMs: c.Info.MaxEventMs,
 		Origin: &batch.Origin{Topic: string(target.name), Partition: target.index, Offset: s.ID, TimeMs: s.CreatedMs,
 			Publisher: s.By, SPKI: c.SPKI, Reason: "scheduled"}}
 	m.store(target, &meta, c.Records, e)

@@ -30,6 +30,7 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 	case c.Segment == m.next.segment:
 		m.dropExpiredTokens() // before the checkpoint
 		m.dropExpiredLineages()
+		m.dropOldTransactions()
 		m.next.layout = m.next.layout.Rotated(m.next.segment)
 		m.next.segment++
 		m.rotatedAt = m.next.applied

@@ -6,6 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // TestNewSettingWaitsForTheUpgrade: a command with a setting that some nodes may not know is not proposed, and its
@@ -28,7 +29,7 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 	spec := state.Spec{Compact: true, TombstoneAge: time.Hour}
 	for i, cmd := range [][]byte{
 		state.Encode(&state.CreateTopic{Name: "b", Spec: spec}),
-		state.Encode(&state.CreateTopics{Spec: spec}),
+		state.Encode(&state.CreateTopics{Names: []topic.Name{"b", "c"}, Specs: []state.Spec{{}, spec}}),
 		state.Encode(&state.AlterTopic{Name: "a", Spec: spec}),
 		state.Encode(&state.AlterTopic{Name: "a", Reset: []string{"tombstone_age"}}),
 	} {

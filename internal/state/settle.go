@@ -68,11 +68,7 @@ func (l *DeadLetter) fields(f *codec.Fields) {
 	if codec.Uint(f, &l.Target); l.Target == 0 {
 		return
 	}
-	if f.Reading() {
-		l.Info.Count = 1
-	}
-	codec.UintMax(f, &l.Info.Flags, uint64(batch.KnownFlags))
-	codec.Uint(f, &l.Info.MinTTLMs)
+	infoFields(f, &l.Info)
 	codec.Uint(f, &l.Origin.Partition)
 	codec.UintMax(f, &l.Origin.Offset, math.MaxInt64)
 	codec.UintMax(f, &l.Origin.TimeMs, timeMsMax)

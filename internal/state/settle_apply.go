@@ -134,6 +134,6 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 	origin := s.DeadLetter.Origin
 	origin.Reason, origin.Count = s.DeadLetter.Reason, s.Attempt
 	m.store(target, &batch.Meta{Flags: s.DeadLetter.Info.Flags &^ batch.HasTTL, Count: s.DeadLetter.Info.Count,
-		Publisher: c.By, SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, Epoch: uint64(g.ID), Origin: &origin},
-		s.DeadLetter.Records, e)
+		Publisher: c.By, SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, Epoch: uint64(g.ID), Origin: &origin,
+		MaxEventMs: s.DeadLetter.Info.MaxEventMs}, s.DeadLetter.Records, e)
 }

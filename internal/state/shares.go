@@ -116,7 +116,9 @@ const (
 	LimitScheduled      = "scheduled"
 	LimitScheduledBytes = "scheduled_bytes"
 
-	LimitIdempotencyKeys = "idempotency_keys"
+	LimitIdempotencyKeys  = "idempotency_keys"
+	LimitTransactions     = "transactions"
+	LimitTransactionBytes = "transaction_bytes"
 )
 
 // full is the answer when a limit does not allow something.

@@ -40,11 +40,11 @@ func (c *CreateTopic) fields(f *codec.Fields) {
 	codec.Uint(f, &c.PartitionsMax)
 }
 
-// CreateTopics creates the named topics that do not exist, in order, until a limit or an invalid name stops it. The
-// Result then says why. In any case, its Offsets are the positions in Names of the topics that were created.
+// CreateTopics creates the named topics that do not exist, in order. If some are invalid or beyond a limit, the Result
+// says why the first of them failed. In any case, its Offsets are the positions in Names of the new topics.
 type CreateTopics struct {
 	Names         []topic.Name // at most protocol.FramePartitionsMax
-	Spec          Spec
+	Specs         []Spec       // one for each name
 	By            string
 	TopicsMax     uint64 // as in CreateTopic
 	PartitionsMax uint64
@@ -54,7 +54,8 @@ func (c *CreateTopics) fields(f *codec.Fields) {
 	codec.List(f, &c.Names, protocol.FramePartitionsMax, func(f *codec.Fields, name *topic.Name) {
 		codec.Str(f, name, topic.MaxBytes)
 	})
-	setting.Topic.Fields(f, &c.Spec, nil)
+	codec.List(f, &c.Specs, len(c.Names), func(f *codec.Fields, spec *Spec) { setting.Topic.Fields(f, spec, nil) })
+	f.Require(len(c.Specs) == len(c.Names), codec.ErrCount)
 	codec.Str(f, &c.By, principalBytesMax)
 	codec.Uint(f, &c.TopicsMax)
 	codec.Uint(f, &c.PartitionsMax)

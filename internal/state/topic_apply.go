@@ -37,19 +37,24 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 }
 
 func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
-	one := CreateTopic{Spec: c.Spec, IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax, PartitionsMax: c.PartitionsMax}
+	one := CreateTopic{IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax, PartitionsMax: c.PartitionsMax}
 	created := make([]topic.Offset, 0, len(c.Names))
+	var result Result
 	for i := range c.Names {
-		one.Name = c.Names[i]
+		one.Name, one.Spec = c.Names[i], c.Specs[i]
 		switch r := m.onCreateTopic(&one, e); {
 		case r.Status != StatusOK:
-			r.Offsets = created
-			return r
+			if result.Status == StatusOK {
+				result = r
+			}
 		case r.Created:
 			created = append(created, topic.Offset(i))
+		case r.Topic == nil: // a trial would create it, so the command is not in vain
+			return r
 		}
 	}
-	return Result{Offsets: created}
+	result.Offsets = created
+	return result
 }
 
 // existing answers a command that creates a topic which exists.

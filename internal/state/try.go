@@ -8,7 +8,7 @@ var tried = map[kind]bool{
 	kindCreateTopic: true, kindCreateTopics: true, kindAlterTopic: true, kindDeleteTopic: true,
 	kindCreateGroup: true, kindAlterGroup: true, kindPauseGroup: true, kindResetGroup: true, kindDeleteGroup: true,
 	kindReplayDead: true, kindPurgeDead: true, kindCommitOffsets: true, kindDeleteKafkaGroup: true,
-	kindSetGeneration: true, kindCancelScheduled: true,
+	kindSetGeneration: true, kindDeleteOffsets: true, kindCancelScheduled: true,
 	kindSetPolicy: true, kindRevoke: true, kindCreateToken: true, kindIssueCertificate: true,
 	kindRevokeSince: true, kindRemoveToken: true,
 }

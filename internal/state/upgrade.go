@@ -64,8 +64,14 @@ func settingsSince(cmd []byte) format.ClusterVersion {
 
 type withSettings interface{ since() format.ClusterVersion }
 
-func (c *CreateTopic) since() format.ClusterVersion  { return setting.Topic.Since(&c.Spec, nil) }
-func (c *CreateTopics) since() format.ClusterVersion { return setting.Topic.Since(&c.Spec, nil) }
-func (c *AlterTopic) since() format.ClusterVersion   { return setting.Topic.Since(&c.Spec, c.Reset) }
-func (c *CreateGroup) since() format.ClusterVersion  { return setting.Group.Since(&c.Spec, nil) }
-func (c *AlterGroup) since() format.ClusterVersion   { return setting.Group.Since(&c.Spec, c.Reset) }
+func (c *CreateTopic) since() format.ClusterVersion { return setting.Topic.Since(&c.Spec, nil) }
+func (c *AlterTopic) since() format.ClusterVersion  { return setting.Topic.Since(&c.Spec, c.Reset) }
+func (c *CreateGroup) since() format.ClusterVersion { return setting.Group.Since(&c.Spec, nil) }
+func (c *AlterGroup) since() format.ClusterVersion  { return setting.Group.Since(&c.Spec, c.Reset) }
+
+func (c *CreateTopics) since() (version format.ClusterVersion) {
+	for i := range c.Specs {
+		version = max(version, setting.Topic.Since(&c.Specs[i], nil))
+	}
+	return version
+}

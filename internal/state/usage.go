@@ -10,6 +10,7 @@ package state
 //	cursors                       members of groups: Limits.GroupBytes and its neighbours, GroupParked
 //	kafkaGroups                   who may consume: the limits of groups and of cursors
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
+//	transactions, their ranges    transactional producers: Limits.Transactions, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; the identity with most loses some
 //	policy, revocations           admins alone: Limits.PolicyBytes, Revocations
 //	members, tickets              nodes and admins alone: membersMax, a few ticket keys
@@ -19,6 +20,7 @@ package state
 // The rest are numbers and short texts.
 type usage struct {
 	topics, partitions, groups, groupBytes, scheduled, scheduledBytes *shares
+	transactions, transactionBytes                                    *shares
 
 	uses  map[GroupID]*groupUse
 	grown []*groupUse // by the current entry
@@ -33,7 +35,7 @@ type groupUse struct {
 
 func newUsage() usage {
 	return usage{topics: newShares(), partitions: newShares(), groups: newShares(), groupBytes: newShares(),
-		scheduled: newShares(), scheduledBytes: newShares(),
+		scheduled: newShares(), scheduledBytes: newShares(), transactions: newShares(), transactionBytes: newShares(),
 		uses: map[GroupID]*groupUse{}}
 }
 
@@ -100,6 +102,12 @@ func (h *usage) count(v *View) {
 func (h *usage) kafkaGroup(g *KafkaGroup, n int) {
 	h.groups.add(g.CreatedBy, n)
 	h.groupBytes.add(g.CreatedBy, n*g.bytes)
+}
+
+// transaction counts a transactional id: n is 1 when it is added, -1 when it is removed.
+func (h *usage) transaction(t *Transaction, n int) {
+	h.transactions.add(t.Owner.Principal, n)
+	h.transactionBytes.add(t.Owner.Principal, n*t.bytes())
 }
 
 // schedule counts a scheduled record: n is 1 when it is added, -1 when it is removed.

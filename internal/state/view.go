@@ -48,6 +48,11 @@ type View struct {
 	scheduled         btree[topic.Offset, *Scheduled] // by id
 	due               btree[string, *Scheduled]       // by dueKey
 	scheduledByOffset btree[topic.Offset, *Scheduled] // by At
+
+	transactions, openTransactions btree[string, *Transaction]      // by transactionKey
+	idleTransactions               btree[string, *Transaction]      // the others, by idleKey
+	openRanges                     btree[string, *transactionRange] // by partition and first offset
+	abortedRanges                  btree[string, *transactionRange] // by abortedKey
 }
 
 // freeze lets v be copied: later changes of v or of the copy do not reach the other.
@@ -67,6 +72,11 @@ func (v *View) freeze() {
 	v.scheduled.freeze()
 	v.due.freeze()
 	v.scheduledByOffset.freeze()
+	v.transactions.freeze()
+	v.openTransactions.freeze()
+	v.idleTransactions.freeze()
+	v.openRanges.freeze()
+	v.abortedRanges.freeze()
 }
 
 // Partition is one partition and its readable range [Low, Next).

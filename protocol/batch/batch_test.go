@@ -97,8 +97,8 @@ func TestUnknownHeader(t *testing.T) {
 		meta batch.Meta
 		want error
 	}{
-		"flag of a later version": {batch.Meta{Flags: 1 << 3, Count: 1}, batch.ErrVersion},
-		"another encoding":        {batch.Meta{Flags: 0x10, Count: 1}, batch.ErrVersion},
+		"flag of a later version": {batch.Meta{Flags: 1 << 6, Count: 1}, batch.ErrVersion},
+		"another encoding":        {batch.Meta{Flags: 0x80, Count: 1}, batch.ErrVersion},
 		"no records":              {batch.Meta{}, batch.ErrCorrupt},
 		"negative base":           {batch.Meta{BaseOffset: -1, Count: 1}, batch.ErrCorrupt},
 		"offsets run over":        {batch.Meta{BaseOffset: 1<<63 - 1, Count: 2}, batch.ErrCorrupt},

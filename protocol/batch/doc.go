@@ -22,7 +22,8 @@
 //	          publisher, SHA-256 of its key, policy version, producer id, epoch, base sequence, origin|nil]
 //	origin = [topic, partition, offset, time (unix ms), publisher, SHA-256 of its key, reason, count]
 //
-// Record i of a batch has offset base + i; its time to live counts from the append time.
+// Record i of a batch has offset base + i; its time to live counts from the append time. With the flag HasEventTime,
+// the header has one more field: the largest event time.
 //
 // In segments and DELIVER frames, small batches are short: they share publisher, key hash, policy version and producer
 // id (Shortener, Publishers). Readers restore them, so all other code sees full batches.

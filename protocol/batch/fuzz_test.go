@@ -3,6 +3,7 @@ package batch_test
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -31,9 +32,13 @@ func FuzzScan(f *testing.F) {
 		var r batch.Record
 		var again []byte
 		var got batch.Info
+		var times []int64
 		for c.Next(&r) {
 			again = batch.AppendRecord(again, &r)
 			got.Count++
+			if !r.EventTime.IsZero() {
+				times = append(times, r.EventTime.UnixMilli())
+			}
 			if r.Key != nil {
 				got.Flags |= batch.HasKeys
 				got.Keys++
@@ -47,6 +52,11 @@ func FuzzScan(f *testing.F) {
 		}
 		if err != nil {
 			return
+		}
+		if len(times) > 0 {
+			if got.Flags, got.MaxEventMs = got.Flags|batch.HasEventTime, slices.Max(times); len(times) < int(got.Count) {
+				got.Flags |= batch.LacksEventTime
+			}
 		}
 		if c.Err() != nil || got != info {
 			t.Fatalf("scan says %+v, a reader finds %+v, %v", info, got, c.Err())

@@ -21,7 +21,7 @@ func DefaultLimits() Limits {
 		RecordBytes: 1 << 20,
 		KeyBytes:    32 << 10,
 		HeaderBytes: 64 << 10,
-		HeaderCount: 128,
+		HeaderCount: 1024,
 		Records:     65535,
 		Bytes:       1 << 20,
 	}

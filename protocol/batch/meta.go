@@ -21,7 +21,8 @@ type Meta struct {
 	Epoch         uint64
 	BaseSequence  uint64 // of record 0
 	Origin        *Origin
-	Removed       Runs // the offsets whose records compaction has removed, counted from BaseOffset
+	MaxEventMs    int64 // with HasEventTime: no record has a later event time
+	Removed       Runs  // the offsets whose records compaction has removed, counted from BaseOffset
 }
 
 // Origin is where a batch was before the broker moved it. Only dead letters and scheduled records have one.

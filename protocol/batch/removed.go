@@ -10,6 +10,16 @@ import (
 // Len returns the number of records that compaction has left in the batch.
 func (m *Meta) Len() uint32 { return m.Count - uint32(m.Removed.Len()) }
 
+// VoidMeta returns the header of a batch of count offsets with the flag Void. It has no records.
+func VoidMeta(count uint32) Meta { return Meta{Flags: Void, Count: count, Removed: allOf(count)} }
+
+// allOf is the set of the first count offsets.
+func allOf(count uint32) Runs {
+	var all RunBuilder
+	all.Add(0, topic.Offset(count))
+	return all.Runs()
+}
+
 // Offsets returns the offsets of the batch's records.
 func (m *Meta) Offsets() Offsets { return Offsets{m.Removed.From(m.BaseOffset), m.BaseOffset} }
 
@@ -157,9 +167,9 @@ func (w *Remover) addEmpty(dst []byte, m *Meta) []byte {
 		dst = w.Flush(dst)
 	}
 	if w.empty.Count == 0 {
-		w.empty = Meta{Partition: m.Partition, BaseOffset: m.BaseOffset}
+		w.empty = Meta{Flags: Void, Partition: m.Partition, BaseOffset: m.BaseOffset}
 	}
-	w.empty.Count, w.empty.TimeMs = w.empty.Count+m.Count, m.TimeMs
+	w.empty.Count, w.empty.TimeMs, w.empty.Flags = w.empty.Count+m.Count, m.TimeMs, w.empty.Flags&m.Flags
 	return dst
 }
 
@@ -168,9 +178,7 @@ func (w *Remover) Flush(dst []byte) []byte {
 	if w.empty.Count == 0 {
 		return dst
 	}
-	var all RunBuilder
-	all.Add(0, topic.Offset(w.empty.Count))
-	w.empty.Removed = all.Runs()
+	w.empty.Removed = allOf(w.empty.Count)
 	dst = AppendVersion(dst, w.version, &w.empty, nil)
 	w.empty.Count = 0
 	return dst

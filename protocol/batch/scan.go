@@ -14,10 +14,17 @@ const (
 	HasKeys Flags = 1 << iota
 	HasTTL
 	SameTTL // the blob came compressed, and all its records have the minimum time to live
+	// Void marks offsets that never had a committed record: the end of a transaction, or an aborted batch. They are all
+	// in Meta.Removed. Scan never sets it.
+	Void
+	// HasEventTime says that a record has an event time, and that the header has MaxEventMs. The broker clears it in a
+	// topic with the setting append_time.
+	HasEventTime
+	LacksEventTime // with HasEventTime: another record has none
 )
 
 // KnownFlags are the flags of this version.
-const KnownFlags = HasKeys | HasTTL | SameTTL
+const KnownFlags = HasKeys | HasTTL | SameTTL | Void | HasEventTime | LacksEventTime
 
 // Info is the result of Scan.
 type Info struct {
@@ -25,6 +32,8 @@ type Info struct {
 	Flags    Flags
 	MinTTLMs uint64 // the shortest time to live in it; 0 = no record has one
 	Keys     uint32 // how many records have a key; commands do not carry this
+
+	MaxEventMs int64 // with HasEventTime: the largest one
 }
 
 // Scan validates a blob from a client, plain or compressed: complete records within lim, and headers with valid names.
@@ -76,9 +85,11 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 	if !c.Nil() {
 		info.addTTL(c)
 	}
+	var eventMs int64
 	if timed {
-		c.Int()
+		eventMs = c.Int()
 	}
+	info.addEventTime(eventMs, timed)
 	if err := c.Err(); err != nil {
 		return &FormatError{fmt.Sprintf("record %d", info.Count), err}
 	}

@@ -105,7 +105,7 @@ func (s *Shortener) number(fields []byte) (n uint16, ok bool) {
 
 // skipToPublisher reads the header of a batch up to the place where it has or lacks its publisher.
 func skipToPublisher(c *codec.Cursor) {
-	c.Array(headerFields + 1)
+	c.Array(headerFieldsMax)
 	c.SkipInts(fieldsBeforePublisher)
 }
 

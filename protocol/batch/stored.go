@@ -13,11 +13,12 @@ import (
 )
 
 const (
-	lenAt        = 1
-	crcAt        = 5
-	headerAt     = 9
-	headerFields = 13 // and one more if records were removed
-	originFields = 8
+	lenAt           = 1
+	crcAt           = 5
+	headerAt        = 9
+	headerFields    = 13 // and one more each for HasEventTime, and if records were removed
+	headerFieldsMax = headerFields + 2
+	originFields    = 8
 )
 
 // Errors of stored batches. Errors of Parse and Peek wrap one of them.
@@ -31,7 +32,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Overhead is an upper bound of what Append adds to the records of a batch with this meta.
 func Overhead(m *Meta) int {
-	n := headerAt + 160 + len(m.Publisher) + len(m.Removed)
+	n := headerAt + 169 + len(m.Publisher) + len(m.Removed)
 	if m.Origin != nil {
 		n += 120 + len(m.Origin.Topic) + len(m.Origin.Publisher) + len(m.Origin.Reason)
 	}
@@ -59,10 +60,22 @@ func checksum(b []byte) uint32 {
 }
 
 func appendHeader(dst []byte, m *Meta) []byte {
-	if m.Removed == "" {
-		return appendHeaderFields(codec.AppendArray(dst, headerFields), m)
+	dst = appendHeaderFields(codec.AppendArray(dst, m.fieldCount()+min(len(m.Removed), 1)), m)
+	if m.Flags&HasEventTime != 0 {
+		dst = codec.AppendInt(dst, m.MaxEventMs)
 	}
-	return codec.AppendBin(appendHeaderFields(codec.AppendArray(dst, headerFields+1), m), []byte(m.Removed))
+	if m.Removed != "" {
+		dst = codec.AppendBin(dst, []byte(m.Removed))
+	}
+	return dst
+}
+
+// fieldCount is the length of the header without the list of removed records.
+func (m *Meta) fieldCount() int {
+	if m.Flags&HasEventTime != 0 {
+		return headerFields + 1
+	}
+	return headerFields
 }
 
 func appendHeaderFields(dst []byte, m *Meta) []byte {
@@ -168,6 +181,9 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 	if !c.Nil() {
 		m.Origin = parseOrigin(c)
 	}
+	if m.MaxEventMs = 0; m.Flags&HasEventTime != 0 {
+		m.MaxEventMs = c.Int()
+	}
 	if m.Removed = ""; compacted {
 		if m.Removed = Runs(c.Bin(math.MaxInt32)); m.Removed == "" || !m.Removed.Within(uint64(m.Count)) {
 			c.Fail(codec.ErrRange)
@@ -181,17 +197,17 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 // parseHeaderStart reads the first fields of the header, up to the time to live.
 // It reports whether the header ends with a list of removed records.
 func parseHeaderStart(c *codec.Cursor, m *Meta) (compacted bool) {
-	fields := c.Array(headerFields + 1)
-	if fields < headerFields {
+	fields := c.Array(headerFieldsMax)
+	m.Flags = Flags(c.UintMax(math.MaxUint8))
+	if fields < m.fieldCount() || fields > m.fieldCount()+1 {
 		c.Fail(codec.ErrCount)
 	}
-	m.Flags = Flags(c.UintMax(math.MaxUint8))
 	m.Partition = topic.PartitionID(c.Uint())
 	m.BaseOffset = parseOffset(c)
 	m.Count = uint32(c.UintMax(math.MaxUint32))
 	m.TimeMs = c.Int()
 	m.MinTTLMs = c.Uint()
-	return fields > headerFields
+	return fields > m.fieldCount()
 }
 
 func parseOrigin(c *codec.Cursor) *Origin {
@@ -220,7 +236,7 @@ func Peek(b []byte) (base topic.Offset, count uint32, size int, err error) {
 		return 0, 0, 0, err
 	}
 	c := codec.NewCursor(b[headerAt:size])
-	c.Array(headerFields + 1)
+	c.Array(headerFieldsMax)
 	c.Uint()
 	c.Uint()
 	base = parseOffset(&c)

@@ -1,13 +1,11 @@
 package topic
 
-// Limits of the grammar (docs/design.md section 3).
-const (
-	MaxBytes    = 255 // bytes in a name or pattern
-	MaxSegments = 16  // segments in a name or pattern
-)
+// MaxBytes is the most bytes in a name or pattern.
+const MaxBytes = 255
 
-// Name is a validated topic or group name: one to MaxSegments segments of
-// [A-Za-z0-9_-], joined by '.', at most MaxBytes bytes. Make one with ParseName.
+// Name is a validated topic or group name: segments, which may be empty, of
+// [A-Za-z0-9_-], joined by '.', at most MaxBytes bytes. Make one with ParseName. Where Kafka
+// clients choose the name, it is any text that ParseID accepts.
 type Name string
 
 // Offset is the position of a record in its partition. Offsets are dense and

@@ -15,10 +15,11 @@ func segments(seg string, n int) string {
 
 func TestParseName(t *testing.T) {
 	for name, s := range map[string]string{
-		"one character": "a",
-		"every class":   "Az09_-.x",
-		"16 segments":   segments("s", 16),
-		"255 bytes":     strings.Repeat("x", 255),
+		"one character":  "a",
+		"every class":    "Az09_-.x",
+		"17 segments":    segments("s", 17),
+		"empty segments": ".a..b.",
+		"255 bytes":      strings.Repeat("x", 255),
 	} {
 		if n, err := topic.ParseName(s); err != nil || string(n) != s {
 			t.Errorf("%s: %q, %v", name, n, err)
@@ -49,10 +50,10 @@ func TestNoPatternCharacters(t *testing.T) {
 
 func TestRefused(t *testing.T) {
 	both := []string{
-		"", ".", "a.", ".a", "a..b", "a/b", "a b", "a#", "#", "+", "a.+", "$SYS.a", "~", "ü", "\u0430", "a\u202eb",
+		"", ".", "a/b", "a b", "a#", "#", "+", "a.+", "$SYS.a", "~", "ü", "\u0430", "a\u202eb",
 		"a\x00", "a\n",
 		"a*", "*a", "a.*b", ">a", "a>", "a.b>", "**", ">>", "{name}", "%2e", "..", "a.\xff",
-		segments("s", 17), strings.Repeat("x", 256), segments(strings.Repeat("x", 50), 6),
+		strings.Repeat("x", 256), segments(strings.Repeat("x", 50), 6),
 	}
 	for _, s := range both {
 		if _, err := topic.ParsePattern(s); !isSyntax(err, "pattern") {
@@ -86,8 +87,7 @@ func FuzzName(f *testing.F) {
 		if err != nil || !p.Match(n) || string(n) != s {
 			t.Fatalf("%q: name %q, pattern %q, %v", s, n, p, err)
 		}
-		if strings.ContainsAny(s, "*>+#$/{}% \n\x00") || len(s) > topic.MaxBytes ||
-			strings.Count(s, ".") >= topic.MaxSegments {
+		if strings.ContainsAny(s, "*>+#$/{}% \n\x00") || len(s) > topic.MaxBytes || s == "." || s == ".." {
 			t.Fatalf("%q passed", s)
 		}
 		if lit, ok := p.Literal(); !ok || lit != n {

@@ -7,12 +7,15 @@ import (
 
 // SyntaxError says what is wrong with a name or pattern.
 type SyntaxError struct {
-	What   string // "name" or "pattern"
+	What   string // "name", "pattern", "id" or "id pattern"
 	Input  string // as given, cut at MaxBytes
 	Reason string
 }
 
 func (e *SyntaxError) Error() string {
+	if strings.HasPrefix(e.What, "id") {
+		return fmt.Sprintf("%s %q: %s", e.What, e.Input, e.Reason)
+	}
 	return fmt.Sprintf("topic %s %q: %s", e.What, e.Input, e.Reason)
 }
 
@@ -31,21 +34,19 @@ func check(s string, wild bool) string {
 		return "is empty; use segments of A-Z, a-z, 0-9, '_' and '-', joined by '.'"
 	case len(s) > MaxBytes:
 		return fmt.Sprintf("has %d bytes; at most %d are allowed", len(s), MaxBytes)
+	case s == "." || s == "..":
+		return "is not allowed, because it has a meaning in paths"
 	}
-	segments, start := 0, 0
+	start := 0
 	for start <= len(s) {
 		end := len(s)
 		if i := strings.IndexByte(s[start:], '.'); i >= 0 {
 			end = start + i
 		}
-		segments++
 		if reason := checkSegment(s[start:end], end == len(s), wild); reason != "" {
 			return reason
 		}
 		start = end + 1
-	}
-	if segments > MaxSegments {
-		return fmt.Sprintf("has %d segments; at most %d are allowed", segments, MaxSegments)
 	}
 	return ""
 }
@@ -53,8 +54,6 @@ func check(s string, wild bool) string {
 // checkSegment returns why seg is not a segment, or "".
 func checkSegment(seg string, last, wild bool) string {
 	switch {
-	case seg == "":
-		return "has an empty segment (two dots in a row, or a dot at an end)"
 	case wild && seg == "*":
 		return ""
 	case wild && seg == ">":

@@ -53,11 +53,11 @@ func TestPartitionVectors(t *testing.T) {
 	}
 }
 
-// TestPublishedHashes ties the vectors to xxh64 itself, by values that others publish for it.
-func TestPublishedHashes(t *testing.T) {
-	for key, sum := range map[string]uint64{"": 0xef46db3751d8e999, "a": 0xd24ec4f1a98c6e5b,
-		"abc": 0x44bc2cf5ad770999} {
-		if got, want := topic.PartitionFor([]byte(key), 1<<32-1), uint32(sum%(1<<32-1)); got != want {
+// TestKafkasHashes ties the vectors to Kafka, by the values that its Java client computes.
+func TestKafkasHashes(t *testing.T) {
+	for key, sum := range map[string]int32{"21": -973932308, "foobar": -790332482, "abc": 479470107,
+		"a-little-bit-long-string": -985981536, "a-little-bit-longer-string": -1486304829} {
+		if got, want := topic.PartitionFor([]byte(key), 1<<32-1), uint32(sum)&0x7fffffff; got != want {
 			t.Errorf("%q: %d, want %d", key, got, want)
 		}
 	}

@@ -21,7 +21,7 @@ func (p Pattern) Literal() (Name, bool) {
 	if p.text == "" || strings.ContainsAny(p.text, "*>") {
 		return "", false
 	}
-	return Name(p.text), true
+	return Name(Unescape(p.text)), true
 }
 
 // Match reports whether p matches n. It does not allocate.

@@ -60,8 +60,8 @@ func TestMatch(t *testing.T) {
 }
 
 func TestCovered(t *testing.T) {
-	var lengths []string // '*', '*.*', ... up to the most segments a name has
-	for n := range topic.MaxSegments {
+	var lengths []string // '*', '*.*', ... up to 16 segments
+	for n := range 16 {
 		lengths = append(lengths, segments("*", n+1))
 	}
 	for _, c := range []struct {
@@ -76,9 +76,9 @@ func TestCovered(t *testing.T) {
 		{"tail in union of star and longer", "a.>", []string{"a.*", "a.*.>"}, true},
 		{"tail not in union with a hole", "a.>", []string{"a.*", "a.*.*.>"}, false},
 		{"star not in literals", "*", []string{"a", "b"}, false},
-		{"tail in all lengths", ">", lengths, true},
-		{"tail in all lengths but one", ">", lengths[1:], false},
-		{"tail in all lengths but the longest", ">", lengths[:15], false},
+		{"tail in all lengths", ">", append(lengths[:16:16], lengths[15]+".>"), true},
+		{"tail in all lengths but one", ">", append(lengths[1:16:16], lengths[15]+".>"), false},
+		{"tail in all lengths but the longest", ">", lengths, false},
 		{"literal prefix differs", "a.*", []string{"b.>"}, false},
 	} {
 		if got := topic.Covered(pattern(t, c.q), patterns(t, c.by...)); got != c.want {

@@ -24,6 +24,12 @@ func (r *Replica) Choose(most int64) *Merge {
 		}
 	}
 	from, to := Run(old, most)
+	if from < to && !r.wasteful(most) { // there is time to wait for retention
+		for i := range old {
+			old[i].Fixed = old[i].Fixed || r.expiring(r.Layout.Segments[i])
+		}
+		from, to = Run(old, most)
+	}
 	return r.MergeOf(r.Layout.Segments[from:min(to, from+InputsMax)])
 }
 
@@ -61,10 +67,10 @@ func (r *Replica) Mergeable(id ID) bool {
 	return has(r.Layout.Segments, id) && has(r.Sealed, id) && !r.unusable(id)
 }
 
-// ChooseSort returns a merge that rewrites the newest unsorted segment.
+// ChooseSort returns a merge that rewrites the newest unsorted segment that is not expiring.
 func (r *Replica) ChooseSort(unsorted func(ID) bool) *Merge {
 	for _, id := range slices.Backward(r.Sealed) {
-		if id.Generation == 0 && r.Mergeable(id) && unsorted(id) {
+		if id.Generation == 0 && r.Mergeable(id) && unsorted(id) && !r.expiring(id) {
 			return r.MergeOf([]ID{id})
 		}
 	}

@@ -160,3 +160,28 @@ func TestMerged(t *testing.T) {
 		}
 	}
 }
+
+// TestMergesWaitForRetention: an expiring segment is not rewritten, unless the disk holds too much besides live data.
+// Then merges are also behind.
+func TestMergesWaitForRetention(t *testing.T) {
+	const full = 100
+	for name, c := range map[string]struct {
+		live                     []uint64 // of full segments
+		expiring, merges, behind bool
+	}{
+		"it stays":         {[]uint64{40, full}, false, true, false},
+		"it expires":       {[]uint64{40, full}, true, false, false},
+		"too much is dead": {[]uint64{10, 10, 10}, true, true, true},
+	} {
+		r := plan.Replica{Old: 9, Complete: true, Expiring: func(plan.ID) bool { return c.expiring },
+			Usage: func(id plan.ID) plan.Usage { return plan.Usage{Bytes: full, Live: c.live[id.Last-1]} }}
+		for i := range uint64(len(c.live)) {
+			r.Sealed = append(r.Sealed, plan.ID{First: i + 1, Last: i + 1})
+		}
+		r.Layout.Segments = r.Sealed
+		merges, sorts := r.Choose(full) != nil, r.ChooseSort(func(plan.ID) bool { return true }) != nil
+		if merges != c.merges || sorts == c.expiring || r.Behind(full) != c.behind {
+			t.Errorf("%s: merges %v, sorts %v, behind %v", name, merges, sorts, r.Behind(full))
+		}
+	}
+}

@@ -15,6 +15,7 @@ type Replica struct {
 	Old      uint64         // segments up to this number may be deleted or lose their checkpoint
 	Complete bool           // every readable record is in a segment or in memory
 	Usage    func(ID) Usage // of a sealed segment
+	Expiring func(ID) bool  // retention is about to delete most of a sealed segment; may be nil
 }
 
 func (r *Replica) head() uint64 {
@@ -61,6 +62,27 @@ func (r *Replica) pending(tombstonesUpTo uint64) (merges []*Merge, lacking []ID)
 	}
 	return merges, lacking
 }
+
+// Behind reports whether merges must run at full speed: another one waits, a repair does, or they keep too much disk
+// space from being freed. most is the size of a full segment.
+func (r *Replica) Behind(most int64) bool {
+	merges, _ := r.Pending()
+	return len(merges) > 1 || !r.Complete || r.wasteful(most)
+}
+
+// wasteful reports whether the old segments take more than twice their readable bytes, and one segment of most bytes.
+func (r *Replica) wasteful(most int64) bool {
+	var sum Usage
+	for _, id := range r.Sealed {
+		if id.Last <= r.Old {
+			u := r.Usage(id)
+			sum.Bytes, sum.Live = sum.Bytes+u.Bytes, sum.Live+u.Live
+		}
+	}
+	return sum.Bytes > 2*sum.Live+uint64(most)
+}
+
+func (r *Replica) expiring(id ID) bool { return r.Expiring != nil && r.Expiring(id) }
 
 // NextMerge returns the merge to carry out now, or nil.
 func (r *Replica) NextMerge() *Merge {

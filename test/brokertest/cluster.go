@@ -27,11 +27,12 @@ import (
 
 // Options change the nodes.
 type Options struct {
-	Nodes    int    // of a cluster: n1, n2, ...; 0 = n1 alone, without peers
-	Memory   bool   // networks in memory in place of loopback, for a synctest bubble
-	AllPorts bool   // also listen for HTTPS and Kafka
-	Dir      string // the data folder, or in a cluster their parent; default: a folder of the test
-	Policy   string // default: Policy
+	Nodes    int           // of a cluster: n1, n2, ...; 0 = n1 alone, without peers
+	Memory   bool          // networks in memory in place of loopback, for a synctest bubble
+	Distance time.Duration // with Memory: the round trip between nodes
+	AllPorts bool          // also listen for HTTPS and Kafka
+	Dir      string        // the data folder, or in a cluster their parent; default: a folder of the test
+	Policy   string        // default: Policy
 	PKI      *identitytest.PKI
 	Limits   node.Limits  // default: those of a node, but any number of requests may fail
 	Logger   *slog.Logger // default in a cluster: that of logtest
@@ -83,6 +84,7 @@ func NewCluster(t testing.TB, o Options) *Cluster {
 		o.PKI = identitytest.New(t)
 	}
 	c := &Cluster{Nodes: map[string]*Node{}, PKI: o.PKI, t: t, options: o, addresses: map[string]node.Addresses{}}
+	c.Peers.RoundTrip = o.Distance
 	var ports launch.Ports
 	t.Cleanup(ports.Close)
 	for i := range max(o.Nodes, 1) {
@@ -121,6 +123,7 @@ func (c *Cluster) NodeOptions(id string) node.Options {
 		Storage:     storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
 		FirstPolicy: func() ([]byte, error) { return []byte(cmp.Or(c.options.Policy, Policy)), nil },
 		OnFatal:     func(err error) { c.t.Errorf("%s: fail-stop: %v", id, err) }}
+	o.Kafka.InitialRebalanceDelay = -1
 	dial := c.DialContext
 	if c.options.Memory {
 		dial, o.NewListener = c.Peers.From(id), func(_, address string) (net.Listener, error) {

@@ -21,6 +21,7 @@ roles:
   everything:
     allow:
       - {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}
+      - {verbs: [transact], transactional_ids: [">"]}
       - {verbs: [observe, admin, backup]}
       - {verbs: [issue], identities: ["spiffe://test.example/>", "spiffe://test.example/broker/*"]}
 bindings:

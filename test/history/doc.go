@@ -7,6 +7,9 @@
 // A GroupRecorder notes the deliveries and settlements of a consumer group. CheckGroup finds records that were skipped
 // or never settled, and settlements that counted while another member held the record.
 //
+// CheckPipeline takes the transactions of a consume-transform-produce program, what readers got and which offsets its
+// group had. It finds aborted reads, lost writes, torn transactions and duplicates.
+//
 // An operation ends as OK, REJECTED (it will never appear) or UNKNOWN (it appears once or never). The final log shows
 // which unknown operations happened.
 //

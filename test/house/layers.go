@@ -93,6 +93,7 @@ var components = []component{
 	{"internal/tick", -1},
 	{"internal/units", -1},
 	{"internal/accept", 1.5},
+	{"internal/background", -0.5},
 	{"internal/clientconfig", -0.5},
 }
 

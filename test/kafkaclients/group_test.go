@@ -1,10 +1,8 @@
 package clients
 
 import (
+	"slices"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
@@ -13,14 +11,11 @@ import (
 // must take over at the committed offset.
 func memberKilled(c *cell) {
 	c.create(c.topic, 2)
-	observer, err := kgo.NewClient(kgo.SeedBrokers(c.cluster.KafkaAddresses()...),
-		kgo.DialTLSConfig(c.cluster.TLS(nativeName)))
-	c.must(err)
-	defer observer.Close()
+	observer := c.kafkaClient(nativeName)
 
 	first := c.start("first", driver.Job{Action: driver.Join}, driver.Record{})
 	last, next := int64(-1), time.Tick(driver.Interval)
-	for ; !c.hasCommitted(observer); <-next {
+	for ; slices.Min(c.groupOffsets(observer, 2)) <= 0; <-next {
 		last = c.round(last+1, first, first)
 	}
 	second := c.start("second", driver.Job{Action: driver.Join}, driver.Record{})
@@ -29,6 +24,7 @@ func memberKilled(c *cell) {
 	}
 	first.kill()
 	c.round(last+1, first, second)
+	c.wantClassicProtocol()
 
 	for partition := range int32(2) {
 		for _, r := range c.check(partition, first, second) {
@@ -56,17 +52,3 @@ func (c *cell) round(offset int64, first, second *process) int64 {
 
 // hasReadOne reports whether a member has read an offset in exactly one of the two partitions.
 func (p *process) hasReadOne(offset int64) bool { return p.hasRead(0, offset) != p.hasRead(1, offset) }
-
-// hasCommitted reports whether the group has committed a record of both partitions.
-func (c *cell) hasCommitted(observer *kgo.Client) bool {
-	request := kmsg.NewPtrOffsetFetchRequest()
-	request.Group = c.topic
-	request.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: c.topic, Partitions: []int32{0, 1}}}
-	answer, err := request.RequestWith(c.ctx, observer)
-	if err != nil || len(answer.Topics) != 1 {
-		c.Logf("fetch offsets: %+v, %v", answer, err)
-		return false
-	}
-	p := answer.Topics[0].Partitions
-	return len(p) == 2 && p[0].Offset > 0 && p[1].Offset > 0
-}

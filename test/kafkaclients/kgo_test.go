@@ -15,16 +15,15 @@ import (
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
-// kgoExcluded are the tests of franz-go that cannot pass, and why. Those for SASL, share groups and the groups of
-// KIP-848 skip themselves.
+// kgoExcluded are the tests of franz-go that cannot pass, and why. Those for SASL and share groups skip
+// themselves. Those for KIP-848 are skipped by name, because they would fall back to classic groups.
 var kgoExcluded = map[string]string{
-	"TestTxnEtl":       "Waxwing has no transactions",
 	"TestIssue769":     "it sets a dialer of its own, which kgo refuses together with TLS",
 	"TestConsumeRegex": "it needs the topic __consumer_offsets",
 	"TestPooling":      "it needs compressed answers to Fetch",
 
 	"TestConsumeMaxDecompressBatchBytes":         "it needs compressed answers to Fetch, and a record of 3 MiB",
-	"TestIssueFetchLargerThanBrokerMaxReadBytes": "it raises max.message.bytes of a topic, which is ignored",
+	"TestIssueFetchLargerThanBrokerMaxReadBytes": "it raises max.message.bytes beyond the limit of the brokers",
 }
 
 // kgoShort are the tests for lane 2. They use a broker, take little time, and have no short time limit.
@@ -41,7 +40,8 @@ func TestKgo(t *testing.T) {
 	files := cluster.ClientFiles("kgo")
 
 	suite := exec.CommandContext(beforeTimeout(t), binary, "-test.v", "-test.parallel=4",
-		"-test.skip="+anyOf(slices.Collect(maps.Keys(kgoExcluded))), "-test.run="+lane.Pick("", anyOf(kgoShort), ""))
+		"-test.skip="+anyOf(slices.Collect(maps.Keys(kgoExcluded)))+"|^Test848Regex|././^848$",
+		"-test.run="+lane.Pick("", anyOf(kgoShort), ""))
 	suite.Dir = processtest.Go(t, nil, "list", "-f", "{{.Dir}}", kgo)
 	suite.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.KafkaAddresses(), ","), "KGO_LOG_LEVEL=none",
 		fmt.Sprintf("KGO_TEST_TLS=ca:%s,cert:%s,key:%s", files.CA, files.Cert, files.Key))

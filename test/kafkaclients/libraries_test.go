@@ -24,6 +24,11 @@ type library struct {
 // python is the interpreter that sees Debian's packages.
 const python = "/usr/bin/python3"
 
+const commitsRecords = "the client commits the offset after the last record that its program got, not its position"
+
+// transactions stands in library.lacks for all cells whose name has the word "transaction".
+const transactions = "transactions"
+
 // libraries builds the drivers.
 func libraries(t *testing.T) []library {
 	dir := t.TempDir()
@@ -35,7 +40,8 @@ func libraries(t *testing.T) []library {
 	}
 	return []library{
 		{name: kcat, missing: unlessRuns("kcat", kcat, "-V"),
-			lacks: map[string]string{"timestamp": "kcat cannot set a timestamp"}},
+			lacks: map[string]string{"timestamp": "kcat cannot set a timestamp",
+				"transaction": "kcat has one transaction for all its input, without offsets"}},
 		{name: "confluent-kafka-python", command: []string{python, "-B", "driver/python/confluent.py"},
 			missing: unlessRuns("python3-confluent-kafka", python, "-c", "import confluent_kafka")},
 		{name: "kafka-python", command: []string{python, "-B", "driver/python/kafka_python.py"},
@@ -44,16 +50,17 @@ func libraries(t *testing.T) []library {
 			lacks: map[string]string{
 				"idempotent":      "kafka-python 2.0 has no idempotent producer",
 				"denied-metadata": "kafka-python 2.0 drops the error of its only topic and waits for max_block_ms",
-				"transaction":     "kafka-python 2.0 has no transactions",
+				transactions:      "kafka-python 2.0 has no transactions",
 				"null-header":     "kafka-python 2.0 refuses to send a header without a value"}},
-		{name: "franz-go", command: []string{purego, "franz-go"}},
-		{name: "sarama", command: []string{purego, "sarama"}},
+		{name: "franz-go", command: []string{purego, "franz-go"}, lacks: map[string]string{"no-lag": commitsRecords}},
+		{name: "sarama", command: []string{purego, "sarama"}, lacks: map[string]string{"no-lag": commitsRecords}},
 		{name: "kafka-go", command: []string{purego, "kafka-go"},
 			lacks: map[string]string{
 				"idempotent":      "the Writer of kafka-go is not idempotent",
+				"no-lag":          commitsRecords,
 				"empty-value":     "the Reader of kafka-go returns nil for an empty value",
 				"denied-metadata": "the Writer of kafka-go reports a topic that it may not see as unknown",
-				"transaction":     "the Writer of kafka-go has no transactions"}},
+				transactions:      "the Writer of kafka-go has no transactions"}},
 		{name: "confluent-kafka-go", command: []string{filepath.Join(dir, "confluent")}, missing: gcc},
 	}
 }
@@ -73,8 +80,9 @@ func optionalLibraries(t *testing.T) (list []library) {
 		list = append(list, library{name: "kafkajs", rereads: true,
 			command: []string{"env", "NODE_PATH=" + modules, "node", "driver/node/driver.js"},
 			lacks: map[string]string{"snappy": codec, "lz4": codec, "zstd": codec,
-				"null-header": "KafkaJS cannot send a header without a value",
-				"transaction": "KafkaJS retries every error of FindCoordinator and then reports one of its own"}})
+				"null-header":        "KafkaJS cannot send a header without a value",
+				"transaction":        "KafkaJS reads only in the group whose offsets this row sets",
+				"denied-transaction": "KafkaJS retries every error of FindCoordinator and then reports one of its own"}})
 	}
 	return list
 }
@@ -94,6 +102,8 @@ func (l library) need(t *testing.T, cell string) {
 	switch {
 	case l.lacks[cell] != "":
 		t.Skip(l.lacks[cell])
+	case l.lacks[transactions] != "" && strings.Contains(cell, "transaction"):
+		t.Skip(l.lacks[transactions])
 	case l.missing != "" && os.Getenv("CI") != "":
 		t.Fatalf(".ci/run must install %s", l.missing)
 	case l.missing != "":
@@ -116,8 +126,24 @@ func librdkafka(job driver.Job) map[string]string {
 		p["group.id"], p["auto.offset.reset"] = job.Topic, "earliest"
 		p["session.timeout.ms"] = fmt.Sprint(driver.SessionTimeout.Milliseconds())
 		p["heartbeat.interval.ms"], p["auto.commit.interval.ms"] = interval, interval
+		if job.NewProtocol {
+			p["group.protocol"] = "consumer"
+			delete(p, "session.timeout.ms")
+			delete(p, "heartbeat.interval.ms")
+		}
 	case driver.Transact:
-		p["transactional.id"] = job.Topic
+		p["transactional.id"], p["transaction.timeout.ms"] = job.Topic, timeout
+	case driver.Transform: // for its consumer and its producer
+		job.Action, timeout = driver.Join, fmt.Sprint(driver.RequestTimeout.Milliseconds())
+		p = librdkafka(job)
+		p["enable.auto.commit"], p["transactional.id"] = "false", job.TransactionalID
+		p["transaction.timeout.ms"] = fmt.Sprint(driver.TransactionTimeout.Milliseconds())
+		p["socket.timeout.ms"], p["socket.connection.setup.timeout.ms"], p["request.timeout.ms"] = timeout, timeout, timeout
+		p["topic.metadata.refresh.interval.ms"], p["reconnect.backoff.max.ms"] = timeout, timeout
+		p["fetch.wait.max.ms"], p["log_level"] = "100", "3"
+		if job.Static {
+			p["group.instance.id"] = job.TransactionalID
+		}
 	}
 	return p
 }

@@ -24,6 +24,7 @@ bindings:
       - {verbs: [publish], topics: ["*", "write-only.*"]}
       - {verbs: [subscribe], topics: ["*", "read-only.*"]}
       - {verbs: [consume], topics: ["*"], groups: [">"]}
+      - {verbs: [transact], transactional_ids: ["*"]}
 `
 
 // row is what every client must be able to do.
@@ -44,15 +45,20 @@ var shortRows = []row{
 	{"tombstone", roundTrip(driver.Job{}, tombstone)},
 	{"empty-value", roundTrip(driver.Job{}, emptyValue)},
 	{"timestamp", roundTrip(driver.Job{}, outOfOrder)},
+	{"new-protocol", newProtocol},
 	{"denied-produce", denied(driver.Produce, "read-only")},
 	{"denied-consume", denied(driver.Consume, "write-only")},
 	{"denied-metadata", denied(driver.Produce, "hidden")},
+	{"denied-transaction", deniedTransaction},
 	{"transaction", transaction},
+	{"fenced-transaction", fencedTransaction},
 }
 
 var longRows = []row{
 	{"member-killed", memberKilled},
 	{"revoked", revoked},
+	{"hidden-end", hiddenEnd},
+	{"no-lag", noLag},
 }
 
 // TestMatrix runs every row with every client on one cluster. -run Matrix/sarama/zstd chooses cells. The cells mostly
@@ -95,10 +101,14 @@ func (m *matrix) run(t *testing.T, l library, rows ...row) {
 	for _, r := range rows {
 		t.Run(l.name+"/"+r.name, func(t *testing.T) {
 			l.need(t, r.name)
-			r.test(&cell{T: t, matrix: m, library: l, topic: l.name + "-" + r.name, ctx: beforeTimeout(t),
-				changed: make(chan struct{}, 1), history: history.NewRecorder()})
+			r.test(m.newCell(t, l, r.name))
 		})
 	}
+}
+
+func (m *matrix) newCell(t *testing.T, l library, name string) *cell {
+	return &cell{T: t, matrix: m, library: l, topic: l.name + "-" + name, ctx: beforeTimeout(t),
+		changed: make(chan struct{}, 1), history: history.NewRecorder()}
 }
 
 // beforeTimeout ends shortly before go test gives up, so that a test that hangs can stop its processes and say why.

@@ -153,7 +153,7 @@ func (p *process) hasRead(partition int32, offset int64) bool {
 	})
 }
 
-func closed(c chan struct{}) bool {
+func closed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

@@ -23,10 +23,14 @@ func (c *cell) awaitError(p *process, want *regexp.Regexp) {
 		if p.count(driver.Read) > 0 || len(p.acknowledged()) > 0 {
 			c.Fatalf("%s was served", p.name)
 		}
-		return slices.ContainsFunc(slices.Concat(p.all(driver.Answer), p.all(driver.Failed)),
-			func(e driver.Event) bool { return want.MatchString(e.Error) })
+		return p.hasReported(want)
 	})
 	p.kill()
+}
+
+func (p *process) hasReported(want *regexp.Regexp) bool {
+	return slices.ContainsFunc(slices.Concat(p.all(driver.Answer), p.all(driver.Failed)),
+		func(e driver.Event) bool { return want.MatchString(e.Error) })
 }
 
 // denied tries an action on a topic whose prefix gives the client no right, or only the other one.
@@ -45,9 +49,12 @@ func denied(action, prefix string) func(*cell) {
 	}
 }
 
-func transaction(c *cell) {
-	c.create(c.topic, 1)
-	p := c.start("producer", driver.Job{Action: driver.Transact, Idempotent: true}, plain(0))
+// deniedTransaction may write to its topic, but has no right to the transactional id of the same name.
+func deniedTransaction(c *cell) {
+	topic := "write-only." + c.topic
+	c.create(topic, 1)
+	p := c.start("producer", driver.Job{Action: driver.Transact, Topic: topic, Idempotent: true}, plain(0))
+	p.send(plain(0))
 	p.input.Close()
 	c.awaitError(p, transactionDenied)
 }

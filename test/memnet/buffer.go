@@ -21,6 +21,37 @@ type buffer struct {
 	held        bool          // the network holds what was written: reads wait
 	reverseHeld bool          // the reverse direction is held: writes do not fail
 	change      chan struct{} // closed and replaced at every change
+
+	delay  time.Duration // of each write
+	travel []travelling  // the last writes, if they have not arrived
+}
+
+// travelling is a write that cannot be read yet.
+type travelling struct {
+	bytes int
+	due   time.Time
+}
+
+// arrivedLocked is how much of data may be read.
+func (b *buffer) arrivedLocked() int {
+	for len(b.travel) > 0 && !b.travel[0].due.After(time.Now()) {
+		b.travel = b.travel[1:]
+	}
+	n := len(b.data)
+	for _, t := range b.travel {
+		n -= t.bytes
+	}
+	return n
+}
+
+// departLocked delays the last bytes of data.
+func (b *buffer) departLocked(bytes int) {
+	b.travel = append(b.travel, travelling{bytes, time.Now().Add(b.delay)})
+	time.AfterFunc(b.delay, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.signalLocked()
+	})
 }
 
 func newBuffer() *buffer { return &buffer{change: make(chan struct{})} }
@@ -37,14 +68,14 @@ func (b *buffer) read(p []byte, limit *deadline) (int, error) {
 			return 0, os.ErrDeadlineExceeded
 		}
 		b.mu.Lock()
-		if len(b.data) > 0 && !b.held {
-			n := copy(p, b.data)
+		if arrived := b.arrivedLocked(); arrived > 0 && !b.held {
+			n := copy(p, b.data[:arrived])
 			b.data = b.data[n:]
 			b.signalLocked()
 			b.mu.Unlock()
 			return n, nil
 		}
-		closed, broken, change := b.closed && !b.held, b.broken, b.change
+		closed, broken, change := b.closed && !b.held && len(b.data) == 0, b.broken, b.change
 		b.mu.Unlock()
 		switch {
 		case broken:
@@ -74,10 +105,15 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 			b.mu.Unlock()
 			return n, io.ErrClosedPipe
 		}
-		if room := bufferBytes - len(b.data); room > 0 && n < len(p) {
+		if room := bufferBytes - b.arrivedLocked(); room > 0 && n < len(p) {
 			chunk := p[n:min(len(p), n+room)]
+			if b.delay > 0 { // what travels takes no room
+				chunk = p[n:]
+			}
 			b.data = append(b.data, chunk...)
-			n += len(chunk)
+			if n += len(chunk); b.delay > 0 {
+				b.departLocked(len(chunk))
+			}
 			b.signalLocked()
 		}
 		change := b.change

@@ -3,6 +3,6 @@
 //
 // A connection is a pair of bounded byte buffers. Write blocks when the peer's buffer is full, as on a socket;
 // deadlines, Close and half-dead peers behave as net.Conn says. Network.Hold blocks one direction between two hosts:
-// data waits until Release, like packets that are retransmitted until they arrive. Apart from that it is not a
-// simulation of a network: nothing is delayed, dropped or reordered.
+// data waits until Release, like packets that are retransmitted until they arrive. Network.RoundTrip adds
+// distance. Apart from that it is not a simulation of a network: nothing is dropped or reordered.
 package memnet

@@ -14,6 +14,9 @@ import (
 // Network connects dialers to listeners by address. The zero value is ready. Its
 // methods may be used by many goroutines at once.
 type Network struct {
+	// RoundTrip delays the connections made with From: by half of it in each direction. Set it before the first one.
+	RoundTrip time.Duration
+
 	mu        sync.Mutex
 	listeners map[string]*listener // Guarded by mu.
 	dialed    int                  // Guarded by mu.
@@ -78,6 +81,7 @@ func (n *Network) From(host string) func(ctx context.Context, network, address s
 			return nil, fmt.Errorf("dial %s: connection refused", address)
 		}
 		there, back := newBuffer(), newBuffer()
+		there.delay, back.delay = n.RoundTrip/2, n.RoundTrip/2
 		n.add(pipes{w, there, back})
 		return l.connect(ctx, newConn(back, there, addr(host), l.address), newConn(there, back, l.address, addr(host)))
 	}

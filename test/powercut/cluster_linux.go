@@ -39,6 +39,12 @@ type Cluster struct {
 // others before it starts.
 func OpenCluster(ctx context.Context, o Options) (c *Cluster, err error) {
 	members := clusterMembers()
+	if o.Delay > 0 {
+		stop, err := launch.Delay(o.Delay).Separate(members)
+		if context.AfterFunc(ctx, stop); err != nil {
+			return nil, err
+		}
+	}
 	s, err := o.open(members...)
 	if err != nil {
 		return nil, err

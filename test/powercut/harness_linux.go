@@ -27,6 +27,8 @@ type Options struct {
 	Under []string
 	// Keep is a folder for the image of a cut that went wrong; "" = it is removed.
 	Keep string
+	// Delay is the round trip between the nodes of a Cluster.
+	Delay time.Duration
 }
 
 // Harness cuts the power again and again. One goroutine uses it.

@@ -125,6 +125,9 @@ func (c *Cluster) configure(id string, join []string, more map[string]string) {
 	if c.options.Nodes == 0 {
 		settings["node.data_dir"] = c.File("data")
 	}
+	if c.options.Kafka {
+		settings["kafka.initial_rebalance_delay"] = "0s"
+	}
 	maps.Copy(settings, c.options.Settings)
 	maps.Copy(settings, more)
 	var all []launch.Node

@@ -48,7 +48,8 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 	t.Helper()
 	for len(raw) > 0 {
 		var b kmsg.RecordBatch
-		if err := b.ReadFrom(raw); err != nil || b.CRC != checksum(raw[:lengthEnd+b.Length]) || b.FirstOffset < next {
+		if err := b.ReadFrom(raw); err != nil || b.CRC != checksum(raw[:lengthEnd+b.Length]) ||
+			next > 0 && b.FirstOffset < next {
 			t.Fatalf("the batch at offset %d is invalid: %v", b.FirstOffset, err)
 		}
 		raw, next = raw[lengthEnd+b.Length:], b.FirstOffset+int64(b.LastOffsetDelta)+1
@@ -59,6 +60,9 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 				t.Fatal(err)
 			}
 			b.Records = b.Records[n+int(size):]
+			if b.Attributes&0x20 != 0 { // a control batch
+				continue
+			}
 			records = append(records, Record{b.FirstOffset + int64(r.OffsetDelta), b.FirstTimestamp + r.TimestampDelta64,
 				b.Attributes&0x08 != 0, r.Key, r.Value, r.Headers})
 		}

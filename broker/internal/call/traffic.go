@@ -17,22 +17,31 @@ import (
 const usageEvery = 50 * time.Millisecond
 
 // usageLoop tells the other nodes what identities with a quota have published here. A node without a link misses that,
-// so the quota then fails open.
+// so the quota then fails open. The same holds for the leader's limit on compacted topics.
 func (rt *Router) usageLoop(ctx context.Context) {
+	scheduler := rt.node.Store.Scheduler()
 	for {
 		select {
 		case <-rt.node.Usage.Added:
+		case <-scheduler.Limited():
+			if rt.node.Replica.IsLeader() {
+				rt.notifyAll(&protocol.PeerUsage{CompactedLimit: scheduler.PublishLimit()})
+			}
 		case <-ctx.Done():
 			return
 		}
 		for list := range slices.Chunk(rt.node.Usage.Drain(), protocol.ClientsMax) {
-			for _, node := range rt.node.Replica.OtherNodes() {
-				if link := rt.linkTo(node.ID); link != nil {
-					link.Notify(&protocol.PeerUsage{Identities: list})
-				}
-			}
+			rt.notifyAll(&protocol.PeerUsage{Identities: list})
 		}
 		tick.Pause(ctx, usageEvery)
+	}
+}
+
+func (rt *Router) notifyAll(m *protocol.PeerUsage) {
+	for _, node := range rt.node.Replica.OtherNodes() {
+		if link := rt.linkTo(node.ID); link != nil {
+			link.Notify(m)
+		}
 	}
 }
 

@@ -99,7 +99,7 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 	releaseUnclaimed(l.table, now, m.Name, records)
 	for _, h := range records {
 		id, at := topic.PartitionID(h.ID), topic.Offset(h.Offset)
-		if p, _ := view.Partition(id); !subject.Decide(policy.Consume, p.Topic).Allow || at >= p.Next {
+		if p, _ := view.Partition(id); !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
 			continue
 		}
 		// Any other delivery is over or never happened.
@@ -327,8 +327,7 @@ func (l *coordinator) source(view *state.View) lease.Source {
 		if !ok {
 			return nil, 0, false
 		}
-		part, _ := view.Partition(id)
-		return c, part.Next, true
+		return c, view.Stable(id), true
 	}
 }
 

@@ -40,7 +40,8 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 	if fail != nil || g.Spec.DeadLetterTopic() == "" {
 		return nil
 	}
-	w := &deadLetterWriter{options: l.options, view: view, group: g, records: RecordReader{Log: l.options.Store}}
+	w := &deadLetterWriter{options: l.options, view: view, group: g,
+		records: RecordReader{Log: l.options.Store, View: view}}
 	// The identity that chose the topic must still have the right to publish there.
 	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())

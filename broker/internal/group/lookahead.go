@@ -50,12 +50,13 @@ func (l *coordinator) unmarkedLocked(view *state.View) (r lease.Record, ok bool)
 // signal follows.
 func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Record) (again time.Time) {
 	a.cancel(l.options.Store)
-	buf, _, records, err := l.options.Store.Read(r.Partition, r.Offset, lookaheadBytes, a.buf[:0])
+	buf, _, _, err := ReadCommitted(l.options.Replica.View(), l.options.Store, r.Partition, r.Offset, lookaheadBytes,
+		a.buf[:0])
 	a.buf = buf
 	switch {
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will know
 		return time.Now().Add(RetryDelay)
-	case err == nil && records == 0: // the state has it before it is readable
+	case err == nil && len(buf) == 0: // the state has it before it is readable
 		a.waiter = &storage.Waiter{Partition: r.Partition, From: r.Offset, Wake: l.signal}
 		if !l.options.Store.AddWaiter(a.waiter) {
 			l.signal()

@@ -14,7 +14,7 @@ import (
 
 const (
 	groupSeries     = 100        // groups with series of their own: the oldest ones
-	otherGroups     = "(others)" // the label of the rest together; no group can have that name
+	otherGroups     = "(others)" // the label of the rest together, and of a Kafka group with that id
 	groupPartitions = 100_000    // read per scrape; further groups are left out
 )
 
@@ -117,7 +117,7 @@ func (m *groupMetrics) addAges(figures map[string]*groupFigures) {
 func addKafkaGroups(view *state.View, figures map[string]*groupFigures, left *int) {
 	for g := range view.KafkaGroups("") {
 		f := figures[otherGroups]
-		if len(figures) <= groupSeries {
+		if len(figures) <= groupSeries && g.Name != otherGroups {
 			f = &groupFigures{}
 			figures[string(g.Name)] = f
 		}

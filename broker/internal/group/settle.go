@@ -55,7 +55,7 @@ func (m *member) check(list []protocol.Settlement) (items []state.Settlement, an
 		number += uint64(count)
 		cur, ok := view.Cursor(l.id, id)
 		part, _ := view.Partition(id)
-		if !ok || first < 0 || first > part.Next-count || !g.Spec.Matches(part.Topic) || s.Attempt == 0 {
+		if !ok || first < 0 || first > view.Stable(part.ID)-count || !g.Spec.Matches(part.Topic) || s.Attempt == 0 {
 			continue // its topic is gone
 		}
 		may := subject.Decide(policy.Consume, part.Topic).Allow

@@ -22,6 +22,11 @@ func withAPIVersions(calls []api.Call) []api.Call {
 			a.ApiKeys = append(a.ApiKeys,
 				kmsg.ApiVersionsResponseApiKey{ApiKey: int16(c.Key), MinVersion: c.Min, MaxVersion: c.Max})
 		}
+		const kip890 = "transaction.version" // at level 2, clients add no partitions, and get an epoch for each transaction
+		a.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: kip890, MinVersion: 1, MaxVersion: 2}}
+		a.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{
+			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2}}
+		a.FinalizedFeaturesEpoch = 0
 	}
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Max: apiVersionsMax, BytesMax: 4 << 10,
 		Handler: api.Handle(list)})

@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/groups"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/records"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/transactions"
 )
 
 // Calls returns the one table of what Kafka clients may send: key -> versions -> handler.
@@ -15,5 +16,6 @@ func Calls() []api.Call {
 		admin.Calls(),
 		groups.Calls(),
 		records.Calls(),
+		transactions.Calls(),
 	))
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"crypto/tls"
+	"net"
 	"sync"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // pipelineMax is how many requests of a connection may wait for their answers.
@@ -21,6 +23,7 @@ const pipelineMax = 64
 type conn struct {
 	api.Conn
 	server *Server
+	raw    net.Conn // below tls
 	tls    *tls.Conn
 	queue  chan *exchange
 
@@ -36,12 +39,13 @@ type conn struct {
 type exchange struct {
 	request     *api.Request
 	correlation uint32
+	subject     string // see subjectOf
 	answer      kmsg.Response
 	finish      func() error // completes answer; nil = it is complete
 }
 
-func newConn(s *Server, t *tls.Conn, opened *mux.Session) *conn {
-	return &conn{Conn: api.Conn{Session: opened, Options: &s.options.API}, server: s, tls: t,
+func newConn(s *Server, raw net.Conn, t *tls.Conn, opened *mux.Session) *conn {
+	return &conn{Conn: api.Conn{Session: opened, Options: &s.options.API}, server: s, raw: raw, tls: t,
 		queue: make(chan *exchange, pipelineMax)}
 }
 
@@ -49,7 +53,8 @@ func newConn(s *Server, t *tls.Conn, opened *mux.Session) *conn {
 func (c *conn) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { c.Session.End(request.ErrShutdown) })
 	defer stop()
-	context.AfterFunc(c.Session.Context(), func() { c.tls.NetConn().Close() })
+	context.AfterFunc(c.Session.Context(), c.close)
+	defer c.close()
 	var writer sync.WaitGroup
 	writer.Go(c.writeLoop)
 	fail := request.As(c.readLoop())
@@ -63,6 +68,16 @@ func (c *conn) run(ctx context.Context) {
 		c.Caller().LogClosed(why, api.Temporary(why)) // the client only sees that the connection is closed
 	}
 	c.Session.Close(session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent})
+}
+
+// close follows the end of the session. A node without a quorum resets the connection, so that the client tries another
+// node. If a new connection ends in order, franz-go concludes that it has the wrong settings, and gives up.
+func (c *conn) close() {
+	why := request.As(context.Cause(c.Session.Context()))
+	if tcp, ok := c.raw.(*net.TCPConn); ok && why != nil && why.Code() == protocol.CodeNoQuorum {
+		_ = tcp.SetLinger(0)
+	}
+	c.tls.NetConn().Close()
 }
 
 // deadline is when a frame of this size must have been read or written. It stops clients that send or read byte by

@@ -129,7 +129,8 @@ func (c *conn) read(h header, e *exchange) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Session.CheckQuorum(); err != nil {
+	// ApiVersions needs no right. Clients take a connection that ends at it for a sign of an old broker.
+	if err := c.Session.CheckQuorum(); err != nil && h.key != kmsg.ApiVersions {
 		return err
 	}
 	c.start(call.Handler, e, q, entries)
@@ -162,7 +163,7 @@ func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int,
 // start runs the part of a handler that belongs to the reader.
 func (c *conn) start(h api.Handler, e *exchange, q kmsg.Request, entries int) {
 	r := e.request
-	e.answer = q.ResponseKind()
+	e.answer, e.subject = q.ResponseKind(), subjectOf(q)
 	e.finish = h.Start(c.Session.Context(), r, q, e.answer)
 	if h.Pipelined {
 		r.Defer(c.Session.CountUnsent(entries * api.EntryBytes))

@@ -4,12 +4,16 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/probe"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 )
@@ -40,6 +44,55 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 			log, err := os.ReadFile(file.Name())
 			if n := strings.Count(string(log), "reason=revoked identity="+who); err != nil || n != 1 {
 				t.Errorf("%d lines about %s, want 1 (%v):\n%s", n, name, err, log)
+			}
+		}
+	})
+}
+
+func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
+	var log brokerLog
+	inBubble(t, brokertest.Options{Policy: rightsPolicy() +
+		"  - {identity: spiffe://test.example/client/no-nothing, deny: [{verbs: [manage], topics: [secret]}]}\n",
+		Change: log.attach}, func(t *testing.T, c *brokertest.Cluster) {
+		k := kafkatest.Dial(t, c.Nodes["n1"], "no-nothing")
+		report := func() string {
+			r, err := probe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "no-nothing").Conn)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return strings.Join(r.Refusals, "\n")
+		}
+		createSampleTopic(k)
+		createSampleTopic(k)
+		for _, key := range []kmsg.Key{kmsg.JoinGroup, kmsg.Heartbeat} {
+			kafkatest.Do[kmsg.Response](k, sample(key, 4, 1, 1))
+		}
+		kafkatest.Do[kmsg.Response](k, &kmsg.MetadataRequest{Version: 4,
+			Topics: []kmsg.MetadataRequestTopic{{Topic: new("missing")}}})
+		if got := report(); got != "" {
+			t.Errorf("errors that clients expect are refusals: %s", got)
+		}
+		commit := sample(kmsg.OffsetCommit, 8, 1, 1).(*kmsg.OffsetCommitRequest)
+		commit.Topics[0].Partitions[0].Metadata = new(strings.Repeat("x", 5000))
+		for pattern, q := range map[string]kmsg.Request{
+			`Produce orders.*error (2|87)\b.*batch`:           sample(kmsg.Produce, 9, 1, 1),
+			`JoinGroup orders.*error 26.*from 1 s to 30 min`:  &kmsg.JoinGroupRequest{Group: "orders"},
+			`FindCoordinator.*error 24.*1 to 255 bytes`:       &kmsg.FindCoordinatorRequest{},
+			`OffsetCommit orders orders.*error 12.*4096`:      commit,
+			`ConsumerGroupHeartbeat g .*35.*protocol=classic`: &kmsg.ConsumerGroupHeartbeatRequest{Group: "g"},
+			`ShareGroupHeartbeat g .*35.*share groups`:        &kmsg.ShareGroupHeartbeatRequest{GroupID: "g"},
+			`Metadata a/b.*error 17.*segments`: &kmsg.MetadataRequest{
+				Topics: []kmsg.MetadataRequestTopic{{Topic: new("a/b")}}},
+			`Fetch a/b.*error 17.*segments`: &kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{
+				{Topic: "a/b", Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}},
+			`CreateTopics new.*error 37.*partition`: &kmsg.CreateTopicsRequest{
+				Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "new", ReplicationFactor: 1}}},
+			`secret.*bindings\[7\]\.deny\[0\]`: &kmsg.DeleteTopicsRequest{TopicNames: []string{"secret"}},
+		} {
+			kafkatest.Do[kmsg.Response](k, q)
+			log.want(t, "no-nothing.*"+pattern)
+			if got := report(); !regexp.MustCompile(pattern).MatchString(got) {
+				t.Errorf("the report lacks %q: %s", pattern, got)
 			}
 		}
 	})

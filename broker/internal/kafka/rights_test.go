@@ -20,15 +20,18 @@ func rightsPolicy() string {
 	add := func(name, verbs, names string) {
 		fmt.Fprintf(&roles, "  %s:\n    allow:\n      - {verbs: [observe, admin]}\n", name)
 		for verb := range strings.FieldsSeq(verbs) {
-			groups := ""
-			if verb == "consume" {
-				groups = fmt.Sprintf(", groups: [%q]", names)
+			resources := fmt.Sprintf("topics: [%q]", names)
+			switch verb {
+			case "consume":
+				resources += fmt.Sprintf(", groups: [%q]", names)
+			case "transact":
+				resources = fmt.Sprintf("transactional_ids: [%q]", names)
 			}
-			fmt.Fprintf(&roles, "      - {verbs: [%s], topics: [%q]%s}\n", verb, names, groups)
+			fmt.Fprintf(&roles, "      - {verbs: [%s], %s}\n", verb, resources)
 		}
 		fmt.Fprintf(&bindings, "  - {identity: 'spiffe://test.example/client/%s', roles: [%[1]s]}\n", name)
 	}
-	const all = "publish subscribe consume manage"
+	const all = "publish subscribe consume manage transact"
 	for verb := range strings.FieldsSeq(all + " nothing") {
 		add("no-"+verb, strings.Replace(all, verb, "", 1), ">")
 	}
@@ -37,17 +40,19 @@ func rightsPolicy() string {
 }
 
 var (
-	denied = regexp.MustCompile(`"ErrorCode":(29|30),`)
+	denied = regexp.MustCompile(`"ErrorCode":(29|30|53),`)
 	// These requests need no right. They must not show a name that the caller may not use.
 	open = []kmsg.Key{kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.DescribeLogDirs, kmsg.ListGroups,
-		kmsg.InitProducerID}
+		kmsg.ConsumerGroupHeartbeat, kmsg.ShareGroupHeartbeat,
+		kmsg.ListPartitionReassignments,
+		kmsg.ListTransactions, kmsg.DescribeTransactions} // the last two for those who observe
 )
 
 func TestNoRequestWorksWithoutItsRight(t *testing.T) {
 	inBubble(t, brokertest.Options{Policy: rightsPolicy()}, func(t *testing.T, c *brokertest.Cluster) {
 		root, outsider := kafkatest.Dial(t, c.Nodes["n1"], "no-nothing"), kafkatest.Dial(t, c.Nodes["n1"], "outsider")
 		lacking := map[policy.Verb]*kafkatest.Client{}
-		for v := policy.Publish; v <= policy.Manage; v++ {
+		for _, v := range []policy.Verb{policy.Publish, policy.Subscribe, policy.Consume, policy.Manage, policy.Transact} {
 			lacking[v] = kafkatest.Dial(t, c.Nodes["n1"], "no-"+v.String())
 		}
 		store, _, _ := c.Nodes["n1"].Parts()
@@ -62,7 +67,7 @@ func TestNoRequestWorksWithoutItsRight(t *testing.T) {
 				return text
 			}
 			text := check("with rights on other names", outsider, !slices.Contains(open, call.Key))
-			if call.Right.Verb == 0 && strings.Contains(text, sampleName) {
+			if call.Right.Verb == 0 && call.Key != kmsg.ListTransactions && strings.Contains(text, sampleName) {
 				t.Errorf("%s version %d shows a hidden name: %s", call.Key.Name(), version, text)
 			}
 			if call.Right.Verb != 0 && call.Right.Or == nil {

@@ -31,8 +31,6 @@ func sample(key kmsg.Key, version int16, outer, inner int) kmsg.Request {
 	switch q := q.(type) {
 	case *kmsg.ProduceRequest:
 		q.TransactionID, q.Acks = nil, -1
-	case *kmsg.InitProducerIDRequest:
-		q.TransactionalID = nil
 	case *kmsg.JoinGroupRequest:
 		q.SessionTimeoutMillis = 10_000
 	}

@@ -68,7 +68,7 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 	}
 	s.work.Go(func() {
 		if t := pending.Handshake(ctx); t != nil {
-			s.work.Go(func() { s.serve(ctx, t) }) // on a new goroutine, without the large stack of the handshake
+			s.work.Go(func() { s.serve(ctx, raw, t) }) // on a new goroutine, without the large stack of the handshake
 			return
 		}
 		raw.Close()
@@ -76,7 +76,7 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 }
 
 // serve opens the session of a connection and runs it. Kafka's protocol cannot tell a client why it gets no session.
-func (s *Server) serve(ctx context.Context, t *tls.Conn) {
+func (s *Server) serve(ctx context.Context, raw net.Conn, t *tls.Conn) {
 	defer t.NetConn().Close()
 	b, remote := s.options.Broker, t.RemoteAddr().String()
 	peer, err := s.options.Identity.PeerAt(identity.KafkaPort, t.ConnectionState())
@@ -85,6 +85,6 @@ func (s *Server) serve(ctx context.Context, t *tls.Conn) {
 		return
 	}
 	if opened, err := mux.Open(b, peer, mux.Options{RemoteAddr: remote, Client: "kafka"}); err == nil {
-		newConn(s, t, opened).run(ctx)
+		newConn(s, raw, t, opened).run(ctx)
 	}
 }

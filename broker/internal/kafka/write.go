@@ -39,6 +39,7 @@ func (c *conn) write(e *exchange) {
 	if c.Session.Context().Err() != nil {
 		return
 	}
+	c.logRefusals(e)
 	frame, free := encode(e)
 	defer free()
 	sent := c.Session.CountUnsent(len(frame))

@@ -22,8 +22,9 @@ type Replica interface {
 	ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 }
 
-// Allowed reports whether an identity may still be a member of a group, with these Topics.
-type Allowed func(principal string, group topic.Name, topics iter.Seq[topic.Name]) bool
+// Allowed reports whether an identity may still be a member of a group, with these Topics. chain is nil if it was
+// checked before.
+type Allowed func(principal string, chain []byte, group topic.Name, topics iter.Seq[topic.Name]) bool
 
 // Coordinator coordinates all Kafka groups while this node leads. Its methods may be called by many goroutines.
 type Coordinator struct {
@@ -59,6 +60,15 @@ func (c *Coordinator) Lead(ctx context.Context) {
 	}
 }
 
+// Recheck removes the members whose certificates are revoked now. It does not wait.
+func (c *Coordinator) Recheck() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, g := range c.groups {
+		tick.Wake(g.revoked)
+	}
+}
+
 func (c *Coordinator) setStart(start func(*group)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +96,8 @@ func (c *Coordinator) group(name topic.Name) *group {
 		return nil
 	}
 	if c.groups[name] == nil {
-		c.groups[name] = &group{coordinator: c, name: name, calls: make(chan call), ended: make(chan struct{})}
+		c.groups[name] = &group{coordinator: c, name: name, calls: make(chan call), ended: make(chan struct{}),
+			revoked: make(chan struct{}, 1)}
 		c.start(c.groups[name])
 	}
 	return c.groups[name]

@@ -7,7 +7,8 @@
 // Invariants:
 //   - A member gets its assignment only after the generation is in the replicated state. The next leader continues
 //     with that generation, and gives each member a whole session timeout.
-//   - Only the identity that has joined can use a member id or an instance id.
+//   - Only the identity that has joined can use a member id or an instance id. Package session may remove a member
+//     in the name of its Owner.
 //   - One goroutine owns each group that has members.
 //
 // The package does not read metadata or assignments, so every assignor works. Package session checks rights and commits

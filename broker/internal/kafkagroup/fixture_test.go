@@ -53,7 +53,7 @@ func inBubble(t *testing.T, test func(f *fixture)) { withMemory(t, 0, test) }
 func withMemory(t *testing.T, memberBytes int, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, replica: &replica{Machine: state.New(state.Limits{})}}
-		allowed := func(string, topic.Name, iter.Seq[topic.Name]) bool { return true }
+		allowed := func(string, []byte, topic.Name, iter.Seq[topic.Name]) bool { return true }
 		f.Coordinator = kafkagroup.New(f.replica, allowed, memberBytes,
 			slog.New(slog.DiscardHandler))
 		f.lead()

@@ -22,10 +22,12 @@ type group struct {
 	name        topic.Name
 	calls       chan call
 	ended       chan struct{}
+	revoked     chan struct{} // the revocations have changed
 
 	// Owned by loop.
 	phase        Phase
 	deadline     time.Time // of the two phases of a rebalance
+	notBefore    time.Time // the first rebalance waits for more members until then
 	generation   int
 	protocolType string
 	protocol     string
@@ -47,8 +49,11 @@ func (g *group) loop(ctx context.Context) {
 			err := c.run(ctx, g)
 			g.advance(ctx)
 			c.done <- err
+		case <-g.revoked:
+			g.removeDenied(true)
+			g.advance(ctx)
 		case <-recheck.C:
-			g.removeDenied()
+			g.removeDenied(false)
 			g.advance(ctx)
 		case <-time.After(g.nextTimeout()):
 			g.expireMembers()
@@ -122,6 +127,9 @@ func (g *group) nextTimeout() time.Duration {
 	if g.rebalancing() {
 		next = time.Until(g.deadline)
 	}
+	if !g.notBefore.IsZero() {
+		next = min(next, time.Until(g.notBefore))
+	}
 	for _, m := range slices.Concat(g.members, g.pending) {
 		if m.waiting == nil {
 			next = min(next, time.Until(m.expires))
@@ -134,15 +142,25 @@ func (g *group) nextTimeout() time.Duration {
 func (g *group) expireMembers() {
 	now := time.Now()
 	late := g.rebalancing() && !now.Before(g.deadline)
-	if g.remove(ErrUnknownMember, func(m *member) bool { return m.waiting == nil && (late || !now.Before(m.expires)) }) {
+	if g.remove(ErrUnknownMember, func(m *member) bool {
+		if m.waiting == nil && late {
+			g.coordinator.logger.Warn("a member of a Kafka group has missed a rebalance and is removed", "group", g.name,
+				"identity", m.Principal, "member", m.ID, "timeout", millis(m.RebalanceTimeoutMs))
+		}
+		return m.waiting == nil && (late || !now.Before(m.expires))
+	}) {
 		g.rebalance("a member has timed out")
 	}
 }
 
 // removeDenied frees the partitions of members that have lost their right. A session timeout can take half an hour.
-func (g *group) removeDenied() {
+func (g *group) removeDenied(allChains bool) {
 	if g.remove(ErrUnknownMember, func(m *member) bool {
-		return !g.coordinator.allowed(m.Principal, g.name, Topics(g.protocolType, &m.KafkaMember))
+		var chain []byte
+		if allChains || !m.checked {
+			chain, m.checked = m.Chain, true
+		}
+		return !g.coordinator.allowed(m.Principal, chain, g.name, Topics(g.protocolType, &m.KafkaMember))
 	}) {
 		g.rebalance("a member has lost its right")
 	}

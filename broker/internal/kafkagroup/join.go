@@ -8,6 +8,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -25,6 +26,12 @@ type Join struct {
 	// TwoSteps says that the client understands ErrMemberIDRequired. A join that it repeats then adds no second member.
 	TwoSteps bool
 
+	// SkipsAssignment says that the client understands Membership.Assigned.
+	SkipsAssignment bool
+
+	// InitialDelay is how long the first rebalance of an empty group waits for the next member.
+	InitialDelay time.Duration
+
 	// SameInput reports whether a restarted static member, with new metadata, can keep its assignment.
 	SameInput func(before, now []byte) bool
 
@@ -38,7 +45,7 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 		return Membership{}, err
 	}
 	j.ClientID = strings.Clone(codec.CutText(j.ClientID, state.KafkaNameBytesMax))
-	j.RebalanceTimeoutMs = cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs)
+	j.RebalanceTimeoutMs = min(cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs), rebalanceTimeoutMsMax)
 	waiting := make(chan answer, 1)
 	if err := c.do(name, func(ctx context.Context, g *group) error { return g.join(ctx, j, waiting) }); err != nil {
 		return Membership{}, err
@@ -95,7 +102,13 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 func (g *group) add(j *Join, waiting chan answer) {
 	m := g.newMember(j.KafkaMember)
 	g.members, g.protocolType = append(g.members, m), j.ProtocolType
+	if now := time.Now(); g.phase == Empty || now.Before(g.notBefore) {
+		g.notBefore = now.Add(j.InitialDelay)
+	}
 	g.rebalance("a member has joined")
+	if g.notBefore.After(g.deadline) {
+		g.notBefore = g.deadline
+	}
 	m.wait(waiting)
 }
 
@@ -132,8 +145,10 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 	if err := g.store(ctx, g.snapshot(), j.Principal); err != nil {
 		return err
 	}
-	a := g.answerFor(m)
-	a.LeaderID = leaderID // a restarted leader must not assign, so it sees its old id there
+	a := g.joined(m)
+	if a.Assigned = m == g.members[0]; !j.SkipsAssignment {
+		a.LeaderID, a.Members = leaderID, nil // a restarted leader must not assign, so it sees its old id there
+	}
 	waiting <- a
 	return nil
 }

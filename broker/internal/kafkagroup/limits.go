@@ -18,6 +18,9 @@ const (
 	sessionTimeoutMin = time.Second
 	sessionTimeoutMax = 30 * time.Minute
 
+	// A longer one is cut, not refused: it is max.poll.interval.ms, which many programs set as high as they can.
+	rebalanceTimeoutMsMax = 30 * 60 * 1000
+
 	groupBytesMax    = 4 << 20  // the members of a group; their assignments may have as much again
 	identityBytesMax = 32 << 20 // the members of an identity in all groups, without assignments
 )
@@ -69,6 +72,8 @@ func (j *Join) check() error {
 		return limitReached(state.KafkaProtocolsMax, "protocols of a member")
 	case j.MetadataBytes() > state.KafkaMemberBytesMax:
 		return limitReached(state.KafkaMemberBytesMax, "bytes of metadata of a member")
+	case len(j.Chain) > state.KafkaChainBytesMax:
+		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
 	case invalid(j.InstanceID) || invalid(j.ProtocolType) ||
 		slices.ContainsFunc(j.Protocols, func(p state.KafkaProtocol) bool { return invalid(p.Name) }):
 		return request.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",

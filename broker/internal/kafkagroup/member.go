@@ -12,6 +12,7 @@ import (
 // MemberRef is how a request names its member.
 type MemberRef struct {
 	Principal  string // of the connection
+	Chain      []byte // its certificates
 	ID         string
 	InstanceID string
 	Generation int
@@ -22,6 +23,7 @@ type Membership struct {
 	state.KafkaGeneration // with Members only for the leader, after a join
 	MemberID, LeaderID    string
 	Assignment            []byte
+	Assigned              bool // the leader must not assign again
 }
 
 type answer struct {
@@ -32,6 +34,7 @@ type answer struct {
 type member struct {
 	state.KafkaMember
 	bytes   int         // counted against its identity
+	checked bool        // its Chain was not revoked at the last change of the revocations
 	expires time.Time   // does not count while the member waits
 	waiting chan answer // for its join in PreparingRebalance, for its sync in CompletingRebalance; else nil
 }
@@ -46,7 +49,7 @@ func (g *group) newMember(k state.KafkaMember) *member {
 func (g *group) update(m *member, k state.KafkaMember) {
 	bytes := k.Bytes() - len(k.Assignment)
 	g.coordinator.memory.add(k.Principal, bytes-m.bytes)
-	m.KafkaMember, m.bytes = k, bytes
+	m.KafkaMember, m.bytes, m.checked = k, bytes, false
 	m.renew()
 }
 
@@ -114,6 +117,11 @@ func (g *group) current(ref MemberRef) (*member, error) {
 	case ref.Generation != g.generation:
 		return nil, ErrGeneration
 	}
+	if k := m.KafkaMember; !slices.Equal(k.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
+		if k.Chain = ref.Chain; g.room(&k, m) == nil { // it has a new certificate, and may revoke the old one
+			g.update(m, k)
+		}
+	}
 	m.renew()
 	return m, nil
 }
@@ -140,14 +148,30 @@ func (c *Coordinator) Leave(name topic.Name, ref MemberRef) error {
 	})
 }
 
+// Owner returns the identity of the member that has the instance id of ref, or else its member id.
+func (c *Coordinator) Owner(name topic.Name, ref MemberRef) (principal string, err error) {
+	err = c.do(name, func(_ context.Context, g *group) error {
+		for _, m := range g.members {
+			if m.InstanceID == ref.InstanceID && m.InstanceID != "" || ref.InstanceID == "" && m.ID == ref.ID {
+				principal = m.Principal
+			}
+		}
+		return nil
+	})
+	return principal, err
+}
+
 // CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.
 // That is an earlier one than the member's if a rebalance was interrupted.
 func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef) (generation int, err error) {
 	err = c.do(name, func(_ context.Context, g *group) error {
+		stored, ok := g.stored()
+		if !ok && len(g.members) == 0 {
+			return ErrGeneration
+		}
 		if _, err := g.current(ref); err != nil {
 			return err
 		}
-		stored, ok := g.stored()
 		if !ok || g.phase == CompletingRebalance {
 			return ErrRebalancing
 		}
@@ -155,4 +179,16 @@ func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef) (generati
 		return nil
 	})
 	return generation, err
+}
+
+// CheckOutsider checks that offsets may be committed without a generation: the group must have no members. The stored
+// group has none yet during its first rebalance.
+func (c *Coordinator) CheckOutsider(name topic.Name, ref MemberRef) error {
+	return c.do(name, func(_ context.Context, g *group) error {
+		if len(g.members) == 0 {
+			return nil
+		}
+		_, err := g.current(ref)
+		return err
+	})
 }

@@ -33,6 +33,10 @@ func (g *group) enter(p Phase) {
 
 // advance begins the next generation once all members have joined.
 func (g *group) advance(ctx context.Context) {
+	if len(g.members) > 0 && time.Now().Before(g.notBefore) {
+		return
+	}
+	g.notBefore = time.Time{}
 	if g.phase != PreparingRebalance || slices.ContainsFunc(g.members, func(m *member) bool { return m.waiting == nil }) {
 		return
 	}

@@ -61,7 +61,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		return nil, fail
 	}
 	p := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
-		records: group.RecordReader{Log: c.Node.Store},
+		records: group.RecordReader{Log: c.Node.Store, View: view},
 		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
 	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
 		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
@@ -151,7 +151,7 @@ func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor
 		} else if len(rest) == 0 {
 			return false, nil // trimmed just now: the next request sees it
 		}
-		for seen += len(rest); len(rest) > 0; {
+		for seen += p.reader.Scanned(); len(rest) > 0; {
 			var b batch.Batch
 			if rest, fail = p.reader.Parse(rest, &b); fail != nil {
 				return false, fail

@@ -72,7 +72,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 			answer.More = true
 			return false
 		}
-		bytes += 320 + len(t.Name) + len(t.CreatedBy) + 48*len(t.Partitions)
+		bytes += 400 + len(t.Name) + len(t.CreatedBy) + len(t.Spec.KafkaConfigs) + 48*len(t.Partitions)
 		answer.Topics = append(answer.Topics, topicInfo(c, t))
 		return true
 	})
@@ -116,10 +116,12 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 	if !ok {
 		return nil, topicNotFound(name)
 	}
-	var trim state.Trim
-	for _, id := range t.Partitions {
-		p, _ := view.Partition(id)
-		trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: id, Low: p.Next})
+	if m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation {
+		return nil, request.New(protocol.CodeRecreated, "topic "+m.Name+" was deleted and created again")
+	}
+	trim, fail := trimOf(view, t, m.Below)
+	if fail != nil {
+		return nil, fail
 	}
 	_, index, fail := c.Do(j, state.Encode(&trim))
 	if fail != nil {
@@ -127,6 +129,28 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 	}
 	c.Node.Logger.Info("topic purged", "topic", name, "by", c.Peer.Principal)
 	return topicAnswer(c, index, false, t), nil
+}
+
+// trimOf returns the command for a purge.
+func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim state.Trim, _ *request.Error) {
+	if len(list) == 0 {
+		for _, id := range t.Partitions {
+			p, _ := view.Partition(id)
+			trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: id, Low: p.Next})
+		}
+	}
+	for _, below := range list {
+		if below.Partition >= t.Spec.Partitions {
+			return trim, request.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", t.Name, below.Partition))
+		}
+		p, _ := view.Partition(t.Partitions[below.Partition])
+		if below.Offset < 0 || below.Offset > int64(p.Next) {
+			return trim, request.New(protocol.CodeOutOfRange, fmt.Sprintf("partition %d of topic %s ends at offset %d; "+
+				"give an offset from 0 to that", p.Index, t.Name, p.Next))
+		}
+		trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: p.ID, Low: topic.Offset(below.Offset)})
+	}
+	return trim, nil
 }
 
 func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) *protocol.Topic {
@@ -144,7 +168,7 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 		p, _ := view.Partition(id)
 		info.Records += int64(p.Next - p.Low)
 		info.Offsets = append(info.Offsets, protocol.PartitionInfo{Partition: uint32(n), ID: uint64(id),
-			Low: int64(p.Low), Next: int64(p.Next)})
+			Low: int64(p.Low), Next: int64(p.Next), Held: int64(p.Next - view.Stable(id))})
 	}
 	return info
 }

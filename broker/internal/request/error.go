@@ -28,6 +28,7 @@ type Error struct {
 	incident string
 	part     uint32
 	next     int64
+	status   state.Status // of FromResult
 }
 
 // New returns an error that does not say whether the request took effect.
@@ -49,6 +50,7 @@ func (fail *Error) Outcome() protocol.Outcome { return fail.outcome }
 func (fail *Error) Text() string              { return fail.text }
 func (fail *Error) Limit() string             { return fail.limit }
 func (fail *Error) Decision() policy.Decision { return fail.decision }
+func (fail *Error) Status() state.Status      { return fail.status }
 
 // WithOutcome says whether the request took effect.
 func (fail *Error) WithOutcome(outcome protocol.Outcome) *Error {
@@ -172,6 +174,9 @@ var statusCodes = map[state.Status]protocol.Code{
 	state.StatusInvalid:   protocol.CodeInvalid,
 	state.StatusDenied:    protocol.CodeDenied,
 	state.StatusRevoked:   protocol.CodeRevoked,
+
+	state.StatusNoProducer:    protocol.CodeFenced,
+	state.StatusNoTransaction: protocol.CodeFenced,
 }
 
 // FromResult returns the error in a command's result, or nil if the command took effect.
@@ -187,7 +192,7 @@ func FromResult(r *state.Result) *Error {
 	if text == "" {
 		text = r.Status.String()
 	}
-	return &Error{code: code, outcome: protocol.OutcomeRejected, text: text, limit: r.Limit}
+	return &Error{code: code, outcome: protocol.OutcomeRejected, text: text, limit: r.Limit, status: r.Status}
 }
 
 // RefusedCode returns the error code for a refused certificate.

@@ -109,7 +109,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
 	c.Info.Flags = b.Flags
 	if err := b.Each(func(_ topic.Offset, r *batch.Record, _ []byte) bool {
-		c.Info.MinTTLMs = uint64(r.TTL.Milliseconds())
+		c.Info.MinTTLMs, c.Info.MaxEventMs = uint64(r.TTL.Milliseconds()), r.EventTime.UnixMilli()
 		return false
 	}); err != nil {
 		return hold(fmt.Sprintf("it cannot be read: %v", err))

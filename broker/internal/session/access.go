@@ -118,6 +118,12 @@ func (a *Access) PartitionBytes(t *state.Topic, partition int) int64 {
 	return int64(a.caller.Node.Store.PartitionBytes(t.Partitions[partition]))
 }
 
+// PartitionRange is the first and the next offset of a partition of a topic from Topic or Topics.
+func (a *Access) PartitionRange(t *state.Topic, partition int) (low, next int64) {
+	p, _ := a.caller.Node.Replica.View().Partition(t.Partitions[partition])
+	return int64(p.Low), int64(p.Next)
+}
+
 // DiskBytes returns the size of this node's disk and its free space. Only observers get them.
 func (a *Access) DiskBytes() (total, free int64, ok bool) {
 	if !a.Subject().Has(policy.Observe).Allow {
@@ -140,6 +146,9 @@ func (a *Access) Nodes() (self, leader string) {
 
 // NodeCount is the number of nodes in the cluster.
 func (a *Access) NodeCount() int { return 1 + len(a.caller.Node.Replica.OtherNodes()) }
+
+// LogTimeMs is the log time, in Unix milliseconds.
+func (a *Access) LogTimeMs() int64 { return a.caller.Node.Replica.LogTimeMs() }
 
 // Applied is the index of the last entry that this node has applied.
 func (a *Access) Applied() uint64 { return a.caller.Node.Replica.View().Applied() }

@@ -25,6 +25,8 @@ type Account struct {
 
 	rates           atomic.Pointer[rates] // never nil
 	published, read quota.Meter
+	unpacked        quota.Meter // of Kafka batches, beyond freeRatio
+	compacted       quota.Meter // of publishes to compacted topics, while compaction is behind
 
 	Unsent       *Unsent      // bytes that clients have not read yet
 	OpenRequests atomic.Int64 // requests to others without an answer

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -26,16 +27,20 @@ type Caller struct {
 
 	BatchVersion uint8 // the newest format of stored batches that it reads; 0 = any. Set before the first request.
 
+	Welcomed protocol.ResolvedTopic // as in its WELCOME; set before its first request
+
 	ctx      context.Context
 	window   window         // of publishes without an answer
 	reads    chan struct{}  // one per delivery that is being read
 	requests chan struct{}  // one per request that is being handled
 	work     sync.WaitGroup // requests, and loops of streams
 	used     usedTopics
+	accepted atomic.Pointer[cluster.AuthVersion] // under which stillAccepted last said yes
 
-	toldThrottled time.Time    // Owned by whoever passes requests to the session.
-	readTicket    atomic.Int64 // a quota.Ticket: the next delivery waits for it
-	readTimer     atomic.Bool  // a timer will wake the streams
+	toldThrottled time.Time                 // Owned by whoever passes requests to the session.
+	readTicket    atomic.Int64              // a quota.Ticket: the next delivery waits for it
+	fetchAfter    atomic.Pointer[time.Time] // the next Fetch waits for it; see storage.Log.PaceRead
+	readTimer     atomic.Bool               // a timer will wake the streams
 
 	mu      sync.Mutex
 	streams map[uint64]Stream // Guarded by mu. By the client's number.

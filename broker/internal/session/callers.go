@@ -72,6 +72,7 @@ func (n *Node) Recheck() {
 			c.Lifetime.refuse(request.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
 		}
 	}
+	n.KafkaGroups.Recheck()
 }
 
 // EndWithoutQuorum ends all sessions except those that only ask for the status of the cluster.

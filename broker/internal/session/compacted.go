@@ -2,8 +2,10 @@ package session
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // checkCompacted refuses records that a compacted topic cannot have.
@@ -17,4 +19,27 @@ func checkCompacted(t *state.Topic, info batch.Info) *request.Error {
 			"tombstone, or set the topic's max_age", t.Name)
 	}
 	return nil
+}
+
+// compactedLimit returns the rate that holds for a topic while compaction is behind; 0 = none. Other topics have none,
+// and neither has a caller without the right, who must not learn of the topic.
+func (c *Caller) compactedLimit(name topic.Name) uint64 {
+	rate := c.Node.Store.Scheduler().PublishLimit()
+	if rate == 0 {
+		return 0
+	}
+	if t, ok := c.Node.Replica.View().Topic(name); !ok || !t.Spec.Compact ||
+		!c.Node.Authority.Policy().For(string(c.Peer.Principal)).Decide(policy.Publish, name).Allow {
+		return 0
+	}
+	return rate
+}
+
+// paceCompacted is PacePublish for compactedLimit.
+func (c *Caller) paceCompacted(name topic.Name, bytes int) error {
+	rate, meter := c.compactedLimit(name), &c.Account.compacted
+	if rate == 0 {
+		return nil
+	}
+	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), c.Node.Store.Scheduler().PublishLimit, "compaction_backlog")
 }

@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -37,10 +36,10 @@ func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.To
 // that all identities share.
 const creationsMax = 4 * protocol.FramePartitionsMax
 
-// creation is a command that creates topics with the same settings, and its answer.
+// creation is a command that creates topics, and its answer.
 type creation struct {
-	spec      state.Spec
 	names     []topic.Name
+	specs     []state.Spec
 	positions []int // of the names among the targets; pointers would keep all targets in memory until the answer
 
 	result state.Result
@@ -80,7 +79,7 @@ func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error
 	return nil
 }
 
-// creations groups the missing targets by the settings that auto_create gives them. Those without a rule get an error.
+// creations lists the missing targets with the settings that auto_create gives them. Those without a rule get an error.
 func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
 	for i := range ts {
 		t := &ts[i]
@@ -92,14 +91,11 @@ func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
 			t.fail = topicNotFound(t.name)
 			continue
 		}
-		at := slices.IndexFunc(list, func(cr *creation) bool {
-			return cr.spec == spec && len(cr.names) < protocol.FramePartitionsMax
-		})
-		if at < 0 {
-			at, list = len(list), append(list, &creation{spec: spec})
+		if topics%protocol.FramePartitionsMax == 0 {
+			list = append(list, &creation{})
 		}
-		cr := list[at]
-		cr.names, cr.positions = append(cr.names, t.name), append(cr.positions, i)
+		cr := list[len(list)-1]
+		cr.names, cr.specs, cr.positions = append(cr.names, t.name), append(cr.specs, spec), append(cr.positions, i)
 		topics++
 	}
 	return list, topics
@@ -110,7 +106,7 @@ func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done fu
 	var answers atomic.Int64
 	lim := &c.Node.Limits
 	for _, cr := range list {
-		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Spec: cr.spec, By: string(c.Peer.Principal),
+		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Specs: cr.specs, By: string(c.Peer.Principal),
 			TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
 		answer := func(r state.Result, index uint64, err error) {
 			cr.result, cr.index, cr.err = r, index, err

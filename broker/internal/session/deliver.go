@@ -4,6 +4,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -16,7 +17,7 @@ func (s *subscription) answer(id uint64) {
 	for key, cur := range s.cursors {
 		answer.Assignments = append(answer.Assignments,
 			protocol.Assignment{Topic: string(key.name), Partition: key.partition, Incarnation: uint64(key.incarnation),
-				Start: int64(cur.next), End: int64(c.Node.Store.NextOffset(cur.id))})
+				Start: int64(cur.next), End: int64(c.Node.stableEnd(cur.id))})
 	}
 	answer.Applied = c.Node.Replica.View().Applied() // read last, so that the index covers the ends
 	c.Output.Push(answer, id)
@@ -60,13 +61,17 @@ func (s *subscription) runOnce() *request.Error {
 		if !served || fail != nil {
 			return fail
 		}
+		if s.pause > 0 {
+			tick.Pause(s.ctx, s.pause)
+			s.pause = 0
+		}
 	}
 	return nil
 }
 
 // await queues the cursor once its partition has a new record.
 func (s *subscription) await(cur *cursor) {
-	cur.waiter.From = cur.next
+	cur.waiter.From = s.c.Node.wakeFrom(cur.id, cur.next)
 	if !s.c.Node.Store.AddWaiter(&cur.waiter) {
 		s.enqueue(cur)
 	}
@@ -131,10 +136,11 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, most, buffer)
 	}
 	if fail == nil { // if nothing is left, the client still learns the next offset
+		s.pause = max(s.pause, s.c.Node.Store.PaceRead(cur.id, cur.next, s.reader.Scanned()))
 		stored, records, fail = s.reader.deliverable(stored)
 	}
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
-		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.Store.NextOffset(cur.id)),
+		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.stableEnd(cur.id)),
 		Records: records, Batches: stored}, fail
 }
 

@@ -31,6 +31,8 @@ type Fetch struct {
 	MaxBytes int // the first record is returned even if it exceeds this or the limit of its part
 	Wait     time.Duration
 	Encoder  FetchEncoder
+
+	Uncommitted bool // it also returns the records of open and aborted transactions
 }
 
 // FetchPart is one partition of a Fetch.
@@ -46,10 +48,13 @@ type FetchPart struct {
 type Fetched struct {
 	Fail     *request.Error
 	Low, End topic.Offset // of the partition
+	Stable   topic.Offset // see state.View.Stable
 	From, To int          // its bytes in the output of the encoder
 
-	id   topic.PartitionID
-	next topic.Offset // after the last one that was read
+	id     topic.PartitionID
+	next   topic.Offset // after the last one that was read
+	until  topic.Offset // End or Stable
+	passed int          // stored bytes of the batches that it has read to their end
 }
 
 // FetchEncoder writes the records of all parts into one output.
@@ -95,10 +100,16 @@ func (m *Fetch) Run(a *Access) (release func()) {
 			f.Parts[i].Fetched = Fetched{Fail: fail}
 		}
 	}
+	var pause time.Duration
 	for i := range f.Parts {
-		if fail := f.Parts[i].Fail; fail != nil {
-			c.Node.Metrics.Failed(fail)
+		p := &f.Parts[i]
+		if p.Fail != nil {
+			c.Node.Metrics.Failed(p.Fail)
 		}
+		pause = max(pause, c.Node.Store.PaceRead(p.id, p.Offset, p.passed))
+	}
+	if pause > 0 {
+		c.fetchAfter.Store(new(time.Now().Add(pause)))
 	}
 	c.countDelivered(f.cost)
 	return f.discard
@@ -119,6 +130,9 @@ func (f *fetching) run() *request.Error {
 	defer f.release()
 	ctx, cancel := context.WithTimeout(f.ctx, min(f.Wait, fetchWaitMax))
 	defer cancel()
+	if after := c.fetchAfter.Swap(nil); after != nil {
+		tick.Pause(f.ctx, time.Until(*after))
+	}
 	return f.poll(ctx)
 }
 
@@ -153,8 +167,8 @@ func (p FetchPart) mayBeStale() bool {
 
 // enough reports whether waiting would not improve the answer.
 func (f *fetching) enough() bool {
-	return f.MinBytes <= 0 || f.cost.records > 0 && f.cost.bytes >= int64(f.MinBytes) ||
-		slices.ContainsFunc(f.Parts, func(p FetchPart) bool { return p.Fail != nil || f.scanned > 0 && p.next < p.End })
+	return f.cost.bytes >= int64(f.MinBytes) ||
+		slices.ContainsFunc(f.Parts, func(p FetchPart) bool { return p.Fail != nil || f.scanned > 0 && p.next < p.until })
 }
 
 // await waits for a signal, and for new records if there is room for them.
@@ -181,6 +195,9 @@ func (f *fetching) watch() (stop func()) {
 	for i := range f.Parts {
 		if p := &f.Parts[i]; waiters[p.id] == nil {
 			waiters[p.id] = &storage.Waiter{Partition: p.id, From: p.next, Wake: signal}
+			if !f.Uncommitted {
+				waiters[p.id].From = f.c.Node.wakeFrom(p.id, p.next)
+			}
 			if !log.AddWaiter(waiters[p.id]) {
 				signal()
 			}

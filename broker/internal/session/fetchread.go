@@ -22,6 +22,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 		defer f.c.releaseBuffer(buf)
 	}
 	f.reader = f.c.NewReader(policy.Subscribe)
+	f.reader.uncommitted = f.Uncommitted
 	var t *state.Topic
 	var fail *request.Error
 	for i := range f.Parts {
@@ -47,12 +48,16 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.
 		return fail
 	}
 	p.id, p.Low, p.End, p.next = partition.ID, partition.Low, partition.Next, p.Offset
+	p.Stable = min(p.End, f.c.Node.Replica.View().Stable(p.id))
+	if p.until = p.Stable; f.Uncommitted {
+		p.until = p.End
+	}
 	if p.Offset < p.Low || p.Offset > p.End {
 		return errOutOfRange
 	}
 	p.From = f.Encoder.Len()
 	most := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
-	for fits := buf != nil; fits && fail == nil && p.next < p.End && f.mayRead(most); {
+	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(most); {
 		fits, fail = f.read(p, buf, most)
 		f.countUnsent()
 	}
@@ -62,6 +67,9 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.
 	f.Encoder.EndPart(p.Offset, p.next, most)
 	f.countUnsent()
 	p.To, p.End = f.Encoder.Len(), max(p.End, p.next)
+	if !f.Uncommitted && p.next > p.Offset { // a transaction may have ended meanwhile
+		p.Stable = max(p.Stable, p.next)
+	}
 	if p.next > p.Offset { // the next fetch meets the error
 		return nil
 	}
@@ -86,7 +94,7 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *r
 	if next <= p.next {
 		return false, fail
 	}
-	f.scanned += len(stored)
+	f.scanned += f.reader.Scanned()
 	if stored, _, fail = f.reader.deliverable(stored); fail != nil {
 		return false, fail
 	}
@@ -94,9 +102,11 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *r
 		if stored, fail = f.reader.Parse(stored, &f.batch); fail != nil {
 			return false, fail
 		}
+		size := len(f.batch.Raw)
 		if fits, fail = f.encodeBatch(p, most); !fits || fail != nil {
 			return false, fail
 		}
+		p.passed += size
 	}
 	p.next = next
 	return true, nil

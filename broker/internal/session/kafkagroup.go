@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -26,7 +28,7 @@ type KafkaGroup struct {
 
 // OpenKafkaGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
 func OpenKafkaGroup(a *Access, text string) (*KafkaGroup, error) {
-	name, err := topic.ParseName(text)
+	name, err := topic.ParseID(text)
 	if err != nil {
 		return nil, err
 	}
@@ -47,15 +49,16 @@ func (g *KafkaGroup) allowed() error {
 	return nil
 }
 
-// MayStayMember is kafkagroup.Allowed. A member need not be connected, so only its identity is known.
-func (n *Node) MayStayMember(principal string, group topic.Name, topics iter.Seq[topic.Name]) bool {
+// MayStayMember is kafkagroup.Allowed. A member need not be connected.
+func (n *Node) MayStayMember(principal string, chain []byte, group topic.Name, topics iter.Seq[topic.Name]) bool {
 	subject := n.Authority.Policy().For(principal)
 	for name := range topics {
 		if subject.Decide(policy.Consume, name).Reason == policy.ReasonDenied {
 			return false
 		}
 	}
-	return subject.DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal)
+	return subject.DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal) &&
+		(chain == nil || !n.Identity.Revoked(chain))
 }
 
 // notDenied fails if a deny rule keeps the caller from consuming a topic. It needs no allow rule, because members of
@@ -68,13 +71,23 @@ func (g *KafkaGroup) notDenied(name topic.Name) *request.Error {
 }
 
 func (g *KafkaGroup) auditCreation() {
-	d := g.caller.Subject().DecideGroup(g.name)
-	g.caller.Audit("change", "request", protocol.KindGroupCreate.String(), "resource", string(g.name),
-		"detail", "Kafka group", "decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", "ok")
+	g.auditChange(Consuming, protocol.KindGroupCreate.String(), "Kafka group", nil)
+}
+
+// auditChange logs a change of the group under a right, unless err says that it was not made.
+func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
+	d, outcome := r.Decide(g.caller.Subject(), g.name), []any{"outcome", "ok"}
+	if fail := request.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
+		outcome = []any{"outcome", fail.Code().String(), "effect", audit.EffectUnknown}
+	} else if err != nil {
+		return
+	}
+	g.caller.Audit(audit.Change, append([]any{"request", kind, "resource", string(g.name), "detail", detail,
+		"decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version}, outcome...)...)
 }
 
 func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
-	ref.Principal = string(g.caller.Peer.Principal)
+	ref.Principal, ref.Chain = string(g.caller.Peer.Principal), g.caller.Peer.Chain()
 	return ref
 }
 
@@ -85,7 +98,7 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 			return kafkagroup.Membership{}, fail
 		}
 	}
-	j.Principal, j.Created = string(g.caller.Peer.Principal), g.auditCreation
+	j.Principal, j.Chain, j.Created = string(g.caller.Peer.Principal), g.caller.Peer.Chain(), g.auditCreation
 	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
 	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
 }
@@ -107,24 +120,10 @@ func (g *KafkaGroup) afterWaiting(m kafkagroup.Membership, err error) (kafkagrou
 	if err := g.allowed(); err != nil {
 		return kafkagroup.Membership{}, err
 	}
-	g.logRefusal(request.As(err))
+	if fail := request.As(err); fail != nil {
+		g.caller.failed(fail)
+	}
 	return m, err
-}
-
-// logRefusal logs the errors that need a person, because Kafka's answers about groups have no text.
-func (g *KafkaGroup) logRefusal(fail *request.Error) {
-	if fail == nil {
-		return
-	}
-	n, who := g.caller.Node, string(g.caller.Peer.Principal)
-	g.caller.failed(fail)
-	switch fail.Code() {
-	case protocol.CodeLimit, protocol.CodeExists, protocol.CodeInvalid:
-		if skipped, ok := n.LogLimiter.Allow(who, "Kafka group "+string(g.name)); ok {
-			n.Logger.Warn("request to a Kafka group refused", "identity", who, "group", g.name, "reason", fail.Text(),
-				"suppressed", skipped)
-		}
-	}
 }
 
 // Heartbeat keeps a member in the group.
@@ -132,9 +131,20 @@ func (g *KafkaGroup) Heartbeat(ref kafkagroup.MemberRef) error {
 	return g.caller.Node.KafkaGroups.Heartbeat(g.name, g.own(ref))
 }
 
-// Leave removes a member of the caller's identity.
+// Leave removes a member of the caller's identity or, with the right manage, of any.
 func (g *KafkaGroup) Leave(ref kafkagroup.MemberRef) error {
-	return g.caller.Node.KafkaGroups.Leave(g.name, g.own(ref))
+	groups, ref := g.caller.Node.KafkaGroups, g.own(ref)
+	owner, _ := groups.Owner(g.name, ref) // Leave has the same error
+	if owner == "" || owner == ref.Principal || !ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
+		return groups.Leave(g.name, ref)
+	}
+	if fail := g.caller.paceChange(); fail != nil {
+		return fail
+	}
+	ref.Principal = owner
+	err := groups.Leave(g.name, ref)
+	g.auditChange(ManagingGroup, "LeaveGroup", "member "+cmp.Or(ref.InstanceID, ref.ID)+" of "+owner, err)
+	return err
 }
 
 // Describe returns the phase and the members. Their metadata and assignments may name topics that the caller must not

@@ -14,7 +14,7 @@ import (
 
 // CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
 func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *request.Error) {
-	return g.partitions(text, func(name topic.Name) *request.Error {
+	return g.caller.partitionsOf(text, func(name topic.Name) *request.Error {
 		if fail := g.caller.Require(Subscribing, name); fail != nil {
 			return fail
 		}
@@ -24,17 +24,17 @@ func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *reques
 
 // VisiblePartitions is CommitPartitions for a caller that only reads offsets.
 func (g *KafkaGroup) VisiblePartitions(text string) ([]topic.PartitionID, *request.Error) {
-	return g.partitions(text, func(name topic.Name) *request.Error { return g.caller.Require(Describing, name) })
+	return g.caller.partitionsOf(text, func(name topic.Name) *request.Error { return g.caller.Require(Describing, name) })
 }
 
-func (g *KafkaGroup) partitions(text string, check func(topic.Name) *request.Error) ([]topic.PartitionID,
+func (c *Caller) partitionsOf(text string, check func(topic.Name) *request.Error) ([]topic.PartitionID,
 	*request.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, nil
 	}
 	fail := check(name)
-	if t, ok := g.caller.Node.Replica.View().Topic(name); ok && fail == nil {
+	if t, ok := c.Node.Replica.View().Topic(name); ok && fail == nil {
 		return t.Partitions, nil
 	}
 	return nil, fail
@@ -42,15 +42,19 @@ func (g *KafkaGroup) partitions(text string, check func(topic.Name) *request.Err
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is
 // no member; the group must then have none.
-func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) (err error) {
-	cmd := state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
-	if ref.Generation >= 0 {
-		cmd.Member = ref.ID
-		if cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.own(ref)); err != nil {
-			return err
-		}
+func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+	cmd, err := g.commitCommand(ref, offsets)
+	if err == nil && ref.Generation < 0 {
+		err = g.caller.Node.KafkaGroups.CheckOutsider(g.name, g.own(ref))
 	}
-	switch fail := g.submit(&cmd); {
+	if err != nil {
+		return err
+	}
+	r, _, fail := g.caller.doWithSameRights(g.version, state.Encode(cmd))
+	if r.Created {
+		g.auditCreation()
+	}
+	switch {
 	case fail == nil:
 		return nil
 	case fail.Code() == protocol.CodeFenced:
@@ -58,22 +62,26 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	case fail.Code() == protocol.CodeConflict:
 		return kafkagroup.ErrUnknownMember
 	default:
-		g.logRefusal(fail)
+		g.caller.failed(fail)
 		return fail
 	}
 }
 
-func (g *KafkaGroup) submit(cmd *state.CommitOffsets) *request.Error {
-	if len(cmd.Offsets) > state.PositionsMax {
-		return request.New(protocol.CodeLimit,
+func (g *KafkaGroup) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) (
+	cmd *state.CommitOffsets, err error) {
+	if len(offsets) > state.PositionsMax {
+		fail := request.New(protocol.CodeLimit,
 			fmt.Sprintf("one commit can have %d offsets; commit fewer at a time", state.PositionsMax)).
 			WithLimit("group_partitions")
+		g.caller.failed(fail)
+		return nil, fail
 	}
-	r, _, fail := g.caller.Do(g.version, state.Encode(cmd))
-	if r.Created {
-		g.auditCreation()
+	cmd = &state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
+	if ref.Generation >= 0 {
+		cmd.Member = ref.ID
+		cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.own(ref))
 	}
-	return fail
+	return cmd, err
 }
 
 // Stored returns the group as this node has it, and its VisibleOffsets. A missing group is an empty one.

@@ -27,6 +27,7 @@ type Metrics struct {
 	DeliveredBytes prometheus.Counter
 	Denied         *prometheus.CounterVec
 	Scheduled      *prometheus.CounterVec
+	Transactions   *prometheus.CounterVec
 	SnapshotBytes  prometheus.Counter
 	Responders     prometheus.Gauge
 	Calls          *prometheus.CounterVec
@@ -60,6 +61,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 		Denied:         vector("waxwing_denied_total", "Requests denied by policy, by verb.", "verb"),
 		Scheduled: vector("waxwing_scheduled_total",
 			"Attempts to deliver due records, by outcome: delivered, held.", "outcome"),
+		Transactions:  vector("waxwing_transactions_total", "Transactions that have ended, by outcome.", "outcome"),
 		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
 		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
 			Help: "Responders that are connected to this node."}),
@@ -72,6 +74,13 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
 		Help: "Records that wait to be delivered."},
 		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open", Help: "Open transactions."},
+		func() float64 { _, open, _ := n.Replica.View().TransactionCounts(); return float64(open) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_aborted_ranges",
+		Help: "Partitions of aborted transactions whose records are not deleted yet."},
+		func() float64 { _, _, aborted := n.Replica.View().TransactionCounts(); return float64(aborted) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transaction_oldest_seconds",
+		Help: "Age of the oldest open transaction."}, n.oldestTransaction)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
 		Help: "Open snapshots. Their records keep their disk space."},
 		func() float64 { return float64(len(n.Snapshots)) })
@@ -90,6 +99,7 @@ var countedLimits = []string{
 	"partitions_per_identity", "leases_per_identity", "topics", "partitions", "groups", "group_bytes",
 	"group_partitions", "kafka_members", "parked_records", "idempotency_keys", "scheduled", "scheduled_bytes",
 	"tokens", "certificates", "renewals", "revocations", "snapshots", "publish_quota", "read_quota", "storage_quota",
+	"transactions", "transaction_bytes", "compaction_backlog",
 }
 
 // startAtZero creates every series. Prometheus does not see the first increase of one that appears with it.
@@ -102,6 +112,7 @@ func (m *Metrics) startAtZero() {
 	start(m.Limits, countedLimits...)
 	start(m.Handshakes, "full", "resumed")
 	start(m.Scheduled, "delivered", "held", "dropped")
+	start(m.Transactions, "committed", "aborted", "fenced", "timeout", "revoked", "denied", "admin")
 	start(m.Calls, "answered", "failed")
 	start(m.Refusals, "limit_"+string(accept.ErrAtOnce), "limit_"+string(accept.ErrPerSecond))
 	for _, reason := range identity.Reasons() {

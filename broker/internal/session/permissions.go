@@ -1,6 +1,8 @@
 package session
 
 import (
+	"fmt"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -54,7 +56,11 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *requ
 	c.Audit("denied", "verb", v.String(), "resource", resource, "decision", "deny",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", d.Reason)
 	c.chargeFailure()
-	c.Node.noteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+d.Reason)
+	why := d.Reason
+	if d.Rule != "" {
+		why += fmt.Sprintf(" (%s, line %d)", d.Rule, d.Line)
+	}
+	c.Node.noteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+why)
 	who := string(c.Peer.Principal)
 	if skipped, ok := c.Node.LogLimiter.Allow(who, v.String()+" "+resource); ok {
 		c.Node.Logger.Warn("denied", "identity", who, "verb", v.String(), "resource", Printable(resource), "rule", d.Rule,

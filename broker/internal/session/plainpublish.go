@@ -20,7 +20,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 	size, saved, records := publishSize(publish)
 	size += state.PlainPublishOverheadBytes
 	p := &publication{c: c}
-	return c.propose(id, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return p.propose(id, publish, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		cmd, fail := p.check(j, publish)
 		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {
 			return nil, fail
@@ -57,5 +57,6 @@ func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *request.Error {
 	if r.Key != nil {
 		info.Keys = 1
 	}
-	return checkCompacted(t, info)
+	return cmp.Or(checkCompacted(t, info),
+		checkEachRecord(t, limits, func(l batch.Limits) error { return batch.Check(r, &l) }))
 }

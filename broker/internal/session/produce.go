@@ -22,23 +22,31 @@ type ProduceBatch struct {
 	Oldest    bool
 	Compress  bool // store the records compressed, if that pays off
 
+	Transaction *Transaction // nil = none
+	Adds        bool         // the partition joins it
+
 	// Convert returns the records as plain blobs of at most BytesMax bytes together. It is called once the caller has
-	// the right to publish, and these bytes fit its budget.
+	// the right to publish, and these bytes fit its budget. If they are too few, it may be called again with more.
 	Convert  func() ([]protocol.PlainBatch, error)
 	BytesMax int // at most Limits.ProduceBytes
 	Received int // its bytes in the request
+	Request  *Unpacked
+
+	unpacked int // by the last call of Convert; BytesMax if that failed
 }
 
 // Produced says where a ProduceBatch is stored, or why it is not.
 type Produced struct {
 	Offset topic.Offset
 	Fail   *request.Error
+
+	AppendMs int64 // -1 unless the topic has the setting append_time
 }
 
 // ProduceBytes limits the records of a ProduceBatch. It is more than BatchBytes, because records grow when they are
 // converted, and some clients limit only the compressed size.
 func (l *Limits) ProduceBytes() int {
-	return max(l.BatchBytes, min(4*l.BatchBytes, l.InFlightBytes/2, protocol.RecordBytesMax))
+	return max(l.BatchBytes, min(16*l.BatchBytes, l.InFlightBytes/2, protocol.RecordBytesMax))
 }
 
 // Produce is Caller.Publish for a Kafka producer. It calls done once, from any goroutine; done must not block.
@@ -57,6 +65,9 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 
 // produce either returns an error or proposes the batch.
 func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.Error {
+	if c.paceCompacted(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
+		return request.ErrShutdown
+	}
 	if b.Compress && c.rates().publish.Bytes > 0 { // else all that wait with their small sizes would pass at once
 		if c.Account.unpacking.Acquire(c.ctx, 1) != nil {
 			return request.ErrShutdown
@@ -66,6 +77,25 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.
 	if c.PacePublish(b.Received) != nil {
 		return request.ErrShutdown
 	}
+	defer b.chargeUnpacked(c)
+	if !b.Compress {
+		return b.propose(c, r, done)
+	}
+	if fail := b.Request.admit(c); fail != nil {
+		return fail
+	}
+	most := b.BytesMax
+	b.BytesMax = min(most, 4*c.Node.Limits.BatchBytes) // mostly enough, and it leaves room in the window
+	fail := b.propose(c, r, done)
+	if fail != nil && fail.Code() == protocol.CodeTooLarge && b.unpacked == b.BytesMax && b.BytesMax < most {
+		b.BytesMax = most
+		return b.propose(c, r, done)
+	}
+	return fail
+}
+
+// propose reserves BytesMax, and either returns an error or proposes the batch.
+func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *request.Error {
 	n, j := c.Node, c.Node.Authority.Version()
 	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, overhead+b.BytesMax); errors.Is(err, ErrBudget) {
@@ -73,18 +103,19 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.
 	} else if err != nil {
 		return request.ErrShutdown
 	}
-	cmd, fail := b.check(c, r, j)
+	p := &publication{c: c, transaction: b.Transaction}
+	cmd, fail := b.check(p, r, j)
+	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ { // in auto_create
+		j = n.Authority.Version()
+		cmd, fail = b.check(p, r, j)
+	}
 	if fail != nil {
 		c.window.release(overhead + b.BytesMax)
 		return fail
 	}
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	c.window.release(b.BytesMax - count.bytes)
-	if more := count.bytes - b.Received; more > 0 { // it was compressed
-		c.chargePublish(more)
-		c.Account.published.Count(int64(more))
-	}
-	n.Replica.Submit(j, encoded, func(r state.Result, _ uint64, err error) {
+	n.Replica.SubmitRechecked(j, p.recheck, encoded, func(r state.Result, _ uint64, err error) {
 		c.window.release(overhead + count.bytes)
 		fail := request.FromResult(&r)
 		if err != nil {
@@ -92,13 +123,17 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.
 		} else if fail == nil {
 			count.countPublished(n.Metrics)
 		}
-		done(Produced{r.Offset, fail})
+		if t := n.Replica.View().TopicByIncarnation(r.Incarnation); t == nil || !t.Spec.AppendTime {
+			r.TimeMs = -1
+		}
+		done(Produced{r.Offset, fail, r.TimeMs})
 	})
 	return nil
 }
 
 // check makes the checks of a publish, and returns the command.
-func (b *ProduceBatch) check(c *Caller, r Right, j cluster.AuthVersion) (cmd state.Publish, fail *request.Error) {
+func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cmd state.Publish, fail *request.Error) {
+	c := p.c
 	if c.ctx.Err() != nil { // a revocation ends the session, also in the middle of a request
 		return cmd, request.ErrShutdown
 	}
@@ -106,6 +141,7 @@ func (b *ProduceBatch) check(c *Caller, r Right, j cluster.AuthVersion) (cmd sta
 		return cmd, authority.ErrNoQuorum
 	}
 	ts := targets{{name: topic.Name(b.Topic)}}
+	p.targets = ts
 	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
 		PolicyVersion: ts.find(c, r)}
 	if err := c.Node.Replica.CheckSpace(); err != nil {
@@ -114,9 +150,18 @@ func (b *ProduceBatch) check(c *Caller, r Right, j cluster.AuthVersion) (cmd sta
 	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
 		return cmd, fail
 	}
+	if fail := checkMessageBytes(ts[0].topic, "batch", b.Received); fail != nil {
+		return cmd, fail
+	}
 	blobs, err := b.Convert()
-	if err != nil {
+	if b.unpacked = 0; err != nil {
+		if b.Compress { // it is unknown how far it got
+			b.unpacked = b.BytesMax
+		}
 		return cmd, request.From(c.Node.Logger, err)
+	}
+	for _, blob := range blobs {
+		b.unpacked += len(blob.Records)
 	}
 	cmd.Batches = make([]state.PublishBatch, len(blobs))
 	for i := 0; i < len(blobs) && fail == nil; i++ {
@@ -142,5 +187,10 @@ func (b *ProduceBatch) encode(c Compressors, cmd *state.Publish, overhead int) (
 		}
 		size += state.BatchOverheadBytes + len(part.Records)
 	}
-	return state.AppendProduce(make([]byte, 0, size), &state.Produce{Oldest: b.Oldest, Publish: *cmd}), count
+	whole := state.Produce{Oldest: b.Oldest, Adds: b.Adds, Publish: *cmd}
+	if b.Transaction != nil {
+		whole.Transaction = &b.Transaction.ref
+		size += whole.Transaction.Bytes()
+	}
+	return state.AppendProduce(make([]byte, 0, size), &whole), count
 }

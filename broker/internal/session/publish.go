@@ -15,9 +15,19 @@ import (
 // Publish appends batches to their partitions, and answers when they are committed. It waits while the caller has too
 // many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
 func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
+	if len(m.Batches) == 1 && m.Batches[0].Incarnation == protocol.IncarnationWelcomed {
+		// The client finds the partition from WELCOME too, so it does not matter what the topic is like by now.
+		b := &m.Batches[0]
+		partition, ok := c.Welcomed.Route(b.Partition)
+		if !ok {
+			c.Answer(id, nil, request.Rejected(protocol.CodeNotFound, "WELCOME has no such partition; resolve the topic"))
+			return nil
+		}
+		b.Incarnation, b.Partition = c.Welcomed.Incarnation, partition
+	}
 	size, saved, records := publishSize(m)
 	p := &publication{c: c}
-	return c.propose(id, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return p.propose(id, m, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
 		cmd, fail := p.check(j, m)
 		if fail != nil || len(cmd.Batches) == 0 {
 			return nil, fail
@@ -43,6 +53,8 @@ type publication struct {
 	c       *Caller
 	targets targets       // one for each batch; those without an error are in the command
 	counts  []recordCount // one for each batch of the command
+
+	transaction *Transaction // of a Kafka producer; nil = none
 }
 
 // recordCount is the size of a batch, for the metrics.
@@ -78,6 +90,9 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 		}
 		var b state.PublishBatch
 		if b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i]); t.fail == nil {
+			t.fail = checkBlob(t.topic, &c.Node.Limits, b.Records)
+		}
+		if t.fail == nil {
 			c.auditWrite(t.topic)
 			cmd.Batches = append(cmd.Batches, b)
 			p.counts = append(p.counts, recordCount{int(b.Info.Count), len(b.Records)})
@@ -178,10 +193,20 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 
 // propose proposes what a caller publishes, and answers when it is committed. command checks the request and encodes
 // it; nil means that nothing is left to propose. answer gets the outcome. size is the most that the command takes,
-// without the principal, and records are the bytes for the quota. propose waits only for the quota and the window, so
-// that the publishes of a connection keep their order.
-func (c *Caller) propose(id uint64, size, records int, command func(cluster.AuthVersion) ([]byte, *request.Error),
+// without the principal, and records are the bytes for the quota. propose waits only for compaction, the quota and the
+// window, so that the publishes of a connection keep their order.
+func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
+	command func(cluster.AuthVersion) ([]byte, *request.Error),
 	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
+	c := p.c
+	if c.Node.Store.Scheduler().PublishLimit() > 0 {
+		for i := range m.Batches {
+			bytes := min(batch.UnpackedLen(m.Batches[i].Records), c.Node.Limits.FrameBytes())
+			if err := c.paceCompacted(topic.Name(m.Batches[i].Topic), bytes); err != nil {
+				return err
+			}
+		}
+	}
 	if err := c.PacePublish(min(records, c.Node.Limits.FrameBytes())); err != nil { // more will be refused
 		return err
 	}
@@ -215,7 +240,7 @@ func (c *Caller) propose(id uint64, size, records int, command func(cluster.Auth
 	if cmd == nil {
 		done(state.Result{}, 0, nil)
 	} else {
-		c.Node.Replica.Submit(authVersion, cmd, done)
+		c.Node.Replica.SubmitRechecked(authVersion, p.recheck, cmd, done)
 	}
 	return nil
 }

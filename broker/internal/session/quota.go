@@ -47,23 +47,31 @@ func (c *Caller) rates() *rates { return c.Node.ratesOf(c.Account) }
 // quota. The goroutine that reads requests calls it, so TCP slows the client down. An error means that the session has
 // ended.
 func (c *Caller) PacePublish(bytes int) error {
-	meter, ticket := &c.Account.published, c.chargePublish(bytes)
+	meter, rate := &c.Account.published, func() uint64 { return c.rates().publish.Bytes }
+	if err := c.awaitTurn(meter, c.chargePublish(bytes), rate, "publish_quota"); err != nil {
+		c.chargePublish(-bytes)
+		return err
+	}
+	meter.Count(int64(bytes))
+	return nil
+}
+
+// awaitTurn waits until a ticket of a publish is paid for, at a rate that may change. It counts the wait as a limit.
+func (c *Caller) awaitTurn(meter *quota.Meter, ticket quota.Ticket, rateNow func() uint64, limit string) error {
 	for first := true; ; first = false {
-		rate := c.rates().publish.Bytes
+		rate := rateNow()
 		wait := meter.Wait(rate, ticket)
 		if wait == 0 {
-			meter.Count(int64(bytes))
 			return nil
 		}
 		if first {
-			c.Node.Metrics.Limits.WithLabelValues("publish_quota").Inc()
+			c.Node.Metrics.Limits.WithLabelValues(limit).Inc()
 		}
 		if now := time.Now(); now.Sub(c.toldThrottled) >= throttledEvery {
 			c.toldThrottled = now
 			c.Output.Push(&protocol.Event{Type: protocol.EventThrottled, Value: rate}, 0)
 		}
 		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
-			c.chargePublish(-bytes)
 			return context.Cause(c.ctx)
 		}
 	}
@@ -80,8 +88,9 @@ func (c *Caller) chargePublish(bytes int) quota.Ticket {
 }
 
 // ChargeUsage takes what was published on another node from the quotas on this one. That includes identities which are
-// not connected here, or they could escape their debts by changing the node.
+// not connected here, or they could escape their debts by changing the node. It also adopts the leader's limit.
 func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
+	n.Store.Scheduler().Limit(m.CompactedLimit)
 	for _, u := range m.Identities {
 		n.Accounts.mu.Lock()
 		a := n.Accounts.accountLocked(identity.Principal(u.Identity), time.Now())

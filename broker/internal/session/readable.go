@@ -4,10 +4,8 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -55,30 +53,7 @@ func (t ReadableTopic) Partition(index uint32) (state.Partition, *request.Error)
 	return t.caller.Node.readable(t.topic, index)
 }
 
-// First returns the offset at which a subscription would start in a partition, and the append time there. Both are -1
-// if there is no such record.
-func (t ReadableTopic) First(index uint32, start protocol.StartKind, value int64) (offset, timeMs int64,
-	_ *request.Error) {
-	p, fail := t.Partition(index)
-	if fail != nil {
-		return -1, -1, fail
-	}
-	at, fail := t.caller.Node.StartOf(start, value, p.ID, p)
-	if fail != nil {
-		return -1, -1, fail
-	}
-	r := t.caller.NewReader(policy.Subscribe)
-	r.offsetsOnly = true
-	stored, _, fail := r.Read(p.ID, at, 0, new([]byte))
-	if fail == errTrimmed { // just now; the client must ask again
-		fail = errBehind
-	}
-	if len(stored) == 0 {
-		return -1, -1, fail
-	}
-	var b batch.Batch
-	if _, fail := r.Parse(stored, &b); fail != nil {
-		return -1, -1, fail
-	}
-	return int64(at), b.TimeMs, nil
+// Stable returns the last stable offset of a partition that exists.
+func (t ReadableTopic) Stable(index uint32) topic.Offset {
+	return t.caller.Node.stableEnd(t.topic.Partitions[index])
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -27,12 +28,14 @@ type Reader struct {
 	verb   policy.Verb
 	policy *policy.Policy
 
+	uncommitted bool // the caller also gets the records of open and aborted transactions
 	offsetsOnly bool // the caller gets no records, so the audit log gets no line
 
 	// Of the last read.
 	partition topic.PartitionID
 	from      topic.Offset
 	nowMs     int64 // log time
+	scanned   int
 }
 
 // NewReader returns a reader for a caller that reads with the right subscribe or consume.
@@ -56,12 +59,19 @@ func (r *Reader) InForce() bool {
 	return !a.CatchUp() && a.Policy() == r.policy
 }
 
-// Read appends batches to *buf and returns them, with the offset at which to continue; see storage.Log.Read.
+// Read appends batches to *buf and returns them, with the offset at which to continue; see storage.Log.Read. It
+// returns only what is committed; see state.View.Committed.
 func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (stored []byte,
 	next topic.Offset, fail *request.Error) {
 	n, start := r.c.Node, len(*buf)
 	var err error
-	if *buf, next, _, err = n.Store.Read(id, from, most, *buf); err != nil {
+	if r.uncommitted {
+		*buf, next, _, err = n.Store.Read(id, from, most, *buf)
+		r.scanned = len(*buf) - start
+	} else {
+		*buf, next, r.scanned, err = group.ReadCommitted(n.Replica.View(), n.Store, id, from, most, *buf)
+	}
+	if err != nil {
 		return nil, from, n.ReadError(id, from, err)
 	}
 	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
@@ -69,6 +79,23 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 		r.c.auditRead(id)
 	}
 	return (*buf)[start:], next, nil
+}
+
+// Scanned returns the stored bytes that the last Read has passed, which is more than it returns if some are aborted.
+func (r *Reader) Scanned() int { return r.scanned }
+
+// stableEnd is the offset up to which this node can read committed records of a partition now.
+func (n *Node) stableEnd(id topic.PartitionID) topic.Offset {
+	return min(n.Store.NextOffset(id), n.Replica.View().Stable(id))
+}
+
+// wakeFrom is the storage.Waiter.From of a reader of committed records. One that an open transaction holds up looks
+// again after each append, because the end of a transaction is one.
+func (n *Node) wakeFrom(id topic.PartitionID, next topic.Offset) topic.Offset {
+	if view := n.Replica.View(); view.Stable(id) <= next {
+		return max(next, view.NextOffset(id))
+	}
+	return next
 }
 
 // Parse is batch.Parse for what Read has returned.
@@ -112,7 +139,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 		}
 		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
 		if len(out) > start && len(out)-start+size > most {
-			next = b.BaseOffset
+			next, r.scanned = b.BaseOffset, r.scanned-len(b.Raw)-len(rest)
 			break
 		}
 		if fail = r.unpack(&b); fail != nil {

@@ -12,7 +12,7 @@ import (
 // Limits of recentRefusals.
 const (
 	refusalAgeMax        = 10 * time.Minute
-	refusalsPerIdentity  = 4
+	refusalsPerIdentity  = 8
 	refusedIdentitiesMax = 4096 // beyond it all are forgotten
 	refusalBytesMax      = 512
 )

@@ -66,3 +66,13 @@ func (a *Access) LogClosed(fail *request.Error, temporary bool) {
 			"remote", a.caller.RemoteAddr, "code", fail.Code().String(), "reason", Printable(fail.Text()), "suppressed", skipped)
 	}
 }
+
+// LogRefused logs why a request of a Kafka client was refused, and keeps that for RecentRefusals.
+func (a *Access) LogRefused(what, reason string) {
+	n, who := a.caller.Node, string(a.Peer.Principal)
+	n.noteRefusal(a.Peer, what+": "+reason)
+	if skipped, ok := n.LogLimiter.Allow(who, what); ok {
+		n.Logger.Warn("Kafka request refused", "identity", who, "remote", a.caller.RemoteAddr, "what", what,
+			"reason", identity.Printable(reason, refusalBytesMax), "suppressed", skipped)
+	}
+}

@@ -69,14 +69,27 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 		}
 	}
 	j := c.Node.Authority.Version()
-	d, fail := c.Authorize(r.Right, m)
+	d, fail := r.admit(c, m)
 	if fail != nil {
 		return nil, d, fail
 	}
-	if r.changes() && eventOf(c, m) == audit.Change && !c.Subject().Has(policy.Admin).Allow &&
-		c.Account.changes.Wait(c.ctx) != nil {
-		return nil, d, request.Rejected(protocol.CodeOverloaded, "this identity makes too many changes; try again later")
-	}
 	answer, fail := h(j)
 	return answer, d, fail
+}
+
+// admit authorises a request, and waits until the caller may make another change if it is one.
+func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *request.Error) {
+	d, fail := c.Authorize(r.Right, m)
+	if fail == nil && r.changes() && eventOf(c, m) == audit.Change {
+		fail = c.paceChange()
+	}
+	return d, fail
+}
+
+// paceChange waits until the identity may add a line to the log of changes.
+func (c *Caller) paceChange() *request.Error {
+	if !c.Subject().Has(policy.Admin).Allow && c.Account.changes.Wait(c.ctx) != nil {
+		return request.Rejected(protocol.CodeOverloaded, "this identity makes too many changes; try again later")
+	}
+	return nil
 }

@@ -52,6 +52,17 @@ func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) 
 	return answer, nil
 }
 
+// DescribeQuietly describes a topic if it exists and the caller may publish to it. Otherwise the result is zero, and
+// nothing is logged: the caller will ask for the reason with ResolveTopics.
+func (c *Caller) DescribeQuietly(name topic.Name) protocol.ResolvedTopic {
+	t, ok := c.Node.Replica.View().Topic(name)
+	if !ok || !c.Node.Authority.Valid() ||
+		!Publishing.Decide(c.Node.Authority.Policy().For(string(c.Peer.Principal)), name).Allow {
+		return protocol.ResolvedTopic{}
+	}
+	return protocol.ResolvedTopic{Incarnation: uint64(t.Incarnation), Partitions: t.Spec.Partitions}
+}
+
 // targetsOf returns the targets of batches. It finds their topics by incarnation where it can, which is much faster
 // among thousands of topics than by name.
 func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {

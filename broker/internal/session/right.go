@@ -12,7 +12,7 @@ type Right struct {
 	Verb policy.Verb   // a denial names it
 	Or   []policy.Verb // each of these is enough, too
 
-	group   bool // the name is among the groups of the rules, not their topics
+	group   bool // the name is any id; it is among the groups of the rules, if the verb has groups
 	pattern bool // the name may have wildcards
 }
 
@@ -23,6 +23,12 @@ var (
 	Consuming   = Right{Verb: policy.Consume, group: true} // the topics are checked at delivery
 	Responding  = Right{Verb: policy.Consume, pattern: true}
 	Managing    = Right{Verb: policy.Manage}
+
+	ManagingGroup = Right{Verb: policy.Manage, group: true}
+	LeavingGroup  = Right{Verb: policy.Consume, Or: []policy.Verb{policy.Manage}, group: true}
+
+	Transacting           = Right{Verb: policy.Transact, group: true}
+	DescribingTransaction = Right{Verb: policy.Transact, Or: []policy.Verb{policy.Observe, policy.Admin}, group: true}
 
 	// Whoever may use a topic or group must be able to see it.
 	Describing = Right{Verb: policy.Describe,
@@ -70,10 +76,13 @@ func (r Right) decideText(s *policy.Subject, text string) (d policy.Decision, er
 		return s.DecidePattern(r.Verb, p), nil
 	}
 	var name topic.Name
-	if r.Verb.HasResource() {
-		if name, err = topic.ParseName(text); err != nil {
-			return d, err
-		}
+	if r.group {
+		name, err = topic.ParseID(text)
+	} else if r.Verb.HasResource() {
+		name, err = topic.ParseName(text)
+	}
+	if err != nil {
+		return d, err
 	}
 	return r.Decide(s, name), nil
 }
@@ -83,7 +92,7 @@ func (r Right) resource(name string) string {
 	switch {
 	case !r.Verb.HasResource():
 		return ""
-	case r.group:
+	case r.group && r.Verb.HasGroups():
 		return "group:" + name
 	}
 	return name

@@ -14,8 +14,12 @@ import (
 func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	n := recordCount{1, len(p.Records)}
 	size := state.ScheduleOverheadBytes + n.bytes
-	return c.propose(id, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
-		return c.scheduleCommand(j, p, c.Node.Replica.LogTimeMs())
+	pub := &publication{c: c}
+	publish := &protocol.Publish{Producer: p.Producer,
+		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
+			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}
+	return pub.propose(id, publish, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+		return pub.scheduleCommand(j, p, publish, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
 		if fail != nil {
 			return nil, fail
@@ -26,7 +30,8 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	})
 }
 
-func (c *Caller) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, nowMs int64) ([]byte, *request.Error) {
+func (p *publication) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, publish *protocol.Publish,
+	nowMs int64) ([]byte, *request.Error) {
 	if batch.IsCompressed(m.Records) {
 		return nil, request.Invalid("a scheduled record cannot be compressed")
 	}
@@ -38,11 +43,9 @@ func (c *Caller) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, no
 		return nil, request.Invalid("the delay is %d days, but records can be delayed by at most a year",
 			m.DelayMs/86_400_000)
 	}
-	p, fail := (&publication{c: c}).check(j, &protocol.Publish{Producer: m.Producer,
-		Batches: []protocol.PublishBatch{{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation,
-			Epoch: m.Epoch, Sequence: m.Sequence, Count: 1, Records: m.Records}}})
+	cmd, fail := p.check(j, publish)
 	if fail != nil {
 		return nil, fail
 	}
-	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: p}), nil
+	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd}), nil
 }

@@ -69,14 +69,14 @@ func (n *Node) StartOf(start protocol.StartKind, value int64, id topic.Partition
 	end := log.NextOffset(id)
 	switch start {
 	case protocol.StartLatest:
-		return end, nil
+		return n.stableEnd(id), nil
 	case protocol.StartEarliest:
 		return p.Low, nil
 	case protocol.StartTail:
 		if value < 0 {
 			return 0, request.Invalid("cannot start at the last %d records; the number must be positive", value)
 		}
-		return max(p.Low, end-topic.Offset(value)), nil
+		return max(p.Low, n.stableEnd(id)-topic.Offset(value)), nil
 	case protocol.StartTime, protocol.StartAgo:
 		if start == protocol.StartAgo {
 			value = n.Replica.LogTimeMs() - min(max(value, 0), 1<<50)

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -30,6 +31,7 @@ type subscription struct {
 	reader       Reader            // with the policy as last seen
 	staleCursors []protocol.Cursor // cursors of SUBSCRIBE whose partition is gone
 	leftOut      int               // partitions left out by the identity's limit
+	pause        time.Duration     // after the current delivery; see storage.Log.PaceRead
 
 	mu      sync.Mutex
 	ready   []*cursor // Guarded by mu. Cursors with records, each once, served from the front.

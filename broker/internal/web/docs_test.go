@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
@@ -38,6 +39,10 @@ func TestHTTPPage(t *testing.T) {
 	echo := func(_ context.Context, call *client.Call) (client.Record, error) { return call.Record, nil }
 	if _, err := c.Native("prices").Respond(t.Context(), "prices", client.RespondOptions{}, echo); err != nil {
 		t.Fatal(err)
+	}
+	open := kafkatest.Transactional{Client: kafkatest.Dial(t, c.Leader(), "shop"), ID: "orders-1", TimeoutMs: 3_600_000}
+	if code := open.Init() | open.Produce("elsewhere", "x"); code != 0 {
+		t.Fatal("Kafka error", code)
 	}
 	var used sync.Map
 	proxy := checkingProxy(t, webtest.Dial(t, c.Nodes["n1"], "dev"), &used)

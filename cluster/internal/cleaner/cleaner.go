@@ -30,12 +30,15 @@ type Cleaner struct {
 	Propose func(ctx context.Context, cmd []byte) error
 	// Merge rewrites the segment with a number, and returns when this node has done so.
 	Merge   func(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error
-	Unpaced bool // all work is done at once, however little it gains
-	KeysMax int  // of one pass; 0 = KeysMaxDefault
+	Yield   func() // called often during a pass; it may call Backlog and Overdue
+	Unpaced bool   // all work is done at once, however little it gains
+	KeysMax int    // of one pass; 0 = KeysMaxDefault
 
 	partitions    map[topic.PartitionID]*partition
 	passes        uint64
 	reads, writes pace
+	overdueMs     int64 // when findOverdue looks again
+	backlog       backlog
 }
 
 // Limits of memory.
@@ -46,7 +49,7 @@ const (
 )
 
 // Reset forgets what the cleaner has found. Call it when another node may have cleaned in the meantime.
-func (c *Cleaner) Reset() { c.partitions = nil }
+func (c *Cleaner) Reset() { c.partitions, c.backlog = nil, backlog{} }
 
 // Step makes the passes and merges that are due, and reports whether more are due at once. Partitions and segments that
 // fail are reported, and do not stop the others.
@@ -55,8 +58,8 @@ func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 	if len(parts) == 0 {
 		return false, nil
 	}
-	var errs []error
 	segments, complete := c.Log.Sealed()
+	errs := []error{c.findOverdue(ctx, parts, segments)}
 	held := obsoleteBytes(parts...)
 	for _, p := range parts {
 		if held > obsoleteBytesMax || ctx.Err() != nil {
@@ -71,8 +74,12 @@ func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 	}
 	parts = c.refresh() // passes take time
 	err = errors.Join(append(errs, c.rewrite(ctx, parts), c.markClean(ctx, parts))...)
+	c.backlog = backlog{}
 	return more && err == nil && obsoleteBytes(parts...) <= obsoleteBytesMax, cmp.Or(ctx.Err(), err)
 }
+
+// Refresh makes Backlog count the topics that were created since the last Step.
+func (c *Cleaner) Refresh() { c.refresh() }
 
 // refresh returns the partitions of compacted topics. The one with the oldest pass is the first.
 func (c *Cleaner) refresh() []*partition {
@@ -102,7 +109,7 @@ func (c *Cleaner) refresh() []*partition {
 func (c *Cleaner) markClean(ctx context.Context, parts []*partition) error {
 	var marks []state.Position
 	for _, p := range parts {
-		if below := p.cleanBelow(); p.tombstonesFrom >= p.CleanBelow && below > max(p.CleanBelow, p.Low) {
+		if below := p.cleanBelow(); !p.hasTombstonesToFind() && below > max(p.CleanBelow, p.Low) {
 			marks = append(marks, state.Position{Partition: p.ID, Offset: below})
 		}
 	}

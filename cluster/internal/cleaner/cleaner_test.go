@@ -2,9 +2,12 @@ package cleaner_test
 
 import (
 	"errors"
+	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -48,7 +51,8 @@ func (w *world) checkRemoved(tombstones bool) {
 				r.goneMs = w.nowMs
 				replaced := i+1 < len(offsets) && offsets[i+1] < sealed[len(sealed)-1].End() &&
 					w.nowMs-w.history[offsets[i+1]].timeMs >= minAgeMs
-				if !replaced && !(tombstones && r.Body == nil && olderGone && w.nowMs-r.timeMs >= tombstoneAgeMs) {
+				if int(at) == len(w.history)-1 ||
+					!replaced && !(tombstones && r.Body == nil && olderGone && w.nowMs-r.timeMs >= tombstoneAgeMs) {
 					w.t.Fatalf("record %d was removed too early: %+v; its key had %v, and %v are left", at, r, offsets, present)
 				}
 			}
@@ -57,11 +61,11 @@ func (w *world) checkRemoved(tombstones bool) {
 	}
 }
 
-// settle checks that a quiet topic ends with exactly its latest values, and then causes no more commands.
+// settle checks that a quiet topic ends with its latest values and its last record, and then causes no commands.
 func (w *world) settle() {
 	keys, want := w.byKey()
 	for _, offsets := range keys {
-		if last := offsets[len(offsets)-1]; w.history[last].Body != nil {
+		if last := offsets[len(offsets)-1]; w.history[last].Body != nil || int(last) == len(w.history)-1 {
 			want = append(want, last)
 		}
 	}
@@ -92,6 +96,7 @@ func TestReplacedTombstoneWaitsForItsMerge(t *testing.T) {
 		w.publish(tombstone("a"))
 		w.rotate()
 	}
+	w.publish(value("b"))
 	w.step(minAgeMs)
 	w.refuse = true
 	w.step(hourMs)
@@ -133,9 +138,22 @@ func deletedKey(t *testing.T) *world {
 	w := newWorld(t, 0)
 	w.publish(value("a"), value("b"))
 	w.rotate()
-	w.publish(tombstone("a"))
+	w.publish(tombstone("a"), value("c"))
 	w.rotate()
 	return w
+}
+
+// TestLastRecordStays: readers wait for the last offset, so a tombstone there stays until a later record exists.
+func TestLastRecordStays(t *testing.T) {
+	w := newWorld(t, 0)
+	w.publish(value("a"), value("b"), tombstone("a"), tombstone("b"))
+	if w.settle(); !slices.Equal(w.offsets(), []topic.Offset{3}) {
+		t.Errorf("records %v, want the last one", w.offsets())
+	}
+	w.publish(value("c"))
+	if w.settle(); !slices.Equal(w.offsets(), []topic.Offset{4}) {
+		t.Errorf("records %v, want only the new one", w.offsets())
+	}
 }
 
 // TestTombstoneOutlivesValue: also if a repair brings the value back.
@@ -144,7 +162,7 @@ func TestTombstoneOutlivesValue(t *testing.T) {
 	original := w.sealed[0]
 	w.step(hourMs)
 	w.step(tombstoneAgeMs - 1)
-	if got := w.offsets(); !slices.Equal(got, []topic.Offset{1, 2}) {
+	if got := w.offsets(); !slices.Equal(got, []topic.Offset{1, 2, 3}) {
 		t.Fatalf("records %v", got)
 	}
 	w.sealed[0] = original
@@ -160,7 +178,7 @@ func TestTombstoneAgeStartsAfterMerge(t *testing.T) {
 	w.refuse = false
 	w.step(tombstoneAgeMs - 1)
 	w.step(1)
-	if got := w.offsets(); !slices.Equal(got, []topic.Offset{1, 2}) {
+	if got := w.offsets(); !slices.Equal(got, []topic.Offset{1, 2, 3}) {
 		t.Fatalf("records %v", got)
 	}
 	w.settle()
@@ -190,7 +208,7 @@ func TestRemovalsAreChecked(t *testing.T) {
 	first := plan.Removal{Partition: partitionID, End: 1, Offsets: "\x00\x01"}
 	refused(first, first)
 	refused(plan.Removal{Partition: partitionID, End: 1, Offsets: "\x00\x02"})
-	refused(plan.Removal{Partition: partitionID, End: 4, Offsets: "\x00\x04"})
+	refused(plan.Removal{Partition: partitionID, End: 5, Offsets: "\x00\x05"})
 	w.apply(w.mergeCommand(1, plan.Removals{first}, false))
 	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Reset: []string{"compact"}}))
 	refused(first)
@@ -214,6 +232,22 @@ func TestPace(t *testing.T) {
 	}
 }
 
+// TestOverdueRecordsIgnoreThePace: without CompactWithin, these merges would take hours.
+func TestOverdueRecordsIgnoreThePace(t *testing.T) {
+	w := newWorld(t, 0)
+	w.padding = 256 << 20
+	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Spec: state.Spec{CompactWithin: 5 * time.Minute}}))
+	for range 20 {
+		w.publish(value("a"))
+		w.rotate()
+	}
+	for _, want := range []int{1, 19} {
+		if w.step(3 * minAgeMs); w.merges != want {
+			t.Errorf("%d merges, want %d", w.merges, want)
+		}
+	}
+}
+
 // TestLongLists: offsets that do not fit into one command are removed by several.
 func TestLongLists(t *testing.T) {
 	lane.Need(t, 3, "large")
@@ -227,5 +261,49 @@ func TestLongLists(t *testing.T) {
 	}
 	if w.settle(); w.merges != 2 {
 		t.Errorf("%d merges", w.merges)
+	}
+}
+
+// TestBacklog: publishers are limited by records that replace others, the more the larger the backlog, and not by new
+// keys or by records that are too young to replace others.
+func TestBacklog(t *testing.T) {
+	for _, keys := range []int{100, math.MaxInt} {
+		w, sent := newWorld(t, 0), 0
+		add := func(segments int) {
+			for range segments {
+				var records []batch.Record
+				for range 100 {
+					records, sent = append(records, batch.Record{Key: fmt.Appendf(nil, "%05d", sent%keys),
+						Body: make([]byte, 100)}), sent+1
+				}
+				w.publish(records...)
+				w.rotate()
+			}
+		}
+		want := func(when string, behind, limited bool) uint64 {
+			t.Helper()
+			got, limit := w.cleaner.Backlog(1)
+			if got != behind || limit > 0 != limited {
+				t.Errorf("%d keys, %s: behind is %v, the limit %d; want %v, and a limit: %v", keys, when, got, limit, behind,
+					limited)
+			}
+			return limit
+		}
+		add(2)
+		w.step(minAgeMs)
+		want("after a step", false, false)
+		add(8)
+		want("with young records", false, false)
+		w.nowMs += minAgeMs
+		add(1)
+		before := want("with old records", true, keys == 100)
+		w.step(minAgeMs)
+		want("after the next step", false, false)
+		if add(2); keys == 100 {
+			w.nowMs += minAgeMs
+			if limit := want("with a small backlog", true, true); limit < 4*before {
+				t.Errorf("the limit is %d with a small backlog, and %d with a large one", limit, before)
+			}
+		}
 	}
 }

@@ -35,12 +35,39 @@ func bytesFrom(extents []extent, from topic.Offset) (n uint64) {
 	return n
 }
 
+// overdueEveryMs limits how often topics with a short CompactWithin end a segment, and have others rewritten.
+const overdueEveryMs = 30_000
+
+// findOverdue notes the records that must replace older ones now, and ends the active segment if it has some.
+func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments []storage.Sealed) (err error) {
+	view, nowMs, active := c.View(), c.NowMs(), false
+	if nowMs < c.overdueMs {
+		return nil
+	}
+	c.overdueMs = nowMs + overdueEveryMs
+	for _, p := range parts {
+		if p.spec.CompactWithin == 0 || p.cleanBelow() >= p.Next {
+			continue
+		}
+		below, failed := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.CompactWithin)+1)
+		sealed := p.Low
+		if extents := extentsOf(p, segments); len(extents) > 0 {
+			sealed = extents[len(extents)-1].Next
+		}
+		p.overdueBelow, active, err = below, active || below > sealed, cmp.Or(err, failed)
+	}
+	if active {
+		return errors.Join(err, c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()})))
+	}
+	return err
+}
+
 // passIfDue makes at most one pass over a partition. Only records in sealed segments replace others, so that the
-// segments alone always have a record of each key.
+// segments alone always have a record of each key, and only committed ones.
 func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storage.Sealed, complete bool) error {
 	view, nowMs, behind := c.View(), c.NowMs(), p.windowFull
 	p.windowFull = false
-	tombstones := complete && p.tombstonesFrom < p.CleanBelow && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAge)
+	tombstones := complete && p.hasTombstonesToFind() && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAge)
 	if !tombstones && p.keysFrom == p.Next {
 		return nil
 	}
@@ -53,12 +80,13 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 		return c.findTombstones(ctx, p, extents)
 	}
 	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAge)+1)
-	if end = min(end, extents[len(extents)-1].Next); err != nil || end <= p.keysFrom {
+	if end = min(end, extents[len(extents)-1].Next, view.Stable(p.ID)); err != nil || end <= p.keysFrom {
 		return err
 	}
 	unread := bytesFrom(extents, p.keysFrom)
 	doubled := unread-bytesFrom(extents, end) >= all-unread
-	if c.Unpaced || behind || doubled && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
+	urgent := doubled || p.keysFrom < p.overdueBelow
+	if c.Unpaced || behind || urgent && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
 		return c.findReplaced(ctx, p, extents, end)
 	}
 	return nil
@@ -66,8 +94,11 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 
 // findReplaced finds the records that later ones below end replace.
 func (c *Cleaner) findReplaced(ctx context.Context, p *partition, extents []extent, end topic.Offset) error {
+	before := p.freed()
 	reached, err := c.newPass(p, p.keysFrom, false).run(ctx, extents, p.keysFrom, end)
 	if p.failed = err != nil; !p.failed {
+		window := bytesFrom(extents, p.keysFrom) - bytesFrom(extents, reached)
+		p.replacing, c.backlog = max(p.freed()-before, 0)/float64(window+1), backlog{}
 		p.keysFrom, p.windowFull = reached, reached < end
 	}
 	return err
@@ -75,13 +106,13 @@ func (c *Cleaner) findReplaced(ctx context.Context, p *partition, extents []exte
 
 // findTombstones finds the tombstones below the mark. If the mark is wrong, the partition is cleaned from its start.
 func (c *Cleaner) findTombstones(ctx context.Context, p *partition, extents []extent) error {
-	reached, err := c.newPass(p, math.MaxInt64, true).run(ctx, extents, p.tombstonesFrom, p.CleanBelow)
+	reached, err := c.newPass(p, math.MaxInt64, true).run(ctx, extents, p.tombstonesFrom, p.tombstonesEnd())
 	if errors.Is(err, errNotClean) {
 		delete(c.partitions, p.ID)
 		return c.mark(ctx, state.Position{Partition: p.ID})
 	}
 	if err == nil {
-		p.tombstonesFrom = reached
+		p.tombstonesFrom = min(reached, p.tombstonesEnd()) // a pass reads whole batches
 	}
 	return err
 }
@@ -89,6 +120,6 @@ func (c *Cleaner) findTombstones(ctx context.Context, p *partition, extents []ex
 func (c *Cleaner) newPass(p *partition, window topic.Offset, tombstones bool) *pass {
 	c.passes++
 	p.lastPass = c.passes
-	return &pass{log: c.Log, part: p, cause: cause{c.passes, window, tombstones},
+	return &pass{log: c.Log, yield: c.Yield, view: c.View(), part: p, cause: cause{c.passes, window, tombstones},
 		keysMax: cmp.Or(c.KeysMax, KeysMaxDefault), latest: map[keyHash]topic.Offset{}, earlier: p.obsolete}
 }

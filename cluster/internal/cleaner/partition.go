@@ -15,8 +15,10 @@ type partition struct {
 
 	keysFrom       topic.Offset // where the next window of keys begins
 	tombstonesFrom topic.Offset // where the next window of tombstones begins
+	overdueBelow   topic.Offset // the records below it are older than the topic's CompactWithin
 	windowFull     bool         // the last window ended early
 	failed         bool         // the last pass ended with an error
+	replacing      float64      // the bytes that the last window made obsolete, as a part of its own
 	lastPass       uint64
 	obsolete       []*obsolete // by offset
 }
@@ -48,6 +50,12 @@ func (p *partition) update(now state.Partition) {
 	p.obsolete = slices.DeleteFunc(p.obsolete, func(o *obsolete) bool { return o.merged || o.End <= p.Low })
 }
 
+// tombstonesEnd returns the offset below which old tombstones go. The last record of a partition stays until a later
+// one exists, as in Kafka: programs that load a table wait for its offset.
+func (p *partition) tombstonesEnd() topic.Offset { return min(p.CleanBelow, p.Next-1) }
+
+func (p *partition) hasTombstonesToFind() bool { return p.tombstonesFrom < p.tombstonesEnd() }
+
 // cleanBelow returns the offset below which each key has at most one record.
 func (p *partition) cleanBelow() topic.Offset {
 	below := p.keysFrom
@@ -57,6 +65,14 @@ func (p *partition) cleanBelow() topic.Offset {
 		}
 	}
 	return below
+}
+
+// freed returns the size of the obsolete records.
+func (p *partition) freed() (bytes float64) {
+	for _, o := range p.obsolete {
+		bytes += float64(o.bytes)
+	}
+	return bytes
 }
 
 // obsoleteBytes returns the size of the lists that wait for a merge.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	readBytes    = 1 << 20
+	readBytes    = 256 << 10
 	listBytesMax = plan.RemovalBytesMax / 8 // of one list, so that several fill a command
 )
 
@@ -32,10 +33,13 @@ func hashOf(key []byte) keyHash {
 // pass reads one partition.
 type pass struct {
 	log     Log
+	yield   func()
+	view    *state.View
 	part    *partition
 	cause   cause
 	keysMax int
 	latest  map[keyHash]topic.Offset // of the window
+	aborted bool                     // the window has aborted records
 	buf     []byte
 
 	earlier      []*obsolete // of earlier passes, not reached yet
@@ -52,7 +56,7 @@ type pass struct {
 // really ended. An error changes nothing.
 func (s *pass) run(ctx context.Context, extents []extent, from, end topic.Offset) (topic.Offset, error) {
 	end, err := s.readWindow(ctx, from, end)
-	if err != nil || len(s.latest) == 0 {
+	if err != nil || len(s.latest) == 0 && !s.aborted {
 		return end, err
 	}
 	from = s.part.Low
@@ -73,13 +77,20 @@ func (s *pass) run(ctx context.Context, extents []extent, from, end topic.Offset
 func (s *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Offset, error) {
 	records := 0
 	return s.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
+		if s.view.Aborted(&b.Meta) {
+			s.aborted = true
+			return true, nil
+		}
 		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
-			if r.Key != nil && (r.Body == nil || !s.cause.tombstones) {
+			if r.Key != nil && (!s.cause.tombstones || r.Body == nil && at < end) {
 				s.latest[hashOf(r.Key)] = at
 				records++
 			}
 			return true
 		})
+		if repeated := 1 - float64(len(s.latest)+1)/float64(records+1); repeated > s.part.replacing {
+			s.part.replacing = repeated // long before the pass has ended
+		}
 		return len(s.latest) < s.keysMax && records < windowRecordsMax, err
 	})
 }
@@ -91,6 +102,7 @@ func (s *pass) read(ctx context.Context, from, end topic.Offset,
 	var rest []byte
 	for more := true; more && from < end; from = b.End() {
 		if len(rest) == 0 {
+			s.yield()
 			s.buf, _, _, err = s.log.Read(s.part.ID, from, readBytes, s.buf[:0])
 			if rest, err = s.buf, cmp.Or(ctx.Err(), err); err != nil {
 				return 0, err
@@ -108,10 +120,12 @@ func (s *pass) read(ctx context.Context, from, end topic.Offset,
 
 // checkBatch notes the obsolete records of a batch.
 func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
-	stored, kept, some := len(b.Records), 0, false
+	stored, kept, some, aborted := len(b.Records), 0, false, s.view.Aborted(&b.Meta)
 	err := b.Each(func(at topic.Offset, r *batch.Record, raw []byte) bool {
 		why, gone := s.foundEarlier(at)
-		if latest, ok := s.latest[hashOf(r.Key)]; ok && r.Key != nil && at >= s.part.Low {
+		if aborted && !gone && at >= s.part.Low {
+			why, gone = s.cause, true
+		} else if latest, ok := s.latest[hashOf(r.Key)]; ok && !aborted && r.Key != nil && at >= s.part.Low {
 			switch {
 			case s.cause.tombstones && at < latest:
 				failed = errNotClean

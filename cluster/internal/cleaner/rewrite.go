@@ -22,17 +22,21 @@ const rewriteBytesMin = 256 << 10
 // candidate is a segment and its obsolete records.
 type candidate struct {
 	storage.Sealed
-	lists []*obsolete
-	freed uint64
-	pass  uint64 // the oldest of the lists
+	lists   []*obsolete
+	freed   uint64
+	overdue bool   // a record that replaces some of them is
+	pass    uint64 // the oldest of the lists
 }
+
+func (s *candidate) isWorthIt() bool { return s.freed*worthPart >= s.Bytes }
 
 // rewrite merges the segments that are worth it, and as many others as the pace allows.
 func (c *Cleaner) rewrite(ctx context.Context, parts []*partition) error {
 	var errs []error
 	urgent := c.Unpaced || obsoleteBytes(parts...) > obsoleteBytesMax
 	for _, s := range c.candidates(parts) {
-		if s.freed*worthPart >= s.Bytes || urgent || c.writes.take(c.NowMs(), (s.Bytes+rewriteBytesMin)/writeBytesPerMs) {
+		if s.isWorthIt() || urgent || s.overdue ||
+			c.writes.take(c.NowMs(), (s.Bytes+rewriteBytesMin)/writeBytesPerMs) {
 			if err := c.merge(ctx, &s); err != nil {
 				errs = append(errs, fmt.Errorf("segment %s: %w", s.ID, err))
 			}
@@ -54,9 +58,10 @@ func (c *Cleaner) candidates(parts []*partition) []candidate {
 			continue
 		}
 		for _, o := range p.obsolete {
-			if i := sort.Search(len(all), func(i int) bool { return all[i].ID.Last >= o.segment }); i < len(all) {
+			if i := sort.Search(len(all), func(i int) bool { return all[i].ID.Last >= o.segment }); i < len(all) && !o.merged {
 				s := &all[i]
 				s.lists, s.freed, s.pass = append(s.lists, o), s.freed+o.bytes, min(s.pass, o.pass)
+				s.overdue = s.overdue || o.window < p.overdueBelow
 			}
 		}
 	}

@@ -46,7 +46,8 @@ type published struct {
 func newWorld(t rapid.TB, keysMax int) *world {
 	w := &world{t: t, machine: state.New(state.Limits{}), nowMs: 1_000_000}
 	w.cleaner = &cleaner.Cleaner{Log: w, View: w.machine.View, NowMs: func() int64 { return w.nowMs }, Merge: w.merge,
-		Propose: func(_ context.Context, cmd []byte) error { w.apply(cmd); return nil }, KeysMax: keysMax}
+		Propose: func(_ context.Context, cmd []byte) error { w.apply(cmd); return nil }, KeysMax: keysMax,
+		Yield: func() {}}
 	w.apply(state.Encode(&state.CreateTopic{Name: "prices", By: "test",
 		Spec: state.Spec{Compact: true, MinAge: minAgeMs * time.Millisecond,
 			TombstoneAge: tombstoneAgeMs * time.Millisecond}}))
@@ -176,7 +177,7 @@ func (w *world) Sealed() (list []storage.Sealed, complete bool) {
 		s := storage.Sealed{ID: id, Bytes: uint64(len(w.sealed[i])) + w.padding}
 		if bs := w.batches(w.sealed[i]); len(bs) > 0 {
 			s.Extents = []storage.Extent{{Partition: partitionID, Base: bs[0].BaseOffset, Next: bs[len(bs)-1].End(),
-				Bytes: uint64(len(w.sealed[i]))}}
+				Bytes: uint64(len(w.sealed[i])), LastMs: bs[len(bs)-1].TimeMs}}
 		}
 		list = append(list, s)
 	}

@@ -117,10 +117,10 @@ func (r *Reconciler) awaitChange(ctx context.Context, what, node string, f raft.
 func (r *Reconciler) notifyRemoved(ctx context.Context, server raft.Server) {
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
-	applied := r.options.Node.Raft().AppliedIndex()
+	committed := r.options.Node.Raft().CommitIndex() // raft raises its applied index later than the state changes
 	for {
 		s, err := r.options.Control.State(ctx, server.Address)
-		if err != nil || s.Figures.Applied >= applied || !tick.Pause(ctx, notifyPause) {
+		if err != nil || s.Figures.Applied >= committed || !tick.Pause(ctx, notifyPause) {
 			return
 		}
 	}

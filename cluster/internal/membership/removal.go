@@ -5,8 +5,6 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
@@ -31,8 +29,9 @@ func NewRemoval(o Options, dir *datadir.Dir, fail func(error)) *Removal {
 func (r *Removal) Removed() <-chan struct{} { return r.removed }
 
 // Run waits until this node knows that it was removed: the replicated state has retired its disk, and raft's
-// configuration does not name it. From then on no other node needs it. If this node has missed either, a majority of
-// the other nodes refuses it as removed, which none does before its own configuration is without this node.
+// configuration does not name it. From then on no other node needs it. Other nodes refuse it as removed once
+// their own configuration is without it. If this node has missed only the configuration, one of them is enough; if it
+// has missed both, it takes a majority.
 func (r *Removal) Run(ctx context.Context) {
 	for !r.isRemoved(ctx) {
 		if !tick.Pause(ctx, reconcileInterval) {
@@ -52,11 +51,9 @@ func (r *Removal) isRemoved(ctx context.Context) bool {
 	if !retired && !r.told.Load() {
 		return false
 	}
-	return !raftnode.Contains(servers, r.options.Node.ID()) || r.isRefusedByMajority(ctx, servers)
-}
-
-// isRefusedByMajority says whether a majority of the other nodes refuses this one as removed.
-func (r *Removal) isRefusedByMajority(ctx context.Context, servers []raft.Server) bool {
+	if !raftnode.Contains(servers, r.options.Node.ID()) {
+		return true
+	}
 	others, refused := raftnode.Without(servers, r.options.Node.ID()), 0
 	for _, s := range others {
 		_, err := r.options.Control.State(ctx, s.Address)
@@ -64,5 +61,5 @@ func (r *Removal) isRefusedByMajority(ctx context.Context, servers []raft.Server
 			refused++
 		}
 	}
-	return refused > len(others)/2
+	return refused > len(others)/2 || retired && refused > 0
 }

@@ -2,6 +2,7 @@ package propose
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"time"
@@ -15,6 +16,11 @@ const (
 	batchBytesMax    = 256 << 10 // a full batch; a larger command is a batch of its own
 	smallInFlightMax = 4         // batches of any size leave while fewer are in flight
 	fullInFlightMax  = 16        // full batches leave while fewer are in flight
+
+	// Over a distance both limits grow by one for each step of the round trip, so that a command need not wait for an
+	// answer to earlier ones. Each small batch costs all nodes CPU time, so the steps are no shorter.
+	distanceStep = 350 * time.Microsecond
+	stepsMax     = 48
 
 	// commandOverhead counts for each command besides its bytes, so that tiny ones are bounded too.
 	commandOverhead = batchBytesMax / protocol.ForwardCommandsMax
@@ -44,8 +50,18 @@ func (q *Queue) next(ctx context.Context, to leader.Info) []command {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for ; ctx.Err() == nil && len(q.returned) == 0 && q.options.Leader.Get() == to; q.change.Wait() {
-		if len(q.waiting) > 0 && len(q.inFlight) < smallInFlightMax ||
-			q.waitingBytes >= batchBytesMax && len(q.inFlight) < fullInFlightMax {
+		// The leader refuses all batches of an old AuthVersion, so one with a newer version must not follow them.
+		if n := len(q.inFlight); !to.Self && n > 0 && len(q.waiting) > 0 && q.waiting[0].auth != q.inFlight[n-1][0].auth {
+			continue
+		}
+		var distance time.Duration
+		if !to.Self {
+			distance = q.fastest
+		} else if q.options.Distance != nil {
+			distance = q.options.Distance()
+		}
+		beyond := len(q.inFlight) - min(int(distance/distanceStep), stepsMax)
+		if len(q.waiting) > 0 && beyond < smallInFlightMax || q.waitingBytes >= batchBytesMax && beyond < fullInFlightMax {
 			return q.takeLocked(!to.Self)
 		}
 	}
@@ -71,6 +87,7 @@ func (q *Queue) takeLocked(forwarded bool) []command {
 		q.waiting = nil
 	}
 	q.waitingBytes -= sizeOf(batch)
+	q.shortcut.alone = q.bytes == batch[0].size()
 	if q.inFlight = append(q.inFlight, batch); len(q.inFlight) == 1 {
 		q.lastAnswer = time.Now()
 	}
@@ -100,8 +117,8 @@ type completion struct {
 	*Reply
 }
 
-// complete pairs commands in flight with their replies, but keeps those that the next leader may take. If a later
-// command completes first, the order is lost, so the returned commands are rejected.
+// complete pairs commands in flight with their replies, but keeps those that may be sent again. If a later
+// command may be in the log, the order is lost, so the returned commands are rejected.
 func (q *Queue) complete(replies []Reply) []completion {
 	list := make([]completion, 0, len(replies))
 	q.mu.Lock()
@@ -112,11 +129,12 @@ func (q *Queue) complete(replies []Reply) []completion {
 	}
 	for i := range replies {
 		c := &batch[i]
-		if c.anyLeader && notLeader(replies[i].Err) {
+		c.stale = isRejected(replies[i].Err) && errors.Is(replies[i].Err, ErrStaleAuth)
+		if c.anyLeader && notLeader(replies[i].Err) || c.stale && c.recheck != nil {
 			q.returned = append(q.returned, *c)
 			continue
 		}
-		for ; c.anyLeader && len(q.returned) > 0; q.returned = q.returned[1:] {
+		for ; c.anyLeader && !c.stale && len(q.returned) > 0; q.returned = q.returned[1:] {
 			q.options.Metrics.rejected.Inc()
 			list = append(list, completion{&q.returned[0], &Reply{Err: RejectedBy(ErrNotLeader)}})
 		}
@@ -126,6 +144,9 @@ func (q *Queue) complete(replies []Reply) []completion {
 		q.bytes -= c.size()
 	}
 	q.lastAnswer = time.Now()
+	if took := q.lastAnswer.Sub(batch[len(replies)-1].since); q.fastest == 0 || took < q.fastest {
+		q.fastest = max(took, 1)
+	}
 	q.change.Broadcast()
 	return list
 }

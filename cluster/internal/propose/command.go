@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // AuthVersion is the policy and the revocation list under which a request was allowed, on the node where its client is
@@ -25,6 +26,10 @@ func (v AuthVersion) OlderThan(now AuthVersion) bool {
 // decided again.
 type Done func(r state.Result, index uint64, err error)
 
+// Recheck decides on a request again, under the versions that are in force on this node, and returns these. It must
+// not block. Any goroutine may call it until the command is answered.
+type Recheck func() (_ AuthVersion, allowed bool)
+
 // Reply is the answer to one command: the arguments of Done.
 type Reply struct {
 	Result state.Result
@@ -42,6 +47,26 @@ type command struct {
 	since     time.Time
 	anyLeader bool        // from Submit; else only this node may append it
 	auth      AuthVersion // with anyLeader
+	recheck   Recheck     // nil = it fails if the leader has newer versions
+	stale     bool        // the leader has returned it for that reason
+}
+
+// recheckPause is the time between two looks at whether this node has put newer versions in force.
+const recheckPause = 2 * time.Millisecond
+
+// renew gives the command the next versions that this node puts in force. If they forbid it, or do not come in time,
+// it keeps the old ones and loses its recheck, so that the leader rejects it in its turn.
+func (c *command) renew(ctx context.Context) {
+	for c.stale = false; c.recheck != nil && ctx.Err() == nil; tick.Pause(ctx, recheckPause) {
+		switch now, allowed := c.recheck(); {
+		case allowed && c.auth.OlderThan(now):
+			c.auth = now
+			return
+		case !allowed || time.Since(c.since) > leaderWait:
+			c.recheck = nil
+			return
+		}
+	}
 }
 
 func (c *command) size() int { return len(c.data) + commandOverhead }

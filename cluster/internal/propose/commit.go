@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/cluster/leader"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -22,25 +23,70 @@ func (q *Queue) commitLoop(ctx context.Context) {
 func (q *Queue) commit(ctx context.Context, l leader.Info) {
 	q.takeTurn()
 	defer q.endTurn()
-	pending := make(chan func() []Reply, fullInFlightMax)
+	pending := make(chan func() []Reply, fullInFlightMax+stepsMax)
 	var replies sync.WaitGroup
 	replies.Go(func() {
 		for wait := range pending {
 			q.answer(wait())
 		}
 	})
+	send := func(batch []command) { pending <- q.append(ctx, batch) }
+	q.setShortcut(l, send)
 	for batch := range q.batches(ctx, l) {
-		pending <- q.append(batch)
+		q.shortcut.taken.Wait()
+		send(batch)
 	}
+	q.setShortcut(leader.Info{}, nil)
+	q.shortcut.taken.Wait()
 	close(pending)
 	replies.Wait()
 }
 
+// shortcut lets the goroutine that submits a publish append it, if the queue is idle. That saves waking another.
+type shortcut struct {
+	taken sync.WaitGroup // until the command is appended; the next batch must not overtake it
+
+	// Guarded by Queue.mu.
+	leader leader.Info
+	send   func([]command) // nil = this node does not append now
+	alone  bool            // the last batch was the only command in the queue
+}
+
+func (q *Queue) setShortcut(l leader.Info, send func([]command)) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.shortcut.leader, q.shortcut.send = l, send
+}
+
+// shortcutLocked appends the command that was just added, if it may, and releases mu meanwhile. The command before it
+// must have been alone, too: otherwise the first of each burst would cost an fsync of its own.
+func (q *Queue) shortcutLocked(c *command) bool {
+	s := &q.shortcut
+	if s.send == nil || !s.alone || q.bytes != c.size() || !state.IsPublish(c.data) ||
+		q.options.Leader.Get() != s.leader {
+		return false
+	}
+	if auth, _ := q.options.CurrentAuth(); c.anyLeader && c.auth.OlderThan(auth) { // append may wait then
+		return false
+	}
+	send, batch := s.send, q.takeLocked(false)
+	s.taken.Add(1)
+	q.mu.Unlock()
+	send(batch)
+	s.taken.Done()
+	q.mu.Lock()
+	return true
+}
+
 // append makes one entry of the commands that pass the checks. wait returns the replies to all commands.
-func (q *Queue) append(batch []command) (wait func() []Reply) {
+func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Reply) {
 	auth, applied := q.options.CurrentAuth()
 	replies, accepted := make([]Reply, len(batch)), make([][]byte, 0, len(batch))
-	for i, c := range batch {
+	for i := range batch {
+		c := &batch[i]
+		for c.recheck != nil && c.auth.OlderThan(auth) && ctx.Err() == nil {
+			c.renew(ctx)
+		}
 		if c.anyLeader && c.auth.OlderThan(auth) {
 			replies[i] = Reply{Index: applied, Err: RejectedBy(ErrStaleAuth)}
 		} else if err := q.options.Check(c.data); err != nil {

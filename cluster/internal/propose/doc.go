@@ -4,7 +4,8 @@
 //
 // Invariants: each command gets exactly one answer; a destination has answered everything before the next one gets
 // anything, so answers keep the order of the queue; a command is reported as rejected only if it can never be applied,
-// and as unknown if it may have reached the log.
+// and as unknown if it may have reached the log. A command with a Recheck keeps its place when the policy changes; only
+// the rejection of a stale command without one can be answered before it.
 //
 // It does not know raft.
 package propose

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,18 +63,48 @@ func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error
 	work.Go(func() { end(q.awaitSilence(open)) })
 	sending, stop := context.WithCancel(open)
 	defer context.AfterFunc(ctx, stop)()
-	for batch := range q.batches(sending, l) {
-		m := protocol.Forward{PolicyVer: batch[0].auth.Policy, RevocationVer: batch[0].auth.Revocations,
-			Commands: make([][]byte, len(batch))}
-		for i := range batch {
-			m.Commands[i] = batch[i].data
+	for again := true; again; again = q.renewReturned(sending) {
+		for batch := range q.batches(sending, l) {
+			m := protocol.Forward{PolicyVer: batch[0].auth.Policy, RevocationVer: batch[0].auth.Revocations,
+				Commands: make([][]byte, len(batch))}
+			for i := range batch {
+				m.Commands[i] = batch[i].data
+			}
+			q.options.Metrics.sent.Add(float64(len(batch)))
+			link.Notify(&m)
 		}
-		q.options.Metrics.sent.Add(float64(len(batch)))
-		link.Notify(&m)
 	}
-	q.drain(open)
+	draining, cancel := context.WithTimeout(open, drainTimeout)
+	defer cancel()
+	q.drain(draining)
 	end(ErrNotLeader)
 	return context.Cause(open)
+}
+
+// renewReturned checks the commands again that the leader has returned as stale, and queues them in their old place.
+// It reports false if the turn has ended for another reason.
+func (q *Queue) renewReturned(ctx context.Context) bool {
+	stale := func() []command {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if slices.ContainsFunc(q.returned, func(c command) bool { return !c.stale }) {
+			return nil
+		}
+		return q.returned
+	}
+	if len(stale()) == 0 {
+		return false
+	}
+	q.drain(ctx)
+	list := stale()
+	if len(list) == 0 || ctx.Err() != nil {
+		return false
+	}
+	for i := range list { // nothing is in flight, so no answer changes the list
+		list[i].renew(ctx)
+	}
+	q.requeue()
+	return true
 }
 
 // onForwarded answers the next commands. If any part of the message is invalid, it answers none.
@@ -115,10 +146,8 @@ func (q *Queue) awaitSilence(ctx context.Context) error {
 	return fmt.Errorf("the leader has answered no command for %v", leaderWait)
 }
 
-// drain waits until nothing is in flight, for at most drainTimeout.
+// drain waits until nothing is in flight, or ctx ends.
 func (q *Queue) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
-	defer cancel()
 	defer context.AfterFunc(ctx, q.wake)()
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -32,6 +32,9 @@ type Options struct {
 	// CurrentAuth returns this node's current AuthVersion, and the last entry that it has applied.
 	CurrentAuth func() (AuthVersion, uint64)
 
+	// Distance returns the round trip from this node, as leader, to a majority; nil = there is none.
+	Distance func() time.Duration
+
 	BytesMax int // of commands without an answer; then Submit and Propose wait
 	Logger   *slog.Logger
 	Metrics  *Metrics
@@ -49,11 +52,14 @@ type Queue struct {
 	// Guarded by mu.
 	waiting      []command
 	inFlight     [][]command // batches that have left, without the commands that were answered
-	returned     []command   // refused by a node that does not lead: they go back to the front
+	returned     []command   // refused by a node that does not lead, or as stale: they go back to the front
 	waitingBytes int
-	bytes        int       // of all three
-	lastAnswer   time.Time // or when a batch left while none was in flight
+	bytes        int           // of all three
+	lastAnswer   time.Time     // or when a batch left while none was in flight
+	fastest      time.Duration // of the answers in this turn, from the call of Submit; 0 = none yet
 	closed       bool
+
+	shortcut shortcut
 }
 
 // NewQueue makes a queue; Run keeps it going.
@@ -66,10 +72,15 @@ func NewQueue(o Options) *Queue {
 // Submit queues a command for whichever node leads; auth is what its request was allowed under. Without a leader it is
 // rejected after 10 s.
 func (q *Queue) Submit(auth AuthVersion, cmd []byte, done Done) {
+	q.SubmitRechecked(auth, nil, cmd, done)
+}
+
+// SubmitRechecked is Submit for a command that keeps its place if the leader has newer versions and recheck allows it.
+func (q *Queue) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte, done Done) {
 	if len(cmd) > protocol.ForwardCommandBytesMax {
 		done(state.Result{}, 0, RejectedBy(fmt.Errorf("%w: it has %d bytes, at most %d can be forwarded", ErrRefused,
 			len(cmd), protocol.ForwardCommandBytesMax)))
-	} else if err := q.add(command{data: cmd, done: done, anyLeader: true, auth: auth}); err != nil {
+	} else if err := q.add(command{data: cmd, done: done, anyLeader: true, auth: auth, recheck: recheck}); err != nil {
 		done(state.Result{}, 0, RejectedBy(err))
 	}
 }
@@ -96,7 +107,9 @@ func (q *Queue) add(c command) error {
 			q.waiting = append(q.waiting, c)
 			q.waitingBytes += c.size()
 			q.bytes += c.size()
-			q.change.Broadcast()
+			if !q.shortcutLocked(&c) {
+				q.change.Broadcast()
+			}
 			return nil
 		}
 	}
@@ -145,16 +158,24 @@ func (q *Queue) expireLoop(ctx context.Context) {
 // takeTurn waits until the previous destination has answered everything.
 func (q *Queue) takeTurn() {
 	q.turn <- struct{}{}
+	q.mu.Lock()
+	q.fastest = 0
+	q.mu.Unlock()
 	q.reject(ErrNotLeader, q.isOrphan)
 }
 
 // endTurn leaves the returned commands to the next destination. Nothing is in flight.
 func (q *Queue) endTurn() {
+	q.requeue()
+	<-q.turn
+}
+
+// requeue puts the returned commands in front of those that wait.
+func (q *Queue) requeue() {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	q.waitingBytes += sizeOf(q.returned)
 	q.waiting, q.returned = append(q.returned, q.waiting...), nil
-	q.mu.Unlock()
-	<-q.turn
 }
 
 // reject answers some of the waiting commands.

@@ -65,10 +65,10 @@ func (f *logFiles) OpenWriter(dir, name string) (types.WritableFile, error) {
 }
 
 // writable makes w the newest file.
-func (f *logFiles) writable(w types.WritableFile, path string) writableFile {
+func (f *logFiles) writable(w types.WritableFile, path string) *writableFile {
 	previous := f.newest
 	f.newest = path
-	return writableFile{w, previous}
+	return &writableFile{WritableFile: w, previous: previous}
 }
 
 // readableFile and writableFile distinguish a disk that cannot be read from a damaged log.
@@ -77,6 +77,7 @@ type (
 	writableFile struct {
 		types.WritableFile
 		previous string // path of the file before; "" = unknown
+		synced   bool   // Sync has succeeded before
 	}
 )
 
@@ -85,11 +86,21 @@ const forgetBytes = 1 << 20
 
 // WriteAt writes to the file, and drops as much of the previous one from the page cache. Only a restart or a follower
 // that is far behind reads old entries, so their memory serves the next writes instead (docs/decisions/0400).
-func (f writableFile) WriteAt(b []byte, at int64) (int, error) {
+func (f *writableFile) WriteAt(b []byte, at int64) (int, error) {
 	if end := at + int64(len(b)); end/forgetBytes > at/forgetBytes {
 		pagecache.ForgetStart(f.previous, end)
 	}
 	return f.WritableFile.WriteAt(b, at)
+}
+
+// Sync makes the content durable. Only the first call includes the file's name and its times.
+func (f *writableFile) Sync() error {
+	if file, ok := f.WritableFile.(durable.File); ok && f.synced {
+		return durable.SyncData(file)
+	}
+	err := f.WritableFile.Sync()
+	f.synced = err == nil
+	return err
 }
 
 func (f readableFile) ReadAt(b []byte, at int64) (int, error) {
@@ -97,7 +108,7 @@ func (f readableFile) ReadAt(b []byte, at int64) (int, error) {
 	return n, unreadable(err)
 }
 
-func (f writableFile) ReadAt(b []byte, at int64) (int, error) {
+func (f *writableFile) ReadAt(b []byte, at int64) (int, error) {
 	n, err := f.WritableFile.ReadAt(b, at)
 	return n, unreadable(err)
 }

@@ -23,12 +23,16 @@ func HCLogger(log *slog.Logger) hclog.Logger {
 // course of a catch-up. The leader only gets the text.
 const Fetching = "segments are being fetched"
 
+// NearAgain is the error with which a pipeline ends that is no longer needed.
+const NearAgain = "the node is near again"
+
 // aboutLinks is what raft logs as an error whenever another node restarts, takes over or catches up.
 var aboutLinks = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
 	"failed to decode incoming command", "failed to flush response", "failed to accept connection",
 	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
 	"failed to receive whole snapshot", "failed to create snapshot to install", "failed to open snapshot",
-	"peer has newer term, stopping replication"}
+	"peer has newer term, stopping replication", "failed to pipeline appendEntries",
+	"failed to start pipeline replication to"}
 
 // slogSink is an hclog sink.
 type slogSink struct{ log *slog.Logger }
@@ -37,6 +41,7 @@ type slogSink struct{ log *slog.Logger }
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
 	switch {
+	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), NearAgain):
 	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Fetching):
 		to = slog.LevelInfo
 	case level >= hclog.Error && slices.Contains(aboutLinks, msg),

@@ -57,7 +57,7 @@ func (n *Node) announce() {
 func (n *Node) Run(ctx context.Context, failed func(error)) {
 	for l := range n.leader.Changes(ctx) {
 		for l.Self && !l.Ready && n.leader.Get() == l && ctx.Err() == nil {
-			if err := n.Await(n.Raft().Barrier(0), ctx.Done()); err == nil {
+			if err := Await(ctx, n.Raft().Barrier(0)); err == nil {
 				n.readyTerm.Store(l.Term)
 				n.announce()
 			} else if ctx.Err() == nil {

@@ -53,3 +53,28 @@ func (n *Node) LastApplicable(index uint64) uint64 {
 	}
 	return 0
 }
+
+// Advance turns a full request of this leader into the one that follows it; raft gives Entries the capacity of
+// MaxAppendEntries. It reports false and changes nothing if there is none, or it cannot be read.
+func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
+	r, size := n.Running(), len(request.Entries)
+	if r == nil || size == 0 || size < cap(request.Entries) {
+		return false
+	}
+	previous, commit := request.Entries[size-1], r.CommitIndex()
+	entries := make([]*raft.Log, 0, size)
+	for index := previous.Index + 1; index <= r.LastIndex() && len(entries) < size; index++ {
+		l := new(raft.Log)
+		if n.logs.GetLog(index, l) != nil {
+			return false
+		}
+		entries = append(entries, l)
+	}
+	// A leader never replaces its entries. So if it still leads, all that was read belongs to the log of that term.
+	if len(entries) == 0 || r.State() != raft.Leader || r.CurrentTerm() != request.Term {
+		return false
+	}
+	request.PrevLogEntry, request.PrevLogTerm = previous.Index, previous.Term
+	request.Entries, request.LeaderCommitIndex = entries, commit
+	return true
+}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -48,8 +47,9 @@ type Node struct {
 	async   *raftlog.Async // nil without Options.AsyncLog
 
 	raft    atomic.Pointer[raft.Raft]
-	started chan struct{} // closed when Start has ended
-	stopped chan struct{} // closed when raft has shut down
+	started chan struct{}   // closed when Start has ended
+	ctx     context.Context // see Context
+	stop    context.CancelCauseFunc
 
 	leader     leader.Source
 	announcing sync.Mutex    // One announce at a time.
@@ -58,7 +58,8 @@ type Node struct {
 
 // New makes a node without starting raft.
 func New(o Options) (*Node, error) {
-	n := &Node{options: o, started: make(chan struct{}), stopped: make(chan struct{})}
+	n := &Node{options: o, started: make(chan struct{})}
+	n.ctx, n.stop = context.WithCancelCause(context.Background())
 	cache, err := raft.NewLogCache(cmp.Or(o.CacheEntries, logCacheEntries), o.Log)
 	if err != nil {
 		return nil, err
@@ -119,7 +120,7 @@ func (n *Node) Shutdown() error {
 	var errs []error
 	if r := n.Running(); r != nil {
 		errs = append(errs, r.Shutdown().Error())
-		close(n.stopped)
+		n.stop(raft.ErrRaftShutdown)
 	}
 	if n.async != nil {
 		errs = append(errs, n.async.Flush())
@@ -139,49 +140,30 @@ func (n *Node) Raft() *raft.Raft {
 // Running returns raft, or nil while it starts. It never waits.
 func (n *Node) Running() *raft.Raft { return n.raft.Load() }
 
-// Await waits for raft's answer. raft forgets futures that it had not taken from its queue when it shut down, and those
-// never end; Await returns raft.ErrRaftShutdown for them. If stalled is closed first, it returns ErrStalled.
-func (n *Node) Await(f raft.Future, stalled <-chan struct{}) error {
-	answered := make(chan error, 1)
-	defer close(interruptible(f))
-	go func() { answered <- f.Error() }()
-	otherwise := raft.ErrRaftShutdown
-	select {
-	case err := <-answered:
-		return err
-	case <-stalled:
-		otherwise = propose.ErrStalled
-	case <-n.stopped:
-	}
-	select {
-	case err := <-answered:
-		return err
-	default:
-		return otherwise
-	}
-}
+// Context ends, with the cause raft.ErrRaftShutdown, when raft has shut down.
+func (n *Node) Context() context.Context { return n.ctx }
 
 // AwaitFor waits for raft's answer for at most d.
 func AwaitFor(ctx context.Context, d time.Duration, f raft.Future) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, d, errors.New("raft did not answer in time"))
 	defer cancel()
-	answered := make(chan error, 1)
-	defer close(interruptible(f))
-	go func() { answered <- f.Error() }()
-	select {
-	case err := <-answered:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return Await(ctx, f)
 }
 
-// interruptible returns a channel whose closing ends f.Error, so that a forgotten future leaks no goroutine. raft's
-// futures have an exported field for this, but their types are private, and raft leaves the field empty.
-func interruptible(f raft.Future) chan struct{} {
-	interrupt := make(chan struct{})
-	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() {
-		field.Set(reflect.ValueOf(interrupt))
+// Await waits for raft's answer, or returns the cause with which ctx ends. ctx must end at some time: raft forgets
+// futures that it had not taken from its queue when it shut down.
+//
+// raft's futures have an exported channel whose closing ends the wait, but their types are private, and raft leaves the
+// field empty. Setting it saves a goroutine for each entry.
+func Await(ctx context.Context, f raft.Future) error {
+	if pending := reflect.Indirect(reflect.ValueOf(f)).FieldByName("deferError"); pending.IsValid() {
+		interrupt := make(chan struct{})
+		pending.FieldByName("ShutdownCh").Set(reflect.ValueOf(interrupt))
+		defer context.AfterFunc(ctx, func() { close(interrupt) })()
 	}
-	return interrupt
+	err := f.Error()
+	if errors.Is(err, raft.ErrRaftShutdown) && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
 }

@@ -9,11 +9,15 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // mergePoll is how often the cleaner looks whether a merge has ended.
 const mergePoll = 50 * time.Millisecond
+
+// backlogEvery is how often the leader looks whether compaction is behind. It is well below background.Lease.
+const backlogEvery = 250 * time.Millisecond
 
 var errNotLeader = errors.New("this node no longer leads")
 
@@ -27,36 +31,84 @@ type Cleaning struct {
 
 	mu      sync.Mutex // held during passes
 	cleaner cleaner.Cleaner
-	term    uint64 // Guarded by mu. What the cleaner has found is valid only in this term.
+	term    uint64    // Guarded by mu. What the cleaner has found is valid only in this term.
+	failed  bool      // Guarded by mu. The last step did, so slowing publishers would not help.
+	looked  time.Time // Guarded by mu. At the backlog.
+	segment uint64    // Guarded by mu. The active one, when the cleaner last looked for new topics.
 }
 
-// Run compacts at intervals until ctx ends.
+// Run compacts at intervals, and at once while it is behind, until ctx ends.
 func (g *Cleaning) Run(ctx context.Context) {
-	for range tick.Every(ctx, g.Interval) {
+	next := time.Now().Add(g.Interval)
+	for tick.Pause(ctx, min(backlogEvery, time.Until(next))) {
+		if now := time.Now(); !now.Before(next) {
+			next = now.Add(g.Interval)
+		} else if !g.isBehind() {
+			continue
+		}
 		if err := g.compact(ctx, false); err != nil && ctx.Err() == nil {
 			g.Merger.Logger.Warn("a topic was not compacted; it is tried again", "error", err)
 		}
 	}
 }
 
+// isBehind is reportLocked between steps. If the eraser compacts, that reports by itself.
+func (g *Cleaning) isBehind() bool {
+	if !g.Merger.Node.Leader().Get().Ready || !g.mu.TryLock() {
+		return false
+	}
+	defer g.mu.Unlock()
+	if segment := g.View().Segment(); segment != g.segment {
+		g.segment = segment
+		g.prepareLocked().Refresh()
+	}
+	return g.leads() && g.reportLocked()
+}
+
+// reportLocked tells the scheduler about the backlog, and reports whether the next step should begin at once.
+func (g *Cleaning) reportLocked() bool {
+	if time.Since(g.looked) < backlogEvery {
+		return false
+	}
+	g.looked = time.Now()
+	log := g.Merger.Log
+	behind, limit := g.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
+	if behind || g.cleaner.Overdue() {
+		log.Scheduler().Hurry()
+	}
+	if g.failed {
+		return false
+	}
+	log.Scheduler().Limit(limit)
+	return behind
+}
+
 // compact makes the passes and merges that are due, as long as this node leads.
 func (g *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	c := &g.cleaner
-	c.Log, c.View, c.NowMs, c.Propose, c.Merge, c.Unpaced = g.Merger.Log, g.View, g.NowMs, g.propose, g.merge, unpaced
-	c.KeysMax = g.KeysMax
-	if term := g.Merger.Node.Leader().Get().Term; term != g.term {
-		g.term = term
-		c.Reset()
-	}
+	c := g.prepareLocked()
+	c.Unpaced = unpaced
 	for more := true; more && err == nil && g.leads(); {
 		more, err = c.Step(ctx)
+		g.failed = err != nil
 	}
 	if !g.leads() {
 		return nil
 	}
 	return err
+}
+
+// prepareLocked returns the cleaner for this term.
+func (g *Cleaning) prepareLocked() *cleaner.Cleaner {
+	c, task := &g.cleaner, g.Merger.Log.Scheduler().Task(nil)
+	c.Log, c.View, c.NowMs, c.Propose, c.Merge = g.Merger.Log, g.View, g.NowMs, g.propose, g.merge
+	c.KeysMax, c.Yield = g.KeysMax, func() { g.reportLocked(); task.Yield() }
+	if term := g.Merger.Node.Leader().Get().Term; term != g.term {
+		g.term, g.failed = term, false
+		c.Reset()
+	}
+	return c
 }
 
 func (g *Cleaning) leads() bool {
@@ -92,6 +144,7 @@ func (g *Cleaning) await(ctx context.Context, done func() (bool, error)) error {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
+		g.reportLocked()
 		if !tick.Pause(ctx, mergePoll) {
 			return ctx.Err()
 		}

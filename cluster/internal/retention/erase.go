@@ -20,6 +20,8 @@ const (
 	// eraseRotations is how many segments follow the one that ends when a round begins. Then that one may be rewritten,
 	// and the raft log may lose its entries.
 	eraseRotations = 2
+
+	erasePacedPart = 32 // of Eraser.Within, in which a round yields to the foreground
 )
 
 // Eraser takes deleted and expired records off the disks, in rounds (docs/decisions/0452). The leader begins a round,
@@ -84,8 +86,12 @@ func (e *Eraser) begin(ctx context.Context) error {
 func (e *Eraser) Run(ctx context.Context) {
 	for range tick.Every(ctx, eraseEvery) {
 		round := e.Retention.View().Erasure()
-		if erased, _, _ := e.Status(); erased >= round.Index {
+		erased, age, _ := e.Status()
+		if erased >= round.Index {
 			continue
+		}
+		if round.Compact || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked for it, or time is short
+			e.Retention.Log.Scheduler().Hurry()
 		}
 		switch deleted, gone := e.Trimmer.trimErased(round.Index); {
 		case !round.Done || !deleted:

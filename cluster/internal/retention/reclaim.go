@@ -114,6 +114,7 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	if !own.Short() && !others.Short {
 		return false, nil
 	}
+	log.Scheduler().Hurry()
 	if h, ok := log.Head(); ok && own.Short() {
 		r.Trimmer.Trim(h) // a full disk seals no segments
 	} else if others.Full {

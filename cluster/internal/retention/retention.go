@@ -71,7 +71,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 				errs = append(errs, fmt.Errorf("topic %s: %w", t.Name, err))
 				continue
 			}
-			if low > p.Low {
+			if low = min(low, view.Stable(id)); low > p.Low { // no reader has had a chance to get the rest
 				lows = append(lows, state.LowOffset{Partition: id, Low: low})
 			}
 			if len(lows) == state.TrimOffsetsMax {

@@ -19,7 +19,7 @@ type ProposeFunc func(ctx context.Context, cmd []byte) (state.Result, uint64, er
 // it.
 type ActiveSegment struct {
 	most   int64         // bytes with which the segment is full on this node
-	signal chan struct{} // cap 1: the first entry has come, or the segment is full
+	signal chan struct{} // cap 1: the first entry has come, the segment may end early, or it is full
 
 	mu    sync.Mutex
 	full  int64     // Guarded by mu. The least of all nodes.
@@ -52,11 +52,11 @@ func (s *ActiveSegment) Full() int64 {
 func (s *ActiveSegment) Add(bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first := s.bytes == 0
+	first, small := s.bytes == 0, s.bytes < storage.SegmentBytesEarly
 	if first {
 		s.since = time.Now()
 	}
-	if s.bytes += int64(bytes); first || s.bytes >= s.full {
+	if s.bytes += int64(bytes); first || s.bytes >= s.full || small && s.bytes >= storage.SegmentBytesEarly {
 		tick.Wake(s.signal)
 	}
 }
@@ -69,15 +69,25 @@ func (s *ActiveSegment) Reset() {
 }
 
 // due says whether the segment must be rotated and, if not, when to look again; 0 = it is empty.
-func (s *ActiveSegment) due(age time.Duration) (now bool, in time.Duration) {
+func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool) (now bool, in time.Duration) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.bytes == 0 {
+	bytes, full, open := s.bytes, s.full, time.Since(s.since)
+	s.mu.Unlock()
+	switch in = age - open; {
+	case bytes == 0:
 		return false, 0
+	case bytes >= full || in <= 0:
+		return true, in
+	case bytes >= storage.SegmentBytesEarly:
+		return open >= earlyAgeMin && endsEarly(bytes), min(in, earlyEvery)
 	}
-	in = age - time.Since(s.since)
-	return s.bytes >= s.full || in <= 0, in
+	return false, in
 }
+
+const (
+	earlyAgeMin = 2 * time.Second // so that the fastest publishers get full segments, which cost less
+	earlyEvery  = time.Second     // between two looks whether a segment ends early
+)
 
 // rotateRetry is the time until a leader that could not rotate tries again.
 const rotateRetry = time.Second
@@ -85,12 +95,13 @@ const rotateRetry = time.Second
 // Rotator starts a new segment when the active one is full or old. The leader proposes that, and every replica does it
 // at the same entry.
 type Rotator struct {
-	Segment *ActiveSegment
-	Age     time.Duration // after which a segment is rotated although it is not full
-	Node    *raftnode.Node
-	View    func() *state.View
-	Propose ProposeFunc
-	Logger  *slog.Logger
+	Segment   *ActiveSegment
+	Age       time.Duration          // after which a segment is rotated although it is not full
+	EndsEarly func(bytes int64) bool // storage.Log.EndsEarly
+	Node      *raftnode.Node
+	View      func() *state.View
+	Propose   ProposeFunc
+	Logger    *slog.Logger
 }
 
 // Run rotates until ctx ends.
@@ -104,7 +115,7 @@ func (r *Rotator) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		now, in := r.Segment.due(r.Age)
+		now, in := r.Segment.due(r.Age, r.EndsEarly)
 		if now {
 			in = rotateRetry
 			if err := r.Rotate(ctx); err != nil {

@@ -6,5 +6,6 @@
 //   - a candidate that lacks committed entries gets no vote, and a node that came back with an older copy of its data
 //     folder gets no link (promises.go, vote.go);
 //   - the leader knows how far each follower is, and which requests it has answered (progress.go);
+//   - a far follower gets several requests in one round trip (pipeline.go);
 //   - followers on which readers wait learn the commit index at once (commitindex.go, commitwatch.go).
 package transport

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +17,51 @@ type Progress struct {
 	metrics *Metrics
 	round   atomic.Uint64 // a request belongs to the round in which it was sent
 
+	majority atomic.Int64 // Distance
+
 	mu    sync.Mutex
 	nodes map[string]NodeProgress // Guarded by mu. As many as raft ever sent to.
+	trips map[string]*roundTrips  // Guarded by mu. The same.
+}
+
+// roundTrips are the times of the last heartbeats to a node, of some seconds. The shortest one is its distance: the
+// others have also waited for a processor or a link.
+type roundTrips struct {
+	times    [64]time.Duration
+	count    int
+	distance time.Duration // 0 = not known yet
+}
+
+func (r *roundTrips) add(took time.Duration) {
+	r.times[r.count%len(r.times)] = took
+	if r.count++; r.count >= 3 { // the first ones open links
+		r.distance = slices.Min(r.times[:min(r.count, len(r.times))])
+	}
+}
+
+// distanceTo returns the round trip of the network to a node, or 0.
+func (p *Progress) distanceTo(id raft.ServerID) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.trips[string(id)]; r != nil {
+		return r.distance
+	}
+	return 0
+}
+
+// Distance is the round trip of the network in which this node, while it leads, reaches a majority; 0 = not known.
+func (p *Progress) Distance() time.Duration { return time.Duration(p.majority.Load()) }
+
+// findMajority sets Distance from the voters that have answered within a second.
+func (p *Progress) findMajority(voters []raft.Server) {
+	distances := []time.Duration{0} // this node
+	for _, s := range voters {
+		if time.Since(p.Of(string(s.ID)).At) < time.Second {
+			distances = append(distances, p.distanceTo(s.ID))
+		}
+	}
+	slices.Sort(distances)
+	p.majority.Store(int64(distances[min(len(voters)/2, len(distances)-1)]))
 }
 
 // NodeProgress is what a node has answered.
@@ -45,7 +89,7 @@ func (p NodeProgress) Matches(index, term, round uint64) bool {
 func (p NodeProgress) Follows(term, round uint64) bool { return p.term == term && p.round >= round }
 
 func newProgress(m *Metrics) *Progress {
-	return &Progress{metrics: m, nodes: map[string]NodeProgress{}}
+	return &Progress{metrics: m, nodes: map[string]NodeProgress{}, trips: map[string]*roundTrips{}}
 }
 
 // StartRound starts a new round and returns its number. Only requests that are sent from now on belong to it.
@@ -71,6 +115,12 @@ func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, ans
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if request.PrevLogEntry == 0 && len(request.Entries) == 0 {
+		if p.trips[node] == nil {
+			p.trips[node] = new(roundTrips)
+		}
+		p.trips[node].add(took)
+	}
 	next := p.nodes[node]
 	next.At, next.Last = time.Now(), answer.LastLog
 	if answer.Success && answer.Term == request.Term {

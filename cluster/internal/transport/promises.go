@@ -71,6 +71,8 @@ type Promises struct {
 	mu    sync.Mutex
 	nodes map[string]promise // Guarded by mu. By id; as many as members ever were.
 	dirty bool               // Guarded by mu. The stable store has less.
+
+	ofNewestTerm entryID // Guarded by mu. The first entry that a request has shown to be of its sender's term.
 }
 
 // OpenPromises reads the promises from raft's stable store.
@@ -259,6 +261,20 @@ func committedBy(r *raft.AppendEntriesRequest) (e entryID) {
 		}
 	}
 	e.Index = r.LeaderCommitIndex
+	return e
+}
+
+// withTerm completes a committed entry that is older than what its request contains, as in a pipeline: once an entry
+// is of the sender's own term, all later ones are.
+func (p *Promises) withTerm(r *raft.AppendEntriesRequest, e entryID) entryID {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r.PrevLogTerm == r.Term && r.Term > p.ofNewestTerm.Term {
+		p.ofNewestTerm = entryID{r.Term, r.PrevLogEntry}
+	}
+	if r.Term == p.ofNewestTerm.Term && e.Index >= p.ofNewestTerm.Index {
+		e.Term = r.Term
+	}
 	return e
 }
 

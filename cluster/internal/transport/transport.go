@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"iter"
 	"net"
 	"sync"
 	"time"
@@ -17,9 +18,8 @@ import (
 
 // Settings of raft's network (docs/design.md section 8).
 const (
-	rpcTimeout    = 10 * time.Second
-	rpcPool       = 3 // idle links kept for each node
-	rpcInFlightNo = 1 // no pipelining: it can wedge a follower (hashicorp/raft#612)
+	rpcTimeout = 10 * time.Second
+	rpcPool    = 3 // idle links kept for each node
 
 	partBytes = 8 << 20 // of entries; a request ends with the entry that reaches it
 
@@ -80,8 +80,8 @@ func New(o Options) *Transport {
 		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	outbound := func(pool int, timeout time.Duration) *raft.NetworkTransport {
-		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: streamLayer{t: t}, MaxPool: pool, MaxRPCsInFlight: rpcInFlightNo, Timeout: timeout, Logger: o.Logger})
+		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t: t}, MaxPool: pool,
+			MaxRPCsInFlight: depthMax + 2, Timeout: timeout, Logger: o.Logger}) // so its queues never fill
 	}
 	t.NetworkTransport, t.brief = outbound(rpcPool, rpcTimeout), outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
@@ -93,45 +93,72 @@ func New(o Options) *Transport {
 // Progress is what other nodes have answered.
 func (t *Transport) Progress() *Progress { return t.progress }
 
-// AppendEntries sends entries, the commit index, or a heartbeat. raft limits only the number of entries, and the other
-// node may have less memory than this one. So a large request is sent in parts, until one of them fails.
+// AppendEntries sends entries, the commit index, or a heartbeat: part by part, until one of them fails.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
-	answer *raft.AppendEntriesResponse) error {
-	for part, rest := *request, request.Entries; ; {
-		n := 0
-		for bytes := 0; n < len(rest) && bytes < partBytes; n++ {
-			bytes += len(rest[n].Data)
+	answer *raft.AppendEntriesResponse) (err error) {
+	for part := range parts(request) {
+		end := t.begin(id, to, part)
+		err = t.NetworkTransport.AppendEntries(id, to, part, answer)
+		if end(answer, err); err != nil || !answer.Success {
+			break
 		}
-		part.Entries, rest = rest[:n], rest[n:]
-		if err := t.appendPart(id, to, &part, answer); err != nil || !answer.Success || len(rest) == 0 {
-			return err
-		}
-		part.PrevLogEntry, part.PrevLogTerm = part.Entries[n-1].Index, part.Entries[n-1].Term
 	}
-}
-
-func (t *Transport) appendPart(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
-	answer *raft.AppendEntriesResponse) error {
-	if t.commits == nil {
-		return t.send(id, to, request, answer)
-	}
-	request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
-	t.commits.began(id, to, request)
-	err := t.send(id, to, request, answer)
-	t.commits.ended(id, request, err == nil && answer.Success && answer.Term == request.Term)
 	return err
 }
 
-// send sends an AppendEntries request of raft or of commitIndexSender, and notes the answer.
+// parts yields a request as one or more, with the bytes of their entries. raft limits only the number of entries, and
+// the other node may have less memory than this one.
+func parts(request *raft.AppendEntriesRequest) iter.Seq2[*raft.AppendEntriesRequest, int] {
+	return func(yield func(*raft.AppendEntriesRequest, int) bool) {
+		for rest := *request; ; {
+			part, n, bytes := rest, 0, 0
+			for ; n < len(rest.Entries) && bytes < partBytes; n++ {
+				bytes += len(rest.Entries[n].Data)
+			}
+			part.Entries, rest.Entries = rest.Entries[:n], rest.Entries[n:]
+			if !yield(&part, bytes) || len(rest.Entries) == 0 {
+				return
+			}
+			rest.PrevLogEntry, rest.PrevLogTerm = part.Entries[n-1].Index, part.Entries[n-1].Term
+		}
+	}
+}
+
+// begin prepares a request of raft that is about to be sent. end must be called once, with the answer or an error.
+func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest) (
+	end func(*raft.AppendEntriesResponse, error)) {
+	if t.commits != nil {
+		request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
+		t.commits.began(id, to, request)
+	}
+	start, round := time.Now(), t.progress.round.Load()
+	return func(answer *raft.AppendEntriesResponse, err error) {
+		t.note(id, request, answer, start, round, err)
+		if t.commits != nil {
+			t.commits.ended(id, request, err == nil && answer.Success && answer.Term == request.Term)
+		}
+	}
+}
+
+// send sends a request of commitIndexSender.
 func (t *Transport) send(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) error {
 	start, round := time.Now(), t.progress.round.Load()
 	err := t.NetworkTransport.AppendEntries(id, to, request, answer)
+	t.note(id, request, answer, start, round, err)
+	return err
+}
+
+// note notes the answer to a request that was sent at a time and in a round.
+func (t *Transport) note(id raft.ServerID, request *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse,
+	start time.Time, round uint64, err error) {
 	t.progress.answered(string(id), request, answer, round, time.Since(start), err)
 	if t.options.Promises != nil && err == nil && answer.Success {
-		t.options.Promises.holds(string(id), heldAfter(request))
+		t.options.Promises.holds(string(id), t.options.Promises.withTerm(request, heldAfter(request)))
 	}
-	return err
+	if t.options.Node != nil && request.PrevLogEntry == 0 { // a heartbeat
+		t.progress.findMajority(t.options.Node.Voters())
+	}
 }
 
 // LastIndex asks a node for the last index of its log. The request is an AppendEntries of term 0, which raft answers

@@ -44,7 +44,7 @@ func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 	switch request := r.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if t.options.Promises != nil {
-			err = t.options.Promises.onCommitted(node, committedBy(request))
+			err = t.options.Promises.onCommitted(node, t.options.Promises.withTerm(request, committedBy(request)))
 		}
 		if err == nil && t.options.Admit != nil && len(request.Entries) > 0 {
 			err = t.options.Admit(t.ctx, request)

@@ -4,13 +4,13 @@ import (
 	"context"
 	"net"
 	"os"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
-	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
@@ -18,10 +18,14 @@ import (
 // baselineCommand is the hidden command that runs a plain crypto/tls server in its own process.
 const baselineCommand = "bench-baseline"
 
+// baselineMemoryBytes is the size at which that server collects garbage.
+const baselineMemoryBytes = 32 << 20
+
 func NewBaselineCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: baselineCommand + " CERT KEY CA", Hidden: true, Args: cli.Args(cobra.ExactArgs(3)),
 		RunE: func(c *cobra.Command, list []string) error {
-			serve.SetGC(a.Env) // as a broker does
+			debug.SetGCPercent(-1) // its heap is so small that it would collect far more often than a broker
+			debug.SetMemoryLimit(baselineMemoryBytes)
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				return err

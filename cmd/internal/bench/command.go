@@ -32,6 +32,8 @@ type runFlags struct {
 	profile  string
 
 	sameMachine bool
+	delay       time.Duration
+	delayOn     []string
 }
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -100,6 +102,10 @@ func (f *runFlags) target(p *pflag.FlagSet) {
 	p.StringVar(&f.profile, "profile", "",
 		"folder for pprof profiles (cpu, allocs, mutex, block) of the benchmark and the brokers that it starts")
 	p.StringVar(&f.dir, "dir", "", "folder for the data of the brokers that it starts (default: a temporary folder)")
+	p.Var((*units.Duration)(&f.delay), "delay", "add this round trip to connections, such as 10ms")
+	p.StringSliceVar(&f.delayOn, "delay-on", nil,
+		"which connections get --delay: nodes (between those of dev3), clients (default: nodes with dev3, else clients; "+
+			"for handshakes also clients)")
 }
 
 // keyExchanges adds the flag for the key exchanges to compare.
@@ -212,7 +218,7 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 	if err := checkOutput(a); err != nil {
 		return err
 	}
-	t, stop, err := openTarget(ctx, a, f)
+	t, stop, err := openTarget(ctx, a, f, o.Scenario == bench.Handshake)
 	if err != nil {
 		return err
 	}

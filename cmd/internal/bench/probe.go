@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
@@ -17,13 +18,16 @@ import (
 const probeTimeMax = time.Hour
 
 // startProbe runs bench pub in its own process and returns once it measures. stop interrupts it and returns its result.
-func startProbe(ctx context.Context, o client.Options, every time.Duration) (stop func(context.Context) (*bench.Result,
-	error), err error) {
+func startProbe(ctx context.Context, f *runFlags, o client.Options, every time.Duration) (
+	stop func(context.Context) (*bench.Result, error), err error) {
 	args := []string{"bench", "pub", "-q", "-o", "json", "--cert", o.CertFile, "--key", o.KeyFile, "--ca", o.CAFile,
 		"--rate", fmt.Sprint(float64(time.Second) / float64(every)), "--duration", probeTimeMax.String(), "--warmup",
 		"500ms"}
 	for _, s := range o.Servers {
 		args = append(args, "-s", s)
+	}
+	if slices.Contains(f.delayOn, "clients") {
+		args = append(args, "--delay", f.delay.String())
 	}
 	var out bytes.Buffer
 	p, err := launch.Start(ctx, launch.Options{Args: args, Stdout: &out, OwnGroup: true})

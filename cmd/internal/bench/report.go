@@ -84,7 +84,7 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 	if err := os.MkdirAll(report, 0o755); err != nil {
 		return cli.UsageError("--report: %w", err)
 	}
-	t, stop, err := openTarget(ctx, a, f)
+	t, stop, err := openTarget(ctx, a, f, false)
 	if err != nil {
 		return err
 	}

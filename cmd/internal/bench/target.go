@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,7 +26,14 @@ import (
 )
 
 // openTarget connects to existing brokers or starts new ones. stop ends those it started and removes their data.
-func openTarget(ctx context.Context, a *cli.App, f *runFlags) (*bench.Target, func() error, error) {
+func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (*bench.Target, func() error, error) {
+	if f.against == "" && len(a.Flags.Servers) == 0 && a.Flags.Context == "" && a.Env("WAXWING_SERVER") == "" &&
+		a.Env("WAXWING_CONTEXT") == "" {
+		f.against = "dev3"
+	}
+	if err := f.chooseDelayed(handshakes); err != nil {
+		return nil, nil, err
+	}
 	if f.profile != "" {
 		var err error
 		if f.profile, err = filepath.Abs(f.profile); err != nil {
@@ -33,8 +41,18 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags) (*bench.Target, fu
 		}
 	}
 	t, stop, err := startBrokers(ctx, a, f)
-	if err != nil || f.profile == "" {
-		return t, stop, err
+	if err != nil {
+		return nil, nil, err
+	}
+	if slices.Contains(f.delayOn, "clients") {
+		t.Client.Dialer, t.ClientDelay = launch.Delay(f.delay).Dial, f.delay
+	}
+	if f.delay > 0 {
+		t.Notes = append(t.Notes, fmt.Sprintf("the connections of %s have an added round trip of %v; the client's process "+
+			"relays them", strings.Join(f.delayOn, " and "), f.delay))
+	}
+	if f.profile == "" {
+		return t, stop, nil
 	}
 	t.Notes = append(t.Notes, "profiling was on, which reduces performance")
 	p, err := serve.BeginProfiles(f.profile, "client") // includes a broker in this process
@@ -44,13 +62,33 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags) (*bench.Target, fu
 	return t, func() error { return errors.Join(p.End(), stop()) }, nil
 }
 
-func startBrokers(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target, stop func() error, err error) {
-	against := f.against
-	if against == "" && len(a.Flags.Servers) == 0 && a.Flags.Context == "" && a.Env("WAXWING_SERVER") == "" &&
-		a.Env("WAXWING_CONTEXT") == "" {
-		against = "dev3"
+// delayMax is the largest --delay. With more, nodes would not keep a leader at the default election timeout.
+const delayMax = 300 * time.Millisecond
+
+// chooseDelayed checks --delay, and sets the default of --delay-on.
+func (f *runFlags) chooseDelayed(handshakes bool) error {
+	if f.delay < 0 || f.delay > delayMax || f.delay == 0 && len(f.delayOn) > 0 {
+		return cli.UsageError("--delay %v: give a round trip of up to %v, such as 10ms", f.delay, delayMax)
 	}
-	switch against {
+	cluster := f.against == "dev3"
+	if f.delay > 0 && len(f.delayOn) == 0 {
+		if cluster {
+			f.delayOn = []string{"nodes"}
+		}
+		if !cluster || handshakes {
+			f.delayOn = append(f.delayOn, "clients")
+		}
+	}
+	for _, on := range f.delayOn {
+		if on != "clients" && (on != "nodes" || !cluster) {
+			return cli.UsageError("--delay-on %s: choose clients, or nodes with --against dev3", on)
+		}
+	}
+	return nil
+}
+
+func startBrokers(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target, stop func() error, err error) {
+	switch f.against {
 	case "dev1":
 		return startCluster(ctx, a, f, 1)
 	case "dev3":
@@ -59,7 +97,7 @@ func startBrokers(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target
 		return startInProcess(ctx, a, f)
 	case "":
 	default:
-		a.Flags.Context = against
+		a.Flags.Context = f.against
 	}
 	t, err := contextTarget(a, f)
 	return t, func() error { return nil }, err
@@ -170,8 +208,10 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 	}
 	var nodes []*brokerNode
 	var ports launch.Ports // also reserved while a node is down
+	stopRelays := func() {}
 	stop := func() error {
 		defer ports.Close()
+		defer stopRelays()
 		var running []*launch.Process
 		for _, n := range nodes {
 			running = append(running, n.process)
@@ -189,6 +229,9 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		return nil, nil, fmt.Errorf("prepare %s: %w", dir, err)
 	}
 	members, err := dev.ReservePorts("127.0.0.1:0", count, &ports)
+	if err == nil && slices.Contains(f.delayOn, "nodes") {
+		stopRelays, err = launch.Delay(f.delay).Separate(members)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -211,7 +254,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 	t.Client, t.StartBaseline = devClientOptions(files), startBaseline(a, files, members[0].ID)
 	t.StartProbe = func(ctx context.Context, every time.Duration) (func(context.Context) (*bench.Result, error),
 		error) {
-		return startProbe(ctx, t.Client, every)
+		return startProbe(ctx, f, t.Client, every)
 	}
 	for _, n := range nodes { // a node is ready only when a majority runs
 		if err := n.awaitReady(ctx, t.Client); err != nil {

@@ -36,17 +36,19 @@ func (a *App) Timeout() (time.Duration, error) {
 	return d, nil
 }
 
-// Connect connects to the broker that the flags, the environment and the context select. change adapts the options.
-func (a *App) Connect(ctx context.Context, change func(*client.Options)) (*client.Client, error) {
+// Dial is client.Dial, or a function that adapts its options or does more.
+type Dial func(context.Context, client.Options) (*client.Client, error)
+
+// Connect connects to the broker that the flags, the environment and the context select.
+func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	o, err := a.ClientOptions()
 	if err != nil {
 		return nil, err
 	}
-	change(&o)
 	ctx, cancel := context.WithTimeout(ctx, o.DialTimeout)
 	defer cancel()
 	a.warnExpiry(o.CertFile)
-	c, err := client.Dial(ctx, o)
+	c, err := dial(ctx, o)
 	if errors.Is(err, client.ErrOptions) {
 		return nil, fmt.Errorf("%w; see: waxwing context show", err)
 	}
@@ -114,7 +116,7 @@ func (a *App) IdentityFlags() *identity.ClientOptions {
 
 // WithClient connects, calls f and closes the connection.
 func (a *App) WithClient(ctx context.Context, f func(context.Context, *client.Client) error) error {
-	return a.WithClientOptions(ctx, func(*client.Options) {}, f)
+	return a.WithDial(ctx, client.Dial, f)
 }
 
 // WithConfirmation is WithClient for a change that the user must confirm first.
@@ -133,10 +135,9 @@ func (a *App) Connected(f func(context.Context, *client.Client, []string) error)
 	}
 }
 
-// WithClientOptions is WithClient with changed options.
-func (a *App) WithClientOptions(ctx context.Context, change func(*client.Options), f func(context.Context,
-	*client.Client) error) error {
-	c, err := a.Connect(ctx, change)
+// WithDial is WithClient with another way to connect.
+func (a *App) WithDial(ctx context.Context, dial Dial, f func(context.Context, *client.Client) error) error {
+	c, err := a.Connect(ctx, dial)
 	if err != nil {
 		return err
 	}

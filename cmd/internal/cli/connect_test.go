@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"reflect"
 	"strings"
 	"testing"
@@ -27,7 +28,9 @@ func TestExpiryWarning(t *testing.T) {
 			time.Sleep(time.Until(cert.Leaf.NotAfter) - left)
 			var notes strings.Builder
 			a := &App{Stderr: &notes, Env: func(name string) string { return env[name] }}
-			_, err := a.Connect(t.Context(), func(o *client.Options) { o.Servers = nil })
+			_, err := a.Connect(t.Context(), func(context.Context, client.Options) (*client.Client, error) {
+				return nil, client.ErrOptions
+			})
 			if strings.Contains(notes.String(), left.String()) != (left < 20*time.Hour) {
 				t.Errorf("%v left: %q, %v", left, notes.String(), err)
 			}

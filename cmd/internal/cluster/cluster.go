@@ -82,7 +82,11 @@ func newClusterMembers(a *cli.App) *cobra.Command {
 
 // withCluster prints the nodes, even without a leader.
 func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterInfo) *cli.Table) error {
-	return a.WithClientOptions(ctx, func(o *client.Options) { o.WithoutQuorum = true },
+	dial := func(ctx context.Context, o client.Options) (*client.Client, error) {
+		o.WithoutQuorum = true
+		return client.Dial(ctx, o)
+	}
+	return a.WithDial(ctx, dial,
 		func(ctx context.Context, c *client.Client) error {
 			info, err := c.Cluster().Status(ctx)
 			if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -187,6 +188,12 @@ func (k *configChecker) identity() {
 	}
 	k.oneOf("tls.key_mode", k.c.KeyMode, cli.KeyModePrivate, cli.KeyModeAny)
 	k.oneOf("kafka.publisher_header", k.c.PublisherHeader, "true", "false")
+	if _, err := units.ParseDuration(k.c.RebalanceDelay); err != nil {
+		k.problem("kafka.initial_rebalance_delay", "%q: it must be a duration, such as 3s or 0s", k.c.RebalanceDelay)
+	}
+	if d := Duration(k.c.TransactionMax); d < time.Second || d > state.TransactionTimeoutMax {
+		k.problem("kafka.transaction_timeout_max", "%q: it must be a duration from 1s to 12h", k.c.TransactionMax)
+	}
 	k.oneOf("tls.crl_expired", k.c.CRLExpired, CRLAccept, CRLRefuse)
 	if identity.CheckTrustDomain(k.c.TrustDomain) != nil {
 		return // already reported, and every identity would be wrong

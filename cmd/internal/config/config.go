@@ -24,6 +24,8 @@ type Config struct {
 	ListenHTTPS      string
 	ListenKafka      string
 	PublisherHeader  string
+	RebalanceDelay   string
+	TransactionMax   string
 	AdvertiseKafka   string
 	AdvertiseClient  string
 	AdvertisePeer    string

@@ -42,6 +42,12 @@ func (c *Config) nodeSettings() []setting {
 		{key: "kafka.publisher_header", text: &c.PublisherHeader, def: "false",
 			doc: "true: Kafka clients get each record with the header waxwing-publisher, the verified identity of its " +
 				"publisher. It must be the same on every node."},
+		{key: "kafka.initial_rebalance_delay", text: &c.RebalanceDelay, def: "3s",
+			doc: "How long an empty Kafka group waits for more members after each one that joins, so that consumers " +
+				"which start together need one rebalance. 0s = it does not wait."},
+		{key: "kafka.transaction_timeout_max", text: &c.TransactionMax, def: "1h",
+			doc: "Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. So long can it hold up the " +
+				"readers of its partitions."},
 		{key: "cluster.bootstrap_expect", number: &c.BootstrapExpect,
 			doc: "Number of nodes that form a new cluster: as many as cluster.join lists. 0 = a single node or, with " +
 				"cluster.join, a node that joins an existing cluster. Ignored once the node has data."},
@@ -141,7 +147,8 @@ func (c *Config) storageSettings() []setting {
 	return []setting{
 		{key: "storage.segment_bytes", number: &c.SegmentBytes,
 			doc: "A segment is sealed, and the next one started, at this size. A starting node replays about one segment. " +
-				"0 = a 64th of the disk, from 4 to 256 MiB. A cluster uses the smallest size of its nodes."},
+				"0 = a 64th of the disk, from 4 to 256 MiB, but from 64 MiB on at most a 16th of what is retained. " +
+				"A cluster uses the smallest size of its nodes."},
 		{key: "storage.segment_age", text: &c.SegmentAge, def: "1h",
 			doc: "A segment that contains data is sealed after this time, even if it is small."},
 		{key: "storage.retention_interval", text: &c.RetainEvery, def: "10s",

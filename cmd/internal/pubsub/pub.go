@@ -162,8 +162,17 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		return err
 	}
 	defer in.close()
-	options := func(c *client.Options) { c.DisableCompression, c.DisableAutoCreate = o.plain, o.noCreate }
-	return a.WithClientOptions(ctx, options, func(ctx context.Context, c *client.Client) error {
+	var only *client.Future // of the only record, which is sent while connecting
+	dial := func(ctx context.Context, options client.Options) (c *client.Client, err error) {
+		options.DisableCompression, options.DisableAutoCreate = o.plain, o.noCreate
+		if o.stream() || o.count > 1 || o.isAtomic() || o.scheduled() {
+			return client.Dial(ctx, options)
+		}
+		item, _ := in.read() // it is in memory
+		c, only, err = client.DialPublish(ctx, options, o.topic, item.record, item.options()...)
+		return c, err
+	}
+	return a.WithDial(ctx, dial, func(ctx context.Context, c *client.Client) error {
 		switch {
 		case o.isAtomic():
 			return publishAtomic(ctx, a, c, o, in)
@@ -171,6 +180,9 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 			return publishScheduled(ctx, a, c, o, in)
 		}
 		p := newPublishing(ctx, a, c, o)
+		if only != nil {
+			p.futures <- sent{1, only}
+		}
 		return errors.Join(p.send(ctx, in), p.finish(ctx))
 	})
 }

@@ -36,6 +36,8 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 		Peers: peerOptions(c), Limits: c.Limits, Audit: auditOptions(c), Logger: log, OnFatal: fail,
 	}
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
+	o.Kafka.InitialRebalanceDelay = cmp.Or(config.Duration(c.RebalanceDelay), -1)
+	o.Kafka.TransactionTimeoutMax = config.Duration(c.TransactionMax)
 	if c.PolicyFile != "" {
 		o.FirstPolicy = func() ([]byte, error) { return readPolicy(c.PolicyFile) }
 	}

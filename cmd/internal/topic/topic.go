@@ -21,6 +21,11 @@ var usage = map[string]string{
 	"compact":       "keep only the latest record of each key",
 	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
 	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
+	"append_time":   "show Kafka clients the append time of new records, not their event time",
+
+	"compact_within":    "with --compact: compact when a record has this `age`, however little that gains",
+	"max_message_bytes": "refuse records, and batches of Kafka clients, beyond this `size`",
+	"kafka_configs":     "`text` with configs that have no effect, for Kafka clients to read back",
 }
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -173,6 +178,7 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 	t.Add("created", cli.FormatTime(i.Created)+" by "+i.CreatedBy)
 	for v := range setting.Topic.Values(&i.TopicSpec) {
 		switch {
+		case !setting.Topic.Applies(&i.TopicSpec, v), v.Type == setting.Text && v.IsZero():
 		case v.Limit && v.IsZero():
 			t.Add(v.Name, "unlimited")
 		case v.Name == "max_bytes":
@@ -183,7 +189,7 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 			t.Add("max_records_total", i.MaxRecordsTotal)
 		case v.Type == setting.Bool:
 			t.Add(v.Name, cli.YesNo(!v.IsZero()))
-		case setting.Topic.Applies(&i.TopicSpec, v):
+		default:
 			t.Add(v.Name, v)
 		}
 	}
@@ -191,7 +197,11 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 	t.Add("bytes", cli.Bytes(i.Bytes))
 	t.Add("bytes_per_second", cli.Bytes(i.BytesPerSecond))
 	for _, p := range i.Offsets {
-		t.Add(fmt.Sprint("partition ", p.Partition), fmt.Sprintf("offsets %d to %d", p.Low, p.Next))
+		text := fmt.Sprintf("offsets %d to %d", p.Low, p.Next)
+		if p.Held > 0 {
+			text += fmt.Sprintf("; from %d on, readers wait for a transaction (waxwing transaction ls)", p.Next-p.Held)
+		}
+		t.Add(fmt.Sprint("partition ", p.Partition), text)
 	}
 	return a.Print(i, t)
 }

@@ -16,7 +16,17 @@ const (
 	Produce  = "produce"  // writes its input to partition 0, and ends when every record has its answer
 	Consume  = "consume"  // reads partition 0 from the start
 	Join     = "join"     // reads as a member of the group that is named like the topic, and commits
-	Transact = "transact" // begins a transaction
+	Transact = "transact" // is Produce in transactions, one line at a time; at the end of its input it commits
+	// Transform reads like Join, and writes Outputs for each record, exactly once. Only the drivers of franz-go and
+	// confluent-kafka-go have it.
+	Transform = "transform"
+)
+
+// Keys of the input lines that end a transaction, and are not written. The driver first adds the number of the line to
+// the transaction, as the offset in partition 0 of the group that is named like the topic.
+const (
+	Commit = "commit"
+	Abort  = "abort"
 )
 
 // Settings of all drivers. The Python drivers repeat them.
@@ -35,6 +45,15 @@ type Job struct {
 	Topic         string
 	Compression   string // none, gzip, snappy, lz4 or zstd
 	Idempotent    bool
+	ReadCommitted bool
+	NewProtocol   bool  // Join uses group.protocol=consumer in librdkafka, and a share group in franz-go
+	LastPartition int32 // the drivers that have Transform also Consume the partitions up to this one
+
+	// For Transform.
+	TransactionalID string
+	Instance        string // no other process has this name
+	Static          bool   // the transactional id is also the member's group.instance.id
+
 	// Librdkafka has the same settings as properties, for the clients that are built on this library.
 	Librdkafka map[string]string
 }
@@ -90,6 +109,40 @@ func Input() iter.Seq2[int, Record] {
 			}
 		}
 	}
+}
+
+// Transactor is a transactional producer.
+type Transactor struct {
+	Begin     func() error
+	Write     func(Record) (offset int64, err error)
+	AddOffset func(offset int64) error
+	End       func(commit bool) error
+}
+
+// Run does the action Transact. It ends at the first error.
+func (t Transactor) Run() (err error) {
+	open := false
+	for number, r := range Input() {
+		if !open {
+			if err := t.Begin(); err != nil {
+				return err
+			}
+		}
+		var offset int64
+		if open = string(r.Key) != Commit && string(r.Key) != Abort; open {
+			offset, err = t.Write(r)
+		} else if err = t.AddOffset(int64(number)); err == nil {
+			err = t.End(string(r.Key) == Commit)
+		}
+		if err != nil {
+			return err
+		}
+		PrintAnswer(number, offset, nil)
+	}
+	if open {
+		return t.End(true)
+	}
+	return nil
 }
 
 // PrintAnswer reports the outcome of a produced record.

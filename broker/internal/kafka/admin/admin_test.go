@@ -16,7 +16,7 @@ import (
 )
 
 // console sends requests about one topic, and returns their error codes. Settings are "NAME=VALUE", or "NAME" for the
-// default.
+// default; += appends and -= subtracts.
 type console struct {
 	k        *kafkatest.Client
 	topic    string
@@ -37,9 +37,14 @@ func (c console) alter(settings string) int16 {
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic}
 	for s := range strings.FieldsSeq(settings) {
 		name, value, set := strings.Cut(s, "=")
-		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value}
-		if !set {
+		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: strings.TrimRight(name, "+-"), Value: &value}
+		switch {
+		case !set:
 			config.Op = kmsg.IncrementalAlterConfigOpDelete
+		case strings.HasSuffix(name, "+"):
+			config.Op = kmsg.IncrementalAlterConfigOpAppend
+		case strings.HasSuffix(name, "-"):
+			config.Op = kmsg.IncrementalAlterConfigOpSubtract
 		}
 		r.Configs = append(r.Configs, config)
 	}
@@ -84,16 +89,16 @@ func TestLifeOfATopic(t *testing.T) {
 			t.Errorf("code %d, %+v, %q; want %d, %+v, %q", got, have, c.describe(), code, spec, described)
 		}
 	}
-	want(console{k, "a..b", false}.create(1, 1, ""), api.InvalidTopic)
+	want(console{k, "a/b", false}.create(1, 1, ""), api.InvalidTopic)
 	want(c.create(0, 1, ""), api.InvalidPartitions)
 	want(c.create(1, 3, ""), api.InvalidReplicationFactor)
 	want(c.create(1, 1, "retention.ms=-2"), api.InvalidConfig)
-	want(c.create(1, 1, "message.timestamp.type=LogAppendTime"), api.InvalidConfig)
+	want(c.create(1, 1, "message.timestamp.type=Now"), api.InvalidConfig)
 	want(dry.create(-1, -1, ""), 0)
 	want(c.remove(), api.UnknownTopicOrPartition)
 
 	spec, described = state.Spec{Partitions: 2, MaxAge: 5 * time.Second}, "delete 5000"
-	want(c.create(2, 1, "retention.ms=5000 segment.bytes=1 delete.retention.ms=1"), 0)
+	want(c.create(2, 1, "retention.ms=5000"), 0)
 	want(c.create(2, 1, "retention.ms=5000"), api.TopicAlreadyExists)
 	want(c.grow(2), api.InvalidPartitions)
 	want(dry.grow(3), 0)
@@ -101,24 +106,11 @@ func TestLifeOfATopic(t *testing.T) {
 	want(c.alter("retention.ms=1 unknown=1"), api.InvalidConfig)
 	spec.Partitions = 3
 	want(c.grow(3), 0)
-	spec.MaxAge, described = 0, "compact -1"
+	spec.MaxAge, described = 0, "delete -1"
 	want(c.alter("retention.ms"), 0)
-
-	// A console writes back what was described, maybe with one change.
-	want(c.alter("cleanup.policy=compact retention.ms=-1 min.compaction.lag.ms=0 delete.retention.ms=86400000"), 0)
-	want(c.alter("cleanup.policy=compact retention.ms=9"), api.InvalidConfig)
-	spec.Compact, spec.TombstoneAge = true, 24*time.Hour
-	want(c.alter("cleanup.policy=compact,delete"), 0)
+	spec.Compact, spec.TombstoneAge, described = true, 24*time.Hour, "compact -1"
 	want(c.alter("cleanup.policy=compact"), 0)
-	spec.Compact, spec.TombstoneAge = false, 0
-	want(c.alter("cleanup.policy=delete"), 0)
-
-	// In Kafka, retention deletes nothing from a topic that is only compacted.
-	spec.Compact, spec.TombstoneAge = true, 7*time.Millisecond
-	want(c.alter("cleanup.policy=compact retention.ms=9 delete.retention.ms=7"), 0)
-	want(c.alter("retention.ms=9"), api.InvalidConfig)
-	spec.MaxAge, described = 9*time.Millisecond, "compact,delete 9"
-	want(c.alter("cleanup.policy=compact,delete retention.ms=9"), 0)
+	want(dry.grow(4), api.InvalidPartitions)
 	spec, described = state.Spec{}, ""
 	want(c.remove(), 0)
 }

@@ -1,75 +1,122 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+type (
+	resource = kmsg.IncrementalAlterConfigsRequestResource
+	edit     = kmsg.IncrementalAlterConfigsRequestResourceConfig
 )
 
 func alterConfigs(ctx context.Context, r *api.Request, q *kmsg.IncrementalAlterConfigsRequest,
 	a *kmsg.IncrementalAlterConfigsResponse) {
-	l, named := &lookup{caller: r.Caller()}, map[string]int{}
-	for _, asked := range q.Resources {
-		named[asked.ResourceName]++
-	}
-	for _, asked := range q.Resources {
-		c, err := changeOf(l, &asked)
-		if err == nil && named[asked.ResourceName] > 1 {
-			err = api.Errorf(api.InvalidRequest, "the request names the topic more than once")
-		}
-		if err == nil && !q.ValidateOnly && len(c.given) > 0 {
-			_, err = mux.Call[*protocol.Topic](ctx, r.Session, c.request(asked.ResourceName))
-		}
-		done := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: asked.ResourceType,
-			ResourceName: asked.ResourceName}
+	for i, err := range alterAll(ctx, r, q.Resources, q.ValidateOnly, configTable.read) {
+		done := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: q.Resources[i].ResourceType,
+			ResourceName: q.Resources[i].ResourceName}
 		done.ErrorCode, done.ErrorMessage = outcome(err)
 		a.Resources = append(a.Resources, done)
 	}
 }
 
-func changeOf(l *lookup, asked *kmsg.IncrementalAlterConfigsRequestResource) (*change, error) {
-	if asked.ResourceType != kmsg.ConfigResourceTypeTopic {
-		return nil, api.Errorf(api.InvalidRequest, "only topics can be changed; brokers have a configuration file")
-	}
-	t, err := l.managed(asked.ResourceName)
-	if err != nil {
-		return nil, err
-	}
-	spec := t.Spec
-	c := &change{spec: spec, compactOnly: spec.Compact && !trimmed(spec)}
-	for _, config := range asked.Configs {
-		switch config.Op {
-		case kmsg.IncrementalAlterConfigOpSet:
-			err = c.set(config.Name, config.Value)
-		case kmsg.IncrementalAlterConfigOpDelete:
-			err = c.set(config.Name, nil)
-		default:
-			err = api.Errorf(api.InvalidConfig, "append and subtract are not supported; set the whole value")
-		}
-		if err != nil {
-			return nil, err
+// replaceConfigs answers AlterConfigs, in which the configs that are not named get their defaults.
+func replaceConfigs(ctx context.Context, r *api.Request, q *kmsg.AlterConfigsRequest, a *kmsg.AlterConfigsResponse) {
+	list := make([]resource, len(q.Resources))
+	for i, asked := range q.Resources {
+		list[i] = resource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
+		for _, c := range asked.Configs {
+			list[i].Configs = append(list[i].Configs, edit{Name: c.Name, Value: c.Value})
 		}
 	}
-	if err := c.keepUncompacted(spec); err != nil {
-		return nil, err
+	none := func(configTable, protocol.TopicSpec) configs { return configs{} }
+	for i, err := range alterAll(ctx, r, list, q.ValidateOnly, none) {
+		done := kmsg.AlterConfigsResponseResource{ResourceType: list[i].ResourceType, ResourceName: list[i].ResourceName}
+		done.ErrorCode, done.ErrorMessage = outcome(err)
+		a.Resources = append(a.Resources, done)
 	}
-	return c, c.complete()
 }
 
-// keepUncompacted ignores "compact" if it only repeats how the topic was described, because consoles write back what
-// they have read. A request that also changes a setting of compaction means it.
-func (c *change) keepUncompacted(before protocol.TopicSpec) error {
-	if before.Compact || trimmed(before) || !c.compactOnly || c.spec.MinAge > 0 || c.spec.TombstoneAge > 0 {
+var (
+	errNotTopic       = api.Errorf(api.InvalidRequest, "only topics can be changed; brokers have a configuration file")
+	errRepeatedConfig = api.Errorf(api.InvalidRequest, "the request names a config more than once")
+)
+
+// alterAll returns the outcome of each resource. from returns the configs that its edits change.
+func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly bool,
+	from func(configTable, protocol.TopicSpec) configs) (errs []error) {
+	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
+	repeated := repeats(list, func(r *resource) string { return r.ResourceName })
+	alter := func(asked *resource) error {
+		if asked.ResourceType != kmsg.ConfigResourceTypeTopic {
+			return errNotTopic
+		}
+		t, err := l.managed(asked.ResourceName)
+		if err = cmp.Or(repeated(asked), err); err != nil {
+			return err
+		}
+		set, again := from(table, t.Spec), repeats(asked.Configs, func(e *edit) string { return e.Name })
+		for _, e := range asked.Configs {
+			if again(&e) != nil {
+				return errRepeatedConfig
+			} else if err := table.edit(set, &e); err != nil {
+				return err
+			}
+		}
+		spec, err := table.write(t.Spec, set)
+		if err == nil && !validateOnly && spec != t.Spec {
+			_, err = mux.Call[*protocol.Topic](ctx, r.Session, alteration(asked.ResourceName, t.Spec, spec))
+		}
+		return err
+	}
+	for i := range list {
+		errs = append(errs, alter(&list[i]))
+	}
+	return errs
+}
+
+func (t configTable) edit(set configs, e *edit) error {
+	switch c := t.find(e.Name); {
+	case e.Op == kmsg.IncrementalAlterConfigOpDelete:
+		delete(set, e.Name)
 		return nil
+	case e.Op < 0 || e.Op > kmsg.IncrementalAlterConfigOpSubtract || e.Value == nil:
+		return api.Errorf(api.InvalidRequest, "the change of %.100q has an unknown operation, or no value", e.Name)
+	case e.Op == kmsg.IncrementalAlterConfigOpSet || c == nil:
+		return t.set(set, e.Name, e.Value)
+	case c.kind != kmsg.ConfigTypeList:
+		return api.Errorf(api.InvalidConfig, "%s is not a list; set the whole value", c.name)
+	default:
+		list := strings.Split(cmp.Or(set[c.name], c.initial), ",")
+		for item := range strings.SplitSeq(strings.ReplaceAll(*e.Value, " ", ""), ",") {
+			if e.Op == kmsg.IncrementalAlterConfigOpSubtract {
+				list = slices.DeleteFunc(list, func(s string) bool { return s == item })
+			} else if !slices.Contains(list, item) && len(list) <= len(c.choices) { // a longer one is invalid anyway
+				list = append(list, item)
+			}
+		}
+		return t.set(set, c.name, new(strings.Join(list, ",")))
 	}
-	if trimmed(c.spec) {
-		return api.Errorf(api.InvalidConfig,
-			"this topic keeps all records; for retention, also set %s to delete or to compact,delete", cleanupPolicy)
+}
+
+// alteration returns the request for a change. It leaves the other settings alone, which may have changed meanwhile.
+func alteration(name string, before, after protocol.TopicSpec) *protocol.TopicAlter {
+	m := &protocol.TopicAlter{Name: name, Spec: after}
+	for v := range setting.Topic.Values(&m.Spec) {
+		if old, _ := setting.Topic.Find(&before, v.Name); old.String() == v.String() {
+			v.Clear()
+		} else {
+			m.Reset = append(m.Reset, v.Name)
+		}
 	}
-	c.spec.Compact, c.compactOnly, c.given = false, false, nil
-	return nil
+	return m
 }

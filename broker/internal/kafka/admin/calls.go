@@ -14,17 +14,24 @@ func Calls() []api.Call {
 		{Key: kmsg.CreateTopics, Max: 7, Right: session.Managing, Handler: api.Handle(createTopics)},
 		{Key: kmsg.DeleteTopics, Max: 6, Right: session.Managing, Handler: api.Handle(deleteTopics)},
 		{Key: kmsg.CreatePartitions, Max: 3, Right: session.Managing, Handler: api.Handle(createPartitions)},
+		{Key: kmsg.DeleteRecords, Max: 2, Right: session.Managing, Handler: api.Handle(deleteRecords)},
 		{Key: kmsg.DescribeConfigs, Max: 4, Right: session.Describing, Handler: api.Handle(describeConfigs)},
+		{Key: kmsg.AlterConfigs, Max: 2, Right: session.Managing, Handler: api.Handle(replaceConfigs)},
 		{Key: kmsg.IncrementalAlterConfigs, Max: 1, Right: session.Managing, Handler: api.Handle(alterConfigs)},
+		{Key: kmsg.ElectLeaders, Max: 2, Right: session.Describing, Handler: api.Handle(electLeaders)},
+		{Key: kmsg.AlterPartitionAssignments, Right: session.Managing, Handler: api.Handle(reassign)},
+		{Key: kmsg.ListPartitionReassignments, Handler: api.Handle(listReassignments)},
 		{Key: kmsg.DescribeLogDirs, Max: 4, Handler: api.Handle(describeLogDirs)},
 		{Key: kmsg.DescribeCluster, Max: 1, Handler: api.Handle(describeCluster)},
 	}
 }
 
-// outcome returns the code and message of an error. Admin clients know a timeout as "it may or may not have happened".
-func outcome(err error) (int16, *string) {
+func outcome(err error) (int16, *string) { return codeOf(err), api.Text(err) }
+
+// codeOf is api.Code for admin clients, which know a timeout as "it may or may not have happened".
+func codeOf(err error) int16 {
 	if api.Temporary(err) {
-		return api.RequestTimedOut, api.Text(err)
+		return api.RequestTimedOut
 	}
-	return api.Code(err), api.Text(err)
+	return api.Code(err)
 }

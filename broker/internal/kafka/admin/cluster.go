@@ -21,6 +21,9 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 		return
 	}
 	r.Caller().After(protocol.AfterLinearizable) // if it fails, the node says what it knows
+	if q.IncludeClusterAuthorizedOperations {
+		a.ClusterAuthorizedOperations = api.ClusterOperations
+	}
 	brokers := r.Brokers()
 	a.ClusterID, a.ControllerID = r.Caller().ClusterID(), r.LeaderOf(brokers).ID
 	for _, b := range brokers {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,25 +12,30 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/probe"
-	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 type config = kmsg.DescribeConfigsResponseResourceConfig
 
 // resourceEntries is what the settings of one resource cost.
-const resourceEntries = 8
+const resourceEntries = 16
 
 func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsRequest,
 	a *kmsg.DescribeConfigsResponse) {
 	if r.ReserveEntries(resourceEntries*len(q.Resources)) != nil {
 		return
 	}
-	l := &lookup{caller: r.Caller()}
+	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	for _, asked := range q.Resources {
-		list, err := configsOf(l, &asked)
+		list, err := configsOf(l, table, &asked)
 		if len(asked.ConfigNames) > 0 {
 			list = slices.DeleteFunc(list, func(c config) bool { return !slices.Contains(asked.ConfigNames, c.Name) })
+		}
+		for i, c := range list {
+			if q.IncludeSynonyms { // the only source of a value is the config itself
+				list[i].ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
+					{Name: c.Name, Value: c.Value, Source: c.Source}}
+			}
 		}
 		described := kmsg.DescribeConfigsResponseResource{ResourceType: asked.ResourceType,
 			ResourceName: asked.ResourceName, Configs: list}
@@ -38,32 +44,24 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 	}
 }
 
-func configsOf(l *lookup, asked *kmsg.DescribeConfigsRequestResource) ([]config, error) {
+func configsOf(l *lookup, table configTable, asked *kmsg.DescribeConfigsRequestResource) ([]config, error) {
 	switch asked.ResourceType {
 	case kmsg.ConfigResourceTypeTopic:
 		t, err := l.named(asked.ResourceName)
 		if err != nil {
 			return nil, err
 		}
-		return topicConfigs(l.caller, t.Spec), nil
+		return table.describe(t.Spec), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return brokerConfigs(l.caller, asked.ConfigNames), nil
 	}
 	return nil, api.Errorf(api.InvalidRequest, "only topics and brokers have settings")
 }
 
-func topicConfigs(c *session.Access, spec protocol.TopicSpec) []config {
-	list := []config{
-		newConfig(cleanupPolicy, kmsg.ConfigTypeList, cleanupPolicyOf(spec), spec.Compact),
-		readOnly("max.message.bytes", kmsg.ConfigTypeInt, c.Limits.BatchBytes),
-		readOnly("message.timestamp.type", kmsg.ConfigTypeString, "CreateTime"),
-		readOnly("min.insync.replicas", kmsg.ConfigTypeInt, nodeCount(c)/2+1),
-	}
-	for v := range setting.Topic.Values(&spec) {
-		if v.Kafka != "" && v.Kafka != cleanupPolicy {
-			n, unset := numberOf(v)
-			list = append(list, newConfig(v.Kafka, kmsg.ConfigTypeLong, n, n != unset))
-		}
+func (t configTable) describe(spec protocol.TopicSpec) []config {
+	list, set := make([]config, len(t)), t.read(spec)
+	for i, c := range t {
+		list[i] = newConfig(c.name, c.kind, cmp.Or(set[c.name], c.initial), set[c.name] != "")
 	}
 	return list
 }
@@ -73,7 +71,10 @@ func brokerConfigs(c *session.Access, names []string) []config {
 	list := []config{
 		readOnly("default.replication.factor", kmsg.ConfigTypeInt, nodeCount(c)),
 		readOnly("delete.topic.enable", kmsg.ConfigTypeBoolean, true),
-		readOnly("message.max.bytes", kmsg.ConfigTypeInt, c.Limits.BatchBytes),
+		readOnly("log.cleanup.policy", kmsg.ConfigTypeList, "delete"),
+		readOnly("log.retention.ms", kmsg.ConfigTypeLong, -1),
+		readOnly("message.max.bytes", kmsg.ConfigTypeInt, messageBytes(c)),
+		readOnly("min.insync.replicas", kmsg.ConfigTypeInt, nodeCount(c)/2+1),
 		readOnly("num.partitions", kmsg.ConfigTypeInt, 1),
 	}
 	if slices.Contains(names, probe.RefusalsConfig) {
@@ -83,8 +84,8 @@ func brokerConfigs(c *session.Access, names []string) []config {
 	return list
 }
 
-func newConfig(name string, kind kmsg.ConfigType, value any, set bool) config {
-	c := config{Name: name, ConfigType: kind, Value: new(fmt.Sprint(value)), IsDefault: !set,
+func newConfig(name string, kind kmsg.ConfigType, value string, set bool) config {
+	c := config{Name: name, ConfigType: kind, Value: &value, IsDefault: !set,
 		Source: kmsg.ConfigSourceDefaultConfig}
 	if set {
 		c.Source = kmsg.ConfigSourceDynamicTopicConfig
@@ -93,7 +94,7 @@ func newConfig(name string, kind kmsg.ConfigType, value any, set bool) config {
 }
 
 func readOnly(name string, kind kmsg.ConfigType, value any) config {
-	c := newConfig(name, kind, value, false)
+	c := newConfig(name, kind, fmt.Sprint(value), false)
 	c.ReadOnly = true
 	return c
 }

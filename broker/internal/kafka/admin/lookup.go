@@ -76,7 +76,31 @@ func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
 	return nil, cmp.Or(err, errUnknownID)
 }
 
+// checkPartition passes on the error of a lookup, or checks that its topic has a partition.
+func checkPartition(t *state.Topic, err error, partition int32) error {
+	if err == nil && (partition < 0 || int(partition) >= len(t.Partitions)) {
+		return errUnknownPartition
+	}
+	return err
+}
+
+// repeats returns a function that gives an error for the names that a request has more than once.
+func repeats[T any](list []T, name func(*T) string) func(*T) error {
+	count := map[string]int{}
+	for i := range list {
+		count[name(&list[i])]++
+	}
+	return func(element *T) error {
+		if count[name(element)] > 1 {
+			return errRepeated
+		}
+		return nil
+	}
+}
+
 var (
-	errUnknownTopic = api.Errorf(api.UnknownTopicOrPartition, "the topic does not exist; create it first")
-	errUnknownID    = api.Errorf(api.UnknownTopicID, "no topic has this id")
+	errRepeated         = api.Errorf(api.InvalidRequest, "the request names the topic more than once")
+	errUnknownPartition = api.Errorf(api.UnknownTopicOrPartition, "the topic has no such partition")
+	errUnknownTopic     = api.Errorf(api.UnknownTopicOrPartition, "the topic does not exist; create it first")
+	errUnknownID        = api.Errorf(api.UnknownTopicID, "no topic has this id")
 )

@@ -48,7 +48,13 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 	partition := describeBrokers(r, a)
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
 	for i, f := range list {
-		a.Topics[i] = f.describe(partition)
+		r.Explain(api.Code(f.err), f.err)
+		if a.Topics[i] = f.describe(partition); f.err == nil && q.IncludeTopicAuthorizedOperations {
+			a.Topics[i].AuthorizedOperations = api.TopicOperations(l.caller, string(f.topic.Name))
+		}
+	}
+	if q.IncludeClusterAuthorizedOperations {
+		a.AuthorizedOperations = api.ClusterOperations
 	}
 }
 
@@ -96,11 +102,9 @@ func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResp
 		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
 		p.ISR = append(p.ISR, b.ID)
 	}
-	for b := range r.Caller().KafkaBrokers {
-		if p.Replicas = append(p.Replicas, b.Number); !slices.Contains(p.ISR, b.Number) {
-			p.OfflineReplicas = append(p.OfflineReplicas, b.Number)
-		}
-	}
+	p.Replicas = replicasOf(r.Caller(), p.Leader)
+	inSync := func(id int32) bool { return slices.Contains(p.ISR, id) }
+	p.OfflineReplicas = slices.DeleteFunc(slices.Clone(p.Replicas), inSync)
 	return p
 }
 

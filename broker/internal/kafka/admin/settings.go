@@ -1,8 +1,7 @@
 package admin
 
 import (
-	"cmp"
-	"math"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,135 +11,118 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
-	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-const cleanupPolicy = "cleanup.policy"
+// configs has the values of the configs that are set on a topic, by name. A request reads them from the topic's
+// settings, changes them as Kafka would, and turns them into settings again (docs/decisions/0571).
+type configs map[string]string
 
-// numberOf returns a duration or a number as Kafka shows it, and what it shows for the default.
-func numberOf(v setting.Value) (n, unset int64) {
-	if v.Limit {
-		unset = -1
-	} else if d, err := units.ParseDuration(v.Default); err == nil {
-		unset = d.Milliseconds()
-	}
-	switch p := v.Pointer().(type) {
-	case *time.Duration:
-		if n = p.Milliseconds(); *p == math.MaxInt64 { // it stands for everything longer
-			n = math.MaxInt64
-		}
-	case *uint64:
-		n = int64(*p)
-	}
-	return cmp.Or(n, unset), unset
-}
+// deletes reports whether the cleanup policy lets retention, and clients, delete the oldest records.
+func (set configs) deletes() bool { return set[cleanupPolicy] != "compact" }
 
-// ignoredSettings tune Kafka's storage and replication. Tools set them by habit, so they are accepted.
-var ignoredSettings = []string{"compression.type", "file.delete.delay.ms", "flush.messages", "flush.ms",
-	"index.interval.bytes", "max.message.bytes", "min.cleanable.dirty.ratio", "min.insync.replicas", "preallocate",
-	"segment.bytes", "segment.index.bytes", "segment.jitter.ms", "segment.ms", "unclean.leader.election.enable"}
+// whenTrue has the value of each config that stands for a Bool setting.
+var whenTrue = map[string]string{cleanupPolicy: "compact", timestampType: "LogAppendTime"}
 
-func trimmed(s protocol.TopicSpec) bool { return s.MaxAge > 0 || s.MaxBytes > 0 || s.MaxRecords > 0 }
-
-// cleanupPolicyOf says "compact" for every topic that keeps the latest record of each key for ever, also if it keeps
-// the others. Kafka Connect refuses topics that say "delete".
-func cleanupPolicyOf(s protocol.TopicSpec) string {
-	switch {
-	case !trimmed(s):
-		return "compact"
-	case s.Compact:
-		return "compact,delete"
-	}
-	return "delete"
-}
-
-// change collects the settings of one topic in a request.
-type change struct {
-	spec        protocol.TopicSpec
-	given       []string // names of the settings that change
-	compactOnly bool     // Kafka applies no retention to such a topic
-}
-
-// set changes one setting; nil = its default.
-func (c *change) set(name string, value *string) error {
-	for v := range setting.Topic.Values(&c.spec) {
-		if v.Kafka != name || name == "" {
+// implied returns the configs that say what the settings of a topic do.
+func (t configTable) implied(spec protocol.TopicSpec) configs {
+	set := configs{}
+	for v := range setting.Topic.Values(&spec) {
+		if v.Kafka == "" || v.IsZero() {
 			continue
 		}
-		if c.given = append(c.given, v.Name); name == cleanupPolicy {
-			return c.setCleanupPolicy(*cmp.Or(value, new("delete")))
-		}
-		return setNumber(v, value)
-	}
-	if slices.Contains(ignoredSettings, name) ||
-		name == "message.timestamp.type" && (value == nil || *value == "CreateTime") {
-		return nil
-	}
-	return api.Errorf(api.InvalidConfig, "%.100q cannot be set; docs/kafka.md lists the settings of topics", name)
-}
-
-func setNumber(v setting.Value, value *string) error {
-	if v.Clear(); value == nil {
-		return nil
-	}
-	_, unset := numberOf(v)
-	n, err := strconv.ParseInt(*value, 10, 64)
-	switch p, isDuration := v.Pointer().(*time.Duration); {
-	case err != nil || n < 0 && n != unset:
-		return api.Errorf(api.InvalidConfig, "%s is %.100q; use a positive number, or %d", v.Kafka, *value, unset)
-	case n == unset:
-	case isDuration:
-		*p = codec.DurationOf(uint64(max(n, 1)))
-	default:
-		*v.Pointer().(*uint64) = uint64(max(n, 1))
-	}
-	return nil
-}
-
-func (c *change) setCleanupPolicy(value string) error {
-	switch strings.ReplaceAll(value, " ", "") {
-	case "delete":
-		c.spec.Compact, c.compactOnly = false, false
-	case "compact":
-		c.spec.Compact, c.compactOnly = true, true
-	case "compact,delete", "delete,compact":
-		c.spec.Compact, c.compactOnly = true, false
-	default:
-		return api.Errorf(api.InvalidConfig, "%s is %.100q; use delete, compact or both", cleanupPolicy, value)
-	}
-	return nil
-}
-
-// complete drops the settings that Kafka would not apply under the cleanup policy, and checks the rest.
-func (c *change) complete() error {
-	if c.compactOnly && trimmed(c.spec) {
-		if !slices.Contains(c.given, "compact") {
-			return api.Errorf(api.InvalidConfig,
-				"retention would delete keys of this compacted topic; if it should, also set %s=compact,delete", cleanupPolicy)
-		}
-		c.spec.MaxAge, c.spec.MaxBytes, c.spec.MaxRecords = 0, 0, 0
-		c.given = append(c.given, "max_age", "max_bytes", "max_records")
-	}
-	for v := range setting.Topic.Values(&c.spec) {
-		if !setting.Topic.Applies(&c.spec, v) {
-			v.Clear()
+		switch p := v.Pointer().(type) {
+		case *bool:
+			set[v.Kafka] = whenTrue[v.Kafka]
+		case *uint64:
+			set[v.Kafka] = strconv.FormatUint(*p, 10)
+		case *time.Duration:
+			if text := strconv.FormatInt(p.Milliseconds(), 10); text != t.find(v.Kafka).initial {
+				set[v.Kafka] = text
+			}
 		}
 	}
-	complete := c.spec
-	if err := setting.Topic.Complete(&complete, format.Latest); err != nil {
-		return api.Errorf(api.InvalidConfig, "%v", err)
+	if spec.Compact && (spec.MaxAge > 0 || spec.MaxBytes > 0) {
+		set[cleanupPolicy] = "compact,delete"
 	}
-	return nil
+	return set
 }
 
-// request returns the request for the change. It leaves the other settings alone, which may have changed meanwhile.
-func (c *change) request(name string) *protocol.TopicAlter {
-	m := &protocol.TopicAlter{Name: name, Spec: c.spec, Reset: slices.Compact(slices.Sorted(slices.Values(c.given)))}
-	for v := range setting.Topic.Values(&m.Spec) {
-		if !slices.Contains(m.Reset, v.Name) {
-			v.Clear()
+// read returns the configs of a topic. If a native client has changed a setting since they were set, those that no
+// longer describe the topic are left out.
+func (t configTable) read(spec protocol.TopicSpec) configs {
+	implied, all := t.implied(spec), t.implied(spec)
+	for pair := range strings.FieldsSeq(spec.KafkaConfigs) {
+		name, value, _ := strings.Cut(pair, "=")
+		_ = t.set(all, name, &value) // a native client may have written anything
+	}
+	if same, err := t.settings(spec, all); err == nil && same == spec {
+		return all
+	}
+	for v := range setting.Topic.Values(&spec) {
+		delete(all, v.Kafka)
+	}
+	maps.Copy(all, implied)
+	return all
+}
+
+// set checks a config and adds it.
+func (t configTable) set(set configs, name string, value *string) error {
+	c := t.find(name)
+	switch {
+	case c == nil:
+		return api.Errorf(api.InvalidConfig, "%.100q cannot be set; docs/kafka.md lists the settings of topics", name)
+	case value == nil:
+		return api.Errorf(api.InvalidConfig, "%s is null; give a value, or leave it out", name)
+	}
+	text, err := c.parse(*value)
+	if err == nil {
+		set[name] = text
+	}
+	return err
+}
+
+// settings returns spec with the effect of the configs.
+func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.TopicSpec, error) {
+	for v := range setting.Topic.Values(&spec) {
+		if v.Kafka == "" {
+			continue
+		}
+		text, ok := set[v.Kafka]
+		n, _ := strconv.ParseInt(text, 10, 64)
+		if v.Clear(); !ok || n < 0 || !setting.Topic.Applies(&spec, v) {
+			continue
+		}
+		switch p := v.Pointer().(type) { // 0 would stand for the default
+		case *bool:
+			*p = strings.Contains(text, whenTrue[v.Kafka])
+		case *uint64:
+			*p = uint64(max(n, 1))
+		case *time.Duration:
+			if text != t.find(v.Kafka).initial {
+				*p = codec.DurationOf(uint64(max(n, 1)))
+			}
 		}
 	}
-	return m
+	if !set.deletes() {
+		spec.MaxAge, spec.MaxBytes, spec.MaxRecords = 0, 0, 0
+	}
+	if err := setting.Topic.Complete(&spec, format.Latest); err != nil {
+		return spec, api.Errorf(api.InvalidConfig, "%v", err)
+	}
+	return spec, nil
+}
+
+// write is settings, and keeps in KafkaConfigs what they do not imply.
+func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.TopicSpec, error) {
+	spec, err := t.settings(spec, set)
+	implied := t.implied(spec)
+	var rest []string
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		if set[name] != implied[name] {
+			rest = append(rest, name+"="+set[name])
+		}
+	}
+	spec.KafkaConfigs = strings.Join(rest, " ")
+	return spec, err
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -16,52 +18,85 @@ import (
 
 var errTopicExists = api.Errorf(api.TopicAlreadyExists, "the topic already exists")
 
-func createTopics(ctx context.Context, r *api.Request, q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopicsResponse) {
-	l := &lookup{caller: r.Caller()}
-	for _, asked := range q.Topics {
+func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopicsResponse) {
+	if r.ReserveEntries(resourceEntries*len(q.Topics)) != nil {
+		return
+	}
+	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
+	repeated := repeats(q.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	all, errs := make([]session.NewTopic, len(q.Topics)), make([]error, len(q.Topics))
+	var valid []*session.NewTopic
+	for i, asked := range q.Topics {
+		all[i].Name = asked.Topic
+		all[i].Spec, errs[i] = newSpec(l, table, &asked)
+		if errs[i] = cmp.Or(repeated(&asked), errs[i]); errs[i] == nil && !q.ValidateOnly {
+			valid = append(valid, &all[i])
+		}
+	}
+	l.caller.CreateTopics(valid)
+	for i := range all {
 		t := kmsg.NewCreateTopicsResponseTopic()
-		spec, err := newSpec(l, &asked)
-		if err == nil && !q.ValidateOnly {
-			t.TopicID, err = createTopic(ctx, r, asked.Topic, spec)
+		t.Topic = all[i].Name
+		if t.ErrorCode, t.ErrorMessage = outcome(cmp.Or[error](errs[i], all[i].Fail)); t.ErrorCode == 0 {
+			describeNew(l.caller, table, all[i].Spec, &t)
 		}
-		if err == nil {
-			t.NumPartitions, t.ReplicationFactor = int32(spec.Partitions), int16(nodeCount(l.caller))
-		}
-		t.Topic = asked.Topic
-		t.ErrorCode, t.ErrorMessage = outcome(err)
 		a.Topics = append(a.Topics, t)
 	}
 }
 
-// newSpec checks a new topic and returns its settings. Every node stores every partition, so an assignment of replicas
-// only tells the number of partitions.
-func newSpec(l *lookup, t *kmsg.CreateTopicsRequestTopic) (spec protocol.TopicSpec, _ error) {
+func describeNew(c *session.Access, table configTable, spec protocol.TopicSpec, a *kmsg.CreateTopicsResponseTopic) {
+	a.NumPartitions, a.ReplicationFactor = int32(spec.Partitions), int16(nodeCount(c))
+	if t := c.Topic(topic.Name(a.Topic)); t != nil {
+		a.TopicID = api.TopicID(t.Incarnation)
+	}
+	list := table.describe(spec)
+	a.Configs = make([]kmsg.CreateTopicsResponseTopicConfig, len(list))
+	for i, c := range list {
+		a.Configs[i] = kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)}
+	}
+}
+
+// newSpec checks a new topic and returns its settings.
+func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (spec protocol.TopicSpec, _ error) {
 	if _, err := l.managed(t.Topic); !errors.Is(err, errUnknownTopic) {
 		return spec, cmp.Or(err, errTopicExists)
 	}
-	if t.NumPartitions == 0 || t.NumPartitions < -1 {
-		return spec, api.Errorf(api.InvalidPartitions, "a topic needs at least 1 partition")
+	partitions, err := partitionsOf(l.caller, t)
+	if err != nil {
+		return spec, err
 	}
-	if n, nodes := int(t.ReplicationFactor), nodeCount(l.caller); n == 0 || n < -1 || n > nodes {
-		return spec, api.Errorf(api.InvalidReplicationFactor,
-			"every node stores every topic, and this cluster has %d; ask for at most that many replicas, or -1", nodes)
-	}
-	c := change{spec: protocol.TopicSpec{Partitions: uint32(max(int(t.NumPartitions), len(t.ReplicaAssignment), 1))}}
+	set := configs{}
 	for _, config := range t.Configs {
-		if err := c.set(config.Name, config.Value); err != nil {
+		if err := table.set(set, config.Name, config.Value); err != nil {
 			return spec, err
 		}
 	}
-	err := c.complete()
-	return c.spec, err
+	return table.write(protocol.TopicSpec{Partitions: uint32(partitions)}, set)
 }
 
-func createTopic(ctx context.Context, r *api.Request, name string, spec protocol.TopicSpec) (id [16]byte, _ error) {
-	t, err := mux.Call[*protocol.Topic](ctx, r.Session, &protocol.TopicCreate{Name: name, Spec: spec})
-	if err != nil || !t.Created {
-		return id, cmp.Or(err, errTopicExists)
+var errPartitions = api.Errorf(api.InvalidPartitions, "a topic has 1 to %d partitions", setting.PartitionsMax)
+
+// partitionsOf returns the number of partitions of a new topic, and checks its replicas.
+func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (int, error) {
+	assigned, replicas := len(t.ReplicaAssignment), int(t.ReplicationFactor)
+	partitions := max(int(t.NumPartitions), assigned, 1)
+	switch {
+	case assigned > 0 && (t.NumPartitions != -1 || replicas != -1):
+		return 0, api.Errorf(api.InvalidRequest, "with an assignment, give -1 as partitions and replication factor")
+	case replicas == 0 || replicas < -1 || replicas > nodeCount(c):
+		return 0, api.Errorf(api.InvalidReplicationFactor,
+			"every node stores every topic, and this cluster has %d; ask for at most that many replicas, or -1", nodeCount(c))
+	case t.NumPartitions == 0 || t.NumPartitions < -1 || partitions > setting.PartitionsMax:
+		return 0, errPartitions
 	}
-	return api.TopicID(topic.Incarnation(t.Info.Incarnation)), nil
+	seen := make([]bool, assigned)
+	for _, p := range t.ReplicaAssignment {
+		if uint(p.Partition) >= uint(assigned) || seen[p.Partition] || checkAssignment(c, p.Replicas) != nil {
+			return 0, errAssignment
+		}
+		seen[p.Partition] = true
+	}
+	return partitions, nil
 }
 
 func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopicsResponse) {
@@ -69,9 +104,15 @@ func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsReque
 	for i := range q.TopicNames { // before version 6
 		q.Topics = append(q.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &q.TopicNames[i]})
 	}
+	repeated := repeats(q.Topics, func(t *kmsg.DeleteTopicsRequestTopic) string {
+		return *cmp.Or(t.Topic, new("")) + string(t.TopicID[:])
+	})
 	for _, asked := range q.Topics {
-		t := kmsg.DeleteTopicsResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}
-		t.ErrorCode, t.ErrorMessage = outcome(deleteTopic(ctx, r, l, &t))
+		t, err := kmsg.DeleteTopicsResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}, repeated(&asked)
+		if err == nil {
+			err = deleteTopic(ctx, r, l, &t)
+		}
+		t.ErrorCode, t.ErrorMessage = outcome(err)
 		a.Topics = append(a.Topics, t)
 	}
 }
@@ -96,8 +137,9 @@ func deleteTopic(ctx context.Context, r *api.Request, l *lookup, a *kmsg.DeleteT
 func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartitionsRequest,
 	a *kmsg.CreatePartitionsResponse) {
 	l := &lookup{caller: r.Caller()}
+	repeated := repeats(q.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for _, asked := range q.Topics {
-		err := checkGrowth(l, asked.Topic, int(asked.Count))
+		err := cmp.Or(repeated(&asked), checkGrowth(l, &asked))
 		if err == nil && !q.ValidateOnly {
 			_, err = mux.Call[*protocol.Topic](ctx, r.Session, &protocol.TopicAlter{Name: asked.Topic,
 				Spec: protocol.TopicSpec{Partitions: uint32(asked.Count)}})
@@ -108,10 +150,26 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 	}
 }
 
-func checkGrowth(l *lookup, name string, count int) error {
-	t, err := l.managed(name)
-	if err == nil && count <= len(t.Partitions) {
+func checkGrowth(l *lookup, asked *kmsg.CreatePartitionsRequestTopic) error {
+	t, err := l.managed(asked.Topic)
+	if err != nil {
+		return err
+	}
+	spec, more := t.Spec, int(asked.Count)-len(t.Partitions)
+	spec.Partitions = uint32(asked.Count)
+	switch {
+	case more <= 0:
 		return api.Errorf(api.InvalidPartitions, "the topic has %d partitions; ask for more", len(t.Partitions))
+	case asked.Count > setting.PartitionsMax:
+		return errPartitions
+	case len(asked.Assignment) > 0 && len(asked.Assignment) != more:
+		return errAssignment
+	}
+	for _, p := range asked.Assignment {
+		err = cmp.Or(err, checkAssignment(l.caller, p.Replicas))
+	}
+	if wrong := setting.CheckPartitions(t.Name, t.Spec.Partitions, &spec); wrong != nil {
+		return api.Errorf(api.InvalidPartitions, "%v", wrong)
 	}
 	return err
 }

@@ -29,12 +29,17 @@ const (
 	TopicAlreadyExists                 = 36
 	InvalidPartitions                  = 37
 	InvalidReplicationFactor           = 38
+	InvalidReplicaAssignment           = 39
 	InvalidConfig                      = 40
 	InvalidRequest                     = 42
 	PolicyViolation                    = 44
 	OutOfOrderSequenceNumber           = 45
 	InvalidProducerEpoch               = 47
+	InvalidTxnState                    = 48
+	InvalidProducerIDMapping           = 49
+	InvalidTransactionTimeout          = 50
 	TransactionalIDAuthorizationFailed = 53
+	OperationNotAttempted              = 55
 	KafkaStorageError                  = 56
 	UnknownProducerID                  = 59
 	NonEmptyGroup                      = 68
@@ -44,7 +49,13 @@ const (
 	MemberIDRequired                   = 79
 	GroupMaxSizeReached                = 81
 	FencedInstanceID                   = 82
+	ElectionNotNeeded                  = 84
+	NoReassignmentInProgress           = 85
+	GroupSubscribedToTopic             = 86
 	InvalidRecord                      = 87
+	UnstableOffsetCommit               = 88
+	ProducerFenced                     = 90
 	UnknownTopicID                     = 100
+	TransactionalIDNotFound            = 105
 	UnsupportedEndpointType            = 115
 )

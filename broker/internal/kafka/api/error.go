@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -67,6 +68,10 @@ func Code(err error) int16 {
 		return UnknownServerError
 	case fail.Outcome() == protocol.OutcomeUnknown:
 		return NotEnoughReplicasAfterAppend
+	case fail.Status() == state.StatusNoProducer:
+		return InvalidProducerIDMapping
+	case fail.Status() == state.StatusNoTransaction:
+		return InvalidTxnState
 	default:
 		return cmp.Or(codes[fail.Code()], UnknownServerError)
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -11,6 +12,12 @@ import (
 // Options are the operator's settings for Kafka clients.
 type Options struct {
 	PublisherHeader bool // fetched records get the header waxwing-publisher
+
+	// InitialRebalanceDelay is how long an empty group waits for more members after each that joins. 0 = 3 s; negative =
+	// it does not wait.
+	InitialRebalanceDelay time.Duration
+	// TransactionTimeoutMax is at most state.TransactionTimeoutMax; 0 = TransactionTimeoutMaxDefault.
+	TransactionTimeoutMax time.Duration
 }
 
 // Conn is what the requests of a connection share.
@@ -42,6 +49,27 @@ type Request struct {
 	releaseFrame, releaseEntries, releaseHeld func()
 	deferred                                  []func()
 	entries                                   int
+	reasons                                   map[int16]error
+}
+
+// Explain returns code, and keeps the first reason for each code. The connection logs every refusal, and needs this if
+// the answer has no field for a message.
+func (r *Request) Explain(code int16, reason error) int16 {
+	if code != 0 && r.reasons[code] == nil {
+		if r.reasons == nil {
+			r.reasons = map[int16]error{}
+		}
+		r.reasons[code] = reason
+	}
+	return code
+}
+
+// Reason returns the text of what Explain has kept, or "".
+func (r *Request) Reason(code int16) string {
+	if text := Text(r.reasons[code]); text != nil {
+		return *text
+	}
+	return ""
 }
 
 // Caller returns the caller of the session, whose checks are for the right of this request.

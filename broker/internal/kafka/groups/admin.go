@@ -24,10 +24,15 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 			d, err = g.Describe()
 		}
 		answer := kmsg.NewDescribeGroupsResponseGroup()
-		answer.Group, answer.ErrorCode = name, code(err)
-		answer.State, answer.ProtocolType, answer.Protocol = string(d.Phase), d.ProtocolType, d.Protocol
+		answer.Group, answer.ErrorCode = name, explain(r, err)
+		if answer.State, answer.ProtocolType = string(d.Phase), d.ProtocolType; d.Phase == kafkagroup.Stable {
+			answer.Protocol = d.Protocol
+		}
+		if err == nil && q.IncludeAuthorizedOperations {
+			answer.AuthorizedOperations = api.GroupOperations(r.Caller(), name)
+		}
 		if size.add(d.Bytes()); size.tooLarge() {
-			answer.ErrorCode = api.InvalidRequest
+			answer.ErrorCode = explain(r, errAnswerSize)
 		} else {
 			answer.Members = describeMembers(r.Caller(), &d)
 		}
@@ -44,10 +49,10 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 			ClientID: m.ClientID, ClientHost: "/" + m.Host}
 		switch metadata, _ := m.Metadata(d.Protocol); {
 		case d.Phase != kafkagroup.Stable:
-		case d.ProtocolType == kafkagroup.ConsumerProtocol:
-			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		case m.Principal == string(c.Peer.Principal):
 			a.ProtocolMetadata, a.MemberAssignment = metadata, m.Assignment
+		case d.ProtocolType == kafkagroup.ConsumerProtocol:
+			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		}
 		list = append(list, a)
 	}
@@ -60,15 +65,20 @@ func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a 
 		return
 	}
 	for i, phase := range q.StatesFilter {
-		q.StatesFilter[i] = strings.ToLower(phase)
+		q.StatesFilter[i] = strings.ToLower(strings.TrimSpace(phase))
 	}
 	slices.Sort(q.StatesFilter)
 	groups, err := session.ListKafkaGroups(r.Caller())
-	a.ErrorCode = code(err)
+	a.ErrorCode = explain(r, err)
+	const groupType = "classic"
+	isClassic := func(name string) bool { return strings.EqualFold(name, groupType) }
+	if len(q.TypesFilter) > 0 && !slices.ContainsFunc(q.TypesFilter, isClassic) {
+		return
+	}
 	for _, g := range groups {
 		if _, ok := slices.BinarySearch(q.StatesFilter, strings.ToLower(string(g.Phase))); ok || len(q.StatesFilter) == 0 {
-			a.Groups = append(a.Groups,
-				kmsg.ListGroupsResponseGroup{Group: string(g.Name), ProtocolType: g.ProtocolType, GroupState: string(g.Phase)})
+			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: string(g.Name), ProtocolType: g.ProtocolType,
+				GroupState: string(g.Phase), GroupType: groupType})
 		}
 	}
 }
@@ -86,15 +96,20 @@ func deleteGroups(ctx context.Context, r *api.Request, q *kmsg.DeleteGroupsReque
 
 // deleteGroup leaves native groups alone, because Kafka's clients do not see them.
 func deleteGroup(ctx context.Context, r *api.Request, text string) int16 {
-	name, err := topic.ParseName(text)
+	name, err := topic.ParseID(text)
 	if err != nil {
-		return code(err)
+		return explain(r, err)
 	}
 	if exists, fail := r.Caller().HasKafkaGroup(name); fail != nil {
-		return code(fail)
+		return explain(r, fail)
 	} else if !exists {
 		return api.GroupIDNotFound
 	}
+	if g, err := session.OpenKafkaGroup(r.Caller(), text); err == nil {
+		if d, _ := g.Describe(); len(d.Members) > 0 { // those of the first rebalance are not stored yet
+			return explain(r, errNotEmpty)
+		}
+	}
 	_, err = mux.Call[*protocol.OK](ctx, r.Session, &protocol.GroupDelete{Name: text})
-	return code(err)
+	return explain(r, err)
 }

@@ -7,6 +7,8 @@ const (
 	answerBytesMax  = api.EntriesMax * api.EntryBytes
 )
 
+var errAnswerSize = api.Errorf(api.InvalidRequest, "the answer would exceed %d bytes; ask for less", answerBytesMax)
+
 // answerSize limits an answer that can be much larger than its request. What does not fit gets an error.
 type answerSize struct {
 	request *api.Request

@@ -14,15 +14,19 @@ func Calls() []api.Call {
 	consume, describe := session.Consuming, session.DescribingGroup
 	return []api.Call{
 		{Key: kmsg.FindCoordinator, Max: 4, Right: session.FindingGroup, Handler: api.Handle(findCoordinator)},
-		{Key: kmsg.JoinGroup, Max: 7, Right: consume, Handler: api.Handle(joinGroup)},
+		{Key: kmsg.JoinGroup, Max: 9, Right: consume, Handler: api.Handle(joinGroup)},
 		{Key: kmsg.SyncGroup, Max: 5, BytesMax: 1 << 20, Right: consume, Handler: api.Handle(syncGroup)},
 		{Key: kmsg.Heartbeat, Max: 4, Right: consume, Handler: api.Handle(heartbeat)},
-		{Key: kmsg.LeaveGroup, Max: 4, Right: consume, Handler: api.Handle(leaveGroup)},
+		{Key: kmsg.LeaveGroup, Max: 5, Right: session.LeavingGroup, Handler: api.Handle(leaveGroup)},
 		{Key: kmsg.OffsetCommit, Min: 1, Max: 8, Right: consume, Handler: api.Handle(offsetCommit)},
+		{Key: kmsg.TxnOffsetCommit, Max: 5, Right: consume, Handler: api.Handle(txnOffsetCommit)},
 		{Key: kmsg.OffsetFetch, Min: 1, Max: 8, Right: describe, Handler: api.Handle(offsetFetch)},
+		{Key: kmsg.OffsetDelete, Right: session.ManagingGroup, Handler: api.Handle(offsetDelete)},
 		{Key: kmsg.DescribeGroups, Max: 5, Right: describe, Handler: api.Handle(describeGroups)},
-		{Key: kmsg.ListGroups, Max: 4, Handler: api.Handle(listGroups)},
-		{Key: kmsg.DeleteGroups, Max: 2, Right: session.Managing, Handler: api.Handle(deleteGroups)},
+		{Key: kmsg.ListGroups, Max: 5, Handler: api.Handle(listGroups)},
+		{Key: kmsg.DeleteGroups, Max: 2, Right: session.ManagingGroup, Handler: api.Handle(deleteGroups)},
+		{Key: kmsg.ConsumerGroupHeartbeat, Max: 1, Handler: api.Handle(consumerGroupHeartbeat)},
+		{Key: kmsg.ShareGroupHeartbeat, Max: 1, Handler: api.Handle(shareGroupHeartbeat)},
 	}
 }
 

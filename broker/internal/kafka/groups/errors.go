@@ -27,6 +27,9 @@ var requestCodes = map[protocol.Code]int16{
 	protocol.CodeConflict: api.NonEmptyGroup,
 }
 
+// explain is code for an answer that has no field for a message.
+func explain(r *api.Request, err error) int16 { return r.Explain(code(err), err) }
+
 // code returns Kafka's code for an error about a group.
 func code(err error) int16 {
 	if _, badName := errors.AsType[*topic.SyntaxError](err); badName {

@@ -39,9 +39,8 @@ func checkKey(r *api.Request, keyType int8, key string) error {
 	case ofGroup:
 		_, err := session.OpenKafkaGroup(r.Caller(), key)
 		return err
-	case ofTransaction: // librdkafka retries most other codes for ever
-		return api.Errorf(api.TransactionalIDAuthorizationFailed,
-			"Waxwing does not support Kafka's transactions; remove the setting transactional.id")
+	case ofTransaction:
+		return api.OfTransactionalID(r.Caller().For(session.DescribingTransaction).Check(key))
 	}
 	return api.Errorf(api.InvalidRequest, "Waxwing has no coordinators of type %d", keyType)
 }

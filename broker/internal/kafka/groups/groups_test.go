@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -32,6 +34,7 @@ bindings:
     allow:
       - {verbs: [subscribe], topics: [orders]}
       - {verbs: [consume], topics: [orders], groups: [billing]}
+  - {identity: spiffe://test.example/client/janitor, allow: [{verbs: [manage], topics: [billing, orders]}]}
   - identity: spiffe://test.example/client/stolen
     allow:
       - {verbs: [consume], topics: [orders], groups: [billing]}
@@ -120,14 +123,14 @@ func onlyOwnRights(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 }
 
 func refusals(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
+	_, code := connect(t, c.Nodes["n1"], "app", "billing").find(1)
 	m := connect(t, c.Nodes["n1"], "ops", "large")
-	_, code := m.find(1)
 	want(t, code, api.TransactionalIDAuthorizationFailed)
 	want(t, m.commit("missing", 0, ""), api.UnknownTopicOrPartition)
 	want(t, m.commit("orders", 0, strings.Repeat("x", 4097)), api.OffsetMetadataTooLarge)
 	want(t, m.commit("orders", 0, strings.Repeat("x", 4096)), 0)
 	want(t, m.offsets(slices.Repeat([]string{"orders"}, 4096)...), "error 42")
-	m.group = "no name"
+	m.group = "\xff"
 	want(t, m.join(), api.InvalidGroupID)
 }
 
@@ -274,5 +277,70 @@ func TestDenyOfConsumeOnATopicHolds(t *testing.T) {
 		want(t, fmt.Sprint(a.ErrorCode, a.MemberAssignment), "30 []")
 		time.Sleep(6 * time.Second)
 		want(t, m.describe().State, "Empty")
+	})
+}
+
+// Each identity has the rights on one id, and none on the others, although some of them look like patterns.
+func TestAnyTextIsAGroupID(t *testing.T) {
+	inPolicy := map[string]string{"shop::orders": "shop::orders", "team/app": "team/app", "my group": "my group",
+		"*": "%2A", "a.>": "a.%3E", "a.b": "a.b", "{x}": "%7Bx%7D", "%2A": "%252A", "größe": "größe", "..": "..",
+		"(others)": "(others)", "\x1b\"<b>": "\x1b\"<b%3E", "line\n": "line\n", "x" + strings.Repeat(".x", 20): "x.>"}
+	ids, document := slices.Sorted(maps.Keys(inPolicy)), rights
+	for i, id := range ids {
+		document += fmt.Sprintf("  - {identity: spiffe://test.example/client/c%d, allow: [{verbs: [consume], groups: [%q]},"+
+			"{verbs: [manage], topics: [%[2]q]}, {verbs: [subscribe], topics: [orders]}]}\n", i, inPolicy[id])
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c, ops := start(t, 0, io.Discard)
+		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(document)})
+		want(t, err, nil)
+		web := webtest.DialHTTP1(t, c.Nodes["n1"], "ops")
+		for i, id := range ids {
+			m := connect(t, c.Nodes["n1"], fmt.Sprint("c", i), id)
+			want(t, m.join("orders")|m.commit("orders", 1, "")|m.leave(), 0)
+			want(t, m.list(), id)
+			for _, m.group = range slices.Delete(slices.Clone(ids), i, i+1) {
+				want(t, fmt.Sprint(m.heartbeat(), m.delete()), "30 30")
+			}
+			info, err := ops.Groups().Get(t.Context(), id)
+			want(t, fmt.Sprint(info.Name, err), id+"<nil>")
+			path := "/v1/groups/" + strings.ReplaceAll(url.PathEscape(id), ".", "%2E")
+			web.Do("GET", path, "").Want(200, `"lag":{"records":2`)
+			web.Do("POST", path+"/reset", `{"to":"earliest"}`, "Content-Type", "application/json").Want(200)
+			web.Do("GET", "/group?name="+url.QueryEscape(id), "").Want(200, "<dt>Lag</dt><dd>3<", "Reset…")
+			web.Do("GET", "/reset?group="+url.QueryEscape(id), "").Want(200)
+		}
+		web.Do("GET", "/metrics", "").Want(200, `pending_records{group="my group"} 3`, `pending_records{group="line\n"} 3`,
+			`pending_records{group="(others)"} 3`)
+		for i, id := range ids {
+			want(t, connect(t, c.Nodes["n1"], fmt.Sprint("c", i), id).delete(), 0)
+		}
+		_, _, err = ops.Groups().Create(t.Context(), "a b", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+		want(t, errors.Is(err, client.ErrInvalid), true)
+	})
+}
+
+func TestEveryTopicNameOfKafkaWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ops := start(t, 0, io.Discard)
+		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(rights +
+			`  - {identity: spiffe://test.example/client/app, allow: [{verbs: [subscribe], topics: [">"]}],` +
+			` deny: [{verbs: [subscribe], topics: ["a.>", ".x"]}]}` + "\n")})
+		want(t, err, nil)
+		m, app := connect(t, c.Nodes["n1"], "ops", "g"), connect(t, c.Nodes["n1"], "app", "billing")
+		web := webtest.DialHTTP1(t, c.Nodes["n1"], "ops")
+		create := func(name string) int16 {
+			return kafkatest.Do[*kmsg.CreateTopicsResponse](m.Client, &kmsg.CreateTopicsRequest{Topics: []kmsg.
+				CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}}).Topics[0].ErrorCode
+		}
+		for name, denied := range map[string]bool{"a..b": true, "a.": true, ".x": true, ".a.b": false, "...": false,
+			"a" + strings.Repeat(".a", 16): true, strings.Repeat(".", 249): false} {
+			want(t, create(name)|m.commit(name, 1, ""), 0)
+			want(t, app.commit(name, 1, "") == api.TopicAuthorizationFailed, denied)
+			_, err := ops.Publish(t.Context(), name, client.Record{Body: []byte("hello")})
+			want(t, err, nil)
+			web.Do("GET", "/v1/topics/"+name, "").Want(200, `"name":"`+name+`"`)
+		}
+		want(t, fmt.Sprint(create("."), create("..")), "17 17")
 	})
 }

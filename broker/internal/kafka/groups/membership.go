@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,10 +25,11 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 	if err == nil {
 		m, err = g.Join(ctx, joinOf(r, q))
 	}
-	if a.ErrorCode, a.MemberID = code(err), cmp.Or(m.MemberID, q.MemberID); err != nil {
+	if a.ErrorCode, a.MemberID = explain(r, err), cmp.Or(m.MemberID, q.MemberID); err != nil {
 		return
 	}
 	a.Generation, a.ProtocolType, a.Protocol, a.LeaderID = int32(m.Generation), &m.ProtocolType, &m.Protocol, m.LeaderID
+	a.SkipAssignment = m.Assigned
 	for _, member := range m.Members {
 		metadata, _ := member.Metadata(m.Protocol)
 		a.Members = append(a.Members, kmsg.JoinGroupResponseMember{MemberID: member.ID,
@@ -36,6 +39,8 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 
 func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 	j := kafkagroup.Join{ProtocolType: q.ProtocolType, TwoSteps: q.Version >= 4, SameInput: bytes.Equal}
+	j.SkipsAssignment = q.Version >= 9
+	j.InitialDelay = cmp.Or(r.Options.InitialRebalanceDelay, 3*time.Second)
 	if q.ProtocolType == kafkagroup.ConsumerProtocol {
 		j.SameInput = sameTopics
 	}
@@ -49,7 +54,7 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 
 func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
-	if a.ErrorCode = code(err); err != nil {
+	if a.ErrorCode = explain(r, err); err != nil {
 		return
 	}
 	s := kafkagroup.Sync{MemberRef: memberRef(q.MemberID, q.InstanceID, q.Generation),
@@ -58,7 +63,7 @@ func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a 
 		s.Assignments[assigned.MemberID] = assigned.MemberAssignment
 	}
 	m, err := g.Sync(ctx, s)
-	a.ErrorCode, a.MemberAssignment = code(err), m.Assignment
+	a.ErrorCode, a.MemberAssignment = explain(r, err), m.Assignment
 	a.ProtocolType, a.Protocol = nullable(m.ProtocolType), nullable(m.Protocol)
 }
 
@@ -67,27 +72,28 @@ func heartbeat(_ context.Context, r *api.Request, q *kmsg.HeartbeatRequest, a *k
 	if err == nil {
 		err = g.Heartbeat(memberRef(q.MemberID, q.InstanceID, q.Generation))
 	}
-	a.ErrorCode = code(err)
+	a.ErrorCode = explain(r, err)
 }
 
 func leaveGroup(_ context.Context, r *api.Request, q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupResponse) {
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
 	switch {
 	case err != nil:
-		a.ErrorCode = code(err)
+		a.ErrorCode = explain(r, err)
 	case q.Version < 3:
-		a.ErrorCode = code(g.Leave(kafkagroup.MemberRef{ID: q.MemberID}))
+		a.ErrorCode = explain(r, g.Leave(kafkagroup.MemberRef{ID: q.MemberID}))
 	case len(q.Members) > state.KafkaMembersMax:
-		a.ErrorCode = api.InvalidRequest
+		a.ErrorCode = r.Explain(api.InvalidRequest, fmt.Errorf("a group has at most %d members", state.KafkaMembersMax))
 	default:
-		a.Members, a.ErrorCode = leaveAll(g, q.Members)
+		a.Members, a.ErrorCode = leaveAll(r, g, q.Members)
 	}
 }
 
-func leaveAll(g *session.KafkaGroup, members []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, int16) {
+func leaveAll(r *api.Request, g *session.KafkaGroup,
+	members []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, int16) {
 	var left []kmsg.LeaveGroupResponseMember
 	for _, m := range members {
-		c := code(g.Leave(memberRef(m.MemberID, m.InstanceID, 0)))
+		c := explain(r, g.Leave(memberRef(m.MemberID, m.InstanceID, 0)))
 		if c == api.NotCoordinator {
 			return nil, c
 		}

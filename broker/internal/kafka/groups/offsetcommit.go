@@ -6,21 +6,74 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+var (
+	errNoPartition  = api.Errorf(api.UnknownTopicOrPartition, "the topic or the partition does not exist")
+	errMetadataSize = api.Errorf(api.OffsetMetadataTooLarge, "an offset can have %d bytes of metadata",
+		state.KafkaMetadataBytesMax)
+)
+
 func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
+	commit(r, q, a, nil, func(g *session.KafkaGroup, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+		err := g.Commit(m, offsets)
+		if m.Generation < 0 && code(err) == api.UnknownMemberID { // otherwise this code is routine
+			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" from outside was refused", errNotEmpty.Error())
+		}
+		return err
+	})
+}
+
+// txnOffsetCommit is offsetCommit for offsets that count once a transaction commits.
+func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitRequest,
+	a *kmsg.TxnOffsetCommitResponse) {
+	plain := &kmsg.OffsetCommitRequest{Group: q.Group, Generation: q.Generation, MemberID: q.MemberID,
+		InstanceID: q.InstanceID, Topics: make([]kmsg.OffsetCommitRequestTopic, len(q.Topics))}
+	for i, t := range q.Topics {
+		plain.Topics[i].Topic = t.Topic
+		for _, p := range t.Partitions {
+			plain.Topics[i].Partitions = append(plain.Topics[i].Partitions,
+				kmsg.OffsetCommitRequestTopicPartition{Partition: p.Partition, Offset: p.Offset, Metadata: p.Metadata})
+		}
+	}
+	var answer kmsg.OffsetCommitResponse
+	t, refusal := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
+	commit(r, plain, &answer, refusal,
+		func(g *session.KafkaGroup, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+			return t.Commit(g, m, offsets, q.Version >= 5)
+		})
+	a.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(answer.Topics))
+	for i, t := range answer.Topics {
+		a.Topics[i].Topic = t.Topic
+		for _, p := range t.Partitions {
+			a.Topics[i].Partitions = append(a.Topics[i].Partitions, kmsg.TxnOffsetCommitResponseTopicPartition(p))
+		}
+	}
+}
+
+// commit passes the valid offsets of a request to store, unless err has refused the request already.
+func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse, err error,
+	store func(*session.KafkaGroup, kafkagroup.MemberRef, []state.CommittedOffset) error) {
 	a.Topics = make([]kmsg.OffsetCommitResponseTopic, len(q.Topics))
 	for i, t := range q.Topics {
 		a.Topics[i].Topic = t.Topic
 		a.Topics[i].Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 	}
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	var g *session.KafkaGroup
 	if err == nil {
-		if offsets := checkOffsets(g, q, a); len(offsets) > 0 {
-			err = g.Commit(memberRef(q.MemberID, q.InstanceID, q.Generation), offsets)
+		g, err = session.OpenKafkaGroup(r.Caller(), q.Group)
+	}
+	if err == nil {
+		switch ref, offsets := memberRef(q.MemberID, q.InstanceID, q.Generation), checkOffsets(r, g, q, a); {
+		case len(offsets) == 0:
+		case q.Generation < 0:
+			err = g.AuditMoves(offsets, api.ConnState[session.OutsideCommits](r), func() error { return store(g, ref, offsets) })
+		default:
+			err = store(g, ref, offsets)
 		}
 	}
 	outcome := code(err)
@@ -31,14 +84,14 @@ func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest
 		for j, p := range t.Partitions {
 			answer := &a.Topics[i].Partitions[j]
 			if answer.Partition = p.Partition; answer.ErrorCode == 0 {
-				answer.ErrorCode = outcome
+				answer.ErrorCode = r.Explain(outcome, err)
 			}
 		}
 	}
 }
 
 // checkOffsets returns the offsets that can be committed, and writes the errors of the others into the answer.
-func checkOffsets(g *session.KafkaGroup, q *kmsg.OffsetCommitRequest,
+func checkOffsets(r *api.Request, g *session.KafkaGroup, q *kmsg.OffsetCommitRequest,
 	a *kmsg.OffsetCommitResponse) (offsets []state.CommittedOffset) {
 	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), state.DelayMsMax))
 	for i, t := range q.Topics {
@@ -48,9 +101,9 @@ func checkOffsets(g *session.KafkaGroup, q *kmsg.OffsetCommitRequest,
 			case fail != nil:
 				answer.ErrorCode = api.Code(fail)
 			case p.Partition < 0 || int(p.Partition) >= len(ids):
-				answer.ErrorCode = api.UnknownTopicOrPartition
+				answer.ErrorCode = explain(r, errNoPartition)
 			case len(text(p.Metadata)) > state.KafkaMetadataBytesMax:
-				answer.ErrorCode = api.OffsetMetadataTooLarge
+				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
 				offsets = append(offsets, state.CommittedOffset{Partition: ids[p.Partition],
 					Offset: topic.Offset(p.Offset), Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})

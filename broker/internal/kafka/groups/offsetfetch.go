@@ -24,11 +24,12 @@ type offsetReader struct {
 	caller      *session.Access
 	unconfirmed *request.Error // why the read is not linearizable
 	size        answerSize
+	stable      bool // offsets that an open transaction may replace are refused
 }
 
 // offsetFetch is linearizable, on any node.
 func offsetFetch(_ context.Context, r *api.Request, q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
-	reader := offsetReader{caller: r.Caller(), size: answerSize{request: r},
+	reader := offsetReader{caller: r.Caller(), size: answerSize{request: r}, stable: q.RequireStable,
 		unconfirmed: r.Caller().After(protocol.AfterLinearizable)}
 	if q.Version < 8 {
 		reader.singleGroup(q, a)
@@ -75,7 +76,7 @@ func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTo
 	}
 	g, err := session.OpenKafkaGroup(r.caller, name)
 	if err != nil {
-		return nil, code(err)
+		return nil, explain(r.size.request, err)
 	}
 	topics := make([]fetchedTopic, len(asked))
 	stored, visible := g.Stored()
@@ -83,10 +84,10 @@ func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTo
 		topics[i] = r.topic(g, stored, t)
 	}
 	if asked == nil {
-		topics = r.allTopics(visible)
+		topics = r.allTopics(stored, visible)
 	}
 	if r.size.tooLarge() {
-		return nil, api.InvalidRequest
+		return nil, explain(r.size.request, errAnswerSize)
 	}
 	return topics, 0
 }
@@ -102,11 +103,13 @@ func (r *offsetReader) topic(g *session.KafkaGroup, stored *state.KafkaGroup,
 		if o, ok := stored.Offset(ids[p]); ok {
 			t.Partitions[i] = r.partition(p, o)
 		}
+		r.refuseUnstable(stored, ids[p], &t.Partitions[i])
 	}
 	return t
 }
 
-func (r *offsetReader) allTopics(visible iter.Seq2[state.Partition, *state.CommittedOffset]) (topics []fetchedTopic) {
+func (r *offsetReader) allTopics(stored *state.KafkaGroup,
+	visible iter.Seq2[state.Partition, *state.CommittedOffset]) (topics []fetchedTopic) {
 	index := map[topic.Name]int{}
 	for p, o := range visible {
 		if r.size.tooLarge() {
@@ -118,6 +121,7 @@ func (r *offsetReader) allTopics(visible iter.Seq2[state.Partition, *state.Commi
 		}
 		t := &topics[index[p.Topic]]
 		t.Partitions = append(t.Partitions, r.partition(int32(p.Index), o))
+		r.refuseUnstable(stored, p.ID, &t.Partitions[len(t.Partitions)-1])
 	}
 	return topics
 }
@@ -126,6 +130,13 @@ func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedP
 	const structs = 64
 	r.size.add(structs + len(o.Metadata))
 	return fetchedPartition{Partition: index, Offset: int64(o.Offset), LeaderEpoch: -1, Metadata: new(string(o.Metadata))}
+}
+
+// refuseUnstable makes a client ask again (KIP-447), so that it does not process what a transaction is about to commit.
+func (r *offsetReader) refuseUnstable(g *state.KafkaGroup, id topic.PartitionID, p *fetchedPartition) {
+	if r.stable && g.Unstable(id) {
+		p.Offset, p.Metadata, p.ErrorCode = -1, new(""), api.UnstableOffsetCommit
+	}
 }
 
 func withoutOffsets(asked kmsg.OffsetFetchRequestGroupTopic, outcome int16) fetchedTopic {

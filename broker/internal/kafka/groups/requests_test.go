@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -21,9 +22,10 @@ type member struct {
 	group, id  string
 	instance   *string
 	generation int32
+	session    time.Duration // 0 = 30 s
 }
 
-const newest = 8
+const newest = 9
 
 func connect(t *testing.T, n *brokertest.Node, identity, group string) *member {
 	return &member{Client: kafkatest.Dial(t, n, identity), version: newest, group: group, generation: -1}
@@ -55,9 +57,10 @@ func (m *member) find(keyType int8) (address string, code int16) {
 
 func (m *member) joinRequest(topics ...string) *kmsg.JoinGroupRequest {
 	metadata := kmsg.ConsumerMemberMetadata{Version: 3, Topics: topics, UserData: fmt.Append(nil, topics, m.generation)}
-	return &kmsg.JoinGroupRequest{Group: m.group, MemberID: m.id, InstanceID: m.instance, SessionTimeoutMillis: 30_000,
-		ProtocolType: "consumer",
-		Protocols:    []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: metadata.AppendTo(nil)}}}
+	return &kmsg.JoinGroupRequest{Group: m.group, MemberID: m.id, InstanceID: m.instance,
+		SessionTimeoutMillis: int32(cmp.Or(m.session, 30*time.Second).Milliseconds()),
+		ProtocolType:         "consumer",
+		Protocols:            []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: metadata.AppendTo(nil)}}}
 }
 
 // join joins, and assigns partition 0 of some topics to itself.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -39,11 +40,8 @@ const (
 	noTime = -1
 )
 
-// Errors for which Kafka has a code of its own. All others are a *batch.FormatError or a *batch.LimitError.
-var (
-	ErrChecksum      = errors.New("the record batch fails its checksum")
-	ErrTransactional = errors.New("transactions are not supported; remove transactional.id")
-)
+// ErrChecksum has a code of its own in Kafka. All other errors are a *batch.FormatError or a *batch.LimitError.
+var ErrChecksum = errors.New("the record batch fails its checksum")
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -52,9 +50,10 @@ var (
 
 // Batch is a record batch from a producer.
 type Batch struct {
-	Producer int64 // negative = none
-	Epoch    int16
-	Sequence int32
+	Producer      int64 // negative = none
+	Epoch         int16
+	Sequence      int32
+	Transactional bool
 
 	compression uint16
 	count       int
@@ -75,14 +74,14 @@ func Parse(raw []byte) (Batch, error) {
 	b := Batch{Producer: int64(be.Uint64(raw[producerAt:])), Epoch: int16(be.Uint16(raw[epochAt:])),
 		Sequence: int32(be.Uint32(raw[sequenceAt:])), compression: attributes & compressionBits,
 		count: int(int32(be.Uint32(raw[countAt:]))), baseTimeMs: int64(be.Uint64(raw[baseTimeAt:])),
-		records: raw[headerBytes:]}
+		records: raw[headerBytes:], Transactional: attributes&transactionalBit != 0}
 	switch {
 	case be.Uint32(raw[crcAt:]) != crc32.Checksum(raw[attributesAt:], castagnoli):
 		return b, ErrChecksum
 	case attributes&controlBit != 0:
 		return b, invalid("clients may not send control batches")
-	case attributes&transactionalBit != 0:
-		return b, ErrTransactional
+	case b.Transactional && b.Producer < 0:
+		return b, invalid("it belongs to a transaction, but has no producer id")
 	case b.count <= 0:
 		return b, invalid("it has no record")
 	case b.Producer >= 0 && (b.Epoch < 0 || b.Sequence < 0):
@@ -90,6 +89,9 @@ func Parse(raw []byte) (Batch, error) {
 	}
 	return b, nil
 }
+
+// NextSequence is the sequence of the producer's next batch.
+func (b *Batch) NextSequence() int32 { return (b.Sequence + int32(b.count)) & math.MaxInt32 }
 
 // Compressed reports whether the producer has compressed the records.
 func (b *Batch) Compressed() bool { return b.compression != 0 }

@@ -171,7 +171,7 @@ func write(w *recordbatch.Writer, blob []byte, step topic.Offset) (n topic.Offse
 	var r batch.Record
 	w.Reset()
 	for c := new(batch.Names).Records(blob); c.Next(&r); n++ {
-		w.Add(n*step, &batch.Meta{TimeMs: -1}, &r, math.MaxInt)
+		w.Add(n*step, &batch.Meta{TimeMs: -1, Flags: batch.HasEventTime}, &r, math.MaxInt)
 	}
 	w.EndPart(0, n*step, math.MaxInt)
 	return n

@@ -19,7 +19,8 @@ var outputs = sync.Pool{New: func() any { return new([]byte) }}
 // Writer writes stored records as uncompressed record batches. A record without an event time gets its append time,
 // and its batch says so. The zero value is ready.
 type Writer struct {
-	Publisher bool // each record gets PublisherHeader, which no publisher can set
+	Publisher bool  // each record gets PublisherHeader, which no publisher can set
+	Version   int16 // of the Fetch request
 
 	out    []byte
 	pooled *[]byte
@@ -33,6 +34,7 @@ type openBatch struct {
 	base, last    topic.Offset
 	baseMs, maxMs int64
 	appendTime    bool
+	control       bool
 }
 
 // takes reports whether a record can join the batch. Some clients read both deltas as 32 bits.
@@ -44,10 +46,7 @@ func (b *openBatch) takes(at topic.Offset, ms int64, appendTime bool) bool {
 
 // Add appends a record, unless the output would then have more than most bytes. Offsets rise within a part.
 func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool {
-	ms, appendTime := m.TimeMs, r.EventTime.IsZero()
-	if !appendTime {
-		ms = r.EventTime.UnixMilli()
-	}
+	ms, appendTime := m.Timestamp(r)
 	var timeDelta, offsetDelta int64
 	joins := w.open.takes(at, ms, appendTime)
 	if joins {
@@ -91,18 +90,34 @@ func (w *Writer) appendHeaders(out []byte, m *batch.Meta, r *batch.Record) []byt
 	return out
 }
 
-// EndPart ends the batches of one partition, which has no other records at the offsets from..next-1. The last batch
-// covers the rest of them, so that the client continues at next. It is empty if there is no record, and then written
-// only within most bytes.
+// commitMarker is the record of a control batch that commits a transaction. With no producer, it commits nothing.
+const commitMarker = "\x20\x00\x00\x00" + "\x08\x00\x00\x00\x01" + "\x0c\x00\x00\x00\x00\x00\x00" + "\x00"
+
+// markerVersion is the version of Fetch from which all known clients keep control batches from their programs.
+const markerVersion = 11
+
+// EndPart ends the batches of one partition, which has no other records at the offsets from..next-1. If the last of
+// these offsets have no record, it leads the client to next, as far as most bytes allow. Clients fail on empty batches,
+// so it writes a control batch; docs/decisions/0560 says where.
 func (w *Writer) EndPart(from, next topic.Offset, most int) {
-	if w.open.count == 0 {
-		if next == from || len(w.out)+headerBytes > most {
-			return
+	marker := openBatch{count: 1, base: next - 1, last: next - 1, baseMs: noTime, maxMs: noTime, control: true}
+	hasRecords := w.open.count > 0
+	switch {
+	case next == from || hasRecords && w.open.last == next-1:
+	case hasRecords && w.Version < markerVersion:
+		w.open.last = min(next-1, w.open.base+math.MaxInt32-1)
+	case len(w.out)+headerBytes+len(commitMarker) > most:
+	case w.Version < markerVersion && next == 1: // kafka-python 2.0 would stay at 0 and ask again without a pause
+	default:
+		if w.Version < markerVersion { // clients skip what lies before the offset that they asked for
+			marker.base, marker.last = from-1, min(next-1, from+math.MaxInt32-2)
 		}
-		w.begin(openBatch{base: next - 1, baseMs: noTime, maxMs: noTime})
+		w.begin(marker)
+		w.out = append(w.out, commitMarker...)
 	}
-	w.open.last = min(next-1, w.open.base+math.MaxInt32-1)
-	w.finish()
+	if w.open.count > 0 {
+		w.finish()
+	}
 }
 
 // begin finishes the open batch and opens b.
@@ -128,6 +143,8 @@ func (w *Writer) finish() {
 	raw[magicAt] = magic
 	if b.appendTime {
 		be.PutUint16(raw[attributesAt:], appendTimeBit)
+	} else if b.control {
+		be.PutUint16(raw[attributesAt:], controlBit|transactionalBit)
 	}
 	be.PutUint32(raw[lastDeltaAt:], uint32(b.last-b.base))
 	be.PutUint64(raw[baseTimeAt:], uint64(b.baseMs))
@@ -152,7 +169,7 @@ func (w *Writer) Reset() {
 		*w.pooled = w.out
 		outputs.Put(w.pooled)
 	}
-	*w = Writer{Publisher: w.Publisher}
+	*w = Writer{Publisher: w.Publisher, Version: w.Version}
 }
 
 func varintLen(v int64) int { return (bits.Len64(uint64(v<<1^v>>63)|1) + 6) / 7 }

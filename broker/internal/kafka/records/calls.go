@@ -16,12 +16,11 @@ const (
 // Calls returns the rows of this package in the table of requests.
 func Calls() []api.Call {
 	return []api.Call{
-		{Key: kmsg.Produce, Min: 3, Max: 11, ListedFromZero: true, BytesMax: produceBytesMax, Right: session.Publishing,
+		{Key: kmsg.Produce, Min: 3, Max: 12, ListedFromZero: true, BytesMax: produceBytesMax, Right: session.Publishing,
 			Handler: api.Pipeline(produce)},
 		{Key: kmsg.Fetch, Min: 4, Max: 12, BytesMax: readBytesMax, Right: session.Subscribing,
 			Handler: api.Handle(fetch)},
 		{Key: kmsg.ListOffsets, Min: 1, Max: 7, BytesMax: readBytesMax, Right: session.ListingOffsets,
 			Handler: api.Handle(listOffsets)},
-		{Key: kmsg.InitProducerID, Max: 4, Handler: api.Handle(initProducerID)},
 	}
 }

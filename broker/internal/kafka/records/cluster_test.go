@@ -95,3 +95,32 @@ func TestLeaderIsLost(t *testing.T) {
 		}
 	})
 }
+
+// TestBatchesAfterALostOne: a leader loses a batch with its leadership, and forwards the later ones to its successor.
+// librdkafka 2.0 takes "out of order" after "unknown" for a fatal error.
+func TestBatchesAfterALostOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &links{conns: map[string][]net.Conn{}}
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
+		leader := c.AwaitLeader()
+		k, other := kafkatest.Dial(t, leader, "a"), kafkatest.Dial(t, c.Followers()[0], "a")
+		want := func(sequence int32, code int16) {
+			t.Helper()
+			if a := produce(k, "t", numbered(1, sequence, values(2, 1)...)); a.ErrorCode != code {
+				t.Errorf("sequence %d: code %d, want %d", sequence, a.ErrorCode, code)
+			}
+		}
+		want(0, 0)
+		l.isolate(leader.PeerAddr())
+		want(2, api.NotEnoughReplicasAfterAppend)
+		for produce(other, "other", plain(kmsg.Record{})).ErrorCode != 0 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		l.isolate("")
+		want(4, api.NotEnoughReplicas)
+		want(6, api.NotEnoughReplicas)
+		want(4, api.OutOfOrderSequenceNumber) // the producer has given the lost batch up
+		want(2, 0)
+		want(4, 0)
+	})
+}

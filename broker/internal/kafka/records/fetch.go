@@ -14,15 +14,19 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// readUncommitted is the isolation level with the records of open and aborted transactions. With any other, they are
+// left out here, so clients need no list of aborted transactions.
+const readUncommitted = 0
+
 // fetch reads records. It opens no fetch session, so every request lists all its partitions.
 func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.FetchResponse) {
 	if q.SessionID != 0 && q.SessionEpoch > 0 {
 		a.ErrorCode = api.FetchSessionIDNotFound
 		return
 	}
-	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader}
+	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version}
 	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
-		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond}
+		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
 			f.Parts = append(f.Parts, session.FetchPart{Topic: t.Topic, Partition: uint32(p.Partition),
@@ -36,6 +40,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
 		for i := range answers {
 			answers[i] = fetched(&parts[i], w.Bytes())
+			r.Explain(answers[i].ErrorCode, parts[i].Fail)
 		}
 		parts = parts[len(answers):]
 		a.Topics = append(a.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: answers})
@@ -49,7 +54,7 @@ func fetched(p *session.FetchPart, output []byte) kmsg.FetchResponseTopicPartiti
 		a.ErrorCode, a.HighWatermark = readCode(p.Fail), -1
 		return a
 	}
-	a.LogStartOffset, a.HighWatermark, a.LastStableOffset = int64(p.Low), int64(p.End), int64(p.End)
+	a.LogStartOffset, a.HighWatermark, a.LastStableOffset = int64(p.Low), int64(p.End), int64(p.Stable)
 	if p.To > p.From {
 		a.RecordBatches = output[p.From:p.To]
 	}

@@ -159,8 +159,18 @@ func TestFetchPassesExpiredRecords(t *testing.T) {
 		if p := fetch(t, s.kafka, "t", 0); len(p.records) != 1 || p.records[0].Offset != 2 || p.next != 5 {
 			t.Errorf("from the start: %+v", p)
 		}
-		if p := fetch(t, s.kafka, "t", 3); len(p.records) != 0 || p.next != 5 {
-			t.Errorf("only a gap: %+v", p)
+		if p, took := s.poll(1, 3, "t")(); len(p[0].records) != 0 || p[0].next != 5 || took > 0 {
+			t.Errorf("only a gap: %+v after %v", p, took)
+		}
+		for version, at := range map[int16]int64{4: 2, 10: 2, 11: 4} {
+			q := fetchRequest(3, 1, "t")
+			q.Version = version
+			p := partsOf(t, kafkatest.Do[*kmsg.FetchResponse](s.kafka, q))[0]
+			var b kmsg.RecordBatch
+			if err := b.ReadFrom(p.RecordBatches); err != nil || b.NumRecords != 1 || b.FirstOffset != at ||
+				len(p.records) != 0 || p.next != 5 {
+				t.Errorf("version %d: got %+v, %v; want a control record at %d", version, b, err, at)
+			}
 		}
 	})
 }

@@ -19,7 +19,7 @@ const (
 	timeMax      = -3 // the record with the highest time
 )
 
-// listOffsets finds offsets by append time. It is linearizable.
+// listOffsets finds offsets, also by the timestamps of records. It is linearizable.
 func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsResponse) {
 	c := r.Caller()
 	behind := c.After(protocol.AfterLinearizable)
@@ -30,9 +30,9 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 		for i, p := range asked.Partitions {
 			answer := &answers[i]
 			answer.Default()
-			answer.Partition, answer.ErrorCode = p.Partition, readCode(cmp.Or(behind, fail))
+			answer.Partition, answer.ErrorCode = p.Partition, r.Explain(readCode(cmp.Or(behind, fail)), fail)
 			if answer.ErrorCode == 0 && ctx.Err() == nil {
-				answer.ErrorCode = findOffset(t, p.Timestamp, searched, answer)
+				answer.ErrorCode = findOffset(r, t, p.Timestamp, q.IsolationLevel == readUncommitted, searched, answer)
 			}
 			if answer.ErrorCode == api.OffsetNotAvailable && q.Version < 5 { // these clients do not know it
 				answer.ErrorCode = api.LeaderNotAvailable
@@ -43,24 +43,30 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 }
 
 // findOffset fills in the answer for one partition. A search reads from disk, so each partition gets only one.
-func findOffset(t session.ReadableTopic, ms int64, searched map[topic.PartitionID]bool,
-	a *kmsg.ListOffsetsResponseTopicPartition) (code int16) {
+func findOffset(r *api.Request, t session.ReadableTopic, ms int64, uncommitted bool,
+	searched map[topic.PartitionID]bool, a *kmsg.ListOffsetsResponseTopicPartition) (code int16) {
 	p, fail := t.Partition(uint32(a.Partition))
 	switch {
 	case fail != nil:
-	case ms == timeLatest:
+	case ms == timeLatest && uncommitted:
 		a.Offset = int64(p.Next)
+	case ms == timeLatest:
+		a.Offset = int64(min(p.Next, t.Stable(p.Index)))
 	case ms == timeEarliest:
 		a.Offset = int64(p.Low)
 	case ms < timeMax || searched[p.ID]:
 		return api.InvalidRequest
 	default:
-		searched[p.ID] = true
-		start, value := protocol.StartTime, ms
-		if ms == timeMax {
-			start, value = protocol.StartTail, 1
+		if len(searched) == 0 {
+			if fail = t.AwaitSearch(); fail != nil {
+				break
+			}
 		}
-		a.Offset, a.Timestamp, fail = t.First(p.Index, start, value)
+		searched[p.ID] = true
+		if ms == timeMax {
+			ms = session.LargestTimestamp
+		}
+		a.Offset, a.Timestamp, fail = t.Search(p.Index, ms, uncommitted)
 	}
-	return readCode(fail)
+	return r.Explain(readCode(fail), fail)
 }

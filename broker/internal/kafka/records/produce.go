@@ -13,8 +13,10 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 var converters = sync.Pool{New: func() any { return new(recordbatch.Converter) }}
@@ -24,12 +26,19 @@ type producing struct {
 	caller   *session.Access
 	oldest   *oldestBatches
 	outcomes chan outcome // has room for all batches, so that nobody waits to send
+
+	request         *api.Request
+	transactionalID *string
+	adds            bool // a batch adds its partition to the transaction (KIP-890)
+
+	unpacked session.Unpacked
 }
 
 type outcome struct {
 	answer *kmsg.ProduceResponseTopicPartition
 	offset int64
 	err    error
+	place  place
 }
 
 // produce proposes the batches in order. Whatever acks says, a batch is answered once a majority has stored it.
@@ -38,7 +47,8 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 	for _, t := range q.Topics {
 		batches += len(t.Partitions)
 	}
-	p := &producing{r.Caller(), api.ConnState[oldestBatches](r), make(chan outcome, batches)}
+	p := &producing{r.Caller(), api.ConnState[oldestBatches](r), make(chan outcome, batches), r, q.TransactionID,
+		q.Version >= 12, 0}
 	for _, t := range q.Topics {
 		answers := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: answers})
@@ -56,8 +66,23 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 	silent := q.Acks == 0
 	return func() error {
 		err := p.finish(ctx, silent)
+		if err == nil { // every batch has its outcome
+			addLogStarts(p.caller, a)
+		}
 		a.ThrottleMillis = throttleMillis(p.caller, protocol.QuotaPublish)
 		return err
+	}
+}
+
+// addLogStarts adds the first offset of each partition that has stored its batch.
+func addLogStarts(c *session.Access, a *kmsg.ProduceResponse) {
+	for _, answer := range a.Topics {
+		t := c.Topic(topic.Name(answer.Topic))
+		for i, p := range answer.Partitions {
+			if p.ErrorCode == 0 && t != nil && int(p.Partition) < len(t.Partitions) { // it may have been replaced since
+				answer.Partitions[i].LogStartOffset, _ = c.PartitionRange(t, int(p.Partition))
+			}
+		}
 	}
 }
 
@@ -71,10 +96,7 @@ func throttleMillis(c *session.Access, quota string) int32 {
 }
 
 func checkProduce(q *kmsg.ProduceRequest) error {
-	switch {
-	case isTransactional(q.TransactionID):
-		return recordbatch.ErrTransactional
-	case q.Acks < -1 || q.Acks > 1:
+	if q.Acks < -1 || q.Acks > 1 {
 		return api.Errorf(api.InvalidRequiredAcks, "acks is %d; it must be 0, 1 or all", q.Acks)
 	}
 	return nil
@@ -84,12 +106,21 @@ func checkProduce(q *kmsg.ProduceRequest) error {
 func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
 	parsed, err := recordbatch.Parse(raw)
 	b := session.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
-		Received: len(raw)}
-	var key uint64
+		Received: len(raw), Request: &p.unpacked}
+	var at place
+	if parsed.Transactional && err == nil {
+		b.Adds = p.adds
+		if b.Transaction, err = p.request.Transaction(*cmp.Or(p.transactionalID, new("")), parsed.Producer,
+			parsed.Epoch); err != nil {
+			p.outcomes <- outcome{answer: answer, err: err}
+			return
+		}
+	}
 	if parsed.Producer >= 0 {
-		b.Producer, b.Epoch, b.Sequence = producerOf(parsed.Producer), uint64(parsed.Epoch), uint64(parsed.Sequence)
-		key = sequenceKey(&b)
-		b.Oldest = p.oldest.add(key, b.Sequence)
+		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
+		b.Epoch, b.Sequence = uint64(parsed.Epoch), uint64(parsed.Sequence)
+		at = place{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
+		b.Oldest = p.oldest.add(at.key, b.Sequence)
 	}
 	limits := p.caller.Limits
 	b.BytesMax = parsed.ConvertedBytes(limits.ProduceBytes())
@@ -99,16 +130,19 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		if refusal = err; err != nil {
 			return nil, request.Invalid("%v", err)
 		}
-		converter = converters.Get().(*recordbatch.Converter)
+		if converter == nil {
+			converter = converters.Get().(*recordbatch.Converter)
+		}
 		return converter.Convert(&parsed, new(limits.Batch()), b.BytesMax)
 	}
 	session.Produce(p.caller, &b, func(r session.Produced) {
 		if r.Fail != nil {
-			p.outcomes <- outcome{answer: answer, err: cmp.Or[error](refusal, r.Fail)}
+			p.outcomes <- outcome{answer: answer, err: cmp.Or[error](refusal, r.Fail), place: at}
 			return
 		}
-		p.oldest.stored(key)
-		p.outcomes <- outcome{answer: answer, offset: int64(r.Offset)}
+		p.oldest.stored(at.key)
+		answer.LogAppendTime = r.AppendMs
+		p.outcomes <- outcome{answer: answer, offset: int64(r.Offset), place: at}
 	})
 	if converter != nil {
 		converters.Put(converter)
@@ -118,9 +152,11 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 // finish completes the answer. As in Kafka, a producer that wants none learns of an error by losing its connection.
 func (p *producing) finish(ctx context.Context, silent bool) error {
 	var first error
+	gaps := api.ConnState[gaps](p.request)
 	for range cap(p.outcomes) {
 		select {
 		case o := <-p.outcomes:
+			o.err = gaps.answer(o.place, o.err)
 			o.fill()
 			first = cmp.Or(first, o.err)
 		case <-ctx.Done():
@@ -148,8 +184,6 @@ func produceCode(err error) int16 {
 	switch fail := request.As(err); {
 	case errors.Is(err, recordbatch.ErrChecksum):
 		return api.CorruptMessage
-	case errors.Is(err, recordbatch.ErrTransactional):
-		return api.TransactionalIDAuthorizationFailed
 	case malformed, fail != nil && fail.Code() == protocol.CodeInvalid:
 		return api.InvalidRecord
 	case fail != nil && fail.Code() == protocol.CodeConflict:

@@ -4,8 +4,10 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
@@ -55,7 +57,7 @@ func TestProduce(t *testing.T) {
 		{"reserved header", plain(kmsg.Record{Headers: []kmsg.Header{{Key: "Waxwing-x"}}}), api.InvalidRecord, -1},
 		{"header name", plain(kmsg.Record{Headers: []kmsg.Header{{Key: "\xff"}}}), api.InvalidRecord, -1},
 		{"large record", plain(values(1, 1<<20)...), api.MessageTooLarge, -1},
-		{"large when unpacked", compressed(values(9, 1<<19)...), api.MessageTooLarge, -1},
+		{"large when unpacked", compressed(values(33, 1<<19)...), api.MessageTooLarge, -1},
 		{"compressed", compressed(values(2, 1<<16)...), 0, 16},
 		{"beyond the limits of one stored batch", grown, 0, 18},
 		{"its repeat", grown, 0, 18},
@@ -78,15 +80,56 @@ func TestProduce(t *testing.T) {
 	if p := fetch(t, k, "t", 0); len(p.records) != 70_022 || p.next != 70_022 || p.HighWatermark != p.next {
 		t.Errorf("fetched %d records up to %d, code %d", len(p.records), p.next, p.ErrorCode)
 	}
-	initID := func(transaction *string) *kmsg.InitProducerIDResponse {
-		return kafkatest.Do[*kmsg.InitProducerIDResponse](k, &kmsg.InitProducerIDRequest{TransactionalID: transaction})
+	initID := func() *kmsg.InitProducerIDResponse {
+		return kafkatest.Do[*kmsg.InitProducerIDResponse](k, &kmsg.InitProducerIDRequest{})
 	}
-	if a, b := initID(nil), initID(nil); a.ErrorCode != 0 || a.ProducerID < 0 || a.ProducerID == b.ProducerID {
+	if a, b := initID(), initID(); a.ErrorCode != 0 || a.ProducerID < 0 || a.ProducerID == b.ProducerID {
 		t.Errorf("producer ids: %+v, %+v", a, b)
 	}
-	if a := initID(new("x")); a.ErrorCode != api.TransactionalIDAuthorizationFailed {
-		t.Errorf("a transaction: %+v", a)
-	}
+}
+
+func zstdBatch(records ...kmsg.Record) []byte {
+	return recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: -1, Attributes: 4}, func(b []byte) []byte {
+		w, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+		return w.EncodeAll(b, nil)
+	}, records...)
+}
+
+func TestDefaultsAcceptWhatKafkaAccepts(t *testing.T) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		for name, raw := range map[string][]byte{
+			"200 headers":   plain(kmsg.Record{Headers: slices.Repeat([]kmsg.Header{{Key: "name"}}, 200)}),
+			"6 MB unpacked": compressed(values(6000, 1000)...),
+		} {
+			if a := produce(s.kafka, "t", raw); a.ErrorCode != 0 {
+				t.Errorf("%s: code %d, %s", name, a.ErrorCode, *a.ErrorMessage)
+			}
+		}
+	})
+}
+
+// TestUnpackingIsBounded: a small request stores only some of its huge batches, and its identity has to wait for more.
+func TestUnpackingIsBounded(t *testing.T) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		q := produceRequest("t", zstdBatch(values(8, 500_000)...))
+		q.Topics[0].Partitions = slices.Repeat(q.Topics[0].Partitions, 20)
+		codes := map[int16]int{}
+		for _, a := range kafkatest.Do[*kmsg.ProduceResponse](s.kafka, q).Topics[0].Partitions {
+			codes[a.ErrorCode]++
+		}
+		if codes[0] != 5 || codes[api.NotEnoughReplicas] != 15 {
+			t.Errorf("batches by code: %v, want that 5 are stored and the others may be repeated", codes)
+		}
+		refused, began := zstdBatch(values(34, 500_000)...), time.Now()
+		for range 3 {
+			if a := produce(kafkatest.Dial(t, s.Nodes["n1"], "kafka"), "t", refused); a.ErrorCode != api.MessageTooLarge {
+				t.Errorf("17 MB unpacked: %+v", a)
+			}
+		}
+		if took := time.Since(began); took < time.Second {
+			t.Errorf("refused batches cost the identity only %v", took)
+		}
+	})
 }
 
 // TestStoredCompression: records are stored compressed if their producer had compressed them, and only then.

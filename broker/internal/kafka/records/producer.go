@@ -1,35 +1,11 @@
 package records
 
 import (
-	"context"
-	"encoding/binary"
 	"hash/maphash"
-	"math/rand/v2"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
-
-// initProducerID gives out a random id. Ids belong to an identity, so nothing is stored and no right is needed.
-func initProducerID(_ context.Context, _ *api.Request, q *kmsg.InitProducerIDRequest, a *kmsg.InitProducerIDResponse) {
-	if isTransactional(q.TransactionalID) {
-		a.ErrorCode, a.ProducerEpoch = api.TransactionalIDAuthorizationFailed, -1
-		return
-	}
-	a.ProducerID = rand.Int64()
-}
-
-func isTransactional(id *string) bool { return id != nil && *id != "" }
-
-// producerOf returns the stored form of a producer id. It is never zero.
-func producerOf(id int64) (producer [16]byte) {
-	copy(producer[:], "kafka")
-	binary.BigEndian.PutUint64(producer[8:], uint64(id))
-	return producer
-}
 
 // oldestBatchesMax limits oldestBatches. Beyond it, a producer that the cluster has forgotten must start at 0.
 const oldestBatchesMax = 4096

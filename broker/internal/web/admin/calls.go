@@ -14,7 +14,7 @@ func Calls() []api.Call {
 	return slices.Concat(
 		api.Tagged("topics", topicCalls()),
 		api.Tagged("groups", slices.Concat(groupCalls(), deadLetterCalls())),
-		api.Tagged("records", slices.Concat(scheduleCalls(), requestCalls())),
+		api.Tagged("records", slices.Concat(scheduleCalls(), requestCalls(), transactionCalls())),
 		api.Tagged("security", slices.Concat(policyCalls(), revocationCalls(), certificateCalls())),
 		api.Tagged("cluster", slices.Concat(clusterCalls(), clientCalls())),
 		api.Tagged("storage", slices.Concat(storageCalls(), backupCalls())))

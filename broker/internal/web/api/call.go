@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,6 +58,11 @@ func (c *Call) Needs() session.Right {
 		return session.Consuming
 	case "admin or issue":
 		return session.Overseeing
+	case "manage":
+		isGroup := func(p Param) bool { return p.Name == "group" }
+		if strings.Contains(c.Path, "/group") || slices.ContainsFunc(c.Params, isGroup) {
+			return session.ManagingGroup
+		}
 	case "describe":
 		if strings.Contains(c.Path, "/group") {
 			return session.DescribingGroup

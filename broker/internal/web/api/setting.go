@@ -32,7 +32,7 @@ func (d *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 		text := &schema{Type: "string", Description: "Such as 512MiB or 10GB."}
 		p = d.ref("Size", &schema{AnyOf: []*schema{d.ref("Bytes", p), d.ref("SizeText", text)}})
 	}
-	if !isDuration(v) {
+	if !isDuration(v) && v.Type != setting.Text {
 		p.Maximum = v.Max
 	}
 	// Some generated clients send every default. That must not undo a setting, or add one that has no meaning.

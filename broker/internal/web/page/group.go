@@ -27,7 +27,7 @@ func loadGroup(v *visit) (any, error) {
 	v.updateLive()
 	v.frame.Title = answer.Info.Name
 	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
-		Done: v.Query("done"), MayManage: v.lacksOn(session.Managing, answer.Info.Name) == nil}
+		Done: v.Query("done"), MayManage: v.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
 	for _, at := range p.Positions {
 		p.LagMax, p.Lost = max(p.LagMax, at.Pending), p.Lost+at.Lost
 	}

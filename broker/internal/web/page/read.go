@@ -33,11 +33,14 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 	v := t.visit
 	stream := v.Session.NewStream()
 	defer stream.Close()
-	_, err := stream.Open(v.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
+	answer, err := stream.Open(v.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		HasPartition: true, OnlyPartition: partition, CreditBytes: firstCreditBytes, CreditRecords: creditRecords,
 		After: v.caller.Applied(), // a record is known before it is readable
 		Cursors: []protocol.Cursor{{Topic: t.topic.Name, Partition: partition, Incarnation: t.topic.Incarnation,
 			Offset: from}}})
+	if s, ok := answer.(*protocol.Subscribed); ok && len(s.Assignments) > 0 {
+		end = min(end, s.Assignments[0].End) // it must not wait for an open transaction
+	}
 	r := offsetRange{v.caller, from, end, f}
 	for extra := creditBytes; err == nil && r.from < r.end; extra = 0 {
 		if t.bytes >= readBytesMax {

@@ -32,11 +32,13 @@ type topicPage struct {
 	Older, Newer          string // URLs
 	Commands              []string
 
-	Listed     []protocol.PartitionInfo // the first partitions
-	Groups     []manage.GroupLag
-	MoreGroups bool
-	MayPublish bool
-	Published  []int64 // partition and offset of the record that the caller has just published
+	Listed       []protocol.PartitionInfo // the first partitions
+	Groups       []manage.GroupLag
+	MoreGroups   bool
+	MayPublish   bool
+	Held         int64                      // records behind open transactions
+	Transactions []protocol.TransactionInfo // some of those that hold them
+	Published    []int64                    // partition and offset of the record that the caller has just published
 }
 
 // readableTopic describes a topic. Reading its records needs subscribe.
@@ -63,6 +65,16 @@ func loadTopic(v *visit) (any, error) {
 		}
 		return !p.MoreGroups
 	})
+	for _, part := range p.Offsets {
+		p.Held += part.Held
+	}
+	if p.Held > 0 {
+		open, err := call[*protocol.Transactions](v, &protocol.TransactionList{Topic: p.Name})
+		if err != nil {
+			return nil, err
+		}
+		p.Transactions = open.Entries[:min(len(open.Entries), listRows)]
+	}
 	if at := v.Query("published"); at != "" {
 		if p.Published, err = parsePosition(at, 2); err != nil {
 			return nil, err
@@ -115,6 +127,7 @@ func (p *topicPage) newMerger(v *visit, reader *topicReader) (*merger, error) {
 	}
 	m.forward = p.Forward
 	for i, info := range partitions {
+		info.Next -= info.Held
 		m.cursors = append(m.cursors, &cursor{PartitionInfo: info, at: min(max(offsets[i], info.Low), info.Next)})
 	}
 	return m, nil

@@ -15,7 +15,7 @@ import (
 
 func main() {
 	driver.Run(map[string]func(driver.Job) error{driver.Produce: produce, driver.Consume: read, driver.Join: read,
-		driver.Transact: transact})
+		driver.Transact: transact, driver.Transform: transform})
 }
 
 func config(job driver.Job) *kafka.ConfigMap {
@@ -24,6 +24,11 @@ func config(job driver.Job) *kafka.ConfigMap {
 		c[key] = value
 	}
 	return &c
+}
+
+func message(topic string, r driver.Record) *kafka.Message {
+	return &kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &topic}, Key: r.Key, Value: r.Value,
+		Headers: driver.Headers[kafka.Header](r.Headers), Timestamp: time.UnixMilli(r.TimeMs)}
 }
 
 func produce(job driver.Job) error {
@@ -47,10 +52,9 @@ func produce(job driver.Job) error {
 	})
 	for number, r := range driver.Input() {
 		unanswered.Add(1)
-		err := p.Produce(&kafka.Message{TopicPartition: kafka.TopicPartition{Topic: &job.Topic}, Key: r.Key,
-			Value: r.Value, Headers: driver.Headers[kafka.Header](r.Headers), Timestamp: time.UnixMilli(r.TimeMs),
-			Opaque: number}, nil)
-		if err != nil {
+		m := message(job.Topic, r)
+		m.Opaque = number
+		if err := p.Produce(m, nil); err != nil {
 			return err
 		}
 	}
@@ -66,7 +70,11 @@ func read(job driver.Job) error {
 	if job.Action == driver.Join {
 		err = c.Subscribe(job.Topic, nil)
 	} else {
-		err = c.Assign([]kafka.TopicPartition{{Topic: &job.Topic, Offset: kafka.OffsetBeginning}})
+		var all []kafka.TopicPartition
+		for partition := range job.LastPartition + 1 {
+			all = append(all, kafka.TopicPartition{Topic: &job.Topic, Partition: partition, Offset: kafka.OffsetBeginning})
+		}
+		err = c.Assign(all)
 	}
 	if err != nil {
 		return err
@@ -87,5 +95,33 @@ func transact(job driver.Job) error {
 	if err != nil {
 		return err
 	}
-	return p.InitTransactions(context.Background())
+	ctx := context.Background()
+	if err := p.InitTransactions(ctx); err != nil {
+		return err
+	}
+	group, err := kafka.NewTestConsumerGroupMetadata(job.Topic)
+	if err != nil {
+		return err
+	}
+	return driver.Transactor{
+		Begin: p.BeginTransaction,
+		Write: func(r driver.Record) (int64, error) {
+			answer := make(chan kafka.Event, 1)
+			if err := p.Produce(message(job.Topic, r), answer); err != nil {
+				return 0, err
+			}
+			at := (<-answer).(*kafka.Message).TopicPartition
+			return int64(at.Offset), at.Error
+		},
+		AddOffset: func(offset int64) error {
+			return p.SendOffsetsToTransaction(ctx, []kafka.TopicPartition{{Topic: &job.Topic, Offset: kafka.Offset(offset)}},
+				group)
+		},
+		End: func(commit bool) error {
+			if commit {
+				return p.CommitTransaction(ctx)
+			}
+			return p.AbortTransaction(ctx)
+		},
+	}.Run()
 }

@@ -5,9 +5,12 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import java.util.Properties;
 import java.util.Scanner;
+import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -46,6 +49,16 @@ public class Driver {
         return p;
     }
 
+    static ProducerRecord<byte[], byte[]> record(JsonNode job, String line) throws Exception {
+        JsonNode r = JSON.readTree(line);
+        var record = new ProducerRecord<>(job.get("Topic").asText(), null, r.get("TimeMs").asLong(),
+            r.get("Key").binaryValue(), r.get("Value").binaryValue());
+        for (JsonNode h : r.get("Headers")) {
+            record.headers().add(h.get("Key").asText(), h.get("Value").binaryValue());
+        }
+        return record;
+    }
+
     static void produce(JsonNode job) throws Exception {
         Properties p = config(job);
         p.put("compression.type", job.get("Compression").asText());
@@ -53,12 +66,7 @@ public class Driver {
         try (var producer = new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer())) {
             var input = new Scanner(System.in);
             for (int line = 0; input.hasNextLine(); line++) {
-                JsonNode r = JSON.readTree(input.nextLine());
-                var record = new ProducerRecord<>(job.get("Topic").asText(), null, r.get("TimeMs").asLong(),
-                    r.get("Key").binaryValue(), r.get("Value").binaryValue());
-                for (JsonNode h : r.get("Headers")) {
-                    record.headers().add(h.get("Key").asText(), h.get("Value").binaryValue());
-                }
+                var record = record(job, input.nextLine());
                 int number = line;
                 producer.send(record, (answer, e) ->
                     System.out.println(event("answer", e).put("Number", number).put("Offset", answer.offset())));
@@ -68,8 +76,37 @@ public class Driver {
 
     static void transact(JsonNode job) throws Exception {
         Properties p = config(job);
-        p.put("transactional.id", job.get("Topic").asText());
-        new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer()).initTransactions();
+        String topic = job.get("Topic").asText();
+        p.put("transactional.id", topic);
+        p.put("transaction.timeout.ms", 240000);
+        var producer = new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer());
+        producer.initTransactions();
+        var input = new Scanner(System.in);
+        boolean open = false;
+        for (int number = 0; input.hasNextLine(); number++) {
+            var record = record(job, input.nextLine());
+            String key = record.key() == null ? "" : new String(record.key());
+            if (!open) {
+                producer.beginTransaction();
+            }
+            open = !key.equals("commit") && !key.equals("abort");
+            long offset = 0;
+            if (open) {
+                offset = producer.send(record).get().offset();
+            } else {
+                producer.sendOffsetsToTransaction(Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(number)),
+                    new ConsumerGroupMetadata(topic));
+                if (key.equals("commit")) {
+                    producer.commitTransaction();
+                } else {
+                    producer.abortTransaction();
+                }
+            }
+            System.out.println(event("answer", null).put("Number", number).put("Offset", offset));
+        }
+        if (open) {
+            producer.commitTransaction();
+        }
     }
 
     static void read(JsonNode job) throws Exception {
@@ -77,6 +114,9 @@ public class Driver {
         boolean join = job.get("Action").asText().equals("join");
         Properties p = config(job);
         p.put("auto.offset.reset", "earliest");
+        if (job.get("ReadCommitted").asBoolean()) {
+            p.put("isolation.level", "read_committed");
+        }
         if (join) {
             p.put("group.id", topic);
             p.put("session.timeout.ms", 6000);

@@ -19,16 +19,20 @@ const printError = error => print({ Kind: 'failed', Error: describe(error) })
 const decode = text => (text === null ? null : Buffer.from(text, 'base64'))
 const encode = data => data?.toString('base64')
 
+function message(line) {
+  const r = JSON.parse(line)
+  const headers = {}
+  for (const h of r.Headers ?? []) (headers[h.Key] ??= []).push(decode(h.Value))
+  return { key: decode(r.Key), value: decode(r.Value), timestamp: r.TimeMs, headers }
+}
+
 async function produce() {
   const producer = kafka.producer({ idempotent: job.Idempotent, retry })
   const compression = job.Compression === 'gzip' ? CompressionTypes.GZIP : CompressionTypes.None
   await producer.connect()
   let number = 0
   for await (const line of readline.createInterface({ input: process.stdin })) {
-    const r = JSON.parse(line)
-    const headers = {}
-    for (const h of r.Headers ?? []) (headers[h.Key] ??= []).push(decode(h.Value))
-    const messages = [{ key: decode(r.Key), value: decode(r.Value), timestamp: r.TimeMs, headers }]
+    const messages = [message(line)]
     const outcome = await producer
       .send({ topic: job.Topic, compression, messages })
       .then(([answer]) => ({ Offset: Number(answer.baseOffset) }), error => ({ Error: describe(error) }))
@@ -55,9 +59,30 @@ async function read() {
 }
 
 async function transact() {
-  const producer = kafka.producer({ transactionalId: job.Topic })
+  const producer = kafka.producer({ transactionalId: job.Topic, transactionTimeout: 240000 })
   await producer.connect()
-  await producer.transaction()
+  let number = 0
+  let open = null
+  try {
+    for await (const line of readline.createInterface({ input: process.stdin })) {
+      const m = message(line)
+      const key = String(m.key)
+      open ??= await producer.transaction()
+      let offset = 0
+      if (key === 'commit' || key === 'abort') {
+        const topics = [{ topic: job.Topic, partitions: [{ partition: 0, offset: String(number) }] }]
+        await open.sendOffsets({ consumerGroupId: job.Topic, topics })
+        await open[key]()
+        open = null
+      } else {
+        offset = Number((await open.send({ topic: job.Topic, messages: [m] }))[0].baseOffset)
+      }
+      print({ Kind: 'answer', Number: number++, Offset: offset })
+    }
+    await open?.commit()
+  } finally {
+    await producer.disconnect()
+  }
 }
 
 const actions = { produce, consume: read, join: read, transact }

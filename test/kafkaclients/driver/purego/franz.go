@@ -2,9 +2,15 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"os"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 )
@@ -12,6 +18,11 @@ import (
 func franzClient(job driver.Job, options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(options, kgo.SeedBrokers(job.Brokers...), kgo.DialTLSConfig(tlsConfig(job)),
 		kgo.DialTimeout(driver.Timeout), kgo.RequestTimeoutOverhead(driver.Timeout))...)
+}
+
+func franzRecord(job driver.Job, r driver.Record) *kgo.Record {
+	return &kgo.Record{Topic: job.Topic, Key: r.Key, Value: r.Value,
+		Headers: driver.Headers[kgo.RecordHeader](r.Headers), Timestamp: time.UnixMilli(r.TimeMs)}
 }
 
 func franzProduce(job driver.Job) error {
@@ -27,8 +38,7 @@ func franzProduce(job driver.Job) error {
 	}
 	defer c.Close()
 	for number, r := range driver.Input() {
-		c.Produce(context.Background(), &kgo.Record{Topic: job.Topic, Key: r.Key, Value: r.Value,
-			Headers: driver.Headers[kgo.RecordHeader](r.Headers), Timestamp: time.UnixMilli(r.TimeMs)},
+		c.Produce(context.Background(), franzRecord(job, r),
 			func(r *kgo.Record, err error) { driver.PrintAnswer(number, r.Offset, err) })
 	}
 	return c.Flush(context.Background())
@@ -37,11 +47,17 @@ func franzProduce(job driver.Job) error {
 func franzConsume(job driver.Job) error { return franzRead(job) }
 
 func franzJoin(job driver.Job) error {
+	if job.NewProtocol {
+		return franzRead(job, kgo.ShareGroup(job.Topic))
+	}
 	return franzRead(job, kgo.ConsumerGroup(job.Topic), kgo.SessionTimeout(driver.SessionTimeout),
 		kgo.HeartbeatInterval(driver.Interval), kgo.AutoCommitInterval(driver.Interval), kgo.FetchMaxWait(time.Second))
 }
 
 func franzRead(job driver.Job, options ...kgo.Opt) error {
+	if job.ReadCommitted {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
 	c, err := franzClient(job, append(options, kgo.ConsumeTopics(job.Topic))...)
 	if err != nil {
 		return err
@@ -57,9 +73,91 @@ func franzRead(job driver.Job, options ...kgo.Opt) error {
 }
 
 func franzTransact(job driver.Job) error {
-	c, err := franzClient(job, kgo.TransactionalID(job.Topic))
+	c, err := franzClient(job, kgo.TransactionalID(job.Topic), kgo.TransactionTimeout(driver.Timeout))
 	if err != nil {
 		return err
 	}
-	return c.BeginTransaction()
+	ctx := context.Background()
+	return driver.Transactor{
+		Begin: c.BeginTransaction,
+		Write: func(r driver.Record) (int64, error) {
+			written, err := c.ProduceSync(ctx, franzRecord(job, r)).First()
+			return written.Offset, err
+		},
+		AddOffset: func(offset int64) error { return franzAddOffset(ctx, c, job.Topic, offset) },
+		End:       func(commit bool) error { return c.EndTransaction(ctx, kgo.TransactionEndTry(commit)) },
+	}.Run()
+}
+
+// franzAddOffset makes the request itself, because franz-go does that only for a member of the group.
+func franzAddOffset(ctx context.Context, c *kgo.Client, name string, offset int64) (err error) {
+	q := kmsg.NewPtrTxnOffsetCommitRequest()
+	q.TransactionalID, q.Group = name, name
+	q.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: name,
+		Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}
+	if q.ProducerID, q.ProducerEpoch, err = c.ProducerID(ctx); err != nil {
+		return err
+	}
+	a, err := q.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(a.Topics[0].Partitions[0].ErrorCode)
+}
+
+// franzDialer reports a handshake that takes too long as a failure to dial. Otherwise franz-go keeps a paused
+// coordinator until it next asks for metadata, which can be minutes later.
+func franzDialer(job driver.Job) func(context.Context, string, string) (net.Conn, error) {
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: driver.RequestTimeout}, Config: tlsConfig(job)}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dialer.DialContext(ctx, network, address)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = &net.OpError{Op: "dial", Net: network, Err: os.ErrDeadlineExceeded}
+		}
+		return conn, err
+	}
+}
+
+func franzTransform(job driver.Job) error {
+	options := []kgo.Opt{kgo.SeedBrokers(job.Brokers...), kgo.Dialer(franzDialer(job)),
+		kgo.RequestTimeoutOverhead(driver.RequestTimeout),
+		kgo.ProduceRequestTimeout(time.Second), kgo.FetchMaxWait(time.Second), kgo.MetadataMinAge(driver.Interval),
+		kgo.TransactionalID(job.TransactionalID), kgo.TransactionTimeout(driver.TransactionTimeout),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.ConsumeTopics(job.Topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumerGroup(job.Topic),
+		kgo.SessionTimeout(driver.SessionTimeout), kgo.RebalanceTimeout(driver.TransactionTimeout),
+		kgo.HeartbeatInterval(driver.Interval)}
+	if job.Static {
+		options = append(options, kgo.InstanceID(job.TransactionalID))
+	}
+	s, err := kgo.NewGroupTransactSession(options...)
+	if err != nil {
+		return err
+	}
+	ctx := context.Background()
+	if _, _, err := s.Client().ProducerID(ctx); err != nil { // fences the earlier instance
+		return err
+	}
+	return driver.Transformer{
+		Poll: func() (inputs []driver.Place, _ error) {
+			fetches := s.PollRecords(ctx, driver.InputsMax)
+			if errors.Is(fetches.Err(), kerr.FencedInstanceID) {
+				return nil, fetches.Err()
+			}
+			driver.PrintError(fetches.Err())
+			for r := range fetches.RecordsAll() {
+				inputs = append(inputs, driver.Place{Partition: r.Partition, Offset: r.Offset})
+			}
+			return inputs, nil
+		},
+		Begin: s.Begin,
+		Write: func(outputs []driver.Output) error {
+			var records []*kgo.Record
+			for _, o := range outputs {
+				records = append(records, &kgo.Record{Topic: o.Topic, Partition: o.Partition, Value: []byte(o.Value)})
+			}
+			return s.ProduceSync(ctx, records...).FirstErr()
+		},
+		End: func(_ []driver.Place, commit bool) (bool, error) { return s.End(ctx, kgo.TransactionEndTry(commit)) },
+	}.Run(job)
 }

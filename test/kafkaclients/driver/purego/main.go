@@ -13,7 +13,7 @@ import (
 func main() {
 	libraries := map[string]map[string]func(driver.Job) error{
 		"franz-go": {driver.Produce: franzProduce, driver.Consume: franzConsume, driver.Join: franzJoin,
-			driver.Transact: franzTransact},
+			driver.Transact: franzTransact, driver.Transform: franzTransform},
 		"sarama": {driver.Produce: saramaProduce, driver.Consume: saramaConsume, driver.Join: saramaJoin,
 			driver.Transact: saramaTransact},
 		"kafka-go": {driver.Produce: segmentioProduce, driver.Consume: segmentioRead, driver.Join: segmentioRead},

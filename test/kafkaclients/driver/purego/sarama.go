@@ -20,7 +20,19 @@ func saramaConfig(job driver.Job) *sarama.Config {
 	c.Producer.Return.Successes = true
 	c.Consumer.Offsets.Initial, c.Consumer.Offsets.AutoCommit.Interval = sarama.OffsetOldest, driver.Interval
 	c.Consumer.Group.Session.Timeout, c.Consumer.Group.Heartbeat.Interval = driver.SessionTimeout, driver.Interval
+	if job.ReadCommitted {
+		c.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	return c
+}
+
+func saramaMessage(job driver.Job, r driver.Record) *sarama.ProducerMessage {
+	m := &sarama.ProducerMessage{Topic: job.Topic, Key: sarama.ByteEncoder(r.Key), Value: sarama.ByteEncoder(r.Value),
+		Timestamp: time.UnixMilli(r.TimeMs)}
+	for _, h := range r.Headers {
+		m.Headers = append(m.Headers, sarama.RecordHeader{Key: []byte(h.Key), Value: h.Value})
+	}
+	return m
 }
 
 func saramaProduce(job driver.Job) error {
@@ -46,11 +58,8 @@ func saramaProduce(job driver.Job) error {
 		}
 	}()
 	for number, r := range driver.Input() {
-		m := &sarama.ProducerMessage{Topic: job.Topic, Key: sarama.ByteEncoder(r.Key), Value: sarama.ByteEncoder(r.Value),
-			Timestamp: time.UnixMilli(r.TimeMs), Metadata: number}
-		for _, h := range r.Headers {
-			m.Headers = append(m.Headers, sarama.RecordHeader{Key: []byte(h.Key), Value: h.Value})
-		}
+		m := saramaMessage(job, r)
+		m.Metadata = number
 		unanswered.Add(1)
 		p.Input() <- m
 	}
@@ -109,11 +118,27 @@ func saramaPrint(m *sarama.ConsumerMessage) {
 
 func saramaTransact(job driver.Job) error {
 	config := saramaConfig(job)
-	config.Producer.Transaction.ID = job.Topic
+	config.Producer.Transaction.ID, config.Producer.Transaction.Timeout = job.Topic, driver.Timeout
 	config.Metadata.Retry = sarama.NewConfig().Metadata.Retry
-	p, err := sarama.NewAsyncProducer(job.Brokers, config)
+	p, err := sarama.NewSyncProducer(job.Brokers, config)
 	if err != nil {
 		return err
 	}
-	return p.BeginTxn()
+	config.Producer.Transaction.Retry.Max = driver.Retries // only now, because sarama also retries a denial
+	return driver.Transactor{
+		Begin: p.BeginTxn,
+		Write: func(r driver.Record) (int64, error) {
+			_, offset, err := p.SendMessage(saramaMessage(job, r))
+			return offset, err
+		},
+		AddOffset: func(offset int64) error {
+			return p.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{job.Topic: {{Offset: offset}}}, job.Topic)
+		},
+		End: func(commit bool) error {
+			if commit {
+				return p.CommitTxn()
+			}
+			return p.AbortTxn()
+		},
+	}.Run()
 }

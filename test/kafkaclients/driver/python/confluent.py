@@ -38,7 +38,24 @@ def read(job):
 
 
 def transact(job):
-    Producer(job["Librdkafka"]).init_transactions()
+    producer, topic, is_open = Producer(job["Librdkafka"]), job["Topic"], False
+    group = Consumer({"group.id": topic}).consumer_group_metadata()
+    producer.init_transactions()
+    for number, key, value, headers, time_ms in driver.records():
+        if not is_open:
+            producer.begin_transaction()
+        end = {b"commit": producer.commit_transaction, b"abort": producer.abort_transaction}.get(key)
+        is_open = end is None
+        if is_open:
+            producer.produce(topic, key=key, value=value, headers=headers, timestamp=time_ms,
+                             on_delivery=lambda error, m: driver.print_answer(number, m.offset(), error))
+            producer.flush()
+        else:
+            producer.send_offsets_to_transaction([TopicPartition(topic, 0, number)], group)
+            end()
+            driver.print_answer(number, 0, None)
+    if is_open:
+        producer.commit_transaction()
 
 
 driver.run(produce=produce, consume=read, join=read, transact=transact)

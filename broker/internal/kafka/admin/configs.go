@@ -1,0 +1,135 @@
+package admin
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+)
+
+const (
+	cleanupPolicy = "cleanup.policy"
+	timestampType = "message.timestamp.type"
+)
+
+// topicConfig is a config of Kafka's topics, with those values that do not promise what Waxwing does not do.
+type topicConfig struct {
+	name        string
+	kind        kmsg.ConfigType
+	initial     string   // the default
+	least, most int64    // of a number
+	choices     []string // of the other kinds
+	why         string   // Kafka accepts more values, and this is why Waxwing does not
+}
+
+func number(name string, kind kmsg.ConfigType, initial, least int64) topicConfig {
+	c := topicConfig{name: name, kind: kind, initial: strconv.FormatInt(initial, 10), least: least, most: math.MaxInt64}
+	if kind == kmsg.ConfigTypeInt {
+		c.most = math.MaxInt32
+	}
+	return c
+}
+
+// choice makes a config whose default is the first of its values.
+func choice(name string, kind kmsg.ConfigType, values ...string) topicConfig {
+	return topicConfig{name: name, kind: kind, initial: values[0], choices: values}
+}
+
+// atMostDefault refuses higher numbers than the default.
+func (c topicConfig) atMostDefault(why string) topicConfig {
+	c.most, _ = strconv.ParseInt(c.initial, 10, 64)
+	return c.because(why)
+}
+
+func (c topicConfig) because(why string) topicConfig {
+	c.why = "; " + why
+	return c
+}
+
+// messageBytes is the default of max.message.bytes. As in Kafka, it adds the offset and the length of a batch.
+func messageBytes(c *session.Access) int64 { return int64(c.Limits.RecordBytes) + 12 }
+
+// configTable lists the configs of topics.
+type configTable []topicConfig
+
+func newConfigTable(c *session.Access) configTable {
+	const long, integer = kmsg.ConfigTypeLong, kmsg.ConfigTypeInt
+	const text, flag = kmsg.ConfigTypeString, kmsg.ConfigTypeBoolean
+	const never, anyTime = math.MaxInt64, "records can have any timestamp"
+	return configTable{
+		// These are settings of Waxwing; see setting.Setting.Kafka.
+		choice(cleanupPolicy, kmsg.ConfigTypeList, "delete", "compact", "compact,delete", "delete,compact"),
+		number("delete.retention.ms", long, 86_400_000, 0),
+		number("max.compaction.lag.ms", long, never, 1),
+		number("max.message.bytes", integer, messageBytes(c), 0).atMostDefault(
+			"for more, raise limits.record_bytes and limits.batch_bytes of the brokers"),
+		choice(timestampType, text, "CreateTime", "LogAppendTime"),
+		number("min.compaction.lag.ms", long, 0, 0),
+		number("retention.bytes", long, -1, -1),
+		number("retention.ms", long, -1, -1),
+
+		// These are always true.
+		number("message.timestamp.after.max.ms", long, never, never).because(anyTime),
+		number("message.timestamp.before.max.ms", long, never, never).because(anyTime),
+		number("min.insync.replicas", integer, int64(nodeCount(c)/2+1), 1).atMostDefault(
+			"a write is acknowledged when a majority of the nodes has it"),
+		choice("remote.storage.enable", flag, "false").because("there is no tiered storage"),
+		choice("unclean.leader.election.enable", flag, "false").because("a node that lacks records never leads"),
+
+		// These tune Kafka's files, and change nothing that a client can rely on.
+		choice("compression.type", text, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
+		number("file.delete.delay.ms", long, 60_000, 0),
+		number("flush.messages", long, 1, 1),
+		number("flush.ms", long, 0, 0),
+		number("index.interval.bytes", integer, 4096, 0),
+		{name: "min.cleanable.dirty.ratio", kind: kmsg.ConfigTypeDouble, initial: "0.5", most: 1},
+		choice("preallocate", flag, "false", "true"),
+		number("segment.bytes", integer, 1<<30, 14),
+		number("segment.index.bytes", integer, 10<<20, 4),
+		number("segment.jitter.ms", long, 0, 0),
+		number("segment.ms", long, 604_800_000, 1),
+	}
+}
+
+// find returns the config with a name, or nil.
+func (t configTable) find(name string) *topicConfig {
+	if i := slices.IndexFunc(t, func(c topicConfig) bool { return c.name == name }); i >= 0 {
+		return &t[i]
+	}
+	return nil
+}
+
+// parse checks a value, and returns it as Kafka describes it.
+func (c *topicConfig) parse(value string) (string, error) {
+	text := strings.TrimSpace(value)
+	switch c.kind {
+	case kmsg.ConfigTypeInt, kmsg.ConfigTypeLong:
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil && c.least <= n && n <= c.most {
+			return strconv.FormatInt(n, 10), nil
+		}
+	case kmsg.ConfigTypeDouble:
+		if x, err := strconv.ParseFloat(text, 64); err == nil && float64(c.least) <= x && x <= float64(c.most) {
+			if text = strconv.FormatFloat(x, 'g', -1, 64); len(text) == 1 {
+				text += ".0"
+			}
+			return text, nil
+		}
+	case kmsg.ConfigTypeBoolean:
+		text = strings.ToLower(text)
+	case kmsg.ConfigTypeList:
+		text = strings.ReplaceAll(text, " ", "")
+	}
+	if c.choices == nil {
+		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use a number from %d to %d%s", c.name, value, c.least,
+			c.most, c.why)
+	} else if !slices.Contains(c.choices, text) {
+		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use %s%s", c.name, value,
+			strings.Join(c.choices, " or "), c.why)
+	}
+	return text, nil
+}

@@ -1,0 +1,64 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+var (
+	errOnlyCompacted = api.Errorf(api.PolicyViolation, "the cleanup.policy of the topic does not have delete")
+	errBeyondEnd     = api.Errorf(api.OffsetOutOfRange, "the offset is negative, or beyond the end of the partition")
+)
+
+func deleteRecords(ctx context.Context, r *api.Request, q *kmsg.DeleteRecordsRequest, a *kmsg.DeleteRecordsResponse) {
+	l := &lookup{caller: r.Caller()}
+	for _, asked := range q.Topics {
+		a.Topics = append(a.Topics, kmsg.DeleteRecordsResponseTopic{Topic: asked.Topic,
+			Partitions: purge(ctx, r, l, &asked)})
+	}
+}
+
+// purge deletes the oldest records of partitions of one topic. Kafka Streams repeats its request every 30 s, so one
+// that deletes nothing is written to no log.
+func purge(ctx context.Context, r *api.Request, l *lookup,
+	asked *kmsg.DeleteRecordsRequestTopic) []kmsg.DeleteRecordsResponseTopicPartition {
+	t, err := l.managed(asked.Topic)
+	if err == nil && t.Spec.Compact && !newConfigTable(l.caller).read(t.Spec).deletes() {
+		err = errOnlyCompacted
+	}
+	m, errs := &protocol.TopicPurge{Name: asked.Topic}, make([]error, len(asked.Partitions))
+	for i, p := range asked.Partitions {
+		if errs[i] = checkPartition(t, err, p.Partition); errs[i] != nil {
+			continue
+		}
+		low, next := l.caller.PartitionRange(t, int(p.Partition))
+		if p.Offset == -1 {
+			p.Offset = next
+		}
+		if p.Offset < 0 || p.Offset > next {
+			errs[i] = errBeyondEnd
+		} else if p.Offset > low {
+			m.Below = append(m.Below, protocol.PurgeBelow{Partition: uint32(p.Partition), Offset: p.Offset})
+		}
+	}
+	if len(m.Below) > 0 {
+		m.Incarnation = uint64(t.Incarnation)
+		_, err = mux.Call[*protocol.Topic](ctx, r.Session, m)
+	}
+	answers := make([]kmsg.DeleteRecordsResponseTopicPartition, len(errs))
+	for i, p := range asked.Partitions {
+		a := &answers[i]
+		a.Partition, a.LowWatermark = p.Partition, -1
+		reason := cmp.Or(errs[i], err)
+		if a.ErrorCode = r.Explain(codeOf(reason), reason); a.ErrorCode == 0 {
+			a.LowWatermark, _ = l.caller.PartitionRange(t, int(p.Partition))
+		}
+	}
+	return answers
+}

@@ -1,0 +1,38 @@
+package api
+
+import (
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// TransactionTimeoutMaxDefault is what Flink asks for.
+const TransactionTimeoutMaxDefault = time.Hour
+
+// Transaction is session.OpenTransaction, with errors for Code.
+func (r *Request) Transaction(id string, producer int64, epoch int16) (*session.Transaction, error) {
+	t, fail := session.OpenTransaction(r.Caller(), id, producer, epoch)
+	return t, OfTransactionalID(fail)
+}
+
+// OfTransactionalID converts the outcome of checking the right on a transactional id. An invalid id gets the code of a
+// denial, because librdkafka retries most others for ever.
+func OfTransactionalID(fail *request.Error) error {
+	switch {
+	case fail == nil:
+		return nil
+	case fail.Code() == protocol.CodeDenied || fail.Code() == protocol.CodeInvalid:
+		return &codeError{TransactionalIDAuthorizationFailed, *Text(fail)}
+	}
+	return fail
+}
+
+// TransactionCode is Code for a request to the coordinator of a transaction. All of them can be repeated.
+func (r *Request) TransactionCode(err error) int16 {
+	if Temporary(err) {
+		return NotCoordinator
+	}
+	return r.Explain(Code(err), err)
+}

@@ -1,0 +1,71 @@
+package groups
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+var (
+	errNoGroup    = api.Errorf(api.GroupIDNotFound, "the group does not exist")
+	errNotEmpty   = api.Errorf(api.NonEmptyGroup, "the group has members; stop them first")
+	errSubscribed = api.Errorf(api.GroupSubscribedToTopic, "a member has subscribed to the topic; stop it first")
+)
+
+// offsetDelete removes offsets in the topics that no member uses.
+func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest, a *kmsg.OffsetDeleteResponse) {
+	var used map[topic.Name]bool
+	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	if err == nil {
+		used, err = usedTopics(g)
+	}
+	if a.ErrorCode = explain(r, err); err != nil {
+		return
+	}
+	var deleted []topic.PartitionID
+	for _, t := range q.Topics {
+		ids, fail := g.VisiblePartitions(t.Topic)
+		answers := make([]kmsg.OffsetDeleteResponseTopicPartition, len(t.Partitions))
+		for i, p := range t.Partitions {
+			switch answers[i].Partition = p.Partition; {
+			case fail != nil:
+				answers[i].ErrorCode = api.Code(fail)
+			case p.Partition < 0 || int(p.Partition) >= len(ids):
+				answers[i].ErrorCode = api.UnknownTopicOrPartition
+			case used[topic.Name(t.Topic)]:
+				answers[i].ErrorCode = explain(r, errSubscribed)
+			default:
+				deleted = append(deleted, ids[p.Partition])
+			}
+		}
+		a.Topics = append(a.Topics, kmsg.OffsetDeleteResponseTopic{Topic: t.Topic, Partitions: answers})
+	}
+	if a.ErrorCode = explain(r, g.DeleteOffsets(deleted)); a.ErrorCode != 0 {
+		a.Topics = nil
+	}
+}
+
+// usedTopics returns the topics of a group's members. Only those of consumers are known.
+func usedTopics(g *session.KafkaGroup) (map[topic.Name]bool, error) {
+	d, err := g.Describe()
+	switch {
+	case err != nil:
+		return nil, err
+	case d.Phase == kafkagroup.Dead:
+		return nil, errNoGroup
+	case len(d.Members) > 0 && d.ProtocolType != kafkagroup.ConsumerProtocol:
+		return nil, errNotEmpty
+	}
+	used := map[topic.Name]bool{}
+	for i := range d.Members {
+		for name := range kafkagroup.Topics(d.ProtocolType, &d.Members[i]) {
+			used[name] = true
+		}
+	}
+	return used, nil
+}

@@ -1,0 +1,22 @@
+package transactions
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+)
+
+// Calls lists the requests of this package. Later versions of AddPartitionsToTxn are for Kafka's brokers.
+func Calls() []api.Call {
+	transact := session.Transacting
+	return []api.Call{
+		{Key: kmsg.InitProducerID, Max: 5, Right: transact, Handler: api.Handle(initProducerID)},
+		{Key: kmsg.AddPartitionsToTxn, Max: 3, BytesMax: 4 << 20, Right: transact, Handler: api.Handle(addPartitions)},
+		{Key: kmsg.AddOffsetsToTxn, Max: 4, Right: session.Consuming, Handler: api.Handle(addOffsets)},
+		{Key: kmsg.EndTxn, Max: 5, Right: transact, Handler: api.Handle(endTransaction)},
+		{Key: kmsg.DescribeProducers, Right: session.ListingOffsets, Handler: api.Handle(describeProducers)},
+		{Key: kmsg.DescribeTransactions, Right: session.DescribingTransaction, Handler: api.Handle(describeTransactions)},
+		{Key: kmsg.ListTransactions, Max: 1, Handler: api.Handle(listTransactions)},
+	}
+}

@@ -1,0 +1,131 @@
+package transactions
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// states are Kafka's names of the phases, and then of those that never occur here.
+var states = []string{state.TransactionEmpty: "Empty", state.TransactionOpen: "Ongoing",
+	state.TransactionCommitted: "CompleteCommit", state.TransactionAborted: "CompleteAbort",
+	"PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"}
+
+// listTransactions is linearizable. Clients ask every broker and join the answers, so only the leader lists anything.
+func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransactionsRequest,
+	a *kmsg.ListTransactionsResponse) {
+	c := r.Caller()
+	if c.After(protocol.AfterLinearizable) != nil {
+		a.ErrorCode = api.CoordinatorNotAvailable
+		return
+	}
+	wanted := map[string]bool{}
+	for _, name := range q.StateFilters {
+		if wanted[name] = true; !slices.Contains(states, name) {
+			a.UnknownStateFilters = append(a.UnknownStateFilters, name)
+		}
+	}
+	if self, leader := c.Nodes(); self != leader {
+		return
+	}
+	slices.Sort(q.ProducerIDFilters)
+	var list []*state.Transaction
+	nowMs := c.LogTimeMs()
+	for t := range c.Transactions {
+		_, named := slices.BinarySearch(q.ProducerIDFilters, t.Producer)
+		if (named || len(q.ProducerIDFilters) == 0) && (wanted[states[t.Phase]] || len(wanted) == 0) &&
+			(q.DurationFilterMillis < 0 || t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis) {
+			list = append(list, t)
+		}
+	}
+	if r.ReserveEntries(len(list)) != nil {
+		return
+	}
+	for _, t := range list {
+		a.TransactionStates = append(a.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+			TransactionalID: string(t.ID), ProducerID: t.Producer, TransactionState: states[t.Phase]})
+	}
+}
+
+// describeTransactions is linearizable. It answers once for each id.
+func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTransactionsRequest,
+	a *kmsg.DescribeTransactionsResponse) {
+	c, seen := r.Caller(), map[string]bool{}
+	behind := c.After(protocol.AfterLinearizable)
+	for _, id := range q.TransactionalIDs {
+		if seen[id] {
+			continue
+		}
+		seen[id] = true
+		d := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, StartTimestamp: -1}
+		switch t, fail := c.Transaction(id); {
+		case fail != nil || behind != nil:
+			d.ErrorCode = r.TransactionCode(api.OfTransactionalID(cmp.Or(fail, behind)))
+		case t == nil:
+			d.ErrorCode = api.TransactionalIDNotFound
+		case r.ReserveEntries(t.PartitionCount()) != nil:
+			return
+		default:
+			describe(r, t, &d)
+		}
+		a.TransactionStates = append(a.TransactionStates, d)
+	}
+}
+
+func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactionsResponseTransactionState) {
+	d.State, d.TimeoutMillis = states[t.Phase], int32(t.TimeoutMs)
+	d.ProducerID, d.ProducerEpoch = t.Producer, int16(t.Epoch)
+	if t.Phase == state.TransactionOpen {
+		d.StartTimestamp = t.ChangedMs
+	}
+	index := map[string]int{}
+	for p := range r.Caller().PartitionsOf(t) {
+		name := string(p.Topic)
+		if _, ok := index[name]; !ok {
+			index[name] = len(d.Topics)
+			d.Topics = append(d.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: name})
+		}
+		d.Topics[index[name]].Partitions = append(d.Topics[index[name]].Partitions, int32(p.Index))
+	}
+}
+
+// describeProducers is linearizable. It answers once for each partition.
+func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProducersRequest,
+	a *kmsg.DescribeProducersResponse) {
+	c, seen := r.Caller(), map[[2]any]bool{}
+	behind := c.After(protocol.AfterLinearizable)
+	for _, asked := range q.Topics {
+		t, refusal := c.ReadableTopic(asked.Topic)
+		answer := kmsg.DescribeProducersResponseTopic{Topic: asked.Topic}
+		for _, index := range asked.Partitions {
+			if seen[[2]any{asked.Topic, index}] {
+				continue
+			}
+			seen[[2]any{asked.Topic, index}] = true
+			var list []state.ProducerState
+			fail := cmp.Or(behind, refusal)
+			if fail == nil {
+				list, fail = t.Producers(uint32(index))
+			}
+			const producersPerEntry = 8
+			if r.ReserveEntries(len(list)/producersPerEntry) != nil {
+				return
+			}
+			p := kmsg.DescribeProducersResponseTopicPartition{Partition: index, ErrorCode: api.Code(fail),
+				ErrorMessage: api.Text(fail)}
+			for _, s := range list {
+				p.ActiveProducers = append(p.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+					ProducerID: s.Producer, ProducerEpoch: int32(s.Epoch), LastSequence: s.LastSequence,
+					LastTimestamp: s.LastMs, CoordinatorEpoch: -1, CurrentTxnStartOffset: int64(s.OpenFrom)})
+			}
+			answer.Partitions = append(answer.Partitions, p)
+		}
+		a.Topics = append(a.Topics, answer)
+	}
+}

@@ -1,0 +1,72 @@
+package manage
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ListTransactions returns the open transactions that the caller may see, one page at a time.
+func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.Message, *request.Error) {
+	answer, view, subject, page := &protocol.Transactions{}, c.Node.Replica.View(), c.Subject(), pageSize{}
+	for key, t := range view.OpenTransactions(m.From) {
+		if !c.MaySeeTransaction(t) {
+			continue
+		}
+		info, wanted := protocol.TransactionInfo{ID: string(t.ID), Identity: t.Owner.Principal,
+			Began: codec.TimeOf(t.ChangedMs), Deadline: codec.TimeOf(t.ChangedMs + t.TimeoutMs)}, m.Topic == ""
+		for at := range t.Partitions() {
+			p, ok := view.Partition(at.Partition)
+			if !ok || at.Offset == state.NoRecords {
+				continue
+			}
+			info.Partitions++
+			if name := string(p.Topic); !slices.Contains(info.Topics, name) && session.MayUse(subject, p.Topic) {
+				if wanted = wanted || name == m.Topic; len(info.Topics) < protocol.TransactionTopicsMax {
+					info.Topics = append(info.Topics, name)
+				}
+			}
+		}
+		if !wanted {
+			continue
+		}
+		if !page.add(append([]string{key}, info.Topics...)...) {
+			answer.Next = key
+			break
+		}
+		answer.Entries = append(answer.Entries, info)
+	}
+	return answer, nil
+}
+
+// AbortTransaction aborts an open transaction without its producer.
+func AbortTransaction(c *session.Caller, j cluster.AuthVersion, m *protocol.TransactionAbort) (protocol.Message,
+	*request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail
+	}
+	open := slices.DeleteFunc(slices.Collect(c.Node.Replica.View().TransactionsNamed(topic.Name(m.ID))),
+		func(t *state.Transaction) bool {
+			return t.Phase != state.TransactionOpen || m.Identity != "" && m.Identity != t.Owner.Principal
+		})
+	switch {
+	case len(open) == 0:
+		return nil, request.Rejected(protocol.CodeNotFound, "no such transaction is open; see: waxwing transaction ls")
+	case len(open) > 1:
+		return nil, request.Rejected(protocol.CodeInvalid,
+			fmt.Sprintf("%d identities have an open transaction with this id; name one", len(open)))
+	}
+	_, index, fail := c.Do(j, session.AbortCommand(open[0]))
+	if fail != nil {
+		return nil, fail
+	}
+	c.Node.NoteAbort(open[0], "admin")
+	return &protocol.OK{Applied: index}, nil
+}

@@ -1,0 +1,96 @@
+package session
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// OutsideCommits remembers the last audited commits of a connection. The zero value has none.
+type OutsideCommits struct {
+	group topic.Name
+	last  time.Time
+}
+
+// outsidePause is the longest time between two commits that count as the progress of one consumer.
+const outsidePause = time.Minute
+
+// AuditMoves runs a commit from outside the group, and audits the offsets that it moves. Consumers that assign
+// partitions to themselves commit like this all the time. So while a connection keeps moving forward, only its first
+// move is audited.
+func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *OutsideCommits, commit func() error) error {
+	stored, _ := g.Stored()
+	continues := before.group == g.name && time.Since(before.last) <= outsidePause
+	var moves []state.CommittedOffset
+	back := false
+	for _, o := range offsets {
+		if old, ok := stored.Offset(o.Partition); !ok || old.Offset != o.Offset {
+			moves, back = append(moves, o), back || ok && o.Offset < old.Offset
+		}
+	}
+	audited := len(moves) > 0 && (back || !continues)
+	if audited {
+		if fail := g.caller.paceChange(); fail != nil {
+			return fail
+		}
+	}
+	err := commit()
+	if audited {
+		g.auditChange(Consuming, "OffsetCommit", g.describeMoves(stored, moves, true), err)
+	}
+	if err == nil && (audited || continues) {
+		*before = OutsideCommits{g.name, time.Now()}
+	}
+	return err
+}
+
+// DeleteOffsets removes the offsets in partitions that VisiblePartitions has returned.
+func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
+	stored, _ := g.Stored()
+	var old []state.CommittedOffset
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if _, ok := stored.Offset(id); ok {
+			old = append(old, state.CommittedOffset{Partition: id})
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	} else if len(old) > state.PositionsMax {
+		return request.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
+	} else if fail := g.caller.paceChange(); fail != nil {
+		return fail
+	}
+	if _, _, fail := g.caller.Do(g.version, state.Encode(&state.DeleteOffsets{Group: g.name, Offsets: old})); fail != nil {
+		err = fail
+	}
+	g.auditChange(ManagingGroup, "OffsetDelete", g.describeMoves(stored, old, false), err)
+	return err
+}
+
+// describeMoves lists as many partitions as a line of the audit log has room for.
+func (g *KafkaGroup) describeMoves(stored *state.KafkaGroup, moves []state.CommittedOffset, withTarget bool) string {
+	var text strings.Builder
+	view := g.caller.Node.Replica.View()
+	for i, o := range moves {
+		if text.Len() > audit.ValueBytesMax-2*topic.MaxBytes {
+			fmt.Fprintf(&text, ", and %d more", len(moves)-i)
+			break
+		}
+		p, _ := view.Partition(o.Partition)
+		fmt.Fprintf(&text, ", %s/%d", p.Topic, p.Index)
+		if old, ok := stored.Offset(o.Partition); ok {
+			fmt.Fprintf(&text, " from %d", old.Offset)
+		}
+		if withTarget {
+			fmt.Fprintf(&text, " to %d", o.Offset)
+		}
+	}
+	return strings.TrimPrefix(text.String(), ", ")
+}

@@ -1,0 +1,41 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+)
+
+// checkMessageBytes applies a topic's max_message_bytes to a record, or to the batch of a Kafka producer.
+func checkMessageBytes(t *state.Topic, what string, bytes int) *request.Error {
+	if most := t.Spec.MaxMessageBytes; most > 0 && uint64(bytes) > most {
+		return request.New(protocol.CodeTooLarge, fmt.Sprintf("the %s has %d bytes, and max_message_bytes "+
+			"(max.message.bytes) of topic %s is %d; send less, or raise it", what, bytes, t.Name, most))
+	}
+	return nil
+}
+
+// checkEachRecord is checkMessageBytes for valid records. check is batch.Scan or batch.Check with its first argument.
+func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limits) error) *request.Error {
+	most := t.Spec.MaxMessageBytes
+	if most == 0 || most >= uint64(limits.RecordBytes) {
+		return nil
+	}
+	limits.RecordBytes = int(most)
+	if e, ok := errors.AsType[*batch.LimitError](check(limits)); ok {
+		return checkMessageBytes(t, "record", e.Got)
+	}
+	return nil
+}
+
+// checkBlob is checkEachRecord for a blob.
+func checkBlob(t *state.Topic, limits *Limits, blob []byte) *request.Error {
+	return checkEachRecord(t, limits.Batch(), func(l batch.Limits) error {
+		_, err := batch.Scan(blob, l)
+		return err
+	})
+}

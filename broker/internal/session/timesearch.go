@@ -1,0 +1,125 @@
+package session
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// searchBytesMax limits what one search reads and unpacks. It needs one segment at most, unless the records that match
+// have expired, were aborted or are hidden.
+const searchBytesMax = 1 << 30
+
+// searchBytesFree is what a search may read before it counts against the read quota. Most searches need less.
+const searchBytesFree = 2 * deliverBytes
+
+var errSearchTooLong = request.New(protocol.CodeLimit, "the search by time has passed 1 GiB of records that have "+
+	"expired, were aborted or are hidden; search for a later time, or run: waxwing storage erase")
+
+// LargestTimestamp makes ReadableTopic.Search look for the first record with the largest timestamp.
+const LargestTimestamp = -1
+
+// AwaitSearch waits for the read quota. A request calls it only before its first Search, so that it ends in time.
+func (t ReadableTopic) AwaitSearch() *request.Error {
+	_, fail := t.caller.AwaitRead(0)
+	return fail
+}
+
+// Search returns the offset and the timestamp of the first record that the caller can read and whose timestamp is at
+// least ms; see batch.Meta.Timestamp. Both are -1 if there is none. uncommitted is as in a Fetch.
+func (t ReadableTopic) Search(index uint32, ms int64, uncommitted bool) (offset, timeMs int64, _ *request.Error) {
+	p, fail := t.Partition(index)
+	if fail != nil {
+		return -1, -1, fail
+	}
+	s := timeSearch{reader: t.caller.NewReader(policy.Subscribe), id: p.ID, first: ms != LargestTimestamp, at: -1, ms: -1}
+	s.reader.offsetsOnly, s.reader.uncommitted = true, uncommitted
+	defer func() { t.caller.ChargeRead(int64(max(s.scanned-searchBytesFree, 0))) }()
+	spans, bounds := t.caller.Node.Store.TimeSpans(p.ID), []int64{max(ms, 0)}
+	if !s.first { // it tries high bounds first, because they spare it most segments and batches
+		for _, span := range spans {
+			bounds = append(bounds, span.MaxMs)
+		}
+		slices.Sort(bounds)
+	}
+	for _, least := range slices.Backward(slices.Compact(bounds)) {
+		s.least = least
+		for i := 0; i < len(spans) && fail == nil && !s.done(); i++ {
+			fail = s.searchSpan(spans[i])
+		}
+		if fail == errTrimmed { // just now; the client must ask again
+			return -1, -1, errBehind
+		} else if fail != nil {
+			return -1, -1, fail
+		} else if s.at >= 0 {
+			break
+		}
+	}
+	return int64(s.at), s.ms, nil
+}
+
+// timeSearch looks for records whose timestamp is at least least. Each match raises that bound.
+type timeSearch struct {
+	reader Reader
+	id     topic.PartitionID
+	first  bool // the first match ends it
+	least  int64
+
+	at topic.Offset // of the last match; -1 = none
+	ms int64
+
+	scanned int
+	buf     []byte
+}
+
+func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.least < 0) } // the bound can overflow
+
+func (s *timeSearch) searchSpan(span storage.TimeSpan) *request.Error {
+	if span.MaxMs < s.least {
+		return nil
+	}
+	n := s.reader.c.Node
+	from, err := n.Store.SearchFrom(s.id, span, s.least)
+	if err != nil {
+		return n.ReadError(s.id, span.Base, err)
+	}
+	var b batch.Batch
+	for from < span.Next && span.MaxMs >= s.least && !s.done() {
+		if s.reader.c.ctx.Err() != nil {
+			return request.ErrShutdown
+		} else if s.scanned > searchBytesMax {
+			return errSearchTooLong
+		}
+		s.buf = s.buf[:0]
+		stored, next, fail := s.reader.Read(s.id, from, deliverBytes, &s.buf)
+		if next <= from {
+			return fail
+		}
+		s.scanned += s.reader.Scanned()
+		stored, _, fail = s.reader.deliverable(stored)
+		for len(stored) > 0 && fail == nil && !s.done() {
+			if stored, fail = s.reader.Parse(stored, &b); fail == nil && b.MaxTimestamp() >= s.least {
+				fail = s.searchBatch(&b, from)
+			}
+		}
+		if from = next; fail != nil {
+			return fail
+		}
+	}
+	return nil
+}
+
+func (s *timeSearch) searchBatch(b *batch.Batch, from topic.Offset) *request.Error {
+	s.scanned += batch.UnpackedLen(b.Records) - len(b.Records)
+	return s.reader.damaged(b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
+		if ms, _ := b.Timestamp(r); at >= from && ms >= s.least && !s.reader.expired(b, r) {
+			s.at, s.ms, s.least = at, ms, ms+1
+		}
+		return !s.done()
+	}))
+}

@@ -1,0 +1,254 @@
+package session
+
+import (
+	"context"
+	"encoding/hex"
+	"iter"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Transaction is a caller's access to one of its transactional ids, for one request.
+//
+// Its methods work only on the leader. A node that forwarded them could deliver a request long after its client has
+// given up, for example after a pause, and so end the client's next transaction halfway.
+type Transaction struct {
+	caller *Caller
+	ref    state.TransactionRef
+}
+
+// OpenTransaction checks the right on a transactional id. producer and epoch are negative if the client has none.
+func OpenTransaction(a *Access, id string, producer int64, epoch int16) (*Transaction, *request.Error) {
+	c := a.caller
+	if !c.Node.Authority.Valid() {
+		return nil, authority.ErrNoQuorum
+	}
+	if _, fail := c.check(Transacting, id); fail != nil {
+		return nil, fail
+	}
+	t := &Transaction{c, state.TransactionRef{ID: topic.Name(id), By: state.Certificate{
+		Principal: string(c.Peer.Principal), Serial: c.Peer.Serial, Issuer: c.Peer.Issuer,
+		SPKI: hex.EncodeToString(c.Peer.SPKI[:])}}}
+	if producer > 0 && epoch >= 0 {
+		t.ref.ProducerEpoch = state.ProducerEpoch{Producer: producer, Epoch: int(epoch)}
+	}
+	return t, nil
+}
+
+func newProducerID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
+
+func (t *Transaction) propose(cmd []byte) (state.Result, *request.Error) {
+	c := t.caller
+	r, _, err := c.Node.Replica.ProposeAndWait(c.ctx, cmd)
+	fail := request.FromResult(&r)
+	if err != nil {
+		fail = request.From(c.Node.Logger, err)
+	}
+	if fail != nil {
+		c.failed(fail)
+	}
+	return r, fail
+}
+
+// Init begins a new epoch; see state.InitTransactions. timeout is at most state.TransactionTimeoutMax.
+func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *request.Error) {
+	r, fail := t.propose(state.Encode(&state.InitTransactions{TransactionRef: t.ref, NewProducer: newProducerID(),
+		TimeoutMs: timeout.Milliseconds()}))
+	t.count(&r, "fenced")
+	return r.Transaction, fail
+}
+
+// Partitions returns the partitions of a topic that the caller may add. A missing topic has none.
+func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *request.Error) {
+	return t.caller.partitionsOf(text, func(name topic.Name) *request.Error { return t.caller.Require(Publishing, name) })
+}
+
+// Add adds partitions from Partitions to the transaction, and opens it if necessary.
+func (t *Transaction) Add(partitions []topic.PartitionID) *request.Error {
+	for some := range slices.Chunk(partitions, state.PositionsMax) {
+		if _, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Partitions: some})); fail != nil {
+			return fail
+		}
+	}
+	return nil
+}
+
+// AddGroup is Add for a group.
+func (t *Transaction) AddGroup(g *KafkaGroup) *request.Error {
+	_, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Group: g.name}))
+	return fail
+}
+
+// Commit is KafkaGroup.Commit for offsets that count once the transaction commits; see state.StageOffsets.
+func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
+	adds bool) error {
+	commit, err := g.commitCommand(ref, offsets)
+	if err == kafkagroup.ErrRebalancing { // transactional producers do not expect it
+		err = kafkagroup.ErrGeneration
+	}
+	if err != nil {
+		return err
+	}
+	r, fail := t.propose(state.Encode(&state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}))
+	switch {
+	case r.Status == state.StatusConflict:
+		return kafkagroup.ErrGeneration
+	case fail != nil:
+		return fail
+	case r.Created:
+		g.auditCreation()
+	}
+	return nil
+}
+
+// End commits or aborts; see state.EndTransaction.
+func (t *Transaction) End(commit, newEpoch bool) (*state.Transaction, *request.Error) {
+	r, fail := t.propose(state.Encode(&state.EndTransaction{TransactionRef: t.ref, Commit: commit, NewEpoch: newEpoch,
+		NewProducer: newProducerID()}))
+	if commit {
+		t.count(&r, "committed")
+	} else {
+		t.count(&r, "aborted")
+	}
+	return r.Transaction, fail
+}
+
+// count counts the transaction that a command has ended, if any.
+func (t *Transaction) count(r *state.Result, outcome string) {
+	t.caller.Node.Metrics.Transactions.WithLabelValues(outcome).Add(float64(r.Count))
+}
+
+// oldestTransaction returns the age of the oldest open transaction in seconds, or 0.
+func (n *Node) oldestTransaction() (seconds float64) {
+	nowMs := n.Replica.LogTimeMs()
+	for _, t := range n.Replica.View().OpenTransactions("") {
+		seconds = max(seconds, float64(nowMs-t.ChangedMs)/1000)
+	}
+	return seconds
+}
+
+// MaySeeTransaction reports whether a transactional id is the caller's own, or the caller has observe or admin.
+func (c *Caller) MaySeeTransaction(t *state.Transaction) bool {
+	s := c.Subject()
+	return t.Owner.Principal == string(c.Peer.Principal) && Transacting.Decide(s, t.ID).Allow ||
+		s.Has(policy.Observe).Allow || s.Has(policy.Admin).Allow
+}
+
+// Transactions yields the transactional ids that the caller may see.
+func (a *Access) Transactions(yield func(*state.Transaction) bool) {
+	for t := range a.caller.Node.Replica.View().Transactions() {
+		if a.caller.MaySeeTransaction(t) && !yield(t) {
+			return
+		}
+	}
+}
+
+// Transaction checks the right of the request on a transactional id. It returns the caller's own, or else that of
+// another identity which the caller may see, an open one first; nil = there is none.
+func (a *Access) Transaction(id string) (found *state.Transaction, _ *request.Error) {
+	if fail := a.Check(id); fail != nil {
+		return nil, fail
+	}
+	for t := range a.caller.Node.Replica.View().TransactionsNamed(topic.Name(id)) {
+		if t.Owner.Principal == string(a.Peer.Principal) {
+			return t, nil
+		}
+		if a.caller.MaySeeTransaction(t) && (found == nil || t.Phase == state.TransactionOpen) {
+			found = t
+		}
+	}
+	return found, nil
+}
+
+// PartitionsOf yields the partitions of a transaction in the topics that the caller may use.
+func (a *Access) PartitionsOf(t *state.Transaction) iter.Seq[state.Partition] {
+	return func(yield func(state.Partition) bool) {
+		view, subject := a.caller.Node.Replica.View(), a.Subject()
+		for at := range t.Partitions() {
+			if p, ok := view.Partition(at.Partition); ok && MayUse(subject, p.Topic) && !yield(p) {
+				return
+			}
+		}
+	}
+}
+
+// Producers returns the Kafka producers that the cluster remembers in a partition.
+func (t ReadableTopic) Producers(index uint32) ([]state.ProducerState, *request.Error) {
+	p, fail := t.Partition(index)
+	if fail != nil {
+		return nil, fail
+	}
+	return t.caller.Node.Replica.KafkaProducers(p.ID), nil
+}
+
+// AbortCommand returns the command that aborts an open transaction without its producer.
+func AbortCommand(t *state.Transaction) []byte {
+	return state.Encode(&state.AbortTransaction{ID: t.ID, Principal: t.Owner.Principal, Index: t.ChangedIndex,
+		NewProducer: newProducerID()})
+}
+
+// abortEvery is how often the leader looks for transactions to abort.
+const abortEvery = time.Second
+
+// AbortTransactions runs for one term of the leader. It aborts the transactions that have timed out, and those whose
+// producer is revoked or has lost its right.
+func (n *Node) AbortTransactions(ctx context.Context) {
+	var checked cluster.AuthVersion // under it, all transactions up to checkedIndex were allowed
+	var checkedIndex uint64
+	for range tick.Every(ctx, abortEvery) {
+		n.Authority.CatchUp()
+		version, view, nowMs := n.Authority.Version(), n.Replica.View(), n.Replica.LogTimeMs()
+		if version != checked {
+			checkedIndex = 0
+		}
+		var aborting sync.WaitGroup
+		checked = version
+		upTo := view.Applied()
+		for _, t := range view.OpenTransactions("") {
+			var reason string
+			switch {
+			case nowMs-t.ChangedMs > t.TimeoutMs:
+				reason = "timeout"
+			case t.ChangedIndex <= checkedIndex:
+				continue
+			case view.Revoked(&t.Owner):
+				reason = "revoked"
+			case !Transacting.Decide(n.Authority.Policy().For(t.Owner.Principal), t.ID).Allow:
+				reason = "denied"
+			default:
+				continue
+			}
+			upTo = min(upTo, t.ChangedIndex-1) // the command may fail
+			aborting.Add(1)
+			n.Replica.Propose(AbortCommand(t), func(r state.Result, _ uint64, err error) {
+				defer aborting.Done()
+				if err == nil && r.Status.Done() {
+					n.NoteAbort(t, reason)
+				}
+			})
+		}
+		aborting.Wait()
+		checkedIndex = upTo
+	}
+}
+
+// NoteAbort counts and logs that the broker has aborted a transaction.
+func (n *Node) NoteAbort(t *state.Transaction, reason string) {
+	n.Metrics.Transactions.WithLabelValues(reason).Inc()
+	if skipped, ok := n.LogLimiter.Allow(t.Owner.Principal, "transaction "+reason); ok {
+		n.Logger.Warn("transaction aborted", "transactional_id", t.ID, "identity", t.Owner.Principal, "reason", reason,
+			"suppressed", skipped)
+	}
+}

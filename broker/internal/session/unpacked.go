@@ -1,0 +1,50 @@
+package session
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Kafka's batches may be compressed at any ratio, so a few bytes can cause much work. What they unpack to beyond the
+// ratio that native clients may use is limited for each request, and for each identity by a rate.
+const (
+	freeRatio            = 32
+	excessBytesPerSecond = 32 << 20
+)
+
+var errUnpacksTooMuch = request.New(protocol.CodeOverloaded, "the earlier batches of this request have unpacked to "+
+	"far more than 32 times their size; send this one again, in a smaller request")
+
+// Unpacked counts the bytes that the batches of one request have unpacked to beyond freeRatio.
+type Unpacked int
+
+// admit refuses a compressed batch if its request has unpacked too much, and else waits until the identity has paid for
+// its earlier ones. The first batch of a request is never refused, so a client that repeats the others gets ahead.
+func (u Unpacked) admit(c *Caller) *request.Error {
+	if int(u) >= c.Node.Limits.ProduceBytes() {
+		return errUnpacksTooMuch
+	}
+	meter := &c.Account.unpacked
+	wait := meter.Wait(excessBytesPerSecond, meter.Take(excessBytesPerSecond, 0))
+	if wait > 0 && !tick.Pause(c.ctx, wait) {
+		return request.ErrShutdown
+	}
+	return nil
+}
+
+// chargeUnpacked charges what a batch has grown by to its request and its identity, also if it was refused afterwards.
+func (b *ProduceBatch) chargeUnpacked(c *Caller) {
+	if more := b.unpacked - b.Received; more > 0 {
+		c.chargePublish(more)
+		c.Account.published.Count(int64(more))
+		if rate := c.compactedLimit(topic.Name(b.Topic)); rate > 0 {
+			c.Account.compacted.Take(rate, int64(more))
+		}
+	}
+	if excess := b.unpacked - freeRatio*b.Received; excess > 0 {
+		*b.Request += Unpacked(excess)
+		c.Account.unpacked.Take(excessBytesPerSecond, int64(excess))
+	}
+}

@@ -1,0 +1,33 @@
+package admin
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+func transactionCalls() []api.Call {
+	return []api.Call{
+		jsonCall(listTransactions, api.Call{Name: "listTransactions", Method: "GET", Path: "/v1/transactions",
+			Right: api.Filtered, Summary: "List the open transactions of Kafka producers: yours, or with observe all",
+			Params: []api.Param{{Name: "topic", Doc: "Only those with records in this topic."}, pageParam}}),
+		jsonCall(abortTransaction, api.Call{Name: "abortTransaction", Method: "DELETE", Path: "/v1/transactions/{id}",
+			Right: "admin", Summary: "Abort an open transaction",
+			Params: []api.Param{{Name: "id", In: "path", Required: true, Doc: "The transactional id."},
+				{Name: "identity", Doc: "Its owner, if several identities use the id."}},
+			Example: api.Example{Path: "/v1/transactions/orders-1"}}),
+	}
+}
+
+func listTransactions(r *api.Request) (none page[protocol.TransactionInfo], err error) {
+	m := &protocol.TransactionList{Topic: r.Query("topic"), After: protocol.AfterLinearizable}
+	if _, err := readPage(r, &m.From); err != nil {
+		return none, err
+	}
+	return ask(r, m, func(a *protocol.Transactions) page[protocol.TransactionInfo] {
+		return pageOf(r, a.Entries, a.Next != "", func(*protocol.TransactionInfo) any { return a.Next })
+	})
+}
+
+func abortTransaction(r *api.Request) (done, error) {
+	return change(r, &protocol.TransactionAbort{ID: r.PathValue("id"), Identity: r.Query("identity")})
+}

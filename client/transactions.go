@@ -1,0 +1,39 @@
+package client
+
+import (
+	"context"
+	"iter"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// TransactionInfo describes an open transaction of a Kafka producer. Subscriptions and groups wait for it in the
+// partitions that it has written to.
+type TransactionInfo = protocol.TransactionInfo
+
+// Transactions iterates over the open transactions with records in a topic ("" = all), by id. Those of other identities
+// need the right "observe" or "admin". An error ends the iteration.
+func (c *Client) Transactions(ctx context.Context, topic string) iter.Seq2[TransactionInfo, error] {
+	return func(yield func(TransactionInfo, error) bool) {
+		for from, more := "", true; more; {
+			page, err := call[*protocol.Transactions](ctx, c, "list transactions", topic, again,
+				&protocol.TransactionList{Topic: topic, From: from, After: c.after(false)})
+			if err != nil {
+				yield(TransactionInfo{}, err)
+				return
+			}
+			for _, t := range page.Entries {
+				if !yield(t, nil) {
+					return
+				}
+			}
+			from, more = page.Next, page.Next != ""
+		}
+	}
+}
+
+// AbortTransaction aborts the transaction that is open under a transactional id; if there is none, the error is
+// ErrNotFound. identity may be empty unless several identities have one. It needs the right "admin".
+func (c *Client) AbortTransaction(ctx context.Context, id, identity string) error {
+	return c.change(ctx, "abort transaction", id, once, &protocol.TransactionAbort{ID: id, Identity: identity})
+}

@@ -1,0 +1,126 @@
+package cluster_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/background"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+func hasRewritten(n *clustertest.Node) bool {
+	return slices.ContainsFunc(n.Log.Status(), func(s storage.SegmentStatus) bool { return strings.Contains(s.Name, ".") })
+}
+
+// TestExpiringSegmentsAreNotRewritten: retention eats through each segment in half a minute, so none is merged. When it
+// stops in the middle of one, that is merged.
+func TestExpiringSegmentsAreNotRewritten(t *testing.T) {
+	lane.Slow(t)
+	const body, kept = 8 << 10, 100 // a record each second, and 30 in a segment
+	for name, spec := range map[string]state.Spec{"records": {MaxRecords: kept}, "bytes": {MaxBytes: kept * body},
+		"age": {MaxAge: kept * time.Second}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := clustertest.Start(t, t.TempDir())
+			w := &tenant{records: 1, body: body, p: createLimited(t, n.Replica, "t", spec)}
+			for w.next < kept+55 {
+				if w.round(t, n); w.next%30 == 0 {
+					if err := n.Replica.Rotate(t.Context()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				time.Sleep(time.Second)
+				if synctest.Wait(); hasRewritten(n) {
+					t.Fatalf("%s: a segment was rewritten after %d s", name, w.next)
+				}
+			}
+			time.Sleep(time.Minute)
+			if synctest.Wait(); spec.MaxAge == 0 && !hasRewritten(n) {
+				t.Errorf("%s: the segment stays mostly dead, from offset %d", name, lowOf(n.Replica, w.p))
+			}
+		})
+	}
+}
+
+// TestSegmentsEndEarly: while little is retained, a segment of the default size ends at 64 MiB. A chosen size holds.
+func TestSegmentsEndEarly(t *testing.T) {
+	lane.Need(t, 3, "writes 270 MiB")
+	for segmentBytes, want := range map[int64]uint64{0: 1, storage.SegmentBytesDefault: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			n := clustertest.StartWith(t, t.TempDir(), segmentBytes)
+			if n.Log.SegmentBytes() <= storage.SegmentBytesEarly {
+				t.Skip("the disk is too small for large segments")
+			}
+			w := &tenant{records: 130, body: 512 << 10, p: createTopic(t, n.Replica, "t")}
+			before := n.Replica.View().Segment()
+			w.round(t, n)
+			time.Sleep(5 * time.Second)
+			if synctest.Wait(); n.Replica.View().Segment()-before != want {
+				t.Errorf("size %d: %d rotations, want %d", segmentBytes, n.Replica.View().Segment()-before, want)
+			}
+		})
+	}
+}
+
+// TestBacklogLimitsPublishers: the leader compacts a large backlog before its interval is over, and limits publishers
+// until it is done.
+func TestBacklogLimitsPublishers(t *testing.T) {
+	lane.Need(t, 3, "writes 200 MiB")
+	synctest.Test(t, func(t *testing.T) {
+		n := clustertest.StartWith(t, t.TempDir(), 4<<20)
+		p := createLimited(t, n.Replica, "table", state.Spec{Compact: true})
+		blob := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 512<<10)})
+		for i := range uint64(200) {
+			cmd := state.AppendPublish(nil, &state.Publish{Principal: "test", Batches: []state.PublishBatch{
+				{Partition: p, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: blob}}})
+			if r, _, err := n.Replica.ProposeAndWait(t.Context(), cmd); err != nil || r.Status != state.StatusOK {
+				t.Fatalf("publish: %+v, %v", r, err)
+			}
+			synctest.Wait()
+		}
+		if time.Sleep(time.Second); n.Log.Scheduler().PublishLimit() == 0 {
+			t.Error("there is no limit")
+		}
+		time.Sleep(5 * time.Second)
+		if limit, bytes := n.Log.Scheduler().PublishLimit(), n.Log.PartitionBytes(p); limit > 0 || bytes > 8<<20 {
+			t.Errorf("the limit is still %d, with %d bytes", limit, bytes)
+		}
+	})
+}
+
+// pauses reports whether a scheduler makes tasks wait for the foreground, on any number of cores.
+func pauses(s *background.Scheduler) bool {
+	tasks := make([]*background.Task, 1000)
+	for i := range tasks {
+		tasks[i] = s.Task(nil)
+		tasks[i].Yield()
+	}
+	time.Sleep(time.Millisecond)
+	began := time.Now()
+	s.Appended(1)
+	return slices.ContainsFunc(tasks, func(task *background.Task) bool { task.Yield(); return time.Since(began) > 0 })
+}
+
+// TestErasingHurries: a round that was asked for does not yield to the foreground, and later work does again.
+func TestErasingHurries(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		n := clustertest.Start(t, t.TempDir())
+		if _, err := n.Replica.Erase(t.Context(), cluster.AuthVersion{}); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(600 * time.Millisecond); pauses(n.Log.Scheduler()) {
+			t.Error("the round yields")
+		}
+		if time.Sleep(time.Minute); !pauses(n.Log.Scheduler()) {
+			t.Error("nothing yields after the round")
+		}
+	})
+}

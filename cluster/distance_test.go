@@ -1,0 +1,215 @@
+package cluster_test
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+)
+
+const roundTrip = 10 * time.Millisecond
+
+// inFarCluster is inTestCluster with a round trip between the nodes.
+func inFarCluster(t *testing.T, test func(t *testing.T, f *testCluster)) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.network.RoundTrip = roundTrip
+		test(t, f)
+	})
+}
+
+// slowest starts writes one after the other, evenly within a round trip, and returns the time of the slowest.
+func slowest(count int, write func(i int)) time.Duration {
+	took := make([]time.Duration, count)
+	var work sync.WaitGroup
+	for i := range took {
+		work.Go(func() {
+			start := time.Now()
+			write(i)
+			took[i] = time.Since(start)
+		})
+		time.Sleep(roundTrip / time.Duration(count))
+	}
+	work.Wait()
+	return slices.Max(took)
+}
+
+// TestOneRoundTrip: no write waits for the answer to an earlier one: not in the client, the queue of a follower or that
+// of the leader, nor on the link to a follower. In a bubble only the network takes time.
+func TestOneRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: roundTrip})
+		time.Sleep(2 * time.Second) // heartbeats measure the distance
+		leader, followers := leaderOf(s)
+		c := (&historyRun{Cluster: s, t: t}).dial("admin", leader)
+		write := func(int) {
+			if _, err := c.Publish(t.Context(), "orders", client.Record{Body: []byte("x")}); err != nil {
+				t.Error(err)
+			}
+		}
+		write(0)
+		write(0)
+		if took := slowest(20, write); took != roundTrip {
+			t.Errorf("a publish at the leader took %v, with a round trip of %v", took, roundTrip)
+		}
+
+		p := createTopic(t, s.Nodes[leader].Replica, "forwarded")
+		follower := s.Nodes[followers[0]].Replica
+		write = func(i int) {
+			cmd := publish(p, byte(i+1), 0, smallBody(i))
+			if _, _, err := follower.SubmitAndWait(t.Context(), cluster.AuthVersion{Policy: 99}, cmd); err != nil {
+				t.Error(err)
+			}
+		}
+		write(20)
+		if took := slowest(20, write); took != 2*roundTrip {
+			t.Errorf("a forwarded command took %v, with a round trip of %v", took, roundTrip)
+		}
+	})
+}
+
+// syncingLog is a raft log whose appends take time.
+type syncingLog struct {
+	raft.LogStore
+	takes time.Duration
+}
+
+func (s *syncingLog) StoreLogs(logs []*raft.Log) error {
+	time.Sleep(s.takes)
+	return s.LogStore.StoreLogs(logs)
+}
+
+func (s *syncingLog) IsMonotonic() bool { return true }
+
+// TestSlowFollowersSyncTogether: requests do not pile up before a slow disk, where each would wait for the fsync of all
+// before it.
+func TestSlowFollowersSyncTogether(t *testing.T) {
+	const fsync = 4 * time.Millisecond
+	inFarCluster(t, func(t *testing.T, f *testCluster) {
+		for _, id := range threeIDs {
+			f.start(id, func(p *cluster.PeerOptions) {
+				p.SetLog(func(l raft.LogStore) raft.LogStore { return &syncingLog{LogStore: l, takes: fsync} })
+			})
+		}
+		leader := f.ready(threeIDs...)
+		p := createTopic(t, leader.Replica, "orders")
+		time.Sleep(2 * time.Second)
+		leader.fill(t, p, 0, 20) // shows how long the disks take
+		took := slowest(25, func(i int) {
+			if _, _, err := leader.Replica.ProposeAndWait(t.Context(), publish(p, byte(i+2), 0, smallBody(i))); err != nil {
+				t.Error(err)
+			}
+		})
+		if took > 2*roundTrip+3*fsync {
+			t.Errorf("a write took %v, with a round trip of %v and an fsync of %v", took, roundTrip, fsync)
+		}
+	})
+}
+
+// TestBacklogLeavesAtOnce: a follower has missed many entries, and no further write wakes raft.
+func TestBacklogLeavesAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const entries, inARequest = 240, 4
+		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: roundTrip,
+			Change: func(o *node.Options) { o.Replica.AppendEntries = inARequest }})
+		time.Sleep(2 * time.Second)
+		id, followers := leaderOf(s)
+		leader := &member{Replica: s.Nodes[id].Replica}
+		s.Peers.Hold(followers[0], id)
+		for range entries / inARequest {
+			leader.pad(t, inARequest)
+		}
+		s.Peers.Release(followers[0], id)
+		last := leader.Replica.Raft().LastIndex()
+		time.Sleep(entries / inARequest * roundTrip)
+		if got := s.Nodes[followers[0]].Replica.Raft().LastIndex(); got < last {
+			t.Errorf("the follower has %d of %d entries; one request at a time would have brought all", got, last)
+		}
+	})
+}
+
+// TestSmallRequestsAddUp: a follower looks at its disk for the small requests of a pipeline as for large ones, but lets
+// a trickle pass, and the small request after a large one that it refused.
+func TestSmallRequestsAddUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		few := cluster.NewUnchecked()
+		for i, c := range []struct {
+			after time.Duration
+			kib   uint64
+			want  bool
+		}{{0, 30, true}, {time.Millisecond, 30, true}, {time.Millisecond, 30, false}, {0, 1, true}, {0, 64, false},
+			{0, 60, true}, {time.Second, 60, true}, {time.Second, 60, true}} {
+			if time.Sleep(c.after); few(c.kib<<10) != c.want {
+				t.Errorf("request %d: %+v", i, c)
+			}
+		}
+	})
+}
+
+// TestPipelineEndsAtARefusal: a follower refuses one request while the pipeline is full. raft then takes no more
+// answers, and its own pipeline would never let the sender go.
+func TestPipelineEndsAtARefusal(t *testing.T) {
+	for _, answer := range []error{nil, errors.New("no room")} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTLSNet(t)
+			w.network.RoundTrip = roundTrip
+			n1, n2 := w.wire("n1"), w.wire("n2")
+			n2.SetHeartbeatHandler(func(r raft.RPC) { r.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil) })
+			go func() {
+				for {
+					select {
+					case r := <-n2.Consumer():
+						r.Respond(&raft.AppendEntriesResponse{Term: 1}, answer)
+					case <-t.Context().Done():
+						return
+					}
+				}
+			}()
+			header, to := raft.RPCHeader{ID: []byte("n1"), Addr: []byte("x")}, raftnode.Address("n2", "n2")
+			if _, err := n1.AppendEntriesPipeline("n2", to); err != raft.ErrPipelineReplicationNotSupported {
+				t.Fatalf("a pipeline to a node at an unknown distance: %v", err)
+			}
+			for range 3 {
+				err := n1.AppendEntries("n2", to, &raft.AppendEntriesRequest{RPCHeader: header, Term: 1},
+					new(raft.AppendEntriesResponse))
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			p, err := n1.AppendEntriesPipeline("n2", to)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer p.Close()
+			var answers atomic.Int32
+			go func() { // as raft does
+				select {
+				case <-p.Consumer():
+					answers.Add(1)
+				case <-t.Context().Done():
+				}
+			}()
+			sent := uint64(0)
+			for ; err == nil && sent < 1000; sent++ {
+				_, err = p.AppendEntries(&raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: sent + 1,
+					Entries: []*raft.Log{{Index: sent + 2}}}, nil)
+			}
+			if synctest.Wait(); err == nil || sent < 10 {
+				t.Errorf("after %d requests: %v", sent, err)
+			}
+			if got := answers.Load() > 0; got != (answer == nil) {
+				t.Errorf("the follower answered with %v; raft got an answer, and so counts it as a contact: %v", answer, got)
+			}
+		})
+	}
+}

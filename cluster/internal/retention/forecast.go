@@ -1,0 +1,59 @@
+package retention
+
+import (
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	forecastMs = 60_000 // how far it looks ahead
+	sampleMs   = 10_000 // the least time over which the growth of partitions is measured, after a start
+
+	// While compaction limits publishers, it is about to shrink extents of this size. Smaller ones may be joined.
+	shrinkingBytesMin = 16 << 20
+)
+
+// Forecast predicts what retention deletes within a minute, if partitions grow as they did lately. Many goroutines may
+// use it.
+type Forecast struct {
+	View  func() *state.View
+	NowMs func() int64  // log time
+	Limit func() uint64 // background.Scheduler.PublishLimit
+
+	mu           sync.Mutex
+	older, newer sample // Guarded by mu.
+}
+
+type sample struct {
+	view *state.View
+	atMs int64
+}
+
+// Expiring returns the forecast for this moment. Call it about every 10 s, or more often.
+func (f *Forecast) Expiring() storage.Expiring {
+	view, nowMs, compacting := f.View(), f.NowMs(), f.Limit() > 0
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.newer.view == nil || nowMs-f.newer.atMs >= sampleMs {
+		f.older, f.newer = f.newer, sample{view, nowMs}
+	}
+	before := f.older
+	return func(e storage.Extent) bool {
+		p, _ := view.Partition(e.Partition)
+		t := view.TopicByIncarnation(p.Incarnation)
+		if t == nil {
+			return false
+		}
+		later := float64(p.Next - e.Next) // records after the extent
+		if before.view != nil {
+			later += float64(p.Next-before.view.NextOffset(p.ID)) * forecastMs / float64(nowMs-before.atMs)
+		}
+		return t.Spec.Compact && compacting && e.Bytes >= shrinkingBytesMin ||
+			t.Spec.MaxAge > 0 && e.LastMs < view.ExpiryMs(nowMs, t.Spec.MaxAge-forecastMs*time.Millisecond) ||
+			t.Spec.MaxRecords > 0 && later >= float64(t.Spec.MaxRecords) ||
+			t.Spec.MaxBytes > 0 && later*float64(e.Bytes)/float64(e.Next-e.Base) >= float64(t.Spec.MaxBytes)
+	}
+}

@@ -1,0 +1,203 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+)
+
+const (
+	// farMin is the distance from which requests are pipelined. Nearer than that, one request at a time costs less: the
+	// entries that gather meanwhile share an fsync.
+	farMin = 500 * time.Microsecond
+
+	depthMax = 32 // requests in flight to one follower; their entries have at most partBytes, and one more part
+
+	drainTimeout = 500 * time.Millisecond // for the answers that are on their way when raft closes a pipeline
+)
+
+var (
+	errRefused = errors.New("the node has refused earlier entries")
+	errNear    = errors.New(raftlog.NearAgain)
+)
+
+// pipeline sends requests to a far follower without waiting for the answers. It uses raft's own pipeline for the wire,
+// and differs from it in these ways (docs/decisions/0590):
+//
+//   - Each request passes the same checks and notes as one that is sent alone (Transport.begin).
+//   - It ends at the first failure or refusal, and then releases the sender. raft stops taking answers there, and its
+//     own pipeline would block the sender for ever (hashicorp/raft#612).
+//   - The follower syncs each request by itself. So no more are in flight than it serves in one round trip, and the
+//     entries that wait for their turn leave together.
+//   - It sends all entries that wait. raft would send one request, and the rest after the next write or CommitTimeout.
+//
+// raft calls AppendEntries and Close from one goroutine.
+type pipeline struct {
+	t       *Transport
+	id      raft.ServerID
+	to      raft.ServerAddress
+	wire    raft.AppendPipeline
+	answers chan raft.AppendFuture
+	closed  chan struct{} // raft takes no more answers
+	stop    context.CancelFunc
+	work    sync.WaitGroup
+
+	mu       sync.Mutex
+	change   *sync.Cond
+	flights  []flight      // Guarded by mu. In order.
+	bytes    int           // Guarded by mu. Of flights.
+	service  time.Duration // Guarded by mu. Moving average of what a request takes besides the distance.
+	answered time.Time     // Guarded by mu. Of the last answer.
+	err      error         // Guarded by mu. Why it has ended.
+}
+
+// flight is a request without an answer.
+type flight struct {
+	end   func(*raft.AppendEntriesResponse, error)
+	bytes int
+}
+
+// AppendEntriesPipeline opens a pipeline if the node is far. raft asks again after each request that has succeeded.
+func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.progress.distanceTo(id) < farMin {
+		return nil, raft.ErrPipelineReplicationNotSupported
+	}
+	wire, err := t.NetworkTransport.AppendEntriesPipeline(id, to)
+	if err != nil {
+		return nil, err
+	}
+	p := &pipeline{t: t, id: id, to: to, wire: wire, answers: make(chan raft.AppendFuture), closed: make(chan struct{}),
+		service: farMin}
+	p.change = sync.NewCond(&p.mu)
+	ctx, stop := context.WithCancel(t.ctx)
+	p.stop = stop
+	p.work.Go(func() { p.fail(p.receiveLoop(ctx)) })
+	return p, nil
+}
+
+// AppendEntries sends a request, and returns when the next one may follow. Answers come through Consumer, one for each
+// part. If the request is full, the entries that follow it are sent as well. They replace those of the request, from
+// which raft learns where to go on.
+func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (
+	raft.AppendFuture, error) {
+	distance := p.t.progress.distanceTo(p.id)
+	if distance < farMin/2 && len(request.Entries) == 0 {
+		return nil, errNear
+	}
+	for {
+		last, err := p.send(request, distance)
+		if err != nil {
+			p.fail(err)
+			return nil, err
+		}
+		if n := p.t.options.Node; n == nil || !n.Advance(request) {
+			return last, nil
+		}
+	}
+}
+
+func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Duration) (last raft.AppendFuture,
+	err error) {
+	for part, bytes := range parts(request) {
+		p.mu.Lock()
+		p.flights, p.bytes = append(p.flights, flight{p.t.begin(p.id, p.to, part), bytes}), p.bytes+bytes
+		err = p.err
+		p.mu.Unlock()
+		if err == nil {
+			last, err = p.wire.AppendEntries(part, new(raft.AppendEntriesResponse))
+		}
+		if err == nil {
+			err = p.awaitRoom(distance)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return last, nil
+}
+
+func (p *pipeline) awaitRoom(distance time.Duration) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.err == nil && (len(p.flights) >= min(2+int(distance/max(p.service, 1)), depthMax) || p.bytes >= partBytes) {
+		p.change.Wait()
+	}
+	return p.err
+}
+
+// receiveLoop passes answers to raft, and returns why it has stopped. A failure is not passed: raft would count it as
+// contact with the follower.
+func (p *pipeline) receiveLoop(ctx context.Context) error {
+	for {
+		var f raft.AppendFuture
+		select {
+		case f = <-p.wire.Consumer():
+		case <-ctx.Done():
+			return raft.ErrTransportShutdown
+		}
+		if err := f.Error(); err != nil {
+			return err
+		}
+		p.land(f)
+		select {
+		case p.answers <- f:
+		case <-p.closed:
+		}
+		if !f.Response().Success || f.Response().Term != f.Request().Term {
+			return errRefused
+		}
+	}
+}
+
+// land notes the answer to the oldest request.
+func (p *pipeline) land(f raft.AppendFuture) {
+	now, distance := time.Now(), p.t.progress.distanceTo(p.id)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flights[0].end(f.Response(), nil)
+	p.bytes -= p.flights[0].bytes
+	p.flights = slices.Delete(p.flights, 0, 1) // which lets go of its entries
+	if len(f.Request().Entries) > 0 {
+		took := min(now.Sub(f.Start())-distance, now.Sub(p.answered)) // it may have waited for the one before
+		p.service += (took - p.service) / 8
+	}
+	p.answered = now
+	p.change.Signal()
+}
+
+// fail ends the pipeline. Closing the link also releases a sender that is writing.
+func (p *pipeline) fail(err error) {
+	p.mu.Lock()
+	p.err = cmp.Or(p.err, err)
+	p.change.Signal()
+	p.mu.Unlock()
+	p.stop()
+	p.wire.Close()
+}
+
+// Consumer returns the answers, in order.
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+
+// Close ends the link once nothing is in flight, so that a planned change of leader or members looks like no failure.
+func (p *pipeline) Close() error {
+	close(p.closed)
+	defer time.AfterFunc(drainTimeout, func() { p.fail(raft.ErrPipelineShutdown) }).Stop()
+	p.mu.Lock()
+	for p.err == nil && len(p.flights) > 0 {
+		p.change.Wait()
+	}
+	p.mu.Unlock()
+	p.fail(raft.ErrPipelineShutdown)
+	p.work.Wait()
+	for _, f := range p.flights {
+		f.end(nil, raft.ErrPipelineShutdown)
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package topic
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// NewTransactionCommand returns `waxwing transaction`.
+func NewTransactionCommand(a *cli.App) *cobra.Command {
+	return cli.CommandGroup("transaction", "List and abort the open transactions of Kafka producers",
+		newTransactionList(a), newTransactionAbort(a))
+}
+
+func newTransactionList(a *cli.App) *cobra.Command {
+	var name string
+	c := &cobra.Command{Use: "ls", Short: "List open transactions", Args: cli.Args(cobra.NoArgs),
+		Long: `List open transactions. The readers of their partitions wait until they end, at the latest at DEADLINE.
+Those of other identities need the right 'observe' or 'admin'.`,
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
+			list := []client.TransactionInfo{}
+			t := &cli.Table{Head: []string{"ID", "IDENTITY", "BEGAN", "DEADLINE", "PARTITIONS", "TOPICS"}}
+			for i, err := range c.Transactions(ctx, name) {
+				if err != nil {
+					return err
+				}
+				list = append(list, i)
+				t.Add(i.ID, i.Identity, i.Began.UTC().Format(time.RFC3339), i.Deadline.UTC().Format(time.RFC3339),
+					i.Partitions, strings.Join(i.Topics, ","))
+			}
+			return a.Print(list, t)
+		})}
+	c.Flags().StringVar(&name, "topic", "", "only those with records in this `topic`")
+	return c
+}
+
+func newTransactionAbort(a *cli.App) *cobra.Command {
+	var identity string
+	c := &cobra.Command{Use: "abort ID", Short: "Abort an open transaction", Args: cli.Args(cobra.ExactArgs(1)),
+		Long: `Abort the transaction that is open under a transactional id. Its records stay hidden, and its producer gets an
+error. The producer can begin another one: to stop it, revoke its certificate or its right 'transact'.`,
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			return c.AbortTransaction(ctx, args[0], identity)
+		})}
+	c.Flags().StringVar(&identity, "identity", "", "the owner's `identity`, if several use the id")
+	return c
+}

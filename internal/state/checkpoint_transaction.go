@@ -1,0 +1,108 @@
+package state
+
+import (
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Tags of items in a chunk of transactions.
+const (
+	transactionTag      = 0
+	transactionPartTag  = 1
+	transactionGroupTag = 2
+)
+
+func (t *Transaction) item(f *codec.Fields) {
+	tag(f, transactionTag)
+	codec.Str(f, &t.ID, topic.MaxBytes)
+	t.Owner.fields(f)
+	t.ProducerEpoch.fields(f)
+	t.before.fields(f)
+	codec.UintMax(f, &t.TimeoutMs, timeMsMax)
+	codec.UintMax(f, &t.Phase, uint64(TransactionAborted))
+	codec.UintMax(f, &t.ChangedMs, timeMsMax)
+	codec.Uint(f, &t.ChangedIndex)
+}
+
+func transactionPartItem(at *Position) itemFields {
+	return func(f *codec.Fields) {
+		tag(f, transactionPartTag)
+		codec.Uint(f, &at.Partition)
+		f.Int((*int64)(&at.Offset))
+	}
+}
+
+func transactionGroupItem(name *topic.Name) itemFields {
+	return func(f *codec.Fields) { tag(f, transactionGroupTag); codec.Str(f, name, topic.MaxBytes) }
+}
+
+func (a *transactionRange) item(f *codec.Fields) {
+	codec.Uint(f, &a.Partition)
+	codec.UintMax(f, &a.Producer, math.MaxInt64)
+	codec.UintMax(f, &a.First, math.MaxInt64)
+	codec.UintMax(f, &a.End, math.MaxInt64)
+	codec.Str(f, &a.Principal, principalBytesMax)
+}
+
+// transactions writes no chunk that would be empty.
+func (c *Checkpoint) transactions(w *chunkWriter) {
+	if c.view.transactions.len > 0 {
+		w.begin(chunkTransactions)
+	}
+	for t := range c.view.Transactions() {
+		if !w.add(t.item) {
+			return
+		}
+		for at := range t.Partitions() {
+			w.add(transactionPartItem(&at))
+		}
+		for name := range t.Groups() {
+			w.add(transactionGroupItem(&name))
+		}
+	}
+	addAll(w, chunkAborted, c.view.abortedRanges.all(), func(a *transactionRange) itemFields { return a.item })
+}
+
+// transaction reads a transactional id, or a partition or a group of the last one.
+func (r *restorer) transaction(c *codec.Cursor) error {
+	t, ok := r.lastTransaction, true
+	switch tag := tagOf(*c); {
+	case tag == transactionTag || t == nil:
+		if t = new(Transaction); read(c, t.item) {
+			ok = r.lastTransaction == nil || t.key() > r.lastTransaction.key()
+			r.lastTransaction = t
+			r.m.setTransaction(t)
+		}
+	case tag == transactionPartTag:
+		var at Position
+		if read(c, transactionPartItem(&at)) {
+			ok = t.Phase == TransactionOpen && at.Offset >= NoRecords && t.parts.append(at.Partition, at)
+			r.m.usage.transactionBytes.add(t.Owner.Principal, transactionPartBytes)
+		}
+		if at.Offset != NoRecords {
+			r.m.next.addOpen(t, at)
+		}
+	default:
+		var name topic.Name
+		if read(c, transactionGroupItem(&name)) {
+			ok = t.Phase == TransactionOpen && t.groups.append(name, name)
+			r.m.usage.transactionBytes.add(t.Owner.Principal, transactionGroupBytes)
+		}
+	}
+	if !ok {
+		return checkpointError("transactional id %q, or one of its partitions or groups, is out of place", t.ID)
+	}
+	return nil
+}
+
+func (r *restorer) aborted(c *codec.Cursor) error {
+	a := new(transactionRange)
+	if read(c, a.item) &&
+		(a.First >= a.End || !r.m.next.abortedRanges.append(abortedKey(a.Partition, a.Producer, a.End), a)) {
+		return checkpointError("an aborted transaction in partition %d is empty or out of order", a.Partition)
+	}
+	r.m.usage.transactionBytes.add(a.Principal, transactionPartBytes)
+	return nil
+}

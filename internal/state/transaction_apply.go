@@ -1,0 +1,317 @@
+package state
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
+	old, exists := m.next.Transaction(c.ID, c.By.Principal)
+	switch {
+	case !exists:
+		if r, ok := m.roomForTransactionalID(c.By.Principal); !ok {
+			return r
+		}
+		old = &Transaction{ID: c.ID, Owner: Certificate{Principal: c.By.Principal}}
+	case c.Producer != 0 && c.ProducerEpoch == old.before:
+		return Result{Transaction: old}
+	case c.Producer != 0 && c.ProducerEpoch != old.ProducerEpoch:
+		return old.fenced()
+	}
+	t := m.finish(old, TransactionEmpty, e)
+	t.nextEpoch(c.NewProducer)
+	t.before, t.TimeoutMs = c.ProducerEpoch, c.TimeoutMs
+	return m.setTransaction(t)
+}
+
+// roomForTransactionalID makes room by forgetting the identity's own id that has been idle for the longest time. Some
+// programs use each id only once.
+func (m *Machine) roomForTransactionalID(who string) (Result, bool) {
+	r, ok := m.usage.transactions.check(who, 1, m.limits.Transactions, half(m.limits.Transactions), LimitTransactions,
+		"open transactions")
+	if t, found := m.next.idleTransactions.first(who + "\x00"); !ok && found && t.Owner.Principal == who {
+		m.dropTransaction(t)
+		return Result{}, true
+	}
+	return r, ok
+}
+
+func (t *Transaction) nextEpoch(newProducer int64) {
+	t.before = t.ProducerEpoch
+	if t.Epoch++; t.Producer == 0 || t.Epoch > epochMax {
+		t.ProducerEpoch = ProducerEpoch{Producer: newProducer}
+	}
+}
+
+func (t *Transaction) fenced() Result {
+	return Result{Status: StatusFenced, Text: fmt.Sprintf("transactional id %q is at epoch %d: another producer has "+
+		"taken it over, or the broker has aborted its transaction", t.ID, t.Epoch)}
+}
+
+func noTransaction(format string, args ...any) Result {
+	return Result{Status: StatusNoTransaction, Text: fmt.Sprintf(format, args...)}
+}
+
+// transactionOf returns the transactional id of a producer that is not fenced. If it returns nil, r is the answer.
+func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) {
+	t, ok := m.next.Transaction(ref.ID, ref.By.Principal)
+	switch {
+	case !ok || ref.Producer == 0 || ref.Producer != t.Producer && ref.Producer != t.before.Producer:
+		return nil, Result{Status: StatusNoProducer, Text: fmt.Sprintf(
+			"transactional id %q of this identity does not have producer %d; initialise the producer", ref.ID, ref.Producer)}
+	case ref.ProducerEpoch != t.ProducerEpoch:
+		return nil, t.fenced()
+	}
+	return t, r
+}
+
+// opened returns an open copy of t, for setTransaction.
+func (m *Machine) opened(t *Transaction, by *Certificate) *Transaction {
+	c := *t
+	c.parts.freeze()
+	c.groups.freeze()
+	if c.Owner = *by; c.Phase != TransactionOpen {
+		c.Phase, c.ChangedMs, c.ChangedIndex, c.before = TransactionOpen, m.next.timeMs, m.next.applied, ProducerEpoch{}
+	}
+	return &c
+}
+
+// roomToGrow checks whether an open copy may replace a transaction.
+func (m *Machine) roomToGrow(old, t *Transaction) (Result, bool) {
+	r, ok := m.usage.transactionBytes.check(t.Owner.Principal, t.bytes()-old.bytes(), m.limits.TransactionBytes,
+		half(m.limits.TransactionBytes), LimitTransactionBytes, "bytes for open transactions and aborted ones")
+	if !ok {
+		r.Text += "; aborted ones count until their records are deleted"
+	}
+	return r, ok
+}
+
+func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
+	old, r := m.transactionOf(&c.TransactionRef)
+	if old == nil {
+		return r
+	}
+	t := m.opened(old, &c.By)
+	for _, id := range c.Partitions {
+		if _, added := t.parts.get(id); !added && m.parts[id] != nil {
+			t.parts.set(id, Position{id, NoRecords})
+		}
+	}
+	if c.Group != "" {
+		t.groups.set(c.Group, c.Group)
+	}
+	if r, ok := m.roomToGrow(old, t); !ok {
+		return r
+	}
+	return m.setTransaction(t)
+}
+
+// joinTransaction checks a batch of a transaction, apart from its sequence. If the batch is the first one in its
+// partition, changed is the transaction once the batch is stored.
+func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transaction, r Result) {
+	old, r := m.transactionOf(c.Transaction)
+	if old == nil {
+		return nil, r
+	}
+	at, added := old.parts.get(part.id)
+	switch {
+	case !added && !c.Adds:
+		return nil, noTransaction("partition %d of topic %s was not added to the open transaction of %q", part.index,
+			part.name, old.ID)
+	case !added || at.Offset == NoRecords:
+		changed = m.opened(old, &c.Transaction.By)
+		changed.parts.set(part.id, Position{part.id, part.next})
+		r, _ = m.roomToGrow(old, changed)
+	}
+	return changed, r
+}
+
+func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
+	old, r := m.transactionOf(&c.TransactionRef)
+	if old == nil {
+		return r
+	}
+	name := c.Commit.Group
+	if _, added := old.groups.get(name); !added && !c.Adds {
+		return noTransaction("group %q was not added to the open transaction of %q", name, old.ID)
+	}
+	t := m.opened(old, &c.By)
+	t.groups.set(name, name)
+	if r, ok := m.roomToGrow(old, t); !ok {
+		return r
+	}
+	g, r := m.editKafkaGroup(name, c.By.Principal)
+	if g == nil {
+		return r
+	}
+	if c.Commit.Member != "" && !g.hasCommitter(&c.Commit) {
+		return Result{Status: StatusConflict, Text: fmt.Sprintf("group %q has rebalanced; abort the transaction", name)}
+	}
+	for _, o := range c.Commit.Offsets {
+		o.timeMs = m.next.timeMs
+		g.stage(&stagedOffset{o, t.Producer})
+	}
+	if r = m.setKafkaGroup(g); r.Status.Done() {
+		m.setTransaction(t)
+	}
+	return r
+}
+
+func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
+	outcome := TransactionAborted
+	if c.Commit {
+		outcome = TransactionCommitted
+	}
+	old, r := m.transactionOf(&c.TransactionRef)
+	if r.Status == StatusFenced && c.NewEpoch {
+		if t, _ := m.next.Transaction(c.ID, c.By.Principal); t.before == c.ProducerEpoch && t.Phase == outcome {
+			return Result{Transaction: t}
+		}
+	}
+	switch {
+	case old == nil:
+		return r
+	case old.Phase == TransactionOpen, c.NewEpoch && !c.Commit: // its first batch may still come, and must be fenced
+	case old.Phase == outcome && !c.NewEpoch:
+		return Result{Transaction: old}
+	default:
+		return noTransaction("transactional id %q has no open transaction", c.ID)
+	}
+	t := m.finish(old, outcome, e)
+	if c.NewEpoch {
+		t.nextEpoch(c.NewProducer)
+	}
+	return m.setTransaction(t)
+}
+
+func (m *Machine) onAbortTransaction(c *AbortTransaction, e *Effects) Result {
+	old, ok := m.next.Transaction(c.ID, c.Principal)
+	if !ok || old.Phase != TransactionOpen || old.ChangedIndex != c.Index {
+		return Result{Status: StatusNotFound, Text: fmt.Sprintf("the transaction of %q has ended already", c.ID)}
+	}
+	t := m.finish(old, TransactionAborted, e)
+	t.nextEpoch(c.NewProducer)
+	return m.setTransaction(t)
+}
+
+// finish ends the open transaction of old, if there is one, and returns a copy in a new phase, for setTransaction. Only
+// TransactionCommitted commits. It needs no room, so it cannot fail.
+func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *Transaction {
+	commit := phase == TransactionCommitted
+	for at := range old.Partitions() {
+		m.next.openRanges.delete(pairKey(uint64(at.Partition), uint64(at.Offset)))
+		part := m.parts[at.Partition]
+		if part == nil || at.Offset == NoRecords {
+			continue
+		}
+		m.store(part, new(batch.VoidMeta(1)), nil, e) // it also wakes the readers that the transaction has held up
+		part.cleaning.RemovedBelow = part.next
+		m.markDirty(part)
+		if !commit {
+			m.addAborted(&transactionRange{part.id, old.Producer, at.Offset, part.next, old.Owner.Principal})
+		}
+	}
+	for name := range old.Groups() {
+		if g, ok := m.next.KafkaGroup(name); ok {
+			m.setKafkaGroup(m.unstaged(g, old.Producer, commit))
+		}
+	}
+	return &Transaction{ID: old.ID, Owner: Certificate{Principal: old.Owner.Principal}, ProducerEpoch: old.ProducerEpoch,
+		TimeoutMs: old.TimeoutMs, Phase: phase, ChangedMs: m.next.timeMs, ChangedIndex: m.next.applied}
+}
+
+// setTransaction adds or replaces a transactional id.
+func (m *Machine) setTransaction(t *Transaction) Result {
+	key := t.key()
+	r := Result{Transaction: t}
+	if old, ok := m.next.transactions.get(key); ok {
+		if m.dropTransaction(old); old.Phase == TransactionOpen && t.Phase != TransactionOpen {
+			r.Count = 1
+		}
+	}
+	if m.next.transactions.set(key, t); t.Phase == TransactionOpen {
+		m.next.openTransactions.set(key, t)
+	} else {
+		m.next.idleTransactions.set(t.idleKey(), t)
+	}
+	m.usage.transaction(t, 1)
+	return r
+}
+
+func (m *Machine) dropTransaction(t *Transaction) {
+	m.next.transactions.delete(t.key())
+	m.next.openTransactions.delete(t.key())
+	m.next.idleTransactions.delete(t.idleKey())
+	m.usage.transaction(t, -1)
+}
+
+// dropOldTransactions forgets the ids that have been idle for too long, and the aborted ranges without records.
+func (m *Machine) dropOldTransactions() {
+	idle, beforeMs := m.next.idleTransactions, m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
+	m.next.idleTransactions.freeze()
+	for t := range idle.all() {
+		if t.ChangedMs < beforeMs {
+			m.dropTransaction(t)
+		}
+	}
+	m.next.abortedRanges.deleteFunc(func(a *transactionRange) bool {
+		part := m.parts[a.Partition]
+		gone := part == nil || a.End <= part.low
+		if gone {
+			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
+		}
+		return gone
+	})
+}
+
+// stagedOffset is an offset of a Kafka group in the open transaction of a producer.
+type stagedOffset struct {
+	CommittedOffset
+	producer int64
+}
+
+func (s *stagedOffset) key() string { return pairKey(uint64(s.producer), uint64(s.Partition)) }
+
+func (g *KafkaGroup) stage(s *stagedOffset) {
+	if old, ok := g.staged.get(s.key()); ok {
+		g.unstage(old)
+	}
+	n, _ := g.unstable.get(s.Partition)
+	g.unstable.set(s.Partition, n+1)
+	g.staged.set(s.key(), s)
+	g.bytes += s.bytes()
+}
+
+func (g *KafkaGroup) unstage(s *stagedOffset) {
+	if n, _ := g.unstable.get(s.Partition); n > 1 {
+		g.unstable.set(s.Partition, n-1)
+	} else {
+		g.unstable.delete(s.Partition)
+	}
+	g.staged.delete(s.key())
+	g.bytes -= s.bytes()
+}
+
+// Unstable reports whether an open transaction has an offset of the group in a partition.
+func (g *KafkaGroup) Unstable(id topic.PartitionID) bool {
+	_, ok := g.unstable.get(id)
+	return ok
+}
+
+// unstaged returns a copy of a group without the staged offsets of a producer. As in Kafka, a commit does not replace
+// an offset that was sent later.
+func (m *Machine) unstaged(old *KafkaGroup, producer int64, commit bool) *KafkaGroup {
+	g := old.without(nil)
+	for s := range old.staged.from(pairKey(uint64(producer), 0)) {
+		if s.producer != producer {
+			break
+		}
+		g.unstage(s)
+		if o, ok := g.Offset(s.Partition); commit && m.parts[s.Partition] != nil && (!ok || o.timeMs <= s.timeMs) {
+			g.setOffset(&s.CommittedOffset)
+		}
+	}
+	return g
+}

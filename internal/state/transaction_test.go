@@ -1,0 +1,278 @@
+package state_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// transactional is a producer. It uses KIP-890 unless keepsEpoch is set.
+type transactional struct {
+	*log
+	state.TransactionRef
+	keepsEpoch bool
+	sequences  map[topic.PartitionID]uint64
+}
+
+func (l *log) transactional(principal string, id topic.Name) *transactional {
+	return &transactional{log: l,
+		TransactionRef: state.TransactionRef{ID: id, By: state.Certificate{Principal: principal}}}
+}
+
+func (p *transactional) learn(cmd []byte) state.Status {
+	r := p.apply(cmd)[0]
+	if r.Status == state.StatusOK && r.Transaction.ProducerEpoch != p.ProducerEpoch {
+		p.ProducerEpoch, p.sequences = r.Transaction.ProducerEpoch, map[topic.PartitionID]uint64{}
+	}
+	return r.Status
+}
+
+func (p *transactional) init() state.Status {
+	return p.learn(state.Encode(&state.InitTransactions{TransactionRef: p.TransactionRef, NewProducer: int64(p.n + 1)}))
+}
+
+func (p *transactional) end(commit bool) state.Status {
+	return p.learn(state.Encode(&state.EndTransaction{TransactionRef: p.TransactionRef, Commit: commit,
+		NewEpoch: !p.keepsEpoch, NewProducer: int64(p.n + 1)}))
+}
+
+func (p *transactional) produceCommand(id topic.PartitionID) []byte {
+	records, info := blob(2, "x")
+	return state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &p.TransactionRef, Adds: true,
+		Publish: state.Publish{Principal: p.By.Principal, Producer: state.KafkaProducer(p.Producer, true),
+			Batches: []state.PublishBatch{{Partition: id, Epoch: uint64(p.Epoch), Sequence: p.sequences[id], Info: info,
+				Records: records}}}})
+}
+
+// produce writes two records.
+func (p *transactional) produce(id topic.PartitionID) state.Status {
+	status := p.apply(p.produceCommand(id))[0].Status
+	if status == state.StatusOK {
+		p.sequences[id] += 2
+	}
+	return status
+}
+
+func (p *transactional) stage(id topic.PartitionID, offset topic.Offset) state.Status {
+	return p.apply(state.Encode(&state.StageOffsets{TransactionRef: p.TransactionRef, Adds: true,
+		Commit: state.CommitOffsets{Group: "g",
+			Offsets: []state.CommittedOffset{{Partition: id, Offset: offset}}}}))[0].Status
+}
+
+// restart continues with a machine that was restored from a checkpoint.
+func (l *log) restart(limits state.Limits) {
+	restored, err := state.Restore(limits, from(encoded(l.m.Checkpoint())))
+	if err != nil || restored.Digest() != l.m.Digest() {
+		l.t.Fatalf("the restored machine differs: %v", err)
+	}
+	l.m.Adopt(restored)
+}
+
+func (l *log) is(got, want state.Status) {
+	if l.t.Helper(); got != want {
+		l.t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+func transactionCommands() [][]byte {
+	p := new(log).transactional("p", "id")
+	p.Producer = 5
+	return [][]byte{p.produceCommand(1),
+		state.Encode(&state.InitTransactions{TransactionRef: p.TransactionRef, NewProducer: 5}),
+		state.Encode(&state.AddToTransaction{TransactionRef: p.TransactionRef, Partitions: []topic.PartitionID{1},
+			Group: "g"}),
+		state.Encode(&state.StageOffsets{TransactionRef: p.TransactionRef, Commit: state.CommitOffsets{Group: "g",
+			Offsets: []state.CommittedOffset{{Partition: 1}}}}),
+		state.Encode(&state.EndTransaction{TransactionRef: p.TransactionRef, NewProducer: 6}),
+		state.Encode(&state.AbortTransaction{ID: "id", Principal: "p", Index: 3, NewProducer: 7})}
+}
+
+// TestCommittedAgainstAModel interleaves producers, and compares what a reader gets with what was committed.
+func TestCommittedAgainstAModel(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		l := newLog(t, state.Limits{})
+		id := l.create("a", 1)[0]
+		producers := []*transactional{l.transactional("x", "1"), l.transactional("x", "2"), l.transactional("y", "1")}
+		producers[0].keepsEpoch = true
+		var stored []byte
+		var committed []topic.Offset
+		open := map[*transactional][]topic.Offset{}
+		for _, p := range producers {
+			p.init()
+		}
+		for range 60 {
+			p, next := rapid.SampledFrom(producers).Draw(rt, "producer"), l.m.View().NextOffset(id)
+			switch step := rapid.IntRange(0, 8).Draw(rt, "step"); step {
+			case 0:
+				l.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: id,
+					Low: rapid.SampledFrom([]topic.Offset{next / 4, next / 2}).Draw(rt, "low")}}}),
+					state.Encode(&state.RotateSegment{Segment: l.m.View().Segment()}))
+			case 1: // somebody else uses the producer's id
+				records, info := blob(1, "x")
+				l.apply(state.AppendPlainPublish(nil, &state.PlainPublish{Publish: state.Publish{Principal: "z",
+					Producer: state.KafkaProducer(p.Producer, true),
+					Batches:  []state.PublishBatch{{Partition: id, Info: info, Records: records}}}}))
+				committed = append(committed, next)
+			case 2:
+				p.init()
+				delete(open, p)
+			case 3, 4:
+				if p.end(step == 3); step == 3 {
+					committed = append(committed, open[p]...)
+				}
+				delete(open, p)
+			default:
+				l.is(p.produce(id), state.StatusOK)
+				open[p] = append(open[p], next, next+1)
+			}
+			for _, a := range l.e.Appends {
+				stored = append(stored, a.Raw...)
+			}
+			if rapid.Bool().Draw(rt, "restart") {
+				l.restart(state.Limits{})
+			}
+			part, _ := l.m.View().Partition(id)
+			stable := max(part.Low, slices.Min(append(slices.Concat(slices.Collect(maps.Values(open))...), part.Next)))
+			hidden := func(at topic.Offset) bool { return at < part.Low || at >= stable }
+			want := slices.DeleteFunc(slices.Sorted(slices.Values(committed)), hidden)
+			rest, end, err := l.m.View().Committed(id, slices.Clone(stored), 0, part.Next)
+			var got []topic.Offset
+			for b := new(batch.Batch); len(rest) > 0 && err == nil; {
+				if rest, err = batch.Parse(rest, b); err == nil {
+					err = b.Each(func(at topic.Offset, _ *batch.Record, _ []byte) bool {
+						if at >= part.Low {
+							got = append(got, at)
+						}
+						return true
+					})
+				}
+			}
+			if got, want := fmt.Sprint(got, max(end, part.Low), l.m.View().Stable(id), err),
+				fmt.Sprint(want, stable, stable, nil); got != want {
+				rt.Fatalf("got %s, want %s", got, want)
+			}
+		}
+	})
+}
+
+func TestTransactionsAreLimited(t *testing.T) {
+	limits := state.Limits{Transactions: 32, TransactionBytes: 2 * 16 * 128}
+	l := newLog(t, limits)
+	id := l.create("a", 1)[0]
+	idle := l.transactional("x", "idle")
+	idle.init()
+	var open []*transactional
+	for i := range 16 {
+		open = append(open, l.transactional("x", topic.Name(fmt.Sprint(i))))
+		l.is(open[i].init()|open[i].produce(id), state.StatusOK)
+	}
+	l.restart(limits)
+	l.is(idle.produce(id), state.StatusNoProducer)
+	l.is(idle.init(), state.StatusLimit)
+	other := l.transactional("y", "0")
+	l.is(other.init()|other.produce(id)|other.end(true), state.StatusOK)
+
+	p := open[0]
+	for _, p := range open {
+		l.is(p.end(false), state.StatusOK)
+	}
+	l.restart(limits)
+	l.is(p.produce(id), state.StatusLimit)
+	l.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: id, Low: 1 << 20}}}),
+		state.Encode(&state.RotateSegment{Segment: 1}))
+	for range 100 { // adjacent ones take no more room
+		l.is(p.produce(id)|p.end(false), state.StatusOK)
+	}
+
+	l.is(p.produce(id), state.StatusOK)
+	l.at += (state.TransactionalIDTTL + time.Second).Milliseconds()
+	l.apply(state.Encode(&state.RotateSegment{Segment: 2}))
+	if n, _, _ := l.m.View().TransactionCounts(); n != 1 {
+		t.Errorf("%d ids are left; only the open one should be", n)
+	}
+}
+
+// A producer whose sequences were forgotten could commit a repeat, or a transaction with a gap.
+func TestForgottenSequencesEndATransaction(t *testing.T) {
+	l := newLog(t, state.Limits{PrincipalProducers: 1})
+	id := l.create("a", 1)[0]
+	p := l.transactional("x", "1")
+	p.keepsEpoch = true
+	l.is(p.init(), state.StatusOK)
+	first := p.produceCommand(id)
+	l.is(p.produce(id), state.StatusOK)
+	l.is(l.apply(first)[0].Status, state.StatusDuplicate)
+	l.apply(publish(id, "x", 1, 0, 0, 1))
+	l.is(l.apply(first)[0].Status, state.StatusConflict)
+	l.is(p.produce(id), state.StatusConflict)
+	l.is(p.end(false), state.StatusOK)
+	l.is(p.produce(id), state.StatusConflict)
+	l.is(p.init()|p.produce(id), state.StatusOK)
+}
+
+func TestEpochsRunOut(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	id := l.create("a", 1)[0]
+	p := l.transactional("x", "1")
+	for p.init(); p.Epoch < 1<<15-2; {
+		l.is(p.end(false), state.StatusOK)
+	}
+	l.is(p.produce(id), state.StatusOK)
+	lost := *p
+	l.is(p.end(true)|lost.end(true), state.StatusOK)
+	if p.Epoch != 0 || p.Producer == 2 || lost.ProducerEpoch != p.ProducerEpoch {
+		t.Errorf("the producer is %v, and after a repeat %v", p.ProducerEpoch, lost.ProducerEpoch)
+	}
+	l.is(p.produce(id), state.StatusOK)
+}
+
+func TestStagedOffsets(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	a, b := l.create("a", 1)[0], l.create("b", 1)[0]
+	p := l.transactional("x", "1")
+	want := func(offset topic.Offset) {
+		t.Helper()
+		g, _ := l.m.View().KafkaGroup("g")
+		if o, ok := g.Offset(a); !ok || o.Offset != offset || g.Unstable(a) || g.Unstable(b) {
+			t.Fatalf("the offset is %v, want %d", o, offset)
+		}
+		l.restart(state.Limits{})
+	}
+	l.is(p.init()|p.stage(a, 1)|p.stage(b, 1)|p.produce(b), state.StatusOK)
+	l.at += 2 * state.KafkaEmptyGroupTTL.Milliseconds()
+	l.apply(deleteKafkaGroup("g", true), state.Encode(&state.DeleteTopic{Name: "b"}))
+	l.restart(state.Limits{})
+	l.is(p.end(true), state.StatusOK)
+	want(1)
+
+	l.is(p.stage(a, 2), state.StatusOK)
+	l.at++
+	l.apply(commitOffsets("ops", "", 0, state.CommittedOffset{Partition: a, Offset: 9}))
+	l.is(p.end(true), state.StatusOK)
+	want(9)
+}
+
+func TestOffsetIsUnstableUntilEachTransactionHasEnded(t *testing.T) {
+	l := newLog(t, state.Limits{})
+	a := l.create("a", 1)[0]
+	producers := []*transactional{l.transactional("x", "1"), l.transactional("x", "2"), l.transactional("y", "1")}
+	for i, p := range producers {
+		l.is(p.init()|p.stage(a, 9)|p.stage(a, topic.Offset(i)), state.StatusOK)
+	}
+	for n, i := range []int{1, 2, 0} {
+		l.restart(state.Limits{})
+		l.is(producers[i].end(i == 1), state.StatusOK)
+		g, _ := l.m.View().KafkaGroup("g")
+		if o, ok := g.Offset(a); !ok || o.Offset != 1 || g.Unstable(a) != (n < 2) {
+			t.Fatalf("after %d transactions the offset is %v, unstable: %t", n+1, o, g.Unstable(a))
+		}
+	}
+}
