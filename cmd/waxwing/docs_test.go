@@ -302,7 +302,7 @@ func TestReadmeCommands(t *testing.T) {
 	var out strings.Builder
 	for _, page := range []string{"README.md", gettingStarted, "docs/backup.md", "BENCHMARKS.md"} {
 		for _, block := range blocksOf(t, page) {
-			for _, line := range block.script() {
+			for _, line := range block.commands() { // those with a prompt have other tests
 				if !block.excused && regexp.MustCompile(`^(echo .*)?waxwing `).MatchString(line) {
 					out.WriteString(w.readmeStep(line))
 				}
