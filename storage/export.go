@@ -61,11 +61,7 @@ func (h *Pin) Export(number uint64, head snapshot.Head,
 		h.Release()
 		return nil, fmt.Errorf("export up to segment %d: it is not sealed", number)
 	}
-	for _, s := range h.segments[:last+1] {
-		m := s.summary.Load()
-		head.Segments, head.Index, head.Term = append(head.Segments, m.inSnapshot()), m.End.Index, m.End.Term
-	}
-	e := &Export{pin: h, head: head}
+	e := &Export{pin: h, head: headFor(head, h.segments[:last+1])}
 	if readable != nil {
 		if e.readable, err = readable(h.log.checkpointOf(h.segments[last])); err != nil {
 			h.Release()
@@ -75,6 +71,15 @@ func (h *Pin) Export(number uint64, head snapshot.Head,
 	e.Reader, e.pipe = io.Pipe()
 	e.work.Go(func() { e.pipe.CloseWithError(e.write(h.segments[:last+1])) })
 	return e, nil
+}
+
+// headFor adds segments to the header of a snapshot.
+func headFor(head snapshot.Head, segments []*segment) snapshot.Head {
+	for _, s := range segments {
+		m := s.summary.Load()
+		head.Segments, head.Index, head.Term = append(head.Segments, m.inSnapshot()), m.End.Index, m.End.Term
+	}
+	return head
 }
 
 // inSnapshot describes a segment for the header of a snapshot.

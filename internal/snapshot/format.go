@@ -31,8 +31,12 @@ import (
 //	3 value    partition id (8 B), base offset (8 B), whole stored batches of that partition; by partition and offset
 //	4 state    a chunk of the state machine's checkpoint; after the values of the last segment
 //	5 end      once, last: the number of chunks before it (8 B), SHA-256 of everything before it (32 B)
+//	6 index    only in a segment of the archive, before the end: where the values of each partition are
 const (
 	magic = "WAXSNAP"
+
+	// EncryptedMagic begins a snapshot in the envelope of package archive, and every other object of that package.
+	EncryptedMagic = "WAXARCH"
 
 	magicBytes = len(magic) + 1
 	chunkHead  = 9
@@ -50,6 +54,7 @@ const (
 	KindValue   Kind = 3
 	KindState   Kind = 4
 	KindEnd     Kind = 5
+	KindIndex   Kind = 6
 )
 
 // ChunkBytesMax bounds a chunk: the description of a segment with a million partitions is below it.

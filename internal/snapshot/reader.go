@@ -109,7 +109,7 @@ func (r *Reader) next() (Chunk, error) {
 		return Chunk{}, err
 	case c.Kind == KindEnd:
 		return Chunk{}, r.end(c.Payload)
-	case c.Kind != KindSegment && c.Kind != KindValue && c.Kind != KindState:
+	case c.Kind != KindSegment && c.Kind != KindValue && c.Kind != KindState && c.Kind != KindIndex:
 		return Chunk{}, fmt.Errorf("%w: chunk %d is of kind %d", ErrCorrupt, r.number-1, c.Kind)
 	}
 	return c, nil

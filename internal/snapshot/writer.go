@@ -13,8 +13,12 @@ import (
 // Writer encodes a snapshot, chunk by chunk. Its methods append to a buffer that the caller sends. Begin comes first,
 // End last.
 type Writer struct {
-	number uint64
-	sum    hash.Hash
+	Indexed bool // End adds an index of the values; they must be those of one segment
+
+	number   uint64 // of the next chunk
+	position uint64 // where it begins
+	marks    marks
+	sum      hash.Hash
 }
 
 // Begin appends magic, version and head.
@@ -23,6 +27,7 @@ func (w *Writer) Begin(dst []byte, h *Head) []byte {
 	w.sum = sha256.New()
 	dst = append(append(dst, magic...), max(h.Version, 1))
 	w.sum.Write(dst[start:])
+	w.position = uint64(magicBytes)
 	return w.Chunk(dst, KindHead, codec.AppendStruct(format.Backup.AppendTrialField(nil, h.Version), h.fields))
 }
 
@@ -39,17 +44,24 @@ func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
 	binary.BigEndian.PutUint32(head[5:], checksum(w.number, head[:5], payload))
 	w.sum.Write(dst[start:])
 	w.number++
+	w.position += uint64(len(dst) - start)
 	return dst
 }
 
 // Value appends a chunk of whole stored batches.
 func (w *Writer) Value(dst []byte, id topic.PartitionID, base topic.Offset, value []byte) []byte {
+	if w.Indexed {
+		w.mark(id, base)
+	}
 	head := binary.BigEndian.AppendUint64(make([]byte, 0, valueHead), uint64(id))
 	return w.Chunk(dst, KindValue, binary.BigEndian.AppendUint64(head, uint64(base)), value)
 }
 
 // End appends the last chunk.
 func (w *Writer) End(dst []byte) []byte {
+	if w.Indexed {
+		dst = w.index(dst)
+	}
 	end := binary.BigEndian.AppendUint64(make([]byte, 0, endBytes), w.number)
 	return w.Chunk(dst, KindEnd, w.sum.Sum(end))
 }

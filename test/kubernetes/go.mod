@@ -7,7 +7,6 @@ replace github.com/waxwing-mq/waxwing => ../..
 require github.com/waxwing-mq/waxwing v0.0.0-00010101000000-000000000000
 
 require (
-	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/fsnotify/fsnotify v1.10.1 // indirect
 	github.com/klauspost/compress v1.20.1 // indirect
 	github.com/spiffe/go-spiffe/v2 v2.9.0 // indirect

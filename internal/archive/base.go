@@ -1,0 +1,88 @@
+package archive
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// Segment names a segment object. Its content is the stream of storage.Pin.ExportSegment. Objects with the same ID hold
+// the same records, though not the same bytes.
+type Segment struct {
+	ID   plan.ID
+	Name string   // Sealed.Name
+	Sum  [32]byte // Sealed.Sum
+}
+
+func (s *Segment) fields(f *codec.Fields) {
+	f.Uints(&s.ID.First, &s.ID.Last, &s.ID.Generation)
+	codec.Str(f, &s.Name, nameBytesMax)
+	f.Fixed(s.Sum[:])
+}
+
+// Segment makes a segment object. Its name is new each time, so that two leaders never write the same one. at is
+// the entry that the node has applied; it tells an object that no base will ever name from one that is still new.
+func (w Writer) Segment(id plan.ID, at uint64, export io.Reader) (*Sealed, error) {
+	return w.seal(SegmentPrefix(w.Cluster)+segmentName(id, at)+rand.Text(), nil, export)
+}
+
+// Base describes the object at which a restore begins. Its content is the stream of storage.Pin.ExportCheckpoint, and
+// its head lists the segments.
+//
+// The segments may have been merged after the checkpoint, and then lack records that were deleted in between. So a base
+// restores only the entries from From on, and needs the log after Index for that.
+type Base struct {
+	Index    uint64    // of the checkpoint
+	From     uint64    // no merge after this entry has changed the segments; at least Index
+	TimeMs   int64     // log time at From, unix ms
+	Segments []Segment // oldest first
+
+	GapFromMs, GapToMs int64 // the last period that cannot be restored, for the next leader; 0 = there is none
+}
+
+func (b *Base) fields(f *codec.Fields) {
+	codec.Packed(f, &b.Segments, math.MaxInt, (*Segment).fields)
+	f.Int(&b.GapFromMs)
+	f.Int(&b.GapToMs)
+}
+
+// Base makes a base. Store it after all its segments.
+func (w Writer) Base(b Base, checkpoint io.Reader) (*Sealed, error) {
+	name := b.Name(w.Cluster)
+	if _, ok := ParseBase(name); !ok || len(b.Segments) == 0 {
+		return nil, fmt.Errorf("%s with %d segments is no valid base", name, len(b.Segments))
+	}
+	return w.seal(name, codec.AppendStruct(nil, b.fields), checkpoint)
+}
+
+// ReadBase reads and verifies the head of a base. It needs no private key, and does not read to the end.
+func ReadBase(name string, in io.Reader, trust identity.SignerTrust) (Base, error) {
+	o, err := openNamed(name, in, trust)
+	if err != nil {
+		return Base{}, &ObjectError{name, err}
+	}
+	return o.base()
+}
+
+// base returns what the head of a base says.
+func (o *Object) base() (Base, error) {
+	b, ok := ParseBase(o.Name)
+	if err := codec.ReadStruct(o.head.public, b.fields); err != nil || !ok || len(b.Segments) == 0 {
+		return Base{}, &ObjectError{o.Name, fmt.Errorf("%w: it is no base", ErrCorrupt)}
+	}
+	return b, nil
+}
+
+// ObjectError says which object could not be read.
+type ObjectError struct {
+	Name string
+	Err  error
+}
+
+func (e *ObjectError) Error() string { return fmt.Sprintf("object %s: %v", e.Name, e.Err) }
+func (e *ObjectError) Unwrap() error { return e.Err }

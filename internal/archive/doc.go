@@ -1,0 +1,11 @@
+// Package archive defines the objects of the continuous archive, and writes and reads them. An encrypted backup is one
+// more such object.
+//
+// Every object is encrypted with age and signed by a node. The signature covers the object's name, which begins with
+// the cluster's ID, so whoever can write to the bucket and knows the public key cannot forge, move or reorder objects.
+// They can delete objects: a reader reports a gap, but cannot know that the newest ones are gone.
+//
+// Names, and the segments that a base needs, can be read without the private key, because nodes do not have it.
+//
+// The package does not decide when objects are written or deleted, and does not apply entries.
+package archive

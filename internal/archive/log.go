@@ -1,0 +1,85 @@
+package archive
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// Limits of a log object. A reader holds it in memory.
+const (
+	LogEntriesMax = 8192
+	LogBytesMax   = 128 << 20 // of the entries' data
+
+	entryOverhead = 32 // the most bytes that an entry needs besides its data
+)
+
+// Log describes an object with the committed entries First to Last. Log objects may overlap, and then agree.
+type Log struct {
+	First, Last uint64
+	TimeMs      int64 // log time at Last, unix ms
+	Changes     bool  // state.HasChanges is true for one of the entries
+}
+
+// Entry is an entry of the raft log. The content of a log object is the msgpack fields of its entries.
+type Entry struct {
+	Index, Term uint64
+	Type        uint8 // as in raft; 0 = a command
+	Skipped     bool  // skip.json lists it
+	Data        []byte
+}
+
+// Applies reports whether the state machine applies the entry.
+func (e *Entry) Applies() bool { return e.Type == 0 && !e.Skipped }
+
+func (e *Entry) fields(f *codec.Fields) {
+	f.Uints(&e.Index, &e.Term)
+	codec.Uint(f, &e.Type)
+	f.Bool(&e.Skipped)
+	f.BinInPlace(&e.Data, LogBytesMax)
+}
+
+// Log makes an object from consecutive entries of all types, and copies them. timeMs is log time at the last one.
+func (w Writer) Log(entries []Entry, timeMs int64) (Log, *Sealed, error) {
+	l, size := Log{TimeMs: timeMs}, 0
+	for i, e := range entries {
+		if l.First, l.Last = entries[0].Index, e.Index; l.Last != l.First+uint64(i) {
+			return Log{}, nil, fmt.Errorf("log object: entry %d follows entry %d", e.Index, entries[i-1].Index)
+		}
+		l.Changes = l.Changes || e.Applies() && state.HasChanges(e.Data)
+		size += len(e.Data)
+	}
+	name := l.Name(w.Cluster)
+	if _, ok := ParseLog(name); !ok || size > LogBytesMax {
+		return Log{}, nil, fmt.Errorf("log object %s with %d bytes: it can have 1 to %d entries, and %d bytes", name, size,
+			LogEntriesMax, LogBytesMax)
+	}
+	plain := make([]byte, 0, size+len(entries)*entryOverhead)
+	for i := range entries {
+		plain = codec.AppendFields(plain, entries[i].fields)
+	}
+	s, err := w.seal(name, nil, bytes.NewReader(plain))
+	return l, s, err
+}
+
+// read reads the whole content of the object.
+func (l Log) read(plain io.Reader) ([]Entry, error) {
+	b, err := io.ReadAll(io.LimitReader(plain, LogBytesMax+LogEntriesMax*entryOverhead+1))
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]Entry, l.Last-l.First+1)
+	err = codec.ReadAll(b, func(f *codec.Fields) {
+		for i := range entries {
+			entries[i].fields(f)
+			f.Require(entries[i].Index == l.First+uint64(i), codec.ErrCount)
+		}
+	})
+	if err != nil || len(b) > LogBytesMax+LogEntriesMax*entryOverhead {
+		return nil, fmt.Errorf("%w: it does not hold the entries of its name", ErrCorrupt)
+	}
+	return entries, nil
+}

@@ -1,0 +1,81 @@
+package archive
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// The names of objects. Numbers have a fixed width, so that names sort by index. TIME is log time in unix ms.
+//
+//	CLUSTER/log/FIRST-LAST-TIME[.c]   committed entries; .c if one of them is an administrative change
+//	CLUSTER/segment/ID-AT-RANDOM      the records of one sealed segment, whose upload began at the entry AT
+//	CLUSTER/base/INDEX-FROM-TIME      a checkpoint, and the segment objects that belong to it
+//	CLUSTER/snapshot/INDEX            a whole backup; it is a file, and has this name only inside
+const (
+	logFolder      = "/log/"
+	segmentFolder  = "/segment/"
+	baseFolder     = "/base/"
+	snapshotFolder = "/snapshot/"
+
+	numbers       = "%020d-%020d-%015d"
+	changesSuffix = ".c"
+)
+
+// LogPrefix begins the names of a cluster's log objects.
+func LogPrefix(cluster string) string { return cluster + logFolder }
+
+// SegmentPrefix begins the names of a cluster's segment objects.
+func SegmentPrefix(cluster string) string { return cluster + segmentFolder }
+
+// BasePrefix begins the names of a cluster's bases.
+func BasePrefix(cluster string) string { return cluster + baseFolder }
+
+// LogsAfter returns a name that sorts before every log object with an entry after index, and after most others.
+func LogsAfter(cluster string, index uint64) string {
+	return fmt.Sprintf("%s%020d", LogPrefix(cluster), index-min(index, LogEntriesMax))
+}
+
+// Name returns the name of the object.
+func (l Log) Name(cluster string) string {
+	name := LogPrefix(cluster) + fmt.Sprintf(numbers, l.First, l.Last, l.TimeMs)
+	if l.Changes {
+		name += changesSuffix
+	}
+	return name
+}
+
+// ParseLog is the inverse of Log.Name. ok is false for any other name.
+func ParseLog(name string) (l Log, ok bool) {
+	cluster, rest, _ := strings.Cut(name, logFolder)
+	_, _ = fmt.Sscanf(rest, "%d-%d-%d", &l.First, &l.Last, &l.TimeMs)
+	l.Changes = strings.HasSuffix(rest, changesSuffix)
+	return l, l.Name(cluster) == name && 0 < l.First && l.First <= l.Last && l.Last-l.First < LogEntriesMax &&
+		l.Last < indexMax
+}
+
+// indexMax keeps sums of indexes from overflowing.
+const indexMax = 1 << 63
+
+// Name returns the name of the object.
+func (b Base) Name(cluster string) string {
+	return BasePrefix(cluster) + fmt.Sprintf(numbers, b.Index, b.From, b.TimeMs)
+}
+
+// ParseBase is the inverse of Base.Name, so the result has no segments. ok is false for any other name.
+func ParseBase(name string) (b Base, ok bool) {
+	cluster, rest, _ := strings.Cut(name, baseFolder)
+	_, _ = fmt.Sscanf(rest, "%d-%d-%d", &b.Index, &b.From, &b.TimeMs)
+	return b, b.Name(cluster) == name && 0 < b.Index && b.Index <= b.From && b.From < indexMax
+}
+
+// ParseSegment returns the arguments of Writer.Segment. ok is false if the name is not that of a segment object.
+func ParseSegment(name string) (id plan.ID, at uint64, ok bool) {
+	_, rest, _ := strings.Cut(name, segmentFolder)
+	_, _ = fmt.Sscanf(rest, "%d-%d.%d", &id.First, &id.Last, &id.Generation)
+	_, _ = fmt.Sscanf(strings.TrimPrefix(rest, id.String()), "-%d", &at)
+	return id, at, strings.HasPrefix(rest, segmentName(id, at))
+}
+
+func segmentName(id plan.ID, at uint64) string { return fmt.Sprintf("%s-%020d-", id, at) }

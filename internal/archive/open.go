@@ -1,0 +1,179 @@
+package archive
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+)
+
+// Errors about an object. Errors wrap them, or format.ErrNewer, or come from the stream.
+var (
+	ErrCorrupt   = errors.New("it is damaged, cut short or was changed")
+	ErrUntrusted = errors.New("it is not signed by a node under the given CA")
+	ErrWrongKey  = errors.New("it is encrypted for other keys than the given ones")
+)
+
+// Object is an object whose head is verified. Read returns what follows the head, still encrypted. It returns io.EOF
+// only if the last signature is right.
+type Object struct {
+	Name   string
+	Node   string // that signed it
+	Signed time.Time
+
+	head    head
+	signer  *identity.Signer
+	in      *bufio.Reader
+	sum     hash.Hash
+	trailer int   // its size
+	err     error // of Read
+}
+
+// open reads the head of an object, and checks its signature and its signer, but not its name.
+func open(in io.Reader, trust identity.SignerTrust) (*Object, error) {
+	o := &Object{in: bufio.NewReaderSize(in, 2*partBytes), sum: sha256.New()}
+	prefix, err := o.take(prefixBytes)
+	if err != nil {
+		return nil, err
+	}
+	rest, ok := bytes.CutPrefix(prefix, []byte(snapshot.EncryptedMagic))
+	switch {
+	case ok && rest[0] > version:
+		return nil, fmt.Errorf("archive format version %d, this program knows %d: %w", rest[0], version, format.ErrNewer)
+	case !ok || binary.BigEndian.Uint32(rest[1:]) > headBytesMax:
+		return nil, fmt.Errorf("%w: it begins with %x", ErrCorrupt, prefix)
+	}
+	encoded, err := o.take(int(binary.BigEndian.Uint32(rest[1:])))
+	if err != nil {
+		return nil, err
+	}
+	statement := o.sum.Sum([]byte(headStatement))
+	length, err := o.take(2)
+	if err != nil {
+		return nil, err
+	}
+	signature, err := o.take(int(binary.BigEndian.Uint16(length)))
+	if err != nil {
+		return nil, err
+	}
+	if err = codec.ReadStruct(encoded, o.head.fields); err == nil {
+		o.signer, err = identity.ParseSigner(o.head.chain)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: head: %w", ErrCorrupt, err)
+	}
+	o.Name, o.Node, o.Signed = o.head.name, o.head.node, time.UnixMilli(o.head.timeMs)
+	if err := trust.Check(o.signer, o.Node, o.Signed); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
+	}
+	if !o.signer.Signed(statement, signature) {
+		return nil, fmt.Errorf("%w: the signature of its head is wrong", ErrCorrupt)
+	}
+	o.trailer = len(signature) + trailerSpare
+	return o, nil
+}
+
+// openNamed is open for an object that was found under a name.
+func openNamed(name string, in io.Reader, trust identity.SignerTrust) (*Object, error) {
+	o, err := open(in, trust)
+	if err == nil && o.Name != name {
+		return nil, fmt.Errorf("%w: it was signed as %q", ErrCorrupt, o.Name)
+	}
+	return o, err
+}
+
+// OpenSnapshot reads and verifies the head of an encrypted backup.
+func OpenSnapshot(in io.Reader, trust identity.SignerTrust) (*Object, error) {
+	o, err := open(in, trust)
+	if err == nil && !strings.Contains(o.Name, snapshotFolder) {
+		return nil, fmt.Errorf("%w: it is the object %q of an archive", snapshot.ErrNotSnapshot, o.Name)
+	}
+	return o, err
+}
+
+// take reads n bytes of the head. It allocates memory only for bytes that have arrived.
+func (o *Object) take(n int) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(o.in, int64(n)))
+	if err == nil && len(b) < n {
+		err = fmt.Errorf("%w: it ends in its head", ErrCorrupt)
+	}
+	o.sum.Write(b)
+	return b, err
+}
+
+// Read implements io.Reader.
+func (o *Object) Read(p []byte) (int, error) {
+	if o.err != nil {
+		return 0, o.err
+	}
+	ahead, err := o.in.Peek(min(len(p), partBytes) + o.trailer)
+	switch {
+	case err != nil && !errors.Is(err, io.EOF):
+		o.err = fmt.Errorf("read: %w", err) // wrapped, or io.ErrUnexpectedEOF would be taken for the object's end
+	case err != nil && len(ahead) <= o.trailer:
+		o.err = o.end(ahead)
+	default:
+		n, _ := o.in.Read(p[:len(ahead)-o.trailer])
+		o.sum.Write(p[:n])
+		return n, nil
+	}
+	return 0, o.err
+}
+
+// end checks the trailer, and returns io.EOF if it is right.
+func (o *Object) end(trailer []byte) error {
+	if len(trailer) == o.trailer {
+		n, rest := int(binary.BigEndian.Uint16(trailer)), trailer[2:]
+		if n <= len(rest) && len(bytes.Trim(rest[n:], "\x00")) == 0 &&
+			o.signer.Signed(o.sum.Sum([]byte(objectStatement)), rest[:n]) {
+			return io.EOF
+		}
+	}
+	return fmt.Errorf("%w: the signature at its end is wrong", ErrCorrupt)
+}
+
+// Decrypt returns the content. Use it instead of Read. The content is complete and signed only at io.EOF.
+func (o *Object) Decrypt(keys Keys) (io.Reader, error) {
+	plain, err := age.Decrypt(io.MultiReader(bytes.NewReader(o.head.age), o), keys...)
+	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong || len(keys) == 0 {
+		return nil, ErrWrongKey
+	} else if err != nil {
+		return nil, o.explain(err)
+	}
+	return &content{o, plain}, nil
+}
+
+// explain returns the cause of an error of age.
+func (o *Object) explain(err error) error {
+	if o.err != nil && !errors.Is(o.err, io.EOF) {
+		return o.err
+	}
+	return fmt.Errorf("%w: %v", ErrCorrupt, err) // not wrapped: it may be io.ErrUnexpectedEOF
+}
+
+// content is the decrypted content of an object.
+type content struct {
+	object *Object
+	plain  io.Reader
+}
+
+func (c *content) Read(p []byte) (int, error) {
+	n, err := c.plain.Read(p)
+	if err != nil && (err != io.EOF || c.object.err != io.EOF) {
+		err = c.object.explain(err)
+	}
+	return n, err
+}
