@@ -19,6 +19,7 @@ type component struct {
 var components = []component{
 	{"protocol/topic", 0},
 	{"internal/codec", 0},
+	{"internal/archive/bucket", 0},
 	{"protocol", 1},
 	{"protocol/batch", 0.5},
 	{"identity", 1},
@@ -123,13 +124,14 @@ var owners = []owner{
 	{imports: "github.com/vmihailenco/msgpack", by: []string{"internal/codec"}},
 	{imports: "github.com/klauspost/compress", by: []string{"protocol/batch", "broker/internal/kafka",
 		"broker/internal/web"}},
+	{imports: "github.com/minio/minio-go", by: []string{"internal/archive/bucket"}},
 	{imports: "github.com/pierrec/lz4", by: []string{"broker/internal/kafka"}},
 	{imports: "github.com/twmb/franz-go", by: []string{"broker/internal/kafka", "internal/probe"}},
 	{imports: "github.com/fsnotify/fsnotify", by: []string{"identity", "cmd"}},
 	{imports: "github.com/KimMachineGun/automemlimit", by: []string{"cmd"}},
 	{imports: "github.com/anishathalye/porcupine", by: []string{"test/history"}},
 	{imports: "crypto/x509", by: []string{"identity", "cmd", "bench", "client", "broker", "internal/renew",
-		"internal/tlstrace", "internal/handshake", "internal/proxy"}},
+		"internal/tlstrace", "internal/handshake", "internal/proxy", "internal/archive/bucket"}},
 }
 
 // selectors are calls and literals with an owner: "package.Name".

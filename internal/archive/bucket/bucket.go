@@ -1,0 +1,145 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"math"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+)
+
+// Errors to branch on.
+var (
+	ErrExists   = errors.New("the object exists")
+	ErrNotFound = errors.New("the object does not exist")
+	ErrLocked   = errors.New("the object is locked")
+)
+
+// Object describes a stored object.
+type Object struct {
+	Name     string
+	Size     int64     // in bytes
+	Modified time.Time // by the clock of the store
+}
+
+// Bucket holds objects. A name is relative to the URL, and has parts between slashes, none of which is empty or begins
+// with a dot. Any goroutine may call the methods.
+type Bucket interface {
+	// Put stores all of body or nothing, and holds at most 12 MiB of it at a time. It returns ErrExists if the name is
+	// taken, which this very call may have done in an attempt whose answer was lost. After any other error, the whole
+	// object may exist.
+	Put(ctx context.Context, name string, body io.Reader) error
+
+	// Get reads up to length bytes from offset on; -1 reads to the end. It returns ErrNotFound. The caller closes the
+	// reader, which fails once ctx has ended.
+	Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+
+	// List yields the objects whose names begin with prefix and are greater than after, in the order of their bytes.
+	// It asks for 1,000 at a time. A list that is not complete ends with an error.
+	List(ctx context.Context, prefix, after string) iter.Seq2[Object, error]
+
+	// Delete frees the space of an object, with all its versions. A missing object is no error. It returns ErrLocked
+	// while object lock protects the object.
+	Delete(ctx context.Context, name string) error
+}
+
+// Open returns the bucket of file:///FOLDER or s3://BUCKET/PREFIX. It makes no request, and its errors do not quote the
+// URL. A folder is created by the first Put.
+//
+// An S3 URL takes these parameters:
+//
+//	endpoint  such as https://s3.example.org; default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon
+//	region    default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1
+//	style     whether the bucket's name is in the path or the host; default: path, but host for Amazon
+//	checksum  crc32c, or md5 for a store that does not know it
+//	timeout   after which a request fails that makes no progress; default: 10s. It is tried three times
+//
+// Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else from Amazon's credentials file, or else
+// from a web identity or the role of the container or machine.
+func Open(address string) (Bucket, error) {
+	u, err := url.Parse(address)
+	switch {
+	case err != nil || u.Fragment != "":
+	case u.User != nil:
+		return nil, errors.New("the bucket's URL must not hold credentials; set AWS_ACCESS_KEY_ID and " +
+			"AWS_SECRET_ACCESS_KEY")
+	case u.Scheme == "file" && u.Host == "" && u.RawQuery == "" && path.IsAbs(u.Path):
+		return folder(path.Clean(u.Path)), nil
+	case u.Scheme == "s3":
+		b, err := openS3(u)
+		if err != nil {
+			return nil, fmt.Errorf("the bucket's URL: %w", err)
+		}
+		return b, nil
+	}
+	return nil, errors.New("the bucket's URL must be s3://BUCKET/PREFIX, or file:///FOLDER with three slashes")
+}
+
+func validName(name string) bool { return fs.ValidPath(name) && !strings.Contains("/"+name, "/.") }
+
+// check refuses a name that could lead out of the bucket, and a call that comes too late.
+func check(ctx context.Context, name string) error {
+	if !validName(name) {
+		return errors.New("a part of the name is empty or begins with a dot")
+	}
+	return context.Cause(ctx)
+}
+
+func checkRange(offset, length int64) error {
+	if offset < 0 || length < -1 || length > math.MaxInt64-offset {
+		return fmt.Errorf("%d bytes at %d are no range", length, offset)
+	}
+	return nil
+}
+
+// describe adds the operation to an error, if there is one.
+func describe(err *error, verb, name string) {
+	if *err != nil {
+		*err = fmt.Errorf("%s %s: %w", verb, name, *err)
+	}
+}
+
+// listing turns a walk, which stops when visit returns errStop, into the result of List.
+func listing(prefix string, walk func(visit func(Object) error) error) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		err := walk(func(o Object) error {
+			if !yield(o, nil) {
+				return errStop
+			}
+			return nil
+		})
+		if err != nil && err != errStop {
+			yield(Object{}, fmt.Errorf("list %q: %w", prefix, err))
+		}
+	}
+}
+
+var errStop = errors.New("the caller has seen enough")
+
+// reader reads up to length bytes of r, or all for -1, until ctx ends.
+func reader(ctx context.Context, r io.Reader, length int64) io.Reader {
+	if length >= 0 {
+		r = io.LimitReader(r, length)
+	}
+	return readFunc(func(b []byte) (int, error) {
+		if err := context.Cause(ctx); err != nil {
+			return 0, err
+		}
+		return r.Read(b)
+	})
+}
+
+type readFunc func([]byte) (int, error)
+
+func (f readFunc) Read(b []byte) (int, error) { return f(b) }
+
+type readCloser struct {
+	io.Reader
+	io.Closer
+}

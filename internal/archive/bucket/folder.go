@@ -1,0 +1,148 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/durable"
+)
+
+const (
+	incoming  = ".incoming" // the subfolder for objects that are being written
+	abandoned = time.Hour   // a file there that has not grown for so long was left by a crash
+)
+
+// folder is a bucket with a file for each object. Several machines may share it.
+type folder string
+
+func (f folder) path(name string) string { return filepath.Join(string(f), name) }
+
+func (f folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
+	defer describe(&err, "put", name)
+	if err := check(ctx, name); err != nil {
+		return err
+	}
+	dir := filepath.Dir(f.path(name))
+	if err := cmp.Or(makeDir(f.path(incoming)), makeDir(dir)); err != nil {
+		return err
+	}
+	f.sweep()
+	file, err := os.CreateTemp(f.path(incoming), "")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(file.Name())
+	if _, err = io.Copy(file, reader(ctx, body, -1)); err == nil {
+		err = file.Sync()
+	}
+	if err := cmp.Or(err, file.Close()); err != nil {
+		return err
+	}
+	err = os.Link(file.Name(), f.path(name)) // a rename would overwrite
+	if errors.Is(err, fs.ErrExist) {
+		return cmp.Or(durable.SyncDir(dir), ErrExists) // its writer may have crashed before the sync
+	}
+	return cmp.Or(err, durable.SyncDir(dir))
+}
+
+// makeDir creates a folder and its parents, durably.
+func makeDir(dir string) error {
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	return cmp.Or(os.MkdirAll(dir, 0o700), durable.SyncDir(filepath.Dir(dir)))
+}
+
+// sweep removes what crashes have left. If it fails, the next Put tries again.
+func (f folder) sweep() {
+	entries, _ := os.ReadDir(f.path(incoming))
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandoned {
+			os.Remove(f.path(incoming + "/" + e.Name()))
+		}
+	}
+}
+
+func (f folder) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
+	defer describe(&err, "get", name)
+	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
+		return nil, err
+	}
+	file, err := os.Open(f.path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, ErrNotFound
+	} else if err != nil {
+		return nil, err
+	}
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return readCloser{reader(ctx, file, length), file}, nil
+}
+
+func (f folder) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
+	return listing(prefix, func(visit func(Object) error) error {
+		return f.walk(ctx, "", prefix, after, visit)
+	})
+}
+
+// walk visits the objects below dir, which is empty or ends with a slash.
+func (f folder) walk(ctx context.Context, dir, prefix, after string, visit func(Object) error) error {
+	entries, err := os.ReadDir(f.path(dir))
+	if err != nil {
+		return unlessMissing(err)
+	}
+	var names []string
+	for _, e := range entries {
+		switch name := dir + e.Name(); {
+		case !validName(name):
+		case e.IsDir():
+			names = append(names, name+"/") // with the slash, it sorts as its objects do
+		case name > after && strings.HasPrefix(name, prefix):
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		var info fs.FileInfo
+		if !strings.HasSuffix(name, "/") {
+			if info, err = os.Stat(f.path(name)); err == nil {
+				err = visit(Object{name, info.Size(), info.ModTime()})
+			}
+		} else if strings.HasPrefix(name, prefix) || strings.HasPrefix(prefix, name) {
+			err = f.walk(ctx, name, prefix, after, visit)
+		}
+		if err = cmp.Or(unlessMissing(err), context.Cause(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f folder) Delete(ctx context.Context, name string) (err error) {
+	defer describe(&err, "delete", name)
+	if err := check(ctx, name); err != nil {
+		return err
+	}
+	// The sync keeps deletions in their order, so that no object comes back without those that it names.
+	return unlessMissing(cmp.Or(os.Remove(f.path(name)), durable.SyncDir(filepath.Dir(f.path(name)))))
+}
+
+func unlessMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
