@@ -169,7 +169,7 @@ func (c *consumer) sync() error {
 }
 
 func (c *consumer) heartbeat() error { return c.f.Heartbeat("g", c.ref()) }
-func (c *consumer) leave() error     { return c.f.Leave("g", c.ref()) }
+func (c *consumer) leave() error     { _, err := c.f.Leave("g", c.ref()); return err }
 
 func (c *consumer) commit() error {
 	generation, err := c.f.CommitGeneration("g", c.ref())

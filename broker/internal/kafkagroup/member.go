@@ -138,27 +138,23 @@ func (c *Coordinator) Heartbeat(name topic.Name, ref MemberRef) error {
 }
 
 // Leave removes a member.
-func (c *Coordinator) Leave(name topic.Name, ref MemberRef) error {
-	return c.do(name, func(_ context.Context, g *group) error {
+//
+// If the member is one of another identity, it stays, and owner is that identity.
+func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err error) {
+	err = c.do(name, func(_ context.Context, g *group) error {
 		m, err := find(slices.Concat(g.members, g.pending), ref)
 		if g.remove(ErrUnknownMember, func(other *member) bool { return other == m }) {
 			g.rebalance("a member has left")
 		}
-		return err
-	})
-}
-
-// Owner returns the identity of the member that has the instance id of ref, or else its member id.
-func (c *Coordinator) Owner(name topic.Name, ref MemberRef) (principal string, err error) {
-	err = c.do(name, func(_ context.Context, g *group) error {
 		for _, m := range g.members {
-			if m.InstanceID == ref.InstanceID && m.InstanceID != "" || ref.InstanceID == "" && m.ID == ref.ID {
-				principal = m.Principal
+			named := m.InstanceID == ref.InstanceID && m.InstanceID != "" || ref.InstanceID == "" && m.ID == ref.ID
+			if named && m.Principal != ref.Principal {
+				owner = m.Principal
 			}
 		}
-		return nil
+		return err
 	})
-	return principal, err
+	return owner, err
 }
 
 // CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.

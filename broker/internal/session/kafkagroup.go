@@ -134,15 +134,15 @@ func (g *KafkaGroup) Heartbeat(ref kafkagroup.MemberRef) error {
 // Leave removes a member of the caller's identity or, with the right manage, of any.
 func (g *KafkaGroup) Leave(ref kafkagroup.MemberRef) error {
 	groups, ref := g.caller.Node.KafkaGroups, g.own(ref)
-	owner, _ := groups.Owner(g.name, ref) // Leave has the same error
-	if owner == "" || owner == ref.Principal || !ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
-		return groups.Leave(g.name, ref)
+	owner, err := groups.Leave(g.name, ref)
+	if owner == "" || !ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
+		return err
 	}
 	if fail := g.caller.paceChange(); fail != nil {
 		return fail
 	}
 	ref.Principal = owner
-	err := groups.Leave(g.name, ref)
+	_, err = groups.Leave(g.name, ref)
 	g.auditChange(ManagingGroup, "LeaveGroup", "member "+cmp.Or(ref.InstanceID, ref.ID)+" of "+owner, err)
 	return err
 }
