@@ -19,6 +19,9 @@ const (
 	SegmentRepairing = protocol.SegmentRepairing
 )
 
+// KeyInfo says whether a node needs a key for encryption at rest.
+type KeyInfo = protocol.KeyInfo
+
 // SegmentInfo describes a segment of a node's log.
 type SegmentInfo = protocol.SegmentInfo
 

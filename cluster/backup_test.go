@@ -438,7 +438,7 @@ func TestRestoreFaults(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					report, err := recovery.CheckDataDir(t.Context(), lock,
+					report, err := recovery.CheckDataDir(t.Context(), lock, nil,
 						func() (storage.Head, bool) { return storage.Head{}, false })
 					if err = errors.Join(err, lock.Close()); err != nil ||
 						!strings.Contains(report.NodeError, "restore") {

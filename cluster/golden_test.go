@@ -60,7 +60,7 @@ func must[T any](v T, err error) T {
 }
 
 func checkGolden(t *testing.T, dir, expected string) {
-	err := storage.Verify(t.Context(), filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
+	err := storage.Verify(t.Context(), filepath.Join(dir, "storage"), nil, func(s storage.SegmentStatus) {
 		if s.Error != "" {
 			t.Errorf("segment %s: %s", s.Name, s.Error)
 		}

@@ -23,18 +23,18 @@ func verifyStopped(t testing.TB, dir string) (faults []string, r recovery.DataDi
 		return []string{err.Error()}, r
 	}
 	defer lock.Close()
-	err = storage.Verify(t.Context(), filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
+	err = storage.Verify(t.Context(), filepath.Join(dir, "storage"), nil, func(s storage.SegmentStatus) {
 		if s.Error != "" {
 			faults = append(faults, s.Name+": "+s.Error)
 		}
 	})
-	head, ok, err2 := storage.ReadHead(filepath.Join(dir, "storage"))
+	head, ok, err2 := storage.ReadHead(filepath.Join(dir, "storage"), nil)
 	for _, err := range []error{err, err2} {
 		if err != nil {
 			faults = append(faults, fmt.Sprint(err))
 		}
 	}
-	r, err = recovery.CheckDataDir(t.Context(), lock, func() (storage.Head, bool) { return head, ok })
+	r, err = recovery.CheckDataDir(t.Context(), lock, nil, func() (storage.Head, bool) { return head, ok })
 	if err != nil {
 		t.Fatal(err)
 	}

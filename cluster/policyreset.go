@@ -14,6 +14,10 @@ func (g *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	if reset == nil || g.options.Recovering {
 		return true, err
 	}
+	document, _, err := g.options.Log.Keys().OpenFile(reset.Document)
+	if err != nil {
+		return false, fmt.Errorf("the file of waxwing policy reset: %w", err)
+	}
 	if index, err := g.ReadIndex(ctx); err != nil || g.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
@@ -25,7 +29,7 @@ func (g *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 		}
 	}
 	r, index, err := g.SubmitAndWait(ctx, auth, state.Encode(
-		&state.SetPolicy{Expect: *reset.Replaces, Document: reset.Document, By: "waxwing policy reset"}))
+		&state.SetPolicy{Expect: *reset.Replaces, Document: document, By: "waxwing policy reset"}))
 	switch {
 	case err != nil || g.WaitApplied(ctx, index) != nil:
 		g.options.Logger.Warn("the policy was not reset yet; it is tried again", "error", err)

@@ -35,7 +35,7 @@ func TestPolicyResetInCluster(t *testing.T) {
 			f.stop(id)
 		}
 		f.stop(id)
-		if err := recovery.ResetPolicy(f.dir(id), id, []byte("reset")); err != nil {
+		if err := recovery.ResetPolicy(f.dir(id), id, nil, []byte("reset")); err != nil {
 			t.Fatal(err)
 		}
 		failpoint.Arm("policyreset.remove", failpoint.Error, 1)

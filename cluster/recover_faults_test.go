@@ -28,7 +28,7 @@ func recoverUntilFault(dir string) int {
 	if err := failpoint.ArmFromEnv(); err != nil {
 		return 9
 	}
-	s, err := recovery.OpenSurvivor(context.Background(), dir, ignore)
+	s, err := recovery.OpenSurvivor(context.Background(), dir, nil, ignore)
 	if err != nil {
 		fmt.Println(err)
 		return 9

@@ -23,7 +23,7 @@ func ignore(storage.SegmentStatus) {}
 // survivor inspects the folder of a stopped node.
 func survivor(t testing.TB, dir string) *recovery.Survivor {
 	t.Helper()
-	s, err := recovery.OpenSurvivor(t.Context(), dir, ignore)
+	s, err := recovery.OpenSurvivor(t.Context(), dir, nil, ignore)
 	if err != nil {
 		t.Fatal(err)
 	}

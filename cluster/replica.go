@@ -112,7 +112,7 @@ func (g *Replica) open() error {
 		return err
 	}
 	if g.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: g.options.LogFileBytes, Reserve: g.reserve,
-		Sealed: g.options.Log.Head, Logger: g.options.Logger, OnFatal: g.fail,
+		Sealed: g.options.Log.Head, Keys: g.options.Log.Keys(), Logger: g.options.Logger, OnFatal: g.fail,
 		Room: func() error { return g.options.Log.RoomForEntries(0) }, OnAppend: g.metrics.appended}); err != nil {
 		return err
 	}

@@ -49,11 +49,11 @@ func TestSkipEntry(t *testing.T) {
 		t.Fatalf("the next start ended: %v", err)
 	}
 
-	if _, err := recovery.OpenStoppedEntry(dir, index+9); err == nil {
+	if _, err := recovery.OpenStoppedEntry(dir, nil, index+9); err == nil {
 		t.Error("an entry that is not there")
 	}
 	for again := range 2 {
-		e, err := recovery.OpenStoppedEntry(dir, index)
+		e, err := recovery.OpenStoppedEntry(dir, nil, index)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -89,10 +89,10 @@ func TestSkipEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := recovery.OpenStoppedEntry(dir, index); err == nil {
+	if _, err := recovery.OpenStoppedEntry(dir, nil, index); err == nil {
 		t.Error("an entry that is sealed can be skipped")
 	}
-	if _, err := recovery.OpenStoppedEntry(filepath.Join(dir, "storage"), index); err == nil {
+	if _, err := recovery.OpenStoppedEntry(filepath.Join(dir, "storage"), nil, index); err == nil {
 		t.Error("a folder of no node")
 	}
 }

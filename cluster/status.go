@@ -58,6 +58,9 @@ func (g *Replica) figures() protocol.NodeFigures {
 	f.ClusterVersion, f.ClusterVersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
 	f.ToFetch, f.ToFetchBytes, _ = g.installer.Missing()
 	f.Erased, _, _ = g.eraser.Status()
+	for _, id := range g.options.Log.Keys().IDs() {
+		f.Keys = append(f.Keys, id.String())
+	}
 	if err := g.stuck(); err != nil {
 		f.Stuck = err.Error()
 	}

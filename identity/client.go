@@ -91,7 +91,7 @@ func (s *ClientSource) Reload() error {
 // load reads certificate, key and roots.
 func (o *ClientOptions) load() (*clientFiles, error) {
 	if o.KeyFile != "" && !o.AnyKeyMode {
-		if err := checkKeyMode(o.KeyFile); err != nil {
+		if err := CheckKeyMode(o.KeyFile); err != nil {
 			return nil, err
 		}
 	}

@@ -29,9 +29,9 @@ func readFile(name string) ([]byte, error) {
 	return os.ReadFile(name)
 }
 
-// checkKeyMode refuses a key that every user can read. The group may read it, because Kubernetes and Docker provide
+// CheckKeyMode refuses a key that every user can read. The group may read it, because Kubernetes and Docker provide
 // keys that way.
-func checkKeyMode(name string) error {
+func CheckKeyMode(name string) error {
 	info, err := os.Stat(name)
 	if first, missing := os.Stat(NewKeyFile(name)); err != nil && missing == nil { // an enrolment was interrupted
 		info, err = first, nil
@@ -142,7 +142,7 @@ func LoadPair(certFile, keyFile string) (*tls.Certificate, error) {
 
 // loadPair is LoadPair, with or without the check of the key file's mode.
 func loadPair(certFile, keyFile string, anyKeyMode bool) (*tls.Certificate, error) {
-	if err := checkKeyMode(keyFile); err != nil && !anyKeyMode {
+	if err := CheckKeyMode(keyFile); err != nil && !anyKeyMode {
 		return nil, err
 	}
 	cert, key, err := readPair(certFile, keyFile)

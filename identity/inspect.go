@@ -74,7 +74,7 @@ func (r *Report) checkKeyFile(where string, text []byte, o *Options) {
 		return
 	}
 	if !o.AnyKeyMode {
-		r.addError(checkKeyMode(o.KeyFile))
+		r.addError(CheckKeyMode(o.KeyFile))
 	}
 	_, err = pair(where, text, o.KeyFile, key)
 	r.addError(err)

@@ -121,6 +121,8 @@ type NodeFigures struct {
 	Stuck        string `json:"stuck" doc:"Why it cannot write, merge, erase or catch up; empty if it can."`
 	Erased       uint64 `json:"erased" doc:"What was deleted before this raft index has left its disk."`
 
+	Keys []string `json:"keys,omitempty" doc:"The IDs of its keys for encryption at rest, the current one first."`
+
 	ClockMs           int64 `json:"clock_ms" doc:"Its wall clock, in Unix milliseconds."`
 	AheadMs           int64 `json:"clock_ahead_ms" doc:"Its clock minus log time."`
 	ClusterVersion    uint8 `json:"cluster_version" doc:"Decides which formats it writes."`

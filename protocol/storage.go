@@ -57,6 +57,17 @@ type StorageInfo struct {
 	LogLast  uint64        `json:"log_last"`
 	Scrub    ScrubInfo     `json:"scrub"`
 	Segments []SegmentInfo `json:"segments" doc:"The oldest first."`
+	Keys     []KeyInfo     `json:"keys,omitempty" doc:"For encryption at rest, the current one first."`
+}
+
+// KeyInfo says whether a node needs a key for encryption at rest.
+type KeyInfo struct {
+	ID       string `json:"id" doc:"Derived from the key; none stands for data without encryption."`
+	Current  bool   `json:"current" doc:"New data gets it."`
+	Given    bool   `json:"given" doc:"It is in the node's list of keys."`
+	Needed   bool   `json:"needed" doc:"The node would not start without it."`
+	Segments int    `json:"segments" doc:"How many have it."`
+	RaftLog  bool   `json:"raft_log" doc:"Files of the raft log have it."`
 }
 
 // SegmentState is the lifecycle state of a segment.
@@ -87,6 +98,7 @@ type SegmentInfo struct {
 	Bytes      uint64        `json:"bytes" doc:"Of stored batches."`
 	DiskBytes  uint64        `json:"disk_bytes"`
 	Digest     string        `json:"digest" doc:"Of its batches, in hexadecimal; the same on every node."`
+	Key        string        `json:"key,omitempty" doc:"The ID of its encryption key, if it has one."`
 	Checked    time.Time     `json:"checked,omitzero" doc:"When it was last read completely."`
 	Error      string        `json:"error" doc:"The damage that was found then."`
 	Files      []SegmentFile `json:"files"`

@@ -77,7 +77,7 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 		return nil, fmt.Errorf("new segment %s: %w", id, err)
 	}
 	b.seg.extents = map[topic.PartitionID]*Extent{}
-	b.seg.db = b.db
+	b.seg.db, b.seg.building = b.db, l.options.Keys.NewCipher()
 	return b, nil
 }
 
@@ -146,7 +146,7 @@ func (b *builder) write(sorted []Batch, m *metrics) error {
 	}
 	for b.written < len(sorted) {
 		b.task.Yield()
-		b.values.fill(sorted[b.written:], &b.shortener, step, b.room.table/2)
+		b.values.fill(sorted[b.written:], &b.shortener, b.seg.building, step, b.room.table/2)
 		if err := b.writeValues(m); err != nil {
 			return err
 		}
@@ -203,7 +203,9 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 	hash := xxhash.New()
 	pending := 0
 	for chunk := range chunks {
-		if b.room.isMemtableFull(tableBytes(len(chunk))) {
+		at := key(checkpointID, topic.Offset(n))
+		value := b.seg.building.Seal(nil, chunk, at)
+		if b.room.isMemtableFull(tableBytes(len(value))) {
 			if err := wb.Flush(); err != nil {
 				return n, 0, err
 			}
@@ -212,10 +214,10 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 			}
 			wb, pending = b.db.NewWriteBatchAt(timestamp), 0
 		}
-		if err := until(func() error { return b.room.need(len(chunk), 1, tableBytes(len(chunk))) }); err != nil {
+		if err := until(func() error { return b.room.need(len(value), 1, tableBytes(len(value))) }); err != nil {
 			return n, 0, err
 		}
-		if err := wb.Set(key(checkpointID, topic.Offset(n)), append([]byte(nil), chunk...)); err != nil {
+		if err := wb.Set(at, value); err != nil {
 			return n, 0, err
 		}
 		_, _ = hash.Write(chunk)

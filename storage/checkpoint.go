@@ -8,14 +8,15 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // ReadCheckpoint yields the chunks of the checkpoint at the head of a stopped log, or nothing if no segment is sealed.
 // It only reads the folder.
-func ReadCheckpoint(dir string) iter.Seq2[[]byte, error] {
+func ReadCheckpoint(dir string, keys *keyring.Ring) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		f, err := scan(dir)
+		f, err := scan(dir, keys)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -60,7 +61,8 @@ func (s *segment) readChunks(db *badger.DB, yield func([]byte) bool) error {
 		err := s.view(db, func(txn *badger.Txn) error {
 			item, err := txn.Get(key(checkpointID, topic.Offset(n)))
 			if err == nil {
-				chunk, err = item.ValueCopy(chunk)
+				keep := func(plain []byte) error { chunk = append(chunk[:0], plain...); return nil }
+				err = item.Value(func(value []byte) error { return withPlain(m.cipher, item.Key(), value, keep) })
 			}
 			if errors.Is(err, badger.ErrKeyNotFound) {
 				err = ErrCorrupt

@@ -103,8 +103,10 @@ func (l *Log) compactStep(ctx context.Context) (bool, error) {
 	}
 	r := l.replica()
 	m := r.NextMerge()
-	if m == nil || l.compactor.paused.Load() > 0 {
+	if l.compactor.paused.Load() > 0 {
 		return false, nil
+	} else if m == nil {
+		return l.rekeyStep(ctx, r)
 	}
 	err := l.merge(ctx, m, r.segmentsOf(m.Inputs))
 	if durable.IsDiskFull(err) {

@@ -194,22 +194,19 @@ func (m *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err e
 func (e *Export) eachValue(s *segment, db *badger.DB, filter bool,
 	visit func(topic.PartitionID, topic.Offset, []byte) error) error {
 	m := s.summary.Load()
-	checked := func(item *badger.Item) error {
-		id, base := partitionOf(item.Key()), baseOf(item.Key())
-		return item.Value(func(value []byte) (err error) {
-			if id == checkpointID {
-				return visit(id, base, value)
-			}
-			if e.full, err = m.Publishers.Restore(e.full[:0], value, math.MaxInt); err != nil {
-				return err
-			} else if !filter {
-				return visit(id, base, e.full)
-			}
-			if e.kept, err = e.readable.filter(e.kept[:0], id, e.full, &e.compressor); err != nil || len(e.kept) == 0 {
-				return err
-			}
-			return visit(id, max(base, e.readable.Low(id)), e.kept)
-		})
+	checked := func(id topic.PartitionID, base topic.Offset, value []byte) (err error) {
+		if id == checkpointID {
+			return visit(id, base, value)
+		}
+		if e.full, err = m.Publishers.Restore(e.full[:0], value, math.MaxInt); err != nil {
+			return err
+		} else if !filter {
+			return visit(id, base, e.full)
+		}
+		if e.kept, err = e.readable.filter(e.kept[:0], id, e.full, &e.compressor); err != nil || len(e.kept) == 0 {
+			return err
+		}
+		return visit(id, max(base, e.readable.Low(id)), e.kept)
 	}
 	return guarded(s.markCorrupt, func() error { return compare(context.Background(), m, db, checked) })
 }

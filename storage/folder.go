@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -51,12 +52,12 @@ func freeFolder(root string, id plan.ID) folder {
 }
 
 // readSummary reads the file SEALED of a segment.
-func readSummary(dir string, id plan.ID) (*Summary, error) {
+func readSummary(dir string, id plan.ID, keys *keyring.Ring) (*Summary, error) {
 	text, err := os.ReadFile(filepath.Join(dir, summaryFile))
 	if err != nil {
 		return nil, err
 	}
-	m, err := parseSummary(text)
+	m, err := openSummary(text, keys)
 	if err == nil && m.ID != id {
 		err = fmt.Errorf("%w: it describes segment %s", errSummary, m.ID)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -271,6 +272,7 @@ func (b *rebuilder) end(m *Summary) error {
 // RestoreOptions are the options of Restore.
 type RestoreOptions struct {
 	Dir    string // the log's folder; created if missing, and must not contain segments
+	Keys   *keyring.Ring
 	Logger *slog.Logger
 	State  StateFunc // reads the checkpoint in the snapshot
 	// Checkpoint is called after State. It returns the checkpoint and the metadata for the last segment.
@@ -280,7 +282,7 @@ type RestoreOptions struct {
 // Restore writes the segments of a snapshot to an empty folder, and seals them like any others. After an error the
 // folder is unusable, and the caller must make sure that no log is opened on it.
 func Restore(ctx context.Context, r *snapshot.Reader, o RestoreOptions) (Head, error) {
-	l := &Log{options: Options{Dir: o.Dir, Logger: o.Logger}}
+	l := &Log{options: Options{Dir: o.Dir, Keys: o.Keys, Logger: o.Logger}}
 	if err := l.options.fitDisk(); err != nil {
 		return Head{}, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -45,7 +46,7 @@ func (l *Log) load() error {
 	if err := checkScrubVersion(l.options.Dir); err != nil {
 		return err
 	}
-	f, err := scan(l.options.Dir)
+	f, err := scan(l.options.Dir, l.options.Keys)
 	if err != nil {
 		return err
 	}
@@ -165,8 +166,8 @@ func (l *Log) Head() (h Head, ok bool) {
 }
 
 // ReadHead returns the head of a stopped log. It only reads the folder. ok is false if it has no sealed segment.
-func ReadHead(dir string) (h Head, ok bool, err error) {
-	f, err := scan(dir)
+func ReadHead(dir string, keys *keyring.Ring) (h Head, ok bool, err error) {
+	f, err := scan(dir, keys)
 	if err != nil || len(f.sealed) == 0 {
 		return Head{}, false, err
 	}

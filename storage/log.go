@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/internal/background"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -75,6 +76,8 @@ type Options struct {
 	// Replicated means that other nodes have the same segments. Damaged segments are then fetched from them (Repairs),
 	// and do not prevent a start.
 	Replicated bool
+
+	Keys *keyring.Ring // new segments are encrypted with the current one, and others rewritten; nil = none
 
 	OpenSegments int  // the most sealed segments that are open at a time
 	SealAtOnce   bool // the writer waits until a full segment is being sealed; each that is queued takes 10 to 20 MiB

@@ -165,7 +165,7 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 	defer s.leave()
 	for at := max(low, e.Base); at < e.Next; {
 		r := coldRead{part: e.Partition, from: at, next: at, end: e.Next, maxBytes: valueBytesMax,
-			publishers: s.publishers()}
+			publishers: s.publishers(), cipher: s.cipher()}
 		err := guarded(s.markCorrupt, func() error {
 			txn := db.NewTransactionAt(timestamp, false)
 			defer txn.Discard()

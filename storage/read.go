@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -64,7 +65,7 @@ func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, ds
 	}
 	defer s.leave()
 	r := coldRead{part: id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst),
-		publishers: s.publishers()}
+		publishers: s.publishers(), cipher: s.cipher()}
 	err = guarded(s.markCorrupt, func() error {
 		txn := db.NewTransactionAt(timestamp, false)
 		defer txn.Discard()
@@ -129,6 +130,7 @@ type coldRead struct {
 	damage   error // of the last batch that could not be parsed
 
 	publishers batch.Publishers // of the segment
+	cipher     *keyring.Cipher
 	batch      batch.Batch
 }
 
@@ -137,7 +139,10 @@ func (r *coldRead) run(txn *badger.Txn) error {
 	item, err := find(txn, r.part, r.from)
 	for err == nil {
 		before := r.next
-		if err := item.Value(r.collect); err != nil {
+		if err := item.Value(func(value []byte) error {
+			readAhead(value)
+			return withPlain(r.cipher, item.Key(), value, r.collect)
+		}); err != nil {
 			return err
 		}
 		if r.full || r.next >= r.end {
@@ -159,7 +164,6 @@ func (r *coldRead) collect(value []byte) error {
 	if len(value) == 0 {
 		return fmt.Errorf("%w: empty value", ErrCorrupt)
 	}
-	readAhead(value)
 	for b := &r.batch; len(value) > 0; {
 		rest, err := r.publishers.Parse(value, b)
 		if value = rest; err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -44,7 +45,7 @@ var ErrWrongSegment = errors.New("the other node's segment is not the requested 
 // received returns a segment that was received completely, or nil.
 func (l *Log) received(from string, e *ListedSegment) *segment {
 	dir := filepath.Join(l.options.Dir, from, e.Name())
-	m, err := readSummary(dir, e.ID)
+	m, err := readSummary(dir, e.ID, l.options.Keys)
 	if err != nil || !e.is(m) {
 		return nil
 	}
@@ -110,9 +111,9 @@ var ErrOtherSource = errors.New("a part of the segment was received from another
 
 // Begin checks the other node's file SEALED and the free disk space. If a part of the segment was received from a node
 // with different files, Begin returns ErrOtherSource, or deletes that part if restart is true. Other errors wrap
-// ErrWrongSegment or come from the disk.
+// ErrWrongSegment or keyring.ErrNoKey, or come from the disk.
 func (r *Receiver) Begin(sealed []byte, restart bool) error {
-	m, err := r.want.parseSummary(sealed)
+	m, err := r.want.parseSummary(sealed, r.log.options.Keys)
 	if err != nil {
 		return err
 	}
@@ -147,9 +148,11 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 func (l *Log) receiveSpare() uint64 { return uint64(LogFileBytes(l.options.SegmentBytes)) + guardSpare }
 
 // parseSummary reads another node's file SEALED, which must describe this segment.
-func (e *ListedSegment) parseSummary(text []byte) (*Summary, error) {
-	m, err := parseSummary(text)
+func (e *ListedSegment) parseSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
+	m, err := openSummary(text, keys)
 	switch {
+	case errors.Is(err, keyring.ErrNoKey):
+		return nil, fmt.Errorf("receive segment %s: %w", e.ID, err)
 	case err != nil:
 		return nil, fmt.Errorf("receive segment %s: %w: %w", e.ID, ErrWrongSegment, err)
 	case !e.is(m):

@@ -87,7 +87,7 @@ func (r *Repair) SetRepairing(now bool) {
 func (r *Repair) CheckFits(sealed [][]byte) error {
 	var add []*segment
 	for i, text := range sealed {
-		m, err := r.want[i].parseSummary(text)
+		m, err := r.want[i].parseSummary(text, r.log.options.Keys)
 		if err != nil {
 			return err
 		}

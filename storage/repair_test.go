@@ -203,7 +203,7 @@ func (r *replicas) right(segments string) {
 		if got := strings.Join(sealedNames(r.own), " "); segments != "" && got != segments {
 			r.t.Errorf("segments%s: %s, want %s", when, got, segments)
 		}
-		if err := storage.Verify(r.t.Context(), r.dir, func(s storage.SegmentStatus) {
+		if err := storage.Verify(r.t.Context(), r.dir, nil, func(s storage.SegmentStatus) {
 			if s.Error != "" {
 				r.t.Errorf("%+v%s", s, when)
 			}

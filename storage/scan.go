@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -20,7 +21,7 @@ type found struct {
 }
 
 // scan reads the MANIFEST and all files SEALED of a log. It changes nothing.
-func scan(root string) (*found, error) {
+func scan(root string, keys *keyring.Ring) (*found, error) {
 	f := new(found)
 	f.manifest, f.manifestErr = readManifest(root)
 	if err := f.manifestErr; err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errManifest) {
@@ -33,7 +34,7 @@ func scan(root string) (*found, error) {
 	var sealed []*segment
 	var folders []plan.Folder
 	for _, s := range all {
-		m, err := readSummary(s.dir, s.ID)
+		m, err := readSummary(s.dir, s.ID, keys)
 		listed := slices.Contains(f.folders, s.folder)
 		switch {
 		case err == nil:
@@ -96,7 +97,8 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 
 // strayStatus describes a folder that is not part of the log.
 func (s *segment) strayStatus(damage error) SegmentStatus {
-	st := SegmentStatus{Name: s.name(), Dir: s.dir, State: StateUnsealed, First: s.First, Last: s.Last}
+	st := SegmentStatus{Name: s.name(), Dir: s.dir, State: StateUnsealed, First: s.First, Last: s.Last,
+		Key: s.cipher().Key()}
 	if damage != nil {
 		st.State, st.Error = StateCorrupt, damage.Error()
 	}

@@ -46,7 +46,7 @@ const closeTimeout = 30 * time.Second
 // need disk space.
 func (l *Log) seal(s sealing, until untilRoom) error {
 	b := s.builder
-	m := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from, Version: s.rotation.Version}
+	m := &Summary{ID: b.seg.ID, End: s.rotation.Point, From: s.from, Version: s.rotation.Version, cipher: b.seg.building}
 	start := time.Now()
 	var err error
 	step := func(name string, do func() error) {
@@ -65,7 +65,8 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	temporary := filepath.Join(b.seg.dir, summaryFile+".tmp")
 	step("seal.summary", func() error {
 		return until(func() error {
-			return failpoint.Step("file.sync", func() error { return durable.WriteFile(temporary, m.append(nil)) })
+			text := m.cipher.SealFile(m.append(nil))
+			return failpoint.Step("file.sync", func() error { return durable.WriteFile(temporary, text) })
 		})
 	})
 	step("seal.rename", func() error { return os.Rename(temporary, filepath.Join(b.seg.dir, summaryFile)) })

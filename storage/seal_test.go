@@ -374,7 +374,7 @@ func TestVerifyFolder(t *testing.T) {
 	dir := t.TempDir()
 	sealedDir(t, dir)
 	look := func() (faults []string) {
-		if err := storage.Verify(t.Context(), dir,
+		if err := storage.Verify(t.Context(), dir, nil,
 			func(s storage.SegmentStatus) {
 				faults = append(faults, s.Name+" "+string(s.State)+" "+s.Error)
 			}); err != nil {

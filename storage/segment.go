@@ -12,6 +12,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -26,6 +27,7 @@ type segment struct {
 	folder
 	dir         string
 	open        func() (*badger.DB, error) // opens the sealed segment
+	building    *keyring.Cipher            // of a segment that this process writes; nil = it is not encrypted
 	summary     atomic.Pointer[Summary]    // nil until the segment is sealed
 	used        atomic.Int64               // when it was last entered, by set.clock
 	pieces      atomic.Int64               // bytes read since the whole segment was last read ahead

@@ -37,7 +37,7 @@ func TestVerifyWithoutDescriptors(t *testing.T) {
 	segmentsOf(t, open(t, storage.Options{Dir: dir, TailBytes: 1}), 1, 10, 100, 1)
 	for spare := 0; ; spare++ {
 		restore := processtest.LimitFiles(t, spare)
-		err := storage.Verify(t.Context(), dir, func(s storage.SegmentStatus) {
+		err := storage.Verify(t.Context(), dir, nil, func(s storage.SegmentStatus) {
 			if s.Error != "" {
 				t.Errorf("with %d free descriptors, segment %s is reported as damaged: %s", spare, s.Name, s.Error)
 			}

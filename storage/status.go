@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -32,6 +33,7 @@ type SegmentStatus struct {
 	Contents    Contents
 	Extents     []Extent
 	Files       []File
+	Key         keyring.ID
 	Checked     time.Time // when it was last checked; zero = not sealed
 	Error       string    // damage found by the last check; "" = none
 	Repairing   bool      // its records are being fetched from another node
@@ -45,6 +47,9 @@ func (s *SegmentStatus) Info() protocol.SegmentInfo {
 		Last: s.Last, From: s.From, Index: s.Index, Partitions: len(s.Extents), Values: n.Values, Batches: n.Batches,
 		Records: n.Records, Bytes: n.Bytes, DiskBytes: uint64(s.DiskBytes()), Checked: s.Checked.UTC(), Error: s.Error,
 		Files: []protocol.SegmentFile{}}
+	if s.Key != (keyring.ID{}) {
+		info.Key = s.Key.String()
+	}
 	if s.State == StateSealed {
 		info.Digest = n.Digest.String()
 	}
@@ -90,7 +95,8 @@ func (l *Log) statusOf(s *segment) SegmentStatus {
 }
 
 func (s *segment) status() SegmentStatus {
-	st := SegmentStatus{Name: s.name(), Dir: s.dir, State: StateSealing, First: s.First, Last: s.Last}
+	st := SegmentStatus{Name: s.name(), Dir: s.dir, State: StateSealing, First: s.First, Last: s.Last,
+		Key: s.cipher().Key()}
 	m := s.summary.Load()
 	if m == nil {
 		s.each(func(e Extent) {

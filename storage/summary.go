@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -22,7 +23,7 @@ import (
 //	| 0x01    | in their order                          | 4 B, BE  |
 //	+---------+-----------------------------------------+----------+
 //
-// The CRC is over everything before it.
+// The CRC is over everything before it. In an encrypted segment, all this is wrapped by keyring.Cipher.SealFile.
 const (
 	summaryFile  = "SEALED"
 	metaBytesMax = 64 << 10
@@ -50,6 +51,8 @@ type Summary struct {
 	Publishers batch.Publishers // of its short batches; like the files, they may differ between replicas
 
 	Version format.ClusterVersion // at End; it decides the format
+
+	cipher *keyring.Cipher // of the files; nil = they are not encrypted
 }
 
 // LogPosition is the position in the raft log where a segment ends, with metadata of the log's owner.
@@ -129,7 +132,22 @@ var summaryFormat = checksummed{format.Segment, errSummary}
 
 func (m *Summary) append(dst []byte) []byte { return summaryFormat.append(dst, m.Version, m.fields) }
 
-// parseSummary reads and checks a SEALED file.
+// openSummary decrypts and checks a SEALED file. A missing key is keyring.ErrNoKey.
+func openSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
+	text, c, err := keys.OpenFile(text)
+	if errors.Is(err, keyring.ErrAltered) {
+		return nil, fmt.Errorf("%w: %w", errSummary, err)
+	} else if err != nil {
+		return nil, err
+	}
+	m, err := parseSummary(text)
+	if err == nil {
+		m.cipher = c
+	}
+	return m, err
+}
+
+// parseSummary reads and checks a plain summary.
 func parseSummary(b []byte) (*Summary, error) {
 	m := new(Summary)
 	if err := summaryFormat.parse(b, m.fields); err != nil {

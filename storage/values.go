@@ -7,6 +7,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -23,7 +24,7 @@ type values struct {
 type value struct {
 	batches   []Batch
 	fullBytes int // of the batches
-	bytes     int // after they were shortened
+	bytes     int // after they were shortened and encrypted
 }
 
 // firstValue returns the batches that form the next value.
@@ -40,11 +41,11 @@ func firstValue(sorted []Batch) (v value) {
 }
 
 // fill replaces the values by those of the first batches: about bytesMax, and about tableBytesMax in a memtable.
-func (vs *values) fill(sorted []Batch, s *batch.Shortener, bytesMax uint64, tableBytesMax int64) {
+func (vs *values) fill(sorted []Batch, s *batch.Shortener, c *keyring.Cipher, bytesMax uint64, tableBytesMax int64) {
 	vs.list, vs.bytes, vs.contents, vs.tableBytes = vs.list[:0], vs.bytes[:0], Contents{}, 0
 	for len(sorted) > 0 && vs.contents.Bytes < bytesMax && vs.tableBytes < tableBytesMax {
 		v := firstValue(sorted)
-		vs.add(v, s)
+		vs.add(v, s, c)
 		sorted = sorted[len(v.batches):]
 	}
 }
@@ -52,16 +53,19 @@ func (vs *values) fill(sorted []Batch, s *batch.Shortener, bytesMax uint64, tabl
 // prefetchBytes is the start of a batch, after which the processor reads ahead by itself.
 const prefetchBytes = 1 << 10
 
-func (vs *values) add(v value, s *batch.Shortener) {
+func (vs *values) add(v value, s *batch.Shortener, c *keyring.Cipher) {
 	for i := range v.batches { // they are scattered
 		prefetch.Bytes(v.batches[i].Raw[:min(len(v.batches[i].Raw), prefetchBytes)])
 	}
 	start := len(vs.bytes)
-	vs.bytes = slices.Grow(vs.bytes, v.fullBytes)
+	vs.bytes = slices.Grow(vs.bytes, v.fullBytes+keyring.Overhead)
 	for i := range v.batches {
 		b := &v.batches[i]
 		vs.bytes = s.Append(vs.bytes, b.Raw)
 		vs.contents.add(b.Raw, b.Count-b.Removed)
+	}
+	if c != nil {
+		vs.bytes = c.Seal(vs.bytes[:start], vs.bytes[start:], key(v.batches[0].Partition, v.batches[0].Base))
 	}
 	v.bytes = len(vs.bytes) - start
 	vs.list = append(vs.list, v)
@@ -99,7 +103,7 @@ const stepsPerDoubling = 32
 
 // factor returns the user byte. It is rounded at random, so that the errors of many values cancel out.
 func (v *value) factor() byte {
-	return byte(math.Log2(float64(v.fullBytes)/float64(v.bytes))*stepsPerDoubling + rand.Float64())
+	return byte(math.Log2(max(float64(v.fullBytes)/float64(v.bytes), 1))*stepsPerDoubling + rand.Float64())
 }
 
 // fullBytes estimates the size of a value's batches in full, without reading the value.

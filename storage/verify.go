@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/waxwing-mq/waxwing/internal/background"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -31,7 +32,7 @@ func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrup
 	err = warm(s.dir, m, pace)
 	if err == nil {
 		err = guarded(onCorrupt, func() error {
-			return compare(ctx, m, db, func(*badger.Item) error { task.Yield(); return nil })
+			return compare(ctx, m, db, func(topic.PartitionID, topic.Offset, []byte) error { task.Yield(); return nil })
 		})
 	}
 	if err != nil {
@@ -40,8 +41,9 @@ func verify(ctx context.Context, s *segment, m *Summary, db *badger.DB, onCorrup
 	return nil
 }
 
-// compare reads every value in key order. checked gets the values that pass their own checks; it may be nil.
-func compare(ctx context.Context, m *Summary, db *badger.DB, checked func(*badger.Item) error) error {
+// compare reads every value in key order. checked gets the values that pass their own checks, decrypted.
+func compare(ctx context.Context, m *Summary, db *badger.DB,
+	checked func(topic.PartitionID, topic.Offset, []byte) error) error {
 	v := verifier{want: m, sum: xxhash.New()}
 	txn := db.NewTransactionAt(timestamp, false)
 	defer txn.Discard()
@@ -51,11 +53,7 @@ func compare(ctx context.Context, m *Summary, db *badger.DB, checked func(*badge
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		err := v.item(it.Item())
-		if err == nil && checked != nil {
-			err = checked(it.Item())
-		}
-		if err != nil {
+		if err := v.item(it.Item(), checked); err != nil {
 			return err
 		}
 	}
@@ -107,15 +105,21 @@ type verifier struct {
 	batch  batch.Batch
 }
 
-// item checks one value of a database.
-func (v *verifier) item(item *badger.Item) error {
+// item checks one value of a database, and passes it on.
+func (v *verifier) item(item *badger.Item, checked func(topic.PartitionID, topic.Offset, []byte) error) error {
 	id, base := partitionOf(item.Key()), baseOf(item.Key())
-	return item.Value(func(value []byte) error {
+	check := func(value []byte) (err error) {
 		if id == checkpointID {
-			return v.chunk(uint64(base), value)
+			err = v.chunk(uint64(base), value)
+		} else {
+			err = v.value(id, base, value)
 		}
-		return v.value(id, base, value)
-	})
+		if err != nil {
+			return err
+		}
+		return checked(id, base, value)
+	}
+	return item.Value(func(value []byte) error { return withPlain(v.want.cipher, item.Key(), value, check) })
 }
 
 // chunk checks one chunk of the checkpoint.
@@ -191,13 +195,13 @@ func (v *verifier) end() error {
 }
 
 // Verify checks the log's folder of a stopped node, and calls report for each segment. It changes nothing. An error
-// means that the folder itself could not be read, or that the process lacks file descriptors or memory.
-func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
-	f, err := scan(dir)
+// means that the folder itself could not be read, or that the process lacks a key, file descriptors or memory.
+func Verify(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus)) error {
+	f, err := scan(dir, keys)
 	if err != nil {
 		return err
 	}
-	l := &Log{options: Options{Dir: dir}}
+	l := &Log{options: Options{Dir: dir, Keys: keys}}
 	l.options.setDefaults()
 	if f.manifestErr != nil && len(f.sealed) > 0 {
 		report(SegmentStatus{Name: ManifestFile, Dir: dir, State: StateCorrupt,
@@ -226,7 +230,7 @@ func Verify(ctx context.Context, dir string, report func(SegmentStatus)) error {
 // cache.
 func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
 	m := s.summary.Load()
-	if err := checkSummary(s.dir, m); err != nil {
+	if err := l.checkSummary(s.dir, m); err != nil {
 		return fmt.Errorf("verify segment %s: %w", s.name(), err)
 	}
 	forget(s.dir, m)
@@ -242,12 +246,12 @@ func (l *Log) verifyFolder(ctx context.Context, dir string, m *Summary, pace pac
 }
 
 // checkSummary compares the file SEALED with the summary in memory, because the next start needs the file.
-func checkSummary(dir string, m *Summary) error {
+func (l *Log) checkSummary(dir string, m *Summary) error {
 	text, err := os.ReadFile(filepath.Join(dir, summaryFile))
 	if err != nil {
 		return asDamage(err)
 	}
-	if !bytes.Equal(text, m.append(nil)) {
+	if text, _, _ = l.options.Keys.OpenFile(text); !bytes.Equal(text, m.append(nil)) {
 		return fmt.Errorf("%w: %w since it was read", ErrCorrupt, errSummary)
 	}
 	return nil

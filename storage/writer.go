@@ -168,7 +168,7 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 
 // activate makes b the active segment.
 func (l *Log) activate(b *builder) {
-	l.active = b
+	l.active, b.seg.building = b, l.options.Keys.NewCipher() // the key may have changed since b was opened
 	l.set.change(func(list []*segment) []*segment { return append(list, b.seg) })
 	l.next.prepare(b.seg.Last + 1)
 }

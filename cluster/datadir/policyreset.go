@@ -16,7 +16,7 @@ const policyResetFile = "policy-reset.json"
 // PolicyReset is a policy that an operator has left in the folder of a stopped node. The node proposes it at its next
 // start (docs/decisions/0250).
 type PolicyReset struct {
-	Document []byte `json:"document"`
+	Document []byte `json:"document"` // from keyring.Cipher.SealFile
 
 	// Replaces is the version that was in force at the first attempt. It keeps an attempt after a crash from undoing
 	// later changes.

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -26,7 +27,8 @@ type DataDirReport struct {
 
 // CheckDataDir reads node.json and every entry of the raft log, and compares the log with the newest sealed segment as
 // a start would. An error means that ctx ended.
-func CheckDataDir(ctx context.Context, d *datadir.Dir, sealed func() (storage.Head, bool)) (DataDirReport, error) {
+func CheckDataDir(ctx context.Context, d *datadir.Dir, keys *keyring.Ring,
+	sealed func() (storage.Head, bool)) (DataDirReport, error) {
 	var r DataDirReport
 	err := d.Load()
 	if unfinished := d.CheckRestored(); unfinished != nil {
@@ -36,7 +38,7 @@ func CheckDataDir(ctx context.Context, d *datadir.Dir, sealed func() (storage.He
 		r.NodeError = fmt.Sprint(err)
 	}
 	r.Node = d.Node()
-	if err := r.checkLog(ctx, d.Raft(), sealed); durable.IsShortage(err) {
+	if err := r.checkLog(ctx, d.Raft(), keys, sealed); durable.IsShortage(err) {
 		return r, err
 	} else if err != nil {
 		r.LogError = fmt.Sprint(err)
@@ -48,8 +50,9 @@ func CheckDataDir(ctx context.Context, d *datadir.Dir, sealed func() (storage.He
 }
 
 // checkLog reads the raft log.
-func (r *DataDirReport) checkLog(ctx context.Context, dir string, sealed func() (storage.Head, bool)) error {
-	log, err := raftlog.OpenReadOnly(dir, sealed)
+func (r *DataDirReport) checkLog(ctx context.Context, dir string, keys *keyring.Ring,
+	sealed func() (storage.Head, bool)) error {
+	log, err := raftlog.OpenReadOnly(dir, keys, sealed)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -30,19 +31,19 @@ type StoppedEntry struct {
 }
 
 // OpenStoppedEntry reads an entry that the next start would apply. It changes nothing.
-func OpenStoppedEntry(path string, index uint64) (*StoppedEntry, error) {
+func OpenStoppedEntry(path string, keys *keyring.Ring, index uint64) (*StoppedEntry, error) {
 	dir, err := datadir.LockStopped(path)
 	if err != nil {
 		return nil, err
 	}
 	e := &StoppedEntry{Index: index, dir: dir}
-	if err := e.read(); err != nil {
+	if err := e.read(keys); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
 	return e, nil
 }
 
-func (e *StoppedEntry) read() (err error) {
+func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	if err := e.dir.LoadNode(); err != nil {
 		return err
 	}
@@ -53,11 +54,11 @@ func (e *StoppedEntry) read() (err error) {
 	if e.skipped, err = e.dir.SkippedEntries(); err != nil {
 		return err
 	}
-	head, sealed, err := storage.ReadHead(e.dir.Store())
+	head, sealed, err := storage.ReadHead(e.dir.Store(), keys)
 	if err != nil {
 		return err
 	}
-	log, err := raftlog.OpenReadOnly(e.dir.Raft(), func() (storage.Head, bool) { return head, sealed })
+	log, err := raftlog.OpenReadOnly(e.dir.Raft(), keys, func() (storage.Head, bool) { return head, sealed })
 	if err != nil {
 		return err
 	}

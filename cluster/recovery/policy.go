@@ -5,18 +5,19 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // ResetPolicy leaves a policy in the folder of a stopped node, which proposes it at its next start. It touches neither
 // log nor state, so replicas cannot diverge, and it creates no folder. The caller has compiled the document.
-func ResetPolicy(path, node string, document []byte) error {
+func ResetPolicy(path, node string, keys *keyring.Ring, document []byte) error {
 	if len(document) == 0 {
 		return errors.New("the policy is empty; write one that gives somebody the right admin")
 	}
 	return inStopped(path, node, func(dir *datadir.Dir) error {
-		return dir.SetPolicyReset(&datadir.PolicyReset{Document: document})
+		return dir.SetPolicyReset(&datadir.PolicyReset{Document: keys.NewCipher().SealFile(document)})
 	})
 }
 

@@ -19,7 +19,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 	spans := map[topic.PartitionID][]plan.Span{}
 	damaged := 0
 	var first string
-	err := storage.Verify(ctx, s.dir.Store(), func(st storage.SegmentStatus) {
+	err := storage.Verify(ctx, s.dir.Store(), s.keys, func(st storage.SegmentStatus) {
 		report(st)
 		if st.Error != "" && st.Name != storage.ManifestFile {
 			if damaged++; damaged == 1 {

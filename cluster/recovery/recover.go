@@ -129,7 +129,7 @@ func (s *Survivor) own() (list []raft.Server) {
 func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) error {
 	dir := s.dir.Raft()
 	var failed error
-	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes,
+	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Keys: s.keys,
 		Sealed: s.sealed, Logger: o.Logger, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 		cancel(err)
 	}
 	log, err := storage.Open(storage.Options{Dir: s.dir.Store(), SegmentBytes: o.SegmentBytes, GuardBytes: o.GuardBytes,
-		Replicated: true, Logger: o.Logger, OnFatal: fail})
+		Replicated: true, Keys: s.keys, Logger: o.Logger, OnFatal: fail})
 	if err != nil {
 		return err
 	}

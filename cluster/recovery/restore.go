@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -36,6 +37,7 @@ type RestoreOptions struct {
 	File   io.ReadSeeker // read twice: it is checked before anything is written
 	Dir    string        // the data folder: missing, with its parent there, or empty
 	NodeID string        // of the node that will run on it
+	Keys   *keyring.Ring // the folder is encrypted with the current one; nil = it is not
 	Logger *slog.Logger
 }
 
@@ -175,7 +177,7 @@ func (r *restorer) segments() (storage.Head, error) {
 	}
 	var machine *state.Machine
 	head, err := storage.Restore(r.ctx, in, storage.RestoreOptions{
-		Dir: filepath.Join(r.Dir, datadir.StoreFolder), Logger: r.Logger,
+		Dir: filepath.Join(r.Dir, datadir.StoreFolder), Keys: r.Keys, Logger: r.Logger,
 		State: func(chunks iter.Seq2[[]byte, error]) (err error) {
 			machine, err = restoreState(in.Head(), chunks)
 			return err
@@ -209,7 +211,7 @@ func (r *restorer) log(head storage.Head) error {
 		return err
 	}
 	var failed error
-	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Logger: r.Logger,
+	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Keys: r.Keys, Logger: r.Logger,
 		Sealed: func() (storage.Head, bool) { return storage.Head{}, false }, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err

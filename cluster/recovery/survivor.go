@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -25,6 +26,7 @@ type Survivor struct {
 	Report SurvivorReport
 
 	dir     *datadir.Dir
+	keys    *keyring.Ring
 	head    storage.Head // zero: nothing is sealed
 	machine *state.Machine
 	skipped datadir.SkippedEntries
@@ -78,12 +80,16 @@ type SurvivorPartition struct {
 
 // OpenSurvivor locks and checks the folder of a stopped node. Nothing in it is changed; report is called with each
 // segment that was read. It returns an error if something is damaged, or if the node was never one of several.
-func OpenSurvivor(ctx context.Context, path string, report func(storage.SegmentStatus)) (*Survivor, error) {
+func OpenSurvivor(ctx context.Context, path string, keys *keyring.Ring,
+	report func(storage.SegmentStatus)) (*Survivor, error) {
+	if err := cluster.CheckKeys(path, keys); err != nil {
+		return nil, err
+	}
 	dir, err := datadir.LockStopped(path)
 	if err != nil {
 		return nil, err
 	}
-	s := &Survivor{dir: dir, tails: map[topic.PartitionID]topic.Offset{}}
+	s := &Survivor{dir: dir, keys: keys, tails: map[topic.PartitionID]topic.Offset{}}
 	err = s.load()
 	if err == nil {
 		err = s.check(ctx, report)
@@ -115,7 +121,7 @@ func (s *Survivor) load() error {
 
 // check reads everything.
 func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)) (err error) {
-	if s.head, _, err = storage.ReadHead(s.dir.Store()); err == nil {
+	if s.head, _, err = storage.ReadHead(s.dir.Store(), s.keys); err == nil {
 		err = s.restore()
 	}
 	if err == nil {
@@ -140,8 +146,8 @@ func (s *Survivor) restore() (err error) {
 		s.machine = state.New(state.Limits{})
 		return nil
 	}
-	if s.machine, err = cluster.RestoreState(state.Limits{}, storage.ReadCheckpoint(s.dir.Store()), h.Point.Index,
-		h.Number); err != nil {
+	if s.machine, err = cluster.RestoreState(state.Limits{}, storage.ReadCheckpoint(s.dir.Store(), s.keys),
+		h.Point.Index, h.Number); err != nil {
 		return err
 	}
 	var c raft.Configuration
@@ -154,7 +160,7 @@ func (s *Survivor) restore() (err error) {
 // replay applies the log after the sealed point. All of it counts as committed, since the nodes that could tell are
 // lost.
 func (s *Survivor) replay(ctx context.Context) error {
-	log, err := raftlog.OpenReadOnly(s.dir.Raft(), s.sealed)
+	log, err := raftlog.OpenReadOnly(s.dir.Raft(), s.keys, s.sealed)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -44,8 +47,21 @@ const cutTimeMax = time.Hour
 // programUnderCut starts a broker. Without GORACE a program with the race detector sleeps for a second before it ends.
 var programUnderCut = launch.Options{Env: []string{asProgram + "=1"}}
 
+// encrypting is programUnderCut with encryption at rest. rotate puts a new key first.
+func encrypting(t *testing.T) (start launch.Options, rotate func()) {
+	name, keys := filepath.Join(t.TempDir(), "keys"), ""
+	rotate = func() {
+		keys = newDataKey() + "\n" + keys
+		if err := os.WriteFile(name, []byte(keys), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rotate()
+	return launch.Options{Env: append(slices.Clone(programUnderCut.Env), "WAXWING_ENCRYPTION_KEY_FILE="+name)}, rotate
+}
+
 // newHarness prepares power cuts for one broker, or skips the test.
-func newHarness(t *testing.T, under ...string) (*powercut.Harness, *rand.Rand) {
+func newHarness(t *testing.T, start launch.Options, under ...string) (*powercut.Harness, *rand.Rand) {
 	t.Helper()
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
@@ -53,7 +69,7 @@ func newHarness(t *testing.T, under ...string) (*powercut.Harness, *rand.Rand) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	h, err := powercut.Open(powercut.Options{
-		Dir: t.TempDir(), Start: programUnderCut, Seed: seed, Under: under, Keep: t.ArtifactDir(),
+		Dir: t.TempDir(), Start: start, Seed: seed, Under: under, Keep: t.ArtifactDir(),
 		BodyMax: lane.Pick(1<<10, 1<<10, 24<<10), // nightly, the raft log goes through several files of 64 MiB
 		CutsMax: lane.Pick(5, 5, 10),             // each cut reads all records of its disk again
 	})
@@ -88,7 +104,7 @@ func atPoints(random *rand.Rand, points []cutPoint, firstStart bool) []powercut.
 }
 
 // cutAt cuts the power at each moment and reports the result.
-func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment) {
+func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment, afterEach ...func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), cutTimeMax)
 	defer cancel()
@@ -103,6 +119,9 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment) {
 			t.Errorf("%v was never reached", m)
 		}
 		took += cut.Took
+		for _, f := range afterEach {
+			f()
+		}
 	}
 	t.Logf("%d cuts, %v each", len(moments), (took / time.Duration(len(moments))).Round(time.Millisecond))
 }
@@ -111,7 +130,7 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment) {
 func TestC02PowerCut(t *testing.T) {
 	lane.Need(t, 2, "C-02, C-04")
 	cuts := lane.Pick(0, 1+len(cutPoints), 300)
-	h, random := newHarness(t)
+	h, random := newHarness(t, programUnderCut)
 	var moments []powercut.Moment
 	for len(moments) < cuts {
 		moments = append(moments, powercut.Moment{})
@@ -120,10 +139,20 @@ func TestC02PowerCut(t *testing.T) {
 	cutAt(t, h, moments[:cuts])
 }
 
+// TestPowerCutEncrypted gives the node a new key after each cut, so that the next also hits the rewriting of its data.
+func TestPowerCutEncrypted(t *testing.T) {
+	lane.Need(t, 2, "C-02, C-04")
+	start, rotate := encrypting(t)
+	h, random := newHarness(t, start)
+	moments := atPoints(random, append([]cutPoint{{"meta.rename", 2}}, cutPoints...), false)
+	random.Shuffle(len(moments), func(i, j int) { moments[i], moments[j] = moments[j], moments[i] })
+	cutAt(t, h, moments[:lane.Pick(0, 3, len(moments))], rotate)
+}
+
 // TestC04FirstStartCut cuts the power during the first start of a node.
 func TestC04FirstStartCut(t *testing.T) {
 	lane.Need(t, 2, "C-04")
-	h, random := newHarness(t)
+	h, random := newHarness(t, programUnderCut)
 	var moments []powercut.Moment
 	for range lane.Pick(0, 1, 5) {
 		moments = append(moments, atPoints(random, firstStartPoints, true)...)
@@ -202,7 +231,7 @@ func TestC03Control(t *testing.T) {
 // lost.
 func TestC02Control(t *testing.T) {
 	lane.Need(t, 2, "C-02")
-	h, _ := newHarness(t, noFsync(t, "C-02")...)
+	h, _ := newHarness(t, programUnderCut, noFsync(t, "C-02")...)
 	cut, err := h.Cut(t.Context(), powercut.Moment{Point: "raft.append", Action: failpoint.StopBefore, Hit: 20})
 	lostSomething(t, cut, err)
 }

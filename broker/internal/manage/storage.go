@@ -18,7 +18,8 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 	log, replica := c.Node.Store, c.Node.Replica.Status()
 	space := log.Space()
 	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
-		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard}}
+		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard,
+		Keys: c.Node.Replica.Keys()}}
 	most, bytes := pageOf(m.Max, pageEntriesMax), 0
 	for _, st := range log.Status() {
 		if st.First <= m.After {

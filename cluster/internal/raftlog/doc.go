@@ -2,6 +2,7 @@
 // and adds what that library lacks:
 //
 //   - a CRC-32C for each entry, checked on every read (checksum.go);
+//   - encryption of each entry (keys.go);
 //   - a record of the last durable entry, so that a log that lost its end is noticed (mark.go);
 //   - a file of its own for term, vote and the list of log files, instead of bbolt (meta.go);
 //   - the completion of a rotation that a crash interrupted (tail.go);

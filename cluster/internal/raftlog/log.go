@@ -17,6 +17,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -32,9 +33,10 @@ var (
 // Options of a Log.
 type Options struct {
 	Dir       string
-	FileBytes int          // size of one file; 0 = raft-wal's default
-	Reserve   *Reserve     // nil = none
-	Room      func() error // says why a file must not end early (EndsFile); nil = it may
+	FileBytes int           // size of one file; 0 = raft-wal's default
+	Reserve   *Reserve      // nil = none
+	Keys      *keyring.Ring // new entries are encrypted with the current one; nil = none
+	Room      func() error  // says why a file must not end early (EndsFile); nil = it may
 
 	// Sealed is the newest sealed segment of the message store. The log must fit to it, and entries up to it are
 	// deleted by DeleteBefore only.
@@ -57,6 +59,10 @@ type Log struct {
 	Writes PendingWrites
 
 	endFile *atomic.Bool // the next append ends its file
+
+	opener    atomic.Pointer[keyring.Cipher] // of the last encrypted entry that was read
+	sealer    *keyring.Cipher                // Owned by StoreLogs.
+	hasSealer bool                           // Owned by StoreLogs.
 
 	// held by DeleteBefore and Close: storage calls the first at any time, and raft-wal must not be used while it closes
 	closing sync.Mutex
@@ -252,8 +258,10 @@ func (s *Log) DeleteBefore(index uint64) error {
 
 // FirstWithin returns the entry that began the newest files that take at most this much disk space, and at least the
 // last file. Deleted entries count while their file is there.
-func (s *Log) FirstWithin(bytes int64) (first uint64) {
-	entries, _ := os.ReadDir(s.options.Dir) // by name, which begins with the first index
+func (s *Log) FirstWithin(bytes int64) uint64 { return firstWithin(s.options.Dir, bytes) }
+
+func firstWithin(dir string, bytes int64) (first uint64) {
+	entries, _ := os.ReadDir(dir) // by name, which begins with the first index
 	for _, e := range slices.Backward(entries) {
 		var base, id uint64
 		info, err := e.Info()
@@ -299,7 +307,9 @@ func (s *Log) GetLog(index uint64, out *raft.Log) error {
 	if err == nil && out.Index != index {
 		err = fmt.Errorf("%w: entry %d stands in the place of %d", ErrCorrupt, out.Index, index)
 	}
-	if err != nil && !errors.Is(err, ErrCorrupt) {
+	if err == nil {
+		err = s.decrypt(out)
+	} else if !errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrDiskUnreadable, err)
 	}
 	return s.fail(fmt.Sprintf("read entry %d", index), err)
@@ -334,12 +344,8 @@ func (s *Log) StoreLogs(ls []*raft.Log) error {
 		s.endFile.Store(s.options.Room == nil || s.options.Room() == nil)
 	}
 	start := time.Now()
-	toDisk := make([]*raft.Log, len(ls))
-	for i, l := range ls {
-		toDisk[i] = WithChecksum(l)
-	}
 	err := s.write("append", "raft.append", func() error {
-		if err := s.wal.StoreLogs(toDisk); err != nil || len(ls) == 0 {
+		if err := s.appendEntries(ls); err != nil || len(ls) == 0 {
 			return err
 		}
 		return s.mark.raise(ls[len(ls)-1].Index)

@@ -13,17 +13,18 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // OpenReadOnly opens the log of a stopped node as the next start would find it. Nothing is written.
-func OpenReadOnly(dir string, sealed func() (storage.Head, bool)) (*Log, error) {
+func OpenReadOnly(dir string, keys *keyring.Ring, sealed func() (storage.Head, bool)) (*Log, error) {
 	w, err := wal.Open(dir, wal.WithLogger(HCLogger(slog.New(slog.DiscardHandler))),
 		wal.WithMetaStore(&MetaStore{readOnly: true}), wal.WithSegmentFiler(segment.NewFiler(dir, readFS{fs.New()})))
 	if err != nil {
 		return nil, corrupt(err)
 	}
-	s := &Log{wal: w, readOnly: true, options: Options{Dir: dir, Sealed: sealed, OnFatal: func(error) {}}}
+	s := &Log{wal: w, readOnly: true, options: Options{Dir: dir, Keys: keys, Sealed: sealed, OnFatal: func(error) {}}}
 	if s.mark, s.markErr = loadMark(dir); s.mark == nil {
 		return nil, errors.Join(s.markErr, w.Close())
 	}

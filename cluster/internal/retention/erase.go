@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -88,9 +91,11 @@ func (e *Eraser) Run(ctx context.Context) {
 		round := e.Retention.View().Erasure()
 		erased, age, _ := e.Status()
 		if erased >= round.Index {
+			e.beginForKeys(ctx)
 			continue
 		}
-		if round.Compact || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked for it, or time is short
+		late := e.Within > 0 && e.ageOf(round.AtMs) >= e.Within/2               // a round for a new key has no deletion
+		if round.Compact || late || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked, or time is short
 			e.Retention.Log.Scheduler().Hurry()
 		}
 		switch deleted, gone := e.Trimmer.trimErased(round.Index); {
@@ -101,10 +106,30 @@ func (e *Eraser) Run(ctx context.Context) {
 					_ = e.begin(ctx) // or the next time
 				}
 			}
-		case e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused():
+		case !e.Retention.Log.Rekey(round.Segment) && e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused():
 			e.mu.Lock()
 			e.erased, e.sinceMs = round.Index, 0
 			e.mu.Unlock()
+		}
+	}
+}
+
+// beginForKeys begins a round if the raft log has entries without the current encryption key. The round takes them
+// away, and seals the segment that has the same key. Storage rewrites sealed segments by itself.
+func (e *Eraser) beginForKeys(ctx context.Context) {
+	keys := e.Retention.Log.Keys()
+	if len(keys.IDs()) == 0 {
+		return
+	}
+	e.Retention.Log.Rekey(math.MaxUint64)
+	if slices.ContainsFunc(e.Trimmer.RaftLog.KeysInUse(), func(id keyring.ID) bool { return id != keys.Current() }) {
+		last := e.Retention.View().Erasure().Index
+		err := e.begin(ctx)
+		for err == nil && e.Retention.View().Erasure().Index == last && tick.Pause(ctx, mergePoll) { // a follower is late
+		}
+		if err != nil && ctx.Err() == nil {
+			e.Retention.Logger.Warn("data with an old encryption key is not rewritten yet; it is tried again", "error", err)
+			tick.Pause(ctx, eraseRetry)
 		}
 	}
 }

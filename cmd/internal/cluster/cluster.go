@@ -95,6 +95,7 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 			if err := a.Print(&info, tabulate(&info)); err != nil {
 				return err
 			}
+			warnOfKeys(a, info.Members)
 			if info.Leader == "" {
 				return &cli.ExitError{Code: cli.ExitNoQuorum,
 					Err: fmt.Errorf("no quorum: node %s knows no leader; %s", info.Node,
@@ -102,6 +103,19 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 			}
 			return nil
 		})
+}
+
+// warnOfKeys names the nodes that could not read the segments of another.
+func warnOfKeys(a *cli.App, members []client.MemberInfo) {
+	for _, m := range members {
+		i := slices.IndexFunc(members, func(o client.MemberInfo) bool {
+			return len(o.Keys) > 0 && o.Keys[0] != "none" && !slices.Contains(m.Keys, o.Keys[0])
+		})
+		if i >= 0 && m.Error == "" {
+			a.Infof("warning: node %s lacks the encryption key %s, so it cannot copy segments from node %s; add the key",
+				m.ID, members[i].Keys[0], members[i].ID)
+		}
+	}
 }
 
 func newClusterJoin(a *cli.App) *cobra.Command {

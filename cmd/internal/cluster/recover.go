@@ -13,12 +13,14 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 func newClusterRecover(a *cli.App) *cobra.Command {
 	var file, dir string
 	var dry bool
+	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "recover -c FILE | --data-dir DIR",
 		Short: "Create a new cluster from one stopped node after the majority was lost permanently",
@@ -39,7 +41,11 @@ folders. If the command is interrupted, no broker starts on the folder until you
 it again. It can be repeated.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
-			o, err := survivorOf(a, file, dir)
+			keys, err := loadKeys()
+			if err != nil {
+				return err
+			}
+			o, err := survivorOf(c.Context(), a, file, dir, keys)
 			if err != nil {
 				return err
 			}
@@ -50,17 +56,19 @@ it again. It can be repeated.`,
 	f.StringVarP(&file, "config", "c", "", "configuration file of the node")
 	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir), if there is no configuration file")
 	f.BoolVar(&dry, "dry-run", false, "print the findings and change nothing")
+	loadKeys = a.KeyFlag(c)
 	return c
 }
 
 // survivorAt is a data folder and its node.
 type survivorAt struct {
 	dir, node string // node: "" = not checked
+	keys      *keyring.Ring
 	options   recovery.RecoverOptions
 }
 
 // survivorOf returns the folder that the flags name.
-func survivorOf(a *cli.App, file, dir string) (survivorAt, error) {
+func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring.Ring) (survivorAt, error) {
 	if (file == "") == (dir == "") {
 		return survivorAt{}, cli.UsageError(
 			"cluster recover: set either -c (the node's configuration) or --data-dir (its data folder)")
@@ -70,14 +78,17 @@ func survivorOf(a *cli.App, file, dir string) (survivorAt, error) {
 		a.Exit(cli.ExitFailure)
 	}}
 	if dir != "" {
-		return survivorAt{dir: dir, options: o}, nil
+		return survivorAt{dir: dir, keys: keys, options: o}, nil
 	}
 	c, err := config.Load(file, a.Env, nil)
+	if err == nil && len(keys.IDs()) == 0 {
+		_, err = c.LoadKeys(ctx, keys)
+	}
 	if err != nil {
 		return survivorAt{}, err
 	}
 	o.SegmentBytes, o.GuardBytes = int64(c.SegmentBytes), uint64(c.GuardBytes)
-	return survivorAt{c.DataDir, c.NodeID, o}, nil
+	return survivorAt{c.DataDir, c.NodeID, keys, o}, nil
 }
 
 // SurvivorJSON is the result of recover, as -o json prints it.
@@ -183,7 +194,7 @@ func (j *SurvivorJSON) table() *cli.Table {
 func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err error) {
 	cli.SetUmask()
 	progress := a.StartProgress("reading the data folder")
-	s, err := recovery.OpenSurvivor(ctx, at.dir, func(st storage.SegmentStatus) {
+	s, err := recovery.OpenSurvivor(ctx, at.dir, at.keys, func(st storage.SegmentStatus) {
 		progress.Infof("read: %s %s %s", st.Name, st.State, st.Error)
 	})
 	progress.Stop()

@@ -37,6 +37,7 @@ func (c *Config) check(misread map[string]bool) []error {
 	k.issuer()
 	k.log()
 	k.storage()
+	k.encryption()
 	k.limits()
 	return k.errs
 }

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/workload"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
 // Flags are -c and a flag for each setting.
@@ -96,6 +98,9 @@ func checkFiles(a *cli.App, c *Config) error {
 	}
 	if err != nil {
 		return cli.UsageError("%w", err)
+	}
+	if _, err := c.LoadKeys(context.Background(), new(keyring.Ring)); err != nil {
+		return err
 	}
 	host, _, _ := net.SplitHostPort(c.AdvertiseClient) // checked with the rest of the configuration
 	if err := source.CheckHost(host); err != nil {

@@ -53,6 +53,7 @@ type Config struct {
 	SegmentAge       string
 	RetainEvery      string
 	EraseWithin      string
+	Keys             cli.KeySource
 	GuardBytes       int
 	StallReject      string
 	StallEnd         string

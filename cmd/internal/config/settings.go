@@ -168,6 +168,12 @@ func (c *Config) storageSettings() []setting {
 			doc: "Maximum rate at which sealed segments are read in the background to check them."},
 		{key: "storage.scrub_interval", text: &c.ScrubInterval, def: "24h",
 			doc: "How often each sealed segment is checked. A restart does not reset the schedule."},
+		{key: "encryption.key_file", text: &c.Keys.File, example: "/etc/waxwing/data.keys",
+			doc: "Encrypts the data folder: a file with one key of 32 bytes in base64 on each line, the current one first. " +
+				"All nodes need the same keys. It is reloaded when it changes, and old data is then rewritten."},
+		{key: "encryption.key_command", list: &c.Keys.Command, example: "[/usr/local/bin/fetch-keys, waxwing]",
+			doc: "Instead of encryption.key_file: a program and its arguments that print the same, for example from a " +
+				"KMS. It runs at the start and at SIGHUP."},
 	}
 }
 

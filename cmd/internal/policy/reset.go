@@ -8,13 +8,16 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
 func newPolicyReset(a *cli.App) *cobra.Command {
 	var dir, id, file string
+	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID -f FILE",
 		Short: "Replace the policy of a stopped node, for example after you have locked yourself out",
@@ -30,11 +33,18 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			if err != nil {
 				return err
 			}
+			keys, err := loadKeys()
+			if err != nil {
+				return err
+			}
+			if err := cluster.CheckKeys(dir, keys); err != nil { // the policy names topics
+				return cli.UsageError("%w", err)
+			}
 			if err := a.Confirm("Replace the policy in " + dir + "?"); err != nil {
 				return err
 			}
 			cli.SetUmask()
-			err = recovery.ResetPolicy(dir, id, doc)
+			err = recovery.ResetPolicy(dir, id, keys, doc)
 			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
 				cli.AuditOffline(dir, id, "policy reset", fmt.Sprintf("sha256 %x, from %s", sha256.Sum256(doc), file), err)
 			}
@@ -49,5 +59,6 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	f.StringVar(&id, "node-id", "", "name of the node (node.id)")
 	f.StringVarP(&file, "file", "f", "", "the new policy")
+	loadKeys = a.KeyFlag(c)
 	return c
 }

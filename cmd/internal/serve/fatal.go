@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -30,6 +31,8 @@ func fatalReason(err error) fatalError {
 	switch {
 	case errors.Is(err, format.ErrNewer):
 		return fatalError{cli.ExitNewer, "this program is too old for the data: start the node with a newer one"}
+	case errors.Is(err, keyring.ErrNoKey):
+		return fatalError{cli.ExitUsage, "an encryption key is missing: add it and start the node again"}
 	case durable.IsDiskFull(err):
 		return fatalError{cli.ExitFull, "the disk is full: free some space and start the node again"}
 	case errors.Is(err, cluster.ErrStalled):

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -26,7 +27,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Use:   "serve -c FILE",
 		Short: "Run a configured broker",
 		Long: `Run a broker until SIGTERM or ^C. A second signal kills it. SIGHUP reloads certificates, revocation
-lists, identity.issuers, issuer.file, issuer.hosts and the log level, and reopens the audit log.
+lists, identity.issuers, issuer.file, issuer.hosts, the encryption keys and the log level, and
+reopens the audit log.
 
 Every key of the configuration file can also be set by an environment variable or a flag. Flags
 override the environment, and the environment overrides the file. 'waxwing config init' lists all
@@ -74,13 +76,19 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	if o.Issuer, err = c.Issuer(nil); err != nil {
 		return err
 	}
+	keys := &keyLoader{log: log}
+	if err := keys.load(ctx, c); err != nil {
+		return err
+	}
+	defer tick.Start(ctx, keys.watch)()
+	o.Storage.Keys = &keys.ring
 	n, err := node.Start(ctx, o)
 	if err != nil {
 		return StartError(err)
 	}
 	debug.FreeOSMemory() // the replay held a whole segment in memory
 	onSignal(ctx, syscall.SIGHUP, func() {
-		if err := errors.Join(n.Reload(), reloadConfig(n, level, reread)); err != nil {
+		if err := errors.Join(n.Reload(), reloadConfig(ctx, n, level, keys, reread)); err != nil {
 			log.Error("reload failed; the previous settings stay in force", "error", err)
 			return
 		}
@@ -130,7 +138,8 @@ func onSignal(ctx context.Context, s os.Signal, handle func()) {
 }
 
 // reloadConfig applies the settings that can change while a node runs.
-func reloadConfig(n *node.Node, level *slog.LevelVar, reread func() (*config.Config, error)) error {
+func reloadConfig(ctx context.Context, n *node.Node, level *slog.LevelVar, keys *keyLoader,
+	reread func() (*config.Config, error)) error {
 	c, err := reread()
 	if err != nil {
 		return err
@@ -140,5 +149,5 @@ func reloadConfig(n *node.Node, level *slog.LevelVar, reread func() (*config.Con
 	if err == nil {
 		err = n.SetIssuer(authority, c.IssuerHosts)
 	}
-	return errors.Join(level.UnmarshalText([]byte(c.LogLevel)), listErr, err)
+	return errors.Join(level.UnmarshalText([]byte(c.LogLevel)), listErr, err, keys.load(ctx, c))
 }

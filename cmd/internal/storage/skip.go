@@ -8,11 +8,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
 func newStorageSkip(a *cli.App) *cobra.Command {
 	var dir string
 	var index uint64
+	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "skip-entry --data-dir DIR --index N",
 		Short: "Make a stopped node skip an entry of its log that it cannot apply",
@@ -29,11 +31,16 @@ when, and each start logs it. See docs/bad-entry.md.`,
 			if dir == "" || index == 0 {
 				return cli.UsageError("storage skip-entry: --data-dir and --index are required")
 			}
-			return skipEntry(a, dir, index)
+			keys, err := loadKeys()
+			if err != nil {
+				return err
+			}
+			return skipEntry(a, dir, keys, index)
 		},
 	}
 	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	c.Flags().Uint64Var(&index, "index", 0, "index of the entry, from the last line of the node's log")
+	loadKeys = a.KeyFlag(c)
 	return c
 }
 
@@ -72,9 +79,9 @@ func (j *entryJSON) table() *cli.Table {
 	return t
 }
 
-func skipEntry(a *cli.App, dir string, index uint64) (err error) {
+func skipEntry(a *cli.App, dir string, keys *keyring.Ring, index uint64) (err error) {
 	cli.SetUmask()
-	e, err := recovery.OpenStoppedEntry(dir, index)
+	e, err := recovery.OpenStoppedEntry(dir, keys, index)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -207,6 +208,7 @@ input. Exit code 0 means that the backup can be restored.`,
 
 func newSnapshotRestore(a *cli.App) *cobra.Command {
 	var dir, node string
+	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR --node-id ID",
 		Short: "Create the data folder of a new cluster from a backup",
@@ -225,17 +227,22 @@ command again, or delete DIR.`,
 			if err := identity.CheckNode(node); err != nil {
 				return cli.UsageError("--node-id %q cannot be part of an identity: %w", node, err)
 			}
-			return restoreSnapshot(c.Context(), a, list[0], dir, node)
+			keys, err := loadKeys()
+			if err != nil {
+				return err
+			}
+			return restoreSnapshot(c.Context(), a, list[0], dir, node, keys)
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "data folder to create (node.data_dir)")
 	f.StringVar(&node, "node-id", "", "name of the node that will run on it (node.id)")
+	loadKeys = a.KeyFlag(c)
 	return c
 }
 
 // restoreSnapshot creates the data folder and prints a summary.
-func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string) error {
+func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string, keys *keyring.Ring) error {
 	cli.SetUmask()
 	f, err := os.Open(name)
 	if err != nil {
@@ -244,7 +251,7 @@ func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string) er
 	defer f.Close()
 	progress := a.StartProgress("verifying")
 	backup := &restoreReader{progress.Reader("verifying", f), f, progress}
-	restored, err := recovery.Restore(ctx, recovery.RestoreOptions{File: backup, Dir: dir, NodeID: node})
+	restored, err := recovery.Restore(ctx, recovery.RestoreOptions{File: backup, Dir: dir, NodeID: node, Keys: keys})
 	progress.Stop()
 	if err != nil { // the folder may belong to something else and must not change
 		return fmt.Errorf("%s: %w", name, err)

@@ -60,7 +60,29 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 		info.Node, cli.Bytes(info.Free), cli.Bytes(info.Total), cli.Bytes(info.Guard),
 		info.LogFirst, info.LogLast, info.Scrub.Due, info.Scrub.Sealed,
 		info.Scrub.Damaged)
+	for _, k := range info.Keys {
+		a.Infof("key %s: %s", k.ID, describeKey(&k))
+	}
 	return nil
+}
+
+// describeKey says what an operator may do with an encryption key.
+func describeKey(k *client.KeyInfo) string {
+	use := cli.Plural(k.Segments, "segment")
+	if k.RaftLog {
+		use += " and the raft log"
+	}
+	switch {
+	case k.Current:
+		return "current, used by " + use
+	case !k.Needed:
+		return "not needed by this node"
+	case k.ID == "none":
+		return "not encrypted yet are " + use
+	case !k.Given:
+		return "REMOVED TOO EARLY: put it back before a restart; still needed by " + use
+	}
+	return "still needed by " + use
 }
 
 func segmentTable(list []client.SegmentInfo) *cli.Table {

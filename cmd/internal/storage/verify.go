@@ -9,16 +9,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 func newStorageVerify(a *cli.App) *cobra.Command {
 	var rate string
+	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "verify [DIR]",
 		Short: "Read and check every sealed segment (exit code 1: damage found)",
@@ -34,7 +37,11 @@ at its next start.`,
 				if rate != "" {
 					return cli.UsageError("storage verify DIR: --rate only works without DIR")
 				}
-				return verifyFolder(c.Context(), a, list[0])
+				keys, err := loadKeys()
+				if err != nil {
+					return err
+				}
+				return verifyFolder(c.Context(), a, list[0], keys)
 			}
 			perSecond := uint64(0)
 			if rate != "" {
@@ -49,6 +56,7 @@ at its next start.`,
 		},
 	}
 	c.Flags().StringVar(&rate, "rate", "", "read at most this many bytes per second, such as 64MiB (default: no limit)")
+	loadKeys = a.KeyFlag(c)
 	return c
 }
 
@@ -114,7 +122,10 @@ type folderLogJSON struct {
 }
 
 // verifyFolder reads a stopped node's data folder.
-func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
+func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Ring) error {
+	if err := cluster.CheckKeys(dir, keys); err != nil {
+		return cli.UsageError("%w", err)
+	}
 	lock, err := datadir.LockReadOnly(dir)
 	if err != nil {
 		return err
@@ -123,21 +134,21 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string) error {
 	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []client.SegmentInfo{}}
 	progress := a.StartProgress("verifying the segments")
 	defer progress.Stop()
-	err = storage.Verify(ctx, filepath.Join(dir, "storage"), func(s storage.SegmentStatus) {
+	err = storage.Verify(ctx, filepath.Join(dir, "storage"), keys, func(s storage.SegmentStatus) {
 		progress.Infof("%s %s %s", s.Name, s.State, s.Error)
 		out.add(&s)
 	})
 	if ctx.Err() != nil || durable.IsShortage(err) {
 		return err
 	}
-	head, sealed, err2 := storage.ReadHead(filepath.Join(dir, "storage"))
+	head, sealed, err2 := storage.ReadHead(filepath.Join(dir, "storage"), keys)
 	for _, err := range []error{err, err2} {
 		if err != nil {
 			out.Errors = append(out.Errors, fmt.Sprint(err))
 		}
 	}
 	progress.Setf("verifying the raft log")
-	r, err := recovery.CheckDataDir(ctx, lock, func() (storage.Head, bool) { return head, sealed })
+	r, err := recovery.CheckDataDir(ctx, lock, keys, func() (storage.Head, bool) { return head, sealed })
 	if err != nil {
 		return err
 	}

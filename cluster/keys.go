@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// CheckKeys returns an error that wraps keyring.ErrNoKey if a data folder needs a key that the ring lacks. It changes
+// nothing, and reports no other fault. Call it before anything else reads the folder.
+func CheckKeys(dir string, keys *keyring.Ring) error {
+	if _, _, err := storage.ReadHead(filepath.Join(dir, datadir.StoreFolder), keys); errors.Is(err, keyring.ErrNoKey) {
+		return err
+	}
+	return raftlog.CheckKeys(filepath.Join(dir, datadir.RaftFolder), keys)
+}
+
+// Keys lists the encryption keys that this node is given, the current one first, and then others that its files need.
+// It is empty if encryption plays no part.
+func (g *Replica) Keys() (list []protocol.KeyInfo) {
+	given, segments, log := g.options.Log.Keys().IDs(), g.options.Log.KeysInUse(), g.log.KeysInUse()
+	if len(given) == 0 {
+		return nil
+	}
+	used := slices.AppendSeq(slices.Clone(log), maps.Keys(segments))
+	slices.SortFunc(used, func(a, b keyring.ID) int { return slices.Compare(a[:], b[:]) })
+	used = slices.DeleteFunc(slices.Compact(used), func(id keyring.ID) bool { return slices.Contains(given, id) })
+	for i, id := range slices.Concat(given, used) {
+		k := protocol.KeyInfo{ID: id.String(), Given: i < len(given), Current: i == 0, Segments: segments[id],
+			RaftLog: slices.Contains(log, id)}
+		k.Needed = k.Current || k.Segments > 0 || k.RaftLog
+		list = append(list, k)
+	}
+	return list
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/internal/keyring"
+)
+
+// keyCommandTimeout limits encryption.key_command.
+const keyCommandTimeout = 30 * time.Second
+
+// KeySource says where the keys for encryption at rest come from. At most one of File and Command is set.
+type KeySource struct {
+	File    string
+	Command []string
+}
+
+// Load puts the keys into a ring, and reports whether its list has changed.
+func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool, err error) {
+	var text []byte
+	var from string
+	switch {
+	case s.File != "":
+		from = "encryption.key_file " + s.File
+		text, err = readKeyFile(s.File)
+	case len(s.Command) > 0:
+		from = "the output of encryption.key_command " + s.Command[0]
+		text, err = runKeyCommand(ctx, s.Command)
+	case len(ring.IDs()) > 0:
+		return false, UsageError("encryption: the settings were removed; to turn it off, make none the first key")
+	default:
+		return false, nil
+	}
+	if err == nil {
+		changed, err = ring.Set(text)
+	}
+	if err != nil {
+		return false, UsageError("%s: %w", from, err)
+	}
+	return changed, nil
+}
+
+func readKeyFile(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, keyring.TextBytesMax+1))
+}
+
+func runKeyCommand(ctx context.Context, command []string) ([]byte, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, keyCommandTimeout, fmt.Errorf("no end within %v", keyCommandTimeout))
+	defer cancel()
+	out, problem := firstBytes{most: keyring.TextBytesMax + 1}, firstBytes{most: 1 << 10}
+	c := exec.CommandContext(ctx, command[0], command[1:]...)
+	c.Stdout, c.Stderr, c.WaitDelay = &out, &problem, time.Second
+	if err := c.Run(); err != nil {
+		return nil, fmt.Errorf("%w: %s", errors.Join(context.Cause(ctx), err), bytes.TrimSpace(problem.kept))
+	}
+	return out.kept, nil
+}
+
+// firstBytes keeps the beginning of what is written to it.
+type firstBytes struct {
+	kept []byte
+	most int
+}
+
+func (w *firstBytes) Write(b []byte) (int, error) {
+	w.kept = append(w.kept, b[:min(len(b), w.most-len(w.kept))]...)
+	return len(b), nil
+}
+
+// KeyFlag adds --encryption-key-file to a command that works on a data folder. It returns a function that reads these
+// keys or, without the flag, those that the environment names as it would for a broker.
+func (a *App) KeyFlag(c *cobra.Command) func() (*keyring.Ring, error) {
+	var s KeySource
+	c.Flags().StringVar(&s.File, "encryption-key-file", "",
+		"keys of an encrypted data folder, as in encryption.key_file; a pipe works, too")
+	return func() (*keyring.Ring, error) {
+		if s.File == "" {
+			s.File = a.Env("WAXWING_ENCRYPTION_KEY_FILE")
+		}
+		if command := a.Env("WAXWING_ENCRYPTION_KEY_COMMAND"); command != "" {
+			s.Command = strings.Split(command, ",")
+		}
+		ring := new(keyring.Ring)
+		_, err := s.Load(c.Context(), ring)
+		return ring, err
+	}
+}

@@ -1,0 +1,28 @@
+package config
+
+import (
+	"context"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
+)
+
+func (k *configChecker) encryption() {
+	switch c := k.c; {
+	case c.Keys.File != "" && len(c.Keys.Command) > 0:
+		k.problem("encryption.key_command", "encryption.key_file is set, too; remove one of them")
+	case c.Keys.File != "" && c.DataDir != "" && inside(c.DataDir, c.Keys.File):
+		k.problem("encryption.key_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
+	}
+}
+
+// LoadKeys puts the node's keys into a ring, and reports whether its list has changed.
+func (c *Config) LoadKeys(ctx context.Context, ring *keyring.Ring) (changed bool, err error) {
+	if c.Keys.File != "" && c.KeyMode == cli.KeyModePrivate {
+		if err := identity.CheckKeyMode(c.Keys.File); err != nil {
+			return false, cli.UsageError("encryption.key_file: %w", err)
+		}
+	}
+	return c.Keys.Load(ctx, ring)
+}

@@ -1,0 +1,193 @@
+package main
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+func newDataKey() string {
+	key := make([]byte, 32)
+	rand.Read(key)
+	return base64.StdEncoding.EncodeToString(key)
+}
+
+// encrypted is a cluster whose records can be recognised in files.
+type encrypted struct {
+	*smallDisks
+	secrets secrets
+	records int
+}
+
+func (s *encrypted) must(_ any, err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// writeKeys replaces a file of keys.
+func (s *encrypted) writeKeys(name string, keys ...string) {
+	s.must(nil, os.WriteFile(s.path("new"), []byte(strings.Join(keys, "\n")), 0o600))
+	s.must(nil, os.Rename(s.path("new"), s.path(name)))
+}
+
+// publish fills more than a segment of a new topic.
+func (s *encrypted) publish() {
+	text := func(what string) string {
+		word := strings.ToLower(rand.Text() + rand.Text())[:32]
+		s.secrets[fmt.Sprint(what, s.records)] = append(make([]byte, 100), word...)
+		return word
+	}
+	name, r := "s."+text("topic"), client.Record{Key: []byte(text("key")),
+		Headers: []client.Header{{Name: "h", Value: []byte(text("header"))}},
+		Body:    append([]byte(text("body")), make([]byte, 400<<10)...)}
+	for range 4 {
+		s.must(s.c.Publish(s.t.Context(), name, r))
+		s.records++
+	}
+}
+
+func (s *encrypted) node(id string) *client.Client {
+	return s.dial("orders", func(o *client.Options) { o.Servers = []string{s.Address(id).Client} })
+}
+
+// awaitKey waits until each node has a new current key and needs no other, and returns its ID.
+func (s *encrypted) awaitKey(old string) (id string) {
+	s.t.Helper()
+	for _, node := range s.IDs {
+		c, end := s.node(node), time.Now().Add(5*time.Minute)
+		for range tick.NowAndEvery(s.t.Context(), 100*time.Millisecond) {
+			info, err := c.Storage().Status(s.t.Context())
+			keys := slices.DeleteFunc(info.Keys, func(k client.KeyInfo) bool { return !k.Needed })
+			if err == nil && len(keys) == 1 && keys[0].ID != old {
+				id = keys[0].ID
+				break
+			} else if time.Now().After(end) {
+				s.t.Fatalf("%s needs the keys %+v: %v", node, keys, err)
+			}
+		}
+	}
+	return id
+}
+
+// readable returns the secrets in a data folder, except in the audit log.
+func (s *encrypted) readable(dir string) (found []string) {
+	entries, err := os.ReadDir(s.path(dir))
+	s.must(nil, err)
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), "audit") {
+			found = append(found, s.secrets.in(s.t, filepath.Join(s.path(dir), e.Name()))...)
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
+// fingerprint describes every file of a folder.
+func (s *encrypted) fingerprint(dir string) [sha256.Size]byte {
+	var all []byte
+	s.must(nil, filepath.Walk(s.path(dir), func(path string, info fs.FileInfo, err error) error {
+		if err == nil {
+			all = fmt.Append(all, path, info.Size(), info.ModTime())
+		}
+		return err
+	}))
+	return sha256.Sum256(all)
+}
+
+// TestEncryption follows docs/encryption.md: it turns encryption on in a running cluster, and changes the key.
+func TestEncryption(t *testing.T) {
+	lane.Slow(t)
+	t.Parallel()
+	s := &encrypted{smallDisks: &smallDisks{brokerProcess: newThreeNodes(t).brokerProcess}, secrets: secrets{}}
+	settings := map[string]string{"storage.segment_bytes": "1048576"}
+	s.Set(settings)
+	s.Start(s.IDs...)
+	s.c = s.dial("orders")
+	s.publish()
+	s.awaitCaughtUp(s.IDs...)
+	if found := s.readable("data-n1"); !slices.Equal(found, slices.Sorted(maps.Keys(s.secrets))) {
+		t.Fatalf("the test finds only these secrets without encryption: %q", found)
+	}
+
+	first, second := newDataKey(), newDataKey()
+	s.writeKeys("keys", first)
+	settings["encryption.key_file"] = s.path("keys")
+	s.Set(settings)
+	s.must(nil, s.Process("n1").Signal(syscall.SIGHUP))
+	s.awaitMember("n1", "its key", func(m *client.MemberInfo) bool { return len(m.Keys) > 0 })
+	if words, err := s.program("orders", nil, "cluster", "status"); !strings.Contains(words, "node n2 lacks the") {
+		t.Errorf("cluster status: %v\n%s", err, words)
+	}
+	s.must(nil, errors.Join(s.Process("n2").Signal(syscall.SIGHUP), s.Process("n3").Signal(syscall.SIGHUP)))
+	firstID := s.awaitKey("")
+	s.publish()
+	s.awaitCaughtUp(s.IDs...)
+	for _, id := range s.IDs {
+		if found := s.readable("data-" + id); len(found) > 0 {
+			t.Errorf("%s has %q", id, found)
+		}
+	}
+
+	s.Kill("n3")
+	s.writeKeys("wrong", second)
+	before, dir := s.fingerprint("data-n3"), s.path("data-n3")
+	for _, command := range [][]string{s.ServeArgs("n3"), {"storage", "verify", dir},
+		{"cluster", "recover", "--dry-run", "--data-dir", dir},
+		{"storage", "skip-entry", "--data-dir", dir, "--index", "1"},
+		{"policy", "reset", "--yes", "--data-dir", dir, "--node-id", "n3", "-f", "policy.yaml"}} {
+		words, err := s.program("orders", nil, append(command, "--encryption-key-file", "wrong")...)
+		if err == nil || !strings.Contains(words, "needs the key "+firstID) || strings.Contains(words, "damage") {
+			t.Errorf("%v with a wrong key: %v\n%s", command, err, words)
+		}
+		if s.fingerprint("data-n3") != before {
+			t.Fatalf("%v with a wrong key has changed the folder", command)
+		}
+	}
+	env := []string{"WAXWING_ENCRYPTION_KEY_COMMAND=cat,keys"}
+	s.must(s.program("orders", env, "storage", "verify", dir))
+	s.must(s.program("orders", env, "cluster", "recover", "--dry-run", "--data-dir", dir))
+
+	s.writeKeys("keys", second, first) // n3 finds this at its start
+	s.publish()
+	s.Start("n3")
+	s.awaitKey(firstID)
+	if words, err := s.program("orders", nil, "storage", "status"); !strings.Contains(words, firstID+": not needed") {
+		t.Errorf("storage status: %v\n%s", err, words)
+	}
+	s.must(s.program("orders", nil, "snapshot", "save", "backup"))
+	s.must(s.program("orders", env, "snapshot", "restore", "backup", "--data-dir", "restored", "--node-id", "n1"))
+	if found := s.readable("restored"); len(found) > 0 {
+		t.Errorf("a restored folder has %q", found)
+	}
+
+	for _, id := range s.IDs {
+		s.Kill(id)
+	}
+	s.writeKeys("keys", second)
+	s.Start(s.IDs...)
+	for _, id := range s.IDs {
+		got := 0
+		s.must(nil, s.node(id).SubscribeFunc(t.Context(), client.SubscribeOptions{Topics: []string{"s.*"},
+			From: client.Earliest(), StopAtEnd: true}, func(*client.Message) error { got++; return nil }))
+		if found := s.readable("data-" + id); got != s.records || len(found) > 0 {
+			t.Errorf("%s serves %d of %d records, and has %q", id, got, s.records, found)
+		}
+	}
+}

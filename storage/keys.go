@@ -1,0 +1,83 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// With Options.Keys, each segment has a cipher of its own, for its values and for SEALED. A value is bound to its key
+// in Badger. Counts, digests and checksums of batches are those of the plain data, so they are equal on all replicas.
+
+// cipher returns nil if the segment is not encrypted.
+func (s *segment) cipher() *keyring.Cipher {
+	if m := s.summary.Load(); m != nil {
+		return m.cipher
+	}
+	return s.building
+}
+
+var plainValues = sync.Pool{New: func() any { return new([]byte) }}
+
+// withPlain calls visit with the content of a stored value, which is valid until it returns. The cipher has opened
+// SEALED or written the value, so a failure is damage, and never a wrong key.
+func withPlain(c *keyring.Cipher, key, value []byte, visit func([]byte) error) (err error) {
+	if c == nil {
+		return visit(value)
+	}
+	plain := plainValues.Get().(*[]byte)
+	defer plainValues.Put(plain)
+	if *plain, err = c.Open(slices.Grow((*plain)[:0], len(value)), value, key); err != nil {
+		return fmt.Errorf("partition %d at %d: %w: %w", partitionOf(key), baseOf(key), ErrCorrupt, err)
+	}
+	return visit(*plain)
+}
+
+// Keys returns Options.Keys.
+func (l *Log) Keys() *keyring.Ring { return l.options.Keys }
+
+// KeysInUse counts the folders of segments for each key, including those that wait to be deleted.
+func (l *Log) KeysInUse() map[keyring.ID]int {
+	count := map[keyring.ID]int{}
+	l.pins.mu.Lock()
+	for _, s := range slices.Concat(l.pins.retired, l.set.segments()) {
+		count[s.cipher().Key()]++
+	}
+	l.pins.mu.Unlock()
+	l.repairs.mu.Lock()
+	defer l.repairs.mu.Unlock()
+	for _, st := range l.repairs.strays {
+		if st.Key != (keyring.ID{}) {
+			count[st.Key]++
+		}
+	}
+	return count
+}
+
+// Rekey reports whether a sealed segment up to a number lacks the current key, and has the log rewrite all such.
+func (l *Log) Rekey(upTo uint64) bool {
+	old := slices.ContainsFunc(l.sealedSegments(), func(s *segment) bool { return s.First <= upTo && l.hasOldKey(s) })
+	if old {
+		l.compactor.wake()
+	}
+	return old
+}
+
+func (l *Log) hasOldKey(s *segment) bool { return s.cipher().Key() != l.options.Keys.Current() }
+
+// rekeyStep replaces one segment by a copy with the current key, and reports whether there was one. The copy has the
+// same name and batches, so other nodes need not know. A pinned segment waits, because its files may be being copied.
+func (l *Log) rekeyStep(ctx context.Context, r *replica) (bool, error) {
+	for _, id := range r.Sealed {
+		s := r.segments[id]
+		if l.hasOldKey(s) && slices.Contains(r.Layout.Segments, id) && !slices.Contains(r.Damaged, id) &&
+			!s.mergeFailed.Load() && !l.pins.has(id) {
+			return true, l.merge(ctx, &plan.Merge{Output: id, Inputs: []plan.ID{id}, Checkpoint: true}, []*segment{s})
+		}
+	}
+	return false, nil
+}
