@@ -20,7 +20,7 @@ RACE       := $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
 RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
 .PHONY: build man release test-release kubernetes check lint background test race modules kafka-clients tidy nightly mutants
-.PHONY: fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers tools clean
+.PHONY: fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers s3 tools clean
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
@@ -61,12 +61,16 @@ test-release: ## builds the release twice, and installs the deb under systemd; n
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
 	WAXWING_LANE=3 $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
 
+s3: ## the archive against a real S3 server, which is compiled first
+	$(GO) vet -C test/s3 .
+	$(GO) test -C test/s3 -count=1 -v -timeout 1h .
+
 tidy: ## after a change of go.mod: the nested modules must follow it
-	@set -e; for m in . bench/peers deploy/release $(MODULES); do $(GO) mod tidy -C $$m; done
+	@set -e; for m in . bench/peers deploy/release test/s3 $(MODULES); do $(GO) mod tidy -C $$m; done
 
 nightly: ## lanes 1 to 3
 	WAXWING_LANE=3 $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
-	$(MAKE) cross test-peers test-release kubernetes kafka-clients fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
+	$(MAKE) cross test-peers test-release kubernetes kafka-clients s3 fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
