@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // figures are the metrics that are computed on demand.
@@ -11,6 +14,8 @@ type figures struct {
 	g *Replica
 
 	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full *prometheus.Desc
+
+	archiveAge, archiveGap, archiveFailing *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*figures)(nil)
@@ -34,13 +39,19 @@ func newFigures(g *Replica) *figures {
 			"this node does not lead if another can, and alone it refuses publishes.", nil, nil),
 		unerased: prometheus.NewDesc("waxwing_storage_unerased_seconds",
 			"Time since the oldest deletion or expiry whose records may still be on this node's disk.", nil, nil),
+		archiveAge: prometheus.NewDesc("waxwing_archive_age_seconds",
+			"On the leader: age of the newest state that the archive can restore; 0 while it lacks nothing.", nil, nil),
+		archiveGap: prometheus.NewDesc("waxwing_archive_gap_end_seconds",
+			"On the leader: Unix time at which the last gap in the archive ended, or now if it is open; 0 = none.", nil, nil),
+		archiveFailing: prometheus.NewDesc("waxwing_archive_failing",
+			"On the leader: 1 while uploading to the archive, or deleting from it, fails.", nil, nil),
 	}
 }
 
 // Describe lists them.
 func (f *figures) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{f.leads, f.term, f.applyLag, f.leaderContact, f.peerContact, f.peerLag,
-		f.clockAhead, f.unerased, f.full} {
+		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing} {
 		ch <- d
 	}
 }
@@ -62,6 +73,14 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
 	_, age, _ := g.eraser.Status()
 	gauge(f.unerased, age.Seconds())
+	archive := cmp.Or(g.archiver.Status(), &protocol.ArchiveStatus{})
+	gapEndMs := max(archive.GapTo.UnixMilli(), 0)
+	if archive.GapOpen() {
+		gapEndMs = g.clock.NowMs()
+	}
+	gauge(f.archiveAge, float64(archive.AgeMs)/1000)
+	gauge(f.archiveGap, float64(gapEndMs)/1000)
+	gauge(f.archiveFailing, map[bool]float64{true: 1}[archive.Error != ""])
 	committed, applied := g.node.LastApplicable(g.node.CommitIndex()), g.fsm.applied()
 	gauge(f.applyLag, float64(max(committed, applied)-applied))
 	if !leads {

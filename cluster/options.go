@@ -3,12 +3,14 @@ package cluster
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/archiver"
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -29,6 +31,12 @@ const (
 
 // queueDiskPart limits the queue to a part of the disk, because a segment grows by what waits before its rotation.
 const queueDiskPart = 128
+
+// ArchiveOptions say where the archive is, who can read it, and how long it keeps what.
+type ArchiveOptions = archiver.Settings
+
+// ArchiveKeepMin is the lowest ArchiveOptions.Keep.
+const ArchiveKeepMin = archiver.KeepMin
 
 // Options of a Replica. Zero values mean defaults where there is one.
 type Options struct {
@@ -69,6 +77,8 @@ type Options struct {
 	Election time.Duration   // election timeout of a single node (50 ms); PeerOptions has that of a cluster
 	NodeInfo func() NodeInfo // what others may know of the program; nil = nothing
 
+	Archive *ArchiveOptions // nil = there is no archive
+
 	// Recovering is for cluster/recovery: a pending recovery is no error, and the replica only seals what is in its log.
 	Recovering bool
 
@@ -83,6 +93,8 @@ func (o *Options) setDefaults() error {
 		return errors.New("no node id")
 	case o.Log == nil:
 		return errors.New("no storage")
+	case o.Archive != nil && o.Archive.Keep < ArchiveKeepMin:
+		return fmt.Errorf("the archive must keep at least %v, not %v", ArchiveKeepMin, o.Archive.Keep)
 	}
 	if o.Peers != nil {
 		if err := o.Peers.check(o.NodeID); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/archiver"
 	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/membership"
@@ -56,6 +57,7 @@ type Replica struct {
 	merger    *retention.Merger
 	reclaimer *retention.Reclaimer
 	eraser    *retention.Eraser
+	archiver  *archiver.Archiver      // nil = there is no archive
 	noRoom    atomic.Pointer[refusal] // the last one
 	unchecked unchecked
 
@@ -203,7 +205,7 @@ func (g *Replica) startRaft() (err error) {
 		Directory: n.directory, Lister: g.lister, Stopped: g.stopped})
 
 	trimmer := &retention.LogTrimmer{Log: g.options.Log, RaftLog: g.log, Node: g.node, Pin: g.segments.Pin,
-		Progress: n.progress}
+		Progress: n.progress, Unarchived: func() uint64 { return g.archiver.FirstNeeded() }}
 	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
 		Applied: g.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
 		CompareEvery: g.options.CompareEvery, Divergent: g.metrics.divergent})
@@ -227,6 +229,12 @@ func (g *Replica) startRaft() (err error) {
 		},
 		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery,
 			KeysMax: g.options.CleanerKeys}}
+	if s := g.options.Archive; s != nil {
+		g.archiver = archiver.New(archiver.Options{Settings: *s, Node: g.node, Control: n.control, Log: g.options.Log,
+			RaftLog: g.log, Skipped: g.fsm.skipped.Contains, Logger: log, View: g.View, NowMs: g.clock.NowMs,
+			Applied: g.fsm.applied, AppliedBytes: g.fsm.replayed.Load, WaitApplied: g.fsm.wait, Rotate: g.Rotate,
+			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late})
+	}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,
 		Pin: g.segments.Pin}, p.transport, p.servers)
@@ -308,6 +316,9 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 		g.eraser.Cleaning.Run, g.eraser.Run, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.eraser.Lead) }}
 	if g.installer.CanFetch() {
 		loops = append(loops, segment.NewRepairer(g.installer).Run)
+	}
+	if g.archiver != nil {
+		loops = append(loops, g.archiver.Run)
 	}
 	for _, loop := range loops {
 		wg.Go(func() { loop(ctx) })

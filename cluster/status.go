@@ -61,6 +61,7 @@ func (g *Replica) figures() protocol.NodeFigures {
 	for _, id := range g.options.Log.Keys().IDs() {
 		f.Keys = append(f.Keys, id.String())
 	}
+	f.Archive = g.archiver.Status()
 	if err := g.stuck(); err != nil {
 		f.Stuck = err.Error()
 	}

@@ -127,6 +127,33 @@ type NodeFigures struct {
 	AheadMs           int64 `json:"clock_ahead_ms" doc:"Its clock minus log time."`
 	ClusterVersion    uint8 `json:"cluster_version" doc:"Decides which formats it writes."`
 	ClusterVersionMax uint8 `json:"cluster_version_max" doc:"The highest that its program can work in."`
+
+	Archive *ArchiveStatus `json:"archive,omitempty" doc:"From the leader, or from a node whose leader does not archive."`
+}
+
+// ArchiveStatus says what can be restored from the archive. Its times are log time.
+type ArchiveStatus struct {
+	Restorable     uint64    `json:"restorable" doc:"Raft index of the newest entry that can be restored; 0 if none."`
+	RestorableTime time.Time `json:"restorable_time,omitzero" doc:"Of that entry."`
+	AgeMs          int64     `json:"age_ms" doc:"Since the archive last had every entry; 0 while it has."`
+	Uploaded       uint64    `json:"uploaded" doc:"The archive waits for no entry up to this raft index."`
+	Base           uint64    `json:"base" doc:"Raft index of the newest base; 0 if there is none."`
+	GapFrom        time.Time `json:"gap_from,omitzero" doc:"Start of the last period that cannot be restored."`
+	GapTo          time.Time `json:"gap_to,omitzero" doc:"Its end; missing until a base ends it."`
+	Error          string    `json:"error" doc:"Why uploading or deleting fails; empty if it does not."`
+}
+
+// GapOpen reports whether a gap has begun and not ended.
+func (s *ArchiveStatus) GapOpen() bool { return !s.GapFrom.IsZero() && s.GapTo.IsZero() }
+
+// Archive returns the state of the archive, preferably as the leader reports it. It is nil if no node reports one.
+func (c *Cluster) Archive() (s *ArchiveStatus) {
+	for i := range c.Members {
+		if m := &c.Members[i]; m.Archive != nil && (s == nil || m.ID == c.Leader) {
+			s = m.Archive
+		}
+	}
+	return s
 }
 
 // MemberJoin adds a node to the cluster, or changes the address of a member. A new node votes once it has caught up.

@@ -58,6 +58,14 @@ func (h *Pin) Repaired() bool {
 	return !h.complete && h.log.repairs.isComplete() || slices.ContainsFunc(h.segments, replaced)
 }
 
+// KeepsDeleted reports whether one of the segments has left the log, so that only pins keep it on the disk.
+func (h *Pin) KeepsDeleted() bool {
+	t := &h.log.pins
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.retired, func(s *segment) bool { return slices.Contains(h.segments, s) })
+}
+
 // retire notes the segments that remove takes out of the log.
 func (t *pins) retire(list []*segment, remove func()) {
 	t.mu.Lock()

@@ -191,6 +191,10 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 	r.Dir, r.NodeID, r.Logger, r.Registerer, r.OnFatal = n.options.DataDir, n.options.ID, n.log, n.registry,
 		n.options.OnFatal
 	r.Peers, r.NodeInfo = n.peers(), n.info
+	if r.Archive != nil {
+		archive := *r.Archive
+		archive.Identity, archive.Program, r.Archive = n.identity, n.options.Version, &archive
+	}
 	if n.store, err = OpenStore(ctx, s, r); err != nil {
 		return err
 	}

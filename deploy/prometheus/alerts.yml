@@ -133,6 +133,36 @@ groups:
             damaged (docs/erasure.md). This rule has the default of `storage.erase_within`; change it with that setting,
             and remove it if erasure is off.
 
+      - alert: WaxwingArchiveBehind
+        expr: max by (namespace, job) (waxwing_archive_age_seconds) > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "A restore from the archive would lose the last {{ $value | humanizeDuration }}"
+          description: >-
+            `waxwing cluster status` says why uploads fail. Without an error, the first base is still being uploaded, or
+            the bucket is slower than the publishers. Act before the raft log is trimmed, which leaves a gap
+            (docs/runbooks/archive.md).
+
+      - alert: WaxwingArchiveGap
+        expr: time() - max by (namespace, job) (waxwing_archive_gap_end_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive has a period that cannot be restored"
+          description: >-
+            Entries left the raft log before they were uploaded, or something deleted objects. The next base ends the
+            gap by itself, and this alert ends an hour later (docs/runbooks/archive.md).
+
+      - alert: WaxwingArchiveFailing
+        expr: max by (namespace, job) (waxwing_archive_failing) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Uploading to the archive, or deleting from it, fails"
+          description: >-
+            `waxwing cluster status` says why. Without new bases a restore takes longer and longer, and without
+            deletions records outlive `archive.keep` (docs/runbooks/archive.md).
+
       - alert: WaxwingClockSkew
         expr: abs(waxwing_clock_ahead_seconds) > 5
         for: 10m

@@ -150,6 +150,24 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingErasureLate", job="waxwing", instance="a"}', value: 1}
 
+  - name: the archive fails under two leaders, and gets a gap
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_archive_age_seconds{job="waxwing", instance="a"}', values: 0+60x97 0x20}
+      - {series: 'waxwing_archive_age_seconds{job="waxwing", instance="b"}', values: 0x97 5880+60x20}
+      - {series: 'waxwing_archive_failing{job="waxwing", instance="a"}', values: 1x97 0x20}
+      - {series: 'waxwing_archive_failing{job="waxwing", instance="b"}', values: 0x97 1x20}
+      - {series: 'waxwing_archive_gap_end_seconds{job="waxwing", instance="a"}', values: 0x118}
+      - {series: 'waxwing_archive_gap_end_seconds{job="waxwing", instance="b"}', values: 0x97 5880+60x20}
+      - {series: 'waxwing_archive_gap_end_seconds{job="waxwing", namespace="earlier", instance="c"}', values: 600x118}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 100m
+        exp_samples:
+          - {labels: '{alertname="WaxwingArchiveBehind", job="waxwing"}', value: 1}
+          - {labels: '{alertname="WaxwingArchiveFailing", job="waxwing"}', value: 1}
+          - {labels: '{alertname="WaxwingArchiveGap", job="waxwing"}', value: 1}
+
   - name: a clock is behind
     interval: 1m
     input_series:

@@ -53,6 +53,7 @@ var components = []component{
 	{"cluster/internal/readindex", 2.8},
 	{"cluster/internal/cleaner", 2.7},
 	{"cluster/internal/retention", 2.8},
+	{"cluster/internal/archiver", 2.9},
 	{"cluster/internal/leadership", 2.9},
 	{"cluster/internal/membership", 2.95},
 	{"cluster/internal/segment", 2.7},

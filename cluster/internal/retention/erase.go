@@ -24,7 +24,8 @@ const (
 	// and the raft log may lose its entries.
 	eraseRotations = 2
 
-	erasePacedPart = 32 // of Eraser.Within, in which a round yields to the foreground
+	erasePacedPart   = 32 // of Eraser.Within, in which a round yields to the foreground
+	eraseArchivePart = 4  // and in which it waits for the archive
 )
 
 // Eraser takes deleted and expired records off the disks, in rounds (docs/decisions/0452). The leader begins a round,
@@ -69,6 +70,16 @@ func (e *Eraser) ageOf(deletedMs int64) time.Duration {
 	return 0
 }
 
+// Late reports whether this node has not completed the last round, and cannot wait for the archive any longer.
+func (e *Eraser) Late() bool {
+	round, patience := e.Retention.View().Erasure(), followerEraseTime
+	if !round.Compact { // nobody has asked for it
+		patience = max(patience, e.Within/eraseArchivePart)
+	}
+	erased, _, _ := e.Status()
+	return erased < round.Index && e.Retention.Clock.NowMs()-round.AtMs >= patience.Milliseconds()
+}
+
 // Room says why the disk has no room for a round, which needs a file of the raft log and new segments, or returns nil.
 func (e *Eraser) Room() error {
 	if err := e.Retention.Log.RoomForEntries(0); err != nil {
@@ -98,11 +109,11 @@ func (e *Eraser) Run(ctx context.Context) {
 		if round.Compact || late || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked, or time is short
 			e.Retention.Log.Scheduler().Hurry()
 		}
-		switch deleted, gone := e.Trimmer.trimErased(round.Index); {
+		switch deleted, gone := e.Trimmer.trimErased(round.Index, e.Late()); {
 		case !round.Done || !deleted:
 		case !gone: // the disk was too full to end the file when the round began
 			if tick.Pause(ctx, eraseRetry) && e.Retention.View().Erasure().Index == round.Index {
-				if _, gone = e.Trimmer.trimErased(round.Index); !gone {
+				if _, gone = e.Trimmer.trimErased(round.Index, e.Late()); !gone {
 					_ = e.begin(ctx) // or the next time
 				}
 			}

@@ -68,6 +68,13 @@ func (s *ActiveSegment) Reset() {
 	s.bytes = 0
 }
 
+// Empty reports whether no entry was noted.
+func (s *ActiveSegment) Empty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bytes == 0
+}
+
 // due says whether the segment must be rotated and, if not, when to look again; 0 = it is empty.
 func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool) (now bool, in time.Duration) {
 	s.mu.Lock()

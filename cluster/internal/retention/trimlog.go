@@ -14,7 +14,7 @@ import (
 
 // The leader keeps more of the raft log than it needs itself, for followers that are behind: from the end of the
 // segments that one of them copies, and from the last entry that one of them has. So they can continue from the log,
-// whatever is published meanwhile.
+// whatever is published meanwhile. Within the same limits, every node keeps the entries that the archive lacks.
 const (
 	followerLogBytes    = 2 << 30          // of the log at most, but in any case the log of followerLogSegments
 	followerLogSegments = 8                //
@@ -30,6 +30,8 @@ type LogTrimmer struct {
 	Node     *raftnode.Node
 	Pin      *segment.Pin        // of segments that other nodes copy
 	Progress *transport.Progress // of other nodes; nil = single node
+
+	Unarchived func() uint64 // archiver.Archiver.FirstNeeded
 }
 
 // Trim deletes the raft log covered by the newest sealed segment, except for that segment's own entries and a window.
@@ -43,14 +45,18 @@ func (t *LogTrimmer) Trim(h storage.Head) {
 	}
 	keep := t.keepForFollowers(plan.KeepLog(h.From, h.Point.Index, plan.LogWindow), followerLogTime)
 	most := min(max(followerLogBytes, followerLogSegments*t.Log.SegmentBytes()), int64(space.Total/followerLogDiskPart))
-	t.deleteBefore(max(keep, t.RaftLog.FirstWithin(most)))
+	t.deleteBefore(max(min(keep, t.Unarchived()), t.RaftLog.FirstWithin(most)))
 }
 
-// trimErased deletes the entries up to an index, as far as no node needs them that is catching up right now. It says
-// whether they are deleted, and whether their files are gone, too.
-func (t *LogTrimmer) trimErased(index uint64) (deleted, gone bool) {
+// trimErased deletes the entries up to an index, as far as no node needs them that is catching up right now. Unless it
+// is late, it waits for the archive, too. It says whether they are deleted, and whether their files are gone.
+func (t *LogTrimmer) trimErased(index uint64, late bool) (deleted, gone bool) {
 	t.Pin.ReleaseIdle(followerEraseTime)
-	t.deleteBefore(t.keepForFollowers(index+1, followerEraseTime))
+	keep := t.keepForFollowers(index+1, followerEraseTime)
+	if !late {
+		keep = min(keep, t.Unarchived())
+	}
+	t.deleteBefore(keep)
 	first, _, err := t.RaftLog.Bounds()
 	deleted = err == nil && (first == 0 || first > index)
 	return deleted, deleted && (first == 0 || t.RaftLog.FirstWithin(math.MaxInt64) > index)

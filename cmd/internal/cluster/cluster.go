@@ -40,6 +40,23 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 	return t
 }
 
+func archiveLine(s *protocol.ArchiveStatus) string {
+	line := "archive: nothing can be restored"
+	if s.Restorable > 0 {
+		line = fmt.Sprintf("archive: restorable up to entry %d (%s), %.1f s behind", s.Restorable,
+			cli.FormatTime(s.RestorableTime), float64(s.AgeMs)/1000)
+	}
+	if s.GapOpen() {
+		line += fmt.Sprintf("; gap since %s", cli.FormatTime(s.GapFrom))
+	} else if !s.GapFrom.IsZero() {
+		line += fmt.Sprintf("; gap from %s to %s", cli.FormatTime(s.GapFrom), cli.FormatTime(s.GapTo))
+	}
+	if s.Error != "" {
+		line += "; it fails: " + s.Error
+	}
+	return line
+}
+
 func membersTable(c *client.ClusterInfo) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"}}
 	for _, m := range c.Members {
@@ -64,6 +81,9 @@ LAG is the number of raft entries that a node is behind the leader. TO_FETCH is 
 segments that it must fetch first, in bytes. Both fall while the node catches up. CLOCK_MS is how
 far its clock is ahead of log time, the time on which a majority of the nodes agrees.
 CLUSTER_VERSION decides which formats a node writes; see 'waxwing cluster finalize-upgrade --help'.
+
+With an archive, a last line on standard error says up to which entry it can restore, how long
+ago that was current, and whether it has a gap or fails.
 
 Exit code 7 means that the connected node knows no leader. The table is printed nevertheless.`,
 		Args: cli.Args(cobra.NoArgs),
@@ -96,6 +116,9 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 				return err
 			}
 			warnOfKeys(a, info.Members)
+			if s := info.Archive(); s != nil && a.Flags.Output != "json" {
+				a.Infof("%s", archiveLine(s))
+			}
 			if info.Leader == "" {
 				return &cli.ExitError{Code: cli.ExitNoQuorum,
 					Err: fmt.Errorf("no quorum: node %s knows no leader; %s", info.Node,

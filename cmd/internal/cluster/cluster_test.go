@@ -3,6 +3,7 @@ package cluster
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -24,6 +25,20 @@ func TestAllBut(t *testing.T) {
 		got := strings.Join(list, " ")
 		if err == nil && got != want || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
 			t.Errorf("all but %s: %q, %v; want %q", keep, got, err, want)
+		}
+	}
+}
+
+func TestArchiveLine(t *testing.T) {
+	from, to := time.UnixMilli(1000), time.UnixMilli(9000)
+	for want, s := range map[string]protocol.ArchiveStatus{
+		"nothing can be restored; it fails: denied":              {Error: "denied"},
+		"up to entry 7 (1970-01-01T00:00:01.000Z), 0.6 s behind": {Restorable: 7, RestorableTime: from, AgeMs: 600},
+		"; gap since 1970-01-01T00:00:01.000Z":                   {GapFrom: from},
+		"01.000Z to 1970-01-01T00:00:09.000Z":                    {GapFrom: from, GapTo: to},
+	} {
+		if got := archiveLine(&s); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want it to end with %q", got, want)
 		}
 	}
 }

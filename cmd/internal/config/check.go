@@ -38,6 +38,7 @@ func (c *Config) check(misread map[string]bool) []error {
 	k.log()
 	k.storage()
 	k.encryption()
+	k.archive()
 	k.limits()
 	return k.errs
 }

@@ -59,6 +59,9 @@ type Config struct {
 	StallEnd         string
 	ScrubRate        int
 	ScrubInterval    string
+	ArchiveURL       string
+	ArchiveKeys      []string // public
+	ArchiveKeep      string
 	LogLevel         string
 	LogFormat        string
 	AuditFile        string

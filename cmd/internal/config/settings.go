@@ -9,7 +9,8 @@ import (
 
 // settings has all keys except identity.rules and identity.issuers, which are lists of mappings.
 func (c *Config) settings() []setting {
-	return slices.Concat(c.nodeSettings(), c.securitySettings(), c.limitSettings(), c.storageSettings(), c.logSettings())
+	return slices.Concat(c.nodeSettings(), c.securitySettings(), c.limitSettings(), c.storageSettings(),
+		c.archiveSettings(), c.logSettings())
 }
 
 func (c *Config) nodeSettings() []setting {
@@ -174,6 +175,21 @@ func (c *Config) storageSettings() []setting {
 		{key: "encryption.key_command", list: &c.Keys.Command, example: "[/usr/local/bin/fetch-keys, waxwing]",
 			doc: "Instead of encryption.key_file: a program and its arguments that print the same, for example from a " +
 				"KMS. It runs at the start and at SIGHUP."},
+	}
+}
+
+func (c *Config) archiveSettings() []setting {
+	return []setting{
+		{key: "archive.url", text: &c.ArchiveURL, example: "s3://bucket/prefix",
+			doc: "Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; " +
+				"empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, " +
+				"files or roles."},
+		{key: "archive.recipients", list: &c.ArchiveKeys, example: "[age1...]",
+			doc: "Public keys of age for which the archive is encrypted. Each of their private keys can restore it; keep " +
+				"those off the nodes."},
+		{key: "archive.keep", text: &c.ArchiveKeep, def: "7d",
+			doc: "How far back the archive can restore, at least 1m. Older objects are deleted, so deleted records stay in " +
+				"the archive for about this long."},
 	}
 }
 

@@ -32,7 +32,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 			ScrubBytesPerSecond: int64(c.ScrubRate), ScrubInterval: config.Duration(c.ScrubInterval)},
 		Replica: cluster.Options{SegmentBytes: int64(c.SegmentBytes), SegmentAge: config.Duration(c.SegmentAge),
 			RetainEvery: config.Duration(c.RetainEvery), StallReject: config.Duration(c.StallReject),
-			StallEnd: config.Duration(c.StallEnd), EraseWithin: config.Duration(c.EraseWithin)},
+			StallEnd: config.Duration(c.StallEnd), EraseWithin: config.Duration(c.EraseWithin), Archive: c.Archive()},
 		Peers: peerOptions(c), Limits: c.Limits, Audit: auditOptions(c), Logger: log, OnFatal: fail,
 	}
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"

@@ -19,7 +19,8 @@ type overviewPage struct {
 	Nodes          []nodeCard
 	Unhealthy      int
 	NodesProblem   *problem
-	Unavailable    *problem // why there is nothing but the nodes
+	Archive        *protocol.ArchiveStatus // nil = there is none
+	Unavailable    *problem                // why there is nothing but the nodes
 	Charts         []historyChart
 	HasTopics      bool
 	Topics, Groups ranking
@@ -91,6 +92,7 @@ func newOverview(v *visit) *overviewPage {
 		p.NodesProblem = problemOf(err)
 		return p
 	}
+	p.Archive = status.Archive()
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
 		if p.Nodes = append(p.Nodes, card); card.Warning != "" {

@@ -1,15 +1,22 @@
 package page_test
 
 import (
+	"cmp"
 	"html"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/pagetest"
@@ -209,5 +216,30 @@ func TestOverviewShowsLostNodes(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		see(t, get(ops, ""), 200, "n1 No leader", "n2 No answer", "!billing")
 		see(t, get(ops, "groups"), 503, "!billing")
+	})
+}
+
+func TestOverviewShowsTheArchive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		folder := filepath.Join(t.TempDir(), "archive")
+		b, bucketErr := bucket.Open("file://" + folder)
+		_, key, keyErr := archive.GenerateKey()
+		recipients, err := archive.ParseRecipients([]string{key})
+		if err := cmp.Or(bucketErr, keyErr, err); err != nil {
+			t.Fatal(err)
+		}
+		s := pagetest.New(t, brokertest.Options{Memory: true, Change: func(o *node.Options) {
+			o.Replica.Archive = &cluster.ArchiveOptions{Bucket: b, Recipients: recipients, Keep: time.Minute}
+		}})
+		ops := s.Client("ops")
+		time.Sleep(3 * time.Second)
+		see(t, get(ops, ""), 200, "Archive Restorable up to 2000-01-01", "Behind by 0 s", "Last gap none")
+		synctest.Wait()
+		if err := cmp.Or(os.RemoveAll(folder), os.WriteFile(folder, nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		s.Publish("orders.eu", pagetest.Orders(1)...)
+		time.Sleep(5 * time.Second)
+		see(t, get(ops, ""), 200, "Archive Failing", "Behind by 5 s", "not a directory")
 	})
 }

@@ -1,0 +1,154 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// KeepMin is the lowest Settings.Keep.
+const KeepMin = time.Minute
+
+const (
+	retryMin = 250 * time.Millisecond // the pause after a failure; it doubles with each further one
+	retryMax = 5 * time.Second
+)
+
+// Settings say where the archive is, and who can read it. All fields must be set.
+type Settings struct {
+	Bucket     bucket.Bucket
+	Recipients archive.Recipients
+	Keep       time.Duration // how far back a restore can go, in log time; at least KeepMin
+
+	Identity *identity.Source // signs objects, and checks those of earlier leaders
+	Program  string           // its version
+}
+
+// Options of an Archiver.
+type Options struct {
+	Settings
+	Node    *raftnode.Node
+	Control *control.Client // nil on a single node
+	Log     *storage.Log
+	RaftLog *raftlog.Log
+	Skipped func(*raft.Log) bool // skip.json lists the entry
+	Logger  *slog.Logger
+
+	View         func() *state.View
+	NowMs        func() int64 // log time
+	Applied      func() uint64
+	AppliedBytes func() uint64 // of all entries so far
+	WaitApplied  func(ctx context.Context, index uint64) error
+
+	Rotate      func(context.Context) error
+	ActiveEmpty func() bool // nothing but merges has happened since the last rotation
+	ErasureLate func() bool // erasure cannot wait for the archive any longer
+}
+
+// Archiver is the part of a replica that writes the archive. Its methods may be used by many goroutines.
+type Archiver struct {
+	Options
+	calls chan struct{} // has an element for each call of detach that runs
+
+	mu       sync.Mutex
+	progress progress    // Guarded by mu.
+	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
+}
+
+// job is one of the things that an archiver does side by side.
+type job int
+
+const (
+	surveying job = iota
+	uploadingLog
+	uploadingBase
+	sweeping
+	following
+	jobs
+)
+
+// New makes an archiver.
+func New(o Options) *Archiver { return &Archiver{Options: o, calls: make(chan struct{}, callsMax)} }
+
+// Run works until ctx ends.
+func (a *Archiver) Run(ctx context.Context) {
+	now := a.NowMs()
+	a.update(func(p *progress) { p.completeMs = now })
+	if a.Control != nil {
+		defer tick.Start(ctx, a.followLoop)()
+	}
+	a.Node.Leader().Lead(ctx, a.lead)
+}
+
+// lead archives for one term. It begins anew whenever the bucket is not as expected.
+func (a *Archiver) lead(ctx context.Context) {
+	defer func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.progress.surveyed, a.progress.idle, a.problems = false, false, [jobs]error{}
+	}()
+	var why error
+	for !errors.Is(why, errOtherWriter) && ctx.Err() == nil {
+		err := a.retry(ctx, surveying, retryMax, func() error { return a.survey(ctx, errors.Is(why, errSegmentLost)) })
+		if why = err; err == nil {
+			why = a.upload(ctx)
+		}
+		a.update(func(p *progress) { p.surveyed, p.idle = false, false })
+		a.report(ctx, surveying, why)
+		tick.Pause(ctx, retryMin)
+	}
+	<-ctx.Done()
+}
+
+// upload runs the three loops of a leader. It returns why they must begin anew.
+func (a *Archiver) upload(ctx context.Context) error {
+	defer tick.Start(ctx, a.logLoop)()
+	defer tick.Start(ctx, a.baseLoop)()
+	return a.sweepLoop(ctx)
+}
+
+// retry repeats a step until it succeeds, it finds another writer, or ctx ends.
+func (a *Archiver) retry(ctx context.Context, j job, pauseMax time.Duration, step func() error) error {
+	for pause := retryMin; ; pause = min(2*pause, pauseMax) {
+		err := step()
+		if a.report(ctx, j, err); err == nil || errors.Is(err, errOtherWriter) || !tick.Pause(ctx, pause) {
+			return err
+		}
+	}
+}
+
+// report notes how a step has ended, and logs when a job begins or ceases to fail.
+func (a *Archiver) report(ctx context.Context, j job, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	a.mu.Lock()
+	before := a.problems[j]
+	a.problems[j] = err
+	a.mu.Unlock()
+	if err != nil && before == nil {
+		a.Logger.Warn("archiving fails", "error", err)
+	} else if err == nil && before != nil {
+		a.Logger.Info("archiving goes on", "after", before)
+	}
+}
+
+func (a *Archiver) cluster() string { return a.View().ClusterID() }
+
+func (a *Archiver) writer() archive.Writer {
+	return archive.Writer{Cluster: a.cluster(), Node: a.Node.ID(), Recipients: a.Recipients, Signer: a.Identity.Signer()}
+}

@@ -1,0 +1,223 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/background"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// A base is due when the log after the last one is a part of the stored bytes, or after an interval with changes.
+const (
+	baseBytesPart = 8
+	baseEveryMax  = time.Hour
+	baseKeepPart  = 4 // the interval is at most this part of Keep
+
+	basePoll     = time.Second
+	baseRetryMax = time.Minute // an attempt may upload a whole segment
+)
+
+var (
+	errIncomplete = errors.New("no base is written while this node lacks records; it waits for their repair")
+	errPinned     = errors.New("an upload was given up: it kept deleted segments on the disk for too long")
+)
+
+func (a *Archiver) baseEvery() time.Duration { return min(baseEveryMax, a.Keep/baseKeepPart) }
+
+// baseLoop writes bases until ctx ends.
+func (a *Archiver) baseLoop(ctx context.Context) {
+	for range tick.NowAndEvery(ctx, basePoll) {
+		if ctx.Err() != nil || !a.baseDue() {
+			continue
+		}
+		began := time.Now()
+		u := &baseUpload{Archiver: a, stored: map[plan.ID]archive.Segment{}, task: a.Log.Scheduler().Task(func() bool {
+			return a.current().broken || time.Since(began) > a.baseEvery()/4
+		})}
+		for _, s := range a.current().base.Segments {
+			u.stored[s.ID] = s
+		}
+		_ = a.retry(ctx, uploadingBase, baseRetryMax, func() error { return u.run(ctx) }) // fails only when ctx ends
+	}
+}
+
+func (a *Archiver) baseDue() bool {
+	p := a.current()
+	head, _ := a.Log.Head()
+	switch sealed := head.Point.Index > p.base.Index; {
+	case p.broken:
+		return true
+	case a.NowMs()-p.base.TimeMs >= a.baseEvery().Milliseconds():
+		return sealed || !a.ActiveEmpty()
+	case !sealed:
+		return false
+	}
+	var stored uint64
+	segments, _ := a.Log.Sealed()
+	for _, s := range segments {
+		stored += s.Bytes
+	}
+	return uint64(p.logBytes) >= stored/baseBytesPart
+}
+
+// baseUpload is the work for one base. It shares objects only with the base before it: the sweep relies on that.
+type baseUpload struct {
+	*Archiver
+	stored map[plan.ID]archive.Segment
+	task   *background.Task
+}
+
+// run uploads what is missing, and then the base. After an error it can be called again.
+func (u *baseUpload) run(ctx context.Context) error {
+	// A pin keeps all segments on the disk. So most of them are uploaded beforehand, each with a pin of its own.
+	for before := math.MaxInt; ; {
+		segments, _ := u.Log.Sealed()
+		segments = slices.DeleteFunc(segments, func(s storage.Sealed) bool { return u.stored[s.ID].Name != "" })
+		if len(segments) <= 1 || len(segments) >= before {
+			break
+		}
+		before = len(segments)
+		for _, s := range segments {
+			err := u.withPin(ctx, func(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
+				if !slices.Contains(ids, s.ID) {
+					return nil // it was merged or deleted meanwhile
+				}
+				return u.putSegment(ctx, pin, s.ID)
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	p := u.current()
+	if err := u.seal(ctx, max(p.base.Index+1, p.resume)); err != nil {
+		return err
+	}
+	return u.withPin(ctx, u.putBase)
+}
+
+// seal returns when a sealed segment ends at index or later.
+func (u *baseUpload) seal(ctx context.Context, index uint64) error {
+	for ctx.Err() == nil {
+		if ended := u.View().Segment() - 1; ended > 0 {
+			if err := u.Log.WaitSealed(ctx, ended); err != nil {
+				return err
+			}
+		}
+		if head, _ := u.Log.Head(); head.Point.Index >= index {
+			return nil
+		}
+		if err := u.Log.RoomForEntries(0); err != nil {
+			return fmt.Errorf("a base needs a new segment: %w", err)
+		}
+		if err := u.Rotate(ctx); err != nil {
+			return fmt.Errorf("end the segment for a base: %w", err)
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// withPin calls use with the sealed segments. It stops use if the pin keeps publishers or erasure waiting.
+func (u *baseUpload) withPin(ctx context.Context, use func(context.Context, *storage.Pin, []plan.ID) error) error {
+	pin := u.Log.Pin()
+	defer pin.Release()
+	ids, ok := pin.Segments()
+	if !ok {
+		return errIncomplete
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer tick.Start(ctx, func(ctx context.Context) {
+		for range tick.Every(ctx, basePoll) {
+			if (u.Log.Space().Short() || u.ErasureLate()) && pin.KeepsDeleted() {
+				cancel(errPinned)
+			}
+		}
+	})()
+	return use(ctx, pin, ids)
+}
+
+func (u *baseUpload) head() snapshot.Head {
+	return snapshot.Head{Cluster: u.cluster(), Node: u.Node.ID(), Program: u.Program, TimeMs: time.Now().UnixMilli(),
+		Version: format.Backup.At(u.View().ClusterVersion())}
+}
+
+// putSegment uploads a segment, unless it is stored.
+func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.ID) error {
+	if _, ok := u.stored[id]; ok {
+		return nil
+	}
+	export, err := pin.ExportSegment(id, u.head())
+	if err != nil {
+		return err
+	}
+	defer export.Close()
+	object, err := u.writer().Segment(id, u.View().Applied(), export)
+	if err != nil {
+		return err
+	}
+	if err := u.put(ctx, object, u.task); err != nil && !errors.Is(err, bucket.ErrExists) { // its name is unique
+		return err
+	}
+	u.stored[id] = archive.Segment{ID: id, Name: object.Name, Sum: object.Sum()}
+	return nil
+}
+
+// putBase uploads the pinned segments, waits for the log, and then uploads the base.
+func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
+	view := u.View() // after the pin, so it has every merge that the segments have
+	b := archive.Base{From: view.Applied(), TimeMs: view.TimeMs()}
+	for _, id := range ids {
+		if err := u.putSegment(ctx, pin, id); err != nil {
+			return err
+		}
+		b.Segments = append(b.Segments, u.stored[id])
+	}
+	p := u.current()
+	for ; p.uploaded < b.From; p = u.current() {
+		if !tick.Pause(ctx, logPoll) {
+			return context.Cause(ctx)
+		}
+	}
+	export, err := pin.ExportCheckpoint(u.head())
+	if err != nil {
+		return err
+	}
+	defer export.Close()
+	if b.Index = export.Head().Index; b.Index < p.resume {
+		return errors.New("a base was given up: the log after it has a gap")
+	}
+	if p.gapFromMs > 0 {
+		b.GapFromMs, b.GapToMs = p.gapFromMs, cmp.Or(p.gapToMs, b.TimeMs)
+	}
+	object, err := u.writer().Base(b, export)
+	if err == nil {
+		err = u.put(ctx, object, u.task)
+	}
+	if errors.Is(err, bucket.ErrExists) { // from an attempt whose answer was lost; it may name other segments
+		err = u.read(ctx, func(ctx context.Context) (err error) { b, err = u.readBase(ctx, b); return err })
+	}
+	if err != nil {
+		return err
+	}
+	u.update(func(p *progress) {
+		if p.base, p.logBytes = b, 0; p.broken && b.Index >= p.resume {
+			p.broken, p.gapFromMs, p.gapToMs, p.uploadedMs = false, b.GapFromMs, b.GapToMs, max(p.uploadedMs, b.TimeMs)
+			p.advance(p.uploadedMs)
+		}
+	})
+	u.Logger.Info("base archived", "index", b.Index, "segments", len(b.Segments))
+	return nil
+}

@@ -1,0 +1,73 @@
+package archiver
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/background"
+)
+
+// Requests to S3 end with their context, and fail by themselves if they make no progress. A system call on a mount that
+// hangs does neither.
+const (
+	stuckAfter = 2 * time.Minute // without progress
+	leaveAfter = 2 * time.Second // since its context ended, a call is left behind
+	callsMax   = 16              // including those: each may hold a thread
+)
+
+var errStuck = fmt.Errorf("the bucket has not answered for %v", stuckAfter)
+
+// detach runs work that uses the bucket, and returns soon after ctx ends even if that does not. Work must therefore
+// change nothing once ctx has ended, and the caller may use its results only if there is no error.
+func (a *Archiver) detach(ctx context.Context, work func() error) error {
+	select {
+	case a.calls <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	done := make(chan error, 1)
+	go func() { // leaks only while the kernel holds it
+		defer func() { <-a.calls }()
+		done <- work()
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-time.After(leaveAfter):
+	}
+	return context.Cause(ctx)
+}
+
+// read is detach for a few requests, which must be answered within stuckAfter.
+func (a *Archiver) read(ctx context.Context, work func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, stuckAfter, errStuck)
+	defer cancel()
+	return a.detach(ctx, func() error { return work(ctx) })
+}
+
+// put stores an object, and gives up when the bucket stops reading it. task paces that, and may be nil.
+func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *background.Task) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stuck := time.AfterFunc(stuckAfter, func() { cancel(errStuck) })
+	defer stuck.Stop()
+	body := readFunc(func(b []byte) (int, error) {
+		if err := context.Cause(ctx); err != nil {
+			return 0, err
+		}
+		task.Yield()
+		stuck.Reset(stuckAfter)
+		return object.Read(b)
+	})
+	return a.detach(ctx, func() error { return a.Bucket.Put(ctx, object.Name, body) })
+}
+
+type readFunc func([]byte) (int, error)
+
+func (f readFunc) Read(b []byte) (int, error) { return f(b) }

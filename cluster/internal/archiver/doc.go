@@ -1,0 +1,10 @@
+// Package archiver writes the archive while this node leads: committed entries about every second, and from time to
+// time the sealed segments and a base. It deletes what no restore within Keep needs. Package archive has the format.
+//
+//   - Nothing waits for the bucket. The raft log and pinned segments are held only as long as the node can afford it.
+//   - The bucket is the only record of progress. Each term begins by reading it, so leaders need no lease.
+//   - A base is written last: after its segments, and after the log that it needs.
+//   - Only a newer base makes an object obsolete, never its age alone.
+//
+// It cannot decrypt, so it notices objects that are missing, but not those that are damaged (docs/decisions/0655).
+package archiver

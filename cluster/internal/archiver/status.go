@@ -1,0 +1,138 @@
+package archiver
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// A follower asks the leader how far the archive is: often while that may let it trim its raft log, and seldom else.
+const (
+	askOften  = 2 * time.Second
+	askSeldom = 30 * time.Second
+)
+
+// progress is what a node knows about the archive. Times are log time, unix ms.
+type progress struct {
+	surveyed bool // this node leads, and has read the bucket; otherwise the rest may be outdated
+	idle     bool // every applied entry is uploaded
+
+	uploaded   uint64 // the archive needs no entry up to this one any more
+	uploadedMs int64
+	logBytes   int64 // uploaded since base
+
+	base   archive.Base // the newest, with the segments that the next one may share; Index 0 = there is none
+	broken bool         // the log does not continue base; only a base at resume or later can be restored from
+	resume uint64
+
+	restorable   uint64 // the newest entry that can be restored; 0 = none
+	restorableMs int64
+	completeMs   int64 // when the archive last lacked nothing
+
+	gapFromMs, gapToMs int64 // the last gap; without an end it is open
+}
+
+// breakAt notes that nothing more can be restored until there is a base at index or later.
+func (p *progress) breakAt(index uint64) {
+	if !p.broken && p.restorable > 0 {
+		p.gapFromMs, p.gapToMs = p.restorableMs, 0
+	}
+	p.broken, p.resume, p.uploaded = true, index, index
+}
+
+// advance notes that the uploaded entries can be restored, if they can. They were all that existed at completeMs.
+func (p *progress) advance(completeMs int64) {
+	if !p.broken && p.uploaded >= p.base.From {
+		p.restorable, p.restorableMs, p.completeMs = p.uploaded, p.uploadedMs, completeMs
+	}
+}
+
+func (a *Archiver) update(change func(*progress)) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change(&a.progress)
+}
+
+func (a *Archiver) current() progress {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.progress
+}
+
+// FirstNeeded returns the first entry that this node should keep in its raft log, because it may have to upload it. A
+// nil archiver needs none.
+func (a *Archiver) FirstNeeded() uint64 {
+	if a == nil {
+		return math.MaxUint64
+	}
+	return a.current().uploaded // the next leader compares this one with the bucket
+}
+
+// Status describes the archive if this node leads, or if the leader does not archive. Otherwise, and for a nil
+// archiver, it returns nil.
+func (a *Archiver) Status() *protocol.ArchiveStatus {
+	if a == nil {
+		return nil
+	}
+	now, leads := a.NowMs(), a.Node.IsLeader()
+	a.mu.Lock()
+	p, problems := a.progress, a.problems
+	a.mu.Unlock()
+	problem := problems[following]
+	if leads {
+		problem = cmp.Or(problems[:following]...)
+	} else if problem == nil {
+		return nil
+	}
+	s := &protocol.ArchiveStatus{Restorable: p.restorable, RestorableTime: codec.TimeOf(p.restorableMs),
+		Uploaded: p.uploaded, Base: p.base.Index}
+	if p.completeMs > 0 && (!p.idle || p.broken) {
+		s.AgeMs = max(now-p.completeMs, 0)
+	}
+	if p.gapFromMs > 0 && (p.gapToMs == 0 || p.gapToMs > now-a.Keep.Milliseconds()) {
+		s.GapFrom, s.GapTo = codec.TimeOf(p.gapFromMs), codec.TimeOf(p.gapToMs)
+	}
+	if problem != nil {
+		s.Error = problem.Error()
+	}
+	return s
+}
+
+// followLoop learns the progress from the leader, until ctx ends.
+func (a *Archiver) followLoop(ctx context.Context) {
+	var asked time.Time
+	for range tick.Every(ctx, askOften) {
+		leader := a.Node.Leader().Get().Remote()
+		head, _ := a.Log.Head()
+		if leader.ID == "" || head.Point.Index <= a.FirstNeeded() && time.Since(asked) < askSeldom {
+			continue
+		}
+		answer, err := a.Control.State(ctx, raftnode.Address(leader.ID, leader.Address))
+		if err != nil || answer.Figures.Leader != leader.ID {
+			continue
+		}
+		s, now := answer.Figures.Archive, a.NowMs()
+		if asked = time.Now(); s == nil {
+			a.report(ctx, following, fmt.Errorf("the leader, %s, does not archive; set archive.url on every node", leader.ID))
+			continue
+		}
+		a.report(ctx, following, nil)
+		a.update(func(p *progress) {
+			if !p.surveyed { // or this node was elected meanwhile
+				*p = progress{uploaded: cmp.Or(s.Uploaded, p.uploaded), completeMs: now - s.AgeMs, restorable: s.Restorable,
+					restorableMs: msOf(s.RestorableTime), gapFromMs: msOf(s.GapFrom), gapToMs: msOf(s.GapTo)}
+			}
+		})
+	}
+}
+
+// msOf is the inverse of codec.TimeOf.
+func msOf(t time.Time) int64 { return max(t.UnixMilli(), 0) }

@@ -1,0 +1,178 @@
+package archiver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+const (
+	sweepsPerBase = 4    // in the longest time between two bases
+	sweepSegments = 1000 // that one sweep lists: one request
+)
+
+var errSlowSweep = errors.New("the bucket deletes old objects too slowly, or does not answer")
+
+// Errors that make a leader survey the bucket again.
+var (
+	errLost        = errors.New("something else has deleted objects of the archive; check the bucket's lifecycle rules")
+	errSegmentLost = fmt.Errorf("a segment is missing: %w", errLost)
+)
+
+// sweepLoop looks for missing objects and deletes obsolete ones, until ctx ends or the bucket is not as expected.
+func (a *Archiver) sweepLoop(ctx context.Context) error {
+	s := sweeper{Archiver: a}
+	every := a.baseEvery() / sweepsPerBase
+	for range tick.NowAndEvery(ctx, every) {
+		limited, cancel := context.WithTimeoutCause(ctx, max(every, stuckAfter), errSlowSweep)
+		err := a.detach(limited, func() error { return s.sweep(limited) })
+		if cancel(); errors.Is(err, errLost) || errors.Is(err, errOtherWriter) {
+			return err
+		}
+		a.report(ctx, sweeping, err)
+	}
+	return context.Cause(ctx)
+}
+
+type sweeper struct {
+	*Archiver
+	after string // the segment object at which the last sweep has stopped; "" = it reached the end
+}
+
+// sweep deletes bases first, so that each remaining one has all that it needs.
+func (s *sweeper) sweep(ctx context.Context) error {
+	p := s.current()
+	if p.broken && len(p.base.Segments) == 0 {
+		return nil // no base is known to be good
+	}
+	if err := s.checkNewest(ctx, &p); err != nil {
+		return err
+	}
+	others, err := s.listSegments(ctx, p.base)
+	if err != nil {
+		return err
+	}
+	oldest, err := s.deleteBases(ctx)
+	if err != nil || len(oldest) == 0 {
+		return err
+	}
+	return errors.Join(s.deleteLog(ctx, oldest[0].Index), s.deleteSegments(ctx, others, oldest))
+}
+
+// checkNewest compares the newest base and the log after it with what this node has uploaded.
+func (s *sweeper) checkNewest(ctx context.Context, p *progress) error {
+	newest, err := s.newestBase(ctx)
+	if err != nil {
+		return err
+	} else if newest.Index < p.base.Index {
+		return fmt.Errorf("base %d is missing: %w", p.base.Index, errLost)
+	}
+	end, err := s.logAfter(ctx, p.base)
+	if err == nil && !p.broken && end.index < p.uploaded {
+		return fmt.Errorf("entry %d is missing: %w", end.index+1, errLost)
+	}
+	return err
+}
+
+// listSegments returns the next segment objects that the newest base does not name, and checks that its own are there.
+func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others []string, _ error) {
+	missing := map[string]bool{}
+	for _, segment := range newest.Segments {
+		missing[segment.Name] = true
+	}
+	last, n := "", 0
+	for o, err := range s.Bucket.List(ctx, archive.SegmentPrefix(s.cluster()), s.after) {
+		if err != nil {
+			return nil, err
+		}
+		if !missing[o.Name] {
+			others = append(others, o.Name)
+		}
+		delete(missing, o.Name)
+		if n++; n == sweepSegments {
+			last = o.Name
+			break
+		}
+	}
+	for name := range missing {
+		if name > s.after && (last == "" || name < last) {
+			return nil, fmt.Errorf("%s: %w", name, errSegmentLost)
+		}
+	}
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	s.after = last
+	return others, nil
+}
+
+// deleteBases deletes each base whose successor is older than Keep, until one is locked. It returns the oldest two that
+// remain, or none if even the oldest is within Keep.
+func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ error) {
+	beforeMs := s.NowMs() - s.Keep.Milliseconds()
+	for o, err := range s.Bucket.List(ctx, archive.BasePrefix(s.cluster()), "") {
+		b, ok := archive.ParseBase(o.Name)
+		switch {
+		case err != nil:
+			return nil, err
+		case !ok:
+			continue
+		case len(oldest) == 0 && b.TimeMs > beforeMs:
+			return nil, nil
+		case b.TimeMs > beforeMs:
+			return append(oldest, b), nil
+		case len(oldest) > 0:
+			if err := s.Bucket.Delete(ctx, oldest[0].Name(s.cluster())); errors.Is(err, bucket.ErrLocked) {
+				return append(oldest, b), nil
+			} else if err != nil {
+				return nil, err
+			}
+		}
+		oldest = []archive.Base{b}
+	}
+	return oldest, nil
+}
+
+// deleteLog deletes the log objects that end at index or before, until one is locked: the next ones are younger.
+func (s *sweeper) deleteLog(ctx context.Context, index uint64) error {
+	for o, err := range s.Bucket.List(ctx, archive.LogPrefix(s.cluster()), "") {
+		l, ok := archive.ParseLog(o.Name)
+		if ok && l.Last <= index {
+			err = s.Bucket.Delete(ctx, o.Name)
+		}
+		if errors.Is(err, bucket.ErrLocked) || ok && l.First > index {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteSegments deletes those of the objects that were uploaded before the oldest base, and that it does not name. No
+// later base names them then, because each shares objects only with the one before it. The second base is read, too,
+// in case a deposed leader wrote the first while its successor was already at work.
+func (s *sweeper) deleteSegments(ctx context.Context, names []string, oldest []archive.Base) error {
+	named := map[string]bool{}
+	for _, b := range oldest {
+		b, err := s.readBase(ctx, b)
+		if err != nil {
+			return err
+		}
+		for _, segment := range b.Segments {
+			named[segment.Name] = true
+		}
+	}
+	for _, name := range names {
+		if _, at, ok := archive.ParseSegment(name); ok && at < oldest[0].From && !named[name] {
+			if err := s.Bucket.Delete(ctx, name); err != nil && !errors.Is(err, bucket.ErrLocked) {
+				return err
+			}
+		}
+	}
+	return nil
+}
