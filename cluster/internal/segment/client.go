@@ -20,9 +20,21 @@ import (
 type client struct {
 	conn net.Conn
 	in   *protocol.FrameReader
-	id   uint64
 	out  []byte
+
+	asked, answered uint64 // IDs of the last request, and of the last answer that was read
+	next            part   // what the next answer is about, if one is to come
 }
+
+// part is a place in a file of a segment.
+type part struct {
+	segment, file string
+	offset        int64
+}
+
+// windowParts is how many parts are asked for at once: 16 MiB in a round trip. The answers wait in the network, not in
+// memory.
+const windowParts = 32
 
 // errDamaged says that a part arrived damaged; errMissing that the other node has no such segment.
 var (
@@ -30,18 +42,47 @@ var (
 	errMissing = errors.New("the other node has not got it")
 )
 
-// read reads a part of a file. After any error but errDamaged the link cannot be used any more.
-func (c *client) read(segment, file string, offset int64) (*protocol.SegmentData, error) {
-	c.id++
+// ask asks for a part and for those that follow it, up to the size of the file; 0 = it is not known. It first drops the
+// answers to earlier requests.
+func (c *client) ask(from part, size int64) error {
+	for c.answered < c.asked {
+		if _, err := c.receive(); err != nil {
+			return err
+		}
+	}
+	c.out = c.out[:0]
+	end := min(max(size, from.offset+1), from.offset+windowParts*protocol.SegmentPartBytes)
+	for at := from.offset; at < end; at += protocol.SegmentPartBytes {
+		c.asked++
+		c.out = protocol.AppendFrame(c.out, &protocol.SegmentRead{Segment: from.segment, File: from.file,
+			Offset: uint64(at), Max: protocol.SegmentPartBytes}, c.asked)
+	}
+	if err := c.conn.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
+		return err
+	}
+	_, err := c.conn.Write(c.out)
+	return err
+}
+
+// receive returns the frame of the next answer.
+func (c *client) receive() ([]byte, error) {
 	if err := c.conn.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
 		return nil, err
 	}
-	ask := protocol.SegmentRead{Segment: segment, File: file, Offset: uint64(offset), Max: protocol.SegmentPartBytes}
-	c.out = protocol.AppendFrame(c.out[:0], &ask, c.id)
-	if _, err := c.conn.Write(c.out); err != nil {
-		return nil, err
+	c.answered++
+	return c.in.Next()
+}
+
+// read reads a part of a file of this size; 0 = it is not known. After any error but errDamaged the link cannot be used
+// any more.
+func (c *client) read(segment, file string, offset, size int64) (*protocol.SegmentData, error) {
+	if want := (part{segment, file, offset}); c.answered == c.asked || c.next != want {
+		if err := c.ask(want, size); err != nil {
+			return nil, err
+		}
 	}
-	body, err := c.in.Next()
+	c.next = part{segment, file, offset + protocol.SegmentPartBytes}
+	body, err := c.receive()
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +92,7 @@ func (c *client) read(segment, file string, offset int64) (*protocol.SegmentData
 	}
 	switch m := m.(type) {
 	case *protocol.SegmentData:
-		if id != c.id || m.Offset != uint64(offset) {
+		if id != c.answered || m.Offset != uint64(offset) {
 			return nil, fmt.Errorf("asked for %s, file %s at %d, and got an answer to something else", segment, file,
 				offset)
 		}
@@ -70,11 +111,12 @@ func (c *client) read(segment, file string, offset int64) (*protocol.SegmentData
 const readTries = 4
 
 // readPart is read, repeated if the part arrives damaged.
-func (c *client) readPart(segment, file string, offset int64) (m *protocol.SegmentData, err error) {
+func (c *client) readPart(segment, file string, offset, size int64) (m *protocol.SegmentData, err error) {
 	for range readTries {
-		if m, err = c.read(segment, file, offset); !errors.Is(err, errDamaged) {
+		if m, err = c.read(segment, file, offset, size); !errors.Is(err, errDamaged) {
 			return m, err
 		}
+		size = 0 // ask for this part alone
 	}
 	return nil, err
 }
@@ -96,7 +138,7 @@ func (c *client) listing() (*storage.Listing, error) {
 // readFile reads a whole file of at most max bytes.
 func (c *client) readFile(segment, file string, maxBytes uint64) (text []byte, err error) {
 	for {
-		m, err := c.readPart(segment, file, int64(len(text)))
+		m, err := c.readPart(segment, file, int64(len(text)), 0)
 		switch {
 		case err != nil:
 			return nil, err
@@ -126,7 +168,7 @@ func (c *client) fetch(ctx context.Context, r *storage.Receiver, want storage.Li
 		if !more {
 			return r.Finish(ctx)
 		}
-		m, err := c.readPart(want.Name(), name, offset)
+		m, err := c.readPart(want.Name(), name, offset, size)
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -44,6 +45,8 @@ type Installer struct {
 	ctx  context.Context // of the fetch; it ends with Close
 	stop context.CancelCauseFunc
 	work sync.WaitGroup
+
+	far atomic.Bool // the last link that was opened has a long round trip
 
 	mu       sync.Mutex
 	wanted   *storage.Listing        // Guarded by mu. The newest list that is being fetched.
@@ -206,7 +209,14 @@ func (in *Installer) fetchLoop() {
 	}
 }
 
-// fetchNext fetches the first missing segment, and says whether there was one.
+// From a far node several segments are fetched at once. So the link is busy while one of them waits for round trips or
+// is read back, and the window of a single TCP connection is not the limit.
+const (
+	farDial     = 50 * time.Millisecond // to open a link, which takes three round trips
+	farSegments = 4
+)
+
+// fetchNext fetches the first missing segments, and says whether there were any.
 func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 	if err := in.options.Log.DeleteReceived(li); err != nil {
 		return false, err
@@ -226,7 +236,16 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 	in.options.Logger.Info("this node is too far behind the leader's log, or empty: segments are fetched",
 		"up_to", li.Point.Index,
 		"segment", missing[0].Name(), "bytes", missing[0].Disk, "to_come", len(missing))
-	return true, in.fetch(missing[0], li)
+	errs := make([]error, 1)
+	if in.far.Load() {
+		errs = make([]error, min(farSegments, len(missing)))
+	}
+	var fetching sync.WaitGroup
+	for i := range errs {
+		fetching.Go(func() { errs[i] = in.fetch(missing[i], li) })
+	}
+	fetching.Wait()
+	return true, errors.Join(errs...)
 }
 
 // fetch copies a segment from the leader or, if that fails, from any other member. The first round continues the part
@@ -242,7 +261,9 @@ func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) erro
 			if err := in.ctx.Err(); err != nil {
 				return context.Cause(in.ctx)
 			}
+			began := time.Now()
 			err := in.options.connect(in.ctx, from, func(c *client) error {
+				in.far.Store(time.Since(began) >= farDial)
 				return c.fetch(in.ctx, in.options.Log.Receive(want), want, restart)
 			})
 			if err == nil {
