@@ -15,6 +15,7 @@ const (
 	MemberLeader   = protocol.MemberLeader
 	MemberFollower = protocol.MemberFollower
 	MemberLearner  = protocol.MemberLearner
+	MemberStandby  = protocol.MemberStandby
 )
 
 // MemberInfo describes a node of the cluster. Its NodeFigures are zero if Error is set.
@@ -39,10 +40,17 @@ func (m *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
 const changeTimeout = 30 * time.Second
 
 // Join adds a node to the cluster. The node votes once it has caught up; a node that was removed needs an empty data
-// folder. For a member it changes the address. It fails with ErrConflict if the node answers and would be refused.
-// Repeating it is harmless. It needs the right "admin".
+// folder. For a member it changes the address. It fails with ErrConflict if the node answers and would be refused, or
+// is a standby. Repeating it is harmless. It needs the right "admin".
 func (m *Cluster) Join(ctx context.Context, node, address string) error {
 	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
+}
+
+// JoinStandby is Join for a node that gets all data and never votes, so that no acknowledgement waits for it. A member
+// that votes loses its vote and keeps its data; that fails with ErrConflict unless a majority of the other voters is in
+// contact. The node stays a standby until it is removed.
+func (m *Cluster) JoinStandby(ctx context.Context, node, address string) error {
+	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address, Standby: true})
 }
 
 // Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. With force
@@ -72,8 +80,8 @@ func (m *Cluster) AcceptClock(ctx context.Context) error {
 }
 
 // FinalizeUpgrade raises the cluster version. From then on the nodes write its formats, and none can go back to an
-// older program. It fails with ErrConflict unless every member answers and runs a program that knows the version.
-// Repeating it is harmless. It needs the right "admin".
+// older program. It fails with ErrConflict unless every member answers and runs a program that knows the version; only
+// a standby may be silent. Repeating it is harmless. It needs the right "admin".
 func (m *Cluster) FinalizeUpgrade(ctx context.Context, version uint8) error {
 	return m.change(ctx, "cluster finalize-upgrade", "", again, &protocol.UpgradeFinalize{Version: version})
 }

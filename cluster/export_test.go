@@ -88,7 +88,7 @@ func (g *Replica) ToFetch() uint64 {
 }
 
 // ServeSegments serves a link over which another node copies segments.
-func (g *Replica) ServeSegments(c net.Conn) { g.segments.Handle(c) }
+func (g *Replica) ServeSegments(c net.Conn) { g.segments.Handle("", c) }
 
 // Raft is the replica's raft.
 func (g *Replica) Raft() *raft.Raft { return g.node.Raft() }

@@ -235,7 +235,7 @@ func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
 		transport.RaftLink:   func(c *peer.Conn) { n.transport.Handle(c) },
 		transport.CommitLink: func(c *peer.Conn) { n.transport.HandleCommitLink(c) },
 		propose.ForwardLink:  func(c *peer.Conn) { g.forwarded.Handle(c) },
-		segment.LinkKey:      func(c *peer.Conn) { g.segments.Handle(c) },
+		segment.LinkKey:      func(c *peer.Conn) { g.segments.Handle(c.Node(), c) },
 		readindex.LinkKey:    func(c *peer.Conn) { g.reads.Handle(c) },
 		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, g.options.Logger, g.handleControl) },
 	}

@@ -22,6 +22,9 @@ func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 		g.timeSync.OnLeaderTime(from, m.TimeMs)
 		return &protocol.NodeState{Figures: g.figures(), Members: addresses(g.node.Servers())}
 	case *protocol.NodeFull:
+		if g.View().IsStandby(from) { // to free its disk, the leader would cut the log short and slow publishers down
+			m.Full, m.Short = false, false
+		}
 		return g.network.health.OnNodeFull(from, m)
 	case *protocol.MemberChange:
 		return g.changer.OnMemberChange(ctx, m)
@@ -54,7 +57,7 @@ func (g *Replica) figures() protocol.NodeFigures {
 	status, space := g.Status(), g.options.Log.Space()
 	f := protocol.NodeFigures{Leader: status.Leader, Term: status.Term, Applied: status.Applied, Last: status.Last,
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
-		ClockMs: g.options.WallClock().UnixMilli()}
+		ClockMs: g.options.WallClock().UnixMilli(), AppliedMs: g.View().TimeMs()}
 	f.ClusterVersion, f.ClusterVersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
 	f.ToFetch, f.ToFetchBytes, _ = g.installer.Missing()
 	f.Erased, _, _ = g.eraser.Status()

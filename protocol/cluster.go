@@ -69,12 +69,13 @@ const (
 	MemberLeader   MemberRole = "leader"
 	MemberFollower MemberRole = "follower" // it votes
 	MemberLearner  MemberRole = "learner"  // it does not vote yet, or it is not even there yet
+	MemberStandby  MemberRole = "standby"  // it never votes
 )
 
 // MemberInfo describes a node: what the node that was asked knows, and what the node itself reports.
 type MemberInfo struct {
 	ID      string     `json:"id"`
-	Role    MemberRole `json:"role" enum:"leader,follower,learner"`
+	Role    MemberRole `json:"role" enum:"leader,follower,learner,standby"`
 	Voter   bool       `json:"voter" doc:"Its vote counts."`
 	Peer    string     `json:"peer" doc:"HOST:PORT for other nodes."`
 	Client  string     `json:"client" doc:"HOST:PORT for clients; empty if it is not known yet."`
@@ -102,6 +103,8 @@ type NodeFigures struct {
 	Applied   uint64    `json:"applied" doc:"The last raft index that it has applied."`
 	Last      uint64    `json:"last" doc:"The last index of its raft log."`
 	Lag       uint64    `json:"lag" doc:"Entries that the furthest node has and this one has not applied."`
+	AppliedMs int64     `json:"applied_ms" doc:"Log time of the last entry that it has applied, in Unix ms; 0 if none."`
+	BehindMs  int64     `json:"behind_ms" doc:"Log time from that entry to the last one that any node has applied."`
 	ContactMs int64     `json:"last_contact_ms" doc:"Since the last contact with the leader; -1 if there was none."`
 	Version   string    `json:"version" doc:"Of its program."`
 	PID       int       `json:"pid"`
@@ -161,11 +164,17 @@ func (c *Cluster) Archive() (s *ArchiveStatus) {
 type MemberJoin struct {
 	Node    string `json:"node" max:"128"`
 	Address string `json:"address" max:"512"` // HOST:PORT of its peer port
+	Standby bool   `json:"standby"`           // it never votes; a member loses its vote
 }
 
 func (*MemberJoin) Kind() Kind { return KindMemberJoin }
 
-func (m *MemberJoin) AuditDetail() (resource, detail string) { return m.Node, m.Address }
+func (m *MemberJoin) AuditDetail() (resource, detail string) {
+	if m.Standby {
+		return m.Node, m.Address + " as a standby"
+	}
+	return m.Node, m.Address
+}
 
 // MemberRemove removes a node from the cluster. Its disk is refused for ever. Repeating it changes nothing.
 type MemberRemove struct {
@@ -266,6 +275,7 @@ const (
 	ActionClock    MemberAction = 4 // see ClockAccept
 	ActionFinalize MemberAction = 5 // see UpgradeFinalize
 	ActionReplace  MemberAction = 6 // see MemberReplace
+	ActionStandby  MemberAction = 7 // see MemberJoin.Standby
 )
 
 // MemberChange asks the leader for a change that an administrator wants. (KindOK)

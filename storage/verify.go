@@ -197,6 +197,16 @@ func (v *verifier) end() error {
 // Verify checks the log's folder of a stopped node, and calls report for each segment. It changes nothing. An error
 // means that the folder itself could not be read, or that the process lacks a key, file descriptors or memory.
 func Verify(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus)) error {
+	return inspect(ctx, dir, keys, report, func(l *Log, s *segment) error { return l.verifyOnce(ctx, s, nil, nil) })
+}
+
+// List is Verify that reads only the file SEALED of each segment, and none of its records.
+func List(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus)) error {
+	return inspect(ctx, dir, keys, report, func(*Log, *segment) error { return nil })
+}
+
+func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(SegmentStatus),
+	check func(*Log, *segment) error) error {
 	f, err := scan(dir, keys)
 	if err != nil {
 		return err
@@ -215,7 +225,7 @@ func Verify(ctx context.Context, dir string, keys *keyring.Ring, report func(Seg
 			return context.Cause(ctx)
 		}
 		st := s.status()
-		if err := l.verifyOnce(ctx, s, nil, nil); isShort(err) {
+		if err := check(l, s); isShort(err) {
 			return err
 		} else if err != nil {
 			st.Error = err.Error()

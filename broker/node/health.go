@@ -31,14 +31,14 @@ func (n *Node) checks() []web.Check {
 	}
 }
 
-// replicaError says what the replica waits for; nil once it was ready and while it votes.
+// replicaError says what the replica waits for; nil once it was ready and while it votes or is a standby.
 func (n *Node) replicaError() error {
 	store := n.opened.Load()
 	if store == nil {
 		return errors.New("storage and the raft log are being opened")
 	}
 	switch s, advice := store.Replica.Status(), store.Replica.Advice(); {
-	case s.Ready && store.Replica.Votes():
+	case s.Ready && (store.Replica.Votes() || store.Replica.View().IsStandby(s.Node)):
 		return nil
 	case s.Ready:
 		return errors.New("the node does not vote yet: it is catching up")

@@ -14,12 +14,17 @@ import (
 var errSurvivorDamaged = errors.New("no other node is left to repair it. Recover on another survivor, or " +
 	"restore a backup")
 
-// verify reads every sealed segment, and makes sure that no record that the state knows of is missing.
+// verify reads every sealed segment, and makes sure that no record that the state knows of is missing. Of a
+// standby it reads only the summaries: clients wait, and there is no other survivor to choose.
 func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus)) error {
 	spans := map[topic.PartitionID][]plan.Span{}
 	damaged := 0
 	var first string
-	err := storage.Verify(ctx, s.dir.Store(), s.keys, func(st storage.SegmentStatus) {
+	read := storage.Verify
+	if s.Report.Standby {
+		read = storage.List
+	}
+	err := read(ctx, s.dir.Store(), s.keys, func(st storage.SegmentStatus) {
 		report(st)
 		if st.Error != "" && st.Name != storage.ManifestFile {
 			if damaged++; damaged == 1 {

@@ -21,7 +21,8 @@ import (
 
 // Survivor is the locked folder of a stopped node whose cluster has lost its majority for good. Everything in it was
 // checked: each batch of each sealed segment, each entry of the raft log, the state that they result in, and that no
-// record is missing. Recover makes a cluster of that node alone (docs/decisions/0104). It is for one goroutine.
+// record is missing. Only the batches of a standby are not read. Recover makes a cluster of that node alone
+// (docs/decisions/0104). It is for one goroutine.
 type Survivor struct {
 	Report SurvivorReport
 
@@ -52,6 +53,7 @@ const (
 type SurvivorReport struct {
 	State   RecoveryState
 	Node    string
+	Standby bool   // it is a standby, or was one until an unfinished recovery; its sealed batches were not read
 	Cluster string // its id; that of the new cluster if a recovery was decided
 	Members []SurvivorMember
 	Removed []string // nodes that have a tombstone, or get one by a recovery; by id
@@ -231,6 +233,9 @@ func (s *Survivor) apply(l *raft.Log) (err error) {
 		return err
 	case raft.LogCommand:
 		var e state.Effects
+		if state.IsRecovery(l.Data) {
+			s.Report.Standby = s.machine.View().IsStandby(s.Report.Node)
+		}
 		err = cluster.ApplyEntry(s.machine, &s.skipped, l, &e, slog.New(slog.DiscardHandler))
 		for _, a := range e.Appends {
 			if _, there := s.tails[a.Partition]; !there {
@@ -264,6 +269,7 @@ func (s *Survivor) classify() error {
 		}
 	}
 	m, _ := view.Member(f.Node)
+	f.Standby = m.Standby || f.Standby && f.State == RecoveryUnfinished
 	switch {
 	case m.Removed:
 		return datadir.ErrRemoved

@@ -25,6 +25,7 @@ var testedCommands = []struct {
 	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
 	{"docs/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/backup.md", `^waxwing `, "TestReadmeCommands"},
+	{"docs/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`, "TestStandbyPage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
 	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
 	{"docs/compose.md", `.`, ".ci/compose"},

@@ -26,6 +26,7 @@ import (
 //	5 revocations  by key
 //	6 producers    in order of use: 0, principal, id, used; then its windows: 1, partition, epoch, next, batches
 //	8 members      by node id, with their former disks if they have any; not there if there are none
+//	47 standbys    node id, in order; not there if there are none
 //	9 tickets      one item: number, how many of both follow; then 0, node, key by node; then 1, number, time, copies,
 //	               the newest first; not there if there are none
 //	10 groups      first one item: the next id, how many groups and positions follow; then 0 and a group, by name; then
@@ -84,6 +85,7 @@ const (
 	chunkOrigins      chunkKind = 34
 	chunkTransactions chunkKind = 40
 	chunkAborted      chunkKind = 41
+	chunkStandbys     chunkKind = 47
 )
 
 // Tags of items in a chunk of producers.
@@ -163,6 +165,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		addAll(&w, chunkRevocations, v.revocations.all(), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
 		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item(m.Former != "") })
+		addAll(&w, chunkStandbys, v.standbys, func(node string) itemFields { return standbyItem(&node) })
 		c.tickets(&w)
 		c.groups(&w)
 		c.schedule(&w)

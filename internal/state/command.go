@@ -78,6 +78,7 @@ const (
 	kindStageOffsets      kind = 92
 	kindEndTransaction    kind = 93
 	kindAbortTransaction  kind = 94
+	kindSetStandby        kind = 105
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -114,6 +115,7 @@ var handlers = [...]handler{
 	kindSetMember:         handle("add or change a node", (*Machine).onSetMember),
 	kindRemoveMember:      handle("remove a node", (*Machine).onRemoveMember),
 	kindReplaceMember:     handle("replace the disk of a node", (*Machine).onReplaceMember),
+	kindSetStandby:        handle("add a standby", (*Machine).onSetStandby),
 	kindSetEncryptionKey:  handle("set the key of a node", (*Machine).onSetEncryptionKey),
 	kindSetKafkaAddress:   handle("set the Kafka address of a node", (*Machine).onSetKafkaAddress),
 	kindSetMemory:         handle("set the memory of a node", (*Machine).onSetMemory),

@@ -19,6 +19,7 @@ type Member struct {
 	Software      string        // version of its program
 	AtMs          int64         // log time of the last change, unix ms
 	Removed       bool          // a tombstone: only ReplaceMember brings the id back, with another disk
+	Standby       bool          // it must not vote; set by SetStandby, and kept if its disk is replaced
 	Former        string        // its latest disks before Disk, oldest first, separated by spaces
 	EncryptionKey EncryptionKey // with which secrets for it are encrypted; set by SetEncryptionKey
 }
@@ -40,7 +41,7 @@ func (m *Member) fields(f *codec.Fields) {
 // SetMember adds or changes a node. Repeating it changes nothing. A node that was removed, or that has another disk
 // than before, is a conflict.
 type SetMember struct {
-	Member Member // AtMs, Removed, Former and EncryptionKey are set by the machine
+	Member Member // AtMs, Removed, Standby, Former and EncryptionKey are set by the machine
 }
 
 func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
@@ -94,6 +95,7 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
 	next.AtMs, next.Removed, next.Former, next.EncryptionKey = old.AtMs, false, old.Former, old.EncryptionKey
+	next.Standby = old.Standby
 	if there && next == old {
 		return Result{Status: StatusOK}
 	}
@@ -112,7 +114,7 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
-	old.Node, old.Removed, old.EncryptionKey = c.Node, true, EncryptionKey{}
+	old.Node, old.Removed, old.Standby, old.EncryptionKey = c.Node, true, false, EncryptionKey{}
 	m.dropTickets(e)
 	m.putMember(old, e)
 	return Result{Status: StatusOK}
@@ -133,7 +135,7 @@ func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
 	}
 	former := strings.Fields(old.Former + " " + cmp.Or(old.Disk, c.Old))
 	m.dropTickets(e)
-	m.putMember(Member{Node: c.Node, Disk: c.Disk, Peer: c.Peer,
+	m.putMember(Member{Node: c.Node, Disk: c.Disk, Peer: c.Peer, Standby: old.Standby,
 		Former: strings.Join(former[max(0, len(former)-formerMax):], " ")}, e)
 	return Result{Status: StatusOK}
 }

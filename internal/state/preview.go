@@ -9,7 +9,7 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 		cmd, more, _ = in.next() // what Apply cannot read revokes nothing
 		switch kind(CommandKind(cmd)) {
 		case kindRevoke, kindRevokeSince, kindRemoveMember, kindReplaceMember, kindCreateToken, kindRemoveToken,
-			kindIssueCertificate: // they use only the view
+			kindIssueCertificate, kindSetStandby: // they use only the view
 			m := &Machine{limits: l.withDefaults(), next: *v}
 			m.next.timeMs = max(m.next.timeMs, in.timeMs)
 			m.command(cmd, &Effects{})

@@ -9,7 +9,8 @@ import (
 
 // Recover turns a cluster whose majority is lost for good into a new one with Node as its only member and the id
 // Cluster. Every other node that is known or named in Lost gets a tombstone, and all ticket keys are deleted.
-// Everything else stays. From is the old cluster id; on another cluster the command changes nothing.
+// Node is no standby any more. Everything else stays. From is the old cluster id; on another cluster the command
+// changes nothing.
 type Recover struct {
 	From    string
 	Cluster string
@@ -52,8 +53,12 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	m.next.clusterID = c.Cluster
 	m.dropTickets(e)
 	for _, gone := range lost {
-		gone.Removed, gone.EncryptionKey = true, EncryptionKey{}
+		gone.Removed, gone.Standby, gone.EncryptionKey = true, false, EncryptionKey{}
 		m.putMember(gone, e)
+	}
+	if own.Standby {
+		own.Standby = false
+		m.putMember(own, e)
 	}
 	e.Change |= ChangedMembers
 	return Result{Status: StatusOK}

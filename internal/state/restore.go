@@ -27,7 +27,8 @@ type restorer struct {
 	lastName    string
 	lastID      topic.PartitionID
 	lastKafka   *KafkaGroup
-	lastKeyNode string          // of the last encryption key
+	lastKeyNode string // of the last encryption key
+	lastStandby string
 	groups      *restoredGroups // nil = none yet
 	home        *partition      // partition of the schedule; nil = none
 	producer    *producer
@@ -126,6 +127,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkRevocations, read: (*restorer).revocation},
 	{kind: chunkProducers, read: (*restorer).producerItem},
 	{kind: chunkMembers, read: (*restorer).member, optional: true},
+	{kind: chunkStandbys, read: (*restorer).standby, optional: true},
 	{kind: chunkTickets, first: (*restorer).ticketsHead, read: (*restorer).ticket, optional: true, once: true},
 	{kind: chunkGroups, first: (*restorer).groupsHead, read: (*restorer).group, optional: true},
 	{kind: chunkSchedule, first: (*restorer).scheduleHead, read: (*restorer).scheduled, optional: true},

@@ -205,6 +205,8 @@ func (s *scenarioRun) command(name string, a args) []byte {
 	case "replace":
 		return state.Encode(&state.ReplaceMember{Node: a.text("node", a.pos[0]), Old: a.text("old", ""),
 			Disk: a.text("disk", ""), Peer: a.text("peer", "")})
+	case "standby":
+		return state.Encode(&state.SetStandby{Node: a.text("node", a.pos[0]), Peer: a.text("peer", "")})
 	case "recover":
 		return state.Encode(
 			&state.Recover{From: a.text("from", ""), Cluster: a.text("cluster", ""), Node: a.pos[0], Lost: a.pos[1:]})
@@ -357,6 +359,9 @@ func (s *scenarioRun) look(what string, a args) string {
 		for _, m := range v.Members() {
 			w = append(w, fmt.Sprintf("%s:%s:%s:%s:%s@%dms:%v", m.Node, m.Disk, m.Peer, m.Client, m.Software, m.AtMs,
 				m.Removed))
+			if m.Standby {
+				w = append(w, "(standby)")
+			}
 		}
 	case "tickets":
 		for _, k := range v.TicketKeys() {

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/lane"
@@ -196,5 +197,25 @@ func TestBrokersOfACluster(t *testing.T) {
 		k = kafkatest.Dial(t, last, "a")
 		k.Send(&kmsg.MetadataRequest{})
 		wantClosed(t, k, time.Second)
+	})
+}
+
+// TestStandbyIsNoBroker: no node names a standby to Kafka clients, not even the standby itself.
+func TestStandbyIsNoBroker(t *testing.T) {
+	lane.Slow(t)
+	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
+		standby := c.Followers()[0]
+		mark := state.Encode(&state.SetStandby{Node: standby.ID, Peer: standby.ID})
+		if _, _, err := c.Leader().Replica.ProposeAndWait(t.Context(), mark); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		for _, n := range c.Nodes {
+			a := kafkatest.Do[*kmsg.MetadataResponse](kafkatest.Dial(t, n, "a"), sample(kmsg.Metadata, 3, 1, 1))
+			if p := a.Topics[0].Partitions[0]; len(a.Brokers) != 2 || len(p.Replicas) != 2 || p.Leader < 0 ||
+				strings.Contains(asText(a), standby.ID+".client") {
+				t.Errorf("%s: %s", n.ID, asText(a))
+			}
+		}
 	})
 }

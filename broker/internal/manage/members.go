@@ -20,7 +20,11 @@ func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *re
 	if err := identity.CheckNode(m.Node); err != nil {
 		return nil, request.Invalid("%q is not a valid node ID: %v", session.Printable(m.Node), err)
 	}
-	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionJoin, Node: m.Node, Address: m.Address})
+	action := protocol.ActionJoin
+	if m.Standby {
+		action = protocol.ActionStandby
+	}
+	return changeMembers(c, &protocol.MemberChange{Action: action, Node: m.Node, Address: m.Address})
 }
 
 // RemoveMember removes a node, and refuses its disk for ever.
@@ -65,4 +69,5 @@ func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Messag
 
 var actions = map[protocol.MemberAction]string{protocol.ActionJoin: "join", protocol.ActionRemove: "remove",
 	protocol.ActionTransfer: "transfer", protocol.ActionClock: "accept the clocks",
-	protocol.ActionFinalize: "finalize the upgrade", protocol.ActionReplace: "replace"}
+	protocol.ActionFinalize: "finalize the upgrade", protocol.ActionReplace: "replace",
+	protocol.ActionStandby: "join as a standby"}

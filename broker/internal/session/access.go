@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -144,8 +145,16 @@ func (a *Access) Nodes() (self, leader string) {
 	return a.caller.Node.ID, leader
 }
 
-// NodeCount is the number of nodes in the cluster.
-func (a *Access) NodeCount() int { return 1 + len(a.caller.Node.Replica.OtherNodes()) }
+// NodeCount is the number of nodes in the cluster, without standbys.
+func (a *Access) NodeCount() (count int) {
+	n := a.caller.Node
+	for _, node := range append(n.Replica.OtherNodes(), cluster.Node{ID: n.ID}) {
+		if !n.Replica.View().IsStandby(node.ID) {
+			count++
+		}
+	}
+	return count
+}
 
 // LogTimeMs is the log time, in Unix milliseconds.
 func (a *Access) LogTimeMs() int64 { return a.caller.Node.Replica.LogTimeMs() }
@@ -154,9 +163,11 @@ func (a *Access) LogTimeMs() int64 { return a.caller.Node.Replica.LogTimeMs() }
 func (a *Access) Applied() uint64 { return a.caller.Node.Replica.View().Applied() }
 
 // KafkaBrokers yields the nodes that serve Kafka clients, by number, and whether this node has lost its link to them.
+// It leaves out standbys, because clients connect to every broker that they are told of.
 func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
-	for _, b := range a.caller.Node.Replica.View().KafkaBrokers() {
-		if !yield(b, a.caller.Node.Lost(b.Node)) {
+	view := a.caller.Node.Replica.View()
+	for _, b := range view.KafkaBrokers() {
+		if !view.IsStandby(b.Node) && !yield(b, a.caller.Node.Lost(b.Node)) {
 			return
 		}
 	}

@@ -162,7 +162,7 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		return 0, propose.RejectedBy(propose.ErrStaleAuth)
 	}
 	switch m.Action {
-	case protocol.ActionJoin:
+	case protocol.ActionJoin, protocol.ActionStandby:
 		return c.join(ctx, m)
 	case protocol.ActionRemove:
 		return c.remove(ctx, m)
@@ -182,7 +182,8 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 	return 0, refusal(protocol.CodeUnsupported, "this node knows no action %d on members", m.Action)
 }
 
-// join adds a node, even one that was removed, or changes the address of a member.
+// join adds a node, even one that was removed, or changes the address of a member. With ActionStandby the node
+// becomes a standby.
 func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
 	if host, port, err := net.SplitHostPort(m.Address); err != nil || host == "" || port == "" || port == "0" {
 		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", m.Address,
@@ -191,6 +192,10 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	next, _ := c.options.View().Member(m.Node)
 	if next.Removed && raftnode.Contains(c.options.Node.Servers(), m.Node) {
 		return 0, refusal(protocol.CodeConflict, "node %s is still being removed; try again", m.Node)
+	}
+	if next.Standby && m.Action != protocol.ActionStandby {
+		return 0, refusal(protocol.CodeConflict, "node %s is a standby; to move it, add --standby; to let it vote, "+
+			"remove it and join it with an empty data folder", m.Node)
 	}
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	members, disk := 0, ""
@@ -213,7 +218,12 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	}
 	next.Node, next.Peer = m.Node, m.Address
 	cmd := state.Encode(&state.SetMember{Member: next})
-	if next.Removed {
+	if m.Action == protocol.ActionStandby {
+		if err := c.prepareStandby(ctx, m.Node); err != nil {
+			return 0, err
+		}
+		cmd = state.Encode(&state.SetStandby{Node: m.Node, Peer: m.Address})
+	} else if next.Removed {
 		cmd = state.Encode(&state.ReplaceMember{Node: m.Node, Peer: m.Address})
 	}
 	index, err := c.propose(ctx, cmd)
@@ -336,6 +346,8 @@ func (c *Changer) transfer(ctx context.Context, node string) (uint64, error) {
 		switch server, found := raftnode.Find(c.options.Node.Servers(), node); {
 		case !found:
 			return 0, refusal(protocol.CodeNotFound, "there is no member %s; list them: waxwing cluster members", node)
+		case c.options.View().IsStandby(node):
+			return 0, refusal(protocol.CodeConflict, "node %s is a standby, and cannot lead", node)
 		case server.Suffrage != raft.Voter:
 			return 0, refusal(protocol.CodeConflict, "node %s does not vote yet, and cannot lead", node)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -43,9 +44,10 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		requests.Go(func() { l.fill(ctx, &c.Members[i]) })
 	}
 	requests.Wait()
-	end := uint64(0)
+	end, endMs := uint64(0), int64(0)
 	for i := range c.Members {
 		end = max(end, c.Members[i].Last, c.Members[i].Applied)
+		endMs = max(endMs, c.Members[i].AppliedMs)
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
@@ -57,6 +59,9 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		}
 		if m.Error == "" {
 			m.Lag = end - m.Applied
+		}
+		if m.AppliedMs > 0 {
+			m.BehindMs = endMs - m.AppliedMs
 		}
 	}
 	return c
@@ -78,6 +83,11 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 		m.Error = err.Error()
 		return
 	}
+	if refused, ok := errors.AsType[*peer.RefusedError](err); ok && refused.Code == protocol.CodeWrongCluster &&
+		m.Role == protocol.MemberStandby {
+		m.Error = fmt.Sprintf("it belongs to another cluster; after a failover to it, stop this one: %v", err)
+		return
+	}
 	if err != nil {
 		m.Error = fmt.Sprintf("no answer: %v", err)
 		return
@@ -93,7 +103,11 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 			removed = append(removed, protocol.RemovedMember{ID: m.Node, Removed: codec.TimeOf(m.AtMs)})
 			continue
 		}
-		list = append(list, protocol.MemberInfo{ID: m.Node, Role: protocol.MemberLearner, Peer: m.Peer, Client: m.Client,
+		role := protocol.MemberLearner
+		if m.Standby {
+			role = protocol.MemberStandby
+		}
+		list = append(list, protocol.MemberInfo{ID: m.Node, Role: role, Peer: m.Peer, Client: m.Client,
 			Disk: m.Disk, Changed: codec.TimeOf(m.AtMs)})
 	}
 	for _, s := range servers {

@@ -71,6 +71,8 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 		switch address := raftnode.DiskAddress(m.Node, cmp.Or(m.Disk, raftnode.Disk(server.Address)), m.Peer); {
 		case found && (m.Removed || m.Retired(raftnode.Disk(server.Address))):
 			return r.remove(ctx, server)
+		case found && m.Standby && server.Suffrage == raft.Voter:
+			return r.demote(ctx, server)
 		case !m.Removed && m.Peer != "" && server.Address != address: // a member keeps its vote
 			return r.add(ctx, m.Node, address, found && server.Suffrage != raft.Voter)
 		}
@@ -132,14 +134,14 @@ type nonvoters struct {
 	since map[string]time.Time
 }
 
-// promote makes one nonvoter that has caught up a voter.
+// promote makes one nonvoter that has caught up a voter, unless it is a standby.
 func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 	if term := r.options.Node.Raft().CurrentTerm(); r.caughtUp.term != term {
 		r.caughtUp = nonvoters{term, map[string]time.Time{}}
 	}
 	var errs []error
 	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
+		if s.Suffrage == raft.Voter || r.options.View().IsStandby(string(s.ID)) {
 			delete(r.caughtUp.since, string(s.ID))
 			continue
 		}

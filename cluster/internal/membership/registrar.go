@@ -60,7 +60,7 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	}
 	next.Peer = cmp.Or(old.Peer, next.Peer) // raft's follows the state's, see reconcile
 	key := next.EncryptionKey
-	next.AtMs, next.Former, next.EncryptionKey = old.AtMs, old.Former, old.EncryptionKey
+	next.AtMs, next.Standby, next.Former, next.EncryptionKey = old.AtMs, old.Standby, old.Former, old.EncryptionKey
 	var cmds [][]byte
 	if next != old {
 		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))

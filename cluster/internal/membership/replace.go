@@ -15,7 +15,7 @@ import (
 
 // replace makes a node that answers with an empty disk at the address of its member a new member. That is one command
 // in the log. The Reconciler of this leader or a later one then removes the old disk from raft's configuration, adds
-// the new one without a vote, and promotes it.
+// the new one without a vote, and promotes it unless it is a standby.
 func (c *Changer) replace(ctx context.Context, node string) (uint64, error) {
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	at := slices.IndexFunc(list, func(m protocol.MemberInfo) bool { return m.ID == node })
@@ -68,7 +68,7 @@ func (c *Changer) checkReplace(ctx context.Context, m *protocol.MemberInfo, list
 			m.ID, here, len(voters))
 	}
 	for i := range list {
-		if !list[i].Voter && c.probe(ctx, &list[i]) == nil {
+		if list[i].Role == protocol.MemberLearner && c.probe(ctx, &list[i]) == nil {
 			return refusal(protocol.CodeConflict, "node %s is catching up; node %s can be replaced once that one votes",
 				list[i].ID, m.ID)
 		}

@@ -27,6 +27,9 @@ func (c *Changer) finalize(ctx context.Context, version format.ClusterVersion) (
 // notReadyFor says which members keep the cluster from a version, and why.
 func notReadyFor(version format.ClusterVersion, members []protocol.MemberInfo) (reasons []string) {
 	for _, m := range members {
+		if m.Error != "" && m.Role == protocol.MemberStandby {
+			continue // nobody needs it, and with an old program it stops with its data intact
+		}
 		switch {
 		case m.Error != "":
 			reasons = append(reasons, fmt.Sprintf("node %s does not answer, so start or remove it", m.ID))

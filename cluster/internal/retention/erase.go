@@ -109,11 +109,14 @@ func (e *Eraser) Run(ctx context.Context) {
 		if round.Compact || late || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked, or time is short
 			e.Retention.Log.Scheduler().Hurry()
 		}
-		switch deleted, gone := e.Trimmer.trimErased(round.Index, e.Late()); {
+		ignore := func(node string) bool { // behind a slow link a standby may never catch up
+			return e.Retention.View().IsStandby(node) && e.Retention.Clock.NowMs()-round.AtMs > standbyEraseTime.Milliseconds()
+		}
+		switch deleted, gone := e.Trimmer.trimErased(round.Index, e.Late(), ignore); {
 		case !round.Done || !deleted:
 		case !gone: // the disk was too full to end the file when the round began
 			if tick.Pause(ctx, eraseRetry) && e.Retention.View().Erasure().Index == round.Index {
-				if _, gone = e.Trimmer.trimErased(round.Index, e.Late()); !gone {
+				if _, gone = e.Trimmer.trimErased(round.Index, e.Late(), ignore); !gone {
 					_ = e.begin(ctx) // or the next time
 				}
 			}

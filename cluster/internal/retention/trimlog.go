@@ -21,6 +21,7 @@ const (
 	followerLogDiskPart = 8                // and never more than this part of the disk
 	followerLogTime     = time.Minute      // since a follower got entries; later it may need segments
 	followerEraseTime   = 15 * time.Second // the same for entries with deleted records
+	standbyEraseTime    = 15 * time.Second // since a round of erasure began; later nothing is kept for a standby
 )
 
 // LogTrimmer deletes the raft log that sealed segments replace.
@@ -43,16 +44,17 @@ func (t *LogTrimmer) Trim(h storage.Head) {
 		t.TrimAll()
 		return
 	}
-	keep := t.keepForFollowers(plan.KeepLog(h.From, h.Point.Index, plan.LogWindow), followerLogTime)
+	keep := t.keepForFollowers(plan.KeepLog(h.From, h.Point.Index, plan.LogWindow), followerLogTime, nobody)
 	most := min(max(followerLogBytes, followerLogSegments*t.Log.SegmentBytes()), int64(space.Total/followerLogDiskPart))
 	t.deleteBefore(max(min(keep, t.Unarchived()), t.RaftLog.FirstWithin(most)))
 }
 
 // trimErased deletes the entries up to an index, as far as no node needs them that is catching up right now. Unless it
-// is late, it waits for the archive, too. It says whether they are deleted, and whether their files are gone.
-func (t *LogTrimmer) trimErased(index uint64, late bool) (deleted, gone bool) {
-	t.Pin.ReleaseIdle(followerEraseTime)
-	keep := t.keepForFollowers(index+1, followerEraseTime)
+// is late, it waits for the archive, too. It says whether they are deleted, and whether their files are gone. Nodes
+// that ignore selects do not count.
+func (t *LogTrimmer) trimErased(index uint64, late bool, ignore func(node string) bool) (deleted, gone bool) {
+	t.Pin.ReleaseIdle(followerEraseTime, ignore)
+	keep := t.keepForFollowers(index+1, followerEraseTime, ignore)
 	if !late {
 		keep = min(keep, t.Unarchived())
 	}
@@ -81,16 +83,18 @@ func (t *LogTrimmer) deleteBefore(keep uint64) {
 
 // keepForFollowers lowers keep to the first entry that a node needs which copies segments, or which got entries within
 // the given time.
-func (t *LogTrimmer) keepForFollowers(keep uint64, within time.Duration) uint64 {
+func (t *LogTrimmer) keepForFollowers(keep uint64, within time.Duration, ignore func(node string) bool) uint64 {
 	if first := t.Pin.FirstEntry(); first > 0 {
 		keep = min(keep, first)
 	}
 	if t.Progress != nil && t.Node.IsLeader() {
 		for _, s := range t.Node.Servers() {
-			if p := t.Progress.Of(string(s.ID)); p.Match > 0 && time.Since(p.MatchAt) < within {
+			if p := t.Progress.Of(string(s.ID)); p.Match > 0 && time.Since(p.MatchAt) < within && !ignore(string(s.ID)) {
 				keep = min(keep, p.Match)
 			}
 		}
 	}
 	return keep
 }
+
+func nobody(string) bool { return false }

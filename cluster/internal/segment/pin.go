@@ -29,9 +29,10 @@ type Pin struct {
 	offer   *offer       // Guarded by mu. nil = no list was offered since the pin began, or it was withdrawn.
 	first   uint64       // Guarded by mu. The end of the first list that was offered since; 0 = none was.
 	inUse   bool         // Guarded by mu. A node copies: the offer stays.
-	usedAt  time.Time    // Guarded by mu. Of the last request.
 	timer   *time.Timer  // Guarded by mu.
 	closed  bool         // Guarded by mu.
+
+	usedAt map[string]time.Time // Guarded by mu. Of the last request of each node.
 }
 
 // offer is a snapshot that was offered to other nodes. It never changes.
@@ -73,10 +74,10 @@ func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 }
 
 // use begins or extends the pin: a node has asked for a segment.
-func (p *Pin) use() {
+func (p *Pin) use(node string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.usedAt = time.Now()
+	p.usedAt[node] = time.Now()
 	switch {
 	case p.closed:
 	case p.storage == nil:
@@ -93,15 +94,18 @@ func (p *Pin) beginLocked() {
 }
 
 // Release ends the pin. The next request begins a new one.
-func (p *Pin) Release() { p.ReleaseIdle(0) }
+func (p *Pin) Release() { p.ReleaseIdle(0, nil) }
 
-// ReleaseIdle is Release, unless a node has asked for a segment within this time.
-func (p *Pin) ReleaseIdle(d time.Duration) {
+// ReleaseIdle is Release, unless a node that is not ignored has asked for a segment within this time.
+func (p *Pin) ReleaseIdle(d time.Duration, ignore func(node string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.usedAt) >= d {
-		p.releaseLocked()
+	for node, at := range p.usedAt {
+		if time.Since(at) < d && !ignore(node) {
+			return
+		}
 	}
+	p.releaseLocked()
 }
 
 func (p *Pin) releaseLocked() {

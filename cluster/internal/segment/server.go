@@ -26,14 +26,14 @@ type Server struct {
 
 // NewServer makes a server for the segments of a log.
 func NewServer(log *storage.Log, logger *slog.Logger) *Server {
-	return &Server{Pin: &Pin{log: log}, log: log, logger: logger}
+	return &Server{Pin: &Pin{log: log, usedAt: map[string]time.Time{}}, log: log, logger: logger}
 }
 
 // Close ends the pin.
 func (s *Server) Close() { s.Pin.close() }
 
-// Handle answers requests on a link until it ends. The caller closes the link.
-func (s *Server) Handle(c net.Conn) {
+// Handle answers the requests of a node on a link, in order, until it ends. The caller closes the link.
+func (s *Server) Handle(node string, c net.Conn) {
 	in := protocol.NewFrameReader(c, protocol.SegmentFrameBytesMax)
 	buf := make([]byte, protocol.SegmentPartBytes)
 	var out []byte
@@ -51,7 +51,7 @@ func (s *Server) Handle(c net.Conn) {
 			s.logger.Warn("a link for segments ended: the other node asked for something else", "error", err)
 			return
 		}
-		out = protocol.AppendFrame(out[:0], s.read(ask, buf), id)
+		out = protocol.AppendFrame(out[:0], s.read(node, ask, buf), id)
 		if _, err := c.Write(out); err != nil {
 			return
 		}
@@ -59,7 +59,7 @@ func (s *Server) Handle(c net.Conn) {
 }
 
 // read reads the part of a file that was asked for.
-func (s *Server) read(ask *protocol.SegmentRead, buf []byte) protocol.Message {
+func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protocol.Message {
 	if ask.Offset > 1<<62 {
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: "no file is that long"}
 	}
@@ -67,7 +67,7 @@ func (s *Server) read(ask *protocol.SegmentRead, buf []byte) protocol.Message {
 	if ask.Segment == "" && ask.File == storage.ListingFile {
 		return listingPart(s.log, ask.Offset, buf)
 	}
-	s.Pin.use()
+	s.Pin.use(node)
 	n, size, err := s.log.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
 	switch {
 	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):

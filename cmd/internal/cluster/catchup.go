@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -15,10 +16,14 @@ import (
 // statusInterval is how often cluster join --wait asks for the status.
 const statusInterval = 500 * time.Millisecond
 
-// awaitVote shows how a new node catches up, until it can vote.
-func awaitVote(ctx context.Context, a *cli.App, c *client.Client, node string) error {
+const waitUsage = "wait until the node can vote or, as a standby, has caught up, and show its progress"
+
+// awaitNode shows how a new node catches up, until it can vote. A standby must reach what any node had applied
+// at the first look. With standby, a node that still votes is waited for, too.
+func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, standby bool) error {
 	progress := a.StartProgress("waiting for node " + node)
 	defer progress.Stop()
+	var goal uint64
 	for range tick.Every(ctx, statusInterval) {
 		info, err := c.Cluster().Status(ctx)
 		if err != nil {
@@ -27,10 +32,17 @@ func awaitVote(ctx context.Context, a *cli.App, c *client.Client, node string) e
 		if slices.ContainsFunc(info.Removed, func(r protocol.RemovedMember) bool { return r.ID == node }) {
 			return fmt.Errorf("node %s was removed in the meantime", node)
 		}
+		if goal == 0 {
+			goal = slices.MaxFunc(info.Members,
+				func(x, y client.MemberInfo) int { return cmp.Compare(x.Applied, y.Applied) }).Applied
+		}
 		for _, m := range info.Members {
 			switch {
 			case m.ID != node:
-			case m.Voter:
+			case m.Role == client.MemberStandby && m.Applied >= goal:
+				progress.Infof("the standby %s has caught up", node)
+				return nil
+			case m.Voter && !standby:
 				progress.Infof("node %s can vote", node)
 				return nil
 			case m.Error != "", m.Stuck != "":

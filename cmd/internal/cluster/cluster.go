@@ -23,15 +23,18 @@ func NewCommand(a *cli.App) *cobra.Command {
 }
 
 func statusTable(c *client.ClusterInfo) *cli.Table {
-	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "TO_FETCH", "CONTACT_MS", "VERSION", "PID",
-		"CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
+	t := &cli.Table{Head: []string{"NODE", "ROLE", "TERM", "APPLIED", "LAG", "BEHIND_MS", "TO_FETCH", "CONTACT_MS",
+		"VERSION", "PID", "CERT_UNTIL", "DISK_FREE", "CLOCK_MS", "CLUSTER_VERSION", "ERROR"}}
 	for _, m := range c.Members {
-		var contact any = m.ContactMs
+		var contact, behind any = m.ContactMs, m.BehindMs
+		if m.AppliedMs == 0 {
+			behind = "-"
+		}
 		if m.ContactMs < 0 {
 			contact = "-"
 		}
-		figures := []any{m.Term, m.Applied, m.Lag, cli.Bytes(m.ToFetchBytes), contact, cli.OrDash(m.Version), m.PID,
-			cli.FormatTime(m.CertUntil), cli.Bytes(m.DiskFree), m.AheadMs, clusterVersion(&m)}
+		figures := []any{m.Term, m.Applied, m.Lag, behind, cli.Bytes(m.ToFetchBytes), contact, cli.OrDash(m.Version),
+			m.PID, cli.FormatTime(m.CertUntil), cli.Bytes(m.DiskFree), m.AheadMs, clusterVersion(&m)}
 		if m.Error != "" {
 			figures = slices.Repeat([]any{"-"}, len(figures))
 		}
@@ -77,9 +80,10 @@ func newClusterStatus(a *cli.App) *cobra.Command {
 answer, its values are missing and ERROR has the reason. ERROR also says why a node that answers
 cannot write, merge, erase or catch up.
 
-LAG is the number of raft entries that a node is behind the leader. TO_FETCH is the size of the
-segments that it must fetch first, in bytes. Both fall while the node catches up. CLOCK_MS is how
-far its clock is ahead of log time, the time on which a majority of the nodes agrees.
+LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
+last entry that it has applied to the newest one. TO_FETCH is the size of the segments that it must
+fetch first, in bytes. All three fall while the node catches up. CLOCK_MS is how far its clock is
+ahead of log time, the time on which a majority of the nodes agrees.
 CLUSTER_VERSION decides which formats a node writes; see 'waxwing cluster finalize-upgrade --help'.
 
 With an archive, a last line on standard error says up to which entry it can restore, how long
@@ -142,7 +146,7 @@ func warnOfKeys(a *cli.App, members []client.MemberInfo) {
 }
 
 func newClusterJoin(a *cli.App) *cobra.Command {
-	var wait bool
+	var wait, standby bool
 	c := &cobra.Command{
 		Use:   "join NODE@HOST:PORT",
 		Short: "Add a node to the cluster, or change the address of a member",
@@ -155,7 +159,11 @@ of the leader for 3 s. A node that was removed needs an empty data folder. The c
 node answers and would be refused; for a member that has lost its disk, see 'cluster replace'.
 
 If NODE is already a member, the command changes its address. Start the node at the new address with
-its data folder. The command can be repeated.`,
+its data folder. The command can be repeated.
+
+With --standby the node gets all data and never votes, so it can be far away. If the other nodes are
+lost, 'cluster recover' makes it a cluster. A member that votes loses its vote and keeps its data. A
+node stays a standby until it is removed.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
 			n, err := config.ParseNode(list[0])
@@ -163,19 +171,23 @@ its data folder. The command can be repeated.`,
 				return cli.UsageError("cluster join: %w", err)
 			}
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				if err := c.Cluster().Join(ctx, n.ID, n.Address); err != nil {
+				join, role := c.Cluster().Join, "it votes once it runs and has caught up"
+				if standby {
+					join, role = c.Cluster().JoinStandby, "it is a standby"
+				}
+				if err := join(ctx, n.ID, n.Address); err != nil {
 					return err
 				}
-				a.Infof("node %s is expected at %s; it votes once it runs and has caught up; see: waxwing cluster status",
-					n.ID, n.Address)
+				a.Infof("node %s is expected at %s; %s; see: waxwing cluster status", n.ID, n.Address, role)
 				if !wait {
 					return nil
 				}
-				return awaitVote(ctx, a, c, n.ID)
+				return awaitNode(ctx, a, c, n.ID, standby)
 			})
 		},
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until the node can vote, and show its progress")
+	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
+	c.Flags().BoolVar(&standby, "standby", false, "the node never votes, and no acknowledgement waits for it")
 	return c
 }
 
@@ -186,7 +198,8 @@ func newClusterReplace(a *cli.App) *cobra.Command {
 		Short: "Accept the empty disk of a member in place of its lost one",
 		Long: `Accept the empty disk of a member in place of its lost one. Start the node first, with its
 certificate, its configuration and an empty data folder. The leader removes the old member and adds
-the new one, which votes once it has caught up. The old data folder is refused from then on.
+the new one, which votes once it has caught up; a standby stays one. The old data folder is refused
+from then on.
 
 A majority must be in contact without this node, and no other node may be catching up. With
 cluster.replace_lost_nodes the leader does all this by itself.`,
@@ -195,14 +208,15 @@ cluster.replace_lost_nodes the leader does all this by itself.`,
 			if err := c.Cluster().Replace(ctx, list[0]); err != nil {
 				return err
 			}
-			a.Infof("node %s is a member with its new disk; it votes once it has caught up", list[0])
+			a.Infof("node %s is a member with its new disk; it votes once it has caught up, unless it is a standby",
+				list[0])
 			if !wait {
 				return nil
 			}
-			return awaitVote(ctx, a, c, list[0])
+			return awaitNode(ctx, a, c, list[0], false)
 		}),
 	}
-	c.Flags().BoolVar(&wait, "wait", false, "wait until the node can vote, and show its progress")
+	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
 	return c
 }
 

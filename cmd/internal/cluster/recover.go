@@ -34,6 +34,9 @@ that is equal, the highest last entry. If the data is damaged, the command fails
 anything. A single node needs no recovery, unless it has lost the end of its raft log; then the
 command lets it continue without that end.
 
+On a standby this is the failover. It then does not read the records in sealed segments, so its time
+does not grow with them. 'waxwing storage scrub' checks them later, while the node serves.
+
 After the recovery, the node is the only member of a new cluster with a new ID. It keeps its records
 with their offsets, and topics, policy, revocations and producers. Acknowledged records that this
 node does not have are lost. The other nodes are removed, and can join again only with empty data
@@ -95,7 +98,8 @@ func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring
 type SurvivorJSON struct {
 	Dir        string            `json:"dir"`
 	Node       string            `json:"node"`
-	State      string            `json:"state"` // lost, unfinished, shortened or alone
+	Standby    bool              `json:"standby"` // its sealed records were not read
+	State      string            `json:"state"`   // lost, unfinished, shortened or alone
 	Cluster    string            `json:"cluster"`
 	Members    []foundMemberJSON `json:"members"`
 	Removed    []string          `json:"removed"` // nodes whose data folders are refused after a recovery
@@ -139,8 +143,8 @@ var states = map[recovery.RecoveryState]string{recovery.MajorityLost: "lost", re
 
 func survivorJSONOf(dir string, f *recovery.SurvivorReport) *SurvivorJSON {
 	j := &SurvivorJSON{Dir: dir, Node: f.Node, State: states[f.State], Cluster: f.Cluster, Members: []foundMemberJSON{},
-		Removed: append([]string{}, f.Removed...), Log: foundLogJSON{f.First, f.Last, f.LastTerm}, Missing: f.Missing,
-		Segment: f.Segment, Sealed: f.Sealed, Partitions: []foundPartJSON{}}
+		Standby: f.Standby, Removed: append([]string{}, f.Removed...), Log: foundLogJSON{f.First, f.Last, f.LastTerm},
+		Missing: f.Missing, Segment: f.Segment, Sealed: f.Sealed, Partitions: []foundPartJSON{}}
 	for _, m := range f.Members {
 		j.Members = append(j.Members, foundMemberJSON{m.Node, m.Peer, m.Voter})
 	}
@@ -161,11 +165,14 @@ func (j *SurvivorJSON) table() *cli.Table {
 	t := &cli.Table{}
 	add := func(name string, format string, values ...any) { t.Add(name, fmt.Sprintf(format, values...)) }
 	add("node", "%s", j.Node)
+	if j.Standby {
+		add("standby", "its sealed records were not read; check them later: waxwing storage scrub")
+	}
 	add("cluster", "%s", j.Cluster)
 	for _, m := range j.Members {
 		role := "votes"
 		if !m.Voter {
-			role = "does not vote yet"
+			role = "does not vote"
 		}
 		add("member", "%s at %s, %s", m.ID, m.Peer, role)
 	}

@@ -20,7 +20,8 @@ that every node can go back. Afterwards all nodes write the new formats, and the
 their data folders and new backups. This cannot be undone, so save a backup first.
 
 CLUSTER_VERSION in 'waxwing cluster status' shows the current version, and the one that each node is
-ready for. The command fails unless every member answers and is ready. It can be repeated.`,
+ready for. The command fails unless every member answers and is ready; only a standby may be silent.
+It can be repeated.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
 			version, err := strconv.ParseUint(list[0], 10, 8)

@@ -30,9 +30,13 @@ func (c *Conn) Brokers() (list []Broker) {
 // Leader is LeaderOf all brokers.
 func (c *Conn) Leader() Broker { return c.LeaderOf(c.Brokers()) }
 
-// LeaderOf returns the raft leader if it is in the list, or else this node, which forwards requests.
+// LeaderOf returns the raft leader if it is in the list, or else this node, which forwards requests. A standby is
+// not in the list, and names the first node.
 func (c *Conn) LeaderOf(list []Broker) Broker {
 	self := Broker{ID: -1}
+	if len(list) > 0 {
+		self = list[0]
+	}
 	node, leader := c.Caller().Nodes()
 	for _, b := range list {
 		switch b.Node {

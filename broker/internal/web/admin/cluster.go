@@ -35,10 +35,11 @@ func getCluster(r *api.Request) (*protocol.Cluster, error) {
 
 type newMember struct {
 	Address string `json:"address" doc:"HOST:PORT of its peer port."`
+	Standby bool   `json:"standby,omitempty" doc:"It never votes; a member loses its vote."`
 }
 
 func addMember(r *api.Request, body *newMember) (done, error) {
-	return change(r, &protocol.MemberJoin{Node: r.PathValue("node"), Address: body.Address})
+	return change(r, &protocol.MemberJoin{Node: r.PathValue("node"), Address: body.Address, Standby: body.Standby})
 }
 
 func removeMember(r *api.Request) (done, error) {

@@ -1,0 +1,62 @@
+package state
+
+import "github.com/waxwing-mq/waxwing/internal/codec"
+
+// SetStandby adds a node as a standby, even one that was removed, or makes a member one. It also sets the address. The
+// mark ends only when the node is removed or recovered. Repeating it changes nothing.
+type SetStandby struct {
+	Node string
+	Peer string
+}
+
+func (c *SetStandby) fields(f *codec.Fields) {
+	codec.Str(f, &c.Node, nodeBytesMax)
+	codec.Str(f, &c.Peer, addressBytesMax)
+}
+
+func (m *Machine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
+	next, _ := m.next.Member(c.Node)
+	if next.Node, next.Peer = c.Node, c.Peer; next.Removed {
+		r = m.onReplaceMember(&ReplaceMember{Node: c.Node, Peer: c.Peer}, e)
+	} else {
+		r = m.onSetMember(&SetMember{Member: next}, e)
+	}
+	if next, _ = m.next.Member(c.Node); r.Status.Done() && !next.Standby {
+		next.Standby = true
+		m.putMember(next, e)
+	}
+	return r
+}
+
+// IsStandby says whether a node is a member that must not vote.
+func (v *View) IsStandby(node string) bool {
+	m, _ := v.Member(node)
+	return m.Standby
+}
+
+// standbys yields the IDs of the standbys, in order.
+func (v *View) standbys(yield func(string) bool) {
+	for m := range v.members.all() {
+		if m.Standby && !yield(m.Node) {
+			return
+		}
+	}
+}
+
+func standbyItem(node *string) itemFields {
+	return func(f *codec.Fields) { codec.Str(f, node, nodeBytesMax) }
+}
+
+func (r *restorer) standby(c *codec.Cursor) error {
+	var node string
+	if !read(c, standbyItem(&node)) {
+		return nil
+	}
+	m, there := r.m.next.Member(node)
+	if !there || m.Removed || node <= r.lastStandby {
+		return checkpointError("the standby %q is no member, or out of order", node)
+	}
+	r.lastStandby, m.Standby = node, true
+	r.m.next.members.set(node, m)
+	return nil
+}
