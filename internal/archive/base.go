@@ -69,6 +69,14 @@ func ReadBase(name string, in io.Reader, trust identity.SignerTrust) (Base, erro
 	return o.base()
 }
 
+// CheckHead verifies that a node has written an object under this name. It is like ReadBase, for every kind of object.
+func CheckHead(name string, in io.Reader, trust identity.SignerTrust) error {
+	if _, err := openNamed(name, in, trust); err != nil {
+		return &ObjectError{name, err}
+	}
+	return nil
+}
+
 // base returns what the head of a base says.
 func (o *Object) base() (Base, error) {
 	b, ok := ParseBase(o.Name)

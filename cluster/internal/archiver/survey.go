@@ -38,7 +38,7 @@ func (a *Archiver) survey(ctx context.Context, damaged bool) error {
 			return err
 		}
 		whole, err := a.readBase(ctx, found.base)
-		if errors.Is(err, archive.ErrCorrupt) || errors.Is(err, archive.ErrUntrusted) {
+		if isUnusable(err) {
 			found.unusable = err
 			return nil
 		}
@@ -85,7 +85,9 @@ func (a *Archiver) newestBase(ctx context.Context) (newest archive.Base, _ error
 				return newest, err
 			}
 			if b, ok := archive.ParseBase(o.Name); ok && a.isForeign(b.From, b.TimeMs, false) {
-				return newest, fmt.Errorf("%s is not of this log: %w", o.Name, errOtherWriter)
+				if err := a.otherWriter(ctx, o.Name); err != nil {
+					return newest, err
+				}
 			} else if ok {
 				newest = b
 			}
@@ -119,7 +121,9 @@ func (a *Archiver) logAfter(ctx context.Context, b archive.Base) (logEnd, error)
 			return end, err
 		case !ok:
 		case a.isForeign(l.Last, l.TimeMs, true):
-			return end, fmt.Errorf("%s is not of this log: %w", o.Name, errOtherWriter)
+			if err := a.otherWriter(ctx, o.Name); err != nil {
+				return end, err
+			}
 		case l.First <= end.index+1 && l.Last > end.index:
 			end = logEnd{l.Last, cmp.Or(l.TimeMs, end.timeMs), end.bytes + o.Size}
 		}
@@ -138,4 +142,23 @@ func (a *Archiver) isForeign(index uint64, timeMs int64, stamped bool) bool {
 	}
 	own := state.EntryTimeMs(l.Data)
 	return own > 0 && own != timeMs
+}
+
+// otherWriter returns the error for a foreign name, or nil if no node has signed the object: anybody can make a name.
+func (a *Archiver) otherWriter(ctx context.Context, name string) error {
+	body, err := a.Bucket.Get(ctx, name, 0, -1)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	if err = archive.CheckHead(name, body, a.Identity.SignerTrust()); isUnusable(err) {
+		a.Logger.Warn("an object in the archive is not from a node, and is ignored", "error", err)
+		return nil
+	}
+	return cmp.Or(err, fmt.Errorf("%s is not of this log: %w", name, errOtherWriter))
+}
+
+// isUnusable reports whether reading an object again would not help.
+func isUnusable(err error) bool {
+	return errors.Is(err, archive.ErrCorrupt) || errors.Is(err, archive.ErrUntrusted)
 }

@@ -126,6 +126,11 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 		case b.TimeMs > beforeMs:
 			return append(oldest, b), nil
 		case len(oldest) > 0:
+			if _, err := s.readBase(ctx, b); isUnusable(err) {
+				continue // its name alone does not replace a base
+			} else if err != nil {
+				return nil, err
+			}
 			if err := s.Bucket.Delete(ctx, oldest[0].Name(s.cluster())); errors.Is(err, bucket.ErrLocked) {
 				return append(oldest, b), nil
 			} else if err != nil {
