@@ -71,10 +71,14 @@ external: {enabled: true, type: NodePort, host: "{pod}.mq.test"}`
 // checkValues lets the API server validate what needs other controllers to run, and Helm refuse mistakes.
 func (c *cluster) checkValues() {
 	const render = "helm template x dist/*.tgz "
+	c.run("cat >archive.yaml <<'END'\n" + block(c.t, "waxwing-keys") + "\nEND")
+	c.run(render + "-f archive.yaml --set-literal archive.url=s3://logs?endpoint=http://s3:9000 | grep 'port: 9000'")
 	for _, values := range []string{
 		"--set certificates.source=cert-manager,certificates.issuerRef.name=ca,certificates.clients={a},replicas=7",
 		"--set serviceMonitor.enabled=true,serviceMonitor.labels.release=p,networkPolicy.from[0].ipBlock.cidr=10.0.0.0/8",
 		"--set external.enabled=true,kafka.enabled=true,image.pullSecrets={a} --set-literal external.host={pod}.mq.test",
+		"-f archive.yaml --set repair.pod=x-0,repair.args={a},repair.secret=a --set-literal 'archive.ca=BEGIN CERTIFICATE'",
+		"-f archive.yaml --set archive.secret=,encryption.secret=,encryption.keyCommand={a},serviceAccount.annotations.a=b",
 		// No Go module has the definition of a ClusterSPIFFEID.
 		"--set certificates.source=spire,policy.roles.a.allow[0].verbs={observe} | " +
 			`sed '/^# Source.*certificates.yaml/,/^---/d'`,
@@ -82,6 +86,9 @@ func (c *cluster) checkValues() {
 		c.run(render + values + " | kubectl apply --dry-run=server --warnings-as-errors -f -")
 	}
 	for values, want := range map[string]string{
+		"archive.url=s3://logs":            "archive.recipients",
+		"archive.keep=1d":                  "archive.recipients",
+		"config.encryption.key_file=a":     "the chart sets config.encryption.key_file",
 		"replicas=4":                       "replicas",
 		"storage.sise=1Gi":                 "sise",
 		"external.enabled=true":            "external.host",

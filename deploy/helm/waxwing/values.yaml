@@ -37,6 +37,22 @@ policy: {}
 # More settings of waxwing.yaml, such as {limits: {topics: 1000}}. `waxwing config init` lists them.
 config: {}
 
+# Encryption of the volumes. Set one of these.
+encryption:
+  secret: "" # an existing Secret whose entry `keys` has one key per line; the nodes notice changes
+  keyCommand: [] # prints the same; it needs an image of your own that has the program
+
+# The continuous archive (docs/backup.md).
+archive:
+  url: "" # such as s3://bucket/prefix?region=eu-west-1
+  recipients: [] # public keys of age
+  keep: "" # such as 30d; default: that of the broker
+  secret: "" # an existing Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; or use serviceAccount.annotations
+  ca: "" # the CA of a private store, as PEM
+
+serviceAccount: # of the nodes
+  annotations: {} # such as {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/waxwing"}
+
 kafka:
   enabled: false
 
@@ -76,6 +92,7 @@ podSecurityContext:
 networkPolicy:
   enabled: true
   from: [] # peers of a NetworkPolicy that may reach the ports for clients; default: everybody
+  egress: [] # rules of a NetworkPolicy that lead to the bucket and the KMS; default: their ports at any address
 
 serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-client-prometheus
   enabled: false
@@ -83,4 +100,4 @@ serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-c
   labels: {}
 
 # A command for the volume of a stopped node. Use it only with `helm template`, as docs/kubernetes.md shows.
-repair: {pod: "", args: []}
+repair: {pod: "", args: [], secret: ""} # the entries of the Secret are files in /secret

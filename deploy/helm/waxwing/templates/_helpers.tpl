@@ -94,6 +94,27 @@ securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true,
 resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
 {{- end }}
 
+{{/* What a container needs that opens a data folder or the bucket: variables, mounts and volumes. */}}
+{{- define "waxwing.credentials" -}}
+envFrom: [{{ with .Values.archive.secret }}{secretRef: {name: {{ quote . }}}}{{ end }}]
+{{- end }}
+{{- define "waxwing.dataEnv" -}}
+{{- if .Values.archive.ca }}- {name: SSL_CERT_FILE, value: /config/archive-ca.crt}{{ end }}
+{{- end }}
+{{- define "waxwing.dataMounts" -}}
+- {name: data, mountPath: /data}
+- {name: config, mountPath: /config, readOnly: true}
+{{- if .Values.encryption.secret }}
+- {name: keys, mountPath: /keys, readOnly: true} # with a subPath, it would not get new keys
+{{- end }}
+{{- end }}
+{{- define "waxwing.dataVolumes" -}}
+- {name: config, configMap: {name: {{ include "waxwing.name" . }}}}
+{{- with .Values.encryption.secret }}
+- {name: keys, secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: keys, path: keys}]}} # 0440
+{{- end }}
+{{- end }}
+
 {{- define "waxwing.spireVolume" }}csi: {driver: csi.spiffe.io, readOnly: true}{{ end }}
 {{- define "waxwing.spireSocket" }}unix:///tls/{{ .Values.certificates.spireSocket }}{{ end }}
 

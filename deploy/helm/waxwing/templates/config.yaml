@@ -14,12 +14,32 @@ cluster:
 {{- if eq .Values.certificates.source "waxwing" }}
 issuer: {file: /issuer/issuer.pem, passphrase_file: /issuer/passphrase}
 {{- end }}
+{{- with .Values.encryption }}
+{{- if and .secret .keyCommand }}{{ fail "set encryption.secret or encryption.keyCommand, not both" }}
+{{- else if .secret }}
+encryption: {key_file: /keys/keys}
+{{- else if .keyCommand }}
+encryption: {key_command: {{ toJson .keyCommand }}}
+{{- end }}
+{{- end }}
+{{- with .Values.archive }}
+{{- if or .url .recipients .keep .secret .ca }}
+{{- $_ := required "set archive.recipients, such as {age1...}" (join "" .recipients) }}
+archive:
+  url: {{ required "set archive.url, such as s3://bucket/prefix" .url | quote }}
+  recipients: {{ toJson .recipients }}
+  {{- with .keep }}
+  keep: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "waxwing.config" -}}
 {{- $own := include "waxwing.settings" . | fromYaml -}}
 {{- $given := deepCopy .Values.config -}}
 {{- $variables := fromYaml "{node: {id: 0}, advertise: 0, tls: {cert: 0, key: 0, ca: 0, workload_api: 0}}" -}}
+{{- $_ := merge $variables (fromYaml "{encryption: {key_file: 1, key_command: 1}, archive: {url: 1}}") -}}
 {{- range $section, $keys := mergeOverwrite $variables (deepCopy $own) }}{{ range $key, $_ := ternary $keys (dict "" 0) (kindIs "map" $keys) -}}
 {{- if and (hasKey $given $section) (or (not $key) (hasKey (get $given $section) $key)) -}}
 {{- fail (printf "the chart sets config.%s; remove it from your values" (trimSuffix "." (print $section "." $key))) -}}
@@ -47,6 +67,9 @@ metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
 data:
   waxwing.yaml: | {{- include "waxwing.config" . | nindent 4 }}
   policy.yaml: | {{- toYaml $policy | nindent 4 }}
+  {{- with .Values.archive.ca }}
+  archive-ca.crt: {{ quote . }}
+  {{- end }}
 {{- if .Values.policy }}
 ---
 apiVersion: batch/v1

@@ -69,6 +69,17 @@ spec:
   egress:
     - {to: [{{ toJson $brokers }}], ports: [{port: 7421}]}
     - ports: [{port: 53, protocol: UDP}, {port: 53}]
+    {{- range .Values.networkPolicy.egress }}
+    - {{ toJson . }}
+    {{- else }}{{ if or .Values.archive.url .Values.encryption.keyCommand }}
+    {{- $endpoint := regexFind "endpoint=[^&]*" .Values.archive.url | replace "%3A" ":" }}
+    {{- $port := regexFind ":[0-9]+/?$" $endpoint | trimAll ":/" | default (ternary 80 443 (contains "http:" $endpoint)) }}
+    - ports: [{{ range list 443 (int $port) | uniq }}{port: {{ . }}}, {{ end }}]
+    {{- if not .Values.archive.secret }}
+    - to: [{ipBlock: {cidr: 169.254.169.254/32}}, {ipBlock: {cidr: 169.254.170.23/32}}] # the role of the machine or pod
+      ports: [{port: 80}]
+    {{- end }}
+    {{- end }}{{ end }}
 {{- end }}
 {{- if .Values.serviceMonitor.enabled }}
 {{- $secret := print $name "-client-prometheus" }}

@@ -11,12 +11,31 @@ spec:
     spec:
       {{- include "waxwing.pod" $ | nindent 6 }}
       restartPolicy: Never
+      serviceAccountName: {{ include "waxwing.name" $ }}
       automountServiceAccountToken: false
       containers:
         - name: repair
           {{- include "waxwing.container" $ | nindent 10 }}
           args: {{ append $.Values.repair.args "--data-dir=/data/node" | toJson }}
           resources: {{ toJson $.Values.resources }}
-          volumeMounts: [{name: data, mountPath: /data}]
-      volumes: [{name: data, persistentVolumeClaim: {claimName: data-{{ . }}}}]
+          {{- include "waxwing.credentials" $ | nindent 10 }}
+          env:
+            {{- include "waxwing.dataEnv" $ | nindent 12 }}
+            {{- if $.Values.encryption.secret }}
+            - {name: WAXWING_ENCRYPTION_KEY_FILE, value: /keys/keys}
+            {{- end }}
+            {{- with $.Values.encryption.keyCommand }}
+            - {name: WAXWING_ENCRYPTION_KEY_COMMAND, value: {{ join "," . | quote }}}
+            {{- end }}
+          volumeMounts:
+            {{- include "waxwing.dataMounts" $ | nindent 12 }}
+            {{- if $.Values.repair.secret }}
+            - {name: secret, mountPath: /secret, readOnly: true}
+            {{- end }}
+      volumes:
+        - {name: data, persistentVolumeClaim: {claimName: data-{{ . }}}}
+        {{- include "waxwing.dataVolumes" $ | nindent 8 }}
+        {{- with $.Values.repair.secret }}
+        - {name: secret, secret: {secretName: {{ quote . }}, defaultMode: 288}} # 0440
+        {{- end }}
 {{- end }}

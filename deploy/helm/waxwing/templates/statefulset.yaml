@@ -4,6 +4,7 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
+  annotations: {{ toJson .Values.serviceAccount.annotations }}
 automountServiceAccountToken: false
 ---
 apiVersion: policy/v1
@@ -37,7 +38,7 @@ spec:
   template:
     metadata:
       labels: {{- include "waxwing.brokerLabels" . | nindent 8 }}
-      annotations: {{ merge (dict "checksum/config" (include "waxwing.config" . | sha256sum)) .Values.podAnnotations | toJson }}
+      annotations: {{ merge (dict "checksum/config" (print (include "waxwing.config" .) .Values.archive.ca (.Values.serviceAccount.annotations | default "") | sha256sum)) .Values.podAnnotations | toJson }}
     spec:
       {{- include "waxwing.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
@@ -76,7 +77,9 @@ spec:
           {{- include "waxwing.container" . | nindent 10 }}
           args: [serve, -c, /config/waxwing.yaml]
           resources: {{ toJson .Values.resources }}
+          {{- include "waxwing.credentials" . | nindent 10 }}
           env:
+            {{- include "waxwing.dataEnv" . | nindent 12 }}
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: WAXWING_NODE_ID, value: $(POD)}
             - {name: WAXWING_ADVERTISE_CLIENT, value: "$(POD).{{ include "waxwing.nodes" . }}:7420"}
@@ -109,14 +112,13 @@ spec:
             timeoutSeconds: 6
             failureThreshold: 6
           volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: config, mountPath: /config, readOnly: true}
+            {{- include "waxwing.dataMounts" . | nindent 12 }}
             - {name: tls, mountPath: /tls, readOnly: {{ ne $source "waxwing" }}}
             {{- if eq $source "waxwing" }}
             - {name: issuer, mountPath: /issuer, readOnly: true}
             {{- end }}
       volumes:
-        - {name: config, configMap: {name: {{ $name }}}}
+        {{- include "waxwing.dataVolumes" . | nindent 8 }}
         {{- if eq $source "waxwing" }}
         - {name: tls, emptyDir: {medium: Memory, sizeLimit: 1Mi}}
         - name: issuer
