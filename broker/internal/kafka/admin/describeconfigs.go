@@ -26,7 +26,13 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 		return
 	}
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
+	answered := map[string]bool{} // the answer is far larger than the question, so a repeated one gets no second
 	for _, asked := range q.Resources {
+		question := fmt.Sprintf("%d %q %q", asked.ResourceType, asked.ResourceName, asked.ConfigNames)
+		if answered[question] {
+			continue
+		}
+		answered[question] = true
 		list, err := configsOf(l, table, &asked)
 		if len(asked.ConfigNames) > 0 {
 			list = slices.DeleteFunc(list, func(c config) bool { return !slices.Contains(asked.ConfigNames, c.Name) })
