@@ -127,31 +127,16 @@ func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 }
 
 // store passes the batches of an entry to storage, and rotates the segment after them if the entry says so.
-func (f *fsm) store(l *raft.Log) error {
+func (f *fsm) store(l *raft.Log) (err error) {
 	if err := f.dir.Upgrade(f.machine.View().ClusterVersion()); err != nil {
 		return err
 	}
 	f.replayed.Add(uint64(len(l.Data)))
-	f.batches = f.batches[:0]
-	for _, a := range f.effects.Appends {
-		f.batches = append(f.batches, storage.Batch{Partition: a.Partition, Base: a.Base, Count: a.Count,
-			Removed: a.Removed, TimeMs: a.TimeMs, Raw: a.Raw})
-	}
-	if err := f.log.Append(f.batches); err != nil {
+	if f.batches, err = StoreEffects(f.log, f.machine.View(), &f.effects, f.batches); err != nil {
 		return err
-	}
-	clear(f.batches)
-	for _, c := range f.effects.Trimmed {
-		f.log.Trim(c.Partition, c.Low)
-	}
-	for _, p := range f.effects.Dropped {
-		f.log.DropPartition(p)
 	}
 	if !f.effects.SegmentsMerged || len(f.effects.Results) > 1 { // or an idle cluster would rotate and delete for ever
 		f.active.Add(len(l.Data))
-	}
-	if f.effects.SegmentRotated || f.effects.SegmentsMerged {
-		f.log.SetLayout(f.machine.View().Layout())
 	}
 	if f.effects.SegmentRotated {
 		return f.rotate(l)
@@ -279,15 +264,12 @@ func (f *fsm) restoreFrom(h storage.Head) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range rangesOf(m.View()) {
-		if err := f.log.RestorePartition(p.Partition, p.Low, p.Next); err != nil {
-			return err
-		}
+	if err := RestorePartitions(f.log, m.View()); err != nil {
+		return err
 	}
 	if f.members, _, err = raftnode.ParseMembers(h.Point.Meta); err != nil {
 		return err
 	}
-	f.log.SetLayout(m.View().Layout())
 	f.machine, f.index = m, h.Point.Index
 	f.clock.Set(m.View().TimeMs())
 	return nil

@@ -48,6 +48,42 @@ func ApplyEntry(m *state.Machine, skipped *datadir.SkippedEntries, l *raft.Log, 
 	return m.Apply(l.Index, l.Data, e)
 }
 
+// RestorePartitions tells a log that was just opened about the state of its newest checkpoint.
+func RestorePartitions(log *storage.Log, view *state.View) error {
+	for _, p := range rangesOf(view) {
+		if err := log.RestorePartition(p.Partition, p.Low, p.Next); err != nil {
+			return err
+		}
+	}
+	log.SetLayout(view.Layout())
+	return nil
+}
+
+// StoreEffects passes all effects of an entry to the log, except a rotation. view is the state after the entry. It
+// returns batches, which is memory for the next call.
+func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches []storage.Batch) ([]storage.Batch,
+	error) {
+	batches = batches[:0]
+	for _, a := range e.Appends {
+		batches = append(batches, storage.Batch{Partition: a.Partition, Base: a.Base, Count: a.Count,
+			Removed: a.Removed, TimeMs: a.TimeMs, Raw: a.Raw})
+	}
+	if err := log.Append(batches); err != nil {
+		return nil, err
+	}
+	clear(batches)
+	for _, c := range e.Trimmed {
+		log.Trim(c.Partition, c.Low)
+	}
+	for _, p := range e.Dropped {
+		log.DropPartition(p)
+	}
+	if e.SegmentRotated || e.SegmentsMerged {
+		log.SetLayout(view.Layout())
+	}
+	return batches, nil
+}
+
 // paceRead makes raft wait for the current batch of the state machine before it reads an entry that is far ahead. It
 // never waits for an idle state machine, which may need that entry. A leader that is ready has few entries to apply,
 // and its followers must not wait for them.

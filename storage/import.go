@@ -33,7 +33,7 @@ type span struct{ base, next topic.Offset }
 // VerifySnapshot reads a whole snapshot and compares each segment with its description: the CRC of each batch, dense
 // offsets, extents, counts, digest and checkpoint. Errors wrap snapshot.ErrCorrupt, snapshot.ErrNewer or ErrNewer, or
 // come from the stream or from state.
-func VerifySnapshot(ctx context.Context, r *snapshot.Reader, state StateFunc) (*SnapshotContents, error) {
+func VerifySnapshot(ctx context.Context, r snapshot.Source, state StateFunc) (*SnapshotContents, error) {
 	s := scanner{ctx: ctx, in: r, state: state, out: SnapshotContents{runs: map[topic.PartitionID]span{}}}
 	if err := s.run(); err != nil {
 		return nil, err
@@ -58,9 +58,10 @@ func (c *SnapshotContents) CheckCoverage(id topic.PartitionID, low, next topic.O
 // scanner reads the chunks of a snapshot.
 type scanner struct {
 	ctx   context.Context
-	in    *snapshot.Reader
+	in    snapshot.Source
 	state StateFunc
 	build *rebuilder // nil = only verify
+	skip  int        // segments that the source leaves out
 	out   SnapshotContents
 
 	chunk snapshot.Chunk // the current chunk
@@ -73,7 +74,7 @@ func (s *scanner) run() error {
 		return err
 	}
 	list := s.in.Head().Segments
-	for i := range list {
+	for i := s.skip; i < len(list); i++ {
 		if err := s.segment(&list[i], i == len(list)-1); err != nil {
 			return fmt.Errorf("segment %d to %d: %w", list[i].First, list[i].Last, err)
 		}
@@ -222,6 +223,24 @@ type rebuilder struct {
 	sealed     []*segment
 }
 
+// resume takes over the segments that an earlier restore has sealed, and deletes the one that it was writing.
+func (b *rebuilder) resume() error {
+	f, err := scan(b.log.options.Dir, b.log.options.Keys)
+	if err != nil {
+		return err
+	}
+	for _, st := range slices.Concat(f.strays, f.unsealed) {
+		if n := len(f.sealed); n > 0 && st.First <= f.sealed[n-1].Last {
+			return fmt.Errorf("%s: %w; delete the data folder, and begin anew", st.Dir, ErrCorrupt)
+		}
+		if err := remove(st.Dir); err != nil {
+			return err
+		}
+	}
+	b.sealed = f.sealed
+	return nil
+}
+
 // begin opens a segment.
 func (b *rebuilder) begin(m *Summary) error {
 	if b == nil {
@@ -277,11 +296,14 @@ type RestoreOptions struct {
 	State  StateFunc // reads the checkpoint in the snapshot
 	// Checkpoint is called after State. It returns the checkpoint and the metadata for the last segment.
 	Checkpoint func() (iter.Seq[[]byte], []byte)
+	// Resume, if it is set, continues a Restore of the same snapshot that has not sealed the last segment. It is called
+	// first, with the number of segments that Dir has. The source must leave these out.
+	Resume func(sealed int)
 }
 
 // Restore writes the segments of a snapshot to an empty folder, and seals them like any others. After an error the
 // folder is unusable, and the caller must make sure that no log is opened on it.
-func Restore(ctx context.Context, r *snapshot.Reader, o RestoreOptions) (Head, error) {
+func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, error) {
 	l := &Log{options: Options{Dir: o.Dir, Keys: o.Keys, Logger: o.Logger}}
 	if err := l.options.fitDisk(); err != nil {
 		return Head{}, err
@@ -295,7 +317,14 @@ func Restore(ctx context.Context, r *snapshot.Reader, o RestoreOptions) (Head, e
 	l.scrub.init()
 	l.metrics = newMetrics(nil, l)
 	b := &rebuilder{log: l, checkpoint: o.Checkpoint}
-	s := scanner{ctx: ctx, in: r, state: o.State, build: b, out: SnapshotContents{runs: map[topic.PartitionID]span{}}}
+	if o.Resume != nil {
+		if err := b.resume(); err != nil {
+			return Head{}, err
+		}
+		o.Resume(len(b.sealed))
+	}
+	s := scanner{ctx: ctx, in: r, state: o.State, build: b, skip: len(b.sealed),
+		out: SnapshotContents{runs: map[topic.PartitionID]span{}}}
 	if err := s.run(); err != nil {
 		if b.copier.to != nil {
 			err = errors.Join(err, b.copier.to.discard())

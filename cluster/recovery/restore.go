@@ -68,6 +68,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 		return nil, err
 	}
 	r := restorer{RestoreOptions: o, ctx: ctx, out: RestoreReport{*report, rand.Text()}}
+	r.fill, r.resumes = r.segments, func() bool { return false }
 	if _, err := r.target(); err != nil {
 		return nil, err
 	}
@@ -82,6 +83,9 @@ type restorer struct {
 	RestoreOptions
 	ctx context.Context
 	out RestoreReport
+
+	fill    func() (storage.Head, error) // writes the message store
+	resumes func() bool                  // fill can use what an unfinished restore has left
 
 	version format.ClusterVersion // of the snapshot, once its segments are written
 }
@@ -141,14 +145,16 @@ func (r *restorer) write(dir *datadir.Dir) error {
 	}
 	mark := filepath.Join(r.Dir, datadir.RestoreFile)
 	var steps failpoint.Sequence
-	steps.Step("restore.mark", func() error {
-		return errors.Join(durable.WriteFile(mark, []byte(r.out.Digest+"\n")), durable.SyncDir(r.Dir))
-	})
-	if again && steps.Err == nil {
-		steps.Err = r.clean() // a crash here is harmless: the marker file remains
+	if !r.resumes() {
+		steps.Step("restore.mark", func() error {
+			return errors.Join(durable.WriteFile(mark, []byte(r.out.Digest+"\n")), durable.SyncDir(r.Dir))
+		})
+		if again && steps.Err == nil {
+			steps.Err = r.clean() // a crash here is harmless: the marker file remains
+		}
 	}
 	var head storage.Head
-	steps.Step("restore.segments", func() (err error) { head, err = r.segments(); return err })
+	steps.Step("restore.segments", func() (err error) { head, err = r.fill(); return err })
 	steps.Step("restore.log", func() error { return r.log(head) })
 	steps.Step("restore.node", func() error { return dir.CreateRestored(r.NodeID, r.version) })
 	steps.Step("restore.unmark", func() error { return os.Remove(mark) })

@@ -30,6 +30,12 @@ func (c *Chunk) Value() (id topic.PartitionID, base topic.Offset, value []byte, 
 		c.Payload[valueHead:], nil
 }
 
+// Source is a snapshot that is being read. Its methods are those of Reader.
+type Source interface {
+	Head() *Head
+	Next() (Chunk, error)
+}
+
 // Reader reads and checks a snapshot. Each chunk that it returns is intact. The snapshot is complete only once Next has
 // returned io.EOF.
 type Reader struct {

@@ -19,3 +19,25 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 	}
 	return v
 }
+
+// WithRevocations returns the same state with the revocations of a later one added, and how many these are. Tokens that
+// were used or removed by then are removed.
+func (c *Checkpoint) WithRevocations(later *View) (_ *Checkpoint, added int) {
+	with, view := *c, *c.view
+	for r := range later.revocations.all() {
+		if !view.listed(r) {
+			view.revocations.set(r.key(), r)
+			added++
+		}
+	}
+	view.revVersion = max(view.revVersion, later.revVersion)
+	for t := range c.view.tokens.all() {
+		if now, ok := later.tokens.get(string(t.Hash[:])); t.open(view.timeMs) && (!ok || now.Used || now.Removed) {
+			removed := *t
+			removed.Removed = true
+			view.tokens.set(string(t.Hash[:]), &removed)
+		}
+	}
+	with.view = &view
+	return &with, added
+}

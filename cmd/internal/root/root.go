@@ -85,7 +85,8 @@ Exit codes:
 	add("use", pubsub.NewPubCommand(a), pubsub.NewSubCommand(a), pubsub.NewReqCommand(a), pubsub.NewReplyCommand(a),
 		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
-		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), cluster.NewClientsCommand(a))
+		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), storage.NewArchiveCommand(a),
+		cluster.NewClientsCommand(a))
 	add("admin", apply.NewCommand(a), apply.NewExportCommand(a), top.NewCommand(a), topic.NewTransactionCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),
 		serve.NewHealthcheckCommand(a), storage.NewCommand(a), cluster.NewCommand(a), bench.NewCommand(a),

@@ -1,0 +1,319 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// A restore from the archive:
+//
+//	1 segments   those of the base, as from a snapshot, but with the state of the old cluster
+//	2 log        the entries after the base are applied as a node would: they rotate and merge segments
+//	3 cluster    one more rotation, whose checkpoint has the new ID and the later revocations
+//
+// The marker file names the base and the entry. Another restore keeps the segments that are sealed, until step 3 has
+// sealed its own.
+
+// ArchiveOptions say which entry of an archive to restore or verify.
+type ArchiveOptions struct {
+	Catalog *archive.Catalog
+	Index   uint64
+
+	// Progress is called often: with ArchiveSegments and bytes, then with ArchiveLog and entries. It may be nil.
+	Progress func(step ArchiveStep, done, total uint64)
+}
+
+// ArchiveStep is a step that reports progress.
+type ArchiveStep int
+
+// The steps.
+const (
+	ArchiveSegments ArchiveStep = iota
+	ArchiveLog
+)
+
+// ArchiveReport describes the state at an entry of an archive.
+type ArchiveReport struct {
+	Base       string // the object at which the restore begins
+	TimeMs     int64  // log time, unix ms
+	Digest     string // state.Machine.Digest of the old cluster at the entry, hex
+	Topics     int
+	Partitions int
+
+	LaterRevocations int  // were added after the entry, and are in the restored cluster
+	RevocationsGap   bool // later entries are missing, and may have had more of them
+
+	Cluster string // id of the new cluster; only after a restore
+	Resumed bool   // it has continued an earlier restore
+}
+
+// replayer brings a state machine to an entry of the archive.
+type replayer struct {
+	ArchiveOptions
+	base    archive.Base
+	stream  *archive.Stream
+	later   *state.View // has the newest revocations; nil = the entry is the newest
+	machine *state.Machine
+	effects state.Effects
+	report  ArchiveReport
+}
+
+// open reads the base and the later revocations.
+func (p *replayer) open(ctx context.Context) (err error) {
+	if p.Progress == nil {
+		p.Progress = func(ArchiveStep, uint64, uint64) {}
+	}
+	p.report.Base = p.base.Name(p.Catalog.Cluster)
+	if p.stream, err = p.Catalog.Open(ctx, p.base); err != nil {
+		return err
+	}
+	_, total := p.stream.Head().Totals()
+	p.stream.Progress = func(bytes uint64) { p.Progress(ArchiveSegments, min(bytes, total), total) }
+	if p.Index < p.Catalog.Newest {
+		var complete bool
+		if p.later, complete, err = p.Catalog.Revocations(ctx); err != nil {
+			return fmt.Errorf("look for later revocations: %w", err)
+		}
+		p.report.RevocationsGap = !complete
+	}
+	return nil
+}
+
+// readState reads the checkpoint of the base.
+func (p *replayer) readState(chunks iter.Seq2[[]byte, error]) (err error) {
+	p.machine, err = restoreState(p.stream.Head(), chunks)
+	return err
+}
+
+// replay applies the entries up to Index, and calls applied after each command. It returns the last entry's term, or 0.
+func (p *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (term uint64, err error) {
+	at := p.machine.View().Applied()
+	for e, err := range p.Catalog.Entries(ctx, at, p.Index) {
+		if err = cmp.Or(context.Cause(ctx), err); err != nil {
+			return 0, err
+		}
+		if e.Index != at+1 {
+			break
+		}
+		l := &raft.Log{Index: e.Index, Term: e.Term, Data: e.Data}
+		if e.Skipped {
+			err = p.machine.Skip(e.Index, e.Data)
+		} else if e.Applies() {
+			if err = p.apply(l); err == nil {
+				err = applied(l)
+			}
+		}
+		if err != nil {
+			return 0, fmt.Errorf("entry %d: %w", e.Index, err)
+		}
+		at, term = e.Index, e.Term
+		p.Progress(ArchiveLog, at-p.base.Index, p.Index-p.base.Index)
+	}
+	if at != p.Index {
+		return 0, fmt.Errorf("entry %d %w: entry %d is missing", p.Index, archive.ErrNotRestorable, at+1)
+	}
+	view := p.machine.View()
+	p.report.Digest = fmt.Sprintf("%x", p.machine.Digest())
+	p.report.TimeMs, p.report.Topics, p.report.Partitions = view.TimeMs(), view.TopicCount(), view.PartitionCount()
+	return term, nil
+}
+
+func (p *replayer) apply(l *raft.Log) error {
+	p.effects.Reset()
+	return cluster.ApplyEntry(p.machine, &datadir.SkippedEntries{}, l, &p.effects, nil)
+}
+
+// checkpoint returns the state with the later revocations.
+func (p *replayer) checkpoint() (c *state.Checkpoint) {
+	if c = p.machine.Checkpoint(); p.later != nil {
+		c, p.report.LaterRevocations = c.WithRevocations(p.later)
+	}
+	return c
+}
+
+// VerifyArchive reads and checks everything that RestoreArchive would, and applies the log in memory. It needs no disk.
+func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err error) {
+	p := &replayer{ArchiveOptions: o}
+	if p.base, err = o.Catalog.BaseFor(o.Index); err == nil {
+		err = p.open(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer p.stream.Close()
+	contents, err := storage.VerifySnapshot(ctx, p.stream, p.readState)
+	if err != nil {
+		return nil, err
+	}
+	atBase := p.machine.View()
+	if _, err := p.replay(ctx, func(*raft.Log) error { return nil }); err != nil {
+		return nil, err
+	}
+	for old := range atBase.Partitions() { // the log has all other records
+		if now, ok := p.machine.View().Partition(old.ID); ok {
+			if err := contents.CheckCoverage(old.ID, min(now.Low, old.Next), old.Next); err != nil {
+				return nil, fmt.Errorf("topic %s, %w", old.Topic, err)
+			}
+		}
+	}
+	p.checkpoint()
+	return &p.report, nil
+}
+
+// RestoreArchive is like Restore, for an entry of an archive; to.File is not used. Revocations of later entries are
+// kept. After an error or a crash no node starts on the folder, and another RestoreArchive to the same or a later entry
+// continues after the last sealed segment. Any other restore begins anew.
+func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_ *ArchiveReport, err error) {
+	if to.NodeID == "" {
+		return nil, errors.New("restore: no node id")
+	}
+	to.Logger = cmp.Or(to.Logger, slog.New(slog.DiscardHandler))
+	r := &archiveRestorer{restorer{RestoreOptions: to, ctx: ctx}, replayer{ArchiveOptions: o}}
+	r.report.Cluster = rand.Text()
+	if _, err := r.target(); err != nil {
+		return nil, err
+	}
+	if r.base, r.report.Resumed = r.interrupted(); !r.report.Resumed {
+		if r.base, err = o.Catalog.BaseFor(o.Index); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.open(ctx); err != nil {
+		return nil, err
+	}
+	defer r.stream.Close()
+	r.fill, r.resumes = r.store, func() bool { // asked again, now that the folder is locked
+		base, ok := r.interrupted()
+		return ok && base.Name(o.Catalog.Cluster) == r.report.Base
+	}
+	if err := r.run(); err != nil {
+		return nil, fmt.Errorf("restore into %s: %w", to.Dir, err)
+	}
+	return &r.report, nil
+}
+
+// archiveRestorer writes a data folder from an archive.
+type archiveRestorer struct {
+	restorer
+	replayer
+}
+
+const markFormat = "%s up to entry %d\n"
+
+// interrupted returns the base of an earlier restore into the folder, if this one can continue it.
+func (r *archiveRestorer) interrupted() (archive.Base, bool) {
+	text, _ := os.ReadFile(filepath.Join(r.Dir, datadir.RestoreFile))
+	var name string
+	var index uint64
+	_, _ = fmt.Sscanf(string(text), markFormat, &name, &index)
+	base, ok := archive.ParseBase(name)
+	head, _, err := storage.ReadHead(r.storeDir(), r.Keys)
+	return base, ok && err == nil && string(text) == fmt.Sprintf(markFormat, base.Name(r.Catalog.Cluster), index) &&
+		head.Point.Index <= index && index <= r.Index && r.Catalog.Restores(base, r.Index)
+}
+
+func (r *archiveRestorer) storeDir() string { return filepath.Join(r.Dir, datadir.StoreFolder) }
+
+// store writes the message store.
+func (r *archiveRestorer) store() (storage.Head, error) {
+	mark := fmt.Appendf(nil, markFormat, r.report.Base, r.Index)
+	if err := durable.WriteFile(filepath.Join(r.Dir, datadir.RestoreFile), mark); err != nil {
+		return storage.Head{}, err
+	}
+	head, _, err := storage.ReadHead(r.storeDir(), r.Keys)
+	if err == nil && head.Point.Index < r.base.Index {
+		_, err = storage.Restore(r.ctx, r.stream, storage.RestoreOptions{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger,
+			State: r.readState, Resume: r.stream.Skip,
+			Checkpoint: func() (iter.Seq[[]byte], []byte) { return r.machine.Checkpoint().Chunks(), nil }})
+	}
+	if err != nil {
+		return storage.Head{}, err
+	}
+	ctx, cancel := context.WithCancelCause(r.ctx)
+	defer cancel(nil)
+	log, err := storage.Open(storage.Options{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger, OnFatal: cancel})
+	if err != nil {
+		return storage.Head{}, err
+	}
+	stop := tick.Start(context.WithoutCancel(ctx), func(ctx context.Context) { cancel(log.Run(ctx)) }) // Append needs it
+	if err = r.extend(ctx, log); err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	stop()
+	head, _ = log.Head()
+	return head, errors.Join(err, log.Close())
+}
+
+// extend applies the entries after the sealed segments, and then seals the state of the new cluster.
+func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err error) {
+	head, _ := log.Head()
+	if r.machine, err = cluster.RestoreState(state.Limits{}, log.Checkpoint(), head.Point.Index, head.Number); err != nil {
+		return err
+	}
+	if err := cluster.RestorePartitions(log, r.machine.View()); err != nil {
+		return err
+	}
+	var batches []storage.Batch
+	term, err := r.replay(ctx, func(l *raft.Log) (err error) {
+		view := r.machine.View()
+		if batches, err = cluster.StoreEffects(log, view, &r.effects, batches); err == nil && r.effects.SegmentRotated {
+			err = r.rotate(log, r.machine.Checkpoint(), storage.LogPosition{Index: l.Index, Term: l.Term})
+		}
+		if err == nil && r.effects.SegmentsMerged { // at once: the layout remembers only the last few merges
+			if err = log.WaitSealed(ctx, view.Segment()-1); err == nil {
+				err = log.Compact(ctx)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	view := r.machine.View()
+	for p := range view.Partitions() {
+		if err := log.CheckCoverage(p.ID, p.Low, p.Next); err != nil {
+			return fmt.Errorf("topic %s, %w", p.Topic, err)
+		}
+	}
+	end := storage.LogPosition{Index: r.Index + 1, Term: max(term, head.Point.Term)}
+	members := raftnode.Members{Index: end.Index, Encoded: raft.EncodeConfiguration(r.members())}
+	end.Meta, r.version = members.Append(nil), view.ClusterVersion()
+	err = r.apply(&raft.Log{Index: end.Index, Data: state.AppendCommand(state.AppendEntryHeader(nil, view.TimeMs()),
+		state.Encode(&state.RotateSegment{Segment: view.Segment()}))})
+	if err == nil {
+		_, err = cluster.StoreEffects(log, r.machine.View(), &r.effects, batches)
+	}
+	if err == nil {
+		err = r.rotate(log, r.checkpoint().OfCluster(r.report.Cluster), end)
+	}
+	if err != nil {
+		return err
+	}
+	return log.WaitSealed(ctx, view.Segment())
+}
+
+func (r *archiveRestorer) rotate(log *storage.Log, c *state.Checkpoint, at storage.LogPosition) error {
+	return failpoint.Step("segment.rotate", func() error {
+		return log.Rotate(storage.Rotation{Number: c.Segment() - 1, Point: at, Checkpoint: c.Chunks(),
+			Version: r.machine.View().ClusterVersion()})
+	})
+}

@@ -1,0 +1,259 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/position"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// NewArchiveCommand returns waxwing archive.
+func NewArchiveCommand(a *cli.App) *cobra.Command {
+	return cli.CommandGroup("archive", "Restore a cluster from its archive, as it was at any entry",
+		newArchiveKeygen(a), newArchiveList(a), newArchiveVerify(a), newArchiveRestore(a))
+}
+
+// archiveFlags select an archive, and an entry in it.
+type archiveFlags struct {
+	keyFlags
+	cluster string
+	ignore  []string
+	at      string
+	before  uint64
+}
+
+func (f *archiveFlags) add(c *cobra.Command) {
+	f.keyFlags.add(c)
+	c.Flags().StringVar(&f.cluster, "cluster", "", "`ID` of the cluster, if the bucket has the archives of several")
+	c.Flags().StringArrayVar(&f.ignore, "ignore", nil,
+		"treat the base or log object with this `name` as missing; repeatable")
+}
+
+func (f *archiveFlags) addEntry(c *cobra.Command) {
+	c.Flags().StringVar(&f.at, "at", "", "the state at this `time`, such as 2026-11-24T10:00:00Z or -1h")
+	c.Flags().Uint64Var(&f.before, "before", 0, "the state before the entry with this `index`, from 'archive ls'")
+}
+
+// parseTime reads a time or an age, and returns unix ms.
+func parseTime(flag, text string) (int64, error) {
+	switch kind, ms, err := position.Parse(text); {
+	case err == nil && kind == protocol.StartTime:
+		return ms, nil
+	case err == nil && kind == protocol.StartAgo:
+		return time.Now().UnixMilli() - ms, nil
+	}
+	return 0, cli.UsageError("%s %q: use a time such as 2026-11-24T10:00:00Z, or an age such as -1h", flag, text)
+}
+
+// catalogs lists the selected archives, of which there is at least one.
+func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (list []*archive.Catalog, err error) {
+	r := archive.Reader{Ignore: f.ignore}
+	if r.Bucket, err = bucket.Open(url); err != nil {
+		return nil, cli.UsageError("%w", err)
+	}
+	if len(f.files) > 0 {
+		if r.Keys, r.Trust, err = f.load(a); err != nil {
+			return nil, err
+		}
+	}
+	if list, err = r.Catalogs(ctx, f.cluster); err == nil && len(list) == 0 {
+		problem := "there is no archive at this URL; use the one in archive.url"
+		if f.cluster != "" {
+			problem = fmt.Sprintf("there is no archive of cluster %s at this URL; 'archive ls' lists them", f.cluster)
+		}
+		err = &cli.ExitError{Code: cli.ExitNotFound, Err: errors.New(problem)}
+	}
+	return list, err
+}
+
+// options finds the selected entry.
+func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o recovery.ArchiveOptions, err error) {
+	at, before := c.Flags().Changed("at"), c.Flags().Changed("before")
+	var atMs int64
+	switch {
+	case len(f.files) == 0:
+		err = cli.UsageError("archive %s: --decrypt-key is required", c.Name())
+	case at && before:
+		err = cli.UsageError("give --at or --before, not both")
+	case before && f.before == 0:
+		err = cli.UsageError("--before 0: the first entry has the index 1")
+	case at:
+		atMs, err = parseTime("--at", f.at)
+	}
+	if err != nil {
+		return o, err
+	}
+	list, err := f.catalogs(c.Context(), a, url)
+	if err != nil {
+		return o, err
+	}
+	if len(list) > 1 {
+		return o, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
+			strings.Join(clusterTable(list).Lines(), "\n"))
+	}
+	switch o.Catalog = list[0]; {
+	case at:
+		o.Index, err = o.Catalog.At(c.Context(), atMs)
+	case before:
+		o.Index = f.before - 1
+	default:
+		if o.Index, err = o.Catalog.Latest(); err == nil && o.Index < o.Catalog.Newest {
+			fmt.Fprintf(a.Stderr, "warning: the cluster had reached entry %d, but its log was archived only up to entry %d\n",
+				o.Catalog.Newest, o.Index)
+		}
+	}
+	return o, withAdvice(err)
+}
+
+// startProgress shows the progress of o.
+func startProgress(a *cli.App, o *recovery.ArchiveOptions) *cli.Progress {
+	progress := a.StartProgress("reading the base")
+	o.Progress = func(step recovery.ArchiveStep, done, total uint64) {
+		if step == recovery.ArchiveSegments {
+			progress.SetBytes("segments", done, total)
+		} else {
+			progress.Setf("log: %d of %d entries", done, total)
+		}
+	}
+	return progress
+}
+
+// showArchive prints the result of a restore into dir, or of a verification.
+func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveReport, dir string) error {
+	if r.RevocationsGap {
+		fmt.Fprintln(a.Stderr, "warning: later entries are missing from the archive; revocations in them are not restored")
+	}
+	j := struct {
+		Cluster          string `json:"cluster"`
+		NewCluster       string `json:"new_cluster,omitempty"`
+		DataDir          string `json:"data_dir,omitempty"`
+		Resumed          bool   `json:"resumed,omitempty"`
+		Base             string `json:"base"`
+		Index            uint64 `json:"index"`
+		Time             string `json:"time"`
+		Topics           int    `json:"topics"`
+		Partitions       int    `json:"partitions"`
+		LaterRevocations int    `json:"later_revocations"`
+		RevocationsGap   bool   `json:"revocations_gap,omitempty"`
+		Digest           string `json:"state_digest"`
+	}{o.Catalog.Cluster, r.Cluster, dir, r.Resumed, r.Base, o.Index, cli.FormatTime(time.UnixMilli(r.TimeMs)), r.Topics,
+		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest}
+	t := &cli.Table{}
+	t.Add("cluster", j.Cluster)
+	if j.NewCluster != "" {
+		t.Add("new cluster", j.NewCluster)
+	}
+	t.Add("index", j.Index)
+	t.Add("time", j.Time)
+	t.Add("topics", j.Topics)
+	t.Add("partitions", j.Partitions)
+	t.Add("later revocations", j.LaterRevocations)
+	t.Add("state digest", j.Digest)
+	return a.Print(j, t)
+}
+
+func newArchiveVerify(a *cli.App) *cobra.Command {
+	var f archiveFlags
+	c := &cobra.Command{
+		Use:   "verify URL --decrypt-key FILE",
+		Short: "Prove that a restore would work, without writing anything",
+		Long: `Do what 'archive restore' does, but in memory: download and decrypt the objects, check their
+signatures and every batch, and apply the log. Exit code 0 means that the entry can be restored.
+
+Without --at and --before, it verifies the newest entry, and also that no older base lacks a segment.
+Gaps in the past are printed as warnings.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(c *cobra.Command, list []string) error {
+			o, err := f.options(c, a, list[0])
+			if err != nil {
+				return err
+			}
+			whole := f.at == "" && f.before == 0
+			progress := startProgress(a, &o)
+			if whole {
+				err = o.Catalog.CheckBases(c.Context())
+			}
+			var report *recovery.ArchiveReport
+			if err == nil {
+				report, err = recovery.VerifyArchive(c.Context(), o)
+			}
+			if progress.Stop(); err != nil {
+				return withAdvice(err)
+			}
+			if whole {
+				for _, g := range gapsOf(o.Catalog) {
+					fmt.Fprintf(a.Stderr, "warning: entries %d to %d cannot be restored\n", g.First, g.Last)
+				}
+			}
+			return showArchive(a, o, report, "")
+		},
+	}
+	f.add(c)
+	f.addEntry(c)
+	return c
+}
+
+func newArchiveRestore(a *cli.App) *cobra.Command {
+	var f archiveFlags
+	var to recovery.RestoreOptions
+	var loadKeys func() (*keyring.Ring, error)
+	c := &cobra.Command{
+		Use:   "restore URL --decrypt-key FILE --data-dir DIR --node-id ID",
+		Short: "Create the data folder of a new cluster from an archive",
+		Long: `Create a data folder from the archive at URL. The result is a new cluster with one node and a new
+cluster ID. It has the topics, records, groups, policy, producers and transactions of the newest
+entry, or of the one that --at or --before selects. Certificates that were revoked later stay revoked.
+Start it with 'waxwing serve'.
+
+The signatures are checked with the roots of --ca, -c or the context. DIR must be empty or not exist
+yet; its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
+command again: it keeps the segments that it has.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(c *cobra.Command, list []string) error {
+			if to.Dir == "" || to.NodeID == "" {
+				return cli.UsageError("archive restore: --data-dir and --node-id are required")
+			}
+			if err := identity.CheckNode(to.NodeID); err != nil {
+				return cli.UsageError("--node-id %q cannot be part of an identity: %w", to.NodeID, err)
+			}
+			o, err := f.options(c, a, list[0])
+			if err != nil {
+				return err
+			}
+			if to.Keys, err = loadKeys(); err != nil {
+				return err
+			}
+			cli.SetUmask()
+			to.Logger = slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			progress := startProgress(a, &o)
+			report, err := recovery.RestoreArchive(c.Context(), o, to)
+			if progress.Stop(); err != nil { // the folder may belong to something else and must not change
+				return withAdvice(err)
+			}
+			cli.AuditOffline(to.Dir, to.NodeID, "archive restore",
+				fmt.Sprintf("entry %d of cluster %s as cluster %s", o.Index, o.Catalog.Cluster, report.Cluster), nil)
+			a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
+				report.Cluster, to.NodeID, to.Dir)
+			return showArchive(a, o, report, to.Dir)
+		},
+	}
+	f.add(c)
+	f.addEntry(c)
+	c.Flags().StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")
+	c.Flags().StringVar(&to.NodeID, "node-id", "", "name of the node that will run on it (node.id)")
+	loadKeys = a.KeyFlag(c)
+	return c
+}

@@ -1,0 +1,107 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/durable"
+)
+
+// keyFlags say how the archive, or an encrypted backup, is decrypted and who may have signed it.
+type keyFlags struct {
+	files  []string
+	config string
+}
+
+func (k *keyFlags) add(c *cobra.Command) {
+	c.Flags().StringArrayVar(&k.files, "decrypt-key", nil, "`file` with private keys from 'archive keygen'; repeatable")
+	c.Flags().StringVarP(&k.config, "config", "c", "",
+		"configuration `file` of a node, for the roots and identity.rules that signatures are checked with")
+}
+
+// load reads the private keys, of which there may be none, and the roots.
+func (k *keyFlags) load(a *cli.App) (keys archive.Keys, trust identity.SignerTrust, err error) {
+	if keys, err = archive.ReadKeys(k.files...); err != nil {
+		return nil, trust, cli.UsageError("--decrypt-key: %w", err)
+	}
+	conf := &config.Config{}
+	if k.config != "" {
+		if conf, err = config.Load(k.config, a.Env, nil); err != nil {
+			return nil, trust, err
+		}
+	}
+	file := cmp.Or(a.Flags.CA, conf.TLSCA)
+	if file == "" {
+		target, err := a.ResolveTarget()
+		if err != nil {
+			return nil, trust, err
+		}
+		if file = target.CA.Value; file == "" {
+			return nil, trust, cli.UsageError("the signatures are checked with the cluster's root certificates, which " +
+				"every client has; give them with --ca")
+		}
+	}
+	trust = identity.SignerTrust{TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}
+	if trust.Roots, err = identity.ReadCertificates(file); err != nil {
+		return nil, trust, cli.UsageError("%w", err)
+	}
+	return keys, trust, nil
+}
+
+// withAdvice adds what to do about an object that cannot be read.
+func withAdvice(err error) error {
+	object, named := errors.AsType[*archive.ObjectError](err)
+	var advice []string
+	switch {
+	case errors.Is(err, archive.ErrWrongKey):
+		return fmt.Errorf("%w; give one of its private keys with --decrypt-key", err)
+	case errors.Is(err, archive.ErrUntrusted):
+		advice = append(advice, "if the root has changed since, give --ca a file with the old and the new one")
+	}
+	if named && (errors.Is(err, archive.ErrUntrusted) || errors.Is(err, archive.ErrCorrupt)) {
+		if _, _, segment := archive.ParseSegment(object.Name); !segment {
+			advice = append(advice, "to do without it, use --ignore "+object.Name)
+		}
+	}
+	for _, text := range advice {
+		err = fmt.Errorf("%w; %s", err, text)
+	}
+	return err
+}
+
+func newArchiveKeygen(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "keygen FILE",
+		Short: "Make a key pair for the archive and for encrypted backups",
+		Long: `Write a new private key to FILE, with mode 0600, and print its public key. An existing file is never
+replaced. The nodes get only the public key. Keep FILE away from them and from the bucket: without it,
+nothing can be restored. The keys are those of age (age-encryption.org).`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(_ *cobra.Command, list []string) error {
+			text, public, err := archive.GenerateKey()
+			if err != nil {
+				return err
+			}
+			f, err := os.OpenFile(list[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+			if err != nil {
+				return cli.UsageError("%w", err)
+			}
+			_, err = f.Write(text)
+			if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(list[0]))); err != nil {
+				return errors.Join(err, os.Remove(list[0]))
+			}
+			t := &cli.Table{}
+			t.Add(public)
+			return a.Print(map[string]string{"file": list[0], "public_key": public}, t)
+		},
+	}
+}

@@ -1,0 +1,137 @@
+package storage
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+)
+
+// archiveJSON is the archive of a cluster as -o json prints it.
+type archiveJSON struct {
+	Cluster string       `json:"cluster"`
+	Periods []periodJSON `json:"periods"`
+	Gaps    []gap        `json:"gaps"`
+}
+
+type periodJSON struct {
+	First   uint64           `json:"first"`
+	Last    uint64           `json:"last"`
+	From    string           `json:"from"`
+	To      string           `json:"to"`
+	Changes []archive.Change `json:"changes,omitempty"`
+}
+
+// gap is a range of entries that cannot be restored.
+type gap struct {
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+}
+
+// gapsOf returns the gaps. The i-th follows the i-th period.
+func gapsOf(c *archive.Catalog) []gap {
+	gaps := []gap{}
+	for i, p := range c.Periods {
+		if i+1 < len(c.Periods) {
+			gaps = append(gaps, gap{p.Last + 1, c.Periods[i+1].First - 1})
+		} else if c.Stranded() {
+			gaps = append(gaps, gap{p.Last + 1, c.Newest})
+		}
+	}
+	return gaps
+}
+
+func describeArchive(c *archive.Catalog) archiveJSON {
+	j := archiveJSON{c.Cluster, []periodJSON{}, gapsOf(c)}
+	for _, p := range c.Periods {
+		j.Periods = append(j.Periods, periodJSON{First: p.First, Last: p.Last,
+			From: cli.FormatTime(time.UnixMilli(p.FirstMs)), To: cli.FormatTime(time.UnixMilli(p.LastMs))})
+	}
+	return j
+}
+
+// clusterTable has a row for each archive.
+func clusterTable(list []*archive.Catalog) *cli.Table {
+	t := &cli.Table{Head: []string{"CLUSTER", "FROM", "TO", "GAPS"}}
+	for _, c := range list {
+		if j := describeArchive(c); len(j.Periods) == 0 {
+			t.Add(j.Cluster, "-", "-", "-")
+		} else {
+			t.Add(j.Cluster, j.Periods[0].From, j.Periods[len(j.Periods)-1].To, len(j.Gaps))
+		}
+	}
+	return t
+}
+
+// eventTable has the periods, gaps and changes of one archive, in the order of the log.
+func eventTable(j *archiveJSON) *cli.Table {
+	t := &cli.Table{Head: []string{"INDEX", "TIME", "EVENT", "TARGET", "BY"}}
+	for i, p := range j.Periods {
+		t.Add(p.First, p.From, "restorable from here", "-", "-")
+		for _, c := range p.Changes {
+			t.Add(c.Index, cli.FormatTime(c.Time), c.Action, cli.OrDash(c.Target), cli.OrDash(c.By))
+		}
+		t.Add(p.Last, p.To, "restorable up to here", "-", "-")
+		if i < len(j.Gaps) {
+			t.Add(j.Gaps[i].First, "-", fmt.Sprintf("gap up to entry %d", j.Gaps[i].Last), "-", "-")
+		}
+	}
+	return t
+}
+
+func newArchiveList(a *cli.App) *cobra.Command {
+	var f archiveFlags
+	var since string
+	c := &cobra.Command{
+		Use:   "ls URL",
+		Short: "Show what can be restored, and the administrative changes in that period",
+		Long: `Show the entries that can be restored, and the gaps between them. This reads only the names of
+objects; 'archive verify' proves that they are intact.
+
+With --decrypt-key it also lists the administrative changes, including those that the cluster refused.
+To undo one, give its index to 'archive restore --before'. If the bucket has the archives of several
+clusters, it lists those instead; choose one with --cluster.`,
+		Args: cli.Args(cobra.ExactArgs(1)),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			var sinceMs int64
+			if since != "" {
+				if sinceMs, err = parseTime("--since", since); err != nil {
+					return err
+				}
+			}
+			catalogs, err := f.catalogs(c.Context(), a, args[0])
+			if err != nil {
+				return err
+			}
+			var list []archiveJSON
+			for _, catalog := range catalogs {
+				list = append(list, describeArchive(catalog))
+			}
+			if len(list) > 1 {
+				a.Infof("the bucket has the archives of %d clusters; choose one with --cluster", len(list))
+				return a.Print(list, clusterTable(catalogs))
+			}
+			switch only := catalogs[0]; {
+			case len(only.Periods) == 0:
+				_, err := only.Latest()
+				return err
+			case len(f.files) == 0:
+				a.Infof("cluster %s; add --decrypt-key to see its administrative changes", only.Cluster)
+			default:
+				a.Infof("cluster %s", only.Cluster)
+				for i, p := range only.Periods {
+					if list[0].Periods[i].Changes, err = only.Changes(c.Context(), p, sinceMs); err != nil {
+						return withAdvice(err)
+					}
+				}
+			}
+			return a.Print(list, eventTable(&list[0]))
+		},
+	}
+	f.add(c)
+	c.Flags().StringVar(&since, "since", "", "list only the changes from this `time` on, such as -1h")
+	return c
+}

@@ -1,0 +1,281 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// ErrNotRestorable means that the archive lacks what a restore to an entry or a time needs.
+var ErrNotRestorable = errors.New("cannot be restored")
+
+// Reader reads the archives in a bucket.
+type Reader struct {
+	Bucket bucket.Bucket
+	Keys   Keys
+	Trust  identity.SignerTrust
+	Ignore []string // names of bases and log objects that count as missing
+}
+
+// Catalog is the archive of one cluster, as the names of its objects describe it. An object is verified only when it
+// is read.
+type Catalog struct {
+	Reader
+	Cluster string
+	Periods []Period // oldest first; there is a gap between two of them
+	Newest  uint64   // the last entry that a name mentions
+
+	bases []Base // by Index, without their segments
+	logs  []Log  // by First
+	runs  []Log  // the logs, joined where they touch; not names of objects
+}
+
+// Period says that each of the entries First to Last can be restored.
+type Period struct {
+	First, Last     uint64
+	FirstMs, LastMs int64 // log time, unix ms
+}
+
+func (p Period) String() string {
+	return fmt.Sprintf("entries %d to %d (%s to %s)", p.First, p.Last, timeText(p.FirstMs), timeText(p.LastMs))
+}
+
+func timeText(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
+
+// Catalogs lists the archive of one cluster, or of all if cluster is "". It leaves out folders without a base or a log.
+func (r Reader) Catalogs(ctx context.Context, cluster string) (list []*Catalog, err error) {
+	for after := ""; ; {
+		folder := cluster
+		if cluster == "" {
+			if folder, err = r.nextFolder(ctx, after); err != nil || folder == "" {
+				return list, err
+			}
+			after = folder + "/\x7f"
+		}
+		c := &Catalog{Reader: r, Cluster: folder}
+		if err := c.list(ctx); err != nil {
+			return nil, err
+		}
+		if c.Newest > 0 {
+			list = append(list, c)
+		}
+		if cluster != "" {
+			return list, nil
+		}
+	}
+}
+
+// nextFolder returns the first folder with an object of an archive after a name, or "".
+func (r Reader) nextFolder(ctx context.Context, after string) (string, error) {
+	for o, err := range r.Bucket.List(ctx, "", after) {
+		folder, _, _ := strings.Cut(o.Name, "/")
+		if err != nil || strings.HasPrefix(o.Name, BasePrefix(folder)) || strings.HasPrefix(o.Name, LogPrefix(folder)) {
+			return folder, err
+		}
+	}
+	return "", nil
+}
+
+// list reads the names. Bases come first, because a leader may still be writing.
+func (c *Catalog) list(ctx context.Context) (err error) {
+	if c.bases, err = listAs(ctx, c, BasePrefix(c.Cluster), ParseBase); err != nil {
+		return err
+	}
+	if c.logs, err = listAs(ctx, c, LogPrefix(c.Cluster), ParseLog); err != nil {
+		return err
+	}
+	for _, l := range c.logs {
+		if n := len(c.runs) - 1; n < 0 || l.First > c.runs[n].Last+1 {
+			c.runs = append(c.runs, l)
+		} else if l.Last > c.runs[n].Last {
+			c.runs[n].Last, c.runs[n].TimeMs = l.Last, l.TimeMs
+		}
+		c.Newest = max(c.Newest, l.Last)
+	}
+	byFrom := func(a, b Base) int { return cmp.Compare(a.From, b.From) }
+	for _, b := range slices.SortedFunc(slices.Values(c.bases), byFrom) {
+		c.Newest = max(c.Newest, b.From)
+		p, n := c.periodOf(b), len(c.Periods)-1
+		switch {
+		case p.Last < p.First:
+		case n < 0 || p.First > c.Periods[n].Last+1:
+			c.Periods = append(c.Periods, p)
+		case p.Last > c.Periods[n].Last:
+			c.Periods[n].Last, c.Periods[n].LastMs = p.Last, p.LastMs
+		}
+	}
+	return nil
+}
+
+// listAs lists the objects of one kind.
+func listAs[T any](ctx context.Context, c *Catalog, prefix string, parse func(string) (T, bool)) (list []T, err error) {
+	for o, err := range c.Bucket.List(ctx, prefix, "") {
+		if err != nil {
+			return nil, err
+		}
+		if v, ok := parse(o.Name); ok && !slices.Contains(c.Ignore, o.Name) {
+			list = append(list, v)
+		}
+	}
+	return list, nil
+}
+
+// periodOf returns what can be restored from a base. It is empty if the log does not reach From.
+func (c *Catalog) periodOf(b Base) Period {
+	p := Period{b.From, b.Index, b.TimeMs, b.TimeMs}
+	for _, run := range c.runs {
+		if run.First <= b.Index+1 && run.Last > b.Index {
+			p.Last, p.LastMs = run.Last, max(run.TimeMs, b.TimeMs)
+		}
+	}
+	return p
+}
+
+// Restores reports whether the archive has a base, and the log from there to an entry.
+func (c *Catalog) Restores(b Base, index uint64) bool {
+	p := c.periodOf(b)
+	return p.First <= index && index <= p.Last &&
+		slices.ContainsFunc(c.bases, func(o Base) bool { return o.Name("") == b.Name("") })
+}
+
+// BaseFor returns the newest base from which an entry can be restored, or an error that wraps ErrNotRestorable.
+func (c *Catalog) BaseFor(index uint64) (Base, error) {
+	for _, b := range slices.Backward(c.bases) {
+		if p := c.periodOf(b); p.First <= index && index <= p.Last {
+			return b, nil
+		}
+	}
+	return Base{}, c.notRestorable(fmt.Sprintf("entry %d", index))
+}
+
+func (c *Catalog) notRestorable(what string) error {
+	if len(c.Periods) == 0 {
+		return fmt.Errorf("%s %w: the archive has no base with the log that it needs", what, ErrNotRestorable)
+	}
+	return fmt.Errorf("%s %w: the archive has %s", what, ErrNotRestorable, strings.Trim(fmt.Sprint(c.Periods), "[]"))
+}
+
+// Stranded reports whether the log goes on after the last period. A gap, or a missing base, makes that part useless.
+func (c *Catalog) Stranded() bool {
+	return len(c.runs) > 0 && (len(c.Periods) == 0 || c.runs[len(c.runs)-1].Last > c.Periods[len(c.Periods)-1].Last)
+}
+
+// Latest returns the last entry that can be restored. If the log goes on after a gap, it returns an error that wraps
+// ErrNotRestorable instead, so that nobody loses those entries unawares.
+func (c *Catalog) Latest() (uint64, error) {
+	if len(c.Periods) == 0 {
+		return 0, c.notRestorable("the cluster")
+	}
+	last := c.Periods[len(c.Periods)-1]
+	if c.Stranded() {
+		return 0, fmt.Errorf("the newest entry, %d, %w: the log has a gap after entry %d (%s), and no base follows it; "+
+			"to give up everything later, use --before %d", c.Newest, ErrNotRestorable, last.Last, timeText(last.LastMs),
+			last.Last+1)
+	}
+	return last.Last, nil
+}
+
+// At returns the last entry at or before a log time in unix ms. It reads a log object or two.
+func (c *Catalog) At(ctx context.Context, ms int64) (uint64, error) {
+	i := slices.IndexFunc(c.Periods, func(p Period) bool { return p.FirstMs <= ms && ms <= p.LastMs })
+	if i < 0 {
+		return 0, c.notRestorable("the time " + timeText(ms))
+	}
+	p := c.Periods[i]
+	for e, err := range c.entries(ctx, p.First, p.Last, func(l Log) bool { return l.TimeMs > ms }) {
+		if err != nil {
+			return 0, err
+		}
+		if e.Applies() && state.EntryTimeMs(e.Data) > ms {
+			return e.Index - 1, nil
+		}
+	}
+	return p.Last, nil
+}
+
+// Change is an administrative change in the archive.
+type Change struct {
+	Index uint64    `json:"index"`
+	Time  time.Time `json:"time"`
+	state.DescribedChange
+}
+
+// Changes returns the administrative changes that a restore within p can undo, from a log time in unix ms on. It reads
+// only the log objects that have some.
+func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []Change, err error) {
+	for e, err := range c.entries(ctx, p.First, p.Last, func(l Log) bool { return l.Changes && l.TimeMs >= sinceMs }) {
+		if err != nil {
+			return nil, err
+		}
+		if ms := state.EntryTimeMs(e.Data); e.Applies() && ms >= sinceMs {
+			for _, d := range state.DescribeChanges(e.Data) {
+				list = append(list, Change{e.Index, time.UnixMilli(ms).UTC(), d})
+			}
+		}
+	}
+	return list, nil
+}
+
+// Revocations returns a state that has the newest revocations and tokens of the archive. complete is false if entries
+// are missing that may have had more of them.
+func (c *Catalog) Revocations(ctx context.Context) (view *state.View, complete bool, err error) {
+	if len(c.bases) == 0 {
+		return nil, false, c.notRestorable("the cluster")
+	}
+	newest := c.bases[len(c.bases)-1]
+	s, err := c.Open(ctx, newest)
+	if err != nil {
+		return nil, false, err
+	}
+	m, err := state.Restore(state.Limits{}, s.checkpoint)
+	if err != nil {
+		return nil, false, &ObjectError{newest.Name(c.Cluster), err}
+	}
+	view = m.View()
+	for e, err := range c.Entries(ctx, newest.Index, math.MaxUint64) { // all: a name can lie about its changes
+		if err != nil {
+			return nil, false, err
+		}
+		if e.Applies() {
+			view = view.PreviewRevocations(state.Limits{}, e.Data)
+		}
+	}
+	return view, c.periodOf(newest).Last == c.Newest, nil
+}
+
+// CheckBases verifies the head of every base, and that the segment objects which it names exist.
+func (c *Catalog) CheckBases(ctx context.Context) error {
+	have := map[string]bool{}
+	for o, err := range c.Bucket.List(ctx, SegmentPrefix(c.Cluster), "") {
+		if err != nil {
+			return err
+		}
+		have[o.Name] = true
+	}
+	for _, b := range c.bases {
+		name := b.Name(c.Cluster)
+		body, err := c.Bucket.Get(ctx, name, 0, -1)
+		if errors.Is(err, bucket.ErrNotFound) {
+			continue // the leader has just deleted it
+		} else if err != nil {
+			return err
+		}
+		b, err = ReadBase(name, body, c.Trust)
+		if _ = body.Close(); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(b.Segments, func(s Segment) bool { return !have[s.Name] }); i >= 0 {
+			return &ObjectError{name, fmt.Errorf("it needs %s: %w", b.Segments[i].Name, bucket.ErrNotFound)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,124 @@
+package archive
+
+import (
+	"context"
+	"io"
+	"iter"
+	"sync"
+)
+
+// readAhead is how many log objects are fetched while an earlier one is used. Most are small, so round trips count.
+const readAhead = 7
+
+// Entries yields the entries after one index and up to another, in order and once each. It passes over gaps. An entry
+// is yielded only when its whole object is verified. An error ends the iteration.
+func (c *Catalog) Entries(ctx context.Context, after, last uint64) iter.Seq2[*Entry, error] {
+	return c.entries(ctx, after, last, func(Log) bool { return true })
+}
+
+// entries is Entries of the objects that are wanted.
+func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(Log) bool) iter.Seq2[*Entry, error] {
+	type fetch struct {
+		done    chan struct{}
+		entries []Entry
+		err     error
+	}
+	return func(yield func(*Entry, error) bool) {
+		var work sync.WaitGroup
+		defer work.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		logs, next := c.cover(after, last, wanted), after+1
+		var queue []*fetch
+		for len(logs)+len(queue) > 0 {
+			for ; len(logs) > 0 && len(queue) <= readAhead; logs = logs[1:] {
+				f, l := &fetch{done: make(chan struct{})}, logs[0]
+				queue = append(queue, f)
+				work.Go(func() {
+					defer close(f.done)
+					f.entries, f.err = c.readLog(ctx, l)
+				})
+			}
+			f := queue[0]
+			queue[0], queue = nil, queue[1:]
+			if <-f.done; f.err != nil {
+				yield(nil, f.err)
+				return
+			}
+			for i := range f.entries {
+				if e := &f.entries[i]; next <= e.Index && e.Index <= last {
+					if next = e.Index + 1; !yield(e, nil) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// cover returns the wanted objects that add entries after one index and up to another.
+func (c *Catalog) cover(after, last uint64, wanted func(Log) bool) (list []Log) {
+	for _, l := range c.logs {
+		if after < last && l.Last > after && l.First <= last && wanted(l) {
+			list, after = append(list, l), l.Last
+		}
+	}
+	return list
+}
+
+func (c *Catalog) readLog(ctx context.Context, l Log) ([]Entry, error) {
+	d, err := c.download(ctx, l.Name(c.Cluster))
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	entries, err := l.read(d.content)
+	if err != nil {
+		return nil, &ObjectError{d.object.Name, err}
+	}
+	return entries, nil
+}
+
+// download is an object that is being read from the bucket.
+type download struct {
+	io.Closer
+	object  *Object
+	content io.Reader
+}
+
+func (r *Reader) download(ctx context.Context, name string) (_ *download, err error) {
+	body := &body{get: func(offset int64) (io.ReadCloser, error) { return r.Bucket.Get(ctx, name, offset, -1) }}
+	if body.ReadCloser, err = body.get(0); err != nil {
+		return nil, err
+	}
+	d := &download{Closer: body}
+	if d.object, err = openNamed(name, body, r.Trust); err == nil {
+		d.content, err = d.object.Decrypt(r.Keys)
+	}
+	if err != nil {
+		_ = body.Close()
+		return nil, &ObjectError{name, err}
+	}
+	return d, nil
+}
+
+// body reads an object. If a request breaks after it has brought something, another one asks for the rest.
+type body struct {
+	io.ReadCloser
+	get           func(offset int64) (io.ReadCloser, error)
+	began, offset int64 // of the current request, and of the next byte
+}
+
+func (b *body) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if b.offset += int64(n); err == nil || err == io.EOF || b.offset == b.began {
+		return n, err
+	}
+	rest, again := b.get(b.offset)
+	if again != nil {
+		return n, err
+	}
+	_ = b.ReadCloser.Close()
+	b.ReadCloser, b.began = rest, b.offset
+	return n, nil
+}
