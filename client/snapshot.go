@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,13 +28,18 @@ type Snapshot struct {
 	Taken   time.Time
 	Records uint64
 	Bytes   uint64 // of the stream
-	SHA256  string // of what the stream holds, hex; its last 32 bytes
+	SHA256  string // of what the stream holds, hex; its last 32 bytes. "" if it is encrypted
 }
 
 // SnapshotOptions change how a snapshot is saved.
 type SnapshotOptions struct {
 	// Progress is called after each part with the bytes received so far and the approximate total.
 	Progress func(bytes, about uint64)
+
+	// Recipients are up to 16 public keys of age ("age1..."). With them, the node encrypts the snapshot and signs it.
+	// The client cannot check such a stream; `waxwing snapshot verify` can. Snapshot.Records then counts deleted
+	// records, too, and Node and Taken are not set.
+	Recipients []string
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
@@ -41,18 +47,24 @@ type SnapshotOptions struct {
 // backup: `waxwing snapshot restore` makes a data folder of it.
 //
 // The stream is checked as it arrives: checksums, order, digest, end. After an error discard what was written to w. A
-// snapshot belongs to one connection: when that is lost, begin again. The bytes are not encrypted.
+// snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted only with
+// o.Recipients.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOptions) (Snapshot, error) {
 	s, err := c.session(ctx)
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
-	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout, &protocol.SnapshotOpen{})
+	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout, &protocol.SnapshotOpen{Recipients: o.Recipients})
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
 	stream := &snapshotStream{ctx: ctx, session: s, token: opened.Token, about: opened.Bytes, progress: o.Progress}
-	saved, err := stream.copy(w)
+	saved := Snapshot{Cluster: s.welcome.Cluster, Index: opened.Index, Records: opened.Records}
+	if len(o.Recipients) > 0 {
+		saved.Bytes, err = stream.copyEncrypted(w)
+	} else {
+		saved, err = stream.copy(w)
+	}
 	if err != nil {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
@@ -138,6 +150,19 @@ func (s *snapshotStream) copy(w io.Writer) (Snapshot, error) {
 	h := r.Head()
 	return Snapshot{Cluster: h.Cluster, Node: h.Node, Index: h.Index, Taken: h.Time(), Records: records,
 		Bytes: s.offset, SHA256: r.Digest()}, nil
+}
+
+// copyEncrypted writes the stream to w and returns its size. It writes nothing if the broker has not encrypted it.
+func (s *snapshotStream) copyEncrypted(w io.Writer) (uint64, error) {
+	magic := make([]byte, len(snapshot.EncryptedMagic))
+	if _, err := io.ReadFull(s, magic); err != nil {
+		return 0, err
+	}
+	if string(magic) != snapshot.EncryptedMagic {
+		return 0, errors.New("the broker cannot encrypt snapshots; upgrade it")
+	}
+	_, err := io.Copy(w, io.MultiReader(bytes.NewReader(magic), s))
+	return s.offset, err
 }
 
 // countRecords adds the records of a chunk with batches to n.

@@ -21,7 +21,10 @@ var snapshotKinds = []kindInfo{
 
 // SnapshotOpen asks for a copy of everything stored as of now. It is answered once the copy can be read, which may take
 // seconds.
-type SnapshotOpen struct{}
+type SnapshotOpen struct {
+	// Recipients are public keys of age. With them, the node encrypts and signs the stream.
+	Recipients []string `json:"recipients" max:"16,2048"`
+}
 
 func (*SnapshotOpen) Kind() Kind { return KindSnapshotOpen }
 

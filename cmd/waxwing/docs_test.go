@@ -251,8 +251,7 @@ func (w *pageCommands) filled(line string) string {
 	}
 	line = strings.NewReplacer("localhost:7420", server, "tail -f ", "cat ", " [--expect VERSION] [--force]", "",
 		"DATA", "data", "/var/lib/waxwing", "data",
-		"HASH", strings.Repeat("ab", 32), "55c3ef43...", "55c3ef43", "CN=...", "CN=x", "| age -r KEY ",
-		"").Replace(line)
+		"HASH", strings.Repeat("ab", 32), "55c3ef43...", "55c3ef43", "CN=...", "CN=x").Replace(line)
 	if strings.Contains(line, "policy reset") {
 		command, comment, _ := strings.Cut(line, "#")
 		line = command + " -y #" + comment // nobody is there to answer

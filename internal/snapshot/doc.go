@@ -5,5 +5,6 @@
 // ErrCorrupt. A file of another kind is ErrNotSnapshot, and one of a newer version is ErrNewer. Memory is allocated
 // only for bytes that have arrived.
 //
-// A snapshot is neither signed nor encrypted. Anyone who can write the file can also correct its checksums.
+// A snapshot is neither signed nor encrypted. Anyone who can write the file can also correct its checksums. Package
+// archive has an envelope that does both.
 package snapshot

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -48,12 +49,17 @@ type openSnapshot struct {
 
 	mu     sync.Mutex // held while a part is read and put in the outbox
 	export *storage.Export
-	offset uint64 // Guarded by mu. Where the next part starts.
+	stream io.Reader // the export, which may be encrypted
+	offset uint64    // Guarded by mu. Where the next part starts.
 }
 
 // Open starts a new segment, and opens a snapshot of everything before it.
-func (t *Snapshots) Open(_ uint64, _ *protocol.SnapshotOpen) (protocol.Message, *request.Error) {
+func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *request.Error) {
 	c := t.caller
+	recipients, err := archive.ParseRecipients(m.Recipients)
+	if err != nil && len(m.Recipients) > 0 {
+		return nil, request.Invalid("recipients: %v", err)
+	}
 	select {
 	case c.Node.Snapshots <- struct{}{}:
 	default:
@@ -68,13 +74,19 @@ func (t *Snapshots) Open(_ uint64, _ *protocol.SnapshotOpen) (protocol.Message, 
 		<-c.Node.Snapshots
 		return nil, snapshotError(c, err)
 	}
-	s, ok := t.add(export)
-	if !ok {
+	head, s := export.Head(), &openSnapshot{export: export, stream: export}
+	if recipients != nil {
+		w := archive.Writer{Cluster: head.Cluster, Node: head.Node, Recipients: recipients, Signer: c.Node.Identity.Signer()}
+		s.stream, err = w.Snapshot(head.Index, export)
+	}
+	if err == nil && !t.add(s) {
+		err = storage.ErrClosed
+	}
+	if err != nil {
 		export.Close()
 		<-c.Node.Snapshots
-		return nil, request.ErrShutdown
+		return nil, snapshotError(c, err)
 	}
-	head := export.Head()
 	records, bytes := head.Totals()
 	c.Node.Logger.Info("snapshot opened", "by", c.Peer.Principal, "index", head.Index, "segments", len(head.Segments),
 		"bytes", bytes)
@@ -82,17 +94,17 @@ func (t *Snapshots) Open(_ uint64, _ *protocol.SnapshotOpen) (protocol.Message, 
 }
 
 // add registers a snapshot. It returns false if the connection has ended.
-func (t *Snapshots) add(e *storage.Export) (*openSnapshot, bool) {
+func (t *Snapshots) add(s *openSnapshot) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ended {
-		return nil, false
+		return false
 	}
 	t.next++
-	s := &openSnapshot{token: t.next, export: e}
+	s.token = t.next
 	s.idle = time.AfterFunc(snapshotIdle, func() { t.end(s, "nobody read it") })
 	t.open[s.token] = s
-	return s, true
+	return true
 }
 
 // find returns an open snapshot.
@@ -141,7 +153,7 @@ func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRe
 		return nil, err
 	}
 	part := &protocol.SnapshotData{Data: make([]byte, min(m.Max, snapshotPartBytes))}
-	n, err := io.ReadFull(s.export, part.Data)
+	n, err := io.ReadFull(s.stream, part.Data)
 	part.Last = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	if err != nil && !part.Last {
 		return nil, err

@@ -20,6 +20,8 @@ import (
 type keyFlags struct {
 	files  []string
 	config string
+
+	keys archive.Keys // from files, which may be pipes and are read once
 }
 
 func (k *keyFlags) add(c *cobra.Command) {
@@ -29,9 +31,11 @@ func (k *keyFlags) add(c *cobra.Command) {
 }
 
 // load reads the private keys, of which there may be none, and the roots.
-func (k *keyFlags) load(a *cli.App) (keys archive.Keys, trust identity.SignerTrust, err error) {
-	if keys, err = archive.ReadKeys(k.files...); err != nil {
-		return nil, trust, cli.UsageError("--decrypt-key: %w", err)
+func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust, err error) {
+	if k.keys == nil {
+		if k.keys, err = archive.ReadKeys(k.files...); err != nil {
+			return nil, trust, cli.UsageError("--decrypt-key: %w", err)
+		}
 	}
 	conf := &config.Config{}
 	if k.config != "" {
@@ -54,7 +58,7 @@ func (k *keyFlags) load(a *cli.App) (keys archive.Keys, trust identity.SignerTru
 	if trust.Roots, err = identity.ReadCertificates(file); err != nil {
 		return nil, trust, cli.UsageError("%w", err)
 	}
-	return keys, trust, nil
+	return k.keys, trust, nil
 }
 
 // withAdvice adds what to do about an object that cannot be read.
@@ -65,7 +69,8 @@ func withAdvice(err error) error {
 	case errors.Is(err, archive.ErrWrongKey):
 		return fmt.Errorf("%w; give one of its private keys with --decrypt-key", err)
 	case errors.Is(err, archive.ErrUntrusted):
-		advice = append(advice, "if the root has changed since, give --ca a file with the old and the new one")
+		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one",
+			"if the nodes need identity.rules, give their configuration with -c")
 	}
 	if named && (errors.Is(err, archive.ErrUntrusted) || errors.Is(err, archive.ErrCorrupt)) {
 		if _, _, segment := archive.ParseSegment(object.Name); !segment {

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -92,8 +93,15 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 	return a.Print(j, t)
 }
 
+// saveFlags are the flags of snapshot save.
+type saveFlags struct {
+	keyFlags
+	force      bool
+	recipients []string
+}
+
 func newSnapshotSave(a *cli.App) *cobra.Command {
-	var force bool
+	var f saveFlags
 	c := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write a backup of a running broker to a file",
@@ -102,26 +110,45 @@ the command started, with their publishers, offsets and times, as well as topics
 revocations, and the producer state that prevents duplicates. This needs the right 'backup'.
 
 The backup is written to FILE.tmp, which is renamed to FILE after it was fsynced, read back and
-verified. If FILE is -, the backup goes to standard output and is verified while it is written. The
-backup is not encrypted; its file mode is 0600.`,
+verified. If FILE is -, the backup goes to standard output and is verified while it is written. Its
+file mode is 0600.
+
+With --recipient, the node encrypts the backup for that public key, and signs it. The command then
+verifies the signature of FILE, and its records only with --decrypt-key. It does not verify an
+encrypted backup that goes to standard output.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			return saveSnapshot(ctx, a, c, list[0], force)
+			return saveSnapshot(ctx, a, c, list[0], &f)
 		}),
 	}
-	c.Flags().BoolVar(&force, "force", false, "replace FILE if it exists")
+	c.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
+	c.Flags().StringArrayVar(&f.recipients, "recipient", nil,
+		"encrypt for this public `key` from 'archive keygen', and sign; repeatable")
+	f.add(c)
 	return c
 }
 
 // saveSnapshot writes the backup and prints a summary.
-func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string, force bool) error {
+func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string, f *saveFlags) error {
+	encrypted := len(f.recipients) > 0
+	var trust identity.SignerTrust
+	switch _, err := archive.ParseRecipients(f.recipients); {
+	case encrypted && err != nil:
+		return cli.UsageError("--recipient: %w", err)
+	case len(f.files) > 0 && (!encrypted || name == "-"):
+		return cli.UsageError("snapshot save: --decrypt-key verifies an encrypted file; it needs --recipient and a FILE")
+	case encrypted && name != "-":
+		if _, trust, err = f.load(a); err != nil {
+			return err
+		}
+	}
 	cli.SetUmask()
 	progress := a.StartProgress("the broker prepares the backup")
 	defer progress.Stop()
 	var saved client.Snapshot
 	fill := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
-		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{
+		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{Recipients: f.recipients,
 			Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
 		return errors.Join(err, buffered.Flush())
 	}
@@ -133,17 +160,30 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 			return err
 		}
 		progress.Infof("snapshot of cluster %s at index %d: %d records, %s, sha256 %s", saved.Cluster, saved.Index,
-			saved.Records, cli.Bytes(saved.Bytes), saved.SHA256)
+			saved.Records, cli.Bytes(saved.Bytes), cli.Or(saved.SHA256, "unknown, as it is encrypted"))
 		return nil
 	}
-	var report *recovery.SnapshotReport
-	err := storage.WriteBackup(name, force, fill, func(r io.Reader) (err error) {
-		report, err = recovery.VerifySnapshot(ctx, progress.Reader("verifying", r))
-		if err == nil && report.Digest != saved.SHA256 {
-			err = fmt.Errorf("%w: the file has sha256 %s, the broker sent %s", snapshot.ErrCorrupt, report.Digest,
+	var j *snapshotJSON
+	err := storage.WriteBackup(name, f.force, fill, func(r io.Reader) error {
+		r = progress.Reader("verifying", r)
+		if encrypted && len(f.files) == 0 {
+			o, err := archive.OpenSnapshot(r, trust)
+			if err == nil {
+				j = &snapshotJSON{File: name, Cluster: saved.Cluster, Node: o.Node, Index: saved.Index,
+					Taken: cli.FormatTime(o.Signed), Records: saved.Records}
+				_, err = io.Copy(io.Discard, o)
+			}
+			return withAdvice(err)
+		}
+		report, err := f.verify(ctx, a, r)
+		if err != nil {
+			return err
+		}
+		if j = reportJSON(name, report); !encrypted && report.Digest != saved.SHA256 {
+			return fmt.Errorf("%w: the file has sha256 %s, the broker sent %s", snapshot.ErrCorrupt, report.Digest,
 				saved.SHA256)
 		}
-		return err
+		return nil
 	})
 	progress.Stop()
 	if errors.Is(err, storage.ErrExists) {
@@ -152,13 +192,48 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	if err != nil {
 		return err
 	}
-	j := reportJSON(name, report)
 	j.Bytes = saved.Bytes
 	return showSnapshot(a, j)
 }
 
+// decrypt returns the content of a backup. With keys, it refuses one that is not encrypted, because anybody could have
+// written that.
+func (k *keyFlags) decrypt(a *cli.App, in io.Reader) (io.Reader, error) {
+	buffered := bufio.NewReader(in)
+	magic, err := buffered.Peek(len(snapshot.EncryptedMagic))
+	switch encrypted := string(magic) == snapshot.EncryptedMagic; {
+	case err != nil && !errors.Is(err, io.EOF):
+		return nil, err
+	case !encrypted && len(k.files) == 0:
+		return buffered, nil
+	case !encrypted:
+		return nil, errors.New("it is neither encrypted nor signed; if you expect that, leave out --decrypt-key")
+	case len(k.files) == 0:
+		return nil, cli.UsageError("it is encrypted; give its private key with --decrypt-key")
+	}
+	keys, trust, err := k.load(a)
+	if err != nil {
+		return nil, err
+	}
+	o, err := archive.OpenSnapshot(buffered, trust)
+	if err == nil {
+		in, err = o.Decrypt(keys)
+	}
+	return in, withAdvice(err)
+}
+
+// verify reads and checks a whole backup.
+func (k *keyFlags) verify(ctx context.Context, a *cli.App, in io.Reader) (*recovery.SnapshotReport, error) {
+	in, err := k.decrypt(a, in)
+	if err != nil {
+		return nil, err
+	}
+	return recovery.VerifySnapshot(ctx, in)
+}
+
 func newSnapshotInspect(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var keys keyFlags
+	c := &cobra.Command{
 		Use:   "inspect FILE",
 		Short: "Show the header of a backup without reading all of it",
 		Args:  cli.Args(cobra.ExactArgs(1)),
@@ -168,22 +243,30 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 				return cli.UsageError("%w", err)
 			}
 			defer f.Close()
-			r, err := snapshot.NewReader(f)
+			var r *snapshot.Reader
+			in, err := keys.decrypt(a, f)
+			if err == nil {
+				r, err = snapshot.NewReader(in)
+			}
 			if err != nil {
 				return fmt.Errorf("%s: %w", list[0], err)
 			}
 			return showSnapshot(a, headJSON(list[0], r.Head()))
 		},
 	}
+	keys.add(c)
+	return c
 }
 
 func newSnapshotVerify(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var keys keyFlags
+	c := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Read and check a whole backup",
 		Long: `Read a whole backup and check it: the checksums of the file and of every batch, that no record is
 missing, and that the state matches the records. If FILE is -, the backup is read from standard
-input. Exit code 0 means that the backup can be restored.`,
+input. Exit code 0 means that the backup can be restored. An encrypted backup needs --decrypt-key,
+and its signature is checked with the roots of --ca, -c or the context.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
 			in := a.Stdin
@@ -196,7 +279,7 @@ input. Exit code 0 means that the backup can be restored.`,
 				in = f
 			}
 			progress := a.StartProgress("verifying")
-			report, err := recovery.VerifySnapshot(c.Context(), progress.Reader("verifying", in))
+			report, err := keys.verify(c.Context(), a, progress.Reader("verifying", in))
 			progress.Stop()
 			if err != nil {
 				return fmt.Errorf("%s: %w", list[0], err)
@@ -204,11 +287,14 @@ input. Exit code 0 means that the backup can be restored.`,
 			return showSnapshot(a, reportJSON(list[0], report))
 		},
 	}
+	keys.add(c)
+	return c
 }
 
 func newSnapshotRestore(a *cli.App) *cobra.Command {
 	var dir, node string
 	var loadKeys func() (*keyring.Ring, error)
+	var decrypt keyFlags
 	c := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR --node-id ID",
 		Short: "Create the data folder of a new cluster from a backup",
@@ -231,9 +317,10 @@ command again, or delete DIR.`,
 			if err != nil {
 				return err
 			}
-			return restoreSnapshot(c.Context(), a, list[0], dir, node, keys)
+			return restoreSnapshot(c.Context(), a, &decrypt, list[0], dir, node, keys)
 		},
 	}
+	decrypt.add(c)
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "data folder to create (node.data_dir)")
 	f.StringVar(&node, "node-id", "", "name of the node that will run on it (node.id)")
@@ -242,7 +329,8 @@ command again, or delete DIR.`,
 }
 
 // restoreSnapshot creates the data folder and prints a summary.
-func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string, keys *keyring.Ring) error {
+func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name, dir, node string,
+	keys *keyring.Ring) error {
 	cli.SetUmask()
 	f, err := os.Open(name)
 	if err != nil {
@@ -250,7 +338,13 @@ func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string, ke
 	}
 	defer f.Close()
 	progress := a.StartProgress("verifying")
-	backup := &restoreReader{progress.Reader("verifying", f), f, progress}
+	defer progress.Stop()
+	backup := &restoreReader{file: f, open: func(step string) (io.Reader, error) {
+		return k.decrypt(a, progress.Reader(step, f))
+	}}
+	if backup.Reader, err = backup.open("verifying"); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
 	restored, err := recovery.Restore(ctx, recovery.RestoreOptions{File: backup, Dir: dir, NodeID: node, Keys: keys})
 	progress.Stop()
 	if err != nil { // the folder may belong to something else and must not change
@@ -264,14 +358,16 @@ func restoreSnapshot(ctx context.Context, a *cli.App, name, dir, node string, ke
 	return showSnapshot(a, j)
 }
 
-// restoreReader shows the progress of a restore, which verifies the file and then returns to its beginning.
+// restoreReader is the content of a file that a restore verifies, and then reads again from its beginning.
 type restoreReader struct {
 	io.Reader
-	file     *os.File
-	progress *cli.Progress
+	file *os.File
+	open func(step string) (io.Reader, error)
 }
 
-func (r *restoreReader) Seek(offset int64, whence int) (int64, error) {
-	r.Reader = r.progress.Reader("restoring", r.file)
-	return r.file.Seek(offset, whence)
+func (r *restoreReader) Seek(offset int64, whence int) (at int64, err error) {
+	if at, err = r.file.Seek(offset, whence); err == nil {
+		r.Reader, err = r.open("restoring")
+	}
+	return at, err
 }
