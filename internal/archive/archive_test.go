@@ -249,7 +249,10 @@ func (w *watched) Get(ctx context.Context, name string, offset, length int64) (i
 		return r, err
 	}
 	defer r.Close()
-	b := must(io.ReadAll(r))
+	b, err := io.ReadAll(r)
+	if err != nil {
+		return nil, err // a read ahead was cancelled
+	}
 	if int64(len(b)) < w.bytes {
 		return io.NopCloser(bytes.NewReader(b)), nil
 	}
