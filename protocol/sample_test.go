@@ -92,7 +92,8 @@ func (f fill) value(v reflect.Value) {
 	case reflect.Float64:
 		v.SetFloat(f.real)
 	default:
-		v.SetUint(f.uint() & (1<<v.Type().Bits() - 1))
+		n := f.uint()
+		v.SetUint(max(n&(1<<v.Type().Bits()-1), min(n, 1))) // a narrow field must not become zero, and be left out
 	}
 }
 
