@@ -57,7 +57,7 @@ func cpuSeconds(t testing.TB, processes ...*launch.Process) (sum float64) {
 // BenchmarkPublishWithArchive publishes 256-byte records through 8 connections to three new nodes, without an archive
 // and with one in turn. An operation is one such pair, and the figures are medians.
 //
-// The S3 server shares the machine, and so slows the publishers. rate-ratio includes that. rate-ratio-apart does not: it
+// The S3 server shares the machine, and slows the publishers. rate-ratio includes that. rate-ratio-apart does not: it
 // takes from the run's time the server's CPU-seconds, divided by the number of processors. That is right only if they
 // are all busy. The CPU-seconds of the nodes are for a million records, and include the time until the archive has
 // caught up, which is behind-s.
