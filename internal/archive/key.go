@@ -27,6 +27,7 @@ func ParseRecipients(keys []string) (list Recipients, err error) {
 		if strings.HasPrefix(key, "AGE-SECRET-KEY-") {
 			return nil, fmt.Errorf("key %d is a private key; keep it off the nodes, and give its public key (age1...)", i+1)
 		}
+		//lint:ignore SA1019 the operator chooses between X25519 and post-quantum keys
 		parsed, err := age.ParseRecipients(strings.NewReader(key))
 		if err != nil || len(parsed) != 1 {
 			return nil, fmt.Errorf("key %d is not a public key of age (age1...); 'waxwing archive keygen' makes one", i+1)
@@ -60,6 +61,7 @@ func ReadKeys(files ...string) (keys Keys, err error) {
 
 // GenerateKey returns the content of a new file for ReadKeys, and its public key.
 func GenerateKey() (file []byte, public string, err error) {
+	//lint:ignore SA1019 a post-quantum public key has 2,000 characters; age-keygen makes those, and they work, too
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, "", err
