@@ -41,17 +41,17 @@ func TestOtherPlatforms(t *testing.T) {
 
 // listedPackage is a package as go list prints it.
 type listedPackage struct {
-	ImportPath, Dir string
-	GoFiles         []string
-	ImportMap       map[string]string
-	Module          struct{ Main bool }
+	ImportPath, Dir  string
+	GoFiles, Imports []string
+	ImportMap        map[string]string
+	Module           struct{ Main bool }
 }
 
 // listFor returns a package and its dependencies on a platform, dependencies first.
 func listFor(t *testing.T, os, arch, target string) (list []listedPackage) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-C", filepath.Join("../..", target), "-deps",
-		"-json=ImportPath,Dir,GoFiles,ImportMap,Module")
+		"-json=ImportPath,Dir,GoFiles,Imports,ImportMap,Module")
 	var stderr strings.Builder
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), "CGO_ENABLED=0", "GOOS="+os, "GOARCH="+arch), &stderr
 	out, err := cmd.Output()

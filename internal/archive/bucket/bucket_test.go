@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -67,6 +68,8 @@ func noAmazon(t *testing.T) {
 			t.Setenv(name, "")
 		}
 	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "from-environment")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "HIDDEN")
 	t.Setenv("HOME", t.TempDir())
 }
 
@@ -117,9 +120,10 @@ func TestAddresses(t *testing.T) {
 // serve returns a bucket whose store is a function. It shows what the real one in test/s3 cannot be made to do.
 func serve(t *testing.T, query string, h http.HandlerFunc) bucket.Bucket {
 	noAmazon(t)
-	t.Setenv("AWS_ACCESS_KEY_ID", "from-environment")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "HIDDEN")
-	server := httptest.NewServer(h)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		h(w, r)
+	}))
 	t.Cleanup(server.Close)
 	return open(t, "s3://logs?endpoint="+server.URL+query)
 }
@@ -159,6 +163,7 @@ func TestStoreWithoutIfNoneMatch(t *testing.T) {
 			w.WriteHeader(http.StatusNotImplemented)
 		case r.Method == "PUT":
 			stored.Add(1)
+			w.Header().Set("ETag", "1")
 		case stored.Load() == 0:
 			w.WriteHeader(http.StatusNotFound)
 		}
@@ -187,19 +192,20 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 		want         string
 	}{
 		{list, 200, "", "<html>Please log in</html>", "not that of an S3 store"},
-		{list, 200, "", page("<IsTruncated>true</IsTruncated>"), "where the list goes on"},
+		{put, 200, "", "<html>Please log in</html>", "not that of an S3 store"},
+		{list, 200, "", page("<IsTruncated>true</IsTruncated>"), "continuation token"},
 		{list, 200, "", page("<Contents><Key>b</Key></Contents><Contents><Key>a</Key></Contents>"), "order"},
 		{get, 200, "", "the whole object", "range"},
 		{get, 404, "", "<Error><Code>NoSuchBucket</Code></Error>", "404 NoSuchBucket"},
-		{put, 200, "", "<Error><Code>InternalError</Code></Error>", "InternalError"},
+		{put, 200, "", "<Error><Code>InternalError</Code></Error>", "no ETag"},
 		{put, 301, "X-Amz-Bucket-Region", "", "add region=other"},
 		{remove, 200, "X-Amz-Version-Id", "", "still has the version"},
 	} {
-		err := c.call(serve(t, "", func(w http.ResponseWriter, _ *http.Request) {
+		err := c.call(serve(t, "", func(w http.ResponseWriter, r *http.Request) {
 			if c.header != "" {
 				w.Header().Set(c.header, "other")
 			}
-			w.WriteHeader(c.status)
+			w.WriteHeader(cmp.Or(map[string]int{"DELETE": http.StatusNoContent}[r.Method], c.status))
 			io.WriteString(w, c.body)
 		}))
 		if err == nil || !strings.Contains(err.Error(), c.want) {

@@ -6,23 +6,43 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
-	"encoding/binary"
-	"encoding/xml"
 	"errors"
-	"hash/crc32"
+	"fmt"
 	"io"
 	"iter"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/minio/minio-go/v7"
 )
 
 // partBytes is the most that one request uploads. S3 takes 10,000 parts, so an object can have 117 GiB.
 const partBytes = 12 << 20
 
-const crcHeader = "X-Amz-Checksum-Crc32c"
+// s3 is a bucket in an S3 store.
+type s3 struct {
+	client                 *minio.Core
+	bucket, prefix, region string // prefix is empty or ends with a slash
+	md5                    bool
+	unconditional          atomic.Bool // the store has said that it lacks If-None-Match
+}
+
+// status returns the HTTP status of an error that the store has answered with, and otherwise 0.
+func status(err error) int { return minio.ToErrorResponse(err).StatusCode }
+
+// explain adds the status and code to an error of the store, and keeps its text short and printable.
+func (s *s3) explain(err error) error {
+	r := minio.ToErrorResponse(err)
+	if r.StatusCode == 0 {
+		return err
+	} else if r.Region != "" && r.Region != s.region {
+		r.Message = "the bucket is in another region; add region=" + r.Region + " to its URL"
+	}
+	return fmt.Errorf("the store answers %d %.60s: %.300q", r.StatusCode, r.Code, r.Message)
+}
 
 func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	defer describe(&err, "put", name)
@@ -30,97 +50,97 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 		return err
 	}
 	var part bytes.Buffer
-	if _, err := io.CopyN(&part, body, partBytes); err == io.EOF {
-		return s.create(ctx, request{method: "PUT", name: name, header: s.checksum(part.Bytes()), body: part.Bytes()})
-	} else if err != nil {
+	if _, err := io.CopyN(&part, body, partBytes); err == nil {
+		return s.explain(s.putParts(ctx, s.prefix+name, &part, body))
+	} else if err != io.EOF {
 		return err
 	}
-	return s.putParts(ctx, name, &part, body)
+	return s.explain(s.create(ctx, s.prefix+name, func(o minio.PutObjectOptions) (minio.UploadInfo, error) {
+		sum, crc := s.checksum(part.Bytes())
+		if crc != "" {
+			o.UserMetadata = map[string]string{minio.ChecksumCRC32C.Key(): crc}
+		}
+		return s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(part.Bytes()), int64(part.Len()),
+			sum, "", o)
+	}))
 }
 
 // putParts uploads part, and then the rest through the same buffer.
-func (s *s3) putParts(ctx context.Context, name string, part *bytes.Buffer, rest io.Reader) (err error) {
-	var upload struct {
-		ID string `xml:"UploadId"`
-	}
-	begin := request{method: "POST", name: name, query: url.Values{"uploads": {""}}, result: &upload}
+func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest io.Reader) (err error) {
+	var begin minio.PutObjectOptions
 	if !s.md5 {
-		begin.header = http.Header{"X-Amz-Checksum-Algorithm": {"CRC32C"}}
+		begin.UserMetadata = map[string]string{"X-Amz-Checksum-Algorithm": "CRC32C"}
 	}
-	if _, err := s.do(ctx, begin); err != nil {
+	id, err := s.client.NewMultipartUpload(ctx, s.bucket, key, begin)
+	if err != nil {
 		return err
-	} else if upload.ID == "" { // the requests below would be about the object itself
+	} else if id == "" { // the abort below would be about the object itself
 		return errors.New("the store began an upload without an id")
 	}
-	id := url.Values{"uploadId": {upload.ID}}
 	defer func() {
 		if err != nil { // parts cost money and no list shows them, so this outlasts ctx for a moment
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 			defer cancel()
-			s.do(ctx, request{method: "DELETE", name: name, query: id})
+			s.client.AbortMultipartUpload(ctx, s.bucket, key, id)
 		}
 	}()
-	type uploaded struct {
-		PartNumber     int
-		ETag           string
-		ChecksumCRC32C string `xml:",omitempty"`
-	}
-	var list struct {
-		XMLName xml.Name `xml:"http://s3.amazonaws.com/doc/2006-03-01/ CompleteMultipartUpload"`
-		Part    []uploaded
-	}
+	var parts []minio.CompletePart
 	for number := 1; part.Len() > 0; number++ {
-		sum := s.checksum(part.Bytes())
-		answer, err := s.do(ctx, request{method: "PUT", name: name, header: sum, body: part.Bytes(),
-			query: url.Values{"uploadId": {upload.ID}, "partNumber": {strconv.Itoa(number)}}})
+		sum, crc := s.checksum(part.Bytes())
+		o := minio.PutObjectPartOptions{Md5Base64: sum, DisableContentSha256: true}
+		if crc != "" {
+			o.CustomHeader = http.Header{minio.ChecksumCRC32C.Key(): {crc}}
+		}
+		done, err := s.client.PutObjectPart(ctx, s.bucket, key, id, number, bytes.NewReader(part.Bytes()),
+			int64(part.Len()), o)
 		if err != nil {
 			return err
 		}
-		list.Part = append(list.Part, uploaded{number, answer.Header.Get("ETag"), sum.Get(crcHeader)})
+		parts = append(parts, minio.CompletePart{PartNumber: number, ETag: done.ETag, ChecksumCRC32C: crc})
 		part.Reset()
 		if _, err := io.CopyN(part, rest, partBytes); err != nil && err != io.EOF {
 			return err
 		}
 	}
-	text, err := xml.Marshal(list)
-	if err != nil {
-		return err
-	}
-	var done struct { // a failure can follow the status 200
-		XMLName xml.Name `xml:"CompleteMultipartUploadResult"`
-	}
-	return s.create(ctx, request{method: "POST", name: name, query: id, header: http.Header{}, body: text, result: &done})
+	return s.create(ctx, key, func(o minio.PutObjectOptions) (minio.UploadInfo, error) {
+		return s.client.CompleteMultipartUpload(ctx, s.bucket, key, id, parts, o)
+	})
 }
 
-// checksum returns the header by which the store checks an upload. Object lock insists on one.
-func (s *s3) checksum(b []byte) http.Header {
+// checksum returns one of the two sums by which the store checks an upload, in base64. Object lock insists on one.
+// The signature covers it, so the body needs no SHA-256.
+func (s *s3) checksum(b []byte) (md5Sum, crc32c string) {
 	if s.md5 {
 		sum := md5.Sum(b)
-		return http.Header{"Content-Md5": {base64.StdEncoding.EncodeToString(sum[:])}}
+		return base64.StdEncoding.EncodeToString(sum[:]), ""
 	}
-	sum := binary.BigEndian.AppendUint32(nil, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
-	return http.Header{crcHeader: {base64.StdEncoding.EncodeToString(sum)}}
+	return "", minio.ChecksumCRC32C.ChecksumBytes(b).Encoded()
 }
 
-// create sends the request that makes an object appear, unless the name is taken.
-func (s *s3) create(ctx context.Context, r request) error {
-	if !s.unconditional.Load() {
-		r.header.Set("If-None-Match", "*")
-		switch _, err := s.do(ctx, r); refusalOf(err).status {
-		case http.StatusPreconditionFailed:
-			return ErrExists
-		case http.StatusNotImplemented:
-			s.unconditional.Store(true)
-			r.header.Del("If-None-Match")
-		default:
-			return err
-		}
-	}
-	if _, err := s.do(ctx, request{method: "HEAD", name: r.name}); refusalOf(err).status != http.StatusNotFound {
+// create sends the request that makes an object appear, unless the key is taken.
+func (s *s3) create(ctx context.Context, key string,
+	send func(minio.PutObjectOptions) (minio.UploadInfo, error)) error {
+	o, unconditional := minio.PutObjectOptions{DisableContentSha256: true}, s.unconditional.Load()
+	if !unconditional {
+		o.SetMatchETagExcept("*")
+	} else if _, err := s.stat(ctx, key); status(err) != http.StatusNotFound {
 		return cmp.Or(err, ErrExists)
 	}
-	_, err := s.do(ctx, r)
-	return err
+	switch done, err := send(o); {
+	case status(err) == http.StatusPreconditionFailed:
+		return ErrExists
+	case status(err) == http.StatusNotImplemented && !unconditional:
+		s.unconditional.Store(true)
+		return s.create(ctx, key, send)
+	case err == nil && done.ETag == "":
+		return errors.New("the answer is not that of an S3 store: it has no ETag")
+	default:
+		return err
+	}
+}
+
+func (s *s3) stat(ctx context.Context, key string) (minio.ObjectInfo, error) {
+	return s.client.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
 }
 
 func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
@@ -128,65 +148,49 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
-	r, from := request{method: "GET", name: name, stream: true}, strconv.FormatInt(offset, 10)+"-"
+	var o minio.GetObjectOptions
+	from := strconv.FormatInt(offset, 10) + "-"
 	if length >= 0 {
-		r.header = http.Header{"Range": {"bytes=" + from + strconv.FormatInt(offset+max(length-1, 0), 10)}}
+		o.Set("Range", "bytes="+from+strconv.FormatInt(offset+max(length-1, 0), 10))
 	} else if offset > 0 {
-		r.header = http.Header{"Range": {"bytes=" + from}}
+		o.Set("Range", "bytes="+from)
 	}
-	answer, err := s.do(ctx, r)
+	body, _, header, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, o)
 	switch {
-	case refusalOf(err).Code == "NoSuchKey":
+	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
 		return nil, ErrNotFound
-	case refusalOf(err).status == http.StatusRequestedRangeNotSatisfiable: // at the end, or behind it
+	case status(err) == http.StatusRequestedRangeNotSatisfiable: // at the end, or behind it
 		return http.NoBody, nil
 	case err != nil:
-		return nil, err
-	case offset > 0 && !strings.HasPrefix(answer.Header.Get("Content-Range"), "bytes "+from):
-		return nil, errors.Join(errors.New("the store did not answer with the range"), answer.Body.Close())
+		return nil, s.explain(err)
+	case offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), "bytes "+from):
+		return nil, errors.Join(errors.New("the store did not answer with the range"), body.Close())
 	}
-	return readCloser{reader(ctx, answer.Body, length), answer.Body}, nil
+	return readCloser{reader(ctx, body, length), body}, nil
 }
 
 func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return listing(prefix, func(visit func(Object) error) error {
-		query, last := url.Values{"list-type": {"2"}, "prefix": {s.prefix + prefix}}, after
+		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+		last := after
 		if after != "" {
-			query.Set("start-after", s.prefix+after)
+			options.StartAfter = s.prefix + after
 		}
-		for {
-			var page struct {
-				XMLName  xml.Name `xml:"ListBucketResult"`
-				Contents []struct {
-					Key          string
-					Size         int64
-					LastModified time.Time
-				}
-				IsTruncated           bool
-				NextContinuationToken string
+		for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+			name := strings.TrimPrefix(o.Key, s.prefix)
+			if o.Err != nil {
+				return s.explain(o.Err)
+			} else if !validName(name) { // such as the folders that consoles make
+				continue
+			} else if name <= last {
+				return errors.New("the store does not list names in their order")
 			}
-			if _, err := s.do(ctx, request{method: "GET", query: query, result: &page}); err != nil {
+			last = name
+			if err := visit(Object{name, o.Size, o.LastModified}); err != nil {
 				return err
 			}
-			for _, o := range page.Contents {
-				name := strings.TrimPrefix(o.Key, s.prefix)
-				if !validName(name) { // such as the folders that consoles make
-					continue
-				} else if name <= last {
-					return errors.New("the store does not list names in their order")
-				}
-				last = name
-				if err := visit(Object{name, o.Size, o.LastModified}); err != nil {
-					return err
-				}
-			}
-			if !page.IsTruncated {
-				return nil
-			} else if page.NextContinuationToken == query.Get("continuation-token") {
-				return errors.New("the store does not say where the list goes on")
-			}
-			query.Set("continuation-token", page.NextContinuationToken)
 		}
+		return context.Cause(ctx) // minio-go ends a cancelled list without an error
 	})
 }
 
@@ -197,26 +201,22 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 		return err
 	}
 	for deleted := ""; ; {
-		answer, err := s.do(ctx, request{method: "HEAD", name: name})
-		if refusalOf(err).status == http.StatusNotFound {
+		o, err := s.stat(ctx, s.prefix+name)
+		if status(err) == http.StatusNotFound {
 			return nil
 		} else if err != nil {
-			return err
+			return s.explain(err)
+		} else if o.VersionID != "" && o.VersionID == deleted {
+			return errors.New("the store still has the version that it has deleted")
 		}
-		r, version := request{method: "DELETE", name: name}, answer.Header.Get("X-Amz-Version-Id")
-		if version != "" {
-			if version == deleted {
-				return errors.New("the store still has the version that it has deleted")
-			}
-			r.query, deleted = url.Values{"versionId": {version}}, version
-		}
-		_, err = s.do(ctx, r)
+		deleted = o.VersionID
+		err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: deleted})
 		// S3 has no code for this. Amazon, Ceph and versitygw use the first words, and MinIO the second.
-		if text := strings.ToLower(refusalOf(err).Message); strings.Contains(text, "object lock") ||
+		if text := strings.ToLower(minio.ToErrorResponse(err).Message); strings.Contains(text, "object lock") ||
 			strings.Contains(text, "worm protected") {
 			return ErrLocked
-		} else if version == "" || err != nil && refusalOf(err).status != http.StatusNotFound {
-			return err
+		} else if deleted == "" || err != nil && status(err) != http.StatusNotFound {
+			return s.explain(err)
 		}
 	}
 }
