@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
@@ -124,9 +125,11 @@ func (h *history) putBase(t *testing.T) {
 	defer pin.Release()
 	view, head := h.node.Replica.View(), snapshot.Head{Cluster: h.writer.Cluster, Node: h.writer.Node}
 	ids, _ := pin.Segments()
+	old := h.writer // segments outlive the root of their signer
+	old.Signer = identitytest.New(t).Source(old.Node).Signer()
 	for _, id := range ids {
 		export := must(pin.ExportSegment(id, head))
-		s := must(h.writer.Segment(id, view.Applied(), export))
+		s := must(old.Segment(id, view.Applied(), export))
 		h.put(t, s)
 		export.Close()
 		h.base.Segments = append(h.base.Segments, archive.Segment{ID: id, Name: s.Name, Sum: s.Sum()})

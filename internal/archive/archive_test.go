@@ -110,7 +110,7 @@ func (s *site) indexes(after uint64) (list []uint64, err error) {
 }
 
 func (s *site) decrypt(object []byte) ([]byte, error) {
-	o, err := archive.OpenSnapshot(bytes.NewReader(object), s.reader.Trust)
+	o, err := archive.OpenSnapshot(bytes.NewReader(object), &s.reader.Trust)
 	if err != nil {
 		return nil, err
 	}

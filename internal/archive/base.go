@@ -62,7 +62,7 @@ func (w Writer) Base(b Base, checkpoint io.Reader) (*Sealed, error) {
 
 // ReadBase reads and verifies the head of a base. It needs no private key, and does not read to the end.
 func ReadBase(name string, in io.Reader, trust identity.SignerTrust) (Base, error) {
-	o, err := openNamed(name, in, trust)
+	o, err := openNamed(name, in, &trust)
 	if err != nil {
 		return Base{}, &ObjectError{name, err}
 	}
@@ -71,7 +71,7 @@ func ReadBase(name string, in io.Reader, trust identity.SignerTrust) (Base, erro
 
 // CheckHead verifies that a node has written an object under this name. It is like ReadBase, for every kind of object.
 func CheckHead(name string, in io.Reader, trust identity.SignerTrust) error {
-	if _, err := openNamed(name, in, trust); err != nil {
+	if _, err := openNamed(name, in, &trust); err != nil {
 		return &ObjectError{name, err}
 	}
 	return nil

@@ -5,6 +5,8 @@ import (
 	"io"
 	"iter"
 	"sync"
+
+	"github.com/waxwing-mq/waxwing/identity"
 )
 
 // readAhead is how many log objects are fetched while an earlier one is used. Most are small, so round trips count.
@@ -67,7 +69,7 @@ func (c *Catalog) cover(after, last uint64, wanted func(Log) bool) (list []Log) 
 }
 
 func (c *Catalog) readLog(ctx context.Context, l Log) ([]Entry, error) {
-	d, err := c.download(ctx, l.Name(c.Cluster))
+	d, err := c.download(ctx, l.Name(c.Cluster), &c.Trust)
 	if err != nil {
 		return nil, err
 	}
@@ -86,13 +88,13 @@ type download struct {
 	content io.Reader
 }
 
-func (r *Reader) download(ctx context.Context, name string) (_ *download, err error) {
+func (r *Reader) download(ctx context.Context, name string, trust *identity.SignerTrust) (_ *download, err error) {
 	body := &body{get: func(offset int64) (io.ReadCloser, error) { return r.Bucket.Get(ctx, name, offset, -1) }}
 	if body.ReadCloser, err = body.get(0); err != nil {
 		return nil, err
 	}
 	d := &download{Closer: body}
-	if d.object, err = openNamed(name, body, r.Trust); err == nil {
+	if d.object, err = openNamed(name, body, trust); err == nil {
 		d.content, err = d.object.Decrypt(r.Keys)
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 // DecryptAt returns the content of an object for reading by range. It reads only the head and the last block.
 func (r Reader) DecryptAt(name string, in io.ReaderAt, size int64) (io.ReaderAt, int64, error) {
-	o, err := openNamed(name, io.NewSectionReader(in, 0, 4<<10), r.Trust)
+	o, err := openNamed(name, io.NewSectionReader(in, 0, 4<<10), &r.Trust)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -42,8 +42,9 @@ type Object struct {
 	err     error // of Read
 }
 
-// open reads the head of an object, and checks its signature and its signer, but not its name.
-func open(in io.Reader, trust identity.SignerTrust) (*Object, error) {
+// open reads the head of an object, and checks its signature and its signer, but not its name. Without trust it
+// accepts any signer, and the caller must know otherwise where the bytes are from.
+func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	o := &Object{in: bufio.NewReaderSize(in, 2*partBytes), sum: sha256.New()}
 	prefix, err := o.take(prefixBytes)
 	if err != nil {
@@ -76,7 +77,10 @@ func open(in io.Reader, trust identity.SignerTrust) (*Object, error) {
 		return nil, fmt.Errorf("%w: head: %w", ErrCorrupt, err)
 	}
 	o.Name, o.Node, o.Signed = o.head.name, o.head.node, time.UnixMilli(o.head.timeMs)
-	if err := trust.Check(o.signer, o.Node, o.Signed); err != nil {
+	if trust != nil {
+		err = trust.Check(o.signer, o.Node, o.Signed)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
 	if !o.signer.Signed(statement, signature) {
@@ -87,7 +91,7 @@ func open(in io.Reader, trust identity.SignerTrust) (*Object, error) {
 }
 
 // openNamed is open for an object that was found under a name.
-func openNamed(name string, in io.Reader, trust identity.SignerTrust) (*Object, error) {
+func openNamed(name string, in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	o, err := open(in, trust)
 	if err == nil && o.Name != name {
 		return nil, fmt.Errorf("%w: it was signed as %q", ErrCorrupt, o.Name)
@@ -95,8 +99,8 @@ func openNamed(name string, in io.Reader, trust identity.SignerTrust) (*Object, 
 	return o, err
 }
 
-// OpenSnapshot reads and verifies the head of an encrypted backup.
-func OpenSnapshot(in io.Reader, trust identity.SignerTrust) (*Object, error) {
+// OpenSnapshot reads and verifies the head of an encrypted backup. trust may be nil if it has just come from a node.
+func OpenSnapshot(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	o, err := open(in, trust)
 	if err == nil && !strings.Contains(o.Name, snapshotFolder) {
 		return nil, fmt.Errorf("%w: it is the object %q of an archive", snapshot.ErrNotSnapshot, o.Name)

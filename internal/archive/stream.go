@@ -12,6 +12,8 @@ import (
 
 // Stream joins a base and its segment objects to the chunks of a backup. It implements snapshot.Source. An object is
 // verified to its end before the first chunk of the next one is returned.
+//
+// The base vouches for its segments with their SHA-256. Their own signers do not count: a segment can outlive a root.
 type Stream struct {
 	Progress func(bytes uint64) // is called with the bytes of records so far; may be nil
 
@@ -28,8 +30,8 @@ type Stream struct {
 
 // Open reads and verifies a base, and holds its checkpoint in memory. ctx also ends the stream. Call Close after Next.
 func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
-	s := &Stream{download: func(name string) (*download, error) { return c.download(ctx, name) }}
-	d, err := s.download(b.Name(c.Cluster))
+	s := &Stream{download: func(name string) (*download, error) { return c.download(ctx, name, nil) }}
+	d, err := c.download(ctx, b.Name(c.Cluster), &c.Trust)
 	if err != nil {
 		return nil, err
 	}
@@ -87,8 +89,8 @@ func (s *Stream) Skip(n int) {
 // Next returns the next chunk, or io.EOF after the last one. After an error the stream is useless.
 func (s *Stream) Next() (c snapshot.Chunk, err error) {
 	for s.next < len(s.segments) {
-		segment := &s.segments[s.next]
-		if s.current == nil {
+		segment, first := &s.segments[s.next], s.current == nil
+		if first {
 			if s.current, err = s.download(segment.Name); err != nil {
 				return c, err
 			}
@@ -105,7 +107,9 @@ func (s *Stream) Next() (c snapshot.Chunk, err error) {
 			s.next, err = s.next+1, nil
 		case err != nil:
 			return c, &ObjectError{segment.Name, err}
-		case c.Kind == snapshot.KindSegment && s.next == len(s.segments)-1:
+		case c.Kind == snapshot.KindState || first != (c.Kind == snapshot.KindSegment): // would end it unverified
+			return c, &ObjectError{segment.Name, fmt.Errorf("%w: it is not one segment", ErrCorrupt)}
+		case first && s.next == len(s.segments)-1:
 			return s.fromBase() // the same description, but with the checkpoint
 		case c.Kind != snapshot.KindIndex:
 			if s.bytes += uint64(len(c.Payload)); s.Progress != nil {

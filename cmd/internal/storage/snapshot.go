@@ -167,7 +167,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	err := storage.WriteBackup(name, f.force, fill, func(r io.Reader) error {
 		r = progress.Reader("verifying", r)
 		if encrypted && len(f.files) == 0 {
-			o, err := archive.OpenSnapshot(r, trust)
+			o, err := archive.OpenSnapshot(r, &trust)
 			if err == nil {
 				j = &snapshotJSON{File: name, Cluster: saved.Cluster, Node: o.Node, Index: saved.Index,
 					Taken: cli.FormatTime(o.Signed), Records: saved.Records}
@@ -215,7 +215,7 @@ func (k *keyFlags) decrypt(a *cli.App, in io.Reader) (io.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	o, err := archive.OpenSnapshot(buffered, trust)
+	o, err := archive.OpenSnapshot(buffered, &trust)
 	if err == nil {
 		in, err = o.Decrypt(keys)
 	}
