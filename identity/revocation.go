@@ -1,7 +1,9 @@
 package identity
 
 import (
+	"crypto/sha256"
 	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,6 +23,21 @@ type Revocations struct {
 	Identities map[Principal]struct{}
 	SPKI       map[[32]byte]struct{}
 	Serials    map[SerialKey]struct{} // with lineage.ID; for Waxwing's CA, the issuer "" means every issuer
+}
+
+// Add adds an entry of the list, which has an identity, the hexadecimal hash of a key, or an issuer and a serial.
+func (r *Revocations) Add(identity, spki, issuer, serial string) {
+	if r.Identities == nil {
+		r.Identities, r.SPKI, r.Serials = map[Principal]struct{}{}, map[[32]byte]struct{}{}, map[SerialKey]struct{}{}
+	}
+	switch hash, _ := hex.DecodeString(spki); {
+	case identity != "":
+		r.Identities[Principal(identity)] = struct{}{}
+	case len(hash) == sha256.Size:
+		r.SPKI[[32]byte(hash)] = struct{}{}
+	case serial != "":
+		r.Serials[SerialKey{lineage.Issuer(issuer, serial), lineage.ID(serial)}] = struct{}{}
+	}
 }
 
 // of returns how a certificate is revoked, or "".

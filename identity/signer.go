@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -82,21 +83,23 @@ type SignerTrust struct {
 	Roots       []*x509.Certificate
 	TrustDomain string // "" = any that the roots certify
 	Rules       []Rule
+	Revoked     Revocations
 }
 
 // SignerTrust returns what the node trusts now.
 func (s *Source) SignerTrust() SignerTrust {
-	return SignerTrust{s.current.Load().files.cas, s.options.TrustDomain, s.options.Rules}
+	return SignerTrust{Roots: s.current.Load().files.cas, TrustDomain: s.options.TrustDomain, Rules: s.options.Rules}
 }
 
 // Check returns why a certificate could not sign for a node at a time. Statements outlive certificates, and a node may
-// start with an expired one, so neither its end nor revocations count.
+// start with an expired one, so its end does not count. For t.Revoked it returns a RefusedError with ReasonRevoked.
 func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	leaf := s.chain[0]
 	if at.Before(leaf.NotBefore) || at.After(leaf.NotAfter) {
 		at = leaf.NotAfter
 	}
-	if _, err := (&trust{roots: CertPool(t.Roots...)}).verify(s.chain, peerUsages, at); err != nil {
+	chains, err := (&trust{roots: CertPool(t.Roots...)}).verify(s.chain, peerUsages, at)
+	if err != nil {
 		return err
 	}
 	if t.TrustDomain == "" && len(leaf.URIs) > 0 {
@@ -105,6 +108,12 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	id, err := identify(leaf, t.TrustDomain, t.Rules)
 	if err == nil && (id.Role != RoleBroker || id.Node != node) {
 		err = fmt.Errorf("it is the certificate of %s, not of node %q", id.Principal, node)
+	}
+	_, revoked := t.Revoked.Identities[id.Principal]
+	if err == nil && (revoked || !slices.ContainsFunc(chains, func(p validChain) bool {
+		return !slices.ContainsFunc(p.certs, func(c chainCert) bool { return t.Revoked.of(c) != "" })
+	})) {
+		err = &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal)}
 	}
 	return err
 }

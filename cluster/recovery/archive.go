@@ -38,6 +38,8 @@ type ArchiveOptions struct {
 	Catalog *archive.Catalog
 	Index   uint64
 
+	TrustRevoked bool // accept objects whose signer was revoked
+
 	// Progress is called often: with ArchiveSegments and bytes, then with ArchiveLog and entries. It may be nil.
 	Progress func(step ArchiveStep, done, total uint64)
 }
@@ -81,6 +83,11 @@ type replayer struct {
 func (p *replayer) open(ctx context.Context) (err error) {
 	if p.Progress == nil {
 		p.Progress = func(ArchiveStep, uint64, uint64) {}
+	}
+	if !p.TrustRevoked {
+		if p.Catalog, err = p.Catalog.RefuseRevoked(ctx); err != nil {
+			return fmt.Errorf("look for revoked nodes: %w", err)
+		}
 	}
 	p.report.Base = p.base.Name(p.Catalog.Cluster)
 	if p.stream, err = p.Catalog.Open(ctx, p.base); err != nil {

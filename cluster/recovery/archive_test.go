@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
@@ -52,8 +53,11 @@ type history struct {
 	dir    string // of the bucket
 	reader archive.Reader
 	writer archive.Writer
+	stolen *identity.Signer // of node n2; it is revoked at the end
 	base   archive.Base
 	logs   []string // one object for each entry
+
+	checkpoint []byte // the content of the base
 
 	index   uint64 // an entry after the base and before the deletion of the topic
 	digest  string // of the node's own checkpoint at index
@@ -63,7 +67,7 @@ type history struct {
 func newHistory(t *testing.T) *history {
 	data, ctx := t.TempDir(), t.Context()
 	n := brokertest.Start(t, brokertest.Options{Dir: data, AllPorts: true})
-	h := &history{node: n, dir: t.TempDir()}
+	h := &history{node: n, dir: t.TempDir(), stolen: n.PKI.Source("n2").Signer()}
 	key, public, err := archive.GenerateKey()
 	check(t, errors.Join(err, os.WriteFile(filepath.Join(h.dir, "key"), key, 0o600)))
 	h.reader = archive.Reader{Bucket: must(bucket.Open("file://" + h.dir)), Trust: n.Identity.SignerTrust(),
@@ -108,6 +112,7 @@ func newHistory(t *testing.T) *history {
 	publish()
 	check(t, c.Topics().Delete(ctx, "orders"))
 	must(c.Revocations().Add(ctx, client.Revocation{Identity: thief}, true))
+	must(c.Revocations().Add(ctx, client.Revocation{SPKI: h.stolen.Key()}, true))
 	must(c.Publish(ctx, "last", client.Record{}))
 	n.Cluster.Stop(n.ID)
 	h.putLog(t, filepath.Join(data, datadir.RaftFolder))
@@ -137,7 +142,8 @@ func (h *history) putBase(t *testing.T) {
 	export := must(pin.ExportCheckpoint(head))
 	defer export.Close()
 	h.base.Index, h.base.From, h.base.TimeMs = export.Head().Index, view.Applied(), view.TimeMs()
-	h.put(t, must(h.writer.Base(h.base, export)))
+	h.checkpoint = must(io.ReadAll(export))
+	h.put(t, must(h.writer.Base(h.base, bytes.NewReader(h.checkpoint))))
 }
 
 func (h *history) putLog(t *testing.T, dir string) {
@@ -202,7 +208,7 @@ func TestRestoreFromTheArchive(t *testing.T) {
 		changes := must(c.Changes(t.Context(), c.Periods[0], 0))
 		i := slices.IndexFunc(changes, func(c archive.Change) bool { return c.Action == "delete a topic" })
 		r := must(h.restore(t, changes[i].Index-1, dir))
-		if r.LaterRevocations != 1 || r.RevocationsGap {
+		if r.LaterRevocations != 2 || r.RevocationsGap {
 			t.Errorf("%+v", r)
 		}
 		h.serves(t, dir, r.Cluster, len(h.records))
@@ -271,11 +277,42 @@ func TestRestoreFromTheArchive(t *testing.T) {
 		}
 	})
 
+	t.Run("a revoked node cannot add to the archive", func(t *testing.T) {
+		forger, last := h.writer, h.at(t, 0).Catalog.Newest
+		forger.Node, forger.Signer = "n2", h.stolen
+		log := func(first, last uint64) *archive.Sealed {
+			var entries []archive.Entry
+			for i := first; i <= last; i++ {
+				entries = append(entries, archive.Entry{Index: i, Term: 1, Data: state.AppendCommand(
+					state.AppendEntryHeader(nil, h.base.TimeMs), state.Encode(&state.Revoke{Remove: true,
+						Entry: state.Revocation{Kind: state.RevokeSPKI, Value: h.stolen.Key()}}))})
+			}
+			_, s, err := forger.Log(entries, h.base.TimeMs)
+			return must(s, err)
+		}
+		base := h.base
+		base.From++
+		for what, forged := range map[string]*archive.Sealed{
+			"entries that take the revocation back": log(last+1, last+1),
+			"entries that hide it":                  log(h.index, last),
+			"a base":                                must(forger.Base(base, bytes.NewReader(h.checkpoint))),
+		} {
+			h.put(t, forged)
+			o := h.at(t, must(h.at(t, 0).Catalog.Latest()))
+			if _, err := h.restore(t, o.Index, t.TempDir()); !errors.Is(err, archive.ErrRevoked) {
+				t.Errorf("%s: %v", what, err)
+			}
+			o.TrustRevoked = true
+			must(recovery.VerifyArchive(t.Context(), o))
+			check(t, h.reader.Bucket.Delete(t.Context(), forged.Name))
+		}
+	})
+
 	t.Run("revocations are found behind a gap, which is reported", func(t *testing.T) {
 		h.reader.Ignore = h.logs[1:2]
 		o := h.at(t, h.base.From)
 		_, err := o.Catalog.Latest()
-		if r := must(recovery.VerifyArchive(t.Context(), o)); r.LaterRevocations != 1 || !r.RevocationsGap ||
+		if r := must(recovery.VerifyArchive(t.Context(), o)); r.LaterRevocations != 2 || !r.RevocationsGap ||
 			!strings.Contains(fmt.Sprint(err), "gap") {
 			t.Errorf("%+v; the newest entry: %v", r, err)
 		}

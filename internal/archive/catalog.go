@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -225,33 +225,6 @@ func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []
 	return list, nil
 }
 
-// Revocations returns a state that has the newest revocations and tokens of the archive. complete is false if entries
-// are missing that may have had more of them.
-func (c *Catalog) Revocations(ctx context.Context) (view *state.View, complete bool, err error) {
-	if len(c.bases) == 0 {
-		return nil, false, c.notRestorable("the cluster")
-	}
-	newest := c.bases[len(c.bases)-1]
-	s, err := c.Open(ctx, newest)
-	if err != nil {
-		return nil, false, err
-	}
-	m, err := state.Restore(state.Limits{}, s.checkpoint)
-	if err != nil {
-		return nil, false, &ObjectError{newest.Name(c.Cluster), err}
-	}
-	view = m.View()
-	for e, err := range c.Entries(ctx, newest.Index, math.MaxUint64) { // all: a name can lie about its changes
-		if err != nil {
-			return nil, false, err
-		}
-		if e.Applies() {
-			view = view.PreviewRevocations(state.Limits{}, e.Data)
-		}
-	}
-	return view, c.periodOf(newest).Last == c.Newest, nil
-}
-
 // CheckBases verifies the head of every base, and that the segment objects which it names exist.
 func (c *Catalog) CheckBases(ctx context.Context) error {
 	have := map[string]bool{}
@@ -261,21 +234,41 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 		}
 		have[o.Name] = true
 	}
-	for _, b := range c.bases {
-		name := b.Name(c.Cluster)
-		body, err := c.Bucket.Get(ctx, name, 0, -1)
+	return c.eachHead(ctx, func(_ int, o *Object, err error) error {
 		if errors.Is(err, bucket.ErrNotFound) {
-			continue // the leader has just deleted it
+			return nil // the leader has just deleted it
 		} else if err != nil {
 			return err
 		}
-		b, err = ReadBase(name, body, c.Trust)
-		if _ = body.Close(); err != nil {
-			return err
-		}
+		b, err := o.base()
 		if i := slices.IndexFunc(b.Segments, func(s Segment) bool { return !have[s.Name] }); i >= 0 {
-			return &ObjectError{name, fmt.Errorf("it needs %s: %w", b.Segments[i].Name, bucket.ErrNotFound)}
+			return &ObjectError{o.Name, fmt.Errorf("it needs %s: %w", b.Segments[i].Name, bucket.ErrNotFound)}
 		}
-	}
-	return nil
+		return err
+	})
 }
+
+// eachHead reads the heads of all bases, and calls visit for several at a time. It returns the first base's error.
+func (c *Catalog) eachHead(ctx context.Context, visit func(i int, o *Object, err error) error) error {
+	var work sync.WaitGroup
+	errs, running := make([]error, len(c.bases)), make(chan struct{}, headsAtOnce)
+	for i, b := range c.bases {
+		running <- struct{}{}
+		work.Go(func() {
+			defer func() { <-running }()
+			var o *Object
+			body, err := c.Bucket.Get(ctx, b.Name(c.Cluster), 0, -1)
+			if err == nil {
+				defer body.Close()
+				if o, err = openNamed(b.Name(c.Cluster), body, &c.Trust); err != nil {
+					err = &ObjectError{b.Name(c.Cluster), err}
+				}
+			}
+			errs[i] = visit(i, o, err)
+		})
+	}
+	work.Wait()
+	return cmp.Or(errs...)
+}
+
+const headsAtOnce = 16

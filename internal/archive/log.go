@@ -22,6 +22,7 @@ type Log struct {
 	First, Last uint64
 	TimeMs      int64 // log time at Last, unix ms
 	Changes     bool  // state.HasChanges is true for one of the entries
+	Revokes     bool  // state.HasRevocations, too
 }
 
 // Entry is an entry of the raft log. The content of a log object is the msgpack fields of its entries.
@@ -50,6 +51,7 @@ func (w Writer) Log(entries []Entry, timeMs int64) (Log, *Sealed, error) {
 			return Log{}, nil, fmt.Errorf("log object: entry %d follows entry %d", e.Index, entries[i-1].Index)
 		}
 		l.Changes = l.Changes || e.Applies() && state.HasChanges(e.Data)
+		l.Revokes = l.Revokes || l.Changes && e.Applies() && state.HasRevocations(e.Data)
 		size += len(e.Data)
 	}
 	name := l.Name(w.Cluster)

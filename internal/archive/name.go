@@ -9,10 +9,10 @@ import (
 
 // The names of objects. Numbers have a fixed width, so that names sort by index. TIME is log time in unix ms.
 //
-//	CLUSTER/log/FIRST-LAST-TIME[.c]   committed entries; .c if one of them is an administrative change
-//	CLUSTER/segment/ID-AT-RANDOM      the records of one sealed segment, whose upload began at the entry AT
-//	CLUSTER/base/INDEX-FROM-TIME      a checkpoint, and the segment objects that belong to it
-//	CLUSTER/snapshot/INDEX            a whole backup; it is a file, and has this name only inside
+//	CLUSTER/log/FIRST-LAST-TIME[.c|.r] committed entries; .c with an administrative change, .r with a revocation
+//	CLUSTER/segment/ID-AT-RANDOM       the records of one sealed segment, whose upload began at the entry AT
+//	CLUSTER/base/INDEX-FROM-TIME       a checkpoint, and the segment objects that belong to it
+//	CLUSTER/snapshot/INDEX             a whole backup; it is a file, and has this name only inside
 const (
 	logFolder      = "/log/"
 	segmentFolder  = "/segment/"
@@ -21,6 +21,7 @@ const (
 
 	numbers       = "%020d-%020d-%015d"
 	changesSuffix = ".c"
+	revokesSuffix = ".r"
 )
 
 // LogPrefix begins the names of a cluster's log objects.
@@ -40,7 +41,9 @@ func LogsAfter(cluster string, index uint64) string {
 // Name returns the name of the object.
 func (l Log) Name(cluster string) string {
 	name := LogPrefix(cluster) + fmt.Sprintf(numbers, l.First, l.Last, l.TimeMs)
-	if l.Changes {
+	if l.Revokes {
+		name += revokesSuffix
+	} else if l.Changes {
 		name += changesSuffix
 	}
 	return name
@@ -50,7 +53,8 @@ func (l Log) Name(cluster string) string {
 func ParseLog(name string) (l Log, ok bool) {
 	cluster, rest, _ := strings.Cut(name, logFolder)
 	_, _ = fmt.Sscanf(rest, "%d-%d-%d", &l.First, &l.Last, &l.TimeMs)
-	l.Changes = strings.HasSuffix(rest, changesSuffix)
+	l.Revokes = strings.HasSuffix(rest, revokesSuffix)
+	l.Changes = l.Revokes || strings.HasSuffix(rest, changesSuffix)
 	return l, l.Name(cluster) == name && 0 < l.First && l.First <= l.Last && l.Last-l.First < LogEntriesMax &&
 		l.Last < indexMax
 }

@@ -24,6 +24,7 @@ import (
 var (
 	ErrCorrupt   = errors.New("it is damaged, cut short or was changed")
 	ErrUntrusted = errors.New("it is not signed by a node under the given CA")
+	ErrRevoked   = errors.New("its signer was revoked")
 	ErrWrongKey  = errors.New("it is encrypted for other keys than the given ones")
 )
 
@@ -80,7 +81,9 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	if trust != nil {
 		err = trust.Check(o.signer, o.Node, o.Signed)
 	}
-	if err != nil {
+	if refused, ok := errors.AsType[*identity.RefusedError](err); ok && refused.Reason == identity.ReasonRevoked {
+		return nil, fmt.Errorf("%w: node %s, with the key %s", ErrRevoked, o.Node, o.signer.Key())
+	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
 	if !o.signer.Signed(statement, signature) {

@@ -17,6 +17,13 @@ var changeKinds = []kind{kindCreateTopic, kindCreateTopics, kindAlterTopic, kind
 // HasChanges reports whether an entry has an administrative change. It decodes no command.
 func HasChanges(b []byte) bool { return len(changeCommands(b)) > 0 }
 
+// HasRevocations is like HasChanges, for changes of the revocation list.
+func HasRevocations(b []byte) bool {
+	return slices.ContainsFunc(changeCommands(b), func(cmd []byte) bool {
+		return kind(CommandKind(cmd)) == kindRevoke || kind(CommandKind(cmd)) == kindRevokeSince
+	})
+}
+
 func changeCommands(b []byte) (list [][]byte) {
 	in, err := openEntry(b)
 	for more := err == nil; more; {

@@ -1,11 +1,9 @@
 package authority
 
 import (
-	"encoding/hex"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -76,21 +74,10 @@ func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
 	return a.options.Identity.WouldRefuse(revocationsOf(list), client)
 }
 
-func revocationsOf(list []state.Revocation) identity.Revocations {
-	r := identity.Revocations{Identities: map[identity.Principal]struct{}{}, SPKI: map[[32]byte]struct{}{},
-		Serials: map[identity.SerialKey]struct{}{}}
-	for _, e := range list {
-		switch e.Kind {
-		case state.RevokeIdentity:
-			r.Identities[identity.Principal(e.Value)] = struct{}{}
-		case state.RevokeSPKI:
-			var hash [32]byte
-			if n, err := hex.Decode(hash[:], []byte(e.Value)); err == nil && n == len(hash) {
-				r.SPKI[hash] = struct{}{}
-			}
-		case state.RevokeSerial:
-			r.Serials[identity.SerialKey{Issuer: lineage.Issuer(e.Issuer, e.Value), Serial: lineage.ID(e.Value)}] = struct{}{}
-		}
+func revocationsOf(list []state.Revocation) (r identity.Revocations) {
+	for i := range list {
+		e := list[i].Entry()
+		r.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
 	}
 	return r
 }

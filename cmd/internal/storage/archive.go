@@ -33,6 +33,8 @@ type archiveFlags struct {
 	ignore  []string
 	at      string
 	before  uint64
+
+	trustRevoked bool
 }
 
 func (f *archiveFlags) add(c *cobra.Command) {
@@ -45,6 +47,7 @@ func (f *archiveFlags) add(c *cobra.Command) {
 func (f *archiveFlags) addEntry(c *cobra.Command) {
 	c.Flags().StringVar(&f.at, "at", "", "the state at this `time`, such as 2026-11-24T10:00:00Z or -1h")
 	c.Flags().Uint64Var(&f.before, "before", 0, "the state before the entry with this `index`, from 'archive ls'")
+	c.Flags().BoolVar(&f.trustRevoked, "trust-revoked", false, "accept objects of nodes that were revoked")
 }
 
 // parseTime reads a time or an age, and returns unix ms.
@@ -104,7 +107,7 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 		return o, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
 			strings.Join(clusterTable(list).Lines(), "\n"))
 	}
-	switch o.Catalog = list[0]; {
+	switch o.Catalog, o.TrustRevoked = list[0], f.trustRevoked; {
 	case at:
 		o.Index, err = o.Catalog.At(c.Context(), atMs)
 	case before:

@@ -71,8 +71,10 @@ func withAdvice(err error) error {
 	case errors.Is(err, archive.ErrUntrusted):
 		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one",
 			"if the nodes need identity.rules, give their configuration with -c")
+	case errors.Is(err, archive.ErrRevoked):
+		advice = append(advice, "if no thief can have written it, use --trust-revoked")
 	}
-	if named && (errors.Is(err, archive.ErrUntrusted) || errors.Is(err, archive.ErrCorrupt)) {
+	if named && (advice != nil || errors.Is(err, archive.ErrCorrupt)) {
 		if _, _, segment := archive.ParseSegment(object.Name); !segment {
 			advice = append(advice, "to do without it, use --ignore "+object.Name)
 		}
