@@ -37,8 +37,8 @@ type SnapshotOptions struct {
 	Progress func(bytes, about uint64)
 
 	// Recipients are up to 16 public keys of age ("age1..."). With them, the node encrypts the snapshot and signs it.
-	// The client cannot check such a stream; `waxwing snapshot verify` can. Snapshot.Records then counts deleted
-	// records, too, and Node and Taken are not set.
+	// The default is the node's archive.recipients, if it has any. The client cannot check such a stream; `waxwing
+	// snapshot verify` can. Snapshot.Records then counts deleted records, too, and Node and Taken are not set.
 	Recipients []string
 }
 
@@ -48,7 +48,7 @@ type SnapshotOptions struct {
 //
 // The stream is checked as it arrives: checksums, order, digest, end. After an error discard what was written to w. A
 // snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted only with
-// o.Recipients.
+// o.Recipients, or if the node has an archive.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOptions) (Snapshot, error) {
 	s, err := c.session(ctx)
 	if err != nil {
@@ -60,10 +60,17 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	}
 	stream := &snapshotStream{ctx: ctx, session: s, token: opened.Token, about: opened.Bytes, progress: o.Progress}
 	saved := Snapshot{Cluster: s.welcome.Cluster, Index: opened.Index, Records: opened.Records}
-	if len(o.Recipients) > 0 {
-		saved.Bytes, err = stream.copyEncrypted(w)
-	} else {
-		saved, err = stream.copy(w)
+	magic := make([]byte, len(snapshot.EncryptedMagic))
+	_, err = io.ReadFull(stream, magic)
+	switch whole := io.MultiReader(bytes.NewReader(magic), stream); {
+	case err != nil:
+	case string(magic) == snapshot.EncryptedMagic:
+		_, err = io.Copy(w, whole)
+		saved.Bytes = stream.offset
+	case len(o.Recipients) > 0:
+		err = errors.New("the broker cannot encrypt snapshots; upgrade it")
+	default:
+		saved, err = stream.check(io.TeeReader(whole, w))
 	}
 	if err != nil {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -131,9 +138,9 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// copy writes the stream to w and checks it.
-func (s *snapshotStream) copy(w io.Writer) (Snapshot, error) {
-	r, err := snapshot.NewReader(io.TeeReader(s, w))
+// check reads and checks the stream, which comes through in.
+func (s *snapshotStream) check(in io.Reader) (Snapshot, error) {
+	r, err := snapshot.NewReader(in)
 	records := uint64(0)
 	for err == nil {
 		var c snapshot.Chunk
@@ -150,19 +157,6 @@ func (s *snapshotStream) copy(w io.Writer) (Snapshot, error) {
 	h := r.Head()
 	return Snapshot{Cluster: h.Cluster, Node: h.Node, Index: h.Index, Taken: h.Time(), Records: records,
 		Bytes: s.offset, SHA256: r.Digest()}, nil
-}
-
-// copyEncrypted writes the stream to w and returns its size. It writes nothing if the broker has not encrypted it.
-func (s *snapshotStream) copyEncrypted(w io.Writer) (uint64, error) {
-	magic := make([]byte, len(snapshot.EncryptedMagic))
-	if _, err := io.ReadFull(s, magic); err != nil {
-		return 0, err
-	}
-	if string(magic) != snapshot.EncryptedMagic {
-		return 0, errors.New("the broker cannot encrypt snapshots; upgrade it")
-	}
-	_, err := io.Copy(w, io.MultiReader(bytes.NewReader(magic), s))
-	return s.offset, err
 }
 
 // countRecords adds the records of a chunk with batches to n.

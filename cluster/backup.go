@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -35,6 +36,14 @@ func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export
 		}
 		return retention.Readable(m.View(), m.View().TimeMs()), nil
 	})
+}
+
+// ArchiveRecipients returns the keys that the archive is encrypted for, or nil if there is no archive.
+func (g *Replica) ArchiveRecipients() archive.Recipients {
+	if g.options.Archive == nil {
+		return nil
+	}
+	return g.options.Archive.Recipients
 }
 
 // rotateNow ends the active segment and returns its number. It works on any node.

@@ -22,7 +22,8 @@ var snapshotKinds = []kindInfo{
 // SnapshotOpen asks for a copy of everything stored as of now. It is answered once the copy can be read, which may take
 // seconds.
 type SnapshotOpen struct {
-	// Recipients are public keys of age. With them, the node encrypts and signs the stream.
+	// Recipients are public keys of age. With them, the node encrypts and signs the stream. The default is the
+	// recipients of its archive, if it has one.
 	Recipients []string `json:"recipients" max:"16,2048"`
 }
 

@@ -57,7 +57,9 @@ type openSnapshot struct {
 func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *request.Error) {
 	c := t.caller
 	recipients, err := archive.ParseRecipients(m.Recipients)
-	if err != nil && len(m.Recipients) > 0 {
+	if len(m.Recipients) == 0 {
+		recipients = c.Node.Replica.ArchiveRecipients()
+	} else if err != nil {
 		return nil, request.Invalid("recipients: %v", err)
 	}
 	select {

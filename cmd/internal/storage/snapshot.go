@@ -113,9 +113,10 @@ The backup is written to FILE.tmp, which is renamed to FILE after it was fsynced
 verified. If FILE is -, the backup goes to standard output and is verified while it is written. Its
 file mode is 0600.
 
-With --recipient, the node encrypts the backup for that public key, and signs it. The command then
-verifies the signature of FILE, and its records only with --decrypt-key. It does not verify an
-encrypted backup that goes to standard output.`,
+A node with an archive encrypts the backup for archive.recipients, and signs it. With --recipient,
+any node does so, for that public key instead. The command then verifies the signature of FILE, and
+its records only with --decrypt-key. It does not verify an encrypted backup that goes to standard
+output.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
 			return saveSnapshot(ctx, a, c, list[0], &f)
@@ -130,15 +131,13 @@ encrypted backup that goes to standard output.`,
 
 // saveSnapshot writes the backup and prints a summary.
 func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string, f *saveFlags) error {
-	encrypted := len(f.recipients) > 0
-	var trust identity.SignerTrust
 	switch _, err := archive.ParseRecipients(f.recipients); {
-	case encrypted && err != nil:
+	case len(f.recipients) > 0 && err != nil:
 		return cli.UsageError("--recipient: %w", err)
-	case len(f.files) > 0 && (!encrypted || name == "-"):
-		return cli.UsageError("snapshot save: --decrypt-key verifies an encrypted file; it needs --recipient and a FILE")
-	case encrypted && name != "-":
-		if _, trust, err = f.load(a); err != nil {
+	case len(f.files) > 0 && name == "-":
+		return cli.UsageError("snapshot save: --decrypt-key verifies an encrypted file; it needs a FILE")
+	case len(f.files) > 0:
+		if _, _, err = f.load(a); err != nil {
 			return err
 		}
 	}
@@ -166,14 +165,15 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	var j *snapshotJSON
 	err := storage.WriteBackup(name, f.force, fill, func(r io.Reader) error {
 		r = progress.Reader("verifying", r)
+		encrypted := saved.SHA256 == ""
 		if encrypted && len(f.files) == 0 {
-			o, err := archive.OpenSnapshot(r, &trust)
+			o, err := archive.OpenSnapshot(r, nil)
 			if err == nil {
 				j = &snapshotJSON{File: name, Cluster: saved.Cluster, Node: o.Node, Index: saved.Index,
 					Taken: cli.FormatTime(o.Signed), Records: saved.Records}
 				_, err = io.Copy(io.Discard, o)
 			}
-			return withAdvice(err)
+			return err
 		}
 		report, err := f.verify(ctx, a, r)
 		if err != nil {
