@@ -26,6 +26,7 @@ var testedCommands = []struct {
 	{"docs/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/backup.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`, "TestStandbyPage"},
+	{"docs/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
 	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
 	{"docs/compose.md", `.`, ".ci/compose"},
