@@ -43,7 +43,8 @@ func (e *Entry) fields(f *codec.Fields) {
 	f.BinInPlace(&e.Data, LogBytesMax)
 }
 
-// Log makes an object from consecutive entries of all types, and copies them. timeMs is log time at the last one.
+// Log makes an object from consecutive entries of all types, which must not change until it is read. timeMs is log
+// time at the last one.
 func (w Writer) Log(entries []Entry, timeMs int64) (Log, *Sealed, error) {
 	l, size := Log{TimeMs: timeMs}, 0
 	for i, e := range entries {
@@ -59,12 +60,23 @@ func (w Writer) Log(entries []Entry, timeMs int64) (Log, *Sealed, error) {
 		return Log{}, nil, fmt.Errorf("log object %s with %d bytes: it can have 1 to %d entries, and %d bytes", name, size,
 			LogEntriesMax, LogBytesMax)
 	}
-	plain := make([]byte, 0, size+len(entries)*entryOverhead)
-	for i := range entries {
-		plain = codec.AppendFields(plain, entries[i].fields)
-	}
-	s, err := w.seal(name, nil, bytes.NewReader(plain))
+	s, err := w.seal(name, nil, &entryReader{rest: entries})
 	return l, s, err
+}
+
+// entryReader encodes entries while they are read.
+type entryReader struct {
+	rest    []Entry
+	encoded bytes.Buffer
+}
+
+func (r *entryReader) Read(p []byte) (int, error) {
+	if r.encoded.Len() == 0 {
+		for r.encoded.Reset(); r.encoded.Len() < len(p) && len(r.rest) > 0; r.rest = r.rest[1:] {
+			r.encoded.Write(codec.AppendFields(r.encoded.AvailableBuffer(), r.rest[0].fields))
+		}
+	}
+	return r.encoded.Read(p)
 }
 
 // read reads the whole content of the object.

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,9 @@ import (
 
 // partBytes is the most that one request uploads. S3 takes 10,000 parts, so an object can have 117 GiB.
 const partBytes = 12 << 20
+
+// parts has buffers that never grow, which would cost more than the encryption does.
+var parts = sync.Pool{New: func() any { return bytes.NewBuffer(make([]byte, 0, partBytes+bytes.MinRead)) }}
 
 // s3 is a bucket in an S3 store.
 type s3 struct {
@@ -49,9 +53,14 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	if err := check(ctx, name); err != nil {
 		return err
 	}
-	var part bytes.Buffer
-	if _, err := io.CopyN(&part, body, partBytes); err == nil {
-		return s.explain(s.putParts(ctx, s.prefix+name, &part, body))
+	part := parts.Get().(*bytes.Buffer)
+	defer func() {
+		if part.Reset(); err == nil { // net/http may still be reading the body of a request that has failed
+			parts.Put(part)
+		}
+	}()
+	if _, err := io.CopyN(part, body, partBytes); err == nil {
+		return s.explain(s.putParts(ctx, s.prefix+name, part, body))
 	} else if err != io.EOF {
 		return err
 	}
@@ -84,7 +93,7 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 			s.client.AbortMultipartUpload(ctx, s.bucket, key, id)
 		}
 	}()
-	var parts []minio.CompletePart
+	var list []minio.CompletePart
 	for number := 1; part.Len() > 0; number++ {
 		sum, crc := s.checksum(part.Bytes())
 		o := minio.PutObjectPartOptions{Md5Base64: sum, DisableContentSha256: true}
@@ -96,14 +105,14 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 		if err != nil {
 			return err
 		}
-		parts = append(parts, minio.CompletePart{PartNumber: number, ETag: done.ETag, ChecksumCRC32C: crc})
+		list = append(list, minio.CompletePart{PartNumber: number, ETag: done.ETag, ChecksumCRC32C: crc})
 		part.Reset()
 		if _, err := io.CopyN(part, rest, partBytes); err != nil && err != io.EOF {
 			return err
 		}
 	}
 	return s.create(ctx, key, func(o minio.PutObjectOptions) (minio.UploadInfo, error) {
-		return s.client.CompleteMultipartUpload(ctx, s.bucket, key, id, parts, o)
+		return s.client.CompleteMultipartUpload(ctx, s.bucket, key, id, list, o)
 	})
 }
 
