@@ -273,6 +273,10 @@ func TestRestoreFromTheArchive(t *testing.T) {
 			if _, err := h.restore(t, h.index, t.TempDir()); !errors.Is(err, c.want) || !errors.Is(verified, c.want) {
 				t.Errorf("%s: restore: %v; verify: %v; want %v", c.name, err, verified, c.want)
 			}
+			if object, _ := errors.AsType[*archive.ObjectError](verified); c.name == second &&
+				(object == nil || object.Name != h.base.Name(h.writer.Cluster)) {
+				t.Errorf("the error does not say which base to ignore: %v", verified)
+			}
 			check(t, os.WriteFile(path(c.name), original, 0o600))
 		}
 	})

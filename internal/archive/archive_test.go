@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"os"
@@ -16,10 +17,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -194,6 +197,44 @@ func TestForgedObjectsAreRefused(t *testing.T) {
 			!strings.Contains(err.Error(), name)) {
 			t.Errorf("%s: entries %v, %v; want %v", what, got, err, c.want)
 		}
+	}
+}
+
+func TestASignerIsRevokedWithItsIdentityOrItsRoot(t *testing.T) {
+	s := newSite(t)
+	s.putLogs([2]uint64{1, 5})
+	root := fmt.Sprintf("%x", identity.SPKIHash(s.reader.Trust.Roots[0]))
+	for _, r := range [][2]string{{"spiffe://" + identitytest.TrustDomain + "/broker/n1", ""}, {"", root}} {
+		s.reader.Trust.Revoked = identity.Revocations{}
+		s.reader.Trust.Revoked.Add(r[0], r[1], "", "")
+		if _, err := s.indexes(0); !errors.Is(err, archive.ErrRevoked) {
+			t.Errorf("%s: %v", r, err)
+		}
+	}
+}
+
+// A restore seals a segment when the next one begins, and keeps it for another attempt. Nothing is verified until then.
+func TestAForgedSegmentCannotEndItself(t *testing.T) {
+	s := newSite(t)
+	stream := func(kinds ...snapshot.Kind) io.Reader {
+		var w snapshot.Writer
+		b := w.Begin(nil, &snapshot.Head{Cluster: "A", Node: "n1", Index: 5, Term: 1,
+			Segments: []snapshot.Segment{{First: 1, Last: 1, From: 1, Index: 5}}})
+		for _, k := range kinds {
+			b = w.Chunk(b, k)
+		}
+		return bytes.NewReader(w.End(b))
+	}
+	b := archive.Base{Index: 5, From: 5, Segments: []archive.Segment{{Name: "A/segment/1"}}}
+	s.put(b.Name("A"), must(s.writer.Base(b, stream(snapshot.KindSegment, snapshot.KindState))))
+	for _, end := range []snapshot.Kind{snapshot.KindSegment, snapshot.KindState} {
+		s.put("A/segment/1", must(s.writer.Seal("A/segment/1", stream(snapshot.KindSegment, end))))
+		chunks := must(s.catalog().Open(t.Context(), b))
+		must(chunks.Next())
+		if c, err := chunks.Next(); !errors.Is(err, archive.ErrCorrupt) {
+			t.Errorf("a chunk of kind %d, %v", c.Kind, err)
+		}
+		chunks.Close()
 	}
 }
 

@@ -9,6 +9,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
+// Seal makes an object of any name.
+func (w Writer) Seal(name string, content io.Reader) (*Sealed, error) {
+	return w.seal(name, nil, content)
+}
+
 // DecryptAt returns the content of an object for reading by range. It reads only the head and the last block.
 func (r Reader) DecryptAt(name string, in io.ReaderAt, size int64) (io.ReaderAt, int64, error) {
 	o, err := openNamed(name, io.NewSectionReader(in, 0, 4<<10), &r.Trust)

@@ -18,6 +18,7 @@ type Stream struct {
 	Progress func(bytes uint64) // is called with the bytes of records so far; may be nil
 
 	download func(name string) (*download, error)
+	base     string // its name
 	head     *snapshot.Head
 	segments []Segment
 	rest     []snapshot.Chunk // of the base: the description of the last segment, and the checkpoint
@@ -47,7 +48,7 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 	if err != nil {
 		return nil, &ObjectError{d.object.Name, err}
 	}
-	s.segments = b.Segments
+	s.base, s.segments = d.object.Name, b.Segments
 	return s, nil
 }
 
@@ -88,6 +89,13 @@ func (s *Stream) Skip(n int) {
 
 // Next returns the next chunk, or io.EOF after the last one. After an error the stream is useless.
 func (s *Stream) Next() (c snapshot.Chunk, err error) {
+	if c, err = s.nextChunk(); err != nil && err != io.EOF {
+		err = &ObjectError{s.base, err} // an older base may do without the segment
+	}
+	return c, err
+}
+
+func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 	for s.next < len(s.segments) {
 		segment, first := &s.segments[s.next], s.current == nil
 		if first {

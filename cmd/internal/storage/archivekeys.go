@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 )
 
@@ -74,10 +75,8 @@ func withAdvice(err error) error {
 	case errors.Is(err, archive.ErrRevoked):
 		advice = append(advice, "if no thief can have written it, use --trust-revoked")
 	}
-	if named && (advice != nil || errors.Is(err, archive.ErrCorrupt)) {
-		if _, _, segment := archive.ParseSegment(object.Name); !segment {
-			advice = append(advice, "to do without it, use --ignore "+object.Name)
-		}
+	if named && (advice != nil || errors.Is(err, archive.ErrCorrupt) || errors.Is(err, bucket.ErrNotFound)) {
+		advice = append(advice, "to do without it, use --ignore "+object.Name)
 	}
 	for _, text := range advice {
 		err = fmt.Errorf("%w; %s", err, text)
