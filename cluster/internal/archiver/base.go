@@ -77,6 +77,7 @@ type baseUpload struct {
 	*Archiver
 	stored map[plan.ID]archive.Segment
 	task   *background.Task
+	least  uint64 // the lowest index that the base may have
 }
 
 // run uploads what is missing, and then the base. After an error it can be called again.
@@ -102,7 +103,7 @@ func (u *baseUpload) run(ctx context.Context) error {
 		}
 	}
 	p := u.current()
-	if err := u.seal(ctx, max(p.base.Index+1, p.resume)); err != nil {
+	if err := u.seal(ctx, max(p.base.Index+1, p.resume, u.least)); err != nil {
 		return err
 	}
 	return u.withPin(ctx, u.putBase)
@@ -207,6 +208,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		err = u.put(ctx, object, u.task)
 	}
 	if errors.Is(err, bucket.ErrExists) { // from an attempt whose answer was lost; it may name other segments
+		u.least = b.Index + 1 // in case it cannot be used
 		err = u.read(ctx, func(ctx context.Context) (err error) { b, err = u.readBase(ctx, b); return err })
 	}
 	if err != nil {

@@ -63,7 +63,10 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	if err == nil {
 		err = a.put(ctx, object, nil)
 	}
-	if err != nil && !errors.Is(err, bucket.ErrExists) { // the name says what it holds
+	if errors.Is(err, bucket.ErrExists) { // if a node has signed it, the name says what it holds
+		err = a.read(ctx, func(ctx context.Context) error { return a.checkHead(ctx, object.Name) })
+	}
+	if err != nil {
 		return false, err
 	}
 	if more = l.Last < applied; more {

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -109,6 +110,9 @@ type site struct {
 	folder  string // of the bucket
 	bucket  *faulty
 	keys    archive.Keys
+	public  archive.Recipients
+	forged  []string // names that a restore is told to ignore
+	change  func(*node.Options)
 	without map[string]bool // nodes that start without the archive
 	client  *client.Client
 }
@@ -116,14 +120,7 @@ type site struct {
 // newSite starts no node. With 0 nodes there is a single one.
 func newSite(t *testing.T, nodes int) *site {
 	s := &site{t: t, data: t.TempDir(), folder: t.TempDir(), without: map[string]bool{}}
-	private, public, err := archive.GenerateKey()
-	s.check(err)
-	file := filepath.Join(t.TempDir(), "key")
-	s.check(os.WriteFile(file, private, 0o600))
-	s.keys, err = archive.ReadKeys(file)
-	s.check(err)
-	recipients, err := archive.ParseRecipients([]string{public})
-	s.check(err)
+	s.newKey()
 	folder, err := bucket.Open("file://" + s.folder)
 	s.check(err)
 	s.bucket = &faulty{Bucket: folder, counts: map[string]int{}}
@@ -131,10 +128,31 @@ func newSite(t *testing.T, nodes int) *site {
 		Change: func(o *node.Options) {
 			o.Storage.SegmentBytes, o.Replica.Election = 4<<20, time.Second // less to do for each base, and each second
 			if !s.without[o.ID] {
-				o.Replica.Archive = &cluster.ArchiveOptions{Bucket: s.bucket, Recipients: recipients, Keep: keep}
+				o.Replica.Archive = &cluster.ArchiveOptions{Bucket: s.bucket, Recipients: s.public, Keep: keep}
+			}
+			if s.change != nil {
+				s.change(o)
 			}
 		}})
 	return s
+}
+
+// newKey replaces the key for restores, and for nodes that start from now on.
+func (s *site) newKey() {
+	private, public, err := archive.GenerateKey()
+	s.check(err)
+	file := filepath.Join(s.t.TempDir(), "key")
+	s.check(os.WriteFile(file, private, 0o600))
+	s.keys, err = archive.ReadKeys(file)
+	s.check(err)
+	s.public, err = archive.ParseRecipients([]string{public})
+	s.check(err)
+}
+
+// setRoots makes n1 read its certificate again, with these roots.
+func (s *site) setRoots(roots []byte) {
+	s.check(os.WriteFile(filepath.Join(s.PKI.Dir, ca.RootsFile), roots, 0o600))
+	s.check(s.Nodes["n1"].Identity.Reload())
 }
 
 // startSite returns when a first record can be restored.
@@ -221,7 +239,8 @@ func (s *site) awaitComplete() *protocol.ArchiveStatus {
 func (s *site) catalog() *archive.Catalog {
 	s.t.Helper()
 	synctest.Wait()
-	r := archive.Reader{Bucket: s.bucket.Bucket, Keys: s.keys, Trust: s.AwaitLeader().Identity.SignerTrust()}
+	r := archive.Reader{Bucket: s.bucket.Bucket, Keys: s.keys, Trust: s.AwaitLeader().Identity.SignerTrust(),
+		Ignore: s.forged}
 	list, err := r.Catalogs(s.t.Context(), "")
 	if err != nil || len(list) != 1 {
 		s.t.Fatalf("%d archives: %v", len(list), err)

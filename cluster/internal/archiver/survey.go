@@ -19,39 +19,25 @@ const (
 	lookFurther = 16
 )
 
+// triesMax is how many of the newest bases, or log objects, are read to find one that a node has signed.
+const triesMax = 16
+
 var errOtherWriter = errors.New("another cluster with this ID writes to the archive, or this one was started from an " +
 	"old copy of its data folders; nothing is uploaded or deleted: give one of them another archive.url")
 
 // survey reads from the bucket where to go on: the newest base, and the end of the log that continues it. With damaged,
-// a segment of that base is missing.
+// a segment of that base is missing. Anybody can make a name, so both count only if a node has signed them.
 func (a *Archiver) survey(ctx context.Context, damaged bool) error {
-	var found struct {
-		base     archive.Base
-		end      logEnd
-		unusable error
-	}
+	var base archive.Base
+	var end logEnd
 	err := a.read(ctx, func(ctx context.Context) (err error) {
-		if found.base, err = a.newestBase(ctx); err != nil || found.base.Index == 0 {
-			return err
+		if base, err = a.newestBase(ctx); err == nil && base.Index > 0 {
+			end, err = a.signedEnd(ctx, base)
 		}
-		if found.end, err = a.logAfter(ctx, found.base); err != nil {
-			return err
-		}
-		whole, err := a.readBase(ctx, found.base)
-		if isUnusable(err) {
-			found.unusable = err
-			return nil
-		}
-		found.base = whole
 		return err
 	})
 	if err != nil {
 		return err
-	}
-	base, end := found.base, found.end
-	if found.unusable != nil {
-		a.Logger.Warn("the newest base of the archive cannot be used; another is written", "error", found.unusable)
-		damaged = true
 	}
 	// A base of the last leader may still arrive, and lack the segments that were merged away. No later one may name them.
 	layout, applied := a.View().Layout().Segments, a.Applied()
@@ -61,10 +47,10 @@ func (a *Archiver) survey(ctx context.Context, damaged bool) error {
 	a.update(func(p *progress) {
 		p.surveyed, p.broken, p.base, p.logBytes = true, false, base, end.bytes
 		if base.Index > 0 {
-			p.uploaded, p.uploadedMs, p.gapFromMs, p.gapToMs = end.index, end.timeMs, base.GapFromMs, base.GapToMs
-			p.restorable, p.restorableMs, p.completeMs = end.index, end.timeMs, end.timeMs
+			p.uploaded, p.uploadedMs, p.gapFromMs, p.gapToMs = end.Last, end.TimeMs, base.GapFromMs, base.GapToMs
+			p.restorable, p.restorableMs, p.completeMs = end.Last, end.TimeMs, end.TimeMs
 		}
-		if damaged = damaged || end.index < base.From; damaged && base.Index > 0 {
+		if damaged = damaged || end.Last < base.From; damaged && base.Index > 0 {
 			p.restorable, p.restorableMs = base.From, base.TimeMs
 		}
 		if base.Index == 0 || damaged {
@@ -75,25 +61,29 @@ func (a *Archiver) survey(ctx context.Context, damaged bool) error {
 	return nil
 }
 
-// newestBase returns what the name of the newest base says; Index 0 = there is none. It lists few of the others.
-func (a *Archiver) newestBase(ctx context.Context) (newest archive.Base, _ error) {
+// newestBase returns the newest base that can be used; Index 0 = there is none. It lists few of the others.
+func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) {
 	prefix, from := archive.BasePrefix(a.cluster()), a.Applied()
-	for back := uint64(lookBack); newest.Index == 0 && from > 0; back *= lookFurther {
+	for back := uint64(lookBack); from > 0; back *= lookFurther {
 		from -= min(from, back)
+		var newest []archive.Base
 		for o, err := range a.Bucket.List(ctx, prefix, archive.Base{Index: from}.Name(a.cluster())) {
-			if err != nil {
-				return newest, err
-			}
-			if b, ok := archive.ParseBase(o.Name); ok && a.isForeign(b.From, b.TimeMs, false) {
-				if err := a.otherWriter(ctx, o.Name); err != nil {
-					return newest, err
-				}
+			if b, ok := archive.ParseBase(o.Name); ok && b.From > a.Applied() {
+				err = a.otherWriter(ctx, o.Name)
 			} else if ok {
-				newest = b
+				newest = append(newest[max(len(newest)+1-triesMax, 0):], b)
+			}
+			if err != nil {
+				return none, err
+			}
+		}
+		for _, b := range slices.Backward(newest) {
+			if b, err := a.readBase(ctx, b); !a.ignores(err) {
+				return b, err
 			}
 		}
 	}
-	return newest, nil
+	return none, nil
 }
 
 // readBase completes a base of which only the name is known.
@@ -107,55 +97,84 @@ func (a *Archiver) readBase(ctx context.Context, b archive.Base) (archive.Base, 
 	return archive.ReadBase(name, body, a.Identity.SignerTrust())
 }
 
-// logEnd is how far the log in the bucket continues a base.
+// logEnd is an object up to which the log in the bucket continues a base. Without First it is the base itself.
 type logEnd struct {
-	index         uint64
-	timeMs, bytes int64
+	archive.Log
+	bytes int64 // since the base
 }
 
-func (a *Archiver) logAfter(ctx context.Context, b archive.Base) (logEnd, error) {
-	end := logEnd{index: b.Index, timeMs: b.TimeMs}
+// logAfter returns the furthest ends of the log after a base, as the names have them. The last one is the furthest.
+func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, error) {
+	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs}}}
 	for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), b.Index)) {
-		switch l, ok := archive.ParseLog(o.Name); {
-		case err != nil:
-			return end, err
-		case !ok:
-		case a.isForeign(l.Last, l.TimeMs, true):
-			if err := a.otherWriter(ctx, o.Name); err != nil {
-				return end, err
+		end := ends[len(ends)-1]
+		if l, ok := archive.ParseLog(o.Name); ok && a.isForeign(l) {
+			err = a.otherWriter(ctx, o.Name)
+		} else if ok && l.First <= end.Last+1 && l.Last > b.Index {
+			if ends = append(ends, logEnd{l, end.bytes + o.Size}); len(ends) > triesMax {
+				ends = slices.Delete(ends, 1, 2)
 			}
-		case l.First <= end.index+1 && l.Last > end.index:
-			end = logEnd{l.Last, cmp.Or(l.TimeMs, end.timeMs), end.bytes + o.Size}
+			slices.SortFunc(ends, func(a, b logEnd) int { return cmp.Compare(a.Last, b.Last) })
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
-	return end, nil
+	return ends, nil
 }
 
-// isForeign reports whether an entry is not of this node's log. A leader has applied all that earlier ones uploaded.
-// With stamped, timeMs is the entry's own stamp, which is compared if the entry is still here.
-func (a *Archiver) isForeign(index uint64, timeMs int64, stamped bool) bool {
+// signedEnd returns the furthest end that a node has signed. That node has checked its own beginning in the same way.
+func (a *Archiver) signedEnd(ctx context.Context, b archive.Base) (logEnd, error) {
+	ends, err := a.logAfter(ctx, b)
+	if err != nil {
+		return logEnd{}, err
+	}
+	for _, end := range slices.Backward(ends[1:]) {
+		if err := a.checkHead(ctx, end.Name(a.cluster())); !a.ignores(err) {
+			end.TimeMs = cmp.Or(end.TimeMs, b.TimeMs)
+			return end, err
+		}
+	}
+	return ends[0], nil
+}
+
+// isForeign reports whether an object is not of this node's log. A leader has applied all that earlier ones uploaded.
+// The stamp of its last entry is compared if that is still here.
+func (a *Archiver) isForeign(object archive.Log) bool {
 	var l raft.Log
-	if index > a.Applied() {
+	if object.Last > a.Applied() {
 		return true
-	} else if !stamped || a.RaftLog.GetLog(index, &l) != nil || l.Type != raft.LogCommand {
+	} else if a.RaftLog.GetLog(object.Last, &l) != nil || l.Type != raft.LogCommand {
 		return false
 	}
 	own := state.EntryTimeMs(l.Data)
-	return own > 0 && own != timeMs
+	return own > 0 && own != object.TimeMs
 }
 
-// otherWriter returns the error for a foreign name, or nil if no node has signed the object: anybody can make a name.
+// otherWriter returns the error for a foreign name, or nil if no node has signed the object.
 func (a *Archiver) otherWriter(ctx context.Context, name string) error {
+	if err := a.checkHead(ctx, name); !a.ignores(err) {
+		return cmp.Or(err, fmt.Errorf("%s is not of this log: %w", name, errOtherWriter))
+	}
+	return nil
+}
+
+// checkHead verifies that a node has written an object.
+func (a *Archiver) checkHead(ctx context.Context, name string) error {
 	body, err := a.Bucket.Get(ctx, name, 0, -1)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	if err = archive.CheckHead(name, body, a.Identity.SignerTrust()); isUnusable(err) {
-		a.Logger.Warn("an object in the archive is not from a node, and is ignored", "error", err)
-		return nil
+	return archive.CheckHead(name, body, a.Identity.SignerTrust())
+}
+
+// ignores is isUnusable, and logs that.
+func (a *Archiver) ignores(err error) bool {
+	if isUnusable(err) {
+		a.Logger.Warn("an object in the archive is damaged or not from a node, and is ignored", "error", err)
 	}
-	return cmp.Or(err, fmt.Errorf("%s is not of this log: %w", name, errOtherWriter))
+	return isUnusable(err)
 }
 
 // isUnusable reports whether reading an object again would not help.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
@@ -65,15 +66,14 @@ func (s *sweeper) sweep(ctx context.Context) error {
 
 // checkNewest compares the newest base and the log after it with what this node has uploaded.
 func (s *sweeper) checkNewest(ctx context.Context, p *progress) error {
-	newest, err := s.newestBase(ctx)
-	if err != nil {
+	if _, err := s.readBase(ctx, p.base); errors.Is(err, bucket.ErrNotFound) || isUnusable(err) {
+		return fmt.Errorf("%w: %w", err, errLost)
+	} else if err != nil {
 		return err
-	} else if newest.Index < p.base.Index {
-		return fmt.Errorf("base %d is missing: %w", p.base.Index, errLost)
 	}
-	end, err := s.logAfter(ctx, p.base)
-	if err == nil && !p.broken && end.index < p.uploaded {
-		return fmt.Errorf("entry %d is missing: %w", end.index+1, errLost)
+	ends, err := s.logAfter(ctx, p.base)
+	if err == nil && !p.broken && ends[len(ends)-1].Last < p.uploaded {
+		return fmt.Errorf("entry %d is missing: %w", ends[len(ends)-1].Last+1, errLost)
 	}
 	return err
 }
@@ -110,13 +110,20 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 	return others, nil
 }
 
-// deleteBases deletes each base whose successor is older than Keep, until one is locked. It returns the oldest two that
-// remain, or none if even the oldest is within Keep.
+// deleteBases deletes all before each base that is older than Keep, until one is locked. It returns the oldest two that
+// remain, or none if even the oldest is within Keep. Only bases that a node has signed count.
 func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ error) {
 	beforeMs := s.NowMs() - s.Keep.Milliseconds()
+	var earlier []string
 	for o, err := range s.Bucket.List(ctx, archive.BasePrefix(s.cluster()), "") {
 		b, ok := archive.ParseBase(o.Name)
+		if ok {
+			b, err = s.readBase(ctx, b)
+		}
 		switch {
+		case isUnusable(err):
+			earlier = append(earlier, o.Name)
+			continue
 		case err != nil:
 			return nil, err
 		case !ok:
@@ -125,19 +132,15 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 			return nil, nil
 		case b.TimeMs > beforeMs:
 			return append(oldest, b), nil
-		case len(oldest) > 0:
-			if _, err := s.readBase(ctx, b); isUnusable(err) {
-				continue // its name alone does not replace a base
-			} else if err != nil {
+		}
+		for _, name := range slices.Backward(earlier) { // oldest[0] is the last to go
+			if err := s.Bucket.Delete(ctx, name); !errors.Is(err, bucket.ErrLocked) && err != nil {
 				return nil, err
-			}
-			if err := s.Bucket.Delete(ctx, oldest[0].Name(s.cluster())); errors.Is(err, bucket.ErrLocked) {
+			} else if err != nil && len(oldest) > 0 && name == earlier[0] {
 				return append(oldest, b), nil
-			} else if err != nil {
-				return nil, err
 			}
 		}
-		oldest = []archive.Base{b}
+		oldest, earlier = []archive.Base{b}, []string{o.Name}
 	}
 	return oldest, nil
 }
@@ -164,10 +167,6 @@ func (s *sweeper) deleteLog(ctx context.Context, index uint64) error {
 func (s *sweeper) deleteSegments(ctx context.Context, names []string, oldest []archive.Base) error {
 	named := map[string]bool{}
 	for _, b := range oldest {
-		b, err := s.readBase(ctx, b)
-		if err != nil {
-			return err
-		}
 		for _, segment := range b.Segments {
 			named[segment.Name] = true
 		}
