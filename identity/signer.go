@@ -91,6 +91,14 @@ func (s *Source) SignerTrust() SignerTrust {
 	return SignerTrust{Roots: s.current.Load().files.cas, TrustDomain: s.options.TrustDomain, Rules: s.options.Rules}
 }
 
+// WithRoot adds a root in DER, unless that is no certificate.
+func (t SignerTrust) WithRoot(der []byte) SignerTrust {
+	if root, err := x509.ParseCertificate(der); err == nil {
+		t.Roots = append(slices.Clip(t.Roots), root)
+	}
+	return t
+}
+
 // Check returns why a certificate could not sign for a node at a time. Statements outlive certificates, and a node may
 // start with an expired one, so its end does not count. For t.Revoked it returns a RefusedError with ReasonRevoked.
 func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {

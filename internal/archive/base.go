@@ -43,12 +43,28 @@ type Base struct {
 	Segments []Segment // oldest first
 
 	GapFromMs, GapToMs int64 // the last period that cannot be restored, for the next leader; 0 = there is none
+
+	Recipients [32]byte // Recipients.Sum of the base and its segments
+	Roots      []Root   // first that of its segments, then those of earlier bases
+}
+
+// Root is a CA under which bases were signed. A node must still read those when it no longer trusts the CA.
+type Root struct {
+	DER   []byte
+	Until uint64 // From of the last of those bases
+}
+
+func (r *Root) fields(f *codec.Fields) {
+	f.Bin(&r.DER, headBytesMax)
+	f.Uints(&r.Until)
 }
 
 func (b *Base) fields(f *codec.Fields) {
 	codec.Packed(f, &b.Segments, math.MaxInt, (*Segment).fields)
 	f.Int(&b.GapFromMs)
 	f.Int(&b.GapToMs)
+	f.Fixed(b.Recipients[:])
+	codec.Packed(f, &b.Roots, math.MaxInt, (*Root).fields)
 }
 
 // Base makes a base. Store it after all its segments.

@@ -1,10 +1,12 @@
 package archive
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -38,6 +40,16 @@ func ParseRecipients(keys []string) (list Recipients, err error) {
 		return nil, err
 	}
 	return list, nil
+}
+
+// Sum identifies the keys, in any order.
+func (r Recipients) Sum() [32]byte {
+	var keys []string
+	for _, key := range r {
+		keys = append(keys, fmt.Sprint(key))
+	}
+	slices.Sort(keys)
+	return sha256.Sum256([]byte(strings.Join(keys, " ")))
 }
 
 // Keys are private keys.

@@ -46,7 +46,11 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 		u := &baseUpload{Archiver: a, stored: map[plan.ID]archive.Segment{}, task: a.Log.Scheduler().Task(func() bool {
 			return a.current().broken || time.Since(began) > a.baseEvery()/4
 		})}
-		for _, s := range a.current().base.Segments {
+		last := a.current().base
+		if u.roots = a.rootsAfter(&last); a.keysDiffer(&last, u.roots) {
+			last.Segments, u.least = nil, a.Applied() // a restore from the new base needs no earlier object
+		}
+		for _, s := range last.Segments {
 			u.stored[s.ID] = s
 		}
 		_ = a.retry(ctx, uploadingBase, baseRetryMax, func() error { return u.run(ctx) }) // fails only when ctx ends
@@ -57,7 +61,7 @@ func (a *Archiver) baseDue() bool {
 	p := a.current()
 	head, _ := a.Log.Head()
 	switch sealed := head.Point.Index > p.base.Index; {
-	case p.broken:
+	case p.broken, a.keysDiffer(&p.base, a.rootsAfter(&p.base)):
 		return true
 	case a.NowMs()-p.base.TimeMs >= a.baseEvery().Milliseconds():
 		return sealed || !a.ActiveEmpty()
@@ -77,6 +81,7 @@ type baseUpload struct {
 	*Archiver
 	stored map[plan.ID]archive.Segment
 	task   *background.Task
+	roots  []archive.Root
 	least  uint64 // the lowest index that the base may have
 }
 
@@ -179,7 +184,10 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 // putBase uploads the pinned segments, waits for the log, and then uploads the base.
 func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
 	view := u.View() // after the pin, so it has every merge that the segments have
-	b := archive.Base{From: view.Applied(), TimeMs: view.TimeMs()}
+	b := archive.Base{From: view.Applied(), TimeMs: view.TimeMs(), Recipients: u.Recipients.Sum(), Roots: u.roots}
+	if len(b.Roots) > 0 {
+		b.Roots[0].Until = b.From
+	}
 	for _, id := range ids {
 		if err := u.putSegment(ctx, pin, id); err != nil {
 			return err

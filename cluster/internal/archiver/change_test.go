@@ -6,8 +6,59 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
+
+func TestANewRecipientAloneCanRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startSite(t, 0)
+		s.work(keep / 2)
+		s.bucket.set(down)
+		s.publish(1)
+		s.newKey()
+		s.restart()
+		s.publish(1)
+		s.bucket.set(nil)
+		time.Sleep(3 * time.Second)
+		if status := s.awaitComplete(); !status.GapFrom.IsZero() {
+			t.Errorf("there is a gap: %+v", status)
+		}
+		time.Sleep(3 * keep / 2)
+		s.awaitComplete()
+		s.wantOnlyOneBase()
+	})
+}
+
+// As with SPIRE, whose roots last a day.
+func TestRootsMayChangeFasterThanKeep(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startSite(t, 0)
+		first := s.status().Restorable
+		for range 5 {
+			old, next := s.PKI.RootsPEM(), identitytest.New(t)
+			issued := next.Broker("n1")
+			s.PKI.Save("n1", issued)
+			for _, roots := range [][]byte{append(old, next.RootsPEM()...), next.RootsPEM()} {
+				s.setRoots(roots)
+				time.Sleep(3 * time.Second)
+			}
+			s.PKI.Authority = next.Authority
+			s.awaitComplete() // with the new root alone
+			time.Sleep(keep / 4)
+			if status := s.status(); status.Error != "" || !status.GapFrom.IsZero() {
+				t.Fatalf("the status is %+v", status)
+			}
+		}
+		if _, err := s.catalog().BaseFor(first); err == nil {
+			t.Errorf("entry %d is kept for too long", first)
+		}
+		time.Sleep(keep)
+		s.wantOnlyOneBase()
+	})
+}
 
 func (s *site) forge(names ...string) {
 	for _, name := range names {

@@ -94,7 +94,7 @@ func (a *Archiver) readBase(ctx context.Context, b archive.Base) (archive.Base, 
 		return b, err
 	}
 	defer body.Close()
-	return archive.ReadBase(name, body, a.Identity.SignerTrust())
+	return archive.ReadBase(name, body, a.trustFor(&b))
 }
 
 // logEnd is an object up to which the log in the bucket continues a base. Without First it is the base itself.
