@@ -64,7 +64,7 @@ func (g *Replica) figures() protocol.NodeFigures {
 	for _, id := range g.options.Log.Keys().IDs() {
 		f.Keys = append(f.Keys, id.String())
 	}
-	f.Archive = g.archiver.Status()
+	f.Archive, f.ArchiveSettings = g.archiver.Status(), g.archiver.SettingsID()
 	if err := g.stuck(); err != nil {
 		f.Stuck = err.Error()
 	}

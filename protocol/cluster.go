@@ -132,6 +132,8 @@ type NodeFigures struct {
 	ClusterVersionMax uint8 `json:"cluster_version_max" doc:"The highest that its program can work in."`
 
 	Archive *ArchiveStatus `json:"archive,omitempty" doc:"From the leader, or from a node whose leader does not archive."`
+
+	ArchiveSettings string `json:"archive_settings,omitempty" doc:"Equal on nodes with the same archive settings."`
 }
 
 // ArchiveStatus says what can be restored from the archive. Its times are log time.

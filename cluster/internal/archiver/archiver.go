@@ -31,6 +31,7 @@ const (
 // Settings say where the archive is, and who can read it. All fields must be set.
 type Settings struct {
 	Bucket     bucket.Bucket
+	URL        string // of Bucket, without parameters
 	Recipients archive.Recipients
 	Keep       time.Duration // how far back a restore can go, in log time; at least KeepMin
 
@@ -77,6 +78,7 @@ const (
 	uploadingLog
 	uploadingBase
 	sweeping
+	comparing
 	following
 	jobs
 )
@@ -101,13 +103,19 @@ func (a *Archiver) lead(ctx context.Context) {
 		defer a.mu.Unlock()
 		a.progress.surveyed, a.progress.idle, a.problems = false, false, [jobs]error{}
 	}()
+	if a.Control != nil {
+		defer tick.Start(ctx, a.compareLoop)()
+	}
 	var why error
 	for !errors.Is(why, errOtherWriter) && ctx.Err() == nil {
 		err := a.retry(ctx, surveying, retryMax, func() error { return a.survey(ctx, errors.Is(why, errSegmentLost)) })
 		if why = err; err == nil {
 			why = a.upload(ctx)
 		}
-		a.update(func(p *progress) { p.surveyed, p.idle = false, false })
+		a.update(func(p *progress) { // the loops have ended, and their problems with them
+			p.surveyed, p.idle = false, false
+			clear(a.problems[uploadingLog:comparing])
+		})
 		a.report(ctx, surveying, why)
 		tick.Pause(ctx, retryMin)
 	}

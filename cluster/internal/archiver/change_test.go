@@ -6,8 +6,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -57,6 +59,28 @@ func TestRootsMayChangeFasterThanKeep(t *testing.T) {
 		}
 		time.Sleep(keep)
 		s.wantOnlyOneBase()
+	})
+}
+
+func TestNodesWithOtherSettingsAreReported(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startSite(t, 3)
+		id := s.Followers()[0].ID
+		for what, change := range map[string]func(*node.Options){
+			"none":       func(o *node.Options) { o.Replica.Archive = nil },
+			"keep":       func(o *node.Options) { o.Replica.Archive.Keep *= 2 },
+			"url":        func(o *node.Options) { o.Replica.Archive.URL = "s3://other" },
+			"recipients": func(o *node.Options) { o.Replica.Archive.Recipients = nil },
+		} {
+			for _, s.change = range []func(*node.Options){change, nil} {
+				s.Stop(id)
+				s.Start(id)
+				s.await(what, func(status *protocol.ArchiveStatus) bool {
+					return strings.Contains(status.Error, "node "+id) == (s.change != nil)
+				})
+			}
+		}
 	})
 }
 

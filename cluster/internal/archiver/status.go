@@ -3,6 +3,7 @@ package archiver
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"time"
@@ -126,11 +127,39 @@ func (a *Archiver) followLoop(ctx context.Context) {
 		}
 		a.report(ctx, following, nil)
 		a.update(func(p *progress) {
-			if !p.surveyed { // or this node was elected meanwhile
-				*p = progress{uploaded: cmp.Or(s.Uploaded, p.uploaded), completeMs: now - s.AgeMs, restorable: s.Restorable,
-					restorableMs: msOf(s.RestorableTime), gapFromMs: msOf(s.GapFrom), gapToMs: msOf(s.GapTo)}
+			if p.surveyed {
+				return // this node was elected meanwhile
+			}
+			*p = progress{uploaded: cmp.Or(s.Uploaded, p.uploaded), completeMs: now - s.AgeMs}
+			if answer.Figures.ArchiveSettings == a.SettingsID() { // or the leader may speak of another bucket
+				p.restorable, p.restorableMs = s.Restorable, msOf(s.RestorableTime)
+				p.gapFromMs, p.gapToMs = msOf(s.GapFrom), msOf(s.GapTo)
 			}
 		})
+	}
+}
+
+// SettingsID is the same on nodes with the same settings. It is empty for a nil archiver.
+func (a *Archiver) SettingsID() string {
+	if a == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, a.URL, a.Recipients.Sum(), a.Keep)))
+}
+
+// compareLoop reports a voter that would not continue this archive if it led, until ctx ends.
+func (a *Archiver) compareLoop(ctx context.Context) {
+	for range tick.Every(ctx, askSeldom) {
+		var problem error
+		for _, s := range a.Node.Voters() {
+			if string(s.ID) == a.Node.ID() {
+				continue
+			}
+			if answer, err := a.Control.State(ctx, s.Address); err == nil && answer.Figures.ArchiveSettings != a.SettingsID() {
+				problem = fmt.Errorf("node %s has other archive settings than the leader, or none; give all nodes the same", s.ID)
+			}
+		}
+		a.report(ctx, comparing, problem)
 	}
 }
 

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"strings"
+
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
@@ -12,6 +14,8 @@ func (c *Config) Archive() *cluster.ArchiveOptions {
 		return nil
 	}
 	o := &cluster.ArchiveOptions{Keep: Duration(c.ArchiveKeep)}
+	o.URL, _, _ = strings.Cut(c.ArchiveURL, "?") // each node may reach the store in its own way
+	o.URL = strings.TrimRight(o.URL, "/")
 	o.Bucket, _ = bucket.Open(c.ArchiveURL)
 	o.Recipients, _ = archive.ParseRecipients(c.ArchiveKeys)
 	return o
