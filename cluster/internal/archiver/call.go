@@ -1,8 +1,10 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/archive"
@@ -57,15 +59,19 @@ func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *backgr
 	defer cancel(nil)
 	stuck := time.AfterFunc(stuckAfter, func() { cancel(errStuck) })
 	defer stuck.Stop()
-	body := readFunc(func(b []byte) (int, error) {
-		if err := context.Cause(ctx); err != nil {
-			return 0, err
+	var held atomic.Pointer[archive.Sealed] // a call that is left behind must not keep the object's memory
+	held.Store(object)
+	defer held.Store(nil)
+	name, body := object.Name, readFunc(func(b []byte) (int, error) {
+		object := held.Load()
+		if object == nil || ctx.Err() != nil {
+			return 0, cmp.Or(context.Cause(ctx), context.Canceled)
 		}
 		task.Yield()
 		stuck.Reset(stuckAfter)
 		return object.Read(b)
 	})
-	return a.detach(ctx, func() error { return a.Bucket.Put(ctx, object.Name, body) })
+	return a.detach(ctx, func() error { return a.Bucket.Put(ctx, name, body) })
 }
 
 type readFunc func([]byte) (int, error)

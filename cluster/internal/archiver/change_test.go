@@ -1,12 +1,16 @@
 package archiver_test
 
 import (
+	"context"
+	"crypto/rand"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -123,5 +127,35 @@ func TestAForgedNameKeepsNothingFromBeingDeleted(t *testing.T) {
 		time.Sleep(3 * keep / 2)
 		s.awaitComplete()
 		s.wantOnlyOneBase()
+	})
+}
+
+// Each upload that hangs in the kernel is left behind, and another one begins.
+func TestHangingUploadsHoldNoEntries(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startSite(t, 0)
+		s.bucket.set(func(_ context.Context, r request) error {
+			if r.is("put", "/log/") {
+				<-t.Context().Done()
+			}
+			return r.do()
+		})
+		body := make([]byte, 1000<<10)
+		for range 9 {
+			rand.Read(body)
+			_, err := s.client.Publish(t.Context(), "orders", client.Record{Body: body})
+			s.check(err)
+		}
+		heapAfter := func(d time.Duration) int64 {
+			time.Sleep(d)
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			return int64(m.HeapAlloc)
+		}
+		if before, after := heapAfter(3*time.Minute), heapAfter(8*time.Minute); after-before > 16<<20 {
+			t.Errorf("the heap has grown from %d to %d MiB", before>>20, after>>20)
+		}
 	})
 }
