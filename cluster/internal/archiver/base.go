@@ -60,20 +60,22 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 func (a *Archiver) baseDue() bool {
 	p := a.current()
 	head, _ := a.Log.Head()
-	switch sealed := head.Point.Index > p.base.Index; {
+	sealed := head.Point.Index > p.base.Index
+	switch {
 	case p.broken, a.keysDiffer(&p.base, a.rootsAfter(&p.base)):
 		return true
 	case a.NowMs()-p.base.TimeMs >= a.baseEvery().Milliseconds():
-		return sealed || !a.ActiveEmpty()
-	case !sealed:
-		return false
+		return sealed || !a.ActiveEmpty() || a.storedBytes() < p.baseBytes // or the bucket keeps what merges have deleted
 	}
-	var stored uint64
+	return sealed && uint64(p.logBytes) >= a.storedBytes()/baseBytesPart
+}
+
+func (a *Archiver) storedBytes() (n uint64) {
 	segments, _ := a.Log.Sealed()
 	for _, s := range segments {
-		stored += s.Bytes
+		n += s.Bytes
 	}
-	return uint64(p.logBytes) >= stored/baseBytesPart
+	return n
 }
 
 // baseUpload is the work for one base. It shares objects only with the base before it: the sweep relies on that.
@@ -82,6 +84,7 @@ type baseUpload struct {
 	stored map[plan.ID]archive.Segment
 	task   *background.Task
 	roots  []archive.Root
+	bytes  uint64 // of the segments
 	least  uint64 // the lowest index that the base may have
 }
 
@@ -111,6 +114,7 @@ func (u *baseUpload) run(ctx context.Context) error {
 	if err := u.seal(ctx, max(p.base.Index+1, p.resume, u.least)); err != nil {
 		return err
 	}
+	u.bytes = u.storedBytes()
 	return u.withPin(ctx, u.putBase)
 }
 
@@ -223,7 +227,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		return err
 	}
 	u.update(func(p *progress) {
-		if p.base, p.logBytes = b, 0; p.broken && b.Index >= p.resume {
+		if p.base, p.baseBytes, p.logBytes = b, u.bytes, 0; p.broken && b.Index >= p.resume {
 			p.broken, p.gapFromMs, p.gapToMs, p.uploadedMs = false, b.GapFromMs, b.GapToMs, max(p.uploadedMs, b.TimeMs)
 			p.advance(p.uploadedMs)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -127,6 +128,28 @@ func TestAForgedNameKeepsNothingFromBeingDeleted(t *testing.T) {
 		time.Sleep(3 * keep / 2)
 		s.awaitComplete()
 		s.wantOnlyOneBase()
+	})
+}
+
+func TestAnIdleClusterForgetsWhatItsNodesHaveDeleted(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startSite(t, 0)
+		s.check(s.client.Topics().Delete(t.Context(), "orders"))
+		time.Sleep(keep / 2)
+		deleted := s.objects("segment")
+		for _, name := range []string{"a", "b"} { // the node deletes the segment only after the second base
+			_, err := s.client.Topics().Create(t.Context(), name, client.TopicSpec{})
+			s.check(err)
+			time.Sleep(keep / 2)
+		}
+		time.Sleep(3 * keep)
+		s.bucket.take()
+		time.Sleep(keep)
+		files, puts := s.objects("segment"), s.bucket.take()["put"]
+		if slices.Contains(files, deleted[len(deleted)-1]) || puts > 0 {
+			t.Errorf("%d uploads in the last minute; the bucket has %v", puts, files)
+		}
 	})
 }
 

@@ -34,6 +34,8 @@ type progress struct {
 	broken bool         // the log does not continue base; only a base at resume or later can be restored from
 	resume uint64
 
+	baseBytes uint64 // of the segments of base, or more
+
 	restorable   uint64 // the newest entry that can be restored; 0 = none
 	restorableMs int64
 	completeMs   int64 // when the archive last lacked nothing

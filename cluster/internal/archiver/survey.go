@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -40,12 +41,16 @@ func (a *Archiver) survey(ctx context.Context, damaged bool) error {
 		return err
 	}
 	// A base of the last leader may still arrive, and lack the segments that were merged away. No later one may name them.
+	bytes, named := a.storedBytes(), len(base.Segments)
 	layout, applied := a.View().Layout().Segments, a.Applied()
 	base.Segments = slices.DeleteFunc(base.Segments, func(s archive.Segment) bool {
 		return damaged || !slices.Contains(layout, s.ID)
 	})
+	if len(base.Segments) < named {
+		bytes = math.MaxUint64
+	}
 	a.update(func(p *progress) {
-		p.surveyed, p.broken, p.base, p.logBytes = true, false, base, end.bytes
+		p.surveyed, p.broken, p.base, p.baseBytes, p.logBytes = true, false, base, bytes, end.bytes
 		if base.Index > 0 {
 			p.uploaded, p.uploadedMs, p.gapFromMs, p.gapToMs = end.Last, end.TimeMs, base.GapFromMs, base.GapToMs
 			p.restorable, p.restorableMs, p.completeMs = end.Last, end.TimeMs, end.TimeMs
