@@ -58,12 +58,18 @@ func (h *Pin) Repaired() bool {
 	return !h.complete && h.log.repairs.isComplete() || slices.ContainsFunc(h.segments, replaced)
 }
 
-// KeepsDeleted reports whether one of the segments has left the log, so that only pins keep it on the disk.
-func (h *Pin) KeepsDeleted() bool {
+// KeepsDeleted reports whether some of the segments have left the log, so that only pins keep them on the disk. bytes
+// counts their batches.
+func (h *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
 	t := &h.log.pins
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.retired, func(s *segment) bool { return slices.Contains(h.segments, s) })
+	for _, s := range t.retired {
+		if slices.Contains(h.segments, s) {
+			bytes, keeps = bytes+s.summary.Load().Contents.Bytes, true
+		}
+	}
+	return bytes, keeps
 }
 
 // retire notes the segments that remove takes out of the log.

@@ -27,6 +27,9 @@ const (
 
 	basePoll     = time.Second
 	baseRetryMax = time.Minute // an attempt may upload a whole segment
+
+	pinPoll   = 100 * time.Millisecond
+	pinMargin = 4 // a short disk must have this many times the deleted bytes of a pin above its guard
 )
 
 var (
@@ -150,8 +153,9 @@ func (u *baseUpload) withPin(ctx context.Context, use func(context.Context, *sto
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer tick.Start(ctx, func(ctx context.Context) {
-		for range tick.Every(ctx, basePoll) {
-			if (u.Log.Space().Short() || u.ErasureLate()) && pin.KeepsDeleted() {
+		for range tick.Every(ctx, pinPoll) {
+			bytes, keeps := pin.KeepsDeleted()
+			if s := u.Log.Space(); keeps && (s.Short() && s.Free < s.Guard+pinMargin*bytes || u.ErasureLate()) {
 				cancel(errPinned)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
@@ -180,5 +181,39 @@ func TestHangingUploadsHoldNoEntries(t *testing.T) {
 		if before, after := heapAfter(3*time.Minute), heapAfter(8*time.Minute); after-before > 16<<20 {
 			t.Errorf("the heap has grown from %d to %d MiB", before>>20, after>>20)
 		}
+	})
+}
+
+// Retention rewrites a segment during each upload.
+func TestABaseEndsOnAShortDisk(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startSite(t, 0)
+		guard := s.Leader().Log.Space().Free / 5 * 4
+		s.change = func(o *node.Options) { o.Storage.GuardBytes, o.Replica.RetainEvery = guard, time.Second }
+		_, err := s.client.Topics().Create(t.Context(), "passing", client.TopicSpec{MaxRecords: 8})
+		s.check(err)
+		s.restart()
+		s.bucket.set(func(ctx context.Context, r request) error {
+			if r.is("put", "/segment/") && !tick.Pause(ctx, 2500*time.Millisecond) {
+				return context.Cause(ctx)
+			}
+			return r.do()
+		})
+		var steady uint64
+		for i := range 24 {
+			_, err := s.client.Publish(t.Context(), "passing", client.Record{Body: []byte("a record")})
+			s.check(err)
+			s.rotate()
+			time.Sleep(3 * time.Second)
+			if i == 12 {
+				steady = s.status().Uploaded
+			}
+		}
+		if status := s.status(); status.Base < steady {
+			t.Errorf("there is no base since entry %d: %+v", steady, status)
+		}
+		s.bucket.set(nil)
+		s.awaitComplete()
 	})
 }
