@@ -205,7 +205,25 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if n.options.OnFailover != nil && n.options.Peers != nil {
+		n.work.Go(func() { n.failoverLoop(background) })
+	}
 	return n.awaitReplay(ctx)
+}
+
+// failoverLoop offers the data folder to a recovery while this node has no vote and knows no leader. It cannot ask for
+// the mark of a standby, because a node that has started without a leader has not applied its log.
+func (n *Node) failoverLoop(ctx context.Context) {
+	dir, replica := n.options.DataDir, n.store.Replica
+	for range tick.Every(ctx, datadir.FailoverPoll) {
+		s := replica.Status()
+		offer := s.Leader == "" && s.Last > 0 && !replica.Votes()
+		if offer && datadir.FailoverRuns(dir) {
+			n.options.OnFailover()
+			return
+		}
+		datadir.OfferFailover(dir, offer)
+	}
 }
 
 // awaitReplay waits until the replica is ready. Meanwhile clients are told what the node waits for.

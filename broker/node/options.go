@@ -52,6 +52,8 @@ type Options struct {
 	Logger *slog.Logger // nil = no log
 	// OnFatal is called when the node must end at once: its disk failed, and nothing may be acknowledged any more.
 	OnFatal func(error)
+	// OnFailover is called when a recovery waits for this standby to stop; nil = only an operator stops it.
+	OnFailover func()
 }
 
 // Limits bound what clients may use of a node. A zero field means its default.

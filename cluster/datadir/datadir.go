@@ -49,6 +49,7 @@ type nodeInfo struct {
 type Dir struct {
 	path   string
 	lock   *os.File
+	offer  *os.File // that LockForRecovery has taken, or nil
 	info   nodeInfo
 	starts uint64 // how often the node was started on it, this start included
 }
@@ -270,4 +271,9 @@ func SyncParent(dir string) error {
 }
 
 // Close unlocks the folder.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error {
+	if d.offer != nil {
+		defer d.offer.Close() // last, because the node starts then
+	}
+	return d.lock.Close()
+}

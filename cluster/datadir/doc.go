@@ -9,6 +9,7 @@
 //	seal.key    the node's private encryption key (one of several nodes only)
 //	skip.json   entries of the log that this node skips (rare)
 //	policy-reset.json  a policy that the next start proposes (rare)
+//	FAILOVER    a standby without a leader stops while a recovery locks this file
 //	raft/       package cluster/internal/raftlog
 //	storage/    package storage
 //	REMOVED, OUTDATED, RESTORING   why no node may start here

@@ -87,7 +87,7 @@ func OpenSurvivor(ctx context.Context, path string, keys *keyring.Ring,
 	if err := cluster.CheckKeys(path, keys); err != nil {
 		return nil, err
 	}
-	dir, err := datadir.LockStopped(path)
+	dir, err := datadir.LockForRecovery(ctx, path)
 	if err != nil {
 		return nil, err
 	}

@@ -37,16 +37,14 @@ func (s *standbyPage) next() (outputs []string) {
 		case words[1] == "cluster" && words[2] != "recover":
 			out = s.repeat(words[1:])
 		case words[1] == "cluster":
+			s.awaitOffer()
 			out = s.must(words[1:]...)
+			s.Await("n4")
 		case words[0] == "waxwing":
 			if s.Process("n4").Ready.Client == "" {
 				s.Await("n4")
 			}
 			out = s.must(words[1:]...)
-		case words[3] == "stop":
-			if err := s.Process(words[2]).Stop(s.t.Context()); exitCodeOf(err) != cli.ExitInterrupt { // it never served
-				s.t.Fatal(err)
-			}
 		default:
 			s.Spawn(words[2])
 		}
@@ -54,6 +52,19 @@ func (s *standbyPage) next() (outputs []string) {
 	}
 	s.blocks = s.blocks[1:]
 	return outputs
+}
+
+// awaitOffer waits until n4 has noticed that it has no leader.
+func (s *standbyPage) awaitOffer() {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
+	defer cancel()
+	for range tick.NowAndEvery(ctx, 50*time.Millisecond) {
+		if _, err := os.Stat(s.path("data-n4/FAILOVER")); err == nil {
+			return
+		}
+	}
+	s.t.Fatalf("n4 does not offer its folder\n%s", s.Process("n4").Log())
 }
 
 // repeat runs a command until it succeeds, and shows neither a learner nor a node that was too slow to answer.
@@ -103,10 +114,12 @@ func TestStandbyPage(t *testing.T) {
 		s.Kill(id)
 	}
 	s.Spawn("n4")
-	s.Process("n4").AwaitLog("no leader")
+	s.awaitOffer()
+	s.must("cluster", "recover", "-c", s.path("n4.yaml"), "--dry-run") // it starts again, and still has no leader
+	s.Process("n4").AwaitLog("stops for waxwing cluster recover")
 	s.offset = shared
-	if out := s.next(); !strings.Contains(out[1], fmt.Sprintf("offsets 0 to %d", shared-1)) {
-		t.Fatalf("recover printed\n%s", out[1])
+	if out := s.next(); !strings.Contains(out[0], fmt.Sprintf("offsets 0 to %d", shared-1)) {
+		t.Fatalf("recover printed\n%s", out[0])
 	}
 	j := beginJournal(t, s.dial("orders", func(o *client.Options) { o.Servers = []string{s.client(3)} }), "after")
 	j.some(300)

@@ -20,8 +20,8 @@ type Ready struct {
 	Kafka  string `json:"kafka,omitempty"`
 }
 
-// Announce writes r to the descriptor that ReadyFD names and closes it. Without the
-// variable it does nothing.
+// Announce writes r to the descriptor that ReadyFD names and closes it, and removes the variable. Without
+// the variable it does nothing.
 func Announce(r Ready, env func(string) string) error {
 	text := env(ReadyFD)
 	if text == "" {
@@ -36,6 +36,7 @@ func Announce(r Ready, env func(string) string) error {
 		return fmt.Errorf("%s: descriptor %d is not open", ReadyFD, fd)
 	}
 	defer pipe.Close()
+	defer os.Unsetenv(ReadyFD) // another file may get that number
 	if err := json.NewEncoder(pipe).Encode(r); err != nil {
 		return fmt.Errorf("announce: %w", err)
 	}

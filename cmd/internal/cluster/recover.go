@@ -34,8 +34,9 @@ that is equal, the highest last entry. If the data is damaged, the command fails
 anything. A single node needs no recovery, unless it has lost the end of its raft log; then the
 command lets it continue without that end.
 
-On a standby this is the failover. It then does not read the records in sealed segments, so its time
-does not grow with them. 'waxwing storage scrub' checks them later, while the node serves.
+On a standby this is the failover. If the standby runs and knows no leader, it stops for the command,
+and then starts again by itself. The command does not read the records in its sealed segments, so its
+time does not grow with them. 'waxwing storage scrub' checks them later, while the node serves.
 
 After the recovery, the node is the only member of a new cluster with a new ID. It keeps its records
 with their offsets, and topics, policy, revocations and producers. Acknowledged records that this
@@ -239,9 +240,10 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 		a.Infof("Node %s can start again, with the records above.", j.Node)
 	} else if !done {
 		j.Recovered = &recoveredJSON{s.Report.Cluster, s.Report.LastTerm, s.Report.Last}
-		a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. Start it. Then add the other nodes: "+
+		a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. %[4]s Then add the other nodes: "+
 			"waxwing cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data folders.",
-			j.Node, s.Report.Cluster, orNobody(j.Removed))
+			j.Node, s.Report.Cluster, orNobody(j.Removed),
+			map[bool]string{false: "Start it.", true: "If it was running, it starts again now; otherwise start it."}[j.Standby])
 	}
 	if !text {
 		return a.PrintJSON(j)

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,15 +41,32 @@ Exit code 76 means that the node was removed from its cluster, 78 that its confi
 and 2 that it crashed.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
-			conf, err := f.Load(a.Env)
-			if err != nil {
-				return err
-			}
-			return Run(c.Context(), a, conf, func() (*config.Config, error) { return f.Load(a.Env) }, nil)
+			return serve(c.Context(), a, func() (*config.Config, error) { return f.Load(a.Env) })
 		},
 	}
 	f.Add(c)
 	return c
+}
+
+// errFailover ends Run on a standby whose data folder a recovery wants.
+var errFailover = errors.New("waxwing cluster recover needs the data folder")
+
+// serve runs a node until ctx ends. A standby stops for a recovery, and then starts again.
+func serve(ctx context.Context, a *cli.App, read func() (*config.Config, error)) error {
+	onSignal(ctx, syscall.SIGHUP, func() {}) // it must never end the process
+	for again := false; ctx.Err() == nil; again = true {
+		c, err := read()
+		if err == nil {
+			err = Run(ctx, a, c, read, nil)
+		}
+		overtaken := again && errors.Is(err, syscall.EWOULDBLOCK) // by the recovery that follows a dry run
+		if !overtaken && !errors.Is(err, errFailover) {
+			return err
+		}
+		for tick.Pause(ctx, datadir.FailoverPoll) && datadir.FailoverRuns(c.DataDir) {
+		}
+	}
+	return nil
 }
 
 // Run runs a node until ctx ends. reread reads the configuration again at SIGHUP. started is called once the node
@@ -76,6 +94,12 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	if o.Issuer, err = c.Issuer(nil); err != nil {
 		return err
 	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	o.OnFailover = func() {
+		log.Warn("this standby stops for waxwing cluster recover, and starts again after it")
+		stop(errFailover)
+	}
 	keys := &keyLoader{log: log}
 	if err := keys.load(ctx, c); err != nil {
 		return err
@@ -84,7 +108,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	o.Storage.Keys = &keys.ring
 	n, err := node.Start(ctx, o)
 	if err != nil {
-		return StartError(err)
+		return cmp.Or(failoverOf(ctx), StartError(err))
 	}
 	debug.FreeOSMemory() // the replay held a whole segment in memory
 	onSignal(ctx, syscall.SIGHUP, func() {
@@ -109,6 +133,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	}
 	select {
 	case <-ctx.Done():
+		err = failoverOf(ctx)
 	case <-n.Removed():
 		err = StartError(datadir.ErrRemoved)
 	}
@@ -117,6 +142,14 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		return &cli.ExitError{Code: cli.ExitFailure, Err: fmt.Errorf("stop: %w", stopErr)}
 	}
 	return err
+}
+
+// failoverOf returns errFailover if that has ended ctx.
+func failoverOf(ctx context.Context) error {
+	if errors.Is(context.Cause(ctx), errFailover) {
+		return errFailover
+	}
+	return nil
 }
 
 // onSignal calls handle at each signal, until ctx ends. It catches the signal from the moment it returns, so call it

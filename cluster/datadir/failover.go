@@ -1,0 +1,65 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// A running standby that knows no leader offers its folder to a recovery, by creating an empty file. A recovery takes
+// the offer by locking that file. The node then stops, and starts again once the lock is gone, which it also is if the
+// recovery was killed.
+const (
+	failoverFile = "FAILOVER"
+
+	// FailoverPoll is how often each side looks at the other.
+	FailoverPoll    = 200 * time.Millisecond
+	failoverTimeout = 25 * time.Second // a node stops within 20 s
+)
+
+// OfferFailover makes the offer, or withdraws it. If the disk fails, the operator must stop the node.
+func OfferFailover(path string, offer bool) {
+	if name := filepath.Join(path, failoverFile); offer {
+		_ = os.WriteFile(name, nil, 0o600)
+	} else {
+		_ = os.Remove(name)
+	}
+}
+
+// FailoverRuns says whether a recovery has taken the offer, and has not ended.
+func FailoverRuns(path string) bool {
+	f, err := os.OpenFile(filepath.Join(path, failoverFile), os.O_RDWR, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
+}
+
+// LockForRecovery is LockStopped, but takes the offer of a running node, and waits until that has stopped.
+func LockForRecovery(ctx context.Context, path string) (d *Dir, err error) {
+	offer, err := os.Open(filepath.Join(path, failoverFile))
+	if err != nil {
+		return LockStopped(path)
+	}
+	ctx, cancel := tick.WithTimeout(ctx, failoverTimeout, nil)
+	defer cancel()
+	if err = unix.Flock(int(offer.Fd()), unix.LOCK_SH); err == nil {
+		for range tick.NowAndEvery(ctx, FailoverPoll) {
+			if d, err = LockStopped(path); !errors.Is(err, unix.EWOULDBLOCK) {
+				break
+			}
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, offer.Close())
+	}
+	d.offer = offer
+	return d, nil
+}
