@@ -15,7 +15,7 @@ type figures struct {
 
 	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full *prometheus.Desc
 
-	archiveAge, archiveGap, archiveFailing *prometheus.Desc
+	archiveAge, archiveGap, archiveFailing, oldKeys, removedKeys *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*figures)(nil)
@@ -39,6 +39,10 @@ func newFigures(g *Replica) *figures {
 			"this node does not lead if another can, and alone it refuses publishes.", nil, nil),
 		unerased: prometheus.NewDesc("waxwing_storage_unerased_seconds",
 			"Time since the oldest deletion or expiry whose records may still be on this node's disk.", nil, nil),
+		oldKeys: prometheus.NewDesc("waxwing_encryption_old_keys",
+			"Keys besides the current one that this node's files need; unencrypted data counts as one.", nil, nil),
+		removedKeys: prometheus.NewDesc("waxwing_encryption_removed_keys",
+			"Keys that this node's files need, and that it is no longer given: it would not start.", nil, nil),
 		archiveAge: prometheus.NewDesc("waxwing_archive_age_seconds",
 			"On the leader: age of the newest state that the archive can restore; 0 while it lacks nothing.", nil, nil),
 		archiveGap: prometheus.NewDesc("waxwing_archive_gap_end_seconds",
@@ -51,7 +55,7 @@ func newFigures(g *Replica) *figures {
 // Describe lists them.
 func (f *figures) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{f.leads, f.term, f.applyLag, f.leaderContact, f.peerContact, f.peerLag,
-		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing} {
+		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing, f.oldKeys, f.removedKeys} {
 		ch <- d
 	}
 }
@@ -73,6 +77,9 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
 	_, age, _ := g.eraser.Status()
 	gauge(f.unerased, age.Seconds())
+	old, removed := g.oldKeys()
+	gauge(f.oldKeys, float64(old))
+	gauge(f.removedKeys, float64(len(removed)))
 	archive := cmp.Or(g.archiver.Status(), &protocol.ArchiveStatus{})
 	gapEndMs := max(archive.GapTo.UnixMilli(), 0)
 	if archive.GapOpen() {

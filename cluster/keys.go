@@ -25,10 +25,11 @@ func CheckKeys(dir string, keys *keyring.Ring) error {
 // Keys lists the encryption keys that this node is given, the current one first, and then others that its files need.
 // It is empty if encryption plays no part.
 func (g *Replica) Keys() (list []protocol.KeyInfo) {
-	given, segments, log := g.options.Log.Keys().IDs(), g.options.Log.KeysInUse(), g.log.KeysInUse()
+	given := g.options.Log.Keys().IDs()
 	if len(given) == 0 {
 		return nil
 	}
+	segments, log := g.options.Log.KeysInUse(), g.log.KeysInUse()
 	used := slices.AppendSeq(slices.Clone(log), maps.Keys(segments))
 	slices.SortFunc(used, func(a, b keyring.ID) int { return slices.Compare(a[:], b[:]) })
 	used = slices.DeleteFunc(slices.Compact(used), func(id keyring.ID) bool { return slices.Contains(given, id) })
@@ -39,4 +40,18 @@ func (g *Replica) Keys() (list []protocol.KeyInfo) {
 		list = append(list, k)
 	}
 	return list
+}
+
+// oldKeys counts the keys besides the current one that this node's files need. Without those that were removed, it
+// would not start.
+func (g *Replica) oldKeys() (old int, removed []string) {
+	for _, k := range g.Keys() {
+		if k.Needed && !k.Current {
+			old++
+		}
+		if !k.Given && k.ID != (keyring.ID{}).String() {
+			removed = append(removed, k.ID)
+		}
+	}
+	return old, removed
 }

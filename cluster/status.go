@@ -67,6 +67,8 @@ func (g *Replica) figures() protocol.NodeFigures {
 	f.Archive, f.ArchiveSettings = g.archiver.Status(), g.archiver.SettingsID()
 	if err := g.stuck(); err != nil {
 		f.Stuck = err.Error()
+	} else if _, removed := g.oldKeys(); len(removed) > 0 {
+		f.Stuck = "it still needs the encryption key " + removed[0] + "; put it back before a restart"
 	}
 	switch last := g.node.Raft().LastContact(); {
 	case status.Leader == status.Node:

@@ -133,6 +133,15 @@ groups:
             damaged (docs/erasure.md). This rule has the default of `storage.erase_within`; change it with that setting,
             and remove it if erasure is off.
 
+      - alert: WaxwingEncryptionKeyRemoved
+        expr: waxwing_encryption_removed_keys > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} needs an encryption key that was removed"
+          description: >-
+            The key is only in the node's memory. Do not restart the node. Put the key back, or wait until
+            `waxwing storage status` no longer lists it (docs/encryption.md).
+
       - alert: WaxwingArchiveBehind
         expr: max by (namespace, job) (waxwing_archive_age_seconds) > 60
         for: 5m

@@ -150,6 +150,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingErasureLate", job="waxwing", instance="a"}', value: 1}
 
+  - name: a key is removed too early
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_encryption_removed_keys{job="waxwing", instance="a"}', values: 0 1 1}
+      - {series: 'waxwing_encryption_removed_keys{job="waxwing", instance="b"}', values: 0 0 0}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="WaxwingEncryptionKeyRemoved", job="waxwing", instance="a"}', value: 1}
+
   - name: the archive fails under two leaders, and gets a gap
     interval: 1m
     input_series:

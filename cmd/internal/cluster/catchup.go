@@ -20,13 +20,14 @@ const waitUsage = "wait until the node can vote or, as a standby, has caught up,
 
 // awaitNode shows how a new node catches up, until it can vote. A standby must reach what any node had applied
 // at the first look. With standby, a node that still votes is waited for, too.
-func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, standby bool) error {
+func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, standby bool) (err error) {
+	var info client.ClusterInfo
+	defer func() { warnOfKeys(a, info.Members) }()
 	progress := a.StartProgress("waiting for node " + node)
 	defer progress.Stop()
 	var goal uint64
 	for range tick.Every(ctx, statusInterval) {
-		info, err := c.Cluster().Status(ctx)
-		if err != nil {
+		if info, err = c.Cluster().Status(ctx); err != nil {
 			return err
 		}
 		if slices.ContainsFunc(info.Removed, func(r protocol.RemovedMember) bool { return r.ID == node }) {

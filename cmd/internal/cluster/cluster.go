@@ -141,6 +141,9 @@ func warnOfKeys(a *cli.App, members []client.MemberInfo) {
 		if i >= 0 && m.Error == "" {
 			a.Infof("warning: node %s lacks the encryption key %s, so it cannot copy segments from node %s; add the key",
 				m.ID, members[i].Keys[0], members[i].ID)
+			if len(m.Keys) == 0 {
+				a.Infof("warning: node %s stores its data unencrypted", m.ID)
+			}
 		}
 	}
 }
