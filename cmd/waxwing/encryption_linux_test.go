@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
@@ -111,7 +112,8 @@ func (s *encrypted) fingerprint(dir string) [sha256.Size]byte {
 	return sha256.Sum256(all)
 }
 
-// TestEncryption follows docs/encryption.md: it turns encryption on in a running cluster, and changes the key.
+// TestEncryption follows docs/encryption.md: it turns encryption on in a running cluster, changes the key, and turns
+// it off on one node.
 func TestEncryption(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
@@ -135,6 +137,10 @@ func TestEncryption(t *testing.T) {
 	if words, err := s.program("orders", nil, "cluster", "status"); !strings.Contains(words, "node n2 lacks the") {
 		t.Errorf("cluster status: %v\n%s", err, words)
 	}
+	join := []string{"cluster", "join", "n2@" + s.Address("n2").Peer, "--wait"}
+	if words, err := s.program("orders", nil, join...); !strings.Contains(words, "n2 stores its data unencrypted") {
+		t.Errorf("cluster join: %v\n%s", err, words)
+	}
 	s.must(nil, errors.Join(s.Process("n2").Signal(syscall.SIGHUP), s.Process("n3").Signal(syscall.SIGHUP)))
 	firstID := s.awaitKey("")
 	s.publish()
@@ -155,6 +161,9 @@ func TestEncryption(t *testing.T) {
 		words, err := s.program("orders", nil, append(command, "--encryption-key-file", "wrong")...)
 		if err == nil || !strings.Contains(words, "needs the key "+firstID) || strings.Contains(words, "damage") {
 			t.Errorf("%v with a wrong key: %v\n%s", command, err, words)
+		}
+		if command[0] == "serve" && exitCodeOf(err) != cli.ExitConfig {
+			t.Errorf("serve with a wrong key: %v", err)
 		}
 		if s.fingerprint("data-n3") != before {
 			t.Fatalf("%v with a wrong key has changed the folder", command)
@@ -181,7 +190,15 @@ func TestEncryption(t *testing.T) {
 		s.Kill(id)
 	}
 	s.writeKeys("keys", second)
-	s.Start(s.IDs...)
+	settings["encryption.key_file"], settings["encryption.key_command"] = "", "cat,"+s.path("keys")
+	s.Set(settings)
+	s.Spawn("n1")
+	s.Process("n1").AwaitLog("no leader")
+	s.writeKeys("keys", second, "none")
+	s.must(nil, s.Process("n1").Signal(syscall.SIGHUP)) // while it waits for the others
+	s.Process("n1").AwaitLog(" none]")
+	s.Start("n2", "n3")
+	s.Await("n1")
 	for _, id := range s.IDs {
 		got := 0
 		s.must(nil, s.node(id).SubscribeFunc(t.Context(), client.SubscribeOptions{Topics: []string{"s.*"},
@@ -190,4 +207,11 @@ func TestEncryption(t *testing.T) {
 			t.Errorf("%s serves %d of %d records, and has %q", id, got, s.records, found)
 		}
 	}
+
+	s.writeKeys("keys", "none", second)
+	s.must(nil, s.Process("n1").Signal(syscall.SIGHUP))
+	s.awaitMember("n1", "no key", func(m *client.MemberInfo) bool { return len(m.Keys) > 0 && m.Keys[0] == "none" })
+	s.must(s.program("orders", nil, "storage", "erase")) // it waits for the rewrite
+	s.Kill("n1")
+	s.must(s.program("orders", nil, "storage", "verify", s.path("data-n1")))
 }

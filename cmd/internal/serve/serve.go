@@ -106,6 +106,17 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	}
 	defer tick.Start(ctx, keys.watch)()
 	o.Storage.Keys = &keys.ring
+	starting, ready := context.WithCancel(ctx)
+	defer ready()
+	onSignal(starting, syscall.SIGHUP, func() { // a node may wait for a key to catch up
+		c, err := reread()
+		if err == nil {
+			err = keys.load(ctx, c)
+		}
+		if err != nil {
+			log.Error("reload failed; the previous settings stay in force", "error", err)
+		}
+	})
 	n, err := node.Start(ctx, o)
 	if err != nil {
 		return cmp.Or(failoverOf(ctx), StartError(err))
@@ -118,6 +129,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		}
 		log.Info("reload")
 	})
+	ready()
 	onSignal(ctx, syscall.SIGUSR1, freeMemory)
 	r := ReadyOf(n, c.NodeID)
 	log.Info("serving", "version", a.Version, "node", r.Node, "client", r.Client, "peer", r.Peer, "https", r.HTTPS,
