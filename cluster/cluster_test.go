@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -50,6 +51,7 @@ type testCluster struct {
 	queue   int64                      // bytes that storage takes before it has written them; 0 = the default
 	failed  func(id string, err error) // called at a fail-stop; nil = the test fails
 	wall    map[string]*skewedClock    // clocks that may be wrong
+	keys    map[string]*keyring.Ring   // for encryption at rest
 
 	registries map[string]*prometheus.Registry // of nodes, as they started last
 }
@@ -108,7 +110,7 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 	}
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(f.dir(id), "storage"), Replicated: true,
 		GuardBytes: max(f.guards[id], storage.GuardMin(storage.SegmentBytesDefault)), QueueBytes: f.queue,
-		OnFatal: fail, Logger: logger})
+		Keys: f.keys[id], OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}

@@ -161,8 +161,8 @@ func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 	return errors.Join(errs...)
 }
 
-// isCaughtUp says whether a node is close behind this leader. Its disk must be known, so that the loss of the disk
-// would be noticed.
+// isCaughtUp says whether a node is close behind this leader, and lacks no segments. Its disk must be known, so that
+// the loss of the disk would be noticed.
 func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error) {
 	if m, known := r.options.View().Member(string(s.ID)); !known || m.Removed || raftnode.Disk(s.Address) == "" {
 		return false, nil
@@ -172,5 +172,6 @@ func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error
 	if err != nil {
 		return false, fmt.Errorf("node %s does not vote yet: %w", s.ID, err)
 	}
-	return answer.Figures.Leader == r.options.Node.ID() && answer.Figures.Applied+promoteLag >= last, nil
+	f := &answer.Figures
+	return f.Leader == r.options.Node.ID() && f.ToFetch == 0 && f.Applied+promoteLag >= last, nil
 }

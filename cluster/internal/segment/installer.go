@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -273,6 +275,9 @@ func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) erro
 				"from", from.ID, "error", err)
 			errs = append(errs, fmt.Errorf("from %s: %w", from.ID, err))
 		}
+	}
+	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, keyring.ErrNoKey) }); i >= 0 {
+		return errs[i]
 	}
 	return errors.Join(errs...)
 }

@@ -67,7 +67,9 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 	if ask.Segment == "" && ask.File == storage.ListingFile {
 		return listingPart(s.log, ask.Offset, buf)
 	}
-	s.Pin.use(node)
+	if ask.File != storage.SealedFile { // a node that lacks the key or the space asks for this alone, again and again
+		s.Pin.use(node)
+	}
 	n, size, err := s.log.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
 	switch {
 	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):
