@@ -15,9 +15,9 @@ import (
 
 // setKeys gives nodes one key for each letter.
 func (f *testCluster) setKeys(letters string, ids ...string) {
-	var text string
+	var text strings.Builder
 	for _, letter := range letters {
-		text += strings.Repeat(string(letter), 42) + "A=\n"
+		text.WriteString(strings.Repeat(string(letter), 42) + "A=\n")
 	}
 	if f.keys == nil {
 		f.keys = map[string]*keyring.Ring{}
@@ -26,7 +26,7 @@ func (f *testCluster) setKeys(letters string, ids ...string) {
 		if f.keys[id] == nil {
 			f.keys[id] = new(keyring.Ring)
 		}
-		if _, err := f.keys[id].Set([]byte(text)); err != nil {
+		if _, err := f.keys[id].Set([]byte(text.String())); err != nil {
 			f.t.Fatal(err)
 		}
 	}
