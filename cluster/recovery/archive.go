@@ -224,7 +224,12 @@ type archiveRestorer struct {
 	replayer
 }
 
-const markFormat = "%s up to entry %d\n"
+const markFormat = "%s up to entry %d"
+
+// mark describes a restore. It names the key, because segments with another one, or without any, must not be kept.
+func (r *archiveRestorer) mark(base string, index uint64) string {
+	return fmt.Sprintf(markFormat+" with key %s\n", base, index, r.Keys.Current())
+}
 
 // interrupted returns the base of an earlier restore into the folder, if this one can continue it.
 func (r *archiveRestorer) interrupted() (archive.Base, bool) {
@@ -234,7 +239,7 @@ func (r *archiveRestorer) interrupted() (archive.Base, bool) {
 	_, _ = fmt.Sscanf(string(text), markFormat, &name, &index)
 	base, ok := archive.ParseBase(name)
 	head, _, err := storage.ReadHead(r.storeDir(), r.Keys)
-	return base, ok && err == nil && string(text) == fmt.Sprintf(markFormat, base.Name(r.Catalog.Cluster), index) &&
+	return base, ok && err == nil && string(text) == r.mark(base.Name(r.Catalog.Cluster), index) &&
 		head.Point.Index <= index && index <= r.Index && r.Catalog.Restores(base, r.Index)
 }
 
@@ -242,7 +247,7 @@ func (r *archiveRestorer) storeDir() string { return filepath.Join(r.Dir, datadi
 
 // store writes the message store.
 func (r *archiveRestorer) store() (storage.Head, error) {
-	mark := fmt.Appendf(nil, markFormat, r.report.Base, r.Index)
+	mark := []byte(r.mark(r.report.Base, r.Index))
 	if err := durable.WriteFile(filepath.Join(r.Dir, datadir.RestoreFile), mark); err != nil {
 		return storage.Head{}, err
 	}
