@@ -4,6 +4,8 @@ import (
 	"errors"
 	"log/slog"
 	"runtime"
+	"slices"
+	"sync"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -32,6 +34,33 @@ func TestDeleteBeforeDuringClose(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-ended
+	}
+}
+
+// TestReadsDuringClose: some goroutines of raft outlive its shutdown, and read the log while it is closed.
+func TestReadsDuringClose(t *testing.T) {
+	for range lane.Pick(15, 50, 500) {
+		l := openNew(t)
+		err := l.StoreLog(&raft.Log{Index: 1, Term: 1})
+		var started, ended sync.WaitGroup
+		for _, read := range slices.Repeat([]func() error{
+			func() error { _, err := l.FirstIndex(); return err },
+			func() error { _, err := l.LastIndex(); return err },
+			func() error { return l.GetLog(1, new(raft.Log)) },
+			func() error { _, err := l.GetUint64([]byte("CurrentTerm")); return err },
+		}, 2) {
+			started.Add(1)
+			ended.Go(func() {
+				started.Done()
+				for read() == nil { // without a pause, so that the scheduler interrupts it in the middle of a read
+				}
+			})
+		}
+		started.Wait()
+		if err := errors.Join(err, l.Close()); err != nil {
+			t.Fatal(err)
+		}
+		ended.Wait()
 	}
 }
 

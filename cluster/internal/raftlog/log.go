@@ -51,7 +51,7 @@ type Options struct {
 // because a failed fsync must never be repeated.
 type Log struct {
 	options  Options
-	wal      *wal.WAL
+	wal      *guardedWAL
 	mark     *mark // the entry that the log must reach at the next start
 	markErr  error // why the mark is unusable; nil = it is usable
 	readOnly bool  // the log of a stopped node: nothing may be written
@@ -64,8 +64,7 @@ type Log struct {
 	sealer    *keyring.Cipher                // Owned by StoreLogs.
 	hasSealer bool                           // Owned by StoreLogs.
 
-	// held by DeleteBefore and Close: storage calls the first at any time, and raft-wal must not be used while it closes
-	closing sync.Mutex
+	trimming sync.Mutex // held by DeleteBefore, which several goroutines call
 
 	failed atomic.Pointer[error] // the first failure; nothing is written after it
 	// an install replaced the entries up to here, and raft is about to empty the log; 0 = none
@@ -244,8 +243,8 @@ func (s *Log) Contains(index uint64) bool {
 // DeleteBefore deletes the entries below index. A log that was closed, because the node stops, stays as it is: the next
 // seal deletes them.
 func (s *Log) DeleteBefore(index uint64) error {
-	s.closing.Lock()
-	defer s.closing.Unlock()
+	s.trimming.Lock()
+	defer s.trimming.Unlock()
 	first, last, err := s.Bounds()
 	if err != nil {
 		return s.fail("bounds", err)
@@ -398,7 +397,5 @@ func (s *Log) GetUint64(key []byte) (uint64, error) {
 
 // Close closes the log.
 func (s *Log) Close() error {
-	s.closing.Lock()
-	defer s.closing.Unlock()
 	return errors.Join(s.wal.Close(), s.mark.close())
 }

@@ -28,7 +28,7 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
-	s := &Log{options: o, wal: w, endFile: endFile}
+	s := &Log{options: o, wal: &guardedWAL{wal: w}, endFile: endFile}
 	if s.mark, err = openMark(o.Dir); s.mark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())
 	}
