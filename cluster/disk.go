@@ -50,8 +50,12 @@ func (g *Replica) Erase(ctx context.Context, auth AuthVersion) (index uint64, er
 func (g *Replica) disk() protocol.NodeFull {
 	full := g.reclaimer.Full() || g.stuck() != nil && g.reclaimer.Space().Full() || g.refusedEntries() != nil
 	_, _, cannotFetch := g.installer.Missing()
-	return protocol.NodeFull{Full: full, Short: full || cannotFetch != nil || g.reclaimer.Space().Short(),
+	disk := protocol.NodeFull{Full: full, Short: full || cannotFetch != nil || g.reclaimer.Space().Short(),
 		SegmentBytes: g.options.SegmentBytes}
+	if g.refusedEntries() != nil {
+		disk.Refused = g.noRoom.Load().last + 1
+	}
+	return disk
 }
 
 // stuck says why this node cannot write, merge, erase or catch up, or returns nil.

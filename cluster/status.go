@@ -23,7 +23,7 @@ func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 		return &protocol.NodeState{Figures: g.figures(), Members: addresses(g.node.Servers())}
 	case *protocol.NodeFull:
 		if g.View().IsStandby(from) { // to free its disk, the leader would cut the log short and slow publishers down
-			m.Full, m.Short = false, false
+			m.Full, m.Short, m.Refused = false, false, 0
 		}
 		return g.network.health.OnNodeFull(from, m)
 	case *protocol.MemberChange:
@@ -65,8 +65,8 @@ func (g *Replica) figures() protocol.NodeFigures {
 		f.Keys = append(f.Keys, id.String())
 	}
 	f.Archive, f.ArchiveSettings = g.archiver.Status(), g.archiver.SettingsID()
-	if err := g.stuck(); err != nil {
-		f.Stuck = err.Error()
+	if status.Stuck != nil {
+		f.Stuck = status.Stuck.Error()
 	} else if _, removed := g.oldKeys(); len(removed) > 0 {
 		f.Stuck = "it still needs the encryption key " + removed[0] + "; put it back before a restart"
 	}
@@ -95,6 +95,7 @@ type Status struct {
 	First   uint64 // first index of the raft log
 	Last    uint64 // last index of the raft log
 	Ready   bool
+	Stuck   error // why this node cannot write, merge, erase or catch up; nil = it can
 }
 
 // Status returns the current state of the replica.
@@ -102,7 +103,8 @@ func (g *Replica) Status() Status {
 	leader, _ := g.Leader()
 	first, _ := g.log.FirstIndex()
 	s := Status{First: first, Group: peer.GroupName, Node: g.options.NodeID, Leader: leader,
-		Term: g.node.Raft().CurrentTerm(), Applied: g.node.Raft().AppliedIndex(), Last: g.node.Raft().LastIndex()}
+		Term: g.node.Raft().CurrentTerm(), Applied: g.node.Raft().AppliedIndex(), Last: g.node.Raft().LastIndex(),
+		Stuck: g.stuck()}
 	select {
 	case <-g.ready:
 		s.Ready = true

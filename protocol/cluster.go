@@ -239,9 +239,10 @@ func (m *NodeStatus) fields(f *codec.Fields) { f.Int(&m.TimeMs) }
 
 // NodeFull tells the leader whether a node has enough disk space for publishes.
 type NodeFull struct {
-	Full         bool  // its disk is below its guard, and it cannot free more
-	Short        bool  // its disk is close to its guard, or below it
-	SegmentBytes int64 // the size of segments that suits its disk
+	Full         bool   // its disk is below its guard, and it cannot free more
+	Short        bool   // its disk is close to its guard, or below it
+	SegmentBytes int64  // the size of segments that suits its disk
+	Refused      uint64 // the first entry for which it has no room; 0 = none
 }
 
 func (*NodeFull) Kind() Kind { return KindNodeFull }
@@ -249,6 +250,7 @@ func (m *NodeFull) fields(f *codec.Fields) {
 	f.Bool(&m.Full)
 	f.Bool(&m.Short)
 	f.Int(&m.SegmentBytes)
+	codec.Uint(f, &m.Refused)
 }
 
 // NodeState answers NodeStatus.

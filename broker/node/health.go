@@ -48,6 +48,8 @@ func (n *Node) replicaError() error {
 		return errors.New("the log is empty: the node waits for the others of cluster.join, or to be added to a cluster")
 	case s.Leader == "":
 		return errors.New("no leader: there is no majority yet")
+	case s.Stuck != nil:
+		return fmt.Errorf("the node cannot catch up: %w", s.Stuck)
 	}
 	return errors.New("the log is being replayed")
 }

@@ -193,6 +193,29 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 	s.checkReadable("n3", "orders", keptMiB-1)
 }
 
+// TestFullNodeSkipsEntries: a node has no room for the entries that it lacks, although the last of them frees its disk.
+// It gets segments instead, also from a cluster that is idle.
+func TestFullNodeSkipsEntries(t *testing.T) {
+	lane.Need(t, 2, "small disk")
+	logtest.Expect(t, "below its guard", "no space left on device")
+	s := startOnDisks(t, "tmpfs", 400, 400, 400)
+	s.create("old", 0)
+	s.create("kept", 0)
+	s.flood(130, "old")
+	s.flood(16, "kept") // the newest segments have nothing to delete, so the leader has no other reason to rotate
+	s.awaitCaughtUp("n3")
+	s.Kill("n3")
+	s.flood(1, "kept")
+	if err := s.c.Topics().Delete(t.Context(), "old"); err != nil {
+		t.Fatal(err)
+	}
+
+	s.fillDisk("n3")
+	s.Spawn("n3")
+	s.awaitCaughtUp("n3")
+	s.checkReadable("n3", "kept", 17)
+}
+
 // TestEmptyDevIsSmall: waxwing dev reserves at most 64 MB.
 func TestEmptyDevIsSmall(t *testing.T) {
 	lane.Slow(t)

@@ -70,6 +70,7 @@ func (h *HealthMonitor) OtherDisks() (all protocol.NodeFull) {
 	for _, s := range servers {
 		if d, ok := h.disks[string(s.ID)]; ok && string(s.ID) != h.options.Node.ID() {
 			all.Full, all.Short = all.Full || d.Full, all.Short || d.Short
+			all.Refused = max(all.Refused, d.Refused)
 			all.SegmentBytes = min(cmp.Or(all.SegmentBytes, d.SegmentBytes), d.SegmentBytes)
 		}
 	}

@@ -64,10 +64,7 @@ func New(o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.logs = cache
-	if o.PaceRead != nil {
-		n.logs = pacedLog{cache, o.PaceRead}
-	}
+	n.logs = cachedLog{cache, o.Log, o.PaceRead}
 	if o.WrapLog != nil {
 		n.logs = o.WrapLog(n.logs)
 	}

@@ -135,10 +135,17 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	if m := log.PlanShort(); m != nil {
 		_, failed := r.Merger.propose(ctx, m)
 		return true, errors.Join(err, failed)
-	} else if !busy && log.Stuck() == nil && log.NewestDeadBytes() >= worth {
+	} else if !busy && log.Stuck() == nil && (log.NewestDeadBytes() >= worth || r.isNeeded(others.Refused)) {
 		return true, errors.Join(err, r.Rotator.Rotate(ctx))
 	}
 	return busy, err
+}
+
+// isNeeded reports whether an entry is in the active or the newest sealed segment, so that the raft log must keep it. A
+// node that has no room for that entry gets segments only after two more rotations. An idle cluster would make none.
+func (r *Reclaimer) isNeeded(entry uint64) bool {
+	h, _ := r.Merger.Log.Head()
+	return entry > 0 && entry >= h.From && entry <= r.Merger.Node.CommitIndex()
 }
 
 // judge decides whether the disk is full, and logs when that changes.
