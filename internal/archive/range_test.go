@@ -4,13 +4,15 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"io"
+	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 type countingReader struct {
@@ -23,23 +25,39 @@ func (c *countingReader) ReadAt(p []byte, at int64) (int, error) {
 	return c.ReaderAt.ReadAt(p, at)
 }
 
-// The test knows only the documented format, as a later version would.
-func TestOnePartitionOfASegmentCanBeReadByRange(t *testing.T) {
-	s := newSite(t)
-	n := brokertest.Start(t, brokertest.Options{PKI: s.pki})
-	c := n.Cluster.Native("orders")
-	for range 8 {
-		for _, to := range []struct {
-			name topic.Name
-			size int
-		}{{"before", 300_000}, {"thin", 1_000}, {"behind", 300_000}} {
-			body := make([]byte, to.size)
+// sealedLog returns a log whose first segment has a thin partition between two thick ones.
+func sealedLog(t *testing.T, thin topic.PartitionID) *storage.Log {
+	log := must(storage.Open(storage.Options{Dir: t.TempDir(), OnFatal: func(err error) { t.Error(err) }}))
+	ran := make(chan error)
+	go func() { ran <- log.Run(t.Context()) }()
+	t.Cleanup(func() {
+		if err := errors.Join(<-ran, log.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	var batches []storage.Batch
+	for offset := range topic.Offset(8) {
+		for p, size := range map[topic.PartitionID]int{thin - 1: 300_000, thin: 1_000, thin + 1: 300_000} {
+			body := make([]byte, size)
 			_, _ = rand.Read(body)
-			must(c.Publish(t.Context(), string(to.name), client.Record{Body: body}))
+			meta := batch.Meta{Partition: p, BaseOffset: offset, Count: 1, Publisher: "spiffe://td/client/a"}
+			batches = append(batches, storage.Batch{Partition: p, Base: offset, Count: 1,
+				Raw: batch.Append(nil, &meta, batch.AppendRecord(nil, &batch.Record{Body: body}))})
 		}
 	}
-	must(n.Replica.Snapshot(t.Context(), "test")).Close()
-	pin := n.Log.Pin()
+	end := storage.Rotation{Number: 1, Point: storage.LogPosition{Index: 9, Term: 1},
+		Checkpoint: slices.Values([][]byte{[]byte("state")})}
+	if err := errors.Join(log.Append(batches), log.Rotate(end), log.WaitSealed(t.Context(), 1)); err != nil {
+		t.Fatal(err)
+	}
+	return log
+}
+
+// The test knows only the documented format, as a later version would.
+func TestOnePartitionOfASegmentCanBeReadByRange(t *testing.T) {
+	const thin topic.PartitionID = 2
+	s, log := newSite(t), sealedLog(t, thin)
+	pin := log.Pin()
 	defer pin.Release()
 	ids, _ := pin.Segments()
 	export := must(pin.ExportSegment(ids[0], snapshot.Head{Cluster: "A", Node: "n1"}))
@@ -59,8 +77,7 @@ func TestOnePartitionOfASegmentCanBeReadByRange(t *testing.T) {
 	if len(index) < 5*mark {
 		t.Errorf("%d marks for 4.8 MB in three partitions", len(index)/mark)
 	}
-	thin, _ := n.Replica.View().Topic("thin")
-	for topic.PartitionID(binary.BigEndian.Uint64(index)) != thin.Partitions[0] {
+	for topic.PartitionID(binary.BigEndian.Uint64(index)) != thin {
 		index = index[mark:]
 	}
 	var got []byte
@@ -69,7 +86,7 @@ func TestOnePartitionOfASegmentCanBeReadByRange(t *testing.T) {
 		next := chunkHead + binary.BigEndian.Uint32(values[1:])
 		got, values = append(got, values[chunkHead+valueHead:next]...), values[next:]
 	}
-	want, next, _, err := n.Log.Read(thin.Partitions[0], 0, 1<<20, nil)
+	want, next, _, err := log.Read(thin, 0, 1<<20, nil)
 	if err != nil || next != 8 || !bytes.Equal(got, want) {
 		t.Errorf("got %d bytes of batches, want %d up to offset %d: %v", len(got), len(want), next, err)
 	}

@@ -1,9 +1,9 @@
 package authority_test
 
 import (
+	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
@@ -14,7 +14,9 @@ import (
 func TestA06LostAdmin(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	mallory := n.Dial(t, "mallory") // brokertest.Policy makes everybody an admin
-	release := authority.HoldSync(n.Broker.Authority())
+	syncing := brokertest.Field[sync.Mutex](n.Broker.Authority(), "syncing")
+	syncing.Lock() // no new policy is put in force
+	release := syncing.Unlock
 	held := true
 	defer func() {
 		if held {

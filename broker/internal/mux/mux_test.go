@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -37,6 +38,10 @@ func open(t *testing.T, n *brokertest.Node) *mux.Session {
 	}
 	t.Cleanup(func() { s.Close(session.Traffic{}) })
 	return s
+}
+
+func callerOf(s *mux.Session) *session.Caller {
+	return (*brokertest.Field[*broker.Session](s, "inner")).Caller()
 }
 
 func TestSession(t *testing.T) {
@@ -82,7 +87,7 @@ func subscribe(t *testing.T, s *mux.Session) *mux.Stream {
 }
 
 func slowReaderIsBounded(t *testing.T, s *mux.Session) {
-	stalled, st, unsent := subscribe(t, s), subscribe(t, s), mux.Inner(s).Account.Unsent
+	stalled, st, unsent := subscribe(t, s), subscribe(t, s), callerOf(s).Account.Unsent
 	if bytes := unsent.Add(0); bytes < 512<<10 || bytes > 2<<20 {
 		t.Errorf("%d bytes count against the identity", bytes)
 	}
@@ -98,13 +103,13 @@ func slowReaderIsBounded(t *testing.T, s *mux.Session) {
 		next = parts[len(parts)-1].Next
 	}
 	st.Close()
-	if bytes, open := unsent.Add(0), len(mux.Inner(s).Streams()); bytes != 0 || open != 0 {
+	if bytes, open := unsent.Add(0), len(callerOf(s).Streams()); bytes != 0 || open != 0 {
 		t.Errorf("%d bytes and %d streams are left", bytes, open)
 	}
 }
 
 func reservationsShareTheBudget(t *testing.T, s, other *mux.Session) {
-	release, err := s.Reserve(t.Context(), mux.Inner(s).Node.Limits.InFlightBytes)
+	release, err := s.Reserve(t.Context(), callerOf(s).Node.Limits.InFlightBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
