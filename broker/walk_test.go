@@ -3,7 +3,6 @@ package broker_test
 import (
 	"math/rand/v2"
 	"testing"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -37,8 +36,7 @@ bindings:
 // TestP08RandomWalk sends frames of all kinds, right and wrong, before and after HELLO, and compares what comes back
 // and what is left behind with a model: an illegal frame is an error and never has a partial effect.
 func TestP08RandomWalk(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	w := &walker{t: t, n: brokertest.Start(t, brokertest.Options{Policy: walkerPolicy}),
 		random: rand.New(rand.NewPCG(seed, 8)), topics: map[string]int{}, spec: map[string]bool{},
 		groups: map[string]bool{}}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // to is a record for an atomic publish.
@@ -132,8 +133,7 @@ func TestAtomicDenied(t *testing.T) {
 // both topics, and each answer is true.
 func TestAtomicThroughCuts(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 12_000, most: 30_000}
 	const clients, batches = 3, 12
 	var work sync.WaitGroup

@@ -69,8 +69,7 @@ func TestNodeRoundTrip(t *testing.T) {
 func TestNodeThroughCuts(t *testing.T) {
 	lane.Slow(t)
 	n := brokertest.Start(t, brokertest.Options{})
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 40_000, most: 250_000}
 	opts := nodeOptions(n, "orders")
 	opts.Dialer, opts.BatchBytes, opts.WindowBytes = dialer.dial, 4<<10, 128<<10

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 func TestPublish(t *testing.T) {
@@ -58,8 +59,7 @@ func TestPublishThroughCuts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
 		w.broker.create("orders", 1)
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
+		seed := lane.Seed(t)
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 8_000 + rnd.IntN(60_000)} })
 		c := w.dial(smallBatches)

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // readAll reads until the end and returns the bodies.
@@ -106,8 +107,7 @@ func TestSubscribeThroughCuts(t *testing.T) {
 		c := w.dial(smallBatches)
 		const n = 20_000
 		publishMany(t, c, n)
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
+		seed := lane.Seed(t)
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 8_000 + rnd.IntN(100_000)} })
 		reader := w.dial()

@@ -312,8 +312,7 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	root := t.TempDir()
 	empty, bad := filepath.Join(root, "empty"), filepath.Join(root, "bad")

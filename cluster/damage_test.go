@@ -300,17 +300,8 @@ func (y tally) print(t *testing.T) {
 	}
 }
 
-// seeded is a source of randomness whose seed is printed; WAXWING_TEST_SEED repeats one.
-func seeded(t *testing.T) *rand.Rand {
-	seed := rand.Uint64()
-	if text := os.Getenv("WAXWING_TEST_SEED"); text != "" {
-		if _, err := fmt.Sscan(text, &seed); err != nil {
-			t.Fatalf("WAXWING_TEST_SEED: %v", err)
-		}
-	}
-	t.Logf("WAXWING_TEST_SEED=%d", seed)
-	return rand.New(rand.NewPCG(seed, 3))
-}
+// seeded is a source of randomness whose seed is printed.
+func seeded(t *testing.T) *rand.Rand { return rand.New(rand.NewPCG(lane.Seed(t), 3)) }
 
 // TestD03BitFlips flips a random bit in each kind of file of a stopped node. The node refuses to start and gives
 // advice, or reports the damaged records as CORRUPT, or is unaffected. It never returns wrong bytes, skips a record, or

@@ -193,8 +193,9 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 
 // TestLows compares the low offsets of retention with a search through all batches.
 func TestLows(t *testing.T) {
-	for range lane.Pick(4, 20, 2000) {
-		seed := rand.Uint64()
+	first := lane.Seed(t)
+	for round := range lane.Pick[uint64](4, 20, 2000) {
+		seed := first + round
 		r := rand.New(rand.NewPCG(seed, 3))
 		l := open(t, storage.Options{TailBytes: int64(1 + r.IntN(20_000))})
 		var all []storage.Batch
@@ -266,9 +267,10 @@ func TestReadersDuringRetention(t *testing.T) {
 		}
 	})
 	const partitions = 4
-	for range 3 {
+	seed := lane.Seed(t)
+	for reader := range uint64(3) {
 		work.Go(func() {
-			r := rand.New(rand.NewPCG(rand.Uint64(), 0))
+			r := rand.New(rand.NewPCG(seed, reader))
 			for ctx.Err() == nil {
 				p := topic.PartitionID(1 + r.IntN(partitions))
 				if end := l.NextOffset(p); end > 0 {

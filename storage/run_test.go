@@ -20,8 +20,9 @@ type model map[topic.PartitionID][]storage.Batch
 
 // TestRandomAgainstModel appends, writes, and reads at random, and compares with slices in memory.
 func TestRandomAgainstModel(t *testing.T) {
-	for range lane.Pick(5, 12, 300) {
-		seed := rand.Uint64()
+	first := lane.Seed(t)
+	for round := range lane.Pick[uint64](5, 12, 300) {
+		seed := first + round
 		t.Logf("seed %d", seed)
 		r := rand.New(rand.NewPCG(seed, 1))
 		l := open(t, storage.Options{TailBytes: int64(1 + r.IntN(200_000))})

@@ -204,8 +204,7 @@ func TestDamagedFiles(t *testing.T) {
 		}
 		names = append(names, found...)
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	detected := 0
 	for i := range lane.Pick(40, 150, 3000) {

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -93,9 +92,7 @@ func (s *brokerProcess) tryDial(name string) (*client.Client, error) {
 // outside the data folder: record i must be at offset i, exactly once, in order, with its bytes and its publisher.
 func TestC01KillNine(t *testing.T) {
 	kills := lane.Pick(2, 10, 1000)
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("%d kills, seed %d", kills, seed)
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := rand.New(rand.NewPCG(lane.Seed(t), 0))
 	s := newBrokerProcess(t)
 	s.start()
 	c := s.dial("orders")

@@ -66,8 +66,7 @@ func newHarness(t *testing.T, start launch.Options, under ...string) (*powercut.
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
 	}
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	h, err := powercut.Open(powercut.Options{
 		Dir: t.TempDir(), Start: start, Seed: seed, Under: under, Keep: t.ArtifactDir(),
 		BodyMax: lane.Pick(1<<10, 1<<10, 24<<10), // nightly, the raft log goes through several files of 64 MiB
@@ -166,8 +165,7 @@ func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cl
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
 	}
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := lane.Seed(t)
 	c, err := powercut.OpenCluster(t.Context(), powercut.Options{Dir: t.TempDir(), Start: programUnderCut, Seed: seed,
 		Under: under, Keep: t.ArtifactDir(), Delay: delay})
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden file")
@@ -224,9 +225,10 @@ func TestLyingLength(t *testing.T) {
 func FuzzReader(f *testing.F) {
 	good := sample()
 	seeds := [][]byte{good, good[:20], append(bytes.Clone(good), 1), nil}
+	random := rand.New(rand.NewPCG(lane.Seed(f), 0))
 	for range 8 {
 		b := bytes.Clone(good)
-		b[rand.IntN(len(b))] ^= 0x10
+		b[random.IntN(len(b))] ^= 0x10
 		seeds = append(seeds, b)
 	}
 	for _, s := range seeds {

@@ -1,8 +1,9 @@
-// Package lane decides which tests run: 1 on every commit, 2 before a merge, 3
+// Package lane decides which tests run: 1 on every commit, 2 in `make full`, 3
 // nightly. The environment variable WAXWING_LANE chooses; the default is 1.
 package lane
 
 import (
+	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -26,6 +27,20 @@ func Need(t testing.TB, n int, rows string) {
 	if Current() < n {
 		t.Skipf("%s: lane %d test, this is lane %d (WAXWING_LANE=%d runs it)", rows, n, Current(), n)
 	}
+}
+
+// Seed returns a seed for the random choices of a test, and logs it. It is random unless WAXWING_TEST_SEED names one.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	seed := rand.Uint64()
+	if text := os.Getenv("WAXWING_TEST_SEED"); text != "" {
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+			t.Fatalf("WAXWING_TEST_SEED: %v", err)
+		}
+	}
+	t.Logf("WAXWING_TEST_SEED=%d", seed)
+	return seed
 }
 
 // RaceDetector reports whether this program was built with the race detector, which costs time and memory, and makes
