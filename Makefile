@@ -1,26 +1,41 @@
-# Waxwing. `make check` is everything that a merge needs; CI runs it through .ci/run.
+# Waxwing. A merge needs `make check`, which CI runs through .ci/run. `make full` and `make nightly` are slower.
 
 GO      ?= go
 BIN     := bin
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X main.version=$(VERSION)
-TOOLS   := honnef.co/go/tools/cmd/staticcheck golang.org/x/vuln/cmd/govulncheck golang.org/x/perf/cmd/benchstat
 STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
+
+# The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
+CHECK   := fmt tidy vet demo test smoke
+FULL    := workflows style staticcheck vuln house static race modules kafka browser compose fuzz
+NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients s3 fuzz-long
+
+# The tests of lane 2 that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
+# standby, a restore from the archive, and a Kafka client.
+SMOKE := TestScripts|TestC01KillNineOfThree|TestC02PowerCut|TestStandbyPage|TestArchivePage|TestDevKcat
 
 FUZZTIME ?= 2s
 
-# The nested modules that `make modules` checks.
-MODULES := $(patsubst %/go.mod,%,$(wildcard contrib/*/go.mod))
-MODULES += test/browsertest test/kafkaclients test/kubernetes test/openapiclient
+ALL_MODULES = $(dir $(shell git ls-files '*go.mod'))
+MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/kubernetes test/openapiclient
+
+# All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
+# not run a part of it. No test result comes from the cache. docs/decisions/0270-time-of-the-checks.md has the reasons.
+SHARED := $(CHECK) $(FULL) race-long fuzz-long
+$(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
+$(SHARED): export CGO_ENABLED := 0
+
+# TEST is go test, with a line for each test that was skipped.
+TEST := $(BIN)/report $(GO) test
 
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
-# many tests. docs/decisions/0270-time-of-the-checks.md explains this and the order of `check`.
+# many tests.
 ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards25519 nistec mlkem bigmod)
-RACE       := $(GO) test -race -vet=off $(ARITHMETIC:%=-gcflags=%=-race=false)
+RACE       := $(TEST) -race $(ARITHMETIC:%=-gcflags=%=-race=false)
 RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
-.PHONY: build man release test-release kubernetes check lint background test race modules kafka-clients tidy nightly mutants
-.PHONY: fmt fix vet staticcheck vuln house fuzz static cross compose bench peers test-peers s3 tools clean
+.PHONY: build man release check full nightly fix packages report mutants bench peers clean $(CHECK) $(FULL) $(NIGHTLY)
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
@@ -32,27 +47,108 @@ release: ## everything that users install, in dist/; PLATFORMS=linux/amd64 build
 	rm -rf dist
 	$(GO) run -C deploy/release . -version '$(VERSION)' $(if $(PLATFORMS),-platforms '$(PLATFORMS)')
 
-check: fmt ## everything a merge needs
-	$(MAKE) -j2 race background
-	$(MAKE) -j2 modules compose fuzz
+check: ## what a merge needs, with fixed seeds
+	@WAXWING_TEST_SEED=1 RAPID_SEED=1 .ci/parts $(or $(PARTS),$(CHECK))
 
-background: # uses the processors while tests wait
-	GOGC=300 nice $(MAKE) -j1 lint static
+full: ## what must pass before an issue is resolved
+	@.ci/parts $(or $(PARTS),$(FULL))
 
-lint: fmt vet fix staticcheck vuln house ## the checks that only read the code
+nightly: ## the tests that take hours
+	@.ci/parts $(or $(PARTS),$(NIGHTLY))
 
-test: ## what the README says
-	$(GO) test ./...
+fix: ## applies go mod tidy, go fix and gofmt to all modules
+	@set -e; for m in $(ALL_MODULES); do $(GO) mod tidy -C $$m; done
+	@set -e; for m in $(ALL_MODULES); do $(call if_packages,$$m) $(GO) fix -C $$m -trimpath ./...; done
+	@gofmt -w $$(git ls-files '*.go')
 
-race: ## lanes 1 and 2, with the race detector; the longest packages start first
-	WAXWING_LANE=2 $(RACE_ENV) .ci/race './cmd/waxwing ./cluster ./...' $(RACE) -p 3 -timeout 80m
+# A module that only pins the version of a program has no packages.
+if_packages = test -z "$$($(GO) list -C $(1) ./... 2>/dev/null)" ||
 
-modules: ## vets and tests the nested modules, without the race detector
-	@set -e; for m in $(MODULES); do echo "== $$m"; $(GO) vet -C $$m ./...; \
-		WAXWING_LANE=2 $(GO) test -C $$m -timeout 30m ./...; done
+packages: ## installs the Debian packages for FOR=check, full or compose; needs root
+	@.ci/install $(or $(FOR),full)
 
-kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
-	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h .
+report:
+	@$(GO) build -o $(BIN)/ ./test/report
+
+# The parts of `make check`.
+
+fmt:
+	@out=$$(gofmt -l $$(git ls-files '*.go')) && test -z "$$out" || { echo "run make fix for:" $$out; exit 1; }
+
+tidy: ## the nested modules must follow a change of go.mod
+	@printf '%s\n' $(ALL_MODULES) | xargs -P 4 -I @ sh -c \
+		'out=$$($(GO) mod tidy -C @ -diff 2>&1) || { echo "$$out" | tail -n 20; echo "FAIL @go.mod: run make fix"; exit 1; }'
+
+vet: # it also compiles most of what the other parts need
+	GOGC=300 $(GO) vet ./...
+
+demo: ## the README's first command
+	$(GO) run ./cmd/waxwing demo
+
+test: report ## the README's second command
+	$(TEST) -p 3 ./...
+
+smoke: report
+	WAXWING_LANE=2 $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./cmd/waxwing
+
+# The parts of `make full`.
+
+workflows:
+	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ github.com/rhysd/actionlint/cmd/actionlint
+	$(BIN)/actionlint
+
+style: ## what `make fix` would change
+	@out=$$($(GO) fix -diff ./... 2>&1); test -z "$$out" || { echo "$$out"; echo "run make fix"; exit 1; }
+
+staticcheck:
+	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ honnef.co/go/tools/cmd/staticcheck
+	$(BIN)/staticcheck ./...
+
+vuln: ## skipped where the vulnerability database cannot be reached, unless VULN=required
+	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ golang.org/x/vuln/cmd/govulncheck
+	@.ci/vuln $(BIN)/govulncheck
+
+house: report ## the structure of the project, its comments and lines, and its types on other platforms
+	WAXWING_LANE=2 $(TEST) ./test/house
+
+static: ## the static binary for linux/amd64
+	GOOS=linux GOARCH=amd64 $(STATIC) -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
+	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
+
+race: report ## lanes 1 and 2, with the race detector; the longest packages start first
+	WAXWING_LANE=2 $(RACE_ENV) .ci/race './cmd/waxwing ./cluster ./...' $(RACE) -p 3 -timeout 120m
+
+# test_module vets and tests a nested module, without the race detector.
+test_module = $(GO) vet -C $(1) ./... && WAXWING_LANE=2 $(TEST) -C $(1) -timeout 60m ./...
+
+modules: report ## the nested modules that have no part of their own
+	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
+
+kafka: report ## the matrix of Kafka clients
+	$(call test_module,test/kafkaclients)
+
+browser: report ## the web page in Chromium
+	$(call test_module,test/browsertest)
+
+compose: static ## the compose file, with the real binary, where there is a Docker engine
+	@.ci/compose
+
+fuzz: ## every fuzz target for FUZZTIME
+	@.ci/fuzz $(FUZZTIME)
+
+# The parts of `make nightly`.
+
+race-long: report ## lanes 1 to 3
+	WAXWING_LANE=3 $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
+
+cross: static ## one static binary for each platform we serve
+	GOOS=linux GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
+	GOOS=darwin GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-darwin-arm64 ./cmd/waxwing
+	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./client
+
+test-peers: ## every job with every broker that is here, for a moment
+	$(GO) vet -C bench/peers ./...
+	$(GO) test -C bench/peers ./...
 
 test-release: ## builds the release twice, and installs the deb under systemd; needs root
 	$(GO) vet -C deploy/release .
@@ -61,63 +157,23 @@ test-release: ## builds the release twice, and installs the deb under systemd; n
 kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; needs root
 	WAXWING_LANE=3 $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
 
+kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
+	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h .
+
 s3: ## the archive against a real S3 server, which is compiled first
 	$(GO) vet -C test/s3 .
 	$(GO) test -C test/s3 -count=1 -v -timeout 1h .
 
-tidy: ## after a change of go.mod: the nested modules must follow it
-	@set -e; for m in . bench/peers deploy/release test/s3 $(MODULES); do $(GO) mod tidy -C $$m; done
+fuzz-long:
+	@.ci/fuzz 10m -fuzz=Fuzz
 
-nightly: ## lanes 1 to 3
-	WAXWING_LANE=3 $(RACE_ENV) .ci/race ./... $(RACE) -timeout 6h
-	$(MAKE) cross test-peers test-release kubernetes kafka-clients s3 fuzz FUZZTIME=10m FUZZFLAGS=-fuzz=Fuzz
+# No check runs these.
 
 mutants: ## plants each known fault, or those whose file names match ONLY, and shows which test turns red
 	WAXWING_LANE=3 $(GO) test -count=1 -v -run '^TestS03Mutants$$/($(ONLY))' -timeout 2h ./test/mutant
 
-fmt:
-	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "gofmt would change:"; echo "$$out"; exit 1; }
-
-vet:
-	$(GO) vet ./...
-
-fix:
-	@out=$$($(GO) fix -diff ./... 2>&1); test -z "$$out" || { echo "go fix would change:"; echo "$$out"; exit 1; }
-
-tools:
-	@mkdir -p $(BIN)
-	@$(GO) build -C tools -o $(CURDIR)/$(BIN)/ $(TOOLS)
-
-staticcheck: tools
-	$(BIN)/staticcheck ./...
-
-vuln: tools ## skipped, with a word, where the vulnerability database cannot be reached
-	@.ci/vuln $(BIN)/govulncheck
-
-house: ## the structure of the project, and its types on other platforms
-	WAXWING_LANE=2 $(GO) test -count=1 ./test/house
-
-fuzz: ## every fuzz target for FUZZTIME
-	@.ci/fuzz $(FUZZTIME) $(FUZZFLAGS)
-
-static: ## the static binary for linux/amd64
-	GOOS=linux GOARCH=amd64 $(STATIC) -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing
-	@if command -v file >/dev/null; then file $(BIN)/waxwing-linux-amd64 | grep -q 'statically linked'; fi
-
-cross: static ## one static binary for each platform we serve
-	GOOS=linux GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-linux-arm64 ./cmd/waxwing
-	GOOS=darwin GOARCH=arm64 $(STATIC) -o $(BIN)/waxwing-darwin-arm64 ./cmd/waxwing
-	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./client
-
-compose: ## the compose file, with the real binary, where there is a Docker engine
-	@.ci/compose
-
 peers: ## the same jobs with other brokers in turn
 	cd bench/peers && $(GO) run .
-
-test-peers: ## every job with every broker that is here, for a moment
-	$(GO) vet -C bench/peers ./...
-	$(GO) test -C bench/peers ./...
 
 bench: ## the benchmarks of the hot paths
 	$(GO) test -run '^$$' -bench . -benchmem ./...

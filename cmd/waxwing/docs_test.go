@@ -20,7 +20,7 @@ var testedCommands = []struct {
 	page, lines string // lines is a regular expression
 	by          string
 }{
-	{"README.md", `^go (run ./cmd/waxwing demo|test ./...)`, ".ci/run"},
+	{"README.md", `^go (run ./cmd/waxwing demo|test ./...)`, "make check"},
 	{"README.md", `^go install ./cmd/waxwing`, "make static"},
 	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
 	{"docs/getting-started.md", `^waxwing `, "TestReadmeCommands"},

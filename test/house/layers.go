@@ -84,6 +84,7 @@ var components = []component{
 	{"test", 9},
 	{"test/history", 9.5},
 	{"test/powercut/cmd", 10},
+	{"test/report", 10},
 	{"internal/launch", 4},
 	{"internal/chart", -1},
 	{"internal/durable", -1},
@@ -141,7 +142,7 @@ var selectors = []struct {
 	name       string
 	components []string
 }{
-	{"os.Exit", []string{"cmd", "examples", "test/powercut/cmd"}},
+	{"os.Exit", []string{"cmd", "examples", "test/powercut/cmd", "test/report"}},
 	{"log.Fatal", nil},
 	{"log.Fatalf", nil},
 	{"x509.ParseCertificate", []string{"identity", "internal/tlstrace"}},

@@ -105,7 +105,7 @@ func (l library) need(t *testing.T, cell string) {
 	case l.lacks[transactions] != "" && strings.Contains(cell, "transaction"):
 		t.Skip(l.lacks[transactions])
 	case l.missing != "" && os.Getenv("CI") != "":
-		t.Fatalf(".ci/run must install %s", l.missing)
+		t.Fatalf(".ci/install must install %s", l.missing)
 	case l.missing != "":
 		t.Skipf("needs the Debian packages %s", l.missing)
 	}

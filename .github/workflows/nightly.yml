@@ -1,0 +1,28 @@
+name: nightly
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  nightly:
+    runs-on: ubuntu-latest
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
+        part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, s3, fuzz-long]
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged # power cuts and small disks mount file systems
+      env: # the checkout belongs to another user
+        GIT_CONFIG_COUNT: 1
+        GIT_CONFIG_KEY_0: safe.directory
+        GIT_CONFIG_VALUE_0: "*"
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: make packages FOR=full
+      - run: make nightly PARTS=${{ matrix.part }} VULN=required
