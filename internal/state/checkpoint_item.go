@@ -74,6 +74,7 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.Str(f, &v.clusterID, clusterIDBytesMax)
 		codec.UintMax(f, &v.clusterNumber, ClusterNumberMax)
 		codec.Uint(f, &v.clusterVersion)
+		codec.Uint(f, &v.chain)
 	}
 }
 

@@ -94,7 +94,7 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.fitLimits()
-	m.next.applied = index
+	m.next.applied, m.next.chain = index, m.next.chain.Next(index, b)
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
 	m.producers.expire(m.next.timeMs)
 	m.keys.expire(&m.next)

@@ -20,7 +20,7 @@ func (m *Machine) Skip(index uint64, b []byte) error {
 	if index <= m.next.applied {
 		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
 	}
-	m.next.applied = index
+	m.next.applied, m.next.chain = index, m.next.chain.Next(index, b)
 	m.next.skipped = append(slices.Clip(m.next.skipped), Skipped{index, sha256.Sum256(b)})
 	m.publishView()
 	return nil

@@ -13,6 +13,7 @@ import (
 // what it returns.
 type View struct {
 	applied         uint64
+	chain           Chain
 	timeMs          int64
 	advances        []Advance // the oldest first; never changed in place
 	clusterID       string
