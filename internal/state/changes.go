@@ -7,13 +7,6 @@ import (
 	"strings"
 )
 
-// changeKinds are the administrative changes: what somebody may want to undo by a restore, and all that
-// PreviewRevocations reads.
-var changeKinds = []kind{kindCreateTopic, kindCreateTopics, kindAlterTopic, kindDeleteTopic, kindSetPolicy, kindRevoke,
-	kindRevokeSince, kindRemoveMember, kindReplaceMember, kindCreateGroup, kindAlterGroup, kindPauseGroup,
-	kindResetGroup, kindDeleteGroup, kindDeleteKafkaGroup, kindDeleteOffsets, kindReplayDead, kindPurgeDead,
-	kindCreateToken, kindRemoveToken, kindIssueCertificate, kindFinalizeUpgrade}
-
 // HasChanges reports whether an entry has an administrative change. It decodes no command.
 func HasChanges(b []byte) bool { return len(changeCommands(b)) > 0 }
 
@@ -28,7 +21,7 @@ func changeCommands(b []byte) (list [][]byte) {
 	in, err := openEntry(b)
 	for more := err == nil; more; {
 		var cmd []byte
-		if cmd, more, _ = in.next(); slices.Contains(changeKinds, kind(CommandKind(cmd))) {
+		if cmd, more, _ = in.next(); rowOf(cmd).change != nil {
 			list = append(list, cmd)
 		}
 	}
@@ -48,70 +41,42 @@ type DescribedChange struct {
 	By     string `json:"by,omitempty"` // "" = the command does not say
 }
 
-// DescribeChanges lists the administrative changes of an entry, except renewals of certificates.
+// DescribeChanges lists the administrative changes of an entry: what somebody may want to undo by a restore.
 func DescribeChanges(b []byte) (list []DescribedChange) {
 	for _, cmd := range changeCommands(b) {
-		k := kind(CommandKind(cmd))
-		c := handlers[k].empty()
-		if decode(cmd[2:], k, c) != nil {
+		h := rowOf(cmd)
+		c := h.empty()
+		if decode(cmd[2:], kind(cmd[1]), c) != nil {
 			continue // it has changed nothing
 		}
-		if issue, ok := c.(*IssueCertificate); ok && issue.Previous != (Certificate{}) {
-			continue
+		if d := h.change(c); d != nil {
+			d.Action = cmp.Or(d.Action, h.name)
+			list = append(list, *d)
 		}
-		d := DescribedChange{Action: handlers[k].name}
-		if revoke, ok := c.(*Revoke); ok && revoke.Remove {
-			d.Action = "take back a revocation"
-		}
-		d.Target, d.By = targetOf(c)
-		list = append(list, d)
 	}
 	return list
 }
 
-// targetOf returns what a command changes, and who asked for it.
-func targetOf(c command) (target, by string) {
-	switch c := c.(type) {
-	case *CreateTopic:
-		return string(c.Name), c.By
-	case *CreateTopics:
-		return strings.Trim(fmt.Sprint(c.Names), "[]"), c.By
-	case *AlterTopic:
-		return string(c.Name), c.By
-	case *DeleteTopic:
-		return string(c.Name), c.By
-	case *SetPolicy:
-		return "", c.By
-	case *Revoke:
-		return c.Entry.Value, c.By
-	case *RevokeSince:
-		return cmp.Or(c.Entry.Value, "undo"), c.By
-	case *RemoveMember:
-		return c.Node, ""
-	case *ReplaceMember:
-		return c.Node, ""
-	case *CreateGroup:
-		return string(c.Name), c.By
-	case *AlterGroup:
-		return string(c.Name), c.By
-	case *PauseGroup:
-		return string(c.Name), ""
-	case *ResetGroup:
-		return string(c.Name), c.By
-	case *DeleteGroup:
-		return string(c.Name), c.By
-	case *DeleteKafkaGroup:
-		return string(c.Group), ""
-	case *DeleteOffsets:
-		return string(c.Group), ""
-	case *ReplayDead:
-		return string(c.Group), c.By
-	case *PurgeDead:
-		return string(c.Group), c.By
-	case *CreateToken:
-		return c.Token.Principal, c.Token.Creator.Principal
-	case *IssueCertificate:
-		return c.Certificate.Principal, ""
+// changeOf says what a command changes, and who asked for it.
+func changeOf[T ~string](target T, by string) *DescribedChange {
+	return &DescribedChange{Target: string(target), By: by}
+}
+
+func (c *CreateTopics) describe() *DescribedChange {
+	return changeOf(strings.Trim(fmt.Sprint(c.Names), "[]"), c.By)
+}
+
+func (c *Revoke) describe() *DescribedChange {
+	d := changeOf(c.Entry.Value, c.By)
+	if c.Remove {
+		d.Action = "take back a revocation"
 	}
-	return "", ""
+	return d
+}
+
+func (c *IssueCertificate) describe() *DescribedChange {
+	if c.Previous != (Certificate{}) {
+		return nil // a renewal
+	}
+	return changeOf(c.Certificate.Principal, "")
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -92,6 +93,10 @@ type handler struct {
 	is    reflect.Type   // of its commands
 	empty func() command // makes a command to read into
 	apply func(m *Machine, c command, e *Effects) Result
+	flags flags
+
+	change func(command) *DescribedChange // of an administrative change; it returns nil if this one is routine
+	node   func(command) string           // of a command in which a node describes itself
 
 	// Publishes are read in place, without copying anything out of the entry. They have these two instead of empty and
 	// apply.
@@ -99,76 +104,162 @@ type handler struct {
 	applyInPlace func(m *Machine, body []byte, e *Effects) (Result, error)
 }
 
-// handlers is the one table of commands: kind -> type -> apply.
+// flags are the yes-or-no columns of handlers.
+type flags uint8
+
+const (
+	// tried commands are judged by Try. Their handlers may change the view freely. Before they change the partitions or
+	// the usage, which a trial shares with its machine, they return if Machine.trial is set. Publishes are not tried,
+	// because their outcome depends on earlier ones that are still on their way.
+	tried flags = 1 << iota
+
+	aboutData // see IsAboutData
+)
+
+// handlers is the one table of commands: kind -> type -> apply. A command with which a person destroys or administers
+// something has a row made by change, so that the archive lists it.
 var handlers = [...]handler{
-	kindInit:              handle("name the cluster", (*Machine).onInit),
-	kindPublish:           {name: "publish", checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
-	kindProduce:           {name: "produce", checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
-	kindCreateTopic:       handle("create a topic", (*Machine).onCreateTopic),
-	kindCreateTopics:      handle("create topics", (*Machine).onCreateTopics),
-	kindAlterTopic:        handle("alter a topic", (*Machine).onAlterTopic),
-	kindDeleteTopic:       handle("delete a topic", (*Machine).onDeleteTopic),
-	kindSetPolicy:         handle("set the policy", (*Machine).onSetPolicy),
-	kindRevoke:            handle("revoke", (*Machine).onRevoke),
-	kindRotateSegment:     handle("rotate the segment", (*Machine).onRotateSegment),
-	kindTrim:              handle("trim partitions", (*Machine).onTrim),
-	kindSetMember:         handle("add or change a node", (*Machine).onSetMember),
-	kindRemoveMember:      handle("remove a node", (*Machine).onRemoveMember),
-	kindReplaceMember:     handle("replace the disk of a node", (*Machine).onReplaceMember),
-	kindSetStandby:        handle("add a standby", (*Machine).onSetStandby),
-	kindSetEncryptionKey:  handle("set the key of a node", (*Machine).onSetEncryptionKey),
-	kindSetKafkaAddress:   handle("set the Kafka address of a node", (*Machine).onSetKafkaAddress),
-	kindSetMemory:         handle("set the memory of a node", (*Machine).onSetMemory),
-	kindSetTicketKey:      handle("add a ticket key", (*Machine).onSetTicketKey),
-	kindRecover:           handle("recover the cluster", (*Machine).onRecover),
-	kindCreateGroup:       handle("create a group", (*Machine).onCreateGroup),
-	kindAlterGroup:        handle("alter a group", (*Machine).onAlterGroup),
-	kindPauseGroup:        handle("pause or resume a group", (*Machine).onPauseGroup),
-	kindResetGroup:        handle("reset a group", (*Machine).onResetGroup),
-	kindDeleteGroup:       handle("delete a group", (*Machine).onDeleteGroup),
-	kindSettle:            handle("settle deliveries", (*Machine).onSettle),
-	kindDetachLeases:      handle("detach leases", (*Machine).onDetachLeases),
-	kindSetGeneration:     handle("store a generation of a Kafka group", (*Machine).onSetGeneration),
-	kindCommitOffsets:     handle("commit offsets", (*Machine).onCommitOffsets),
-	kindDeleteKafkaGroup:  handle("delete a Kafka group", (*Machine).onDeleteKafkaGroup),
-	kindDeleteOffsets:     handle("delete offsets of a Kafka group", (*Machine).onDeleteOffsets),
-	kindInitTransactions:  handle("initialise a transactional producer", (*Machine).onInitTransactions),
-	kindAddToTransaction:  handle("add to a transaction", (*Machine).onAddToTransaction),
-	kindStageOffsets:      handle("commit offsets in a transaction", (*Machine).onStageOffsets),
-	kindEndTransaction:    handle("end a transaction", (*Machine).onEndTransaction),
-	kindAbortTransaction:  handle("abort a transaction", (*Machine).onAbortTransaction),
-	kindReplayDead:        handle("replay dead records", (*Machine).onReplayDead),
-	kindPurgeDead:         handle("purge dead records", (*Machine).onPurgeDead),
-	kindSchedule:          {name: "schedule a record", checkInPlace: checkSchedule, applyInPlace: (*Machine).schedule},
-	kindPublishScheduled:  handle("publish a scheduled record", (*Machine).onPublishScheduled),
-	kindCancelScheduled:   handle("cancel a scheduled record", (*Machine).onCancelScheduled),
-	kindPostponeScheduled: handle("postpone a scheduled record", (*Machine).onPostponeScheduled),
-	kindRequeueScheduled:  handle("requeue a scheduled record", (*Machine).onRequeueScheduled),
-	kindAdvanceTime:       handle("advance log time", (*Machine).onAdvanceTime),
-	kindCreateToken:       handle("create a token", (*Machine).onCreateToken),
-	kindRemoveToken:       handle("remove a token", (*Machine).onRemoveToken),
-	kindRevokeSince:       handle("revoke descendants", (*Machine).onRevokeSince),
-	kindIssueCertificate:  handle("issue a certificate", (*Machine).onIssueCertificate),
-	kindMerge:             handle("merge segments", (*Machine).onMerge),
-	kindBeginErase:        handle("begin to erase", (*Machine).onBeginErase),
-	kindEndErase:          handle("end erasing", (*Machine).onEndErase),
-	kindMarkClean:         handle("mark partitions as compacted", (*Machine).onMarkClean),
-	kindFinalizeUpgrade:   handle("finalize an upgrade", (*Machine).onFinalizeUpgrade),
-	kindPlainPublish: {name: "plain publish", checkInPlace: checkPlainPublish,
+	kindPublish: {name: "publish", flags: aboutData, checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
+	kindProduce: {name: "produce", flags: aboutData, checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
+	kindPlainPublish: {name: "plain publish", flags: aboutData, checkInPlace: checkPlainPublish,
 		applyInPlace: (*Machine).plainPublish},
+	kindSchedule: {name: "schedule a record", flags: aboutData, checkInPlace: checkSchedule,
+		applyInPlace: (*Machine).schedule},
+
+	kindSettle:            handle("settle deliveries", (*Machine).onSettle, aboutData),
+	kindDetachLeases:      handle("detach leases", (*Machine).onDetachLeases, aboutData),
+	kindSetGeneration:     handle("store a generation of a Kafka group", (*Machine).onSetGeneration, tried|aboutData),
+	kindCommitOffsets:     handle("commit offsets", (*Machine).onCommitOffsets, tried|aboutData),
+	kindInitTransactions:  handle("initialise a transactional producer", (*Machine).onInitTransactions, aboutData),
+	kindAddToTransaction:  handle("add to a transaction", (*Machine).onAddToTransaction, aboutData),
+	kindStageOffsets:      handle("commit offsets in a transaction", (*Machine).onStageOffsets, aboutData),
+	kindEndTransaction:    handle("end a transaction", (*Machine).onEndTransaction, aboutData),
+	kindPublishScheduled:  handle("publish a scheduled record", (*Machine).onPublishScheduled, aboutData),
+	kindPostponeScheduled: handle("postpone a scheduled record", (*Machine).onPostponeScheduled, aboutData),
+	kindRequeueScheduled:  handle("requeue a scheduled record", (*Machine).onRequeueScheduled, aboutData),
+	kindAbortTransaction:  handle("abort a transaction", (*Machine).onAbortTransaction, aboutData),
+	kindCancelScheduled:   handle("cancel a scheduled record", (*Machine).onCancelScheduled, tried|aboutData),
+
+	kindInit:             handle("name the cluster", (*Machine).onInit, 0),
+	kindRotateSegment:    handle("rotate the segment", (*Machine).onRotateSegment, 0),
+	kindTrim:             handle("trim partitions", (*Machine).onTrim, 0),
+	kindMerge:            handle("merge segments", (*Machine).onMerge, 0),
+	kindMarkClean:        handle("mark partitions as compacted", (*Machine).onMarkClean, 0),
+	kindBeginErase:       handle("begin to erase", (*Machine).onBeginErase, 0),
+	kindEndErase:         handle("end erasing", (*Machine).onEndErase, 0),
+	kindAdvanceTime:      handle("advance log time", (*Machine).onAdvanceTime, 0),
+	kindSetMember:        handle("add or change a node", (*Machine).onSetMember, 0),
+	kindSetStandby:       handle("add a standby", (*Machine).onSetStandby, 0),
+	kindSetEncryptionKey: handle("set the key of a node", (*Machine).onSetEncryptionKey, 0),
+	kindSetTicketKey:     handle("add a ticket key", (*Machine).onSetTicketKey, 0),
+	kindRecover:          handle("recover the cluster", (*Machine).onRecover, 0),
+
+	kindSetKafkaAddress: ofNode("set the Kafka address of a node", (*Machine).onSetKafkaAddress,
+		func(c *SetKafkaAddress) string { return c.Node }),
+	kindSetMemory: ofNode("set the memory of a node", (*Machine).onSetMemory,
+		func(c *SetMemory) string { return c.Node }),
+
+	kindCreateTopic: change("create a topic", (*Machine).onCreateTopic, tried|aboutData,
+		func(c *CreateTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindCreateTopics: change("create topics", (*Machine).onCreateTopics, tried|aboutData,
+		(*CreateTopics).describe),
+	kindAlterTopic: change("alter a topic", (*Machine).onAlterTopic, tried,
+		func(c *AlterTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindDeleteTopic: change("delete a topic", (*Machine).onDeleteTopic, tried,
+		func(c *DeleteTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindCreateGroup: change("create a group", (*Machine).onCreateGroup, tried|aboutData,
+		func(c *CreateGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindAlterGroup: change("alter a group", (*Machine).onAlterGroup, tried,
+		func(c *AlterGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindPauseGroup: change("pause or resume a group", (*Machine).onPauseGroup, tried,
+		func(c *PauseGroup) *DescribedChange { return changeOf(c.Name, "") }),
+	kindResetGroup: change("reset a group", (*Machine).onResetGroup, tried,
+		func(c *ResetGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindDeleteGroup: change("delete a group", (*Machine).onDeleteGroup, tried,
+		func(c *DeleteGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindDeleteKafkaGroup: change("delete a Kafka group", (*Machine).onDeleteKafkaGroup, tried,
+		func(c *DeleteKafkaGroup) *DescribedChange { return changeOf(c.Group, "") }),
+	kindDeleteOffsets: change("delete offsets of a Kafka group", (*Machine).onDeleteOffsets, tried,
+		func(c *DeleteOffsets) *DescribedChange { return changeOf(c.Group, "") }),
+	kindReplayDead: change("replay dead records", (*Machine).onReplayDead, tried,
+		func(c *ReplayDead) *DescribedChange { return changeOf(c.Group, c.By) }),
+	kindPurgeDead: change("purge dead records", (*Machine).onPurgeDead, tried,
+		func(c *PurgeDead) *DescribedChange { return changeOf(c.Group, c.By) }),
+	kindSetPolicy: change("set the policy", (*Machine).onSetPolicy, tried,
+		func(c *SetPolicy) *DescribedChange { return changeOf("", c.By) }),
+	kindRevoke: change("revoke", (*Machine).onRevoke, tried,
+		(*Revoke).describe),
+	kindRevokeSince: change("revoke descendants", (*Machine).onRevokeSince, tried,
+		func(c *RevokeSince) *DescribedChange { return changeOf(cmp.Or(c.Entry.Value, "undo"), c.By) }),
+	kindCreateToken: change("create a token", (*Machine).onCreateToken, tried,
+		func(c *CreateToken) *DescribedChange { return changeOf(c.Token.Principal, c.Token.Creator.Principal) }),
+	kindRemoveToken: change("remove a token", (*Machine).onRemoveToken, tried,
+		func(c *RemoveToken) *DescribedChange { return changeOf("", "") }),
+	kindIssueCertificate: change("issue a certificate", (*Machine).onIssueCertificate, tried,
+		(*IssueCertificate).describe),
+	kindRemoveMember: change("remove a node", (*Machine).onRemoveMember, 0,
+		func(c *RemoveMember) *DescribedChange { return changeOf(c.Node, "") }),
+	kindReplaceMember: change("replace the disk of a node", (*Machine).onReplaceMember, 0,
+		func(c *ReplaceMember) *DescribedChange { return changeOf(c.Node, "") }),
+	kindFinalizeUpgrade: change("finalize an upgrade", (*Machine).onFinalizeUpgrade, 0,
+		func(c *FinalizeUpgrade) *DescribedChange { return changeOf("", "") }),
+}
+
+// pointerTo is the type of a command.
+type pointerTo[C any] interface {
+	*C
+	command
 }
 
 // handle makes the row of a command type.
-func handle[C any, P interface {
-	*C
-	command
-}](name string, on func(*Machine, P, *Effects) Result) handler {
+func handle[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, f flags) handler {
 	return handler{
 		name:  name,
+		flags: f,
 		is:    reflect.TypeFor[P](),
 		empty: func() command { return P(new(C)) },
 		apply: func(m *Machine, c command, e *Effects) Result { return on(m, c.(P), e) },
 	}
+}
+
+// change makes the row of an administrative change.
+func change[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, f flags,
+	describe func(P) *DescribedChange) handler {
+	h := handle(name, on, f)
+	h.change = func(c command) *DescribedChange { return describe(c.(P)) }
+	return h
+}
+
+// ofNode makes the row of a command in which a node describes itself.
+func ofNode[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, node func(P) string) handler {
+	h := handle(name, on, 0)
+	h.node = func(c command) string { return node(c.(P)) }
+	return h
+}
+
+// rowOf returns the row of an encoded command, which is empty for an unknown kind.
+func rowOf(cmd []byte) *handler {
+	if k := CommandKind(cmd); k < uint64(len(handlers)) {
+		return &handlers[k]
+	}
+	return &handlers[0]
+}
+
+// IsAboutData reports whether a command is one that programs cause when they publish and consume, including the
+// creation of topics and groups. Such a command administers nothing, and deletes nothing that was published.
+func IsAboutData(cmd []byte) bool { return rowOf(cmd).flags&aboutData != 0 }
+
+// DescribedNode returns the node that describes itself in a command. ok is false for any other command.
+func DescribedNode(cmd []byte) (node string, ok bool) {
+	h := rowOf(cmd)
+	if h.node == nil {
+		return "", false
+	}
+	c := h.empty()
+	if decode(cmd[2:], kind(cmd[1]), c) != nil {
+		return "", false
+	}
+	return h.node(c), true
 }
 
 // handlerOf finds the row of a kind.

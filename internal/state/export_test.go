@@ -91,4 +91,4 @@ func (m *Machine) Renumber(n uint16) {
 }
 
 // Tried reports whether Try judges a command.
-func Tried(cmd []byte) bool { return tried[kind(CommandKind(cmd))] }
+func Tried(cmd []byte) bool { return rowOf(cmd).flags&tried != 0 }

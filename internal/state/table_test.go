@@ -1,0 +1,49 @@
+package state_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// nameOf returns the name of a command's kind.
+func nameOf(cmd []byte) string {
+	name, _, _ := strings.Cut(state.Describe(state.AppendCommand(state.AppendEntryHeader(nil, 1), cmd)).Commands[0], ",")
+	return name
+}
+
+func TestCommandsAboutDataDestroyNothing(t *testing.T) {
+	var got []string
+	for k := range 256 {
+		if cmd := []byte{1, byte(k)}; state.IsAboutData(cmd) {
+			got = append(got, nameOf(cmd))
+		}
+	}
+	want := []string{"publish", "create a topic", "create a group", "settle deliveries", "schedule a record",
+		"publish a scheduled record", "cancel a scheduled record", "postpone a scheduled record",
+		"requeue a scheduled record", "plain publish", "detach leases", "produce", "store a generation of a Kafka group",
+		"commit offsets", "create topics", "initialise a transactional producer", "add to a transaction",
+		"commit offsets in a transaction", "end a transaction", "abort a transaction"}
+	if !slices.Equal(got, want) || state.IsAboutData(nil) {
+		t.Errorf("about data are %q, want %q", got, want)
+	}
+}
+
+func TestNodeDescribesItself(t *testing.T) {
+	for _, c := range []struct {
+		cmd  []byte
+		want string
+	}{
+		{state.Encode(&state.SetMemory{Node: "n4", Bytes: 1}), "n4"},
+		{state.Encode(&state.SetKafkaAddress{Node: "n4", Address: "n4:9093"}), "n4"},
+		{state.Encode(&state.SetMemory{Node: "n4"})[:4], ""},
+		{state.Encode(&state.RemoveMember{Node: "n4"}), ""},
+		{nil, ""},
+	} {
+		if node, ok := state.DescribedNode(c.cmd); node != c.want || ok != (c.want != "") {
+			t.Errorf("%x: got %q, %v, want %q", c.cmd, node, ok, c.want)
+		}
+	}
+}
