@@ -137,7 +137,7 @@ func TestB04Recover(t *testing.T) {
 }
 
 // TestRecoverShortened: a single node has lost the end of its raft log, and the mark that would tell. It does not start
-// until somebody accepts the loss, and then continues with what is left.
+// until somebody accepts the loss, and then continues with what is left, as a new cluster: offsets are used again.
 func TestRecoverShortened(t *testing.T) {
 	lane.Slow(t)
 	for _, withMark := range []bool{true, false} {
@@ -172,10 +172,14 @@ func TestRecoverShortened(t *testing.T) {
 		if s.Report.State != recovery.LogShortened || s.Report.Missing == "" || s.Report.Partitions[0].Next != 7 {
 			t.Errorf("found %+v", s.Report)
 		}
+		old := s.Report.Cluster
 		if err := errors.Join(s.Recover(t.Context(), recoverOptions), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 		after := clustertest.Start(t, dir)
+		if v := after.Replica.View(); v.ClusterID() == old || len(v.Ancestors()) != 1 || v.Ancestors()[0].Cluster != old {
+			t.Errorf("cluster %s continues as %s, with the ancestors %v", old, v.ClusterID(), v.Ancestors())
+		}
 		if end := after.Log.NextOffset(p); end != 7 {
 			t.Errorf("%d records are left, want 7", end)
 		}

@@ -15,12 +15,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -28,7 +25,7 @@ import (
 //
 //	1 segments   those of the base, as from a snapshot, but with the state of the old cluster
 //	2 log        the entries after the base are applied as a node would: they rotate and merge segments
-//	3 cluster    one more rotation, whose checkpoint has the new ID and the later revocations
+//	3 cluster    one more entry begins the new cluster and rotates; its checkpoint has the later revocations
 //
 // The marker file names the base and the entry. Another restore keeps the segments that are sealed, until step 3 has
 // sealed its own.
@@ -66,6 +63,8 @@ type ArchiveReport struct {
 
 	Cluster string // id of the new cluster; only after a restore
 	Resumed bool   // it has continued an earlier restore
+
+	Descendant *Descendant // only after a restore
 }
 
 // replayer brings a state machine to an entry of the archive.
@@ -195,7 +194,7 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	}
 	to.Logger = cmp.Or(to.Logger, slog.New(slog.DiscardHandler))
 	r := &archiveRestorer{restorer{RestoreOptions: to, ctx: ctx}, replayer{ArchiveOptions: o}}
-	r.report.Cluster = rand.Text()
+	r.out.Cluster = rand.Text()
 	if _, err := r.target(); err != nil {
 		return nil, err
 	}
@@ -215,6 +214,7 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("restore into %s: %w", to.Dir, err)
 	}
+	r.report.Cluster, r.report.Descendant = r.out.Cluster, r.out.Descendant
 	return &r.report, nil
 }
 
@@ -243,8 +243,6 @@ func (r *archiveRestorer) interrupted() (archive.Base, bool) {
 		head.Point.Index <= index && index <= r.Index && r.Catalog.Restores(base, r.Index)
 }
 
-func (r *archiveRestorer) storeDir() string { return filepath.Join(r.Dir, datadir.StoreFolder) }
-
 // store writes the message store.
 func (r *archiveRestorer) store() (storage.Head, error) {
 	mark := []byte(r.mark(r.report.Base, r.Index))
@@ -260,19 +258,7 @@ func (r *archiveRestorer) store() (storage.Head, error) {
 	if err != nil {
 		return storage.Head{}, err
 	}
-	ctx, cancel := context.WithCancelCause(r.ctx)
-	defer cancel(nil)
-	log, err := storage.Open(storage.Options{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger, OnFatal: cancel})
-	if err != nil {
-		return storage.Head{}, err
-	}
-	stop := tick.Start(context.WithoutCancel(ctx), func(ctx context.Context) { cancel(log.Run(ctx)) }) // Append needs it
-	if err = r.extend(ctx, log); err != nil {
-		err = cmp.Or(context.Cause(ctx), err)
-	}
-	stop()
-	head, _ = log.Head()
-	return head, errors.Join(err, log.Close())
+	return r.withStore(r.extend)
 }
 
 // extend applies the entries after the sealed segments, and then seals the state of the new cluster.
@@ -288,7 +274,7 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 	term, err := r.replay(ctx, func(l *raft.Log) (err error) {
 		view := r.machine.View()
 		if batches, err = cluster.StoreEffects(log, view, &r.effects, batches); err == nil && r.effects.SegmentRotated {
-			err = r.rotate(log, r.machine.Checkpoint(), storage.LogPosition{Index: l.Index, Term: l.Term})
+			err = rotate(log, r.machine.Checkpoint(), view, storage.LogPosition{Index: l.Index, Term: l.Term})
 		}
 		if err == nil && r.effects.SegmentsMerged { // at once: the layout remembers only the last few merges
 			if err = log.WaitSealed(ctx, view.Segment()-1); err == nil {
@@ -306,26 +292,6 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 			return fmt.Errorf("topic %s, %w", p.Topic, err)
 		}
 	}
-	end := storage.LogPosition{Index: r.Index + 1, Term: max(term, head.Point.Term)}
-	members := raftnode.Members{Index: end.Index, Encoded: raft.EncodeConfiguration(r.members())}
-	end.Meta, r.version = members.Append(nil), view.ClusterVersion()
-	err = r.apply(&raft.Log{Index: end.Index, Data: state.AppendCommand(state.AppendEntryHeader(nil, view.TimeMs()),
-		state.Encode(&state.RotateSegment{Segment: view.Segment()}))})
-	if err == nil {
-		_, err = cluster.StoreEffects(log, r.machine.View(), &r.effects, batches)
-	}
-	if err == nil {
-		err = r.rotate(log, r.checkpoint().OfCluster(r.report.Cluster), end)
-	}
-	if err != nil {
-		return err
-	}
-	return log.WaitSealed(ctx, view.Segment())
-}
-
-func (r *archiveRestorer) rotate(log *storage.Log, c *state.Checkpoint, at storage.LogPosition) error {
-	return failpoint.Step("segment.rotate", func() error {
-		return log.Rotate(storage.Rotation{Number: c.Segment() - 1, Point: at, Checkpoint: c.Chunks(),
-			Version: r.machine.View().ClusterVersion()})
-	})
+	last := storage.LogPosition{Index: r.Index, Term: max(term, head.Point.Term)}
+	return r.beginCluster(ctx, log, r.machine, last, r.checkpoint)
 }

@@ -35,6 +35,7 @@ import (
 type RecoverOptions struct {
 	SegmentBytes int64  // as the node has it
 	GuardBytes   uint64 // the same
+	MinEpoch     state.Epoch
 	Logger       *slog.Logger
 
 	// OnFatal should end the process. It is called if the disk fails while raft runs, because raft panics if it cannot
@@ -43,27 +44,14 @@ type RecoverOptions struct {
 }
 
 // Recover makes a cluster of this node alone, with a new id, or completes an interrupted recovery. If the node is a
-// majority by itself, nothing changes, except that it may start although it has lost the end of its log. Everything in
-// the node's log counts as committed from now on. After an error of the disk, repeat it with a new Survivor: the
-// decision may have been written or not.
+// majority by itself and has all of its log, nothing changes. Everything in the node's log counts as committed from now
+// on. After an error of the disk, repeat it with a new Survivor: the decision may have been written or not.
 func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	switch s.Report.State {
 	case RecoveryNotNeeded:
 		return nil
-	case LogShortened:
-		err := s.write(o, func(log *raftlog.Log) error {
-			if err := log.Set([]byte(transport.PromisesKey), nil); err != nil { // they may name the lost entries
-				return err
-			}
-			return log.ExpectLast(s.Report.Last)
-		})
-		if err != nil {
-			return fmt.Errorf("recover: accept the loss: %w", err)
-		}
-		s.Report.State, s.Report.Missing = RecoveryNotNeeded, ""
-		return nil
-	case MajorityLost:
+	case MajorityLost, LogShortened:
 		if err := s.decide(o); err != nil {
 			return fmt.Errorf("recover: %w", err)
 		}
@@ -75,7 +63,7 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 	if err := s.trimLog(o); err != nil {
 		return fmt.Errorf("recover: drop the log of the old cluster: %w; run it again", err)
 	}
-	s.Report.State = RecoveryNotNeeded
+	s.Report.State, s.Report.Descendant = RecoveryNotNeeded, descendantOf(s.machine.View())
 	return nil
 }
 
@@ -83,19 +71,10 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 func (s *Survivor) decide(o RecoverOptions) error {
 	f := &s.Report
 	id, at := rand.Text(), f.Last+1
-	command := state.AppendEntryHeader(nil, s.machine.View().TimeMs())
-	command = state.AppendCommand(command,
-		state.Encode(&state.Recover{From: f.Cluster, Cluster: id, Node: f.Node, Lost: f.Removed}))
-	command = state.AppendCommand(command,
-		state.Encode(&state.RotateSegment{Segment: s.machine.View().Segment()}))
-	var e state.Effects
-	if err := s.machine.Apply(at+1, command, &e); err != nil {
+	command := recoveryEntry(s.machine.View(),
+		state.Recover{Cluster: id, Node: f.Node, Lost: f.Removed, Epoch: o.MinEpoch})
+	if _, err := applyRecovery(s.machine, at+1, command); err != nil {
 		return err
-	}
-	for _, r := range e.Results {
-		if !r.Status.Done() {
-			return errors.New(r.Text)
-		}
 	}
 	term := max(s.term, f.LastTerm) + 1
 	own := raft.Configuration{Servers: s.own()}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
@@ -23,6 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -39,17 +42,20 @@ type RestoreOptions struct {
 	NodeID string        // of the node that will run on it
 	Keys   *keyring.Ring // the folder is encrypted with the current one; nil = it is not
 	Logger *slog.Logger
+
+	MinEpoch state.Epoch
 }
 
 // RestoreReport says what was restored.
 type RestoreReport struct {
 	SnapshotReport
-	Cluster string // id of the new cluster
+	Cluster    string // id of the new cluster
+	Descendant *Descendant
 }
 
 // Restore creates a data folder from a snapshot: that of a new cluster with this node alone, whose log continues after
 // the snapshot's index. Records, offsets, publishers, topics, policy, revocations and producers are those of that
-// index.
+// index; state.Recover says what changes.
 //
 // The whole snapshot and the folder are checked before anything is written. After a crash no node starts on the folder
 // until another Restore, which begins anew. Errors are those of VerifySnapshot, and of the disk.
@@ -67,7 +73,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 	if _, err := o.File.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	r := restorer{RestoreOptions: o, ctx: ctx, out: RestoreReport{*report, rand.Text()}}
+	r := restorer{RestoreOptions: o, ctx: ctx, out: RestoreReport{SnapshotReport: *report, Cluster: rand.Text()}}
 	r.fill, r.resumes = r.segments, func() bool { return false }
 	if _, err := r.target(); err != nil {
 		return nil, err
@@ -183,21 +189,71 @@ func (r *restorer) segments() (storage.Head, error) {
 	}
 	var machine *state.Machine
 	head, err := storage.Restore(r.ctx, in, storage.RestoreOptions{
-		Dir: filepath.Join(r.Dir, datadir.StoreFolder), Keys: r.Keys, Logger: r.Logger,
+		Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger,
 		State: func(chunks iter.Seq2[[]byte, error]) (err error) {
 			machine, err = restoreState(in.Head(), chunks)
 			return err
 		},
-		Checkpoint: func() (iter.Seq[[]byte], []byte) {
-			m := raftnode.Members{Index: in.Head().Index, Encoded: raft.EncodeConfiguration(r.members())}
-			r.version = machine.View().ClusterVersion()
-			return machine.Checkpoint().OfCluster(r.out.Cluster).Chunks(), m.Append(nil)
-		},
+		Checkpoint: func() (iter.Seq[[]byte], []byte) { return machine.Checkpoint().Chunks(), nil },
 	})
 	if err == nil && in.Digest() != r.out.Digest {
 		err = fmt.Errorf("%w: the file changed while it was restored", snapshot.ErrCorrupt)
 	}
-	return head, err
+	if err != nil {
+		return storage.Head{}, err
+	}
+	return r.withStore(func(ctx context.Context, log *storage.Log) error {
+		if err := cluster.RestorePartitions(log, machine.View()); err != nil {
+			return err
+		}
+		return r.beginCluster(ctx, log, machine, head.Point, machine.Checkpoint)
+	})
+}
+
+func (r *restorer) storeDir() string { return filepath.Join(r.Dir, datadir.StoreFolder) }
+
+// withStore opens the restored segments, so that extend can add more.
+func (r *restorer) withStore(extend func(context.Context, *storage.Log) error) (storage.Head, error) {
+	ctx, cancel := context.WithCancelCause(r.ctx)
+	defer cancel(nil)
+	log, err := storage.Open(storage.Options{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger, OnFatal: cancel})
+	if err != nil {
+		return storage.Head{}, err
+	}
+	stop := tick.Start(context.WithoutCancel(ctx), func(ctx context.Context) { cancel(log.Run(ctx)) }) // Append needs it
+	if err = extend(ctx, log); err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	stop()
+	head, _ := log.Head()
+	return head, errors.Join(err, log.Close())
+}
+
+// beginCluster applies the first entry of the new cluster after the last one of the old, and seals its segment.
+func (r *restorer) beginCluster(ctx context.Context, log *storage.Log, m *state.Machine, last storage.LogPosition,
+	checkpoint func() *state.Checkpoint) error {
+	members := raftnode.Members{Index: last.Index + 1, Encoded: raft.EncodeConfiguration(r.members())}
+	at := storage.LogPosition{Index: members.Index, Term: last.Term, Meta: members.Append(nil)}
+	e, err := applyRecovery(m, at.Index, recoveryEntry(m.View(), state.Recover{Cluster: r.out.Cluster, Epoch: r.MinEpoch}))
+	if err != nil {
+		return err
+	}
+	view := m.View()
+	r.version, r.out.Descendant = view.ClusterVersion(), descendantOf(view)
+	if _, err := cluster.StoreEffects(log, view, e, nil); err != nil {
+		return err
+	}
+	if err := rotate(log, checkpoint(), view, at); err != nil {
+		return err
+	}
+	return log.WaitSealed(ctx, view.Segment()-1)
+}
+
+func rotate(log *storage.Log, c *state.Checkpoint, view *state.View, at storage.LogPosition) error {
+	return failpoint.Step("segment.rotate", func() error {
+		return log.Rotate(storage.Rotation{Number: c.Segment() - 1, Point: at, Checkpoint: c.Chunks(),
+			Version: view.ClusterVersion()})
+	})
 }
 
 // members are those of the new cluster: this node.
@@ -206,7 +262,7 @@ func (r *restorer) members() raft.Configuration {
 		{ID: raft.ServerID(r.NodeID), Address: raft.ServerAddress(r.NodeID)}}}
 }
 
-// log writes a raft log that begins with an entry at the snapshot's index, of the same term, so that the log continues
+// log writes a raft log that begins with an entry at the last sealed index, of the same term, so that the log continues
 // from there. The entry holds the members of the new cluster, as the metadata of the segment says.
 func (r *restorer) log(head storage.Head) error {
 	dir := filepath.Join(r.Dir, datadir.RaftFolder)

@@ -45,7 +45,7 @@ const (
 	MajorityLost       RecoveryState = iota // the node needs other nodes for a majority
 	RecoveryUnfinished                      // an earlier recovery was interrupted; Recover completes it
 	RecoveryNotNeeded                       // this node is a majority by itself
-	// the same, but it does not start because it lost the end of its log; Recover accepts the loss
+	// the same, but it does not start because it lost the end of its log; Recover makes a new cluster of it, too
 	LogShortened
 )
 
@@ -64,6 +64,8 @@ type SurvivorReport struct {
 	Segment     uint64 // newest sealed segment; 0 = none
 	Sealed      uint64 // last sealed entry
 	Partitions  []SurvivorPartition
+
+	Descendant *Descendant // only after a recovery
 }
 
 // SurvivorMember is a node of raft's newest configuration.
@@ -253,7 +255,7 @@ func (s *Survivor) classify() error {
 	own, others := -1, 0
 	for i, server := range s.servers {
 		node, address, err := raftnode.SplitAddress(server.Address)
-		if err != nil && f.Missing == "" {
+		if err != nil && f.Missing == "" && f.State != RecoveryUnfinished {
 			return fmt.Errorf("it is of node %s alone, which is no node of a cluster: there is nothing to recover",
 				f.Node)
 		}
@@ -293,13 +295,14 @@ func (s *Survivor) classify() error {
 
 // removed lists the nodes that have a tombstone, or get one by the recovery.
 func (s *Survivor) removed(view *state.View) (list []string) {
+	undecided := s.Report.State == MajorityLost || s.Report.State == LogShortened
 	for _, m := range view.Members() {
-		if m.Node != s.Report.Node && (m.Removed || s.Report.State == MajorityLost) {
+		if m.Node != s.Report.Node && (m.Removed || undecided) {
 			list = append(list, m.Node)
 		}
 	}
 	for _, m := range s.Report.Members {
-		if m.Node != s.Report.Node && s.Report.State == MajorityLost && !slices.Contains(list, m.Node) {
+		if m.Node != s.Report.Node && undecided && !slices.Contains(list, m.Node) {
 			list = append(list, m.Node)
 		}
 	}

@@ -19,12 +19,14 @@ import (
 //
 // in this order of kinds; several chunks of a kind may follow each other:
 //
-//	1 head         one item: indexes, counters, how many items of each kind follow, and the Chain
+//	1 head         one item: indexes, counters, how many items of each kind follow, the Chain and the Epoch
 //	2 policy       one item: the document
 //	3 topics       name, incarnation, created, by, settings, partition ids; by name
 //	4 partitions   id, low, next; by id
 //	5 revocations  by key
 //	6 producers    in order of use: 0, principal, id, used; then its windows: 1, partition, epoch, next, batches
+//	48 ancestors   0 and an ancestor, the oldest first; after it 1 and the end of a partition; not there if there are
+//	               none
 //	8 members      by node id, with their former disks if they have any; not there if there are none
 //	47 standbys    node id, in order; not there if there are none
 //	9 tickets      one item: number, how many of both follow; then 0, node, key by node; then 1, number, time, copies,
@@ -86,6 +88,7 @@ const (
 	chunkTransactions chunkKind = 40
 	chunkAborted      chunkKind = 41
 	chunkStandbys     chunkKind = 47
+	chunkAncestors    chunkKind = 48
 )
 
 // Tags of items in a chunk of producers.
@@ -164,6 +167,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		w.begin(chunkRevocations)
 		addAll(&w, chunkRevocations, v.revocations.all(), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
+		c.ancestors(&w)
 		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item(m.Former != "") })
 		addAll(&w, chunkStandbys, v.standbys, func(node string) itemFields { return standbyItem(&node) })
 		c.tickets(&w)
@@ -295,13 +299,4 @@ func (w *chunkWriter) flush() {
 	}
 	w.ended = !w.yield(w.buf)
 	w.count++
-}
-
-// OfCluster returns the same state for a new cluster with this id: without the members of the old cluster, its
-// tombstones and its ticket keys.
-func (c *Checkpoint) OfCluster(id string) *Checkpoint {
-	view := *c.view
-	view.clusterID, view.members = id, btree[string, Member]{}
-	view.ticketNumber, view.tickets, view.kafkaAddresses, view.memories = 0, nil, nil, nil
-	return &Checkpoint{view: &view, producers: c.producers, windows: c.windows, keys: c.keys}
 }

@@ -75,6 +75,8 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.UintMax(f, &v.clusterNumber, ClusterNumberMax)
 		codec.Uint(f, &v.clusterVersion)
 		codec.Uint(f, &v.chain)
+		codec.UintMax(f, &v.epoch, math.MaxInt32)
+		f.Require(v.epoch >= FirstEpoch, codec.ErrRange)
 	}
 }
 

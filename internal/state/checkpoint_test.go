@@ -203,9 +203,8 @@ func TestCheckpointKeepsRetiredDisks(t *testing.T) {
 	}
 }
 
-// TestCheckpointOfCluster: under a new cluster id, everything stays except the old cluster's nodes. The original
-// checkpoint does not change.
-func TestCheckpointOfCluster(t *testing.T) {
+// TestRestoreForgetsTheNodes, whatever else the state has. A checkpoint of the old cluster does not change.
+func TestRestoreForgetsTheNodes(t *testing.T) {
 	r := newRandomLog(7)
 	m := state.New(crowded)
 	var e state.Effects
@@ -235,16 +234,16 @@ func TestCheckpointOfCluster(t *testing.T) {
 	old := m.View().ClusterID()
 	c := m.Checkpoint()
 	before := encoded(c)
-	other, err := state.Restore(crowded, from(encoded(c.OfCluster("new"))))
+	if err := m.Apply(802, entryOf(state.Encode(&state.Recover{From: old, Cluster: "new"})), &e); err != nil {
+		t.Fatal(err)
+	}
+	other, err := state.Restore(crowded, from(encoded(m.Checkpoint())))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if v := other.View(); v.ClusterID() != "new" || len(v.Members()) != 0 || v.TicketNumber() != 0 ||
 		len(v.TicketKeys()) != 0 {
 		t.Errorf("cluster %q with nodes %v and ticket keys %v", v.ClusterID(), v.Members(), v.TicketKeys())
-	}
-	if !slices.EqualFunc(encoded(other.Checkpoint().OfCluster(old)), encoded(c.OfCluster(old)), bytes.Equal) {
-		t.Error("more than id and nodes changed")
 	}
 	if !slices.EqualFunc(encoded(c), before, bytes.Equal) {
 		t.Error("the checkpoint itself changed")

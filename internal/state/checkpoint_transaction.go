@@ -24,6 +24,7 @@ func (t *Transaction) item(f *codec.Fields) {
 	codec.UintMax(f, &t.Phase, uint64(TransactionAborted))
 	codec.UintMax(f, &t.ChangedMs, timeMsMax)
 	codec.Uint(f, &t.ChangedIndex)
+	f.Bool(&t.retired)
 }
 
 func transactionPartItem(at *Position) itemFields {

@@ -55,7 +55,7 @@ func every() [][]byte {
 			&state.SetTicketKey{Number: 1,
 				Copies: []state.TicketCopy{{Node: "n2", To: state.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}),
 		state.Encode(
-			&state.Recover{From: "cluster-1", Cluster: "cluster-2", Node: "n2", Lost: []string{"n1", "n4"}}),
+			&state.Recover{From: "cluster-1", Cluster: "cluster-2", Node: "n2", Lost: []string{"n1", "n4"}, Epoch: 9}),
 		state.Encode(
 			&state.CreateGroup{Name: "billing", Spec: fullSpec(),
 				Starts: []state.Position{{Partition: 1, Offset: 70_000}}, By: "spiffe://x/client/a", GroupsMax: 300}),

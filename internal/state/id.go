@@ -28,8 +28,23 @@ func (v *View) setClusterNumber(n uint16) {
 	v.nextGroup = max(v.nextGroup, GroupID(v.firstID()))
 }
 
+// idsSkipped is how far all recoveries up to an epoch have moved the counters. Epochs follow the clock, so two restores
+// of one backup get different ids, too. They use up at most half of a counter.
+func idsSkipped(e Epoch) uint64 { return uint64(e-FirstEpoch) << (idCounterBits - 32) }
+
+// raiseEpoch moves the counters past the ids that lost entries may have given out.
+func (v *View) raiseEpoch(e Epoch) {
+	n := idsSkipped(e) - idsSkipped(v.epoch)
+	v.epoch = e
+	v.nextPartition += topic.PartitionID(n)
+	v.nextIncarnation += topic.Incarnation(n)
+	v.nextGroup += GroupID(n)
+}
+
 // scheduleID is the id of the record that was first stored at this offset of the schedule.
-func (v *View) scheduleID(at topic.Offset) topic.Offset { return topic.Offset(v.firstID()) + at }
+func (v *View) scheduleID(at topic.Offset) topic.Offset {
+	return topic.Offset(v.firstID()+idsSkipped(v.epochOf(v.SchedulePartition(), at))) + at
+}
 
 // FutureIncarnation reports whether this cluster has yet to give out the incarnation.
 func (v *View) FutureIncarnation(n topic.Incarnation) bool { return future(n, v.nextIncarnation) }

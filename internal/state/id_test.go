@@ -36,7 +36,7 @@ func (l *log) continueFrom(c *state.Checkpoint) {
 	}
 }
 
-// TestIDsStartAtTheClusterNumber: and they continue there after a restart, a restore and a recovery.
+// TestIDsStartAtTheClusterNumber: they continue there after a restart, and skip some after a restore and a recovery.
 func TestIDsStartAtTheClusterNumber(t *testing.T) {
 	for _, n := range []uint16{1, state.ClusterNumberMax} {
 		l, first := numbered(t, n), uint64(n)<<40
@@ -50,10 +50,12 @@ func TestIDsStartAtTheClusterNumber(t *testing.T) {
 		l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 7})) // only the first one counts
 		l.continueFrom(l.m.Checkpoint())
 		expect("new", 0, 0)
-		l.continueFrom(l.m.Checkpoint().OfCluster("second"))
-		expect("restored", 2, 1) // the schedule is a topic, too
-		l.apply(state.Encode(&state.Recover{From: "second", Cluster: "third", Node: "n1"}))
-		expect("recovered", 3, 2)
+		l.apply(state.Encode(&state.Recover{From: "first", Cluster: "second"}))
+		expect("restored", 256+2, 256+1) // the schedule is a topic, too
+		l.apply(state.Encode(&state.Recover{From: "second", Cluster: "third", Node: "n1", Epoch: 1001}))
+		l.continueFrom(l.m.Checkpoint())
+		expect("recovered", 256_000+3, 256_000+2)
+		l.continueFrom(l.m.Checkpoint())
 	}
 	if state.Check(state.Encode(&state.Init{ClusterID: "x", Number: state.ClusterNumberMax + 1})) == nil {
 		t.Error("a number of 13 bits is accepted")

@@ -54,6 +54,7 @@ func New(l Limits) *Machine {
 		keys:           newIdempotencyKeys(),
 		next: View{
 			clusterVersion:  format.First,
+			epoch:           FirstEpoch,
 			nextPartition:   1,
 			nextIncarnation: 1,
 			nextGroup:       1,

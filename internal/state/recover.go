@@ -2,20 +2,27 @@ package state
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Recover turns a cluster whose majority is lost for good into a new one with Node as its only member and the id
-// Cluster. Every other node that is known or named in Lost gets a tombstone, and all ticket keys are deleted.
-// Node is no standby any more. Everything else stays. From is the old cluster id; on another cluster the command
-// changes nothing.
+// Recover makes a new cluster, with the id Cluster, out of one whose last entries may be lost. Every way back applies
+// it before the cluster serves (docs/decisions/0700). From is the old cluster id; on another cluster the command
+// changes nothing. It must be the first command of its entry.
+//
+// The old cluster becomes an Ancestor, and the Epoch rises. Kafka groups lose their members, open transactions are
+// aborted, all transactional ids are retired, and new ids skip those that the lost entries may have given out.
+//
+// Node becomes the only member, and is no standby any more. Every other node that is known or named in Lost gets a
+// tombstone, and all ticket keys are deleted. A restore has no Node: it forgets all nodes, and their tombstones.
 type Recover struct {
 	From    string
 	Cluster string
 	Node    string
 	Lost    []string // nodes of raft's configuration; the state may not know them
+	Epoch   Epoch    // the new one, unless the old one is as high
 }
 
 func (c *Recover) fields(f *codec.Fields) {
@@ -23,6 +30,7 @@ func (c *Recover) fields(f *codec.Fields) {
 	codec.Str(f, &c.Cluster, clusterIDBytesMax)
 	codec.Str(f, &c.Node, nodeBytesMax)
 	codec.List(f, &c.Lost, membersMax, func(f *codec.Fields, node *string) { codec.Str(f, node, nodeBytesMax) })
+	codec.UintMax(f, &c.Epoch, uint64(RecoverEpochMax))
 }
 
 // IsRecovery reports whether an entry starts with a Recover.
@@ -38,8 +46,8 @@ func IsRecovery(b []byte) bool {
 func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	own, there := m.next.members.get(c.Node)
 	switch {
-	case c.Cluster == "" || c.Node == "" || c.Cluster == c.From:
-		return Result{Status: StatusInvalid, Text: "a recovery needs a node and a new cluster id"}
+	case c.Cluster == "" || c.Cluster == c.From:
+		return Result{Status: StatusInvalid, Text: "a recovery needs a new cluster id"}
 	case m.next.clusterID != c.From:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("this is cluster %s, not %s", m.next.clusterID, c.From)}
 	case there && own.Removed:
@@ -50,6 +58,10 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
+	m.addAncestor()
+	m.next.raiseEpoch(max(m.next.epoch+1, c.Epoch))
+	m.endMemberships()
+	m.retireTransactions(e)
 	m.next.clusterID = c.Cluster
 	m.dropTickets(e)
 	for _, gone := range lost {
@@ -60,8 +72,37 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		own.Standby = false
 		m.putMember(own, e)
 	}
+	if v := &m.next; c.Node == "" {
+		v.members, v.ticketNumber, v.kafkaAddresses, v.memories = btree[string, Member]{}, 0, nil, nil
+	}
 	e.Change |= ChangedMembers
 	return Result{Status: StatusOK}
+}
+
+// endMemberships empties all Kafka groups. Their consumers then join again, and continue at the committed offsets.
+func (m *Machine) endMemberships() {
+	for _, old := range slices.Collect(m.next.KafkaGroups("")) {
+		if len(old.Members) > 0 {
+			g := old.without(nil)
+			g.bytes -= g.Bytes()
+			g.Generation, g.Protocol, g.Members = min(g.Generation+1, math.MaxInt32), "", nil
+			g.ChangedMs = m.next.timeMs
+			m.setKafkaGroup(g)
+		}
+	}
+}
+
+// retireTransactions aborts the open transactions, and retires all ids. An idle one may have begun a transaction in the
+// lost entries.
+func (m *Machine) retireTransactions(e *Effects) {
+	for _, old := range slices.Collect(m.next.Transactions()) {
+		t := *old
+		if old.Phase == TransactionOpen {
+			t = *m.finish(old, TransactionAborted, e)
+		}
+		t.retired = true
+		m.setTransaction(&t)
+	}
 }
 
 // lost returns the nodes that a recovery removes, and how many of them were not known before.

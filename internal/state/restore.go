@@ -126,6 +126,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkPartitions, read: (*restorer).partition},
 	{kind: chunkRevocations, read: (*restorer).revocation},
 	{kind: chunkProducers, read: (*restorer).producerItem},
+	{kind: chunkAncestors, read: (*restorer).ancestor, optional: true},
 	{kind: chunkMembers, read: (*restorer).member, optional: true},
 	{kind: chunkStandbys, read: (*restorer).standby, optional: true},
 	{kind: chunkTickets, first: (*restorer).ticketsHead, read: (*restorer).ticket, optional: true, once: true},

@@ -67,6 +67,9 @@ type Transaction struct {
 	ChangedMs     int64  // log time at which the phase began
 	ChangedIndex  uint64 // and its entry, which tells an open transaction from the next one
 
+	// retired says that a recovery may have lost what its producer did last. Only a new producer can use the id.
+	retired bool
+
 	before ProducerEpoch // the same instance, if it may not have learnt of its new epoch yet
 	parts  btree[topic.PartitionID, Position]
 	groups btree[topic.Name, topic.Name]

@@ -15,12 +15,17 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 			return r
 		}
 		old = &Transaction{ID: c.ID, Owner: Certificate{Principal: c.By.Principal}}
+	case c.Producer != 0 && old.retired:
+		return old.refuseRetired(StatusFenced)
 	case c.Producer != 0 && c.ProducerEpoch == old.before:
 		return Result{Transaction: old}
 	case c.Producer != 0 && c.ProducerEpoch != old.ProducerEpoch:
 		return old.fenced()
 	}
 	t := m.finish(old, TransactionEmpty, e)
+	if old.retired { // the lost entries may have given out its next epochs
+		t.ProducerEpoch = ProducerEpoch{}
+	}
 	t.nextEpoch(c.NewProducer)
 	t.before, t.TimeoutMs = c.ProducerEpoch, c.TimeoutMs
 	return m.setTransaction(t)
@@ -50,6 +55,11 @@ func (t *Transaction) fenced() Result {
 		"taken it over, or the broker has aborted its transaction", t.ID, t.Epoch)}
 }
 
+func (t *Transaction) refuseRetired(s Status) Result {
+	return Result{Status: s, Text: fmt.Sprintf("the cluster was recovered or restored, which has ended the producer of "+
+		"transactional id %q; start a new one", t.ID)}
+}
+
 func noTransaction(format string, args ...any) Result {
 	return Result{Status: StatusNoTransaction, Text: fmt.Sprintf(format, args...)}
 }
@@ -58,6 +68,8 @@ func noTransaction(format string, args ...any) Result {
 func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) {
 	t, ok := m.next.Transaction(ref.ID, ref.By.Principal)
 	switch {
+	case ok && t.retired: // not StatusFenced: Flink would ignore that it has lost a transaction
+		return nil, t.refuseRetired(StatusNoProducer)
 	case !ok || ref.Producer == 0 || ref.Producer != t.Producer && ref.Producer != t.before.Producer:
 		return nil, Result{Status: StatusNoProducer, Text: fmt.Sprintf(
 			"transactional id %q of this identity does not have producer %d; initialise the producer", ref.ID, ref.Producer)}
@@ -165,8 +177,8 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 		outcome = TransactionCommitted
 	}
 	old, r := m.transactionOf(&c.TransactionRef)
-	if r.Status == StatusFenced && c.NewEpoch {
-		if t, _ := m.next.Transaction(c.ID, c.By.Principal); t.before == c.ProducerEpoch && t.Phase == outcome {
+	if old == nil && c.NewEpoch && c.Producer != 0 {
+		if t, ok := m.next.Transaction(c.ID, c.By.Principal); ok && t.before == c.ProducerEpoch && t.Phase == outcome {
 			return Result{Transaction: t}
 		}
 	}

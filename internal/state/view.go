@@ -18,6 +18,8 @@ type View struct {
 	advances        []Advance // the oldest first; never changed in place
 	clusterID       string
 	clusterNumber   uint16 // a restore or recovery changes the id, but not the number
+	epoch           Epoch
+	ancestors       []*Ancestor // the oldest first; never changed in place
 	clusterVersion  format.ClusterVersion
 	generation      uint64
 	segment         uint64

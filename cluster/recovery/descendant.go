@@ -1,0 +1,74 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// epochZero is the time from which epochs count seconds. A plain count would repeat if a backup is restored twice.
+var epochZero = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// recoveryEntry returns the entry with which every way back begins a new cluster. It completes c, whose Epoch is the
+// operator's minimum.
+func recoveryEntry(view *state.View, c state.Recover) []byte {
+	seconds := max(time.Since(epochZero)/time.Second, 0)
+	c.From, c.Epoch = view.ClusterID(), max(c.Epoch, state.Epoch(min(seconds, time.Duration(state.RecoverEpochMax))))
+	entry := state.AppendCommand(state.AppendEntryHeader(nil, view.TimeMs()), state.Encode(&c))
+	return state.AppendCommand(entry, state.Encode(&state.RotateSegment{Segment: view.Segment()}))
+}
+
+// applyRecovery applies a recoveryEntry, all of which must succeed.
+func applyRecovery(m *state.Machine, index uint64, entry []byte) (*state.Effects, error) {
+	var e state.Effects
+	if err := m.Apply(index, entry, &e); err != nil {
+		return nil, err
+	}
+	for _, r := range e.Results {
+		if !r.Status.Done() {
+			return nil, errors.New(r.Text)
+		}
+	}
+	return &e, nil
+}
+
+// Descendant says where a new cluster continues the old one.
+type Descendant struct {
+	Epoch   state.Epoch    `json:"epoch"`
+	Time    time.Time      `json:"time"`    // log time of the last entry of the old cluster that it has
+	Ends    []PartitionEnd `json:"ends"`    // by topic and partition
+	Aborted []string       `json:"aborted"` // transactional ids whose transaction was open
+	Retired int            `json:"retired"` // transactional ids, with these
+}
+
+// PartitionEnd is the first offset of a partition that may have another record in the old cluster than in the new one.
+type PartitionEnd struct {
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	End       int64  `json:"end"`
+}
+
+// descendantOf reads the state right after a recoveryEntry.
+func descendantOf(view *state.View) *Descendant {
+	parent := view.Ancestors()[len(view.Ancestors())-1]
+	d := &Descendant{Epoch: view.Epoch(), Time: time.UnixMilli(parent.TimeMs).UTC(), Ends: []PartitionEnd{},
+		Aborted: []string{}}
+	for p := range view.Partitions() {
+		if end, _ := parent.End(p.ID); p.ID != view.SchedulePartition() {
+			d.Ends = append(d.Ends, PartitionEnd{string(p.Topic), p.Index, int64(end)})
+		}
+	}
+	slices.SortFunc(d.Ends, func(a, b PartitionEnd) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	for t := range view.Transactions() {
+		d.Retired++
+		if t.ChangedIndex > parent.Index {
+			d.Aborted = append(d.Aborted, string(t.ID))
+		}
+	}
+	return d
+}
