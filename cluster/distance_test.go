@@ -164,12 +164,15 @@ func TestPipelineEndsAtARefusal(t *testing.T) {
 			w := newTLSNet(t)
 			w.network.RoundTrip = roundTrip
 			n1, n2 := w.wire("n1"), w.wire("n2")
-			n2.SetHeartbeatHandler(func(r raft.RPC) { r.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil) })
 			go func() {
 				for {
 					select {
 					case r := <-n2.Consumer():
-						r.Respond(&raft.AppendEntriesResponse{Term: 1}, answer)
+						if len(r.Command.(*raft.AppendEntriesRequest).Entries) == 0 {
+							r.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
+						} else {
+							r.Respond(&raft.AppendEntriesResponse{Term: 1}, answer)
+						}
 					case <-t.Context().Done():
 						return
 					}

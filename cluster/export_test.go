@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
 	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -151,6 +152,12 @@ func (g *Replica) HoldChanges() (release func()) {
 
 // SetLog wraps the raft log.
 func (p *PeerOptions) SetLog(f func(raft.LogStore) raft.LogStore) { p.logs = f }
+
+// SetIntercept lets f delay and lose the requests of this node, and their answers.
+func (p *PeerOptions) SetIntercept(f transport.Intercept) { p.intercept = f }
+
+// Transport is the replica's transport.
+func (g *Replica) Transport() *transport.Transport { return g.network.transport }
 
 // ProposeUnchecked is Propose without the check of the command.
 func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {

@@ -74,6 +74,7 @@ type PeerOptions struct {
 
 	versionMax format.ClusterVersion             // for tests: what this node says in place of format.Latest
 	logs       func(raft.LogStore) raft.LogStore // for tests: wraps the raft log
+	intercept  transport.Intercept               // for tests: delays and loses raft's messages
 }
 
 // Bounds of Peers.Election. A leader sends a heartbeat every tenth to fifth of it, and one that has heard nobody for
@@ -197,7 +198,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,
-		Admit: g.admit, Logger: c.Logger})
+		Admit: g.admit, Intercept: p.intercept, Logger: c.Logger})
 	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
 	g.fsm.written, g.fsm.committed = g.node.WaitWritten, n.transport.OnCommit
 

@@ -284,7 +284,11 @@ func (g *Replica) Run(ctx context.Context) error {
 	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
 		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1),
 		directory: g.network.directory, resetPolicy: g.resetPolicy, resetRevocations: g.resetRevocations}
-	wg.Go(func() { g.node.Run(ctx, start.onBarrierError) })
+	wg.Go(func() {
+		if err := g.node.Run(ctx, start.onBarrierError); err != nil {
+			g.fail(err)
+		}
+	})
 	err := start.run(ctx)
 	if err != nil {
 		if g.refused <- err; ctx.Err() != nil {

@@ -83,16 +83,17 @@ func TestTransportSenders(t *testing.T) {
 				select {
 				case r := <-n2.Consumer():
 					got <- r
-					r.Respond(&raft.RequestVoteResponse{Term: 7}, nil)
+					if _, isVote := r.Command.(*raft.RequestVoteRequest); isVote {
+						r.Respond(&raft.RequestVoteResponse{Term: 7}, nil)
+					} else {
+						r.Respond(&raft.AppendEntriesResponse{Term: 8}, nil)
+					}
 				case <-stop:
 					return
 				}
 			}
 		}()
-		n2.SetHeartbeatHandler(func(r raft.RPC) {
-			got <- r
-			r.Respond(&raft.AppendEntriesResponse{Term: 8}, nil)
-		})
+		n2.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat has bypassed raft's main loop") })
 		for _, test := range []struct {
 			id string
 			ok bool

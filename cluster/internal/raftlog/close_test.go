@@ -74,6 +74,25 @@ func TestDeleteBeforeDuringInstall(t *testing.T) {
 	}
 }
 
+// TestInstallOverAnotherTerm is hashicorp/raft#697: raft keeps the term of its last entry after an install that ends at
+// the same index. It then refuses the next entries, and gets the same install for ever.
+func TestInstallOverAnotherTerm(t *testing.T) {
+	for term, restarts := range map[uint64]bool{1: false, 2: true} {
+		dir, ended := t.TempDir(), false
+		head := storage.Head{Point: storage.LogPosition{Index: 2, Term: term}, Installed: true}
+		err := raftlog.Create(dir)
+		l, failed := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: 64 << 10, Logger: slog.New(slog.DiscardHandler),
+			Sealed: func() (storage.Head, bool) { return head, true }, OnFatal: func(error) { ended = true }})
+		if err := errors.Join(err, failed, l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}})); err != nil {
+			t.Fatal(err)
+		}
+		l.AllowWipe(2)
+		if err := errors.Join(l.DeleteRange(1, 2), l.Close()); ended != restarts {
+			t.Errorf("an install of term %d over term 1: %v; want a restart: %v", term, err, restarts)
+		}
+	}
+}
+
 // TestEndsFile: an entry can end its file, also in the middle of an append, so that all up to it can be deleted.
 func TestEndsFile(t *testing.T) {
 	l := openNew(t)

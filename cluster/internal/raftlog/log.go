@@ -201,8 +201,8 @@ func (s *Log) AllowWipe(index uint64) {
 	s.replacedTo.Store(index)
 }
 
-// errRestartNeeded ends the node after an install that replaced entries after its own index: raft would still believe
-// that it has them.
+// errRestartNeeded ends the node after an install that replaced entries after its own index, or one of another term at
+// that index: raft would still believe that it has them (hashicorp/raft#697).
 var errRestartNeeded = errors.New("an install replaced entries that were never committed, and raft must start anew; " +
 	"start the node again, nothing is lost")
 
@@ -216,11 +216,15 @@ func (s *Log) wipeReplaced(from, to, index uint64) error {
 		return s.fail("wipe", fmt.Errorf("%w: entries %d to %d of %d to %d, after an install up to %d", errNeeded, from,
 			to, first, last, index))
 	}
+	var end raft.Log
+	if err := s.GetLog(last, &end); err != nil {
+		return err
+	}
 	if err := s.wipe(first, last); err != nil {
 		return err
 	}
-	if last > index {
-		return s.fail("wipe", fmt.Errorf("%w: %d to %d, installed up to %d", errRestartNeeded, index+1, last, index))
+	if h, _ := s.options.Sealed(); last > index || last == index && end.Term != h.Point.Term {
+		return s.fail("wipe", fmt.Errorf("%w: it had up to %d, installed up to %d", errRestartNeeded, last, index))
 	}
 	return nil
 }

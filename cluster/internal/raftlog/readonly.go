@@ -24,7 +24,8 @@ func OpenReadOnly(dir string, keys *keyring.Ring, sealed func() (storage.Head, b
 	if err != nil {
 		return nil, corrupt(err)
 	}
-	s := &Log{wal: &guardedWAL{wal: w}, readOnly: true, options: Options{Dir: dir, Keys: keys, Sealed: sealed, OnFatal: func(error) {}}}
+	s := &Log{wal: &guardedWAL{wal: w}, readOnly: true,
+		options: Options{Dir: dir, Keys: keys, Sealed: sealed, OnFatal: func(error) {}}}
 	if s.mark, s.markErr = loadMark(dir); s.mark == nil {
 		return nil, errors.Join(s.markErr, w.Close())
 	}

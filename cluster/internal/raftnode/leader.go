@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,6 +14,13 @@ import (
 // barrierRetry is the pause after a barrier that failed although this node still leads, as during a transfer.
 const barrierRetry = 50 * time.Millisecond
 
+// transferTimeMax is longer than raft's sender can take to end a transfer: one request and one back-off.
+const transferTimeMax = 30 * time.Second
+
+// ErrStuckTransfer is hashicorp/raft#696.
+var ErrStuckTransfer = errors.New("raft is stuck in a transfer of leadership, and refuses every entry; " +
+	"start the node again, nothing is lost")
+
 // Leader is the source for who leads.
 func (n *Node) Leader() *leader.Source { return &n.leader }
 
@@ -23,6 +31,20 @@ func (n *Node) IsLeader() bool { return n.leader.Get().Self }
 func (n *Node) raftLeads() bool {
 	r := n.Running()
 	return r != nil && r.State() == raft.Leader
+}
+
+// Leads says whether raft leads this term. A leader never replaces its entries, so all that was read from the log since
+// its election and before the call belongs to the log of that term.
+func (n *Node) Leads(term uint64) bool { return n.raftLeads() && n.Running().CurrentTerm() == term }
+
+// Follows says whether raft follows a node in this term.
+func (n *Node) Follows(leader string, term uint64) bool {
+	r := n.Running()
+	if r == nil || r.State() != raft.Follower {
+		return false
+	}
+	_, id := r.LeaderWithID()
+	return string(id) == leader && r.CurrentTerm() == term
 }
 
 // observe makes raft announce each change. It does so in the observer's filter, which raft calls before it goes on: a
@@ -53,17 +75,22 @@ func (n *Node) announce() {
 }
 
 // Run makes this node Ready after each election that it wins, until ctx ends: it waits for a barrier, an entry that is
-// applied after all earlier ones. failed gets the errors of barriers.
-func (n *Node) Run(ctx context.Context, failed func(error)) {
+// applied after all earlier ones. failed gets the errors of barriers. Run returns nil or
+// ErrStuckTransfer.
+func (n *Node) Run(ctx context.Context, failed func(error)) error {
 	for l := range n.leader.Changes(ctx) {
+		elected := time.Now()
 		for l.Self && !l.Ready && n.leader.Get() == l && ctx.Err() == nil {
 			if err := Await(ctx, n.Raft().Barrier(0)); err == nil {
 				n.readyTerm.Store(l.Term)
 				n.announce()
+			} else if errors.Is(err, raft.ErrLeadershipTransferInProgress) && time.Since(elected) > transferTimeMax {
+				return ErrStuckTransfer
 			} else if ctx.Err() == nil {
 				failed(err)
 				tick.Pause(ctx, barrierRetry)
 			}
 		}
 	}
+	return nil
 }

@@ -70,8 +70,7 @@ func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
 		}
 		entries = append(entries, l)
 	}
-	// A leader never replaces its entries. So if it still leads, all that was read belongs to the log of that term.
-	if len(entries) == 0 || r.State() != raft.Leader || r.CurrentTerm() != request.Term {
+	if len(entries) == 0 || !n.Leads(request.Term) {
 		return false
 	}
 	request.PrevLogEntry, request.PrevLogTerm = previous.Index, previous.Term

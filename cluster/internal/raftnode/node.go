@@ -89,7 +89,7 @@ func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore,
 			return fmt.Errorf("bootstrap: %w", err)
 		}
 	}
-	r, err := newRaft(c, fsm, n.logs, votes{n.options.Log, n}, snapshots, t)
+	r, err := newRaft(c, fsm, n.logs, votes{OrderVotes(n.options.Log), n}, snapshots, t)
 	if err == nil {
 		n.raft.Store(r)
 		n.observe()

@@ -32,3 +32,43 @@ func TestForgottenFuture(t *testing.T) {
 		}
 	})
 }
+
+// crashingStore takes a number of writes, and fails at the next.
+type crashingStore struct {
+	*raft.InmemStore
+	left int
+}
+
+func (s *crashingStore) write(step func() error) error {
+	if s.left--; s.left < 0 {
+		return io.ErrClosedPipe
+	}
+	return step()
+}
+
+func (s *crashingStore) Set(key, value []byte) error {
+	return s.write(func() error { return s.InmemStore.Set(key, value) })
+}
+
+func (s *crashingStore) SetUint64(key []byte, value uint64) error {
+	return s.write(func() error { return s.InmemStore.SetUint64(key, value) })
+}
+
+// TestCrashDuringAVote is hashicorp/raft#661: a crash between the two writes of a vote must not give the new term's
+// vote to the candidate of an earlier term, whose log nobody has compared.
+func TestCrashDuringAVote(t *testing.T) {
+	for writes := range 3 {
+		disk := &crashingStore{raft.NewInmemStore(), 2 + writes}
+		store := raftnode.OrderVotes(disk)
+		for term, candidate := range []string{"a", "b"} { // as raft does
+			if store.SetUint64([]byte("LastVoteTerm"), uint64(term+1)) == nil {
+				_ = store.Set([]byte("LastVoteCand"), []byte(candidate))
+			}
+		}
+		term, _ := disk.GetUint64([]byte("LastVoteTerm"))
+		candidate, _ := disk.Get([]byte("LastVoteCand"))
+		if term == 2 && string(candidate) != "b" || writes == 2 && term != 2 {
+			t.Errorf("after %d writes, %s has the vote of term %d", writes, candidate, term)
+		}
+	}
+}

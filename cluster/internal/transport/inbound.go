@@ -14,6 +14,9 @@ import (
 // Handle serves a link that another node has opened for raft, until it ends.
 func (t *Transport) Handle(c *peer.Conn) {
 	l := &served{Conn: c, ended: make(chan struct{})}
+	if !t.believes(c.Node()) { // raft would decode requests of any size
+		return
+	}
 	in := t.from(c.Node())
 	if in == nil {
 		return
@@ -56,19 +59,13 @@ func (t *Transport) Open(node string) int {
 // Consumer returns the channel from which raft takes the requests of all nodes.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.consumer }
 
-// SetHeartbeatHandler sets the function that handles heartbeats outside raft's main loop.
-func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.heartbeat = f
-}
-
 // inbound receives the requests of one node.
 type inbound struct {
-	node   string
-	accept chan net.Conn
-	net    *raft.NetworkTransport
-	open   int // Guarded by Transport.mu. Links that are served.
+	node       string
+	accept     chan net.Conn
+	net        *raft.NetworkTransport
+	heartbeats chan raft.RPC // unbuffered: heartbeatLoop holds the one that waits
+	open       int           // Guarded by Transport.mu. Links that are served.
 }
 
 // from returns the inbound transport of a node, or nil if t is closed. There are as many as nodes that were ever
@@ -82,19 +79,13 @@ func (t *Transport) from(node string) *inbound {
 	if in := t.inbound[node]; in != nil {
 		return in
 	}
-	in := &inbound{node: node, accept: make(chan net.Conn)}
+	in := &inbound{node: node, accept: make(chan net.Conn), heartbeats: make(chan raft.RPC)}
 	in.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t, in.accept},
 		Timeout: rpcTimeout, Logger: t.options.Logger})
-	in.net.SetHeartbeatHandler(func(r raft.RPC) {
-		t.mu.Lock()
-		heartbeat := t.heartbeat
-		t.mu.Unlock()
-		if in.checkSender(r) && heartbeat != nil {
-			heartbeat(r)
-		}
-	})
+	in.net.SetHeartbeatHandler(func(r raft.RPC) { t.onHeartbeat(in, r) })
 	t.inbound[node] = in
 	t.work.Go(func() { t.receiveLoop(in) })
+	t.work.Go(func() { t.heartbeatLoop(in) })
 	return in
 }
 
@@ -103,13 +94,8 @@ func (t *Transport) receiveLoop(in *inbound) {
 	for {
 		select {
 		case r := <-in.net.Consumer():
-			if !in.checkSender(r) || !t.checkRequest(in.node, r) {
-				continue
-			}
-			select {
-			case t.consumer <- r:
-			case <-t.ctx.Done():
-				return
+			if t.checkSender(in.node, r) && t.checkRequest(in.node, r) {
+				t.deliver(r)
 			}
 		case <-t.ctx.Done():
 			return
@@ -117,17 +103,36 @@ func (t *Transport) receiveLoop(in *inbound) {
 	}
 }
 
-// errForged answers a request that names another sender than its link.
-var errForged = errors.New("the request names another node than the certificate of its link")
+// deliver passes a request to raft's main loop.
+func (t *Transport) deliver(r raft.RPC) {
+	select {
+	case t.consumer <- r:
+	case <-t.ctx.Done():
+	}
+}
 
-// checkSender says whether a request names the node that sent it. Otherwise it answers the request with an error.
-func (in *inbound) checkSender(r raft.RPC) bool {
-	named, ok := r.Command.(raft.WithRPCHeader)
-	if ok && string(named.GetRPCHeader().ID) == in.node {
+// Answers to requests that raft must not see.
+var (
+	errForged = errors.New("the request names another node than the certificate of its link")
+	errNoVote = errors.New("the sender is not known to have a vote")
+)
+
+// checkSender says whether a request names the node that sent it, and that node is believed. Otherwise it answers the
+// request with an error.
+func (t *Transport) checkSender(node string, r raft.RPC) bool {
+	switch named, ok := r.Command.(raft.WithRPCHeader); {
+	case !ok || string(named.GetRPCHeader().ID) != node:
+		r.Respond(nil, errForged)
+	case !t.believes(node):
+		r.Respond(nil, errNoVote)
+	default:
 		return true
 	}
-	r.Respond(nil, errForged)
 	return false
+}
+
+func (t *Transport) believes(node string) bool {
+	return t.options.Believes == nil || t.options.Believes(node)
 }
 
 // served is an inbound link. ended is closed when raft has closed it.

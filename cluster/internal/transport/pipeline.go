@@ -111,6 +111,9 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Durati
 		err = p.err
 		p.mu.Unlock()
 		if err == nil {
+			err = p.t.checkOutgoing(p.id, part)
+		}
+		if err == nil {
 			last, err = p.wire.AppendEntries(part, new(raft.AppendEntriesResponse))
 		}
 		if err == nil {
@@ -143,6 +146,9 @@ func (p *pipeline) receiveLoop(ctx context.Context) error {
 			return raft.ErrTransportShutdown
 		}
 		if err := f.Error(); err != nil {
+			return err
+		}
+		if err := p.t.checkAnswer(p.id, f.Request(), f.Response()); err != nil {
 			return err
 		}
 		p.land(f)

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"io"
 	"iter"
 	"net"
 	"sync"
@@ -38,9 +39,18 @@ type Options struct {
 	Metrics  *Metrics           // nil = none
 	Logger   hclog.Logger
 
+	// Believes says whether raft may get the requests of a node. nil = those of every node (tests).
+	Believes func(node string) bool
+
 	// Admit is called before raft gets entries from the leader. It may wait, and its error refuses them. nil = no check.
 	Admit func(context.Context, *raft.AppendEntriesRequest) error
+
+	Intercept Intercept // for tests; may be nil
 }
+
+// Intercept is called before a request is sent, with a nil answer, and again when its answer has come. It may wait, so
+// that other messages overtake this one. An error loses the message.
+type Intercept func(to raft.ServerID, request, answer any) error
 
 // Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Each node
 // that sends requests has an inbound one of its own, so that each request can be checked against the node at the other
@@ -60,9 +70,8 @@ type Transport struct {
 	once                   sync.Once
 	work                   sync.WaitGroup
 
-	mu        sync.Mutex
-	heartbeat func(raft.RPC)      // Guarded by mu.
-	inbound   map[string]*inbound // Guarded by mu. By node. It does not grow once ctx has ended.
+	mu      sync.Mutex
+	inbound map[string]*inbound // Guarded by mu. By node. It does not grow once ctx has ended.
 }
 
 var (
@@ -98,7 +107,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 	answer *raft.AppendEntriesResponse) (err error) {
 	for part := range parts(request) {
 		end := t.begin(id, to, part)
-		err = t.NetworkTransport.AppendEntries(id, to, part, answer)
+		err = t.exchange(id, part, answer, func() error { return t.NetworkTransport.AppendEntries(id, to, part, answer) })
 		if end(answer, err); err != nil || !answer.Success {
 			break
 		}
@@ -144,7 +153,9 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 func (t *Transport) send(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) error {
 	start, round := time.Now(), t.progress.round.Load()
-	err := t.NetworkTransport.AppendEntries(id, to, request, answer)
+	err := t.exchange(id, request, answer, func() error {
+		return t.NetworkTransport.AppendEntries(id, to, request, answer)
+	})
 	t.note(id, request, answer, start, round, err)
 	return err
 }
@@ -178,7 +189,15 @@ func (t *Transport) LastIndex(s raft.Server) (uint64, error) {
 // TimeoutNow asks a node to start an election at once.
 func (t *Transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, request *raft.TimeoutNowRequest,
 	answer *raft.TimeoutNowResponse) error {
-	return t.brief.TimeoutNow(id, to, request, answer)
+	return t.exchange(id, request, answer, func() error { return t.brief.TimeoutNow(id, to, request, answer) })
+}
+
+// InstallSnapshot sends a list of segments.
+func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, request *raft.InstallSnapshotRequest,
+	answer *raft.InstallSnapshotResponse, data io.Reader) error {
+	return t.exchange(id, request, answer, func() error {
+		return t.NetworkTransport.InstallSnapshot(id, to, request, answer, data)
+	})
 }
 
 // Close closes all links of the transport and waits for its goroutines.

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 )
 
 // errMissingEntries keeps a candidate without all committed entries from leading. Raft elects none as long as every
@@ -25,7 +27,7 @@ func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, request
 	if err := t.checkCandidate(request.LastLogTerm, request.LastLogIndex); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestVote(id, to, request, answer)
+	return t.exchange(id, request, answer, func() error { return t.NetworkTransport.RequestVote(id, to, request, answer) })
 }
 
 // RequestPreVote is RequestVote for the round before an election.
@@ -34,7 +36,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, requ
 	if err := t.checkCandidate(request.LastLogTerm, request.LastLogIndex); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestPreVote(id, to, request, answer)
+	return t.exchange(id, request, answer, func() error {
+		return t.NetworkTransport.RequestPreVote(id, to, request, answer)
+	})
 }
 
 // checkRequest notes what a request tells about its sender. It refuses requests for a vote if the candidate lacks
@@ -48,6 +52,12 @@ func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 		}
 		if err == nil && t.options.Admit != nil && len(request.Entries) > 0 {
 			err = t.options.Admit(t.ctx, request)
+		}
+		// raft would commit up to its own last entry, although those after the request may be from a deposed leader.
+		request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry+uint64(len(request.Entries)))
+	case *raft.TimeoutNowRequest: // it has no term, and may come late
+		if n := t.options.Node; n != nil && (n.Leader().Get().ID != node || !raftnode.Contains(n.Voters(), n.ID())) {
+			err = errors.New("only the leader may make a voter a candidate")
 		}
 	case *raft.RequestVoteRequest:
 		err = t.checkCandidate(request.LastLogTerm, request.LastLogIndex)

@@ -1,0 +1,42 @@
+package transport
+
+import "github.com/hashicorp/raft"
+
+// SetHeartbeatHandler drops raft's handler, which changes term and role beside raft's main loop. A candidate that
+// receives a heartbeat of a later term and then a late vote would lead that term, too (hashicorp/raft#695).
+func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
+
+// onHeartbeat serves a heartbeat on the goroutine of its link. Only raft's main loop may act on it, but that also waits
+// for the disk, and a leader steps down if its heartbeats are answered late. So the transport answers those that
+// would change nothing, and gives the main loop a copy to reset the election timer.
+//
+// The answer is true when the term is read: raft raises its term before it votes for another node.
+func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
+	if !t.checkSender(in.node, r) {
+		return
+	}
+	request := r.Command.(*raft.AppendEntriesRequest)
+	if t.options.Node == nil || !t.options.Node.Follows(in.node, request.Term) {
+		t.deliver(r)
+		return
+	}
+	self := t.options.Node
+	r.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: self.Raft().LastIndex(), Success: true,
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)
+	select {
+	case in.heartbeats <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
+	default: // one is waiting
+	}
+}
+
+// heartbeatLoop passes the copies to raft. In receiveLoop they would wait for Options.Admit.
+func (t *Transport) heartbeatLoop(in *inbound) {
+	for {
+		select {
+		case r := <-in.heartbeats:
+			t.deliver(r)
+		case <-t.ctx.Done():
+			return
+		}
+	}
+}

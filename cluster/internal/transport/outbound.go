@@ -1,0 +1,68 @@
+package transport
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+)
+
+// exchange makes one call, with the checks that every request and every answer must pass.
+func (t *Transport) exchange(to raft.ServerID, request, answer any, call func() error) error {
+	if err := t.checkOutgoing(to, request); err != nil {
+		return err
+	}
+	if err := call(); err != nil {
+		return err
+	}
+	return t.checkAnswer(to, request, answer)
+}
+
+var errDeposed = errors.New("this node no longer leads the term of the request")
+
+// checkOutgoing refuses the request of a leader that was deposed. raft's senders outlive their term, and would send the
+// entries and the commit index of the next leader under the old term.
+func (t *Transport) checkOutgoing(to raft.ServerID, request any) error {
+	var term uint64 // 0 = any node may send it
+	switch r := request.(type) {
+	case *raft.AppendEntriesRequest:
+		term = r.Term
+	case *raft.InstallSnapshotRequest:
+		term = r.Term
+	}
+	if term > 0 && t.options.Node != nil && !t.options.Node.Leads(term) {
+		return errDeposed
+	}
+	return t.intercept(to, request, nil)
+}
+
+// checkAnswer keeps from raft what would make the leader step down, unless a voter says it (hashicorp/raft#525).
+func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
+	if err := t.intercept(from, request, answer); err != nil {
+		return err
+	}
+	var term, answered uint64
+	deposes := false
+	switch a := answer.(type) {
+	case *raft.AppendEntriesResponse:
+		r := request.(*raft.AppendEntriesRequest)
+		term, answered = r.Term, a.Term
+		deposes = !a.Success && r.PrevLogEntry == 0 && len(r.Entries) == 0 // VerifyLeader counts every refused heartbeat
+	case *raft.InstallSnapshotResponse:
+		term, answered = request.(*raft.InstallSnapshotRequest).Term, a.Term
+	}
+	n := t.options.Node
+	if term > 0 && (deposes || answered > term) && n != nil && !raftnode.Contains(n.Voters(), string(from)) {
+		return fmt.Errorf("node %s has no vote, and refuses term %d with term %d", from, term, answered)
+	}
+	return nil
+}
+
+func (t *Transport) intercept(to raft.ServerID, request, answer any) error {
+	if t.options.Intercept == nil {
+		return nil
+	}
+	return t.options.Intercept(to, request, answer)
+}
