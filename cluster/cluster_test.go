@@ -250,7 +250,7 @@ func (f *testCluster) hasTicketKey(m *member) bool {
 		if len(keys) == 0 {
 			return false
 		}
-		if _, ok := keys[0].Copy(id); !ok {
+		if _, ok := keys[0].Copy(id); !ok && !m.Replica.View().IsStandby(id) {
 			return false
 		}
 	}

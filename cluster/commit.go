@@ -27,6 +27,8 @@ type appender struct {
 	queue   *propose.Queue
 	metrics *metrics
 	logger  *slog.Logger
+
+	conflict func() error // divergence.Detector.Conflict
 }
 
 // check accepts only commands that every node can apply. In a running cluster, every command must pass it.
@@ -34,6 +36,9 @@ func (a *appender) check(cmd []byte) error {
 	kind := state.CommandKind(cmd)
 	if kind == state.CommandRecover {
 		return errRecoverRunning
+	}
+	if err := a.conflict(); err != nil && state.IsAboutData(cmd) { // an admin may still remove nodes
+		return err
 	}
 	if a.view().NeedsUpgrade(cmd) {
 		return ErrMixedVersions

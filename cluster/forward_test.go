@@ -182,7 +182,8 @@ func appendEach(to func([]byte, propose.Done)) func([][]byte) func() []propose.R
 // forwardServer refuses nothing.
 func forwardServer(to func([]byte, propose.Done)) *propose.ForwardServer {
 	o := queueOptions(nil, 0)
-	return &propose.ForwardServer{Propose: to, AwaitReady: func(context.Context) bool { return true },
+	return &propose.ForwardServer{MayForward: func(string, []byte) bool { return true },
+		Propose: to, AwaitReady: func(context.Context) bool { return true },
 		CurrentAuth: o.CurrentAuth, CheckSpace: func() error { return nil }, Logger: o.Logger, Metrics: o.Metrics}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/divergence"
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
@@ -41,6 +42,7 @@ type fsm struct {
 	log       *storage.Log
 	active    *retention.ActiveSegment
 	installer *segment.Installer // nil = there are no installs
+	history   divergence.History
 	raftLog   *raftlog.Log
 	metrics   *metrics
 	written   func(index uint64) error // waits until an entry is on this node's disk; nil = it is
@@ -122,6 +124,7 @@ func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 		f.fail(err)
 		return err
 	}
+	f.history.Add(f.machine.View())
 	*change |= f.effects.Change
 	return nil
 }
@@ -271,6 +274,7 @@ func (f *fsm) restoreFrom(h storage.Head) error {
 		return err
 	}
 	f.machine, f.index = m, h.Point.Index
+	f.history.Reset(m.View())
 	f.clock.Set(m.View().TimeMs())
 	return nil
 }
@@ -315,6 +319,7 @@ func (f *fsm) install(li *storage.Listing) error {
 	}
 	f.raftLog.AllowWipe(li.Point.Index)
 	f.machine.Adopt(m)
+	f.history.Reset(m.View())
 	f.log.SetLayout(m.View().Layout())
 	f.clock.Set(f.machine.View().TimeMs())
 	f.members = members

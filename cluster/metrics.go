@@ -23,6 +23,7 @@ type metrics struct {
 	hints    prometheus.Counter
 	tickets  prometheus.Gauge
 
+	conflicts prometheus.Counter
 	divergent prometheus.Gauge
 	transport *transport.Metrics
 }
@@ -51,6 +52,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Help: "Times that this node asked early to be elected, because the leader had closed its links."}),
 		tickets: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_ticket_keys",
 			Help: "The cluster's ticket keys that this node has opened; 0 = its sessions resume on itself only."}),
+		conflicts: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_cluster_history_conflicts_total",
+			Help: "Comparisons in which this node and another one had applied different entries."}),
 		divergent: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_cluster_divergent_segments",
 			Help: "Sealed segments that hold other batches here than on another node, at the last comparison: one of the " +
 				"nodes is wrong."}),

@@ -17,6 +17,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/internal/divergence"
 	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/membership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
@@ -159,9 +160,10 @@ type network struct {
 	registrar    *membership.Registrar
 	removal      *membership.Removal
 
-	health  *leadership.HealthMonitor
-	early   *leadership.EarlyElection
-	tickets *ticketkey.Manager
+	divergence *divergence.Detector
+	health     *leadership.HealthMonitor
+	early      *leadership.EarlyElection
+	tickets    *ticketkey.Manager
 
 	work sync.WaitGroup // of runNetwork
 }
@@ -198,12 +200,12 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,
-		Admit: g.admit, Intercept: p.intercept, Logger: c.Logger})
+		Believes: n.directory.Believes, Admit: g.admit, Intercept: p.intercept, Logger: c.Logger})
 	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
 	g.fsm.written, g.fsm.committed = g.node.WaitWritten, n.transport.OnCommit
 
 	members.Control = n.control
-	n.removal = membership.NewRemoval(members, g.dir, g.fail)
+	n.removal = membership.NewRemoval(members, n.directory, g.dir, g.fail)
 	n.bootstrapper = membership.NewBootstrapper(members, join, n.links, g.dir.Disk())
 	n.discovery = membership.NewDiscovery(members, n.directory)
 	n.registrar = membership.NewRegistrar(members, n.directory, &g.clock, g.changes)
@@ -211,12 +213,25 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	g.transferer = &leadership.Transferer{Node: g.node, Control: n.control, Progress: n.progress, Logger: log}
 	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: g.node, Transferer: g.transferer,
 		Control: n.control, Lock: g.changes, Disk: g.disk, Applied: g.fsm.applied, Logger: log})
+	n.divergence = divergence.New(divergence.Options{Node: g.node, Links: n.links, View: g.View, History: &g.fsm.history,
+		Conflicts: g.metrics.conflicts, Logger: log, Outvoted: g.onOutvoted})
 	n.early = &leadership.EarlyElection{Node: g.node, Transport: n.transport, Timeouts: times, Count: g.metrics.hints,
 		Logger: log}
 	n.tickets = ticketkey.New(ticketkey.Options{Node: g.node, View: g.View, Clock: &g.clock,
 		Propose: g.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: g.metrics.tickets, Logger: log})
 	return &peers{transport: n.transport, segments: segment.Dialer(n.links)}, nil
+}
+
+// onOutvoted ends a node that has another history than the majority. Its folder stays as it is, because it may have the
+// only copy of acknowledged records.
+func (g *Replica) onOutvoted(why string) {
+	err := fmt.Errorf("%w: %s", datadir.ErrDiverged, why)
+	g.network.links.Suspend(err) // no vote from now on, even if the rest fails
+	if failed := g.dir.MarkDiverged(why); failed != nil {
+		g.options.Logger.Warn("the data folder could not be marked as diverged", "error", failed)
+	}
+	g.fail(err)
 }
 
 // memberOptions returns what package membership needs. Control is nil until connect has made it.
@@ -238,6 +253,7 @@ func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
 		propose.ForwardLink:  func(c *peer.Conn) { g.forwarded.Handle(c) },
 		segment.LinkKey:      func(c *peer.Conn) { g.segments.Handle(c.Node(), c) },
 		readindex.LinkKey:    func(c *peer.Conn) { g.reads.Handle(c) },
+		divergence.LinkKey:   func(c *peer.Conn) { n.divergence.Handle(c) },
 		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, g.options.Logger, g.handleControl) },
 	}
 	for _, p := range brokerPurposes {
@@ -266,7 +282,7 @@ func (g *Replica) runNetwork(ctx context.Context) {
 	}
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, g.reconciler.Run, g.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
-		n.commits.Run} {
+		n.commits.Run, n.divergence.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
 	n.work.Go(func() {

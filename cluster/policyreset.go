@@ -21,6 +21,10 @@ func (g *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	if index, err := g.ReadIndex(ctx); err != nil || g.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
+	if g.View().IsStandby(g.options.NodeID) {
+		g.options.Logger.Error("waxwing policy reset waits for a failover: this node is a standby; run it on a voter")
+		return true, nil
+	}
 	auth, _ := g.fsm.authVersion()
 	if reset.Replaces == nil {
 		reset.Replaces = &auth.Policy

@@ -178,7 +178,8 @@ func (g *Replica) startRaft() (err error) {
 	case p == nil:
 		p = singlePeers(conf, cmp.Or(g.options.Election, singleElection))
 	}
-	appender := &appender{node: g.node, view: g.View, clock: &g.clock, metrics: g.metrics, logger: log}
+	appender := &appender{node: g.node, view: g.View, clock: &g.clock, metrics: g.metrics, logger: log,
+		conflict: n.divergence.Conflict}
 	forwarding := propose.NewMetrics(g.options.Registerer)
 	var distance func() time.Duration
 	if n.progress != nil {
@@ -188,7 +189,7 @@ func (g *Replica) startRaft() (err error) {
 		Append: appender.append, CurrentAuth: g.fsm.authVersion, BytesMax: g.options.QueueBytes, Logger: log,
 		Metrics: forwarding, Distance: distance})
 	g.forwarded = propose.ForwardServer{Propose: g.Propose, AwaitReady: g.node.Leader().AwaitReady,
-		CurrentAuth: g.fsm.authVersion, CheckSpace: g.CheckSpace, Logger: log, Metrics: forwarding}
+		CurrentAuth: g.fsm.authVersion, CheckSpace: g.CheckSpace, MayForward: g.mayForward, Logger: log, Metrics: forwarding}
 	g.stall = &stallMonitor{writes: &g.log.Writes, reject: g.options.StallReject, end: g.options.StallEnd,
 		queue: g.queue, links: n.links, stalls: g.metrics.stalls, logger: log, fail: g.fail, raft: g.node.Context()}
 	g.stall.working, g.stall.cancel = context.WithCancelCause(g.stall.raft)
@@ -208,7 +209,7 @@ func (g *Replica) startRaft() (err error) {
 		Progress: n.progress, Unarchived: func() uint64 { return g.archiver.FirstNeeded() }}
 	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
 		Applied: g.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
-		CompareEvery: g.options.CompareEvery, Divergent: g.metrics.divergent})
+		CheckInstall: n.divergence.CheckInstall, CompareEvery: g.options.CompareEvery, Divergent: g.metrics.divergent})
 	g.fsm.installer = g.installer
 	g.options.Log.OnSeal(trimmer.Trim)
 	g.rotator = &retention.Rotator{Segment: g.fsm.active, Age: g.options.SegmentAge, Node: g.node, View: g.View,

@@ -39,6 +39,10 @@ func (g *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 	if index, err := g.ReadIndex(ctx); err != nil || g.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
+	if g.View().IsStandby(g.options.NodeID) {
+		g.options.Logger.Error("waxwing revoke reset waits for a failover: this node is a standby; run it on a voter")
+		return true, nil
+	}
 	auth, _ := g.fsm.authVersion()
 	before := g.View().Revocations()
 	r, index, err := g.SubmitAndWait(ctx, auth, state.Encode(reset))

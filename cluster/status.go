@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -27,6 +28,9 @@ func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 		}
 		return g.network.health.OnNodeFull(from, m)
 	case *protocol.MemberChange:
+		if !g.network.directory.MayAdminister(from) {
+			return &protocol.Error{Code: protocol.CodeNotLeader, Text: propose.NoVote(from)}
+		}
 		return g.changer.OnMemberChange(ctx, m)
 	}
 	return nil
@@ -35,7 +39,8 @@ func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 func addresses(servers []raft.Server) (list []protocol.NodeAddress) {
 	for _, s := range servers {
 		if node, address, err := raftnode.SplitAddress(s.Address); err == nil {
-			list = append(list, protocol.NodeAddress{Node: node, Address: address, Disk: raftnode.Disk(s.Address)})
+			list = append(list, protocol.NodeAddress{Node: node, Address: address, Disk: raftnode.Disk(s.Address),
+				Voter: s.Suffrage == raft.Voter})
 		}
 	}
 	return list

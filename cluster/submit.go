@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
@@ -23,9 +24,16 @@ func (g *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte,
 		g.Propose(cmd, done)
 	case g.stall.isStalled():
 		done(state.Result{}, 0, propose.RejectedBy(ErrStalled))
+	case !state.NeedsNoVote(cmd, g.options.NodeID) && g.View().IsStandby(g.options.NodeID):
+		done(state.Result{}, 0, propose.RejectedBy(fmt.Errorf("%w: %s", ErrNotLeader, propose.NoVote(g.options.NodeID))))
 	default:
 		g.queue.SubmitRechecked(auth, recheck, cmd, done)
 	}
+}
+
+// mayForward says whether the leader takes a command from another node.
+func (g *Replica) mayForward(node string, cmd []byte) bool {
+	return state.NeedsNoVote(cmd, node) || g.network.directory.MayAdminister(node)
 }
 
 // Propose is Submit for a command that this node has decided on as leader. It is rejected if the node does not lead.

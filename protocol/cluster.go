@@ -266,6 +266,7 @@ type NodeAddress struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	Disk    string `json:"disk"` // "" = not known yet
+	Voter   bool   `json:"voter"`
 }
 
 // MemberAction is what a MemberChange is about.

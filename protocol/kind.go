@@ -67,6 +67,7 @@ var kinds = tableOf(
 	storageKinds,
 	snapshotKinds,
 	clusterKinds,
+	chainKinds,
 	peerKinds,
 	forwardKinds,
 	segmentKinds,

@@ -13,6 +13,7 @@ import (
 const (
 	removedFile  = "REMOVED"  // the node was removed from its cluster
 	outdatedFile = "OUTDATED" // another node remembers more of this one than the folder has
+	divergedFile = "DIVERGED" // the majority has applied other entries
 	RestoreFile  = "RESTORING"
 )
 
@@ -25,6 +26,10 @@ var (
 	ErrOutdated error = corruptError("this node came back with less than it had promised, and must not vote: its data " +
 		"folder is an older copy, or has lost the end of its raft log")
 
+	// ErrDiverged says that this node has applied other entries than a majority of the voters.
+	ErrDiverged error = corruptError("this node has another history than the majority, and must not serve or vote; keep " +
+		"its data folder, and see docs/runbooks/divergence.md")
+
 	errRestoring = errors.New("a restore into this folder did not finish, and its data is incomplete; restore " +
 		"again, or delete the folder")
 )
@@ -35,6 +40,9 @@ func (d *Dir) MarkRemoved() error { return d.mark(removedFile, "") }
 
 // MarkOutdated keeps nodes from starting on the folder; a recovery may still use it. why is for the operator.
 func (d *Dir) MarkOutdated(why string) error { return d.mark(outdatedFile, why+"\n") }
+
+// MarkDiverged is like MarkOutdated.
+func (d *Dir) MarkDiverged(why string) error { return d.mark(divergedFile, why+"\n") }
 
 func (d *Dir) mark(name, text string) error {
 	return errors.Join(durable.WriteFile(filepath.Join(d.path, name), []byte(text)), durable.SyncDir(d.path))
@@ -49,19 +57,22 @@ func (d *Dir) CheckRemoved() error {
 	return fmt.Errorf("data folder %s: %w", d.path, errors.Join(ErrRemoved, err))
 }
 
-// checkOutdated is an error if the folder is outdated.
+// checkOutdated is an error if the folder is outdated or has diverged.
 func (d *Dir) checkOutdated() error {
-	text, err := os.ReadFile(filepath.Join(d.path, outdatedFile))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
+	for name, reason := range map[string]error{outdatedFile: ErrOutdated, divergedFile: ErrDiverged} {
+		if text, err := os.ReadFile(filepath.Join(d.path, name)); !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("data folder %s: %w: %s", d.path, errors.Join(reason, err), text)
+		}
 	}
-	return fmt.Errorf("data folder %s: %w: %s", d.path, errors.Join(ErrOutdated, err), text)
+	return nil
 }
 
-// AcceptOutdated removes the mark of MarkOutdated.
+// AcceptOutdated removes the marks of MarkOutdated and MarkDiverged.
 func (d *Dir) AcceptOutdated() error {
-	if err := os.Remove(filepath.Join(d.path, outdatedFile)); !errors.Is(err, os.ErrNotExist) {
-		return err
+	for _, name := range []string{outdatedFile, divergedFile} {
+		if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
 	}
 	return nil
 }

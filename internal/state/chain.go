@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -21,3 +22,21 @@ func (c Chain) Next(index uint64, entry []byte) Chain {
 
 // Chain is the hash of all entries up to Applied.
 func (v *View) Chain() Chain { return v.chain }
+
+// segmentChainsMax is for how many of the last segments the state has the chain.
+const segmentChainsMax = 256
+
+// ChainOfSegment returns the chain at the entry that ended a segment, or 0 if that is not known. It lets nodes compare
+// their histories although they are far apart.
+func (v *View) ChainOfSegment(number uint64) Chain {
+	if back := v.segment - number; number < v.segment && back <= uint64(len(v.segmentChains)) {
+		return v.segmentChains[uint64(len(v.segmentChains))-back]
+	}
+	return 0
+}
+
+// endSegmentChain notes the chain of the segment that the current entry ends.
+func (v *View) endSegmentChain() {
+	kept := v.segmentChains[max(len(v.segmentChains)+1-segmentChainsMax, 0):]
+	v.segmentChains = append(slices.Clip(kept), v.chain)
+}

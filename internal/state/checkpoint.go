@@ -19,7 +19,7 @@ import (
 //
 // in this order of kinds; several chunks of a kind may follow each other:
 //
-//	1 head         one item: indexes, counters, how many items of each kind follow, the Chain and the Epoch
+//	1 head         one item: indexes, counters, how many items of each kind follow, the chains and the Epoch
 //	2 policy       one item: the document
 //	3 topics       name, incarnation, created, by, settings, partition ids; by name
 //	4 partitions   id, low, next; by id

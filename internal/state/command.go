@@ -249,6 +249,16 @@ func rowOf(cmd []byte) *handler {
 // creation of topics and groups. Such a command administers nothing, and deletes nothing that was published.
 func IsAboutData(cmd []byte) bool { return rowOf(cmd).flags&aboutData != 0 }
 
+// NeedsNoVote reports whether a node without a vote may send a command to the leader: one about data, about the node
+// itself, or one that its backups and its encryption keys need. None of them lets it administer the cluster.
+func NeedsNoVote(cmd []byte, node string) bool {
+	if k := kind(CommandKind(cmd)); IsAboutData(cmd) || k == kindRotateSegment || k == kindBeginErase {
+		return true
+	}
+	described, ok := DescribedNode(cmd)
+	return ok && described == node
+}
+
 // DescribedNode returns the node that describes itself in a command. ok is false for any other command.
 func DescribedNode(cmd []byte) (node string, ok bool) {
 	h := rowOf(cmd)

@@ -10,6 +10,9 @@ import (
 // MemoryBytesFull is the memory with which a node can hold all that the default limits allow.
 const MemoryBytesFull = 8 << 30
 
+// memoryBytesMin is less than any node starts with. A standby that claims even less must not stop the cluster.
+const memoryBytesMin = 128 << 20
+
 // SetMemory says how much memory a node has. Every node holds the whole state, so from the next entry on the limits
 // shrink in proportion to the smallest node. What exists is kept, except producers, which may be forgotten.
 type SetMemory struct {
@@ -49,7 +52,7 @@ func (m *Machine) fitLimits() {
 	least := uint64(MemoryBytesFull)
 	for _, c := range m.next.memories {
 		if member, _ := m.next.Member(c.Node); !member.Removed {
-			least = min(least, c.Bytes)
+			least = min(least, max(c.Bytes, memoryBytesMin))
 		}
 	}
 	l := m.ceilings

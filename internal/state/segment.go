@@ -32,6 +32,7 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 		m.dropExpiredLineages()
 		m.dropOldTransactions()
 		m.next.layout = m.next.layout.Rotated(m.next.segment)
+		m.next.endSegmentChain()
 		m.next.segment++
 		m.rotatedAt = m.next.applied
 		e.SegmentRotated = true

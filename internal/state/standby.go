@@ -22,6 +22,9 @@ func (m *Machine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
 		r = m.onSetMember(&SetMember{Member: next}, e)
 	}
 	if next, _ = m.next.Member(c.Node); r.Status.Done() && !next.Standby {
+		if next.EncryptionKey != (EncryptionKey{}) { // it may have copies of the ticket keys
+			m.dropTickets(e)
+		}
 		next.Standby = true
 		m.putMember(next, e)
 	}

@@ -14,6 +14,7 @@ import (
 type View struct {
 	applied         uint64
 	chain           Chain
+	segmentChains   []Chain // the oldest first; never changed in place
 	timeMs          int64
 	advances        []Advance // the oldest first; never changed in place
 	clusterID       string

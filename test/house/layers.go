@@ -49,6 +49,7 @@ var components = []component{
 	{"cluster/internal/transport", 2.7},
 	{"cluster/internal/logtime", 2.7},
 	{"cluster/internal/control", 2.8},
+	{"cluster/internal/divergence", 2.8},
 	{"cluster/internal/ticketkey", 2.8},
 	{"cluster/internal/readindex", 2.8},
 	{"cluster/internal/cleaner", 2.7},

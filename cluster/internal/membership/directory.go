@@ -34,7 +34,7 @@ type Directory struct {
 
 	mu         sync.Mutex
 	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
-	discovered []protocol.NodeAddress  // Guarded by mu. Members that another member named.
+	discovered hearsay                 // Guarded by mu.
 	lost       map[string]bool         // Guarded by mu. By ID: it was last heard with a new, empty disk.
 
 	versions map[string]format.ClusterVersion // Guarded by mu. The highest that each node can work in.
@@ -98,10 +98,10 @@ func (d *Directory) diskOf(s raft.Server) string {
 	return disk
 }
 
-// IsMember says whether raft's newest configuration has a node with this disk, and whether it votes.
+// IsMember says whether raft's newest configuration has a node with this disk ("" = any), and whether it votes.
 func (d *Directory) IsMember(node, disk string) (member, voter bool) {
 	s, named := raftnode.Find(d.options.Node.Servers(), node)
-	member = named && cmp.Or(d.diskOf(s), disk) == disk
+	member = named && (disk == "" || cmp.Or(d.diskOf(s), disk) == disk)
 	return member, member && s.Suffrage == raft.Voter
 }
 
@@ -174,30 +174,26 @@ func (d *Directory) latest(node string) (state.Member, bool) {
 
 // isDiscovered says whether another member has named a node with its disk.
 func (d *Directory) isDiscovered(h *protocol.PeerHello) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.ContainsFunc(d.discovered, func(n protocol.NodeAddress) bool {
+	return slices.ContainsFunc(d.heard(), func(n protocol.NodeAddress) bool {
 		return n.Node == h.From && cmp.Or(n.Disk, h.Disk) == h.Disk
 	})
 }
 
 // setDiscovered stores the members that another member has named.
-func (d *Directory) setDiscovered(list []protocol.NodeAddress) {
+func (d *Directory) setDiscovered(h hearsay) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.discovered = list
+	d.discovered = h
 }
 
-// candidates returns the other nodes that this one has heard of.
+// candidates returns the other nodes that this one has heard of, and believes.
 func (d *Directory) candidates() (list []peer.Node) {
 	servers := raftnode.Nodes(d.options.Node.Servers())
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, n := range d.discovered {
+	for _, n := range d.heard() {
 		servers = append(servers, peer.Node{ID: n.Node, Address: n.Address})
 	}
 	for _, n := range slices.Concat(servers, d.join.Nodes) {
-		if n.ID != d.self.Node && !slices.Contains(list, n) {
+		if n.ID != d.self.Node && !slices.Contains(list, n) && d.Believes(n.ID) {
 			list = append(list, n)
 		}
 	}

@@ -19,7 +19,7 @@ const discoveryInterval = 2 * time.Second
 
 // Discovery asks other nodes who belongs to the cluster, while this node knows no leader. A new node knows only its
 // join list, and a node that was away for long may know no current member. The answer only decides which nodes may have
-// links to this one, until the log has a newer configuration. Retired disks are refused all the same.
+// links to this one and lead it, until the log has a newer configuration. Retired disks are refused all the same.
 type Discovery struct {
 	options   Options
 	directory *Directory
@@ -67,7 +67,7 @@ func (d *Discovery) discover(ctx context.Context) error {
 			err = fmt.Errorf("node %s hears of no leader either", n.ID)
 		}
 		if err == nil {
-			d.directory.setDiscovered(s.Members)
+			d.directory.setDiscovered(hearsay{n.ID, max(s.Figures.Last, s.Figures.Applied), s.Members})
 			return d.enter(ctx, s)
 		}
 		errs = append(errs, err)

@@ -60,6 +60,10 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		if m.Error == "" {
 			m.Lag = end - m.Applied
 		}
+		if term := l.options.Node.Leader().Get().Term; !m.Voter && term > 0 && m.Term > term && m.Leader == "" {
+			m.Stuck = fmt.Sprintf("it is in term %d, and refuses the leader of term %d; run 'waxwing cluster "+
+				"transfer-leader', which begins the next term, or replace its disk", m.Term, term)
+		}
 		if m.AppliedMs > 0 {
 			m.BehindMs = endMs - m.AppliedMs
 		}

@@ -15,9 +15,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// OnRefused ends this node when another member says that it has lost data. One is enough: the others may not know.
+// OnRefused ends this node when a voter says that it has lost data. One is enough: the others may not know.
 // It also ends a node whose program is too old for the cluster. links are those of this node.
 func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.RefusedError) {
+	if !r.directory.Believes(node) {
+		return
+	}
 	if refused.Code == protocol.CodeOldProgram {
 		r.fail(fmt.Errorf("read the log of node %s: %s: %w", node, refused.Text, format.ErrNewer))
 	}

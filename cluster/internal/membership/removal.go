@@ -13,16 +13,17 @@ import (
 
 // Removal notices that this node was removed from the cluster, or that it has lost data.
 type Removal struct {
-	options Options
-	dir     *datadir.Dir
-	fail    func(error) // ends the process
-	removed chan struct{}
-	told    atomic.Bool // another node has refused this one as removed
+	options   Options
+	directory *Directory
+	dir       *datadir.Dir
+	fail      func(error) // ends the process
+	removed   chan struct{}
+	told      atomic.Bool // another node has refused this one as removed
 }
 
 // NewRemoval makes a removal.
-func NewRemoval(o Options, dir *datadir.Dir, fail func(error)) *Removal {
-	return &Removal{options: o, dir: dir, fail: fail, removed: make(chan struct{})}
+func NewRemoval(o Options, d *Directory, dir *datadir.Dir, fail func(error)) *Removal {
+	return &Removal{options: o, directory: d, dir: dir, fail: fail, removed: make(chan struct{})}
 }
 
 // Removed is closed when this node knows that it was removed, and should end.
@@ -31,7 +32,7 @@ func (r *Removal) Removed() <-chan struct{} { return r.removed }
 // Run waits until this node knows that it was removed: the replicated state has retired its disk, and raft's
 // configuration does not name it. From then on no other node needs it. Other nodes refuse it as removed once
 // their own configuration is without it. If this node has missed only the configuration, one of them is enough; if it
-// has missed both, it takes a majority.
+// has missed both, it takes a majority of the voters.
 func (r *Removal) Run(ctx context.Context) {
 	for !r.isRemoved(ctx) {
 		if !tick.Pause(ctx, reconcileInterval) {
@@ -54,7 +55,7 @@ func (r *Removal) isRemoved(ctx context.Context) bool {
 	if !raftnode.Contains(servers, r.options.Node.ID()) {
 		return true
 	}
-	others, refused := raftnode.Without(servers, r.options.Node.ID()), 0
+	others, refused := raftnode.Without(r.options.Node.Voters(), r.options.Node.ID()), 0
 	for _, s := range others {
 		_, err := r.options.Control.State(ctx, s.Address)
 		if errors.Is(err, peer.ErrRemoved) {

@@ -27,6 +27,7 @@ type ForwardServer struct {
 	AwaitReady  func(context.Context) bool   // leader.Source.AwaitReady
 	CurrentAuth func() (AuthVersion, uint64) // as in Options
 	CheckSpace  func() error                 // says why publishes are refused, or returns nil
+	MayForward  func(node string, cmd []byte) bool
 	Logger      *slog.Logger
 	Metrics     *Metrics
 }
@@ -71,6 +72,9 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 	index, refusal := s.refusal(AuthVersion{f.PolicyVer, f.RevocationVer})
 	for i, cmd := range f.Commands {
 		err := refusal
+		if node := l.link.Node(); err == nil && !s.MayForward(node, cmd) {
+			err = fmt.Errorf("%w: %s", state.ErrMalformed, NoVote(node))
+		}
 		if err == nil && state.IsPublish(cmd) {
 			err = s.CheckSpace()
 		}
@@ -82,6 +86,11 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 		s.Propose(cmd, func(r state.Result, index uint64, err error) { l.reply(b, i, Reply{r, index, err}) })
 	}
 	return nil
+}
+
+// NoVote says why a node may not pass on an administrative change.
+func NoVote(node string) string {
+	return fmt.Sprintf("node %s has no vote, so it passes on only work on data; connect to a node that votes", node)
 }
 
 // admit waits until the link has room for another batch.

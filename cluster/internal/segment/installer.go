@@ -29,6 +29,8 @@ type Options struct {
 	Applied func() uint64 // the last entry that the state machine has applied
 	TrimLog func()        // deletes the entries of the raft log that this node does not need itself
 
+	CheckInstall func() error // says why no install may begin
+
 	// Dial opens a link to another node's Server; nil = this node neither installs nor repairs segments.
 	Dial   func(ctx context.Context, to raft.Server) (net.Conn, error)
 	Logger *slog.Logger
@@ -117,6 +119,9 @@ func (in *Installer) checkAhead(index uint64) error {
 func (in *Installer) offer(li *storage.Listing) error {
 	if err := in.checkAhead(li.Point.Index); err != nil {
 		return err
+	}
+	if err := in.options.CheckInstall(); err != nil {
+		return fmt.Errorf("install up to entry %d: %w", li.Point.Index, err)
 	}
 	var missing []storage.ListedSegment
 	if h, _ := in.options.Log.Head(); h.Point.Index != li.Point.Index {

@@ -147,12 +147,12 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	return err // without success the members have changed meanwhile; the next call sees them
 }
 
-// readers returns the nodes that get a copy. all says whether they are all nodes of the cluster.
+// readers returns the nodes that get a copy. all says whether no node that should get one is missing.
 func (m *Manager) readers(v *state.View) (list []state.Member, all bool) {
 	all = true
 	for _, s := range m.options.Node.Servers() {
 		switch m, _ := v.Member(string(s.ID)); {
-		case m.Removed:
+		case m.Removed, m.Standby: // with the key, a node could resume a session as any client
 		case m.EncryptionKey == state.EncryptionKey{}:
 			all = false
 		default:

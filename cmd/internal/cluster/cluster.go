@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -224,7 +225,7 @@ cluster.replace_lost_nodes the leader does all this by itself.`,
 }
 
 func newClusterRemove(a *cli.App) *cobra.Command {
-	var force bool
+	var force, revoke bool
 	var keep []string
 	c := &cobra.Command{
 		Use:   "remove NODE | --all-but NODE,...",
@@ -232,6 +233,9 @@ func newClusterRemove(a *cli.App) *cobra.Command {
 		Long: `Remove a node from the cluster permanently. The other nodes refuse its data folder from then on; its
 ID can join again with an empty one. If it is running, it exits with code 76. If it is the leader,
 it transfers leadership first. No acknowledged record is lost.
+
+Its certificate stays valid. If its key may be in other hands, add --revoke, which revokes the
+node's identity; then the ID can join again only after 'waxwing revoke rm'.
 
 --all-but removes every member that the list does not name, one at a time. It succeeds if there is
 none. Otherwise each name must be a member. It also needs the right "observe".
@@ -266,16 +270,37 @@ removed.`,
 					if err := c.Cluster().Remove(ctx, node, force); err != nil {
 						return err
 					}
-					a.Infof("node %s is removed", node)
+					if err := afterRemoval(ctx, a, c, node, revoke); err != nil {
+						return err
+					}
 				}
 				return nil
 			})
 		},
 	}
 	c.Flags().StringSliceVar(&keep, "all-but", nil, "remove every member except these `nodes`")
+	c.Flags().BoolVar(&revoke, "revoke", false, "also revoke the identity of the node")
 	c.Flags().BoolVar(&force, "force", false,
 		"remove the node even if the cluster then stops until other nodes are back")
 	return c
+}
+
+// afterRemoval revokes a node that was removed, or says that its certificate is still valid.
+func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string, revoke bool) error {
+	if !revoke {
+		a.Infof("node %s is removed; its certificate is still valid: to revoke it, run this again with --revoke", node)
+		return nil
+	}
+	own, err := url.Parse(c.Welcome().Identity)
+	if err == nil {
+		entry := client.Revocation{Identity: "spiffe://" + own.Host + "/broker/" + node, Reason: "removed from the cluster"}
+		_, err = c.Revocations().Add(ctx, entry, false)
+	}
+	if err != nil {
+		return fmt.Errorf("node %s is removed, but not revoked; run this again: %w", node, err)
+	}
+	a.Infof("node %s is removed and revoked", node)
+	return nil
 }
 
 // allBut returns the members that are not to be kept. Those that do not answer come first, so that no step needs them

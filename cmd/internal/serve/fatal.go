@@ -39,6 +39,9 @@ func fatalReason(err error) fatalError {
 		return fatalError{cli.ExitStalled, "the disk hangs: check the disk before you start the node again"}
 	case errors.Is(err, storage.ErrStuck):
 		return fatalError{cli.ExitStuck, "a database does not close: check the disk before you start the node again"}
+	case errors.Is(err, datadir.ErrDiverged):
+		return fatalError{cli.ExitUnreadable,
+			"this node has another history than the majority: keep its data folder, and see docs/runbooks/divergence.md"}
 	case errors.Is(err, datadir.ErrOutdated):
 		return fatalError{cli.ExitUnreadable,
 			"the data folder has lost acknowledged data: start the node with an empty folder, and run waxwing cluster replace"}

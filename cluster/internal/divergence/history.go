@@ -1,0 +1,59 @@
+package divergence
+
+import (
+	"sort"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// historyEntries is how far apart two nodes may be to be compared entry by entry.
+const historyEntries = 1 << 16
+
+// point is the chain after an entry.
+type point struct {
+	index uint64
+	chain state.Chain
+}
+
+// History has the chain after each of the last entries. The zero value is empty. Its methods may be used by many
+// goroutines.
+type History struct {
+	mu     sync.Mutex
+	points []point // Guarded by mu. A ring.
+	oldest int     // Guarded by mu. Its position.
+}
+
+// Add notes the state after an entry.
+func (h *History) Add(v *state.View) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if p := (point{v.Applied(), v.Chain()}); len(h.points) < historyEntries {
+		h.points = append(h.points, p)
+	} else {
+		h.points[h.oldest], h.oldest = p, (h.oldest+1)%historyEntries
+	}
+}
+
+// Reset begins anew with a state that was restored.
+func (h *History) Reset(v *state.View) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.points, h.oldest = []point{{v.Applied(), v.Chain()}}, 0
+}
+
+// at returns the chain of all entries up to an index, which it lowers to the last applied entry. The result is zero if
+// that is not known any more.
+func (h *History) at(index uint64) point {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	nth := func(i int) point { return h.points[(h.oldest+i)%len(h.points)] }
+	switch after := sort.Search(len(h.points), func(i int) bool { return nth(i).index > index }); after {
+	case 0:
+		return point{}
+	case len(h.points):
+		return nth(after - 1)
+	default:
+		return point{index, nth(after - 1).chain}
+	}
+}
