@@ -104,6 +104,9 @@ func New(o Options) (*Server, error) {
 	n.Authority.Sync()
 	o.Replica.ServeLinks(protocol.PeerGroup, n.Groups.ServeNode)
 	o.Replica.ServeLinks(protocol.PeerRequest, s.calls.ServeNode)
+	o.Replica.ServeFences(func(ctx context.Context, node string, f *protocol.Fence) protocol.Message {
+		return manage.AddFenceOfNode(ctx, n, node, f)
+	})
 	return s, nil
 }
 
@@ -129,6 +132,8 @@ func (s *Server) Run(ctx context.Context) error {
 	l := leadership{announced: s.leader()}
 	s.followLeader(&l)
 	s.node.Authority.Sync()
+	var fences fencing
+	s.followFences(&fences)
 	work.Go(func() { schedule.New(s.node).Run(ctx) })
 	for {
 		select {
@@ -145,6 +150,7 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-changed:
 			s.node.Authority.Sync()
 			s.followLeader(&l)
+			s.followFences(&fences)
 		case <-trust:
 			s.node.Recheck()
 		}

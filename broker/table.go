@@ -106,6 +106,10 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindClockAccept:     {right: admin, handle: on(manage.AcceptClock)},
 	protocol.KindUpgradeFinalize: {right: admin, handle: on(manage.FinalizeUpgrade)},
 
+	protocol.KindFence:     {right: anybody, logged: always, handle: onWithAuthVersion(manage.AddFence)}, // it is signed
+	protocol.KindFenceGone: {right: admin, handle: onWithAuthVersion(manage.FenceGone)},
+	protocol.KindUnfence:   {right: admin, handle: onWithAuthVersion(manage.Unfence)},
+
 	protocol.KindStorageStatus:  {right: observing, handle: on(manage.StorageStatus)},
 	protocol.KindStorageExtents: {right: observing, handle: on(manage.SegmentExtents)},
 	protocol.KindStorageVerify:  {right: admin, handle: on(manage.VerifySegment)}, // it loads the disk

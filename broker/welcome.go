@@ -148,6 +148,7 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 		Broker:   s.node.Version,
 		Identity: string(c.peer.Principal), Resumed: c.peer.Resumed, ExpiresMs: c.caller.Lifetime.ExpiresMs(),
 		PolicyVer: s.node.Authority.Policy().Version(), Limits: s.node.Limits.Wire(), Topic: c.caller.Welcomed,
+		ReplacedBy: s.node.Replica.View().Fencing().ReplacedBy, Fences: s.fences(),
 	}
 }
 

@@ -32,6 +32,7 @@ type Client struct {
 	log      *slog.Logger
 	source   *identity.ClientSource
 	servers  *serverList
+	fences   fenceList
 	producer *producer
 	events   *eventQueue
 	applied  sync.Map      // cluster id -> *atomic.Uint64: see appliedIn

@@ -19,10 +19,16 @@ const frameBytesMax = 64 << 20
 func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, error) {
 	var errs []error
 	servers := c.servers.order(!c.opts.StayOnServer && c.producer.inUse())
-	for i, addr := range servers {
+	for i, fenced := 0, 0; i < len(servers); i++ { // fenced servers come once more, at the end
+		addr := servers[i]
 		attempt, cancel := share(ctx, len(servers)-i)
 		s, err := c.connectTo(attempt, addr, first)
 		cancel()
+		if err == nil && s.welcome.ReplacedBy != "" && first == nil && i < len(servers)-1-fenced {
+			s.conn.Close()
+			servers, fenced = append(servers, addr), fenced+1
+			continue
+		}
 		if err == nil {
 			c.servers.welcomed(addr)
 			c.hint(s.welcome.Leader)
@@ -120,7 +126,8 @@ func (c *Client) greet(conn *tls.Conn, addr string, first *firstRecord) (*sessio
 	if err != nil {
 		return nil, errors.Join(err, writeErr)
 	}
-	return newSession(c, addr, conn, in, frames, welcome), nil
+	s := newSession(c, addr, conn, in, frames, welcome)
+	return s, c.checkFences(s)
 }
 
 func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, frames *protocol.FrameReader,

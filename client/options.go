@@ -64,6 +64,10 @@ type Options struct {
 	// refuses everything else; see ErrNoQuorum.
 	WithoutQuorum bool
 
+	// AcceptFenced lets an administrator use a cluster that another one has replaced, if no other server answers. It
+	// takes no writes; see Cluster.Fence.
+	AcceptFenced bool
+
 	// Name tells the broker which program this is, such as "billing/1.4", in at most 128 bytes. Default: the name and
 	// version of this library.
 	Name string

@@ -236,6 +236,8 @@ func (s *session) onFrame(body []byte) error {
 		return s.onError(id, m)
 	case *protocol.Event:
 		s.onEvent(m)
+	case *protocol.Fence:
+		s.client.fences.add(*m)
 	case *protocol.Leased:
 		s.useful.Store(true)
 		if k, ok := s.stream(m.Sub).(*Consumer); ok {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,7 +38,7 @@ func (a *appender) check(cmd []byte) error {
 	if kind == state.CommandRecover {
 		return errRecoverRunning
 	}
-	if err := a.conflict(); err != nil && state.IsAboutData(cmd) { // an admin may still remove nodes
+	if err := cmp.Or(a.conflict(), fenced(a.view())); err != nil && state.IsAboutData(cmd) { // admins must be able to act
 		return err
 	}
 	if a.view().NeedsUpgrade(cmd) {

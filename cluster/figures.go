@@ -15,7 +15,7 @@ type figures struct {
 
 	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full *prometheus.Desc
 
-	archiveAge, archiveGap, archiveFailing, oldKeys, removedKeys *prometheus.Desc
+	archiveAge, archiveGap, archiveFailing, oldKeys, removedKeys, unfenced *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*figures)(nil)
@@ -43,6 +43,8 @@ func newFigures(g *Replica) *figures {
 			"Keys besides the current one that this node's files need; unencrypted data counts as one.", nil, nil),
 		removedKeys: prometheus.NewDesc("waxwing_encryption_removed_keys",
 			"Keys that this node's files need, and that it is no longer given: it would not start.", nil, nil),
+		unfenced: prometheus.NewDesc("waxwing_cluster_unfenced_ancestors",
+			"Clusters that this one replaces, and that have not confirmed their fence.", nil, nil),
 		archiveAge: prometheus.NewDesc("waxwing_archive_age_seconds",
 			"On the leader: age of the newest state that the archive can restore; 0 while it lacks nothing.", nil, nil),
 		archiveGap: prometheus.NewDesc("waxwing_archive_gap_end_seconds",
@@ -55,7 +57,8 @@ func newFigures(g *Replica) *figures {
 // Describe lists them.
 func (f *figures) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{f.leads, f.term, f.applyLag, f.leaderContact, f.peerContact, f.peerLag,
-		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing, f.oldKeys, f.removedKeys} {
+		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing, f.oldKeys, f.removedKeys,
+		f.unfenced} {
 		ch <- d
 	}
 }
@@ -75,6 +78,7 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 		gauge(f.clockAhead, float64(g.timeSync.OwnAheadMs())/1000)
 	}
 	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
+	gauge(f.unfenced, float64(len(unfenced(g.View()))))
 	_, age, _ := g.eraser.Status()
 	gauge(f.unerased, age.Seconds())
 	old, removed := g.oldKeys()

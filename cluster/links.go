@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,7 +14,7 @@ import (
 // The broker talks to other nodes over links of its own purposes. This package only hands such a link to its handler.
 
 // brokerPurposes are the purposes of links that the broker serves.
-var brokerPurposes = []protocol.PeerPurpose{protocol.PeerGroup, protocol.PeerRequest}
+var brokerPurposes = []protocol.PeerPurpose{protocol.PeerGroup, protocol.PeerRequest, protocol.PeerFence}
 
 // brokerLinks holds the handlers of links that the broker serves.
 type brokerLinks struct {

@@ -322,6 +322,9 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	if g.installer.CanFetch() {
 		loops = append(loops, segment.NewRepairer(g.installer).Run)
 	}
+	if g.network.links != nil {
+		loops = append(loops, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.offerFences) })
+	}
 	if g.archiver != nil {
 		loops = append(loops, g.archiver.Run)
 	}
@@ -454,6 +457,7 @@ func (g *Replica) ChangeMembers(ctx context.Context, j AuthVersion, c *protocol.
 func (g *Replica) Members(ctx context.Context) *protocol.Cluster {
 	c := g.lister.List(ctx)
 	c.Advice = g.Advice()
+	describeFences(c, g.View())
 	return c
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Signer is a certificate of a node as the author of statements, such as the lines of its audit log. It never changes.
+// Signer is a certificate as the author of statements, such as the lines of a node's audit log. It never changes.
 type Signer struct {
 	chain []*x509.Certificate // the leaf first
 	key   crypto.Signer       // nil = it was parsed
@@ -23,6 +23,29 @@ func (s *Source) Signer() *Signer {
 	files := s.current.Load().files
 	key, _ := files.cert.PrivateKey.(crypto.Signer) // as TLS requires
 	return &Signer{files.chain, key}
+}
+
+// Signer returns the client's current certificate, with its key.
+func (s *ClientSource) Signer() *Signer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key, _ := s.loaded.cert.PrivateKey.(crypto.Signer)
+	chain, _ := x509.ParseCertificates(bytes.Join(s.loaded.cert.Certificate, nil)) // they were parsed before
+	return &Signer{chain, key}
+}
+
+// SignedByClient returns the client that has signed a statement, if the client port would accept its certificate now.
+// signer is the result of Signer.Bytes.
+func (s *Source) SignedByClient(signer, statement, signature []byte) (Principal, error) {
+	by, err := ParseSigner(signer)
+	if err != nil {
+		return "", err
+	}
+	p, err := s.examine(ClientPort, by.chain)
+	if err == nil && !by.Signed(statement, signature) {
+		err = errors.New("the signature is not of this statement")
+	}
+	return p.Principal, err
 }
 
 // ParseSigner reads what Bytes returned. The result can check signatures, but not sign.
@@ -62,7 +85,7 @@ const statementPrefix = "waxwing statement 1\n"
 var statementAlgorithms = map[x509.PublicKeyAlgorithm]x509.SignatureAlgorithm{
 	x509.ECDSA: x509.ECDSAWithSHA256, x509.RSA: x509.SHA256WithRSA, x509.Ed25519: x509.PureEd25519}
 
-// Sign signs a statement. The signer must be from a Source.
+// Sign signs a statement. The signer must be from a Source or a ClientSource.
 func (s *Signer) Sign(statement []byte) ([]byte, error) {
 	hash := crypto.SHA256
 	if s.chain[0].PublicKeyAlgorithm == x509.Ed25519 {

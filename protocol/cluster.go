@@ -57,6 +57,11 @@ type Cluster struct {
 	Members []MemberInfo    `json:"members" doc:"By id."`
 	Removed []RemovedMember `json:"removed" doc:"They can join again only with an empty disk."`
 	Advice  string          `json:"advice" doc:"What to do if too many disks are lost; empty otherwise."`
+
+	Epoch      uint32   `json:"epoch" doc:"Every recovery and restore raises it."`
+	Ancestor   string   `json:"ancestor" doc:"The cluster that this one was recovered or restored from."`
+	ReplacedBy string   `json:"replaced_by" doc:"The cluster that has fenced this one."`
+	Unfenced   []string `json:"unfenced" doc:"Clusters that this one replaces, and that have not confirmed it."`
 }
 
 func (*Cluster) Kind() Kind { return KindCluster }

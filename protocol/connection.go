@@ -76,6 +76,9 @@ type Welcome struct {
 	Cell      string // reserved: the name of this cluster in its realm
 
 	Topic ResolvedTopic // of Hello.Topic; zero if it is missing or the client may not publish to it
+
+	ReplacedBy string  // the cluster that has fenced this one; "" = none
+	Fences     []Fence // to present to the clusters that this one replaces, before using them
 }
 
 func (*Welcome) Kind() Kind { return KindWelcome }
@@ -95,6 +98,10 @@ func (m *Welcome) fields(f *codec.Fields) {
 	codec.Str(f, &m.Cell, nameBytes)
 	if !f.Missing() {
 		f.Struct(m.Topic.fields)
+	}
+	if !f.Missing() {
+		codec.Str(f, &m.ReplacedBy, nameBytes)
+		codec.Structs(f, &m.Fences, FencesMax, (*Fence).fields)
 	}
 	trialField(f)
 }

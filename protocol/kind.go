@@ -68,6 +68,7 @@ var kinds = tableOf(
 	snapshotKinds,
 	clusterKinds,
 	chainKinds,
+	fenceKinds,
 	peerKinds,
 	forwardKinds,
 	segmentKinds,

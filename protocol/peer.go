@@ -31,11 +31,13 @@ const (
 	PeerRequest  PeerPurpose = 7 // requests for responders of another node
 	// carries nothing: while it is open, the leader sends the commit index to the other node at once
 	PeerCommit PeerPurpose = 8
-	PeerChain  PeerPurpose = 9 // hashes of the applied entries
+	PeerChain  PeerPurpose = 9  // hashes of the applied entries
+	PeerFence  PeerPurpose = 10 // one FENCE, from a node of another cluster
 )
 
 var purposeNames = [...]string{PeerRaft: "raft", PeerForward: "forward", PeerGroup: "group", PeerSegments: "segments",
-	PeerControl: "control", PeerRead: "read", PeerRequest: "request", PeerCommit: "commit", PeerChain: "chain"}
+	PeerControl: "control", PeerRead: "read", PeerRequest: "request", PeerCommit: "commit", PeerChain: "chain",
+	PeerFence: "fence"}
 
 // String is the purpose's name in PROTOCOL.md.
 func (p PeerPurpose) String() string {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,7 +58,7 @@ func (n *Node) replicaError() error {
 // clientsError says why clients are not served. An election is no reason: writes wait up to 10 s for a leader.
 func (n *Node) clientsError() error {
 	if a := n.authority(); a != nil {
-		return a.Quorum()
+		return cmp.Or(a.Quorum(), n.opened.Load().Replica.Fenced())
 	}
 	return errors.New("clients are not served yet")
 }

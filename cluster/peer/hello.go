@@ -127,6 +127,8 @@ func (l *Links) checkNode(peer *identity.Peer, h *protocol.PeerHello) error {
 	case h.From == "" || h.From != peer.Node:
 		return &RefusedError{protocol.CodeWrongNode,
 			fmt.Sprintf("the certificate is of node %q, the node calls itself %q", peer.Node, h.From)}
+	case h.Purpose == protocol.PeerFence: // between two clusters, which may use the same names
+		return nil
 	case h.From == o.Node:
 		return &RefusedError{protocol.CodeWrongNode,
 			fmt.Sprintf("node %q is this node: two have the same id, or it dialed itself", h.From)}

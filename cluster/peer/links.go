@@ -135,7 +135,7 @@ func (l *Links) Run(ctx context.Context) error {
 func (l *Links) Recheck() {
 	for _, c := range l.list() {
 		err := l.options.Identity.Recheck(&c.peer)
-		if err == nil {
+		if err == nil && c.key.Purpose != protocol.PeerFence {
 			err = l.member(c.hello)
 		}
 		if err != nil {
@@ -406,7 +406,7 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (
 		Start: o.Start}
 	writeErr := writeFrame(t, protocol.AppendFrame(nil, hello, 1))
 	w, err := readWelcome(t) // also if that failed: the other node may have hung up, and its alert says so
-	if refused, ok := errors.AsType[*RefusedError](err); ok && o.OnRefused != nil {
+	if refused, ok := errors.AsType[*RefusedError](err); ok && o.OnRefused != nil && key.Purpose != protocol.PeerFence {
 		o.OnRefused(node, refused)
 	}
 	if err != nil {

@@ -82,7 +82,7 @@ func (s *standbyPage) repeat(command []string) (out string) {
 }
 
 // TestStandbyPage adds a standby, loses the first site with records that the standby lacks, and fails over. The old
-// site comes back as the old cluster. Then the cluster moves back, and a publisher loses nothing meanwhile.
+// site comes back, and is fenced. Then the cluster moves back, and a publisher loses nothing meanwhile.
 func TestStandbyPage(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
@@ -125,10 +125,19 @@ func TestStandbyPage(t *testing.T) {
 	j.some(300)
 
 	s.Start(threeNames...)
+	for range tick.NowAndEvery(t.Context(), 100*time.Millisecond) {
+		if info, err := j.c.Cluster().Status(t.Context()); err == nil && len(info.Unfenced) == 0 {
+			break
+		}
+	}
 	if out := s.next(); !strings.Contains(out[0], "it belongs to another cluster") || s.count(out[1]) != missed {
 		t.Fatalf("the old site has %d more records, and the status is\n%s", s.count(out[1]), out[0])
 	}
 	j.some(300)
+
+	if c, err := s.tryDial("orders"); err == nil || !strings.Contains(err.Error(), "is fenced") {
+		t.Fatalf("a client reaches the old site: %v, %v", c != nil, err)
+	}
 
 	for _, id := range threeNames {
 		s.Kill(id)

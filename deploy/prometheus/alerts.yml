@@ -122,6 +122,25 @@ groups:
             Stop the node that differs from the majority, keep a copy of its data folder for a bug report, and replace
             it (docs/runbooks/nodes.md).
 
+      - alert: WaxwingHistoriesDiffer
+        expr: increase(waxwing_cluster_history_conflicts_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and another node have applied different entries"
+          description: >-
+            A node that the majority contradicts has ended. If no majority agrees, writes are refused. Keep all data
+            folders, and follow docs/runbooks/divergence.md.
+
+      - alert: WaxwingOldClusterNotFenced
+        expr: waxwing_cluster_unfenced_ancestors > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster that {{ $labels.instance }} replaces has not confirmed its fence"
+          description: >-
+            If the old nodes come back, they take writes until a node or a Go client of this cluster reaches them. Keep
+            clients away from them. If they are destroyed, run `waxwing cluster fence --gone`.
+
       - alert: WaxwingErasureLate
         expr: waxwing_storage_unerased_seconds > 24 * 3600
         for: 15m

@@ -139,6 +139,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingDivergentData", job="waxwing", instance="a"}', value: 1}
 
+  - name: histories differ, and an old cluster is not fenced
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_cluster_history_conflicts_total{job="waxwing", instance="a"}', values: 0x5 1x10}
+      - {series: 'waxwing_cluster_history_conflicts_total{job="waxwing", instance="b"}', values: 0x15}
+      - {series: 'waxwing_cluster_unfenced_ancestors{job="waxwing", instance="a"}', values: 0x15}
+      - {series: 'waxwing_cluster_unfenced_ancestors{job="waxwing", instance="b"}', values: 1x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WaxwingHistoriesDiffer", job="waxwing", instance="a"}', value: 1}
+          - {labels: '{alertname="WaxwingOldClusterNotFenced", job="waxwing", instance="b"}', value: 1}
+
   - name: erasure is late
     interval: 1m
     input_series:

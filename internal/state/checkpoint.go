@@ -53,6 +53,7 @@ import (
 //	41 aborted     partition, producer, first offset, end, principal; not there if there are none
 //	29 erasure     one item; not there before the first deletion or round
 //	33 memory      node id and bytes, in the order of their commands; not there if there are none
+//	55 fencing     one item; not there if there never was a fence
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -88,6 +89,7 @@ const (
 	chunkTransactions chunkKind = 40
 	chunkAborted      chunkKind = 41
 	chunkStandbys     chunkKind = 47
+	chunkFencing      chunkKind = 55
 	chunkAncestors    chunkKind = 48
 )
 
@@ -188,6 +190,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 			w.put(e.fields)
 		}
 		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
+		c.fencing(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

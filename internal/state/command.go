@@ -80,6 +80,9 @@ const (
 	kindEndTransaction    kind = 93
 	kindAbortTransaction  kind = 94
 	kindSetStandby        kind = 105
+	kindAddFence          kind = 110
+	kindSettleFence       kind = 111
+	kindUnfence           kind = 112
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -153,12 +156,17 @@ var handlers = [...]handler{
 	kindSetEncryptionKey: handle("set the key of a node", (*Machine).onSetEncryptionKey, 0),
 	kindSetTicketKey:     handle("add a ticket key", (*Machine).onSetTicketKey, 0),
 	kindRecover:          handle("recover the cluster", (*Machine).onRecover, 0),
+	kindSettleFence:      handle("settle a fence", (*Machine).onSettleFence, 0),
 
 	kindSetKafkaAddress: ofNode("set the Kafka address of a node", (*Machine).onSetKafkaAddress,
 		func(c *SetKafkaAddress) string { return c.Node }),
 	kindSetMemory: ofNode("set the memory of a node", (*Machine).onSetMemory,
 		func(c *SetMemory) string { return c.Node }),
 
+	kindAddFence: change("fence a cluster", (*Machine).onAddFence, tried,
+		func(c *AddFence) *DescribedChange { return changeOf(c.Old, c.By) }),
+	kindUnfence: change("undo a fence", (*Machine).onUnfence, 0,
+		func(c *Unfence) *DescribedChange { return changeOf("", c.By) }),
 	kindCreateTopic: change("create a topic", (*Machine).onCreateTopic, tried|aboutData,
 		func(c *CreateTopic) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindCreateTopics: change("create topics", (*Machine).onCreateTopics, tried|aboutData,

@@ -58,11 +58,8 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
-	m.addAncestor()
-	m.next.raiseEpoch(max(m.next.epoch+1, c.Epoch))
-	m.endMemberships()
-	m.retireTransactions(e)
-	m.next.clusterID = c.Cluster
+	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
+	m.next.clusterID, m.next.fencing = c.Cluster, Fencing{Offers: m.next.fencing.Offers}
 	m.dropTickets(e)
 	for _, gone := range lost {
 		gone.Removed, gone.Standby, gone.EncryptionKey = true, false, EncryptionKey{}
@@ -77,6 +74,14 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	}
 	e.Change |= ChangedMembers
 	return Result{Status: StatusOK}
+}
+
+// beginEpoch ends all that clients may remember differently, in an epoch that is at least this one.
+func (m *Machine) beginEpoch(least Epoch, e *Effects) {
+	m.addAncestor()
+	m.next.raiseEpoch(max(m.next.epoch+1, least))
+	m.endMemberships()
+	m.retireTransactions(e)
 }
 
 // endMemberships empties all Kafka groups. Their consumers then join again, and continue at the committed offsets.

@@ -145,6 +145,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkAborted, read: (*restorer).aborted, optional: true},
 	{kind: chunkErasure, read: (*restorer).erasure, optional: true, once: true},
 	{kind: chunkMemory, read: (*restorer).memory, optional: true},
+	{kind: chunkFencing, read: (*restorer).fencing, optional: true, once: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

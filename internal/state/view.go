@@ -26,6 +26,7 @@ type View struct {
 	segment         uint64
 	layout          plan.Layout
 	erasure         Erasure
+	fencing         Fencing
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree[topic.Name, *Topic]

@@ -84,6 +84,19 @@ func (n *Node) EndWithoutQuorum() {
 	}
 }
 
+// errFenced has the code with which clients of all protocols try the next server.
+func errFenced(why error) *request.Error { return request.New(protocol.CodeNoQuorum, why.Error()) }
+
+// EndFenced ends all sessions if this cluster is fenced. Administrators can connect again.
+func (n *Node) EndFenced() {
+	if why := n.Replica.Fenced(); why != nil {
+		n.Logger.Warn("clients are sent away", "reason", why)
+		for _, c := range n.Callers() {
+			c.Lifetime.end(errFenced(why))
+		}
+	}
+}
+
 var errStalled = request.Rejected(protocol.CodeOverloaded,
 	"the disk of this node does not answer; connect to another node")
 

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
 // Lifetime takes a caller from admission to disconnection. Front ends use it; handlers do not.
@@ -57,6 +58,10 @@ func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *r
 	l.statusOnly.Store(statusOnly)
 	if !statusOnly && (c.Node.Authority.Ready(ctx) != nil || !c.Node.Authority.Valid()) {
 		return authority.ErrNoQuorum
+	}
+	if s, err := c.Subject(), c.Node.Replica.Fenced(); err != nil && !s.Has(policy.Admin).Allow &&
+		!s.Has(policy.Observe).Allow {
+		return errFenced(err)
 	}
 	if fail := l.scheduleExpiry(); fail != nil {
 		return fail

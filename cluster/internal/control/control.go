@@ -75,11 +75,11 @@ func (c *Client) Request(ctx context.Context, node, address string, m protocol.M
 	if err != nil {
 		return nil, err
 	}
-	return exchange(ctx, conn, m)
+	return Exchange(ctx, conn, m)
 }
 
-// exchange makes one call and closes the link.
-func exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.Message, error) {
+// Exchange makes one call and closes the link.
+func Exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.Message, error) {
 	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax})
 	ended := make(chan error, 1)
 	go func() { ended <- link.Run(ctx) }()
@@ -103,7 +103,7 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 	if c.Node.IsLeader() {
 		m.TimeMs = c.Clock.NowMs()
 	}
-	answer, err := exchange(ctx, conn, &m)
+	answer, err := Exchange(ctx, conn, &m)
 	if err != nil {
 		return nil, err
 	}

@@ -82,7 +82,8 @@ func (a *App) ClientOptions() (client.Options, error) {
 		Servers: clientconfig.SplitServers(r.Servers.Value), CertFile: r.Cert.Value, KeyFile: r.Key.Value, CAFile: r.CA.Value,
 		ServerName: r.ServerName.Value, TrustDomain: r.TrustDomain.Value, AnyKeyMode: r.KeyMode.Value == KeyModeAny,
 		Name: "waxwing/" + a.Version, DialTimeout: timeout, RequestTimeout: timeout,
-		Provider: workload.API(r.WorkloadAPI.Value),
+		Provider:     workload.API(r.WorkloadAPI.Value),
+		AcceptFenced: true,
 	}
 	if a.Flags.Verbose {
 		o.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))

@@ -20,7 +20,8 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cluster", "Show, add and remove the nodes of a cluster", newClusterStatus(a),
 		newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a), newClusterTransfer(a),
-		newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a))
+		newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a), newClusterFence(a),
+		newClusterUnfence(a))
 }
 
 func statusTable(c *client.ClusterInfo) *cli.Table {
@@ -121,6 +122,7 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 				return err
 			}
 			warnOfKeys(a, info.Members)
+			warnOfFences(a, &info)
 			if s := info.Archive(); s != nil && a.Flags.Output != "json" {
 				a.Infof("%s", archiveLine(s))
 			}

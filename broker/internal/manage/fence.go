@@ -1,0 +1,72 @@
+package manage
+
+import (
+	"context"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// AddFence takes a fence from any client: its signature is the authority.
+func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *request.Error) {
+	cmd, fail := checkFence(c.Node, m)
+	if fail != nil {
+		return nil, fail
+	}
+	return doFence(c, j, state.Encode(cmd))
+}
+
+// AddFenceOfNode is AddFence for a node of the cluster that replaces this one.
+func AddFenceOfNode(ctx context.Context, n *session.Node, node string, m *protocol.Fence) protocol.Message {
+	j := n.Authority.Version()
+	cmd, fail := checkFence(n, m)
+	if fail != nil {
+		return fail.Message()
+	}
+	r, index, err := n.Replica.SubmitUnlessRefused(ctx, j, state.Encode(cmd))
+	if err != nil {
+		return request.From(n.Logger, err).Message()
+	}
+	if fail := request.FromResult(&r); fail != nil {
+		return fail.Message()
+	}
+	resource, detail := m.AuditDetail()
+	n.Audit.Info("change", "port", "peer", "request", m.Kind().String(), "resource", resource,
+		"detail", detail+", signed by "+cmd.By+", from node "+node, "outcome", "ok")
+	return &protocol.OK{Applied: index}
+}
+
+// checkFence accepts a fence whose signer could connect as an administrator now.
+func checkFence(n *session.Node, m *protocol.Fence) (*state.AddFence, *request.Error) {
+	signer, err := n.Identity.SignedByClient(m.Signer, m.Statement(), m.Signature)
+	if err != nil {
+		return nil, request.Invalid("the signature of the fence does not count: %s; sign it again: waxwing cluster fence",
+			session.Printable(err.Error()))
+	}
+	if !n.Authority.Policy().For(string(signer)).Has(policy.Admin).Allow {
+		return nil, request.Invalid("the fence is signed by %s, which lacks the right admin here", signer)
+	}
+	return &state.AddFence{Fence: *m, By: string(signer)}, nil
+}
+
+// FenceGone ends the alert about an old cluster that will never confirm its fence.
+func FenceGone(c *session.Caller, j cluster.AuthVersion, m *protocol.FenceGone) (protocol.Message, *request.Error) {
+	return doFence(c, j, state.Encode(&state.SettleFence{Old: m.Old, Gone: true}))
+}
+
+// Unfence lets a fenced cluster serve again.
+func Unfence(c *session.Caller, j cluster.AuthVersion, _ *protocol.Unfence) (protocol.Message, *request.Error) {
+	return doFence(c, j, state.Encode(&state.Unfence{By: string(c.Peer.Principal)}))
+}
+
+func doFence(c *session.Caller, j cluster.AuthVersion, cmd []byte) (protocol.Message, *request.Error) {
+	_, index, fail := c.Do(j, cmd)
+	if fail != nil {
+		return nil, fail
+	}
+	return &protocol.OK{Applied: index}, nil
+}

@@ -1,0 +1,119 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Fence declares that this cluster, which was recovered or restored, replaces the one that it comes from, and returns
+// that one's ID. The statement is signed with the client's key. Nodes and Go clients of this cluster carry it to the
+// old one, which then takes no more writes, if the client is an administrator there and its certificate is still valid.
+// Repeating it signs it anew. It needs the rights "admin" and "observe".
+func (m *Cluster) Fence(ctx context.Context) (old string, err error) {
+	info, err := m.Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	if info.Ancestor == "" {
+		return "", fmt.Errorf("cluster fence: %w: cluster %s was not recovered or restored from another one; connect to "+
+			"the new cluster", ErrConflict, info.ID)
+	}
+	signer := m.c.source.Signer()
+	f := &protocol.Fence{Old: info.Ancestor, New: info.ID, Epoch: info.Epoch, Signer: signer.Bytes()}
+	if f.Signature, err = signer.Sign(f.Statement()); err != nil {
+		return "", fmt.Errorf("cluster fence: %w", err)
+	}
+	return f.Old, m.change(ctx, "cluster fence", f.Old, again, f)
+}
+
+// FenceGone says that an old cluster will never confirm its fence, which ends the alert. The fence is still offered.
+// It needs the right "admin".
+func (m *Cluster) FenceGone(ctx context.Context, old string) error {
+	return m.change(ctx, "cluster fence", old, again, &protocol.FenceGone{Old: old})
+}
+
+// Unfence lets a fenced cluster serve again; see Options.AcceptFenced. The cluster that had replaced it cannot fence it
+// again. It fails with ErrConflict if the cluster is not fenced. It needs the right "admin".
+func (m *Cluster) Unfence(ctx context.Context) error {
+	return m.change(ctx, "cluster unfence", "", once, &protocol.Unfence{})
+}
+
+// fenceList has the fences that a client has learned. The zero value is empty.
+type fenceList struct {
+	mu   sync.Mutex
+	list []protocol.Fence // Guarded by mu. The oldest first.
+}
+
+// add keeps a copy of f, in place of an earlier fence for the same cluster.
+func (l *fenceList) add(f protocol.Fence) {
+	f.Signer, f.Signature = bytes.Clone(f.Signer), bytes.Clone(f.Signature)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.list = slices.DeleteFunc(l.list, func(o protocol.Fence) bool { return o.Old == f.Old })
+	l.list = append(l.list[max(len(l.list)+1-protocol.FencesMax, 0):], f)
+}
+
+// of returns the fence for a cluster, or nil.
+func (l *fenceList) of(cluster string) *protocol.Fence {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.list, func(f protocol.Fence) bool { return f.Old == cluster }); i >= 0 {
+		return new(l.list[i])
+	}
+	return nil
+}
+
+// checkFences learns the fences of a session that has not started, and presents the one for its cluster. It returns an
+// error if the client must not use that cluster. Only the cluster itself decides whether a fence counts.
+func (c *Client) checkFences(s *session) error {
+	w := &s.welcome
+	for _, f := range w.Fences {
+		c.fences.add(f)
+	}
+	if f := c.fences.of(w.Cluster); f != nil && w.ReplacedBy == "" {
+		switch answer, err := s.present(f); {
+		case err != nil:
+			return err
+		case answer == nil:
+			return errFenced(s, f.New)
+		case answer.Code != protocol.CodeInvalid && answer.Code != protocol.CodeConflict:
+			return &RefusedError{Server: s.server, Code: protocol.CodeNoQuorum, Identity: w.Identity,
+				Text: "it cannot decide whether it is fenced: " + answer.Text}
+		default:
+			c.log.Warn("a cluster does not take its fence, and is used", "server", s.server, "reason", answer.Text)
+		}
+	}
+	if w.ReplacedBy != "" && !c.opts.AcceptFenced {
+		return errFenced(s, w.ReplacedBy)
+	}
+	return nil
+}
+
+func errFenced(s *session, by string) error {
+	return &RefusedError{Server: s.server, Code: protocol.CodeNoQuorum, Identity: s.welcome.Identity,
+		Text: fmt.Sprintf("cluster %s is fenced: an administrator has replaced it with cluster %s; connect to that one",
+			s.welcome.Cluster, by)}
+}
+
+// present sends a fence as the first request, and returns its refusal, or nil.
+func (s *session) present(f *protocol.Fence) (*protocol.Error, error) {
+	const requestID = 1
+	if _, err := s.conn.Write(protocol.AppendFrame(nil, f, requestID)); err != nil {
+		return nil, err
+	}
+	for {
+		body, err := s.frames.Next()
+		if err != nil {
+			return nil, fmt.Errorf("present a fence: %w", err)
+		}
+		id, m, err := protocol.Decode(body)
+		if refusal, _ := m.(*protocol.Error); err != nil || id == requestID {
+			return refusal, err
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// A cluster offers the fence of an ancestor to that one's nodes, so often.
+const (
+	offerEvery     = time.Second
+	offerGoneEvery = time.Minute
+	offerTimeout   = 15 * time.Second // an old node may wait 10 s for a leader
+)
+
+var fenceLink = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerFence}
+
+// Fenced returns why this cluster takes no writes, or nil.
+func (g *Replica) Fenced() error { return fenced(g.View()) }
+
+func fenced(v *state.View) error {
+	if by := v.Fencing().ReplacedBy; by != "" {
+		return fmt.Errorf("cluster %s is fenced: an administrator has replaced it with cluster %s; connect to that one",
+			v.ClusterID(), by)
+	}
+	return nil
+}
+
+// ServeFences has add answer the fences that nodes of other clusters offer.
+func (g *Replica) ServeFences(add func(ctx context.Context, node string, f *protocol.Fence) protocol.Message) {
+	handle := func(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
+		if f, ok := m.(*protocol.Fence); ok && f.Old == g.View().ClusterID() {
+			return add(ctx, h.From, f)
+		}
+		return &protocol.Error{Code: protocol.CodeWrongCluster, Text: "this is cluster " + g.View().ClusterID()}
+	}
+	g.ServeLinks(protocol.PeerFence, func(c *peer.Conn) { control.Serve(c, g.options.Logger, handle) })
+}
+
+// offerFences runs on the leader until ctx ends. Each old node has its own loop, so that dead ones delay nothing.
+func (g *Replica) offerFences(ctx context.Context) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	changed, stop := g.WatchMetadata()
+	defer stop()
+	var offering sync.Map // the loops that run, by ancestor and node
+	for ctx.Err() == nil {
+		for _, a := range g.View().Ancestors() {
+			for _, m := range a.Members {
+				key := [2]string{a.Cluster, m.Node}
+				if g.offerFor(a.Cluster) == nil || m.Peer == "" {
+					continue
+				}
+				if _, runs := offering.LoadOrStore(key, true); !runs {
+					work.Go(func() {
+						defer offering.Delete(key)
+						g.offerLoop(ctx, a.Cluster, Node{ID: m.Node, Address: m.Peer})
+					})
+				}
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// offerFor returns the fence that an ancestor has not confirmed, or nil.
+func (g *Replica) offerFor(old string) *state.FenceOffer {
+	for _, o := range g.View().Fencing().Offers {
+		if o.Old == old && !o.Confirmed {
+			return &o
+		}
+	}
+	return nil
+}
+
+// offerLoop offers a fence to one node of an ancestor, until the ancestor has confirmed it.
+func (g *Replica) offerLoop(ctx context.Context, old string, to Node) {
+	logged := ""
+	for o := g.offerFor(old); o != nil; o = g.offerFor(old) {
+		refusal, err := g.offer(ctx, &o.Fence, to)
+		if err == nil && refusal == nil {
+			g.options.Logger.Info("the old cluster is fenced", "old", old, "peer", to.ID)
+			_, _, _ = g.ProposeAndWait(ctx, state.Encode(&state.SettleFence{Old: old})) // or it is offered again
+		} else if refusal != nil && refusal.Code != protocol.CodeWrongCluster && refusal.Text != logged {
+			logged = refusal.Text
+			g.options.Logger.Warn("the old cluster does not take its fence", "old", old, "peer", to.ID, "reason", logged)
+		}
+		pause := offerEvery
+		if o.Gone || refusal != nil && refusal.Code == protocol.CodeWrongCluster {
+			pause = offerGoneEvery
+		}
+		if !tick.Pause(ctx, pause) {
+			return
+		}
+	}
+}
+
+// offer sends a fence to a node. Both results are nil if its cluster has committed the fence.
+func (g *Replica) offer(ctx context.Context, f *protocol.Fence, to Node) (refusal *protocol.Error, err error) {
+	ctx, cancel := context.WithTimeout(ctx, offerTimeout)
+	defer cancel()
+	c, err := g.network.links.Dial(ctx, to.ID, to.Address, fenceLink)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := control.Exchange(ctx, c, f)
+	switch a := answer.(type) {
+	case *protocol.OK:
+		return nil, nil
+	case *protocol.Error:
+		return a, nil
+	}
+	return nil, errors.Join(err, errors.New("no answer to the fence"))
+}
+
+// describeFences completes the status of the cluster.
+func describeFences(c *protocol.Cluster, v *state.View) {
+	c.Epoch, c.ReplacedBy, c.Unfenced = uint32(v.Epoch()), v.Fencing().ReplacedBy, unfenced(v)
+	for _, a := range v.Ancestors() {
+		if a.Cluster != c.ID { // as after an unfence
+			c.Ancestor = a.Cluster
+		}
+	}
+}
+
+// unfenced returns the ancestors that have not confirmed their fence, and are not gone.
+func unfenced(v *state.View) (ids []string) {
+	for _, o := range v.Fencing().Offers {
+		if !o.Confirmed && !o.Gone {
+			ids = append(ids, o.Old)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+func newClusterFence(a *cli.App) *cobra.Command {
+	var gone bool
+	c := &cobra.Command{
+		Use:   "fence",
+		Short: "After a failover or a restore, keep the old cluster from taking writes",
+		Long: `Declare that this cluster replaces the one that it was recovered or restored from. Run it against
+the new cluster after a real failover, and never after a rehearsal.
+
+The statement is signed with your key. The nodes and Go clients of the new cluster carry it to the
+old one, which then refuses all writes, and all clients but those with the right "admin" or
+"observe". It counts while your certificate is valid and an admin's in the old cluster; otherwise
+run the command again. 'waxwing cluster status' warns until the old cluster has confirmed it.`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(c *cobra.Command, _ []string) error {
+			question := "Stop the old cluster from taking writes, as soon as it can be reached?"
+			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
+				old, err := c.Cluster().Fence(ctx)
+				if err == nil && gone {
+					err = c.Cluster().FenceGone(ctx, old)
+				}
+				if err == nil {
+					a.Infof("cluster %s is fenced as soon as a node or a Go client of this cluster reaches it", old)
+				}
+				return err
+			})
+		},
+	}
+	c.Flags().BoolVar(&gone, "gone", false, "the old cluster is destroyed: do not warn that it has not confirmed")
+	return c
+}
+
+func newClusterUnfence(a *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "unfence",
+		Short: "Let a fenced cluster serve again",
+		Long: `Let a fenced cluster serve again. Run it against the old cluster, after you have stopped the new
+one: nothing merges what the two have taken. That cluster cannot fence this one again. As after a
+recovery, open transactions are aborted and Kafka groups lose their members.`,
+		Args: cli.Args(cobra.NoArgs),
+		RunE: func(c *cobra.Command, _ []string) error {
+			question := "Let this cluster take writes again, although another one has replaced it?"
+			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
+				if err := c.Cluster().Unfence(ctx); err != nil {
+					return err
+				}
+				a.Infof("the cluster serves again")
+				return nil
+			})
+		},
+	}
+}
+
+// warnOfFences says what the status has about fences.
+func warnOfFences(a *cli.App, info *client.ClusterInfo) {
+	if info.ReplacedBy != "" {
+		a.Infof("this cluster is fenced, and takes no writes: cluster %s replaces it", info.ReplacedBy)
+	}
+	for _, old := range info.Unfenced {
+		a.Infof("cluster %s has not confirmed its fence; if it is destroyed, run: waxwing cluster fence --gone", old)
+	}
+}
