@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Produce appends one batch of a Kafka producer, whose sequences wrap at 2^31. The batch may be stored in several
@@ -113,13 +114,18 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 	p := m.producers.byKey[key]
 	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
+	inherited := m.next.inherited(part.id, w)
+	if inherited && c.Transaction == nil && c.Oldest && w != nil && w.skips(b) {
+		m.producers.dropWindow(p, w) // the batches in between were lost, and librdkafka ends if it learns of a gap
+		w = nil
+	}
 	switch {
 	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && (follows || w == nil && c.Oldest && b.Sequence != 0):
 		// A gap or a repeat would go unnoticed, and be committed.
 		refusal = &BatchResult{Status: StatusConflict, Text: "the sequences of this producer are forgotten; abort"}
 	case w != nil || !c.Oldest:
 		refusal = w.check(b)
-	case b.Sequence != 0 && part.next == 0:
+	case b.Sequence != 0 && part.next == 0 && !inherited:
 		refusal = &BatchResult{Status: StatusConflict,
 			Text: fmt.Sprintf("sequence %d, but the partition is new; start again at 0", b.Sequence)}
 	}
@@ -133,6 +139,22 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 	m.producers.use(p, part, b, m.next.timeMs)
 	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count)
 	return nil
+}
+
+// inherited reports whether the last recovery has taken over a partition, and the window has got no batch since then.
+// w may be nil.
+func (v *View) inherited(id topic.PartitionID, w *window) bool {
+	if len(v.ancestors) == 0 {
+		return false
+	}
+	end, had := v.ancestors[len(v.ancestors)-1].End(id)
+	return had && (w == nil || w.batches[len(w.batches)-1].offset < end)
+}
+
+// skips reports whether b comes after batches that the window has not seen.
+func (w *window) skips(b *PublishBatch) bool {
+	ahead := (b.Sequence - w.next) & sequenceMask
+	return b.Epoch > w.epoch || b.Epoch == w.epoch && ahead > 0 && ahead <= sequenceMask/2
 }
 
 // unwrap returns the sequence of b as the window counts, which never wraps. w may be nil.
