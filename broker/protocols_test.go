@@ -82,6 +82,9 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"", orders, &kmsg.ListOffsetsRequest{Version: 1, Topics: []kmsg.ListOffsetsRequestTopic{
 			{Topic: "orders", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}}}},
 			"see the offsets of a topic"},
+		{"", orders, &kmsg.OffsetForLeaderEpochRequest{Version: 2, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
+			{Topic: "orders", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{}}}}},
+			"see the offsets of a topic"},
 		{"createTopic", &protocol.TopicCreate{Name: "payments", Spec: protocol.TopicSpec{Partitions: 3, MaxAge: 7 * day}},
 			&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "payments", NumPartitions: 3,
 				ReplicationFactor: -1,

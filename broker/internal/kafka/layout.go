@@ -14,6 +14,8 @@ var layouts = map[kmsg.Key][]field{
 		since(7, topicPartitions), since(11, text)},
 	kmsg.ListOffsets: {fixed(4), since(2, fixed(1)), structs(text, structs(fixed(12), since(4, fixed(4))))},
 
+	kmsg.OffsetForLeaderEpoch: {since(3, fixed(4)), structs(text, structs(fixed(12)))},
+
 	kmsg.InitProducerID:     {text, fixed(4), since(3, fixed(10))},
 	kmsg.AddPartitionsToTxn: {text, fixed(10), topicPartitions},
 	kmsg.AddOffsetsToTxn:    {text, fixed(10), text},

@@ -125,6 +125,18 @@ func (a *Access) PartitionRange(t *state.Topic, partition int) (low, next int64)
 	return int64(p.Low), int64(p.Next)
 }
 
+// EndOfEpoch is state.View.EndOfEpoch for a partition on which the caller has a right. A client that names no epoch
+// means the current one. The end is at least the first offset, or clients might skip to the latest one.
+func (a *Access) EndOfEpoch(id topic.PartitionID, clients int32) (state.Epoch, topic.Offset) {
+	view := a.caller.Node.Replica.View()
+	if clients < int32(state.FirstEpoch) {
+		clients = int32(view.Epoch())
+	}
+	epoch, end := view.EndOfEpoch(id, state.Epoch(clients))
+	p, _ := view.Partition(id)
+	return epoch, max(end, p.Low)
+}
+
 // DiskBytes returns the size of this node's disk and its free space. Only observers get them.
 func (a *Access) DiskBytes() (total, free int64, ok bool) {
 	if !a.Subject().Has(policy.Observe).Allow {
@@ -138,6 +150,9 @@ func (a *Access) DiskBytes() (total, free int64, ok bool) {
 
 // ClusterID names the cluster.
 func (a *Access) ClusterID() string { return a.caller.Node.Replica.View().ClusterID() }
+
+// Epoch is that of the cluster.
+func (a *Access) Epoch() state.Epoch { return a.caller.Node.Replica.View().Epoch() }
 
 // Nodes names this node, and the leader if it is known.
 func (a *Access) Nodes() (self, leader string) {

@@ -97,7 +97,7 @@ func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*s
 func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResponseTopicPartition {
 	brokers := r.Brokers()
 	a.ControllerID = r.LeaderOf(brokers).ID
-	p := kmsg.MetadataResponseTopicPartition{Leader: a.ControllerID, LeaderEpoch: -1}
+	p := kmsg.MetadataResponseTopicPartition{Leader: a.ControllerID, LeaderEpoch: r.LeaderEpoch()}
 	for _, b := range brokers {
 		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
 		p.ISR = append(p.ISR, b.ID)

@@ -27,6 +27,9 @@ func (c *Conn) Brokers() (list []Broker) {
 	return list
 }
 
+// LeaderEpoch is that of all partitions, offsets and batches. An election does not change it (docs/decisions/0700).
+func (c *Conn) LeaderEpoch() int32 { return int32(c.Caller().Epoch()) }
+
 // Leader is LeaderOf all brokers.
 func (c *Conn) Leader() Broker { return c.LeaderOf(c.Brokers()) }
 

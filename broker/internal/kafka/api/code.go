@@ -45,6 +45,8 @@ const (
 	NonEmptyGroup                      = 68
 	GroupIDNotFound                    = 69
 	FetchSessionIDNotFound             = 70
+	FencedLeaderEpoch                  = 74
+	UnknownLeaderEpoch                 = 75
 	OffsetNotAvailable                 = 78
 	MemberIDRequired                   = 79
 	GroupMaxSizeReached                = 81

@@ -37,7 +37,8 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 		plain.Topics[i].Topic = t.Topic
 		for _, p := range t.Partitions {
 			plain.Topics[i].Partitions = append(plain.Topics[i].Partitions,
-				kmsg.OffsetCommitRequestTopicPartition{Partition: p.Partition, Offset: p.Offset, Metadata: p.Metadata})
+				kmsg.OffsetCommitRequestTopicPartition{Partition: p.Partition, Offset: p.Offset,
+					LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata})
 		}
 	}
 	var answer kmsg.OffsetCommitResponse
@@ -106,9 +107,22 @@ func checkOffsets(r *api.Request, g *session.KafkaGroup, q *kmsg.OffsetCommitReq
 				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
 				offsets = append(offsets, state.CommittedOffset{Partition: ids[p.Partition],
-					Offset: topic.Offset(p.Offset), Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})
+					Offset: clampOffset(r, q.Group, ids[p.Partition], &p), Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})
 			}
 		}
 	}
 	return offsets
+}
+
+// clampOffset moves an offset in a lost tail back to where that begins. Otherwise the group would skip the records that
+// have these offsets now.
+func clampOffset(r *api.Request, group string, id topic.PartitionID,
+	p *kmsg.OffsetCommitRequestTopicPartition) topic.Offset {
+	c := r.Conn.Caller()
+	if epoch, end := c.EndOfEpoch(id, p.LeaderEpoch); epoch < c.Epoch() && end < topic.Offset(p.Offset) {
+		c.LogRefused("an offset of group "+session.Printable(group)+" was moved back",
+			"the consumer has read records that were lost in a recovery or restore; restart it")
+		return end
+	}
+	return topic.Offset(p.Offset)
 }

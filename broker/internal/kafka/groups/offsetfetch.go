@@ -129,13 +129,14 @@ func (r *offsetReader) allTopics(stored *state.KafkaGroup,
 func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedPartition {
 	const structs = 64
 	r.size.add(structs + len(o.Metadata))
-	return fetchedPartition{Partition: index, Offset: int64(o.Offset), LeaderEpoch: -1, Metadata: new(string(o.Metadata))}
+	return fetchedPartition{Partition: index, Offset: int64(o.Offset), LeaderEpoch: int32(r.caller.Epoch()),
+		Metadata: new(string(o.Metadata))}
 }
 
 // refuseUnstable makes a client ask again (KIP-447), so that it does not process what a transaction is about to commit.
 func (r *offsetReader) refuseUnstable(g *state.KafkaGroup, id topic.PartitionID, p *fetchedPartition) {
 	if r.stable && g.Unstable(id) {
-		p.Offset, p.Metadata, p.ErrorCode = -1, new(""), api.UnstableOffsetCommit
+		p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = -1, -1, new(""), api.UnstableOffsetCommit
 	}
 }
 

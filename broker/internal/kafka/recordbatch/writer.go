@@ -19,8 +19,9 @@ var outputs = sync.Pool{New: func() any { return new([]byte) }}
 // Writer writes stored records as uncompressed record batches. A record without an event time gets its append time,
 // and its batch says so. The zero value is ready.
 type Writer struct {
-	Publisher bool  // each record gets PublisherHeader, which no publisher can set
-	Version   int16 // of the Fetch request
+	Publisher   bool  // each record gets PublisherHeader, which no publisher can set
+	Version     int16 // of the Fetch request
+	LeaderEpoch int32 // of all batches
 
 	out    []byte
 	pooled *[]byte
@@ -134,12 +135,12 @@ func (w *Writer) begin(b openBatch) {
 	w.open, w.out = b, append(w.out, header[:]...)
 }
 
-// finish writes the header of the open batch. It has no leader epoch and no producer.
+// finish writes the header of the open batch. It has no producer.
 func (w *Writer) finish() {
 	b, raw := w.open, w.out[w.open.start:]
 	be.PutUint64(raw, uint64(b.base))
 	be.PutUint32(raw[lengthAt:], uint32(len(raw)-leaderEpochAt))
-	be.PutUint32(raw[leaderEpochAt:], math.MaxUint32)
+	be.PutUint32(raw[leaderEpochAt:], uint32(w.LeaderEpoch))
 	raw[magicAt] = magic
 	if b.appendTime {
 		be.PutUint16(raw[attributesAt:], appendTimeBit)
@@ -169,7 +170,7 @@ func (w *Writer) Reset() {
 		*w.pooled = w.out
 		outputs.Put(w.pooled)
 	}
-	*w = Writer{Publisher: w.Publisher, Version: w.Version}
+	*w = Writer{Publisher: w.Publisher, Version: w.Version, LeaderEpoch: w.LeaderEpoch}
 }
 
 func varintLen(v int64) int { return (bits.Len64(uint64(v<<1^v>>63)|1) + 6) / 7 }

@@ -22,5 +22,7 @@ func Calls() []api.Call {
 			Handler: api.Handle(fetch)},
 		{Key: kmsg.ListOffsets, Min: 1, Max: 7, BytesMax: readBytesMax, Right: session.ListingOffsets,
 			Handler: api.Handle(listOffsets)},
+		{Key: kmsg.OffsetForLeaderEpoch, Min: 2, Max: 4, BytesMax: readBytesMax, Right: session.ListingOffsets,
+			Handler: api.Handle(offsetForLeaderEpoch)},
 	}
 }

@@ -24,11 +24,15 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		a.ErrorCode = api.FetchSessionIDNotFound
 		return
 	}
-	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version}
+	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
 	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
+			if checkEpoch(r, p.CurrentLeaderEpoch) != 0 {
+				f.Wait = 0
+				continue
+			}
 			f.Parts = append(f.Parts, session.FetchPart{Topic: t.Topic, Partition: uint32(p.Partition),
 				Offset: topic.Offset(p.FetchOffset), MaxBytes: int(max(p.PartitionMaxBytes, 0))})
 		}
@@ -38,26 +42,35 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	parts := f.Parts
 	for _, t := range q.Topics {
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
-		for i := range answers {
-			answers[i] = fetched(&parts[i], w.Bytes())
-			r.Explain(answers[i].ErrorCode, parts[i].Fail)
+		for i, p := range t.Partitions {
+			if code := checkEpoch(r, p.CurrentLeaderEpoch); code != 0 {
+				answers[i] = notFetched(p.Partition, code)
+				continue
+			}
+			answers[i] = fetched(&parts[0], w.Bytes())
+			r.Explain(answers[i].ErrorCode, parts[0].Fail)
+			parts = parts[1:]
 		}
-		parts = parts[len(answers):]
 		a.Topics = append(a.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: answers})
 	}
 }
 
 func fetched(p *session.FetchPart, output []byte) kmsg.FetchResponseTopicPartition {
-	a := kmsg.NewFetchResponseTopicPartition()
-	a.Partition, a.RecordBatches = int32(p.Partition), []byte{} // some clients cannot read null
+	a := notFetched(int32(p.Partition), readCode(p.Fail))
 	if p.Fail != nil {
-		a.ErrorCode, a.HighWatermark = readCode(p.Fail), -1
 		return a
 	}
 	a.LogStartOffset, a.HighWatermark, a.LastStableOffset = int64(p.Low), int64(p.End), int64(p.Stable)
 	if p.To > p.From {
 		a.RecordBatches = output[p.From:p.To]
 	}
+	return a
+}
+
+func notFetched(partition int32, code int16) kmsg.FetchResponseTopicPartition {
+	a := kmsg.NewFetchResponseTopicPartition()
+	a.Partition, a.ErrorCode, a.HighWatermark = partition, code, -1
+	a.RecordBatches = []byte{} // some clients cannot read null
 	return a
 }
 

@@ -31,8 +31,12 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 			answer := &answers[i]
 			answer.Default()
 			answer.Partition, answer.ErrorCode = p.Partition, r.Explain(readCode(cmp.Or(behind, fail)), fail)
+			answer.ErrorCode = cmp.Or(answer.ErrorCode, checkEpoch(r, p.CurrentLeaderEpoch))
 			if answer.ErrorCode == 0 && ctx.Err() == nil {
 				answer.ErrorCode = findOffset(r, t, p.Timestamp, q.IsolationLevel == readUncommitted, searched, answer)
+			}
+			if answer.ErrorCode == 0 && answer.Offset >= 0 {
+				answer.LeaderEpoch = r.LeaderEpoch()
 			}
 			if answer.ErrorCode == api.OffsetNotAvailable && q.Version < 5 { // these clients do not know it
 				answer.ErrorCode = api.LeaderNotAvailable

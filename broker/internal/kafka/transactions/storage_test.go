@@ -81,7 +81,7 @@ func TestRetentionWaitsForOpenTransactions(t *testing.T) {
 	})
 }
 
-func TestBackupsKeepTransactions(t *testing.T) {
+func TestBackupsKeepTheOutcomesOfTransactions(t *testing.T) {
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		p := w.producer("app", "p")
 		want(t, p.Produce("a", "aborted-1")|p.End(false)|p.Produce("a", "committed-1")|p.End(true), 0)
@@ -92,8 +92,6 @@ func TestBackupsKeepTransactions(t *testing.T) {
 		want(t, err, nil)
 		c := brokertest.StartCluster(t, brokertest.Options{Memory: true, AllPorts: true, Dir: o.Dir, PKI: w.PKI})
 		restored := &world{c, t, c.Native("ops")}
-		restored.wantRead("a", "2=committed-1 ", 4)
-		tick.Pause(t.Context(), time.Minute)
 		restored.wantRead("a", "2=committed-1 5=plain ", 7)
 	})
 }
