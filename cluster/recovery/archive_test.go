@@ -176,6 +176,11 @@ func (h *history) serves(t *testing.T, dir, cluster string, records int) {
 	if v := n.Replica.View(); v.ClusterID() != cluster || cluster == h.writer.Cluster || !v.IdentityRevoked(thief) {
 		t.Errorf("cluster %s, want %s; revoked: %v", v.ClusterID(), cluster, v.Revocations())
 	}
+	v := n.Replica.View()
+	if _, open, _ := v.TransactionCounts(); open > 0 || len(v.Ancestors()) != 1 ||
+		v.Ancestors()[0].Cluster != h.writer.Cluster {
+		t.Errorf("%d open transactions, and the ancestors %v", open, v.Ancestors())
+	}
 	c := n.Cluster.Native("orders")
 	must(c.Publish(t.Context(), "orders", client.Record{Body: []byte("new")}))
 	sub := must(c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"orders"}, From: client.Earliest()}))
@@ -210,6 +215,10 @@ func TestRestoreFromTheArchive(t *testing.T) {
 		r := must(h.restore(t, changes[i].Index-1, dir))
 		if r.LaterRevocations != 2 || r.RevocationsGap {
 			t.Errorf("%+v", r)
+		}
+		if d := r.Descendant; d.Epoch <= state.FirstEpoch || !slices.Equal(d.Aborted, []string{"tx"}) ||
+			d.Ends[1] != (recovery.PartitionEnd{Topic: "payments", End: 3}) {
+			t.Errorf("%+v", d)
 		}
 		h.serves(t, dir, r.Cluster, len(h.records))
 	})

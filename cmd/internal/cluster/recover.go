@@ -13,13 +13,16 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
+	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 func newClusterRecover(a *cli.App) *cobra.Command {
 	var file, dir string
 	var dry bool
+	var minEpoch state.Epoch
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "recover -c FILE | --data-dir DIR",
@@ -32,7 +35,7 @@ It first reads the whole folder, prints what it found, and asks for confirmation
 have survived, run it with --dry-run on each, and recover the one with the highest last term or, if
 that is equal, the highest last entry. If the data is damaged, the command fails without changing
 anything. A single node needs no recovery, unless it has lost the end of its raft log; then the
-command lets it continue without that end.
+command makes a new cluster of it, without that end.
 
 On a standby this is the failover. If the standby runs and knows no leader, it stops for the command,
 and then starts again by itself. The command does not read the records in its sealed segments, so its
@@ -40,9 +43,9 @@ time does not grow with them. 'waxwing storage scrub' checks them later, while t
 
 After the recovery, the node is the only member of a new cluster with a new ID. It keeps its records
 with their offsets, and topics, policy, revocations and producers. Acknowledged records that this
-node does not have are lost. The other nodes are removed, and can join again only with empty data
-folders. If the command is interrupted, no broker starts on the folder until you have run
-it again. It can be repeated.`,
+node does not have are lost. Open transactions are aborted, and the command prints what is left to
+do for clients. The other nodes are removed, and can join again only with empty data folders. If the
+command is interrupted, no broker starts on the folder until you have run it again. It can be repeated.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			keys, err := loadKeys()
@@ -53,6 +56,7 @@ it again. It can be repeated.`,
 			if err != nil {
 				return err
 			}
+			o.options.MinEpoch = minEpoch
 			return recover(c.Context(), a, o, dry)
 		},
 	}
@@ -60,6 +64,7 @@ it again. It can be repeated.`,
 	f.StringVarP(&file, "config", "c", "", "configuration file of the node")
 	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir), if there is no configuration file")
 	f.BoolVar(&dry, "dry-run", false, "print the findings and change nothing")
+	losttail.AddMinEpoch(c, &minEpoch)
 	loadKeys = a.KeyFlag(c)
 	return c
 }
@@ -136,6 +141,7 @@ type recoveredJSON struct {
 	Cluster string `json:"cluster"` // the new ID
 	Term    uint64 `json:"term"`
 	Index   uint64 `json:"index"` // of the first entry of the new cluster
+	*recovery.Descendant
 }
 
 // states are the words for the states of a recovery.
@@ -236,10 +242,13 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 			return err
 		}
 	}
-	if !done && j.State == states[recovery.LogShortened] {
-		a.Infof("Node %s can start again, with the records above.", j.Node)
+	if !done {
+		j.Recovered = &recoveredJSON{s.Report.Cluster, s.Report.LastTerm, s.Report.Last, s.Report.Descendant}
+		defer losttail.Advise(a, s.Report.Descendant)
+	}
+	if !done && len(j.Removed) == 0 {
+		a.Infof("Node %s can start again, with the records above, as the new cluster %s.", j.Node, s.Report.Cluster)
 	} else if !done {
-		j.Recovered = &recoveredJSON{s.Report.Cluster, s.Report.LastTerm, s.Report.Last}
 		a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. %[4]s Then add the other nodes: "+
 			"waxwing cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data folders.",
 			j.Node, s.Report.Cluster, orNobody(j.Removed),
@@ -253,7 +262,7 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 
 // confirmation is the question before a recovery.
 func confirmation(f *recovery.SurvivorReport, j *SurvivorJSON) string {
-	if f.State == recovery.LogShortened {
+	if f.State == recovery.LogShortened && len(j.Removed) == 0 {
 		return fmt.Sprintf("Continue node %s with the %d records above? Everything after them is lost permanently.",
 			j.Node, j.Records)
 	}
@@ -272,7 +281,7 @@ func advise(a *cli.App, f *recovery.SurvivorReport) {
 			f.Cluster)
 	case recovery.LogShortened:
 		a.Infof("Node %s is a single node, and the end of its raft log is, or may be, lost. A backup may contain more. "+
-			"Otherwise the node can continue without the missing part.", f.Node)
+			"Otherwise the node can continue without the missing part, as a new cluster.", f.Node)
 	case recovery.RecoveryUnfinished:
 		a.Infof("An earlier recovery of this folder, to cluster %s with node %s, was interrupted. This command continues it.",
 			f.Cluster, f.Node)

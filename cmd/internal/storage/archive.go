@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
@@ -152,8 +153,10 @@ func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveRepor
 		LaterRevocations int    `json:"later_revocations"`
 		RevocationsGap   bool   `json:"revocations_gap,omitempty"`
 		Digest           string `json:"state_digest"`
+
+		Recovered *recovery.Descendant `json:"recovered,omitempty"`
 	}{o.Catalog.Cluster, r.Cluster, dir, r.Resumed, r.Base, o.Index, cli.FormatTime(time.UnixMilli(r.TimeMs)), r.Topics,
-		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest}
+		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest, r.Descendant}
 	t := &cli.Table{}
 	t.Add("cluster", j.Cluster)
 	if j.NewCluster != "" {
@@ -217,9 +220,10 @@ func newArchiveRestore(a *cli.App) *cobra.Command {
 		Use:   "restore URL --decrypt-key FILE --data-dir DIR --node-id ID",
 		Short: "Create the data folder of a new cluster from an archive",
 		Long: `Create a data folder from the archive at URL. The result is a new cluster with one node and a new
-cluster ID. It has the topics, records, groups, policy, producers and transactions of the newest
+cluster ID. It has the topics, records, groups, policy and producers of the newest
 entry, or of the one that --at or --before selects. Certificates that were revoked later stay revoked.
-Start it with 'waxwing serve'.
+Open transactions are aborted, and the command prints what is left to do for clients. Start it
+with 'waxwing serve'.
 
 The signatures are checked with the roots of --ca, -c or the context. DIR must be empty or not exist
 yet; its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
@@ -250,6 +254,7 @@ command again: it keeps the segments that it has.`,
 				fmt.Sprintf("entry %d of cluster %s as cluster %s", o.Index, o.Catalog.Cluster, report.Cluster), nil)
 			a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
 				report.Cluster, to.NodeID, to.Dir)
+			losttail.Advise(a, report.Descendant)
 			return showArchive(a, o, report, to.Dir)
 		},
 	}
@@ -257,6 +262,7 @@ command again: it keeps the segments that it has.`,
 	f.addEntry(c)
 	c.Flags().StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")
 	c.Flags().StringVar(&to.NodeID, "node-id", "", "name of the node that will run on it (node.id)")
+	losttail.AddMinEpoch(c, &to.MinEpoch)
 	loadKeys = a.KeyFlag(c)
 	return c
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
@@ -45,6 +46,8 @@ type snapshotJSON struct {
 	Segments    []snapshot.Segment `json:"segments,omitempty"`
 	NewCluster  string             `json:"new_cluster,omitempty"`
 	DataDir     string             `json:"data_dir,omitempty"`
+
+	Recovered *recovery.Descendant `json:"recovered,omitempty"`
 }
 
 // headJSON converts the header of a snapshot.
@@ -292,7 +295,7 @@ and its signature is checked with the roots of --ca, -c or the context.`,
 }
 
 func newSnapshotRestore(a *cli.App) *cobra.Command {
-	var dir, node string
+	var to recovery.RestoreOptions
 	var loadKeys func() (*keyring.Ring, error)
 	var decrypt keyFlags
 	c := &cobra.Command{
@@ -300,37 +303,37 @@ func newSnapshotRestore(a *cli.App) *cobra.Command {
 		Short: "Create the data folder of a new cluster from a backup",
 		Long: `Create a data folder from a backup. The result is a new cluster with one node and a new cluster ID.
 It has the records, offsets, publishers, topics, policy, revocations and producers of the backup.
-Start it with 'waxwing serve'.
+Open transactions are aborted, and the command prints what is left to do for clients. Start it
+with 'waxwing serve'.
 
 The command verifies the whole backup before it writes anything. DIR must be empty or not exist yet;
 its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
 command again, or delete DIR.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			if dir == "" || node == "" {
+		RunE: func(c *cobra.Command, list []string) (err error) {
+			if to.Dir == "" || to.NodeID == "" {
 				return cli.UsageError("snapshot restore: --data-dir and --node-id are required")
 			}
-			if err := identity.CheckNode(node); err != nil {
-				return cli.UsageError("--node-id %q cannot be part of an identity: %w", node, err)
+			if err := identity.CheckNode(to.NodeID); err != nil {
+				return cli.UsageError("--node-id %q cannot be part of an identity: %w", to.NodeID, err)
 			}
-			keys, err := loadKeys()
-			if err != nil {
+			if to.Keys, err = loadKeys(); err != nil {
 				return err
 			}
-			return restoreSnapshot(c.Context(), a, &decrypt, list[0], dir, node, keys)
+			return restoreSnapshot(c.Context(), a, &decrypt, list[0], to)
 		},
 	}
 	decrypt.add(c)
 	f := c.Flags()
-	f.StringVar(&dir, "data-dir", "", "data folder to create (node.data_dir)")
-	f.StringVar(&node, "node-id", "", "name of the node that will run on it (node.id)")
+	f.StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")
+	f.StringVar(&to.NodeID, "node-id", "", "name of the node that will run on it (node.id)")
+	losttail.AddMinEpoch(c, &to.MinEpoch)
 	loadKeys = a.KeyFlag(c)
 	return c
 }
 
 // restoreSnapshot creates the data folder and prints a summary.
-func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name, dir, node string,
-	keys *keyring.Ring) error {
+func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, to recovery.RestoreOptions) error {
 	cli.SetUmask()
 	f, err := os.Open(name)
 	if err != nil {
@@ -345,16 +348,18 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name, dir, no
 	if backup.Reader, err = backup.open("verifying"); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	restored, err := recovery.Restore(ctx, recovery.RestoreOptions{File: backup, Dir: dir, NodeID: node, Keys: keys})
+	to.File = backup
+	restored, err := recovery.Restore(ctx, to)
 	progress.Stop()
 	if err != nil { // the folder may belong to something else and must not change
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	cli.AuditOffline(dir, node, "snapshot restore", name+" as cluster "+restored.Cluster, nil)
+	cli.AuditOffline(to.Dir, to.NodeID, "snapshot restore", name+" as cluster "+restored.Cluster, nil)
 	j := reportJSON(name, &restored.SnapshotReport)
-	j.NewCluster, j.DataDir = restored.Cluster, dir
-	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", dir,
-		restored.Cluster, node, dir)
+	j.NewCluster, j.DataDir, j.Recovered = restored.Cluster, to.Dir, restored.Descendant
+	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
+		restored.Cluster, to.NodeID, to.Dir)
+	losttail.Advise(a, restored.Descendant)
 	return showSnapshot(a, j)
 }
 

@@ -1,0 +1,54 @@
+package losttail
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// AddMinEpoch adds the flag --min-epoch.
+func AddMinEpoch(c *cobra.Command, epoch *state.Epoch) {
+	c.Flags().Func("min-epoch", "give Kafka clients at least this leader `epoch`; the default follows the clock",
+		func(text string) error {
+			n, err := strconv.ParseUint(text, 10, 32)
+			if err != nil || n > uint64(state.RecoverEpochMax) {
+				return fmt.Errorf("it must be a number up to %d", state.RecoverEpochMax)
+			}
+			*epoch = state.Epoch(n)
+			return nil
+		})
+}
+
+// shown limits the lists; -o json has all.
+const shown = 50
+
+// Advise says what is left to do for the programs that cannot notice the new cluster.
+func Advise(a *cli.App, d *recovery.Descendant) {
+	a.Infof(`
+The new cluster has leader epoch %d. New records get offsets that lost ones may have had. The Go client, HTTPS
+cursors, Kafka groups and Kafka consumers that check leader epochs notice that. Left to do:
+- Rewind all other readers, or they skip new records: Kafka consumers without a group that use librdkafka before
+  2.1, kafka-python 2.0, sarama or kafka-go; groups without a committed offset; programs that store offsets.
+  Those that are past these offsets must go back to them, or to a time before %s:`, d.Epoch, cli.FormatTime(d.Time))
+	list(a, d.Ends, func(p recovery.PartitionEnd) string { return fmt.Sprintf("%s/%d: %d", p.Topic, p.Partition, p.End) })
+	if d.Retired > 0 {
+		a.Infof("- Restart all transactional producers (%s); they now get a fatal error. Open transactions aborted: %d",
+			cli.Plural(d.Retired, "id"), len(d.Aborted))
+		list(a, d.Aborted, strconv.Quote)
+	}
+	a.Infof("See docs/runbooks/lost-tail.md.")
+}
+
+func list[T any](a *cli.App, items []T, line func(T) string) {
+	for _, item := range items[:min(len(items), shown)] {
+		a.Infof("    %s", line(item))
+	}
+	if len(items) > shown {
+		a.Infof("    and %d more", len(items)-shown)
+	}
+}
