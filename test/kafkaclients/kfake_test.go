@@ -31,7 +31,7 @@ var ownFields = regexp.MustCompile(
 
 // kfakeDifferences are the fields in which the answers differ, and why. A line is "STEP.FIELD: WAXWING, KFAKE".
 var kfakeDifferences = map[string]string{
-	`LeaderEpoch: -1, \d$`:              "Waxwing has no leader epochs",
+	`LeaderEpoch: -?1, 0$`:              "Waxwing's first epoch is 1, and an error has none",
 	`^DescribeConfigs .*ConfigSynonyms`: "Kafka lists a config and then its defaults; Waxwing the first, kfake the rest",
 
 	// In these, Waxwing follows Kafka's source, and kfake does not.

@@ -19,6 +19,8 @@ type library struct {
 	lacks   map[string]string // the cells that the client cannot do with any broker, and why
 	missing string            // the Debian packages to install, if this machine cannot run the client
 	rereads bool              // it reads only in a group, so after an error it goes back to the committed offset
+
+	checksEpochs bool // it notices a restore without a group (KIP-320)
 }
 
 // python is the interpreter that sees Debian's packages.
@@ -52,7 +54,8 @@ func libraries(t *testing.T) []library {
 				"denied-metadata": "kafka-python 2.0 drops the error of its only topic and waits for max_block_ms",
 				transactions:      "kafka-python 2.0 has no transactions",
 				"null-header":     "kafka-python 2.0 refuses to send a header without a value"}},
-		{name: "franz-go", command: []string{purego, "franz-go"}, lacks: map[string]string{"no-lag": commitsRecords}},
+		{name: "franz-go", command: []string{purego, "franz-go"}, lacks: map[string]string{"no-lag": commitsRecords},
+			checksEpochs: true},
 		{name: "sarama", command: []string{purego, "sarama"}, lacks: map[string]string{"no-lag": commitsRecords}},
 		{name: "kafka-go", command: []string{purego, "kafka-go"},
 			lacks: map[string]string{
@@ -61,7 +64,7 @@ func libraries(t *testing.T) []library {
 				"empty-value":     "the Reader of kafka-go returns nil for an empty value",
 				"denied-metadata": "the Writer of kafka-go reports a topic that it may not see as unknown",
 				transactions:      "the Writer of kafka-go has no transactions"}},
-		{name: "confluent-kafka-go", command: []string{filepath.Join(dir, "confluent")}, missing: gcc},
+		{name: "confluent-kafka-go", command: []string{filepath.Join(dir, "confluent")}, missing: gcc, checksEpochs: true},
 	}
 }
 
@@ -73,7 +76,8 @@ func optionalLibraries(t *testing.T) (list []library) {
 		if err != nil {
 			t.Fatalf("javac: %v\n%s", err, out)
 		}
-		list = append(list, library{name: "java", command: []string{"java", "-cp", dir + ":" + classpath, "Driver"}})
+		list = append(list, library{name: "java", checksEpochs: true,
+			command: []string{"java", "-cp", dir + ":" + classpath, "Driver"}})
 	}
 	if modules := os.Getenv("KAFKA_NODE_PATH"); modules != "" {
 		const codec = "KafkaJS only has gzip"

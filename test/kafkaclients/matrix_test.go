@@ -18,7 +18,7 @@ bindings:
   - identity: spiffe://test.example/client/native
     allow:
       - {verbs: [publish, subscribe, manage], topics: [">"]}
-      - {verbs: [observe, admin]}
+      - {verbs: [observe, admin, backup]}
   - identity: "spiffe://test.example/client/*"
     allow:
       - {verbs: [publish], topics: ["*", "write-only.*"]}
