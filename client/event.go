@@ -79,6 +79,8 @@ type GapEvent struct {
 
 // RecreatedEvent says that a topic was deleted or recreated, so its unread records are gone. It is also the error that
 // Next returns when SubscribeOptions.OnEvent is nil; reading may continue after it. It matches ErrRecreated.
+//
+// It also comes after the cluster was recovered or restored. The topic is then read again from its first record.
 type RecreatedEvent struct{ Topic string }
 
 // TopicDeniedEvent says that the policy has taken a topic out of the subscription. It is
