@@ -31,8 +31,9 @@ var ownFields = regexp.MustCompile(
 
 // kfakeDifferences are the fields in which the answers differ, and why. A line is "STEP.FIELD: WAXWING, KFAKE".
 var kfakeDifferences = map[string]string{
-	`LeaderEpoch: -?1, 0$`:              "Waxwing's first epoch is 1, and an error has none",
-	`^DescribeConfigs .*ConfigSynonyms`: "Kafka lists a config and then its defaults; Waxwing the first, kfake the rest",
+	`LeaderEpoch: 1, 0$`:                 "Waxwing's first epoch is 1",
+	`^OffsetFetch .*LeaderEpoch: 1, -1$`: "committed offsets have the current epoch",
+	`^DescribeConfigs .*ConfigSynonyms`:  "Kafka lists a config and then its defaults; Waxwing the first, kfake the rest",
 
 	// In these, Waxwing follows Kafka's source, and kfake does not.
 	`^CreateTopics .*\.Configs(: |\[.*Source: 1, -1$)`:                  "all configs are listed, with their source",

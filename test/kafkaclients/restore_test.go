@@ -151,7 +151,7 @@ func restoredTransaction(c *cell, next func()) {
 		c.Skip("kcat reports a record only when it gets more input, so it has no last one to lose")
 	}
 	c.create(c.topic, 1)
-	p := c.start("producer", driver.Job{Action: driver.Transact}, plain(0))
+	p := c.start("producer", transacting, plain(0))
 	for number := range 2 {
 		p.send(plain(number))
 		c.await(p, "the record was written", func() bool { return p.count(driver.Answer) > number })
