@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -173,9 +174,17 @@ func TestRecoverShortened(t *testing.T) {
 			t.Errorf("found %+v", s.Report)
 		}
 		old := s.Report.Cluster
-		if err := errors.Join(s.Recover(t.Context(), recoverOptions), s.Close()); err != nil {
-			t.Fatal(err)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := errors.Join(s.Recover(ended, recoverOptions), s.Close()); err == nil {
+			t.Fatal("the recovery was not interrupted")
 		}
+		if !withMark { // as after a crash right after the decision
+			if err := os.Remove(filepath.Join(dir, "raft", "MARK")); err != nil {
+				t.Fatal(err)
+			}
+		}
+		recoverFolder(t, dir)
 		after := clustertest.Start(t, dir)
 		if v := after.Replica.View(); v.ClusterID() == old || len(v.Ancestors()) != 1 || v.Ancestors()[0].Cluster != old {
 			t.Errorf("cluster %s continues as %s, with the ancestors %v", old, v.ClusterID(), v.Ancestors())

@@ -57,6 +57,11 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 		}
 		s.Report.State = RecoveryUnfinished
 	}
+	if s.Report.Missing != "" { // a crash came after the decision, and before the log had noted its new end
+		if err := s.write(o, func(log *raftlog.Log) error { return log.ExpectLast(s.Report.Last) }); err != nil {
+			return fmt.Errorf("recover: accept the loss: %w", err)
+		}
+	}
 	if err := s.seal(ctx, o); err != nil {
 		return fmt.Errorf("recover: seal the recovered segment: %w; run it again", err)
 	}
