@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -114,6 +115,7 @@ func (w *watchedCluster) begin() *member {
 }
 
 func (w *watchedCluster) kill(id string) {
+	synctest.Wait() // a node closes its listener only once it runs
 	w.mu.Lock()
 	delete(w.replicas, id)
 	w.mu.Unlock()

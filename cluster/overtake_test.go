@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -32,17 +33,22 @@ var (
 	errLost    = errors.New("the test has lost the message")
 )
 
-// TestMessagesOvertake delays and loses single messages among five voters and a standby, while leadership moves,
-// nodes crash and disks are slow. Raft's invariants hold throughout, and nothing acknowledged is lost.
+// TestMessagesOvertake delays and loses single messages among five or three voters and a standby, while
+// leadership moves, nodes crash and disks are slow. Raft's invariants hold throughout, and
+// nothing acknowledged is lost.
 func TestMessagesOvertake(t *testing.T) {
-	first, seeds := lane.Seed(t), lane.Pick(1, 10, 2000)
+	first, seeds := lane.Seed(t), lane.Pick(1, 25, 2000)
+	if lane.RaceDetector() {
+		seeds = max(seeds/5, 1)
+	}
 	if *overtakeSeeds > 0 {
 		seeds = *overtakeSeeds
 	}
 	for seed := first; seed-first < uint64(seeds) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := &overtakeRun{watchedCluster: newWatchedCluster(t, fiveVoters...), random: rand.New(rand.NewPCG(seed, 0))}
+				r := &overtakeRun{watchedCluster: newWatchedCluster(t, slices.Clip(fiveVoters[:5-seed%2*2])...),
+					random: rand.New(rand.NewPCG(seed, 0))}
 				r.play()
 			})
 		})
@@ -67,7 +73,7 @@ func (r *overtakeRun) play() {
 	p := createTopic(r.t, leader.Replica, "orders")
 	acknowledged := 0
 	stop := tick.Start(r.t.Context(), func(ctx context.Context) { acknowledged = r.publishUntil(ctx, p) })
-	for range 6 {
+	for range 8 {
 		r.round()
 	}
 	r.setDelay(nil)
@@ -110,34 +116,68 @@ func (r *overtakeRun) publishUntil(ctx context.Context, p topic.PartitionID) int
 	return next
 }
 
-// messageClass is the requests of one kind from a node or to it, or their answers.
+// messageClass is the requests of one kind, or their answers, that arrive at a node or leave it.
 type messageClass struct {
 	node             string
 	kind             messageKind
-	outgoing, answer bool
+	arriving, answer bool
 }
 
-// round makes half of the classes of one or two nodes slow, and then causes trouble.
-func (r *overtakeRun) round() {
-	pick := func() string { return r.ids[r.random.IntN(len(r.ids))] }
-	victim, slow := pick(), map[messageClass]time.Duration{}
-	for _, node := range []string{victim, pick(), "n4"}[:1+r.random.IntN(3)] {
+// slowClasses draws the delays for the messages of some nodes. Requests and answers that go the same way mostly share
+// their fate.
+func (r *overtakeRun) slowClasses(nodes []string) map[messageClass]time.Duration {
+	slow := map[messageClass]time.Duration{}
+	draw := func(kind messageKind, arriving bool) time.Duration {
+		chance := 0.2
+		if arriving && kind != heartbeats && kind != timeoutNow { // if these are late, too, the node is just cut off
+			chance = 0.7
+		}
+		if r.random.Float64() >= chance {
+			return 0
+		}
+		return r.upTo(cluster.ElectionDefault*3/2) + r.upTo(cluster.ElectionDefault*3/2)
+	}
+	for _, node := range nodes {
 		for _, kind := range messageKinds {
-			for i := range 4 {
-				if r.random.IntN(3) == 0 {
-					slow[messageClass{node, kind, i&1 == 0, i&2 == 0}] = r.upTo(3 * cluster.ElectionDefault)
+			for _, arriving := range []bool{true, false} {
+				requests := draw(kind, arriving)
+				answers := requests
+				if r.random.IntN(4) == 0 {
+					answers = draw(kind, arriving)
 				}
+				slow[messageClass{node, kind, arriving, false}] = requests
+				slow[messageClass{node, kind, arriving, true}] = answers
 			}
 		}
 	}
+	maps.DeleteFunc(slow, func(_ messageClass, d time.Duration) bool { return d == 0 })
+	return slow
+}
+
+// round makes some messages of up to three nodes slow, and then causes trouble.
+func (r *overtakeRun) round() {
+	pick := func() string { return r.ids[r.random.IntN(len(r.ids))] }
+	order := slices.Clone(r.ids)
+	r.random.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	if r.random.IntN(4) > 0 { // most rounds begin in peace, and with a follower
+		r.setDelay(nil)
+		if string(r.ready(r.ids...).id) == order[0] {
+			slices.Reverse(order)
+		}
+	}
+	victim := order[0]
+	slow := r.slowClasses([]string{victim, "n4", pick()}[:1+r.random.IntN(3)])
 	r.note("slow: %v", slow)
 	var mu sync.Mutex
 	random := rand.New(rand.NewPCG(r.random.Uint64(), 1)) // Guarded by mu.
 	r.setDelay(func(m message) error {
-		wait := slow[messageClass{m.from, m.kind, true, m.answer != nil}] +
-			slow[messageClass{m.to, m.kind, false, m.answer != nil}]
+		answer := m.answer != nil
+		wait := slow[messageClass{m.from, m.kind, answer, answer}] + slow[messageClass{m.to, m.kind, !answer, answer}]
 		mu.Lock()
 		part, lost := 0.5+random.Float64()/2, wait > 0 && random.IntN(20) == 0
+		if m.kind == votes && answer && random.IntN(len(r.ids)) > 2 { // so that elections wait for their last vote
+			part = 0
+		}
 		mu.Unlock()
 		if time.Sleep(time.Duration(part * float64(wait))); lost {
 			return errLost
@@ -154,25 +194,25 @@ func (r *overtakeRun) round() {
 		r.setSlowDisk(other, r.upTo(2*time.Second))
 		defer r.setSlowDisk(other, 0)
 	}
-	for _, to := range []string{victim, pick(), pick()} {
+	for _, to := range order[:3] {
 		r.campaign(to)
-		time.Sleep(r.upTo(time.Second))
+		time.Sleep(cluster.ElectionDefault/2 + r.upTo(cluster.ElectionDefault/4))
 	}
-	time.Sleep(r.upTo(time.Second))
+	time.Sleep(r.upTo(2 * time.Second))
 }
 
 func (r *overtakeRun) upTo(d time.Duration) time.Duration {
 	return time.Duration(r.random.Int64N(int64(d)))
 }
 
-// campaign makes a node a candidate by a transfer. Without a leader, all nodes give up waiting for one.
+// campaign makes a node a candidate by a transfer. Without a leader, the node gives up waiting for one.
 func (r *overtakeRun) campaign(id string) {
 	for _, m := range r.nodes {
 		if !m.Replica.IsLeader() || string(m.id) == id {
 			continue
 		}
 		r.note("%s transfers to %s", m.id, id)
-		if r.random.IntN(3) == 0 {
+		if r.random.IntN(4) == 0 {
 			r.transfers.Go(func() { _ = m.change(r.t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: id}) })
 			return
 		}
@@ -183,7 +223,7 @@ func (r *overtakeRun) campaign(id string) {
 		})
 		return
 	}
-	for _, m := range r.nodes {
+	if m := r.nodes[id]; m != nil {
 		m.hurry()
 	}
 }
