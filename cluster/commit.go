@@ -38,7 +38,7 @@ func (a *appender) check(cmd []byte) error {
 	if kind == state.CommandRecover {
 		return errRecoverRunning
 	}
-	if err := cmp.Or(a.conflict(), fenced(a.view())); err != nil && state.IsAboutData(cmd) { // admins must be able to act
+	if err := cmp.Or(a.conflict(), fenced(a.view())); err != nil && state.ServesClient(cmd) { // admins must be able to act
 		return err
 	}
 	if a.view().NeedsUpgrade(cmd) {

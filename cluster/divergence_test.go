@@ -133,6 +133,14 @@ func TestNoMajorityRefusesWrites(t *testing.T) {
 				t.Errorf("the status of %s: %q", m.ID, m.Stuck)
 			}
 		}
+		for _, id := range []string{"n2", "n3"} { // silence is no agreement
+			f.nodes[id].Replica.Links().Suspend(errors.New("the test stops them"))
+			defer f.nodes[id].Replica.Links().Resume()
+		}
+		time.Sleep(3 * time.Second)
+		if err := leader.Status().Stuck; !errors.Is(err, divergence.ErrConflict) {
+			t.Errorf("while the others are silent: %v", err)
+		}
 	})
 }
 

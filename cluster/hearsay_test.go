@@ -163,6 +163,13 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 			publish(p, 1, 0, smallBody(0))); err != nil || !r.Status.Done() {
 			t.Errorf("a publish: %+v, %v", r, err)
 		}
+		for principal, allowed := range map[string]bool{"broker/n4": true, "broker/n1": false, "client/broker/n4": false} {
+			c := state.Certificate{Principal: "spiffe://test.example/" + principal}
+			renewal := state.Encode(&state.IssueCertificate{Certificate: c, Previous: c})
+			if _, _, err := standby.Replica.SubmitAndWait(t.Context(), cluster.AuthVersion{}, renewal); (err == nil) != allowed {
+				t.Errorf("the renewal of %s: %v", principal, err)
+			}
+		}
 		if len(standby.Replica.TicketSecrets()) > 0 {
 			t.Error("with a ticket key, the standby can resume a session as an admin")
 		}
@@ -207,6 +214,30 @@ func TestMissedPromotion(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.nodes[away].Replica.Links().Resume()
+		f.ready(f.ids...).fill(t, p, 20, 30)
+		f.same()
+	})
+}
+
+// TestFormerStandbyLeads: a voter was away while a standby was removed, joined as a voter, and became leader.
+func TestFormerStandbyLeads(t *testing.T) {
+	lane.Slow(t)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, p := f.startWithRecords()
+		f.addStandby(leader)
+		f.staysStandby("n4", "at first")
+		away := f.follower(leader).Replica.Links()
+		away.Suspend(errors.New("the test stops them"))
+		f.remove(leader, "n4")
+		f.wipe("n4")
+		f.adopt("n4")
+		f.start("n4", f.joiner("n4", string(leader.id)))
+		f.join(leader, "n4")
+		eventually(t, "n4 votes", func() bool { return leader.voter("n4") })
+		if err := leader.change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: "n4"}); err != nil {
+			t.Fatal(err)
+		}
+		away.Resume()
 		f.ready(f.ids...).fill(t, p, 20, 30)
 		f.same()
 	})

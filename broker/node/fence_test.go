@@ -97,6 +97,11 @@ func TestClientFencesTheOldSite(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
+		restored := s.new.Nodes["n1"]
+		replayed := &restored.Replica.View().Fencing().Offers[0].Fence
+		if m := restored.Dial(t, "app").Request(replayed); brokertest.Code(m) != protocol.CodeInvalid {
+			t.Errorf("a client replaces the fence at the new site: %+v", m)
+		}
 		s.new.Stop("n1")
 		if err := s.publish(app); err == nil {
 			t.Error("the old site acknowledges a record of a client of the new site")

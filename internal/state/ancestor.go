@@ -30,7 +30,7 @@ type Ancestor struct {
 	Index   uint64
 	Chain   Chain
 	TimeMs  int64    // log time, unix ms
-	Members []Member // that were not removed, with only the fields of SetMember; a survivor is among them
+	Members []Member // that were neither removed nor standbys, with only the fields of SetMember
 
 	ends []Position // of all its partitions, by id
 }
@@ -85,7 +85,7 @@ func (m *Machine) addAncestor() {
 	a := &Ancestor{Cluster: m.next.clusterID, Epoch: m.next.epoch, Index: old.applied, Chain: old.chain,
 		TimeMs: old.timeMs}
 	for k := range old.members.all() {
-		if !k.Removed {
+		if !k.Removed && !k.Standby {
 			a.Members = append(a.Members,
 				Member{Node: k.Node, Disk: k.Disk, Peer: k.Peer, Client: k.Client, Software: k.Software})
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
@@ -263,8 +264,35 @@ func NeedsNoVote(cmd []byte, node string) bool {
 	if k := kind(CommandKind(cmd)); IsAboutData(cmd) || k == kindRotateSegment || k == kindBeginErase {
 		return true
 	}
+	if c := issueOf(cmd); c != nil { // an issuing standby renews its own certificate
+		return c.Previous.Principal == c.Certificate.Principal && pathOf(c.Certificate.Principal) == "broker/"+node
+	}
 	described, ok := DescribedNode(cmd)
 	return ok && described == node
+}
+
+// ServesClient reports whether a command is about data, or issues a certificate to a client.
+func ServesClient(cmd []byte) bool {
+	c := issueOf(cmd)
+	return IsAboutData(cmd) || c != nil && !strings.HasPrefix(pathOf(c.Certificate.Principal), "broker/")
+}
+
+// issueOf returns nil for any other command.
+func issueOf(cmd []byte) *IssueCertificate {
+	if kind(CommandKind(cmd)) != kindIssueCertificate {
+		return nil
+	}
+	c := new(IssueCertificate)
+	if decode(cmd[2:], kindIssueCertificate, c) != nil {
+		return nil
+	}
+	return c
+}
+
+// pathOf returns what follows the trust domain in a principal.
+func pathOf(principal string) string {
+	_, path, _ := strings.Cut(strings.TrimPrefix(principal, "spiffe://"), "/")
+	return path
 }
 
 // DescribedNode returns the node that describes itself in a command. ok is false for any other command.

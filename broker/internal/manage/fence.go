@@ -11,11 +11,15 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// AddFence takes a fence from any client: its signature is the authority.
+// AddFence takes the fence of this cluster from any client: its signature is the authority. It keeps one for an
+// ancestor only if the signer brings it, because every client knows the earlier ones.
 func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *request.Error) {
 	cmd, fail := checkFence(c.Node, m)
 	if fail != nil {
 		return nil, fail
+	}
+	if m.Old != c.Node.Replica.View().ClusterID() && cmd.By != string(c.Peer.Principal) {
+		return nil, request.Invalid("the fence is not for this cluster, and only %s may add it here", cmd.By)
 	}
 	return doFence(c, j, state.Encode(cmd))
 }

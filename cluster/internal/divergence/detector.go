@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
@@ -117,16 +118,22 @@ func (d *Detector) compare(ctx context.Context) {
 	}
 	voters := d.options.Node.Voters()
 	others := raftnode.Without(voters, d.options.Node.ID())
+	if l := d.options.Node.Leader().Get().Remote(); l.ID != "" { // after a long absence, no known voter may be left
+		leader := raft.Server{ID: raft.ServerID(l.ID), Address: raftnode.Address(l.ID, l.Address)}
+		others = append(raftnode.Without(others, l.ID), leader)
+	}
 	answers := d.voters.ask(ctx, others, q)
-	if at, differs := d.firstDifference(q, answers); !differs {
+	answered, unopposed := len(answers) > 0, len(answers)+1 > len(voters)/2
+	switch at, differs := d.firstDifference(q, answers); {
+	case differs && at.Index == 0:
+		d.judge(len(voters), at, answers)
+	case differs:
+		d.judge(len(voters), at, d.voters.ask(ctx, others, at)) // all at the same entry, so that they can agree
+	case unopposed: // silence ends no conflict
 		d.conflict.Store(nil)
 		d.differs.Store(false)
-	} else if at.Index == 0 {
-		d.judge(len(voters), at, answers)
-	} else {
-		d.judge(len(voters), at, d.voters.ask(ctx, others, at)) // all at the same entry, so that they can agree
 	}
-	if len(answers) > 0 {
+	if answered {
 		d.compared.Store(q.Index)
 	}
 }

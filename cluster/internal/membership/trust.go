@@ -25,7 +25,7 @@ func (d *Directory) Believes(node string) bool {
 	}
 	heard := d.heard()
 	if i := slices.IndexFunc(heard, func(n protocol.NodeAddress) bool { return n.Node == node }); i >= 0 {
-		return heard[i].Voter && !d.options.View().IsStandby(node)
+		return heard[i].Voter
 	}
 	return !d.isExcluded(node) && (d.isJoining() || d.join.Contains(node) && !raftnode.Contains(servers, node))
 }

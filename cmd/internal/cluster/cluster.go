@@ -290,7 +290,7 @@ removed.`,
 // afterRemoval revokes a node that was removed, or says that its certificate is still valid.
 func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string, revoke bool) error {
 	if !revoke {
-		a.Infof("node %s is removed; its certificate is still valid: to revoke it, run this again with --revoke", node)
+		a.Infof("node %[1]s is removed, but not revoked; for that, run: waxwing cluster remove %[1]s --revoke", node)
 		return nil
 	}
 	own, err := url.Parse(c.Welcome().Identity)
@@ -299,7 +299,7 @@ func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string
 		_, err = c.Revocations().Add(ctx, entry, false)
 	}
 	if err != nil {
-		return fmt.Errorf("node %s is removed, but not revoked; run this again: %w", node, err)
+		return fmt.Errorf("node %s is removed, but not revoked: %w", node, err)
 	}
 	a.Infof("node %s is removed and revoked", node)
 	return nil

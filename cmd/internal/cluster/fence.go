@@ -18,7 +18,7 @@ func newClusterFence(a *cli.App) *cobra.Command {
 the new cluster after a real failover, and never after a rehearsal.
 
 The statement is signed with your key. The nodes and Go clients of the new cluster carry it to the
-old one, which then refuses all writes, and all clients but those with the right "admin" or
+old one, which then refuses all records, and all clients but those with the right "admin" or
 "observe". It counts while your certificate is valid and an admin's in the old cluster; otherwise
 run the command again. 'waxwing cluster status' warns until the old cluster has confirmed it.`,
 		Args: cli.Args(cobra.NoArgs),
