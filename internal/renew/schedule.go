@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -34,7 +35,8 @@ func IfDue(ctx context.Context, certFile string, renew func(context.Context) err
 }
 
 // Run calls renew whenever the certificate in certFile is due, until ctx ends. After an error it tries again, after
-// 1 s at first and 30 s at most. failed gets each error that differs from the one before.
+// 1 s at first and 30 s at most, but within 1 s while the folder is busy. failed gets each error that differs from the
+// one before.
 func Run(ctx context.Context, certFile string, renew func(context.Context) error, failed func(error)) {
 	retry, reported := retryMin, ""
 	for {
@@ -45,6 +47,8 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 		}
 		if left > 0 {
 			retry, reported = retryMin, ""
+		} else if errors.Is(err, ErrBusy) { // the certificates of a folder are often due together, and must take turns
+			left = rand.N(retryMin)
 		} else { // also after a success: by a wrong clock, the new certificate may be due at once
 			left, retry = retry, min(2*retry, retryMax)
 		}
