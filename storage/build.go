@@ -32,6 +32,8 @@ type builder struct {
 	written   int              // how many of the batches passed to write are written
 	values    values           // of the current write; the next one reuses their memory
 	task      *background.Task // paces writing and sealing; nil = full speed
+
+	checkpointBytes int // written so far
 }
 
 // firstError keeps the first error that Badger has logged, because Badger does not return the errors of its background
@@ -222,6 +224,7 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 		}
 		_, _ = hash.Write(chunk)
 		n++
+		b.checkpointBytes += len(chunk)
 		if pending += len(chunk); pending >= chunkBytesMax { // limits the memory
 			if err := wb.Flush(); err != nil {
 				return n, 0, err
