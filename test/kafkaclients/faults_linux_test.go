@@ -86,7 +86,7 @@ func TestClientsPassANodeWithoutQuorum(t *testing.T) {
 	lane.Need(t, 3, "X-02")
 	n, m := startNemesis(t)
 	c, alone := m.newCell(t, library{name: "franz-go"}, "quorum"), n.cluster.IDs[0]
-	defer n.cut(alone)()
+	defer n.Cut(alone)()
 	n.cluster.Process(alone).AwaitLog(`"clients are served","now":false`)
 	for range 20 { // each asks a random seed first
 		_, _, err := c.kafkaClient(nativeName, kgo.TransactionalID(c.topic)).ProducerID(c.ctx)
@@ -97,7 +97,8 @@ func TestClientsPassANodeWithoutQuorum(t *testing.T) {
 // nemesis causes the faults.
 type nemesis struct {
 	*testing.T
-	*links
+	*processtest.Links
+	cluster   *processtest.Cluster
 	pipelines []*pipeline
 	killed    string // the node that is down on purpose
 }
@@ -105,9 +106,9 @@ type nemesis struct {
 func startNemesis(t *testing.T) (*nemesis, *matrix) {
 	cluster := processtest.New(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
 		Settings: map[string]string{"kafka.initial_rebalance_delay": "0s"}})
-	n := &nemesis{T: t, links: newLinks(t, cluster)}
+	n := &nemesis{T: t, Links: processtest.NewLinks(t, cluster, cluster.IDs...), cluster: cluster}
 	for _, id := range cluster.IDs {
-		n.spawn(id)
+		n.Spawn(id)
 	}
 	cluster.Await(cluster.IDs...)
 	return n, &matrix{cluster: cluster, native: cluster.Dial(t, cluster.ClientOptions(nativeName, 0))}
@@ -125,12 +126,12 @@ func (n *nemesis) inflict(r round) {
 		n.killed = leader
 		defer func() { n.killed = "" }()
 		defer n.cluster.Await(leader)
-		defer n.spawn(leader)
+		defer n.Spawn(leader)
 	case paused:
 		_ = process.Signal(syscall.SIGSTOP)
 		defer process.Signal(syscall.SIGCONT)
 	case cutOff:
-		defer n.cut(leader)()
+		defer n.Cut(leader)()
 	}
 	if <-time.After(r.length); r.length == 0 {
 		n.awaitProgress()
