@@ -8,21 +8,22 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck vuln house static race modules kafka browser compose fuzz
-NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients s3 fuzz-long
+FULL    := workflows style staticcheck vuln house static race modules kafka browser soak compose fuzz
+NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients s3 soak-long fuzz-long
 
 # The tests of lane 2 that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
 SMOKE := TestScripts|TestC01KillNineOfThree|TestC02PowerCut|TestStandbyPage|TestArchivePage|TestDevKcat
 
 FUZZTIME ?= 2s
+SOAKTIME ?= 3m
 
 ALL_MODULES = $(dir $(shell git ls-files '*go.mod'))
 MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/kubernetes test/openapiclient
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/decisions/0270-time-of-the-checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) race-long fuzz-long
+SHARED := $(CHECK) $(FULL) race-long soak-long fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 
@@ -130,6 +131,10 @@ kafka: report ## the matrix of Kafka clients
 browser: report ## the web page in Chromium
 	$(call test_module,test/browsertest)
 
+soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=failover or restore chooses how it ends
+	$(GO) vet -C test/soak .
+	$(GO) test -C test/soak -v -timeout 0 . -soak.time $(SOAKTIME) -soak.ending '$(SOAKENDING)'
+
 compose: static ## the compose file, with the real binary, where there is a Docker engine
 	@.ci/compose
 
@@ -163,6 +168,9 @@ kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz
 s3: ## the archive against a real S3 server, which is compiled first
 	$(GO) vet -C test/s3 .
 	$(GO) test -C test/s3 -count=1 -v -timeout 1h .
+
+soak-long:
+	@$(MAKE) --no-print-directory soak SOAKTIME=45m
 
 fuzz-long:
 	@.ci/fuzz 10m -fuzz=Fuzz

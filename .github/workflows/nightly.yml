@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
-        part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, s3, fuzz-long]
+        part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, s3, soak-long, fuzz-long]
     container:
       image: golang:1.26-bookworm
       options: --privileged # power cuts and small disks mount file systems

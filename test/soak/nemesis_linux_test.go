@@ -1,0 +1,160 @@
+package soak
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// action is a row in a table of the nemesis. It returns when it has ended what it began.
+type action struct {
+	name string
+	run  func(*nemesis)
+}
+
+// disruptions take nodes away, one disruption at a time.
+var disruptions = []action{
+	{"kill a node", func(n *nemesis) { n.crash(n.victim(nodes[1:])) }},
+	{"kill a majority", func(n *nemesis) { n.crash(voters[1:]...) }},
+	{"pause a node", pause},
+	{"cut a node off", func(n *nemesis) { n.suffer(n.links.Cut(n.victim(nodes))) }},
+	{"delay links", func(n *nemesis) { n.suffer(n.links.Delay(n.victim(nodes), n.upTo(3*time.Second))) }},
+	{"rolling restart", restart},
+	{"replace a disk", replaceDisk},
+}
+
+// nemesis runs the actions of one table in random order, each once before any is repeated.
+type nemesis struct {
+	*load
+	random *rand.Rand
+	table  []action
+	deck   []action       // still to be run
+	counts map[string]int // by name
+}
+
+func newNemesis(l *load, table []action, random *rand.Rand) *nemesis {
+	return &nemesis{load: l, random: random, table: table, counts: map[string]int{}}
+}
+
+// run runs actions until a time, and at least one. It calls after when each has ended.
+func (n *nemesis) run(until time.Time, after func()) {
+	for more := true; more; more = time.Now().Before(until) && n.ctx.Err() == nil {
+		if len(n.deck) == 0 {
+			n.deck = slices.Clone(n.table)
+		}
+		i := n.random.IntN(len(n.deck))
+		a := n.deck[i]
+		n.deck = slices.Delete(n.deck, i, i+1)
+		tick.Pause(n.ctx, n.upTo(4*time.Second))
+		n.logf("%s", a.name)
+		a.run(n)
+		n.counts[a.name]++
+		after()
+	}
+}
+
+func (n *nemesis) upTo(d time.Duration) time.Duration {
+	return time.Duration(n.random.Int64N(int64(d)))
+}
+
+// victim chooses one of the nodes, and prefers the leader.
+func (n *nemesis) victim(ids []string) string {
+	id, preferLeader := ids[n.random.IntN(len(ids))], n.random.IntN(2) == 0
+	if leader := n.status().Leader; preferLeader && slices.Contains(ids, leader) {
+		id = leader
+	}
+	n.logf("  it is %s", id)
+	return id
+}
+
+// suffer ends a fault after some time: mostly about that of an election, and sometimes after all leases have ended.
+func (n *nemesis) suffer(heal func()) {
+	defer heal()
+	length := n.upTo(6 * time.Second)
+	if n.random.IntN(8) == 0 {
+		length += 15 * time.Second
+	}
+	tick.Pause(n.ctx, length)
+}
+
+func (n *nemesis) crash(ids ...string) {
+	n.kill(ids...)
+	n.suffer(func() { n.spawn(ids...) })
+}
+
+func pause(n *nemesis) {
+	p := n.Process(n.victim(nodes))
+	n.must(p.Signal(syscall.SIGSTOP))
+	n.suffer(func() { _ = p.Signal(syscall.SIGCONT) })
+}
+
+func restart(n *nemesis) {
+	ctx, cancel := context.WithTimeout(n.ctx, patience)
+	defer cancel()
+	for _, id := range nodes[1:] {
+		n.stopping.Store(n.Process(id), true)
+		if err := n.Process(id).Stop(ctx); err != nil {
+			n.must(fmt.Errorf("stop %s: %w", id, err))
+		}
+		n.spawn(id)
+		n.awaitCaughtUp(nodes)
+	}
+}
+
+func replaceDisk(n *nemesis) {
+	id := n.victim(nodes[1:])
+	disk := func(status client.ClusterInfo) string { return status.Members[slices.Index(nodes, id)].Disk }
+	old := disk(n.status())
+	n.kill(id)
+	n.must(os.RemoveAll(n.File("data-" + id)))
+	n.spawn(id)
+	n.await("replace "+id, func(ctx context.Context) error {
+		err := n.admin.Cluster().Replace(ctx, id)
+		if status := n.status(); err != nil && len(status.Members) == len(nodes) && disk(status) != old {
+			return nil // an earlier attempt has succeeded
+		}
+		return err
+	})
+}
+
+// status returns the cluster while it has a leader.
+func (l *load) status() (status client.ClusterInfo) {
+	l.await("a leader", func(ctx context.Context) (err error) {
+		if status, err = l.admin.Cluster().Status(ctx); err == nil && status.Leader == "" {
+			err = errors.New("there is none")
+		}
+		return err
+	})
+	return status
+}
+
+// committed returns a raft index that includes everything acknowledged so far.
+func (l *load) committed() (index uint64) {
+	l.await("the commit index", func(ctx context.Context) error {
+		if _, err := l.admin.Topics().Get(ctx, events); err != nil { // the client's next node has applied it all
+			return err
+		}
+		status, err := l.admin.Cluster().Status(ctx)
+		for _, m := range status.Members {
+			index = max(index, m.Applied)
+		}
+		return err
+	})
+	return index
+}
+
+// awaitCaughtUp waits until nodes have their roles, and everything acknowledged so far.
+func (l *load) awaitCaughtUp(ids []string) {
+	index := l.committed()
+	l.awaitMembers(l.admin, ids, "nodes to catch up", func(m *client.MemberInfo) bool {
+		return m.Applied >= index && m.ToFetch == 0 && m.Role != client.MemberLearner
+	})
+}

@@ -1,0 +1,192 @@
+package soak
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// operations are what an operator does meanwhile, one at a time. Most are repeated until they succeed.
+var operations = []action{
+	{"transfer leadership", transfer},
+	{"change the encryption key", changeKey},
+	{"erase", func(n *nemesis) { n.erase() }},
+	{"change the policy", changePolicy},
+	{"add a partition", addPartition},
+	{"save a snapshot", saveSnapshot},
+	{"pause the group", pauseGroup},
+	{"abort transactions", func(n *nemesis) { n.abortTransactions() }},
+	{"scrub", scrub},
+	{"create and delete a topic", churnTopic},
+}
+
+// policy returns the policy, in which the guest may publish or not.
+func policy(guestPublishes bool) []byte {
+	denied := map[bool]string{true: "nothing", false: events}[guestPublishes]
+	return fmt.Appendf(nil, `
+bindings:
+  - identity: %q
+    allow:
+      - {verbs: [publish, subscribe, consume, manage, describe], topics: [">"], groups: [">"]}
+      - {verbs: [transact], transactional_ids: [">"]}
+      - {verbs: [observe, admin, backup]}
+  - identity: %q
+    deny: [{verbs: [publish], topics: [%s]}]
+quotas:
+  - {identity: %q, publish: %dKiB/s}
+  - {identity: %[1]q, publish: 1MiB/s, read: 1MiB/s}
+  - {topics: ">", storage: 10GiB}
+`, identityOf("*"), identityOf("guest"), denied, identityOf(bulk), bulkQuota>>10)
+}
+
+// create creates the topics and the native group.
+func (l *load) create() {
+	for name, spec := range map[string]client.TopicSpec{
+		events:      {Partitions: 2},
+		debits:      {Partitions: outputPartitions},
+		credits:     {Partitions: outputPartitions},
+		deadLetters: {},
+		prices:      {Compact: true, TombstoneAge: time.Minute},
+		bulk:        {MaxAge: 5 * time.Second},
+	} {
+		l.createTopic(name, spec)
+	}
+	l.await("create the group", func(ctx context.Context) error {
+		_, _, err := l.admin.Groups().Create(ctx, handlers, client.GroupSpec{Topics: []string{events}, AckWait: ackWait,
+			Backoff: []time.Duration{100 * time.Millisecond}, DeadLetter: deadLetters}, client.Earliest())
+		return err
+	})
+}
+
+func (l *load) createTopic(name string, spec client.TopicSpec) {
+	l.await("create "+name, func(ctx context.Context) error {
+		_, _, err := l.admin.Topics().CreateIfMissing(ctx, name, spec)
+		return err
+	})
+}
+
+func transfer(n *nemesis) {
+	to := voters[n.random.IntN(len(voters))]
+	n.await("transfer to "+to, func(ctx context.Context) error { return n.admin.Cluster().TransferLeader(ctx, to) })
+}
+
+// changeKey follows docs/encryption.md.
+func changeKey(n *nemesis) {
+	old, key, id := n.key, newKey(), ""
+	n.awaitMembers(n.admin, nodes, "one key", func(m *client.MemberInfo) bool { return len(m.Keys) == 1 })
+	n.writeKeys(old, key)
+	n.awaitMembers(n.admin, nodes, "both keys", func(m *client.MemberInfo) bool {
+		if len(m.Keys) == 2 {
+			id = m.Keys[1]
+		}
+		return len(m.Keys) == 2
+	})
+	n.writeKeys(key, old)
+	n.awaitMembers(n.admin, nodes, "the new key", func(m *client.MemberInfo) bool { return slices.Index(m.Keys, id) == 0 })
+	n.erase()
+	for _, id := range slices.Concat(nodes, nodes) { // a node may copy an old segment after it was asked
+		n.await("rewrite "+id, func(ctx context.Context) error {
+			metrics, err := n.metrics(ctx, id)
+			if keys, known := metrics["waxwing_encryption_old_keys"]; err == nil && (!known || keys > 0) {
+				err = errors.New("it needs the old key")
+			}
+			return err
+		})
+	}
+	n.writeKeys(key)
+	n.key = key
+}
+
+func (l *load) erase() {
+	var index uint64
+	l.await("begin to erase", func(ctx context.Context) (err error) {
+		index, err = l.admin.Storage().Erase(ctx)
+		return err
+	})
+	l.awaitMembers(l.admin, nodes, "erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
+}
+
+// changePolicy takes the guest's right away for a while. The checker looks for the records that were denied.
+func changePolicy(n *nemesis) {
+	for _, allowed := range []bool{false, true} {
+		n.await("apply the policy", func(ctx context.Context) error {
+			current, err := n.admin.Policy().Get(ctx)
+			if err == nil {
+				_, err = n.admin.Policy().Apply(ctx, client.PolicyChange{Document: policy(allowed), Expect: current.Version})
+			}
+			return err
+		})
+		tick.Pause(n.ctx, n.upTo(3*time.Second))
+	}
+}
+
+func addPartition(n *nemesis) {
+	const partitionsMax = 4 // each one keeps records, so the number must stop growing early
+	partitions := min(n.partitions.Load()+1, partitionsMax)
+	n.await("add a partition", func(ctx context.Context) error {
+		_, err := n.admin.Topics().Alter(ctx, events, client.TopicSpec{Partitions: partitions})
+		return err
+	})
+	n.partitions.Store(partitions)
+}
+
+func saveSnapshot(n *nemesis) {
+	n.await("save a snapshot", func(context.Context) error {
+		_ = os.Remove(n.File("backup"))
+		return n.waxwing("snapshot", "save", "backup")
+	})
+	n.must(n.waxwing("snapshot", "verify", "backup", "--decrypt-key", "archive.key"))
+}
+
+func pauseGroup(n *nemesis) {
+	for _, paused := range []bool{true, false} {
+		n.await("pause or resume", func(ctx context.Context) error {
+			_, err := n.admin.Groups().Pause(ctx, handlers, paused)
+			return err
+		})
+		tick.Pause(n.ctx, n.upTo(2*time.Second))
+	}
+}
+
+func (l *load) abortTransactions() {
+	l.await("abort transactions", func(ctx context.Context) error {
+		for t, err := range l.admin.Transactions(ctx, "") {
+			if err == nil {
+				err = l.admin.AbortTransaction(ctx, t.ID, t.Identity)
+			}
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// scrub makes a node check its segments. It logs damage, which fails the test.
+func scrub(n *nemesis) {
+	n.await("scrub", func(ctx context.Context) error {
+		_, err := n.admin.Storage().Scrub(ctx, true)
+		return err
+	})
+}
+
+func churnTopic(n *nemesis) {
+	name := fmt.Sprint("temporary.", serial.Add(1))
+	n.createTopic(name, client.TopicSpec{Partitions: 3})
+	n.await("publish to "+name, func(ctx context.Context) error {
+		_, err := n.admin.Publish(ctx, name, client.Record{Body: []byte(name)})
+		return err
+	})
+	n.await("delete "+name, func(ctx context.Context) error {
+		if err := n.admin.Topics().Delete(ctx, name); !errors.Is(err, client.ErrNotFound) {
+			return err
+		}
+		return nil
+	})
+}
