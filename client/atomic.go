@@ -108,7 +108,7 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 		return err
 	}
 	count := uint32(len(t.parts))
-	n, chosen, err := opt.choosePartition(r.Topic, r.Record.Key, count)
+	n, chosen, err := t.choosePartition(r.Record.Key, &opt)
 	if err != nil {
 		return err
 	}

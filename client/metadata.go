@@ -115,7 +115,7 @@ func (t *topicState) wakeWaiters() {
 // sticky one, which changes with every batch.
 func (t *topicState) pick(key []byte, size int, opt PublishOption) (*batchQueue, error) {
 	count := uint32(len(t.parts))
-	n, chosen, err := opt.choosePartition(t.name, key, count)
+	n, chosen, err := t.choosePartition(key, &opt)
 	if err != nil {
 		return nil, err
 	}
@@ -126,6 +126,15 @@ func (t *topicState) pick(key []byte, size int, opt PublishOption) (*batchQueue,
 		t.sticky++
 	}
 	return t.parts[t.sticky%count], nil
+}
+
+// choosePartition looks the topic up again if it refuses a partition, because that may have been added since.
+func (t *topicState) choosePartition(key []byte, opt *PublishOption) (n uint32, chosen bool, err error) {
+	n, chosen, err = opt.choosePartition(t.name, key, uint32(len(t.parts)))
+	if s := t.producer.sess; err != nil && s != nil && s.resolves == 0 {
+		t.producer.sendResolveLocked(s, []*topicState{t}, false)
+	}
+	return n, chosen, err
 }
 
 // resolveLocked asks the broker about the topics in p.asking, and lets the policy's auto_create rules make the missing

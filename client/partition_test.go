@@ -124,6 +124,25 @@ func TestPublishToGrowingTopic(t *testing.T) {
 	})
 }
 
+// A partition that was just added is refused once, and not until the next periodic lookup.
+func TestRefusedPartitionIsLookedUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t)
+		w.broker.create("orders", 1)
+		c := w.dial()
+		publishMany(t, c, 1)
+		w.broker.mu.Lock()
+		orders := w.broker.topics["orders"]
+		orders.parts = append(orders.parts, &fakePart{producers: make(map[[16]byte]*fakeProducer)})
+		w.broker.mu.Unlock()
+		_, _ = c.Publish(t.Context(), "orders", client.Record{}, client.ToPartition(1))
+		time.Sleep(time.Second)
+		if _, err := c.Publish(t.Context(), "orders", client.Record{}, client.ToPartition(1)); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // The broker's limits are enforced before anything is sent.
 func TestPublishLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

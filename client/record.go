@@ -55,7 +55,8 @@ type PublishOption struct {
 	incarnation  uint64
 }
 
-// ToPartition sends the record to this partition, whatever its key says.
+// ToPartition sends the record to this partition, whatever its key says. A partition that was added less than five
+// minutes ago may be refused with ErrNotFound. The client then looks the topic up, so try again.
 func ToPartition(n uint32) PublishOption {
 	return PublishOption{partition: n, hasPartition: true}
 }
