@@ -124,12 +124,27 @@ func (g *Cleaning) propose(ctx context.Context, cmd []byte) error {
 	return err
 }
 
+// proposeMerge returns ErrTryLater if another merge was first.
+func (g *Cleaning) proposeMerge(ctx context.Context, m *plan.Merge) error {
+	r, _, err := g.Merger.Propose(ctx, state.Encode((*state.Merge)(m)))
+	switch {
+	case err != nil || r.Status.Done():
+		return err
+	case g.View().Layout().Generation >= m.Output.Generation:
+		return storage.ErrTryLater
+	}
+	return errors.New(r.Text)
+}
+
 // merge removes records from a segment, and waits until this node has done so.
 func (g *Cleaning) merge(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error {
 	var m *plan.Merge
 	err := g.await(ctx, func() (_ bool, err error) {
 		if m, err = g.Merger.Log.PlanRemoval(segment, list, tombstones); m != nil {
-			err = g.propose(ctx, state.Encode((*state.Merge)(m)))
+			err = g.proposeMerge(ctx, m)
+		}
+		if errors.Is(err, storage.ErrTryLater) {
+			return false, nil
 		}
 		return m != nil, err
 	})

@@ -216,13 +216,7 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 // merge proposes a merge, and waits until this node has carried it out. The error is ErrTryLater if another one was
 // first.
 func (e *Eraser) merge(ctx context.Context, m *plan.Merge) error {
-	r, _, err := e.Retention.Propose(ctx, state.Encode((*state.Merge)(m)))
-	if err == nil && !r.Status.Done() {
-		if e.Retention.View().Layout().Generation >= m.Output.Generation {
-			return storage.ErrTryLater
-		}
-		return errors.New(r.Text)
-	}
+	err := e.Cleaning.proposeMerge(ctx, m)
 	for done := false; err == nil && !done && tick.Pause(ctx, mergePoll); {
 		done, err = e.Retention.Log.Merged(m.Output)
 	}
