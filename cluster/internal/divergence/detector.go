@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -92,7 +93,7 @@ func (d *Detector) CheckInstall() error {
 	}
 	if d.compared.Load() < d.options.View().Applied() {
 		tick.Wake(d.wake)
-		return errors.New("the history of this node is being compared first")
+		return errors.New(raftlog.Comparing)
 	}
 	return d.Conflict()
 }

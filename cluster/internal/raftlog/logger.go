@@ -23,6 +23,9 @@ func HCLogger(log *slog.Logger) hclog.Logger {
 // course of a catch-up. The leader only gets the text.
 const Fetching = "segments are being fetched"
 
+// Comparing is the error with which a node declines a snapshot until it has compared its history, which is normal too.
+const Comparing = "the history of this node is being compared first"
+
 // NearAgain is the error with which a pipeline ends that is no longer needed.
 const NearAgain = "the node is near again"
 
@@ -42,7 +45,8 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 	to := slog.LevelDebug
 	switch {
 	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), NearAgain):
-	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Fetching):
+	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Fetching),
+		level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Comparing):
 		to = slog.LevelInfo
 	case level >= hclog.Error && slices.Contains(aboutLinks, msg),
 		msg == "failed to get log" && slices.Contains(args, any(raft.ErrLogNotFound)): // a follower needs a snapshot
