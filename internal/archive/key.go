@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"crypto/fips140"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -15,12 +16,19 @@ import (
 // RecipientsMax is the most public keys that an object is encrypted for.
 const RecipientsMax = 16
 
+// errFIPS is returned in that mode by everything that makes or reads a key.
+var errFIPS = errors.New("the archive and encrypted backups use age, whose algorithms GODEBUG=fips140=only does not " +
+	"allow; use fips140=on, or save snapshots without a recipient")
+
 // Recipients are the public keys that objects are encrypted for. Each of their private keys can read them.
 type Recipients []age.Recipient
 
 // ParseRecipients reads 1 to RecipientsMax public keys of age. They must all be post-quantum keys, or none. An error
 // never quotes a key, because it may be a private one.
 func ParseRecipients(keys []string) (list Recipients, err error) {
+	if fips140.Enforced() {
+		return nil, errFIPS
+	}
 	if len(keys) == 0 || len(keys) > RecipientsMax {
 		return nil, fmt.Errorf("give 1 to %d public keys, not %d; 'waxwing archive keygen' makes one", RecipientsMax,
 			len(keys))
@@ -57,6 +65,9 @@ type Keys []age.Identity
 
 // ReadKeys reads files with private keys of age, one in each line.
 func ReadKeys(files ...string) (keys Keys, err error) {
+	if len(files) > 0 && fips140.Enforced() {
+		return nil, errFIPS
+	}
 	for _, name := range files {
 		f, err := os.Open(name)
 		if err != nil {
@@ -73,6 +84,9 @@ func ReadKeys(files ...string) (keys Keys, err error) {
 
 // GenerateKey returns the content of a new file for ReadKeys, and its public key.
 func GenerateKey() (file []byte, public string, err error) {
+	if fips140.Enforced() {
+		return nil, "", errFIPS
+	}
 	//lint:ignore SA1019 a post-quantum public key has 2,000 characters; age-keygen makes those, and they work, too
 	key, err := age.GenerateX25519Identity()
 	if err != nil {

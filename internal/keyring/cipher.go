@@ -11,21 +11,24 @@ import (
 	"sync/atomic"
 )
 
-// A Header says how to make a Cipher again, and a message is what Seal makes. Integers are big-endian:
+// A Header says how to make a Cipher again, and a message is what Seal makes. The nonce is random, because FIPS
+// 140 mode allows no other:
 //
 //	          0      1        9      25
-//	         +------+--------+------+          +------------+--------+-----------+
-//	header:  | 0xf8 | key ID | salt | message: | ciphertext | tag 16 | nonce u64 |
-//	         +------+--------+------+          +------------+--------+-----------+
+//	         +------+--------+------+          +----------+------------+--------+
+//	header:  | 0xf8 | key ID | salt | message: | nonce 12 | ciphertext | tag 16 |
+//	         +------+--------+------+          +----------+------------+--------+
 //
 // No UTF-8 text and no format version begins with 0xf8, so the first byte tells encrypted data from plain data.
 const (
 	HeaderBytes = 1 + len(ID{}) + saltBytes
-	Overhead    = 16 + counterBytes // of a message
+	Overhead    = 12 + 16 // of a message
 
-	marker       = 0xf8
-	saltBytes    = 16
-	counterBytes = 8
+	marker    = 0xf8
+	saltBytes = 16
+
+	// messagesMax is a quarter of the messages for which NIST SP 800-38D allows random nonces with one key.
+	messagesMax = 1 << 30
 )
 
 // Header is stored beside the messages of a Cipher. The caller protects it with a checksum.
@@ -46,7 +49,7 @@ var ErrAltered = errors.New("the encrypted data fails its authentication")
 type Cipher struct {
 	header Header
 	aead   cipher.AEAD
-	nonce  *atomic.Uint64 // nil = it only opens
+	sealed *atomic.Uint64 // counts messages; nil = it only opens
 }
 
 // NewCipher returns a Cipher for new data, or nil if that is not encrypted.
@@ -57,8 +60,11 @@ func (r *Ring) NewCipher() *Cipher {
 	}
 	h := Header{marker}
 	rand.Read(h[1+copy(h[1:], id[:]):])
-	c, _ := r.Cipher(h) // a ring forgets no key
-	c.nonce = new(atomic.Uint64)
+	c, err := r.Cipher(h)
+	if err != nil {
+		panic(err) // a ring forgets no key, and every mode allows the algorithms
+	}
+	c.sealed = new(atomic.Uint64)
 	return c
 }
 
@@ -73,7 +79,7 @@ func (r *Ring) Cipher(h Header) (*Cipher, error) {
 	}
 	block, err := aes.NewCipher(derive(key, h[HeaderBytes-saltBytes:], "waxwing data key"))
 	if err == nil {
-		c.aead, err = cipher.NewGCM(block)
+		c.aead, err = cipher.NewGCMWithRandomNonce(block)
 	}
 	return c, err
 }
@@ -95,19 +101,16 @@ func (c *Cipher) Seal(dst, plain, place []byte) []byte {
 	if c == nil {
 		return append(dst, plain...)
 	}
-	var nonce [12]byte
-	counter := binary.BigEndian.AppendUint64(nonce[:len(nonce)-counterBytes], c.nonce.Add(1))[len(nonce)-counterBytes:]
-	return append(c.aead.Seal(slices.Grow(dst, len(plain)+Overhead), nonce[:], plain, place), counter...)
+	c.sealed.Add(1)
+	return c.aead.Seal(slices.Grow(dst, len(plain)+Overhead), nil, plain, place)
 }
+
+// Spent reports whether the Cipher has sealed so many messages that a new one must take over. No segment has as many.
+func (c *Cipher) Spent() bool { return c != nil && c.sealed.Load() >= messagesMax }
 
 // Open appends the content of a message. dst may be message[:0]. An error is ErrAltered. c must not be nil.
 func (c *Cipher) Open(dst, message, place []byte) ([]byte, error) {
-	if len(message) < Overhead {
-		return dst, ErrAltered
-	}
-	var nonce [12]byte
-	n := len(message) - copy(nonce[len(nonce)-counterBytes:], message[len(message)-counterBytes:])
-	plain, err := c.aead.Open(dst, nonce[:], message[:n], place)
+	plain, err := c.aead.Open(dst, nil, message, place)
 	if err != nil {
 		return dst, ErrAltered
 	}

@@ -47,8 +47,7 @@ func TestFormat(t *testing.T) {
 	derived, _ := hkdf.Key(sha256.New, bytes.Repeat([]byte{1}, 32), header[9:], "waxwing data key", 32)
 	block, _ := aes.NewCipher(derived)
 	gcm, _ := cipher.NewGCM(block)
-	n := len(message) - 8
-	plain, err := gcm.Open(nil, append(make([]byte, 4), message[n:]...), message[:n], []byte("here"))
+	plain, err := gcm.Open(nil, message[:12], message[12:], []byte("here"))
 	if string(plain) != "body" {
 		t.Errorf("%q, %v", plain, err)
 	}
@@ -63,7 +62,7 @@ func TestNoKeyStreamRepeats(t *testing.T) {
 	for range 2 {
 		c := r.NewCipher()
 		for range 2 {
-			seen[string(c.Seal(nil, make([]byte, 16), nil)[:16])] = true
+			seen[string(c.Seal(nil, make([]byte, 16), nil)[12:28])] = true
 		}
 	}
 	if len(seen) != 4 {

@@ -71,7 +71,7 @@ func (s *Log) KeysInUse() (ids []keyring.ID) {
 
 // useCurrentKey makes s.sealer a cipher of the current key. If that is a new one, it stores the list first.
 func (s *Log) useCurrentKey() error {
-	if s.hasSealer && s.sealer.Key() == s.options.Keys.Current() {
+	if s.hasSealer && s.sealer.Key() == s.options.Keys.Current() && !s.sealer.Spent() {
 		return nil
 	}
 	s.sealer, s.hasSealer = s.options.Keys.NewCipher(), true
