@@ -113,7 +113,7 @@ func TestErasingHurries(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
-		if _, err := n.Replica.Erase(t.Context(), cluster.AuthVersion{}); err != nil {
+		if _, err := n.Replica.Erase(t.Context(), cluster.AuthVersion{}, ""); err != nil {
 			t.Fatal(err)
 		}
 		if time.Sleep(600 * time.Millisecond); pauses(n.Log.Scheduler()) {

@@ -38,11 +38,11 @@ func (g *Replica) CheckSpace() error {
 
 // Erase begins to take all deleted and expired records off the disks, and returns the entry with which that begins. A
 // node has done it when its figure Erased has reached that index.
-func (g *Replica) Erase(ctx context.Context, auth AuthVersion) (index uint64, err error) {
+func (g *Replica) Erase(ctx context.Context, auth AuthVersion, by string) (index uint64, err error) {
 	if err := g.eraser.Room(); err != nil {
 		return 0, propose.RejectedBy(fmt.Errorf("%w: node %s: %w", ErrDiskFull, g.options.NodeID, err))
 	}
-	_, index, err = g.SubmitAndWait(ctx, auth, state.Encode(&state.BeginErase{Compact: true}))
+	_, index, err = g.SubmitAndWait(ctx, auth, state.Encode(&state.BeginErase{Compact: true, By: by}))
 	return index, err
 }
 

@@ -41,7 +41,7 @@ func TestNodeWithoutTheKey(t *testing.T) {
 		f.setKeys("a", f.ids...)
 		f.setKeys("b", "n4")
 		leader, p := f.startWithRecords()
-		if _, err := leader.Replica.Erase(t.Context(), cluster.AuthVersion{}); err != nil {
+		if _, err := leader.Replica.Erase(t.Context(), cluster.AuthVersion{}, ""); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second) // until the raft log is dropped

@@ -116,7 +116,7 @@ func TestSlowStandbyHoldsNothingBack(t *testing.T) {
 				p := createTopic(t, leader.Replica, "orders")
 				erase := func() {
 					t.Helper()
-					index, err := leader.Replica.Erase(t.Context(), cluster.AuthVersion{})
+					index, err := leader.Replica.Erase(t.Context(), cluster.AuthVersion{}, "")
 					time.Sleep(30 * time.Second)
 					for _, m := range leader.Replica.Members(t.Context()).Members {
 						if err != nil || m.Voter && m.Erased < index {

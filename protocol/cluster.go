@@ -296,7 +296,8 @@ type MemberChange struct {
 	Node          string
 	Address       string
 	Force         bool
-	Version       uint8 // of ActionFinalize
+	Version       uint8  // of ActionFinalize
+	By            string // the client's identity
 }
 
 func (*MemberChange) Kind() Kind { return KindMemberChange }
@@ -308,6 +309,7 @@ func (m *MemberChange) fields(f *codec.Fields) {
 	codec.Str(f, &m.Address, addressBytes)
 	f.Bool(&m.Force)
 	codec.Uint(f, &m.Version)
+	codec.Str(f, &m.By, identityBytes)
 }
 
 // ReadIndex asks the leader for its commit index. A node that has applied that index shows everything that was

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// HasChanges reports whether an entry has an administrative change. It decodes no command.
-func HasChanges(b []byte) bool { return len(changeCommands(b)) > 0 }
+// HasChanges reports whether an entry has an administrative change.
+func HasChanges(b []byte) bool { return len(DescribeChanges(b)) > 0 }
 
 // HasRevocations is like HasChanges, for changes of the revocation list.
 func HasRevocations(b []byte) bool {
@@ -33,6 +33,9 @@ func EntryTimeMs(b []byte) int64 {
 	in, _ := openEntry(b)
 	return in.timeMs
 }
+
+// ActionSetPolicy is the DescribedChange.Action of SetPolicy.
+const ActionSetPolicy = "set the policy"
 
 // DescribedChange is an administrative change that was proposed. The state machine may have refused it.
 type DescribedChange struct {
@@ -60,6 +63,14 @@ func DescribeChanges(b []byte) (list []DescribedChange) {
 // changeOf says what a command changes, and who asked for it.
 func changeOf[T ~string](target T, by string) *DescribedChange {
 	return &DescribedChange{Target: string(target), By: by}
+}
+
+// unlessRoutine is changeOf for a command that is routine unless it names an administrator.
+func unlessRoutine[T ~string](target T, by string) *DescribedChange {
+	if by == "" {
+		return nil
+	}
+	return changeOf(target, by)
 }
 
 func (c *CreateTopics) describe() *DescribedChange {

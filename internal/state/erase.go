@@ -41,12 +41,16 @@ func (m *Machine) noteDeletion() {
 // BeginErase begins a round of erasure, which replaces one that is not done, and ends the active segment.
 type BeginErase struct {
 	Compact bool
+	By      string // "" = the cluster itself
 }
 
 // CommandBeginErase is the kind of BeginErase. A file of the raft log ends with its entry.
 const CommandBeginErase = uint64(kindBeginErase)
 
-func (c *BeginErase) fields(f *codec.Fields) { f.Bool(&c.Compact) }
+func (c *BeginErase) fields(f *codec.Fields) {
+	f.Bool(&c.Compact)
+	codec.Str(f, &c.By, principalBytesMax)
+}
 
 func (m *Machine) onBeginErase(c *BeginErase, e *Effects) Result {
 	m.onRotateSegment(&RotateSegment{Segment: m.next.segment}, e) // it is refused only if this entry has done so before

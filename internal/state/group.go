@@ -92,11 +92,13 @@ func (c *AlterGroup) fields(f *codec.Fields) {
 type PauseGroup struct {
 	Name   topic.Name
 	Paused bool
+	By     string
 }
 
 func (c *PauseGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	f.Bool(&c.Paused)
+	codec.Str(f, &c.By, principalBytesMax)
 }
 
 // ResetGroup moves a group to other positions, backward or forward, and forgets what it knew about those partitions.

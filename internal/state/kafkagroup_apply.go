@@ -75,6 +75,13 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 	return m.setKafkaGroup(g)
 }
 
+// ResetOffsets is a CommitOffsets of an administrator.
+type ResetOffsets struct{ CommitOffsets }
+
+func (m *Machine) onResetOffsets(c *ResetOffsets, e *Effects) Result {
+	return m.onCommitOffsets(&c.CommitOffsets, e)
+}
+
 // hasCommitter reports whether the member of a commit is in the stored generation.
 func (g *KafkaGroup) hasCommitter(c *CommitOffsets) bool {
 	return c.Generation == g.Generation &&
@@ -85,11 +92,13 @@ func (g *KafkaGroup) hasCommitter(c *CommitOffsets) bool {
 type DeleteKafkaGroup struct {
 	Group       topic.Name
 	OnlyExpired bool // remove only what View.Expired returns
+	By          string
 }
 
 func (c *DeleteKafkaGroup) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	f.Bool(&c.OnlyExpired)
+	codec.Str(f, &c.By, principalBytesMax)
 }
 
 func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
@@ -114,11 +123,13 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 type DeleteOffsets struct {
 	Group   topic.Name
 	Offsets []CommittedOffset // only their partitions
+	By      string
 }
 
 func (c *DeleteOffsets) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 	codec.Packed(f, &c.Offsets, PositionsMax, func(o *CommittedOffset, f *codec.Fields) { codec.Uint(f, &o.Partition) })
+	codec.Str(f, &c.By, principalBytesMax)
 }
 
 func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {

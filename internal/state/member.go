@@ -50,10 +50,12 @@ func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
 // them.
 type RemoveMember struct {
 	Node string
+	By   string // "" = the cluster itself
 }
 
 func (c *RemoveMember) fields(f *codec.Fields) {
 	codec.Str(f, &c.Node, nodeBytesMax)
+	codec.Str(f, &c.By, principalBytesMax)
 }
 
 // ReplaceMember makes a node a new member, even one that was removed, and retires its disk. Like RemoveMember, it
@@ -63,6 +65,7 @@ type ReplaceMember struct {
 	Old  string // the disk to retire, if the state does not know it
 	Disk string // the new one; "" = the first that a SetMember names
 	Peer string
+	By   string // "" = the cluster itself
 }
 
 func (c *ReplaceMember) fields(f *codec.Fields) {
@@ -70,6 +73,7 @@ func (c *ReplaceMember) fields(f *codec.Fields) {
 	codec.Str(f, &c.Old, nodeBytesMax)
 	codec.Str(f, &c.Disk, nodeBytesMax)
 	codec.Str(f, &c.Peer, addressBytesMax)
+	codec.Str(f, &c.By, principalBytesMax)
 }
 
 // Limits of members. Tombstones count.

@@ -59,13 +59,15 @@ func (c *PublishScheduled) fields(f *codec.Fields) {
 
 // CancelScheduled removes a scheduled record.
 type CancelScheduled struct {
-	ID topic.Offset
-	By string // its publisher; "" = any publisher
+	ID    topic.Offset
+	By    string // its publisher; "" = any publisher
+	Admin string // who has asked, if By is ""
 }
 
 func (c *CancelScheduled) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ID, math.MaxInt64)
 	codec.Str(f, &c.By, principalBytesMax)
+	codec.Str(f, &c.Admin, principalBytesMax)
 }
 
 // PostponeScheduled notes why a record could not be published, and when to try again.

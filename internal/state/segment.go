@@ -73,6 +73,21 @@ func (m *Machine) onTrim(c *Trim, e *Effects) Result {
 	return Result{}
 }
 
+// PurgeTopic is a Trim of one topic that somebody has asked for.
+type PurgeTopic struct {
+	Name topic.Name
+	Trim
+	By string
+}
+
+func (c *PurgeTopic) fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	c.Trim.fields(f)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+func (m *Machine) onPurgeTopic(c *PurgeTopic, e *Effects) Result { return m.onTrim(&c.Trim, e) }
+
 // trim raises the low offset of a partition. It keeps the records that are still scheduled.
 func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
 	if part.name == scheduleTopic {

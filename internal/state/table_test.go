@@ -47,3 +47,23 @@ func TestNodeDescribesItself(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRoutineCommandsAreLeftOutOfTheArchivesList(t *testing.T) {
+	for want, cmds := range map[bool][][]byte{
+		true: {state.Encode(&state.PurgeTopic{By: "a"}), state.Encode(&state.BeginErase{By: "a"}),
+			state.Encode(&state.ResetOffsets{CommitOffsets: state.CommitOffsets{By: "a"}}),
+			state.Encode(&state.AbortTransaction{By: "a", NewProducer: 1}), state.Encode(&state.CancelScheduled{Admin: "a"}),
+			state.Encode(&state.DeleteKafkaGroup{By: "a"}), state.Encode(&state.DeleteOffsets{By: "a"}),
+			state.Encode(&state.RemoveToken{By: "a"}), state.Encode(&state.RemoveMember{By: "a"}),
+			state.Encode(&state.ReplaceMember{By: "a"})},
+		false: {state.Encode(&state.Trim{}), state.Encode(&state.BeginErase{}), state.Encode(&state.CommitOffsets{By: "a"}),
+			state.Encode(&state.AbortTransaction{NewProducer: 1}), state.Encode(&state.CancelScheduled{By: "a"})},
+	} {
+		for _, cmd := range cmds {
+			entry := entryOf(cmd)
+			if list := state.DescribeChanges(entry); state.HasChanges(entry) != want || want && list[0].By != "a" {
+				t.Errorf("%s: got %+v, want it listed: %v", nameOf(cmd), list, want)
+			}
+		}
+	}
+}

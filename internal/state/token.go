@@ -85,9 +85,15 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 }
 
 // RemoveToken makes a token unusable. It stays until it expires, so that a repeated CreateToken cannot bring it back.
-type RemoveToken struct{ Hash [32]byte }
+type RemoveToken struct {
+	Hash [32]byte
+	By   string
+}
 
-func (c *RemoveToken) fields(f *codec.Fields) { f.Fixed(c.Hash[:]) }
+func (c *RemoveToken) fields(f *codec.Fields) {
+	f.Fixed(c.Hash[:])
+	codec.Str(f, &c.By, principalBytesMax)
+}
 
 // UsedToken is the answer to removing a token too late.
 const UsedToken = "the token was used already; find its certificate with 'waxwing cert ls', and revoke that"

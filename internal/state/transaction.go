@@ -225,6 +225,7 @@ type AbortTransaction struct {
 	Principal   string
 	Index       uint64 // its ChangedIndex
 	NewProducer int64
+	By          string // "" = the cluster itself
 }
 
 func (c *AbortTransaction) fields(f *codec.Fields) {
@@ -232,6 +233,7 @@ func (c *AbortTransaction) fields(f *codec.Fields) {
 	codec.Str(f, &c.Principal, principalBytesMax)
 	codec.Uint(f, &c.Index)
 	newProducer(f, &c.NewProducer)
+	codec.Str(f, &c.By, principalBytesMax)
 }
 
 // ProducerState is what is known about a Kafka producer in one partition.

@@ -190,7 +190,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *re
 // PauseGroup stops or resumes deliveries.
 func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *request.Error) {
 	name := topic.Name(m.Name)
-	_, index, fail := c.Do(j, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused}))
+	_, index, fail := c.Do(j, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -202,7 +202,7 @@ func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDele
 	name := topic.Name(m.Name)
 	cmd := state.Encode(&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
-		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name})
+		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
 	}
 	_, index, fail := c.Do(j, cmd)
 	if fail != nil {

@@ -111,7 +111,7 @@ func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGro
 	for _, s := range starts {
 		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
 	}
-	if _, plan.Applied, fail = c.Do(j, state.Encode(&cmd)); fail != nil {
+	if _, plan.Applied, fail = c.Do(j, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {
 		return nil, fail
 	}
 	c.Node.Logger.Info("group reset", "group", g.Name, "by", c.Peer.Principal)

@@ -54,6 +54,7 @@ func FinalizeUpgrade(c *session.Caller, m *protocol.UpgradeFinalize) (protocol.M
 
 // changeMembers forwards a change to the leader.
 func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Message, *request.Error) {
+	m.By = string(c.Peer.Principal)
 	index, err := c.Node.Replica.ChangeMembers(c.Context(), c.Node.Authority.Version(), m)
 	if refused, ok := errors.AsType[*cluster.ChangeError](err); ok {
 		return nil, request.Rejected(refused.Code, refused.Text)

@@ -43,7 +43,7 @@ func CancelScheduled(c *session.Caller, j cluster.AuthVersion, m *protocol.Sched
 	*request.Error) {
 	cmd := state.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
 	if c.Subject().Has(policy.Admin).Allow {
-		cmd.By = ""
+		cmd.By, cmd.Admin = "", cmd.By
 	}
 	_, index, fail := c.Do(j, state.Encode(&cmd))
 	if fail != nil {

@@ -90,7 +90,7 @@ func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *requ
 
 // Erase begins to take deleted records off the disks of all nodes.
 func Erase(c *session.Caller, _ *protocol.StorageErase) (protocol.Message, *request.Error) {
-	index, err := c.Node.Replica.Erase(c.Context(), c.Node.Authority.Version())
+	index, err := c.Node.Replica.Erase(c.Context(), c.Node.Authority.Version(), string(c.Peer.Principal))
 	if err != nil {
 		c.Node.Authority.Sync() // this node may have used an old policy
 		return nil, request.From(c.Node.Logger, err)

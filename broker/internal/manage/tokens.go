@@ -50,7 +50,7 @@ func RemoveToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenRemo
 	case t.Removed:
 		return &protocol.OK{Applied: c.Node.Replica.View().Applied()}, nil
 	}
-	_, index, fail := c.Do(j, state.Encode(&state.RemoveToken{Hash: t.Hash}))
+	_, index, fail := c.Do(j, state.Encode(&state.RemoveToken{Hash: t.Hash, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}

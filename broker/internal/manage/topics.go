@@ -123,7 +123,7 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 	if fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.Encode(&trim))
+	_, index, fail := c.Do(j, state.Encode(&state.PurgeTopic{Name: name, Trim: trim, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}

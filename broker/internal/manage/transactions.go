@@ -63,7 +63,7 @@ func AbortTransaction(c *session.Caller, j cluster.AuthVersion, m *protocol.Tran
 		return nil, request.Rejected(protocol.CodeInvalid,
 			fmt.Sprintf("%d identities have an open transaction with this id; name one", len(open)))
 	}
-	_, index, fail := c.Do(j, session.AbortCommand(open[0]))
+	_, index, fail := c.Do(j, session.AbortCommand(open[0], string(c.Peer.Principal)))
 	if fail != nil {
 		return nil, fail
 	}

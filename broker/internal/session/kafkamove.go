@@ -67,7 +67,8 @@ func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
 	} else if fail := g.caller.paceChange(); fail != nil {
 		return fail
 	}
-	if _, _, fail := g.caller.Do(g.version, state.Encode(&state.DeleteOffsets{Group: g.name, Offsets: old})); fail != nil {
+	cmd := state.Encode(&state.DeleteOffsets{Group: g.name, Offsets: old, By: string(g.caller.Peer.Principal)})
+	if _, _, fail := g.caller.Do(g.version, cmd); fail != nil {
 		err = fail
 	}
 	g.auditChange(ManagingGroup, "OffsetDelete", g.describeMoves(stored, old, false), err)

@@ -193,10 +193,11 @@ func (t ReadableTopic) Producers(index uint32) ([]state.ProducerState, *request.
 	return t.caller.Node.Replica.KafkaProducers(p.ID), nil
 }
 
-// AbortCommand returns the command that aborts an open transaction without its producer.
-func AbortCommand(t *state.Transaction) []byte {
+// AbortCommand returns the command that aborts an open transaction without its producer. by is the administrator,
+// or "".
+func AbortCommand(t *state.Transaction, by string) []byte {
 	return state.Encode(&state.AbortTransaction{ID: t.ID, Principal: t.Owner.Principal, Index: t.ChangedIndex,
-		NewProducer: newProducerID()})
+		NewProducer: newProducerID(), By: by})
 }
 
 // abortEvery is how often the leader looks for transactions to abort.
@@ -232,7 +233,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 			}
 			upTo = min(upTo, t.ChangedIndex-1) // the command may fail
 			aborting.Add(1)
-			n.Replica.Propose(AbortCommand(t), func(r state.Result, _ uint64, err error) {
+			n.Replica.Propose(AbortCommand(t, ""), func(r state.Result, _ uint64, err error) {
 				defer aborting.Done()
 				if err == nil && r.Status.Done() {
 					n.NoteAbort(t, reason)

@@ -167,7 +167,7 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 	case protocol.ActionRemove:
 		return c.remove(ctx, m)
 	case protocol.ActionReplace:
-		return c.replace(ctx, m.Node)
+		return c.replace(ctx, m.Node, m.By)
 	case protocol.ActionTransfer:
 		return c.transfer(ctx, m.Node)
 	case protocol.ActionFinalize:
@@ -224,7 +224,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 		}
 		cmd = state.Encode(&state.SetStandby{Node: m.Node, Peer: m.Address})
 	} else if next.Removed {
-		cmd = state.Encode(&state.ReplaceMember{Node: m.Node, Peer: m.Address})
+		cmd = state.Encode(&state.ReplaceMember{Node: m.Node, Peer: m.Address, By: m.By})
 	}
 	index, err := c.propose(ctx, cmd)
 	if err == nil {
@@ -302,7 +302,7 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 		}
 		return 0, propose.RejectedBy(propose.ErrNotLeader) // the next leader does it
 	}
-	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: m.Node}))
+	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: m.Node, By: m.By}))
 	if err != nil {
 		return 0, err
 	}

@@ -16,7 +16,7 @@ import (
 // replace makes a node that answers with an empty disk at the address of its member a new member. That is one command
 // in the log. The Reconciler of this leader or a later one then removes the old disk from raft's configuration, adds
 // the new one without a vote, and promotes it unless it is a standby.
-func (c *Changer) replace(ctx context.Context, node string) (uint64, error) {
+func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) {
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	at := slices.IndexFunc(list, func(m protocol.MemberInfo) bool { return m.ID == node })
 	if at < 0 {
@@ -38,7 +38,7 @@ func (c *Changer) replace(ctx context.Context, node string) (uint64, error) {
 		return 0, err
 	}
 	index, err := c.propose(ctx,
-		state.Encode(&state.ReplaceMember{Node: node, Old: m.Disk, Disk: other.Disk, Peer: m.Peer}))
+		state.Encode(&state.ReplaceMember{Node: node, Old: m.Disk, Disk: other.Disk, Peer: m.Peer, By: by}))
 	if err == nil {
 		c.options.Logger.Warn("a lost disk is replaced", "member", node, "old_disk", m.Disk, "disk", other.Disk)
 		c.options.Reconciler.Wake()
@@ -90,7 +90,7 @@ func (c *Changer) replaceLost(ctx context.Context) error {
 	for _, node := range c.options.Directory.lostOf(c.options.Node.Servers()) {
 		c.options.Directory.setLost(node, false)
 		before, _ := c.options.View().Member(node)
-		_, err := c.replace(ctx, node)
+		_, err := c.replace(ctx, node, "")
 		if after, _ := c.options.View().Member(node); after.Former != before.Former {
 			c.audit("cluster.replace_lost_nodes", node, fmt.Sprintf("disk %s in place of %s", after.Disk, before.Disk), nil)
 		} else if err != nil {
