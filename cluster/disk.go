@@ -62,7 +62,8 @@ func (g *Replica) disk() protocol.NodeFull {
 func (g *Replica) stuck() error {
 	_, _, cannotFetch := g.installer.Missing()
 	_, _, cannotErase := g.eraser.Status()
-	return cmp.Or(g.network.divergence.Conflict(), cannotFetch, g.refusedEntries(), g.options.Log.Stuck(), cannotErase)
+	return cmp.Or(g.network.divergence.Conflict(), g.lacksKey(), cannotFetch, g.refusedEntries(), g.options.Log.Stuck(),
+		cannotErase)
 }
 
 const (

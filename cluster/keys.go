@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -54,4 +55,40 @@ func (g *Replica) oldKeys() (old int, removed []string) {
 		}
 	}
 	return old, removed
+}
+
+// featureEncrypted in a hello says that the node encrypts its data folder.
+const featureEncrypted = "encrypted"
+
+var errKeyless = errors.New("the leader encrypts its data, and this node has no key, so it takes no record; give it " +
+	"the same encryption.key_file or encryption.key_command")
+
+func (g *Replica) features() []string {
+	if g.options.Log.Keys().Current() == (keyring.ID{}) {
+		return nil
+	}
+	return []string{featureEncrypted}
+}
+
+// checkHello adds to Directory.CheckHello that a node without any key takes no entries from one that encrypts. A voter
+// with a log does, or no cluster could turn encryption on node by node.
+func (g *Replica) checkHello(h *protocol.PeerHello) error {
+	if err := g.network.directory.CheckHello(h); err != nil || h.Purpose != protocol.PeerRaft {
+		return err
+	}
+	serves := raftnode.Contains(g.node.Voters(), g.options.NodeID) && g.node.Raft().LastIndex() > 1
+	keyless := !serves && len(g.options.Log.Keys().IDs()) == 0 && slices.Contains(h.Features, featureEncrypted)
+	g.network.keyless.Store(keyless)
+	if keyless {
+		return errKeyless
+	}
+	return nil
+}
+
+// lacksKey returns why checkHello refuses the leader, or nil.
+func (g *Replica) lacksKey() error {
+	if g.network.keyless.Load() {
+		return errKeyless
+	}
+	return nil
 }

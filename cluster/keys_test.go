@@ -62,6 +62,27 @@ func TestNodeWithoutTheKey(t *testing.T) {
 	})
 }
 
+func TestStandbyWithoutAKeyGetsNoRecord(t *testing.T) {
+	logtest.Expect(t)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.setKeys("a", f.ids...)
+		f.keys["n4"] = new(keyring.Ring)
+		leader, p := f.startWithRecords()
+		if err := leader.change(t, protocol.MemberChange{Action: protocol.ActionStandby, Node: "n4",
+			Address: f.address("n4")}); err != nil {
+			t.Fatal(err)
+		}
+		late := f.start("n4", f.joiner("n4", "n1"))
+		time.Sleep(10 * time.Second)
+		m := leader.Replica.Members(t.Context()).Members[3]
+		if last := late.Replica.Status().Last; last > 0 || !strings.Contains(m.Stuck, "has no key") {
+			t.Errorf("the standby has %d entries, and is %+v", last, m)
+		}
+		f.setKeys("a", "n4")
+		eventually(t, "it has the records", func() bool { return late.Log.NextOffset(p) == 20 })
+	})
+}
+
 // TestKeyRemovedTooEarly: status and metrics warn until the node has rewritten its data.
 func TestKeyRemovedTooEarly(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {

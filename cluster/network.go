@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -159,6 +160,7 @@ type network struct {
 	discovery    *membership.Discovery
 	registrar    *membership.Registrar
 	removal      *membership.Removal
+	keyless      atomic.Bool // the last raft link was refused with errKeyless
 
 	divergence *divergence.Detector
 	health     *leadership.HealthMonitor
@@ -194,7 +196,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 		Disk: g.dir.Disk(), Client: p.Client, VersionMax: p.latest(), EncryptionKey: public[:], Start: start,
 		OnRefused: func(node string, err *peer.RefusedError) { n.removal.OnRefused(n.links, node, err) },
 		Cluster:   func() string { return cmp.Or(g.View().ClusterID(), n.promises.Known().Cluster) },
-		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: n.directory.CheckHello,
+		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: g.checkHello, Features: g.features,
 		Handlers: handlers(g), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: g.options.Registerer,
 		Handshakes: p.Handshakes})
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}

@@ -50,6 +50,7 @@ type Options struct {
 	VersionMax    uint8  // the highest cluster version that it can work in, told to others
 	EncryptionKey []byte // public key with which secrets for it are encrypted, told to others
 	Start         protocol.NodeStart
+	Features      func() []string // told to the nodes that it dials; may be nil
 
 	// OnRefused is called with the reason when another node refuses a link. It may be nil.
 	OnRefused func(node string, err *RefusedError)
@@ -404,6 +405,9 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (
 		Group: key.Group, Purpose: key.Purpose, Disk: o.Disk, Software: o.Software,
 		Client: o.Client, VersionMax: o.VersionMax, Bootstrap: o.Bootstrap(), EncryptionKey: o.EncryptionKey,
 		Start: o.Start}
+	if o.Features != nil {
+		hello.Features = o.Features()
+	}
 	writeErr := writeFrame(t, protocol.AppendFrame(nil, hello, 1))
 	w, err := readWelcome(t) // also if that failed: the other node may have hung up, and its alert says so
 	if refused, ok := errors.AsType[*RefusedError](err); ok && o.OnRefused != nil && key.Purpose != protocol.PeerFence {
