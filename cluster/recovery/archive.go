@@ -35,7 +35,7 @@ type ArchiveOptions struct {
 	Catalog *archive.Catalog
 	Index   uint64
 
-	TrustRevoked bool // accept objects whose signer was revoked
+	TrustRevoked []string // values of revocations that do not count for the signers of objects
 
 	// Progress is called often: with ArchiveSegments and bytes, then with ArchiveLog and entries. It may be nil.
 	Progress func(step ArchiveStep, done, total uint64)
@@ -61,6 +61,9 @@ type ArchiveReport struct {
 	LaterRevocations int  // were added after the entry, and are in the restored cluster
 	RevocationsGap   bool // later entries are missing, and may have had more of them
 
+	PolicyChanges []archive.Change // came after the entry, so a restore takes them back
+	Lost          []LostRecords    // were in segment objects that are ignored
+
 	Cluster string // id of the new cluster; only after a restore
 	Resumed bool   // it has continued an earlier restore
 
@@ -75,6 +78,7 @@ type replayer struct {
 	later   *state.View // has the newest revocations; nil = the entry is the newest
 	machine *state.Machine
 	effects state.Effects
+	lost    []storage.PartitionRange // in the segments of base
 	report  ArchiveReport
 }
 
@@ -83,13 +87,20 @@ func (p *replayer) open(ctx context.Context) (err error) {
 	if p.Progress == nil {
 		p.Progress = func(ArchiveStep, uint64, uint64) {}
 	}
-	if !p.TrustRevoked {
-		if p.Catalog, err = p.Catalog.RefuseRevoked(ctx); err != nil {
-			return fmt.Errorf("look for revoked nodes: %w", err)
-		}
+	if p.Catalog, err = p.Catalog.Choose(ctx, ""); err != nil {
+		return err
+	}
+	if p.report.PolicyChanges, err = p.Catalog.PolicyChanges(ctx, p.Index); err != nil {
+		return fmt.Errorf("look for later changes of the policy: %w", err)
+	}
+	if p.Catalog, err = p.Catalog.RefuseRevoked(ctx, p.TrustRevoked); err != nil {
+		return fmt.Errorf("look for revoked nodes: %w", err)
 	}
 	p.report.Base = p.base.Name(p.Catalog.Cluster)
 	if p.stream, err = p.Catalog.Open(ctx, p.base); err != nil {
+		return err
+	}
+	if err := p.replaceLost(); err != nil {
 		return err
 	}
 	_, total := p.stream.Head().Totals()
@@ -128,6 +139,9 @@ func (p *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (t
 				err = applied(l)
 			}
 		}
+		if err == nil && p.machine.View().Chain() != e.Chain {
+			err = fmt.Errorf("it does not continue the entries before it: %w", archive.ErrHistories)
+		}
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", e.Index, err)
 		}
@@ -138,6 +152,7 @@ func (p *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (t
 		return 0, fmt.Errorf("entry %d %w: entry %d is missing", p.Index, archive.ErrNotRestorable, at+1)
 	}
 	view := p.machine.View()
+	p.report.Lost = lostRecords(view, p.lost)
 	p.report.Digest = fmt.Sprintf("%x", p.machine.Digest())
 	p.report.TimeMs, p.report.Topics, p.report.Partitions = view.TimeMs(), view.TopicCount(), view.PartitionCount()
 	return term, nil
@@ -226,9 +241,11 @@ type archiveRestorer struct {
 
 const markFormat = "%s up to entry %d"
 
-// mark describes a restore. It names the key, because segments with another one, or without any, must not be kept.
+// mark describes a restore. It names the key, because segments with another one, or without any, must not be kept. The
+// same goes for those of another history, and for placeholders.
 func (r *archiveRestorer) mark(base string, index uint64) string {
-	return fmt.Sprintf(markFormat+" with key %s\n", base, index, r.Keys.Current())
+	return fmt.Sprintf(markFormat+" with key %s, history %q, without %q\n", base, index, r.Keys.Current(),
+		r.Catalog.History, r.Catalog.Ignore)
 }
 
 // interrupted returns the base of an earlier restore into the folder, if this one can continue it.

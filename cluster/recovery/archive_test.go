@@ -27,6 +27,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
@@ -57,7 +58,8 @@ type history struct {
 	base   archive.Base
 	logs   []string // one object for each entry
 
-	checkpoint []byte // the content of the base
+	chains     map[uint64]state.Chain // after each entry from the base on
+	checkpoint []byte                 // the content of the base
 
 	index   uint64 // an entry after the base and before the deletion of the topic
 	digest  string // of the node's own checkpoint at index
@@ -113,6 +115,7 @@ func newHistory(t *testing.T) *history {
 	check(t, c.Topics().Delete(ctx, "orders"))
 	must(c.Revocations().Add(ctx, client.Revocation{Identity: thief}, true))
 	must(c.Revocations().Add(ctx, client.Revocation{SPKI: h.stolen.Key()}, true))
+	n.SetPolicy(t, brokertest.Policy+"# changed\n")
 	must(c.Publish(ctx, "last", client.Record{}))
 	n.Cluster.Stop(n.ID)
 	h.putLog(t, filepath.Join(data, datadir.RaftFolder))
@@ -142,6 +145,8 @@ func (h *history) putBase(t *testing.T) {
 	export := must(pin.ExportCheckpoint(head))
 	defer export.Close()
 	h.base.Index, h.base.From, h.base.TimeMs = export.Head().Index, view.Applied(), view.TimeMs()
+	h.base.Mark = archive.MarkOf(view.Applied(), view.Chain())
+	h.chains = map[uint64]state.Chain{view.Applied(): view.Chain()}
 	h.checkpoint = must(io.ReadAll(export))
 	h.put(t, must(h.writer.Base(h.base, bytes.NewReader(h.checkpoint))))
 }
@@ -154,8 +159,9 @@ func (h *history) putLog(t *testing.T, dir string) {
 	for i := h.base.Index + 1; i <= last; i++ {
 		var l raft.Log
 		check(t, log.GetLog(i, &l))
-		_, s, err := h.writer.Log([]archive.Entry{{Index: i, Term: l.Term, Type: uint8(l.Type), Data: l.Data}},
-			state.EntryTimeMs(l.Data))
+		e := archive.Entry{Index: i, Term: l.Term, Type: uint8(l.Type), Data: l.Data}
+		_, s, err := h.writer.Log([]archive.Entry{e}, state.EntryTimeMs(l.Data), h.chains[i-1])
+		h.chains[i] = e.Extend(h.chains[i-1])
 		h.put(t, must(s, err))
 		h.logs = append(h.logs, s.Name)
 	}
@@ -213,7 +219,7 @@ func TestRestoreFromTheArchive(t *testing.T) {
 		changes := must(c.Changes(t.Context(), c.Periods[0], 0))
 		i := slices.IndexFunc(changes, func(c archive.Change) bool { return c.Action == "delete a topic" })
 		r := must(h.restore(t, changes[i].Index-1, dir))
-		if r.LaterRevocations != 2 || r.RevocationsGap {
+		if r.LaterRevocations != 2 || r.RevocationsGap || len(r.PolicyChanges) != 1 {
 			t.Errorf("%+v", r)
 		}
 		if d := r.Descendant; d.Epoch <= state.FirstEpoch || !slices.Equal(d.Aborted, []string{"tx"}) ||
@@ -300,24 +306,76 @@ func TestRestoreFromTheArchive(t *testing.T) {
 					state.AppendEntryHeader(nil, h.base.TimeMs), state.Encode(&state.Revoke{Remove: true,
 						Entry: state.Revocation{Kind: state.RevokeSPKI, Value: h.stolen.Key()}}))})
 			}
-			_, s, err := forger.Log(entries, h.base.TimeMs)
+			_, s, err := forger.Log(entries, h.base.TimeMs, h.chains[first-1])
 			return must(s, err)
 		}
 		base := h.base
 		base.From++
+		base.Mark = archive.MarkOf(base.From, h.chains[base.From])
 		for what, forged := range map[string]*archive.Sealed{
 			"entries that take the revocation back": log(last+1, last+1),
-			"entries that hide it":                  log(h.index, last),
+			"entries that hide it":                  log(h.index, last+1),
 			"a base":                                must(forger.Base(base, bytes.NewReader(h.checkpoint))),
 		} {
 			h.put(t, forged)
 			o := h.at(t, must(h.at(t, 0).Catalog.Latest()))
-			if _, err := h.restore(t, o.Index, t.TempDir()); !errors.Is(err, archive.ErrRevoked) {
+			if l, ok := archive.ParseLog(forged.Name); ok { // even if the operator chooses the thief's history
+				o.Catalog = must(o.Catalog.Choose(t.Context(), fmt.Sprintf("%x", l.After)))
+			}
+			o.TrustRevoked = []string{thief} // that is another revocation
+			_, err := recovery.RestoreArchive(t.Context(), o, recovery.RestoreOptions{Dir: t.TempDir(), NodeID: "n1"})
+			if !errors.Is(err, archive.ErrRevoked) || !strings.Contains(err.Error(), "--trust-revoked "+h.stolen.Key()) {
 				t.Errorf("%s: %v", what, err)
 			}
-			o.TrustRevoked = true
+			o.TrustRevoked = []string{h.stolen.Key()}
 			must(recovery.VerifyArchive(t.Context(), o))
 			check(t, h.reader.Bucket.Delete(t.Context(), forged.Name))
+		}
+	})
+
+	t.Run("entries that do not continue the base are refused", func(t *testing.T) {
+		next := h.at(t, 0).Catalog.Newest + 1
+		_, s, err := h.writer.Log([]archive.Entry{{Index: next, Data: state.AppendEntryHeader(nil, 1)}}, 1, 42)
+		h.put(t, must(s, err))
+		defer h.reader.Bucket.Delete(t.Context(), s.Name)
+		o := h.at(t, next)
+		l, _ := archive.ParseLog(s.Name)
+		_, unchosen := recovery.VerifyArchive(t.Context(), o)
+		o.Catalog = must(o.Catalog.Choose(t.Context(), fmt.Sprintf("%x", l.After)))
+		if _, err := recovery.VerifyArchive(t.Context(), o); err == nil || !errors.Is(unchosen, archive.ErrHistories) {
+			t.Errorf("got %v, and after the choice %v", unchosen, err)
+		}
+	})
+
+	t.Run("a restore goes on without segments, and names what is lost", func(t *testing.T) {
+		defer func() { h.reader.Ignore = nil }()
+		for _, lost := range [][]int{{0}, {1}, {1, 2}} { // segment i has record i
+			h.reader.Ignore = nil
+			for _, i := range lost {
+				h.reader.Ignore = append(h.reader.Ignore, h.base.Segments[i].Name)
+			}
+			want := []recovery.LostRecords{{Topic: "orders", First: topic.Offset(lost[0]), Last: topic.Offset(slices.Max(lost))}}
+			dir := t.TempDir()
+			restored, verified := must(h.restore(t, h.index, dir)), must(recovery.VerifyArchive(t.Context(), h.at(t, h.index)))
+			if !slices.Equal(restored.Lost, want) || !slices.Equal(verified.Lost, want) {
+				t.Errorf("without %v: restore loses %v, and verify %v; want %v", lost, restored.Lost, verified.Lost, want)
+			}
+			n := brokertest.Start(t, brokertest.Options{Dir: dir, PKI: h.node.PKI})
+			c := n.Cluster.Native("orders")
+			_, _, err := c.Groups().Create(t.Context(), "new", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+			check(t, err)
+			consumer := must(c.OpenConsumer(t.Context(), "new", client.ConsumeOptions{Window: 1}))
+			sub := must(c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"orders"}, From: client.Earliest()}))
+			for i, body := range h.records[:len(h.records)-1] {
+				if slices.Contains(lost, i) {
+					continue
+				}
+				m, d := must(sub.Next(t.Context())), must(consumer.Next(t.Context()))
+				if check(t, d.AckSync(t.Context())); m.Offset != int64(i) || !bytes.Equal(m.Body, body) || d.Offset != m.Offset {
+					t.Fatalf("without %v: got %q at %d, and the group %d; want record %d", lost, m.Body, m.Offset, d.Offset, i)
+				}
+			}
+			check(t, consumer.Close())
 		}
 	})
 

@@ -17,7 +17,7 @@ import (
 )
 
 // TestArchivePage follows docs/backup.md: it turns the archive on, loses the node, and undoes a topic rm. The restore
-// is killed twice, and gets the key for its folder only the second time.
+// is killed twice, and gets the key for its folder only the second time, from a configuration.
 func TestArchivePage(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
@@ -80,7 +80,8 @@ func TestArchivePage(t *testing.T) {
 	if len(hidden.in(t, w.path("restored"))) == 0 {
 		t.Fatal("the test does not find the record in a folder that is not encrypted")
 	}
-	w.step(killed + page("restore") + encrypted)
+	s.Set(map[string]string{"encryption.key_file": w.path("keys")})
+	w.step(killed + page("restore") + " -c " + s.path("n1.yaml"))
 	out := w.step(page("restore") + encrypted + " -o json")
 	find(`"resumed": *true`, out)
 	find(find(`"state_digest": *"(\w+)"`, out), w.step(page("verify")+" --before "+index))

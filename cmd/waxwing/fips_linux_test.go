@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -16,6 +17,10 @@ func TestClusterWithFIPSOnly(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true})}
+	if err := os.WriteFile(s.path("data.keys"), []byte(newDataKey()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.Set(map[string]string{"encryption.key_file": s.path("data.keys")})
 	for _, name := range threeNames {
 		s.Spawn(name, fipsOnly)
 	}
@@ -37,6 +42,10 @@ func TestClusterWithFIPSOnly(t *testing.T) {
 		{"sub orders --from earliest -n 1", ""},
 		{"doctor --kafka " + s.Address("n1").Kafka, ""},
 		{"snapshot save backup", ""},
+		{"snapshot restore backup --data-dir restored --node-id n1 -c n1.yaml", ""},
+		{"storage verify restored", "an encryption key is missing"},
+		{"storage verify restored --encryption-key-file data.keys", ""},
+		{"archive keygen archive.key", "GODEBUG=fips140=only does not allow"},
 		{"audit verify -c n1.yaml", ""},
 		{"pki init pki --trust-domain " + siteTrustDomain, ""},
 		{"cert issue orders --pki pki -o orders", ""},

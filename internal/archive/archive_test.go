@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -73,15 +74,25 @@ func (s *site) put(name string, content io.Reader) {
 
 // sealLog makes a log object. Entry i has the time 10*i ms, and entry 15 deletes a topic.
 func sealLog(w archive.Writer, first, last uint64) *archive.Sealed {
+	return sealFork(w, first, last, math.MaxUint64)
+}
+
+// sealFork is sealLog for a copy of the writer, whose entry at fork is another.
+func sealFork(w archive.Writer, first, last, fork uint64) *archive.Sealed {
 	var entries []archive.Entry
-	for i := first; i <= last; i++ {
-		data := state.AppendEntryHeader(nil, int64(10*i))
-		if i == 15 {
-			data = state.AppendCommand(data, state.Encode(&state.DeleteTopic{Name: "secret.orders", By: "ops"}))
+	var before state.Chain
+	for i := uint64(1); i <= last; i++ {
+		e := archive.Entry{Index: i, Term: 1, Data: state.AppendEntryHeader(nil, int64(10*i))}
+		if i == 15 || i == fork {
+			e.Data = state.AppendCommand(e.Data, state.Encode(&state.DeleteTopic{Name: "secret.orders", By: "ops"}))
 		}
-		entries = append(entries, archive.Entry{Index: i, Term: 1, Data: data})
+		if i < first {
+			before = e.Extend(before)
+		} else {
+			entries = append(entries, e)
+		}
 	}
-	_, sealed, err := w.Log(entries, int64(10*last))
+	_, sealed, err := w.Log(entries, int64(10*last), before)
 	return must(sealed, err)
 }
 
@@ -94,7 +105,8 @@ func (s *site) putLogs(ranges ...[2]uint64) {
 
 // putBase stores a base of which only the head can be read.
 func (s *site) putBase(index, from uint64, segments ...archive.Segment) {
-	sealed := must(s.writer.Base(archive.Base{Index: index, From: from, TimeMs: int64(10 * from),
+	l, _ := archive.ParseLog(sealLog(s.writer, from, from).Name)
+	sealed := must(s.writer.Base(archive.Base{Index: index, From: from, TimeMs: int64(10 * from), Mark: l.After,
 		Segments: append(segments, archive.Segment{Name: "A/segment/0"})}, strings.NewReader("")))
 	s.put(sealed.Name, sealed)
 }
@@ -276,6 +288,55 @@ func TestPeriodsAndGaps(t *testing.T) {
 	}
 }
 
+func TestTwoHistoriesNeedAChoice(t *testing.T) {
+	type pairs = [][2]uint64
+	for what, c := range map[string]struct {
+		logs, forked pairs    // the copy has another entry 7
+		ends         []uint64 // of the periods that can be chosen; none = there is one history
+	}{
+		"a deposed leader":          {pairs{{1, 4}, {5, 9}, {5, 7}, {8, 12}}, pairs{{5, 6}}, nil},
+		"a gap":                     {pairs{{1, 4}, {9, 12}}, nil, nil},
+		"the copy goes on":          {pairs{{1, 4}, {5, 8}}, pairs{{5, 6}, {7, 9}, {10, 12}}, []uint64{12, 8}},
+		"the copy ends":             {pairs{{1, 4}, {5, 8}, {9, 12}}, pairs{{5, 10}}, []uint64{12, 10}},
+		"both have the same ranges": {pairs{{1, 4}, {5, 8}}, pairs{{5, 8}}, []uint64{8, 8}},
+		"both change leaders":       {pairs{{1, 4}, {5, 9}, {5, 8}, {9, 12}}, pairs{{5, 10}, {5, 11}}, []uint64{12, 11}},
+		"the copy has a gap":        {pairs{{1, 4}, {5, 8}}, pairs{{5, 9}, {12, 13}}, []uint64{4, 9, 8}},
+	} {
+		s := newSite(t)
+		s.putBase(4, 4)
+		s.putLogs(c.logs...)
+		for _, r := range c.forked {
+			sealed := sealFork(s.writer, r[0], r[1], 7)
+			s.put(sealed.Name, sealed)
+		}
+		s.put(archive.Log{First: 5, Last: 6}.Name("A"), strings.NewReader("anybody can make a name"))
+		_, err := s.catalog().Choose(t.Context(), "")
+		choices := regexp.MustCompile(`--history (\w+)`).FindAllStringSubmatch(fmt.Sprint(err), -1)
+		if errors.Is(err, archive.ErrHistories) != (c.ends != nil) || len(choices) != len(c.ends) {
+			t.Fatalf("%s: got %v, want %d choices", what, err, len(c.ends))
+		}
+		s.reader.Ignore = []string{archive.Log{First: 5, Last: 6}.Name("A")}
+		for i, choice := range choices {
+			chosen := must(must(s.catalog().Choose(t.Context(), choice[1])).Choose(t.Context(), ""))
+			if c.ends[i] == 4 { // its base is missing
+				if _, err := chosen.Latest(); !errors.Is(err, archive.ErrNotRestorable) {
+					t.Errorf("%s: choice %d: %v", what, i, err)
+				}
+				continue
+			}
+			var chain state.Chain
+			for e, err := range chosen.Entries(t.Context(), 0, math.MaxUint64) {
+				if chain = must(e, err).Extend(chain); chain != e.Chain {
+					t.Errorf("%s: choice %d is spliced at entry %d", what, i, e.Index)
+				}
+			}
+			if latest, err := chosen.Latest(); latest != c.ends[i] {
+				t.Errorf("%s: choice %d ends at %d, %v; want %d", what, i, latest, err, c.ends[i])
+			}
+		}
+	}
+}
+
 // watched counts the downloads of a bucket, and can break each after some bytes.
 type watched struct {
 	bucket.Bucket
@@ -385,11 +446,11 @@ func TestWhatCannotBeReadIsNotWritten(t *testing.T) {
 		many[i].Index = uint64(1 + i)
 	}
 	for what, entries := range map[string][]archive.Entry{"none": nil, "too many": many, "a gap": {many[0], many[2]}} {
-		if _, _, err := s.writer.Log(entries, 1); err == nil {
+		if _, _, err := s.writer.Log(entries, 1, 0); err == nil {
 			t.Errorf("%s: no error", what)
 		}
 	}
-	l, _, err := s.writer.Log(many[1:], 1)
+	l, _, err := s.writer.Log(many[1:], 1, 0)
 	if err != nil || l.Name("A") <= archive.LogsAfter("A", l.Last-1) {
 		t.Errorf("%s is not listed after %s: %v", l.Name("A"), archive.LogsAfter("A", l.Last-1), err)
 	}

@@ -40,6 +40,7 @@ type Base struct {
 	Index    uint64    // of the checkpoint
 	From     uint64    // no merge after this entry has changed the segments; at least Index
 	TimeMs   int64     // log time at From, unix ms
+	Mark     Mark      // at From, which is the end of a log object, or the entry before one
 	Segments []Segment // oldest first
 
 	GapFromMs, GapToMs int64 // the last period that cannot be restored, for the next leader; 0 = there is none
@@ -87,8 +88,35 @@ func ReadBase(name string, in io.Reader, trust identity.SignerTrust) (Base, erro
 
 // CheckHead verifies that a node has written an object under this name. It is like ReadBase, for every kind of object.
 func CheckHead(name string, in io.Reader, trust identity.SignerTrust) error {
-	if _, err := openNamed(name, in, &trust); err != nil {
-		return &ObjectError{name, err}
+	_, err := openNamed(name, in, &trust)
+	return about(name, err)
+}
+
+// CheckObject is CheckHead that reads the whole object, and verifies its last signature.
+func CheckObject(name string, in io.Reader, trust identity.SignerTrust) error {
+	o, err := openNamed(name, in, &trust)
+	if err == nil {
+		_, err = io.Copy(io.Discard, o)
+	}
+	return about(name, err)
+}
+
+// Check reads the whole object, and verifies that it is the one that a base means. It needs no private key.
+func (s Segment) Check(in io.Reader) error {
+	o, err := openNamed(s.Name, in, nil)
+	if err == nil {
+		_, err = io.Copy(io.Discard, o)
+	}
+	if err == nil {
+		err = s.checkSum(o)
+	}
+	return about(s.Name, err)
+}
+
+// checkSum is for an object that was read to its end.
+func (s Segment) checkSum(o *Object) error {
+	if [32]byte(o.sum.Sum(nil)) != s.Sum {
+		return fmt.Errorf("%w: its SHA-256 is not the one in the base", ErrCorrupt)
 	}
 	return nil
 }
@@ -110,3 +138,11 @@ type ObjectError struct {
 
 func (e *ObjectError) Error() string { return fmt.Sprintf("object %s: %v", e.Name, e.Err) }
 func (e *ObjectError) Unwrap() error { return e.Err }
+
+// about makes an ObjectError of an error, if there is one.
+func about(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &ObjectError{name, err}
+}

@@ -23,7 +23,7 @@ type Reader struct {
 	Bucket bucket.Bucket
 	Keys   Keys
 	Trust  identity.SignerTrust
-	Ignore []string // names of bases and log objects that count as missing
+	Ignore []string // names of objects that count as missing
 }
 
 // Catalog is the archive of one cluster, as the names of its objects describe it. An object is verified only when it
@@ -33,10 +33,13 @@ type Catalog struct {
 	Cluster string
 	Periods []Period // oldest first; there is a gap between two of them
 	Newest  uint64   // the last entry that a name mentions
+	History string   // the argument of Choose, if that has left anything out
 
-	bases []Base // by Index, without their segments
-	logs  []Log  // by First
-	runs  []Log  // the logs, joined where they touch; not names of objects
+	whole   *Catalog           // before Choose; nil = this one
+	revoked []state.Revocation // those in Trust
+	bases   []Base             // by Index, without their segments
+	logs    []Log              // by First
+	runs    []Log              // the logs, joined where they touch; not names of objects
 }
 
 // Period says that each of the entries First to Last can be restored.
@@ -93,6 +96,11 @@ func (c *Catalog) list(ctx context.Context) (err error) {
 	if c.logs, err = listAs(ctx, c, LogPrefix(c.Cluster), ParseLog); err != nil {
 		return err
 	}
+	c.findPeriods()
+	return nil
+}
+
+func (c *Catalog) findPeriods() {
 	for _, l := range c.logs {
 		if n := len(c.runs) - 1; n < 0 || l.First > c.runs[n].Last+1 {
 			c.runs = append(c.runs, l)
@@ -113,7 +121,6 @@ func (c *Catalog) list(ctx context.Context) (err error) {
 			c.Periods[n].Last, c.Periods[n].LastMs = p.Last, p.LastMs
 		}
 	}
-	return nil
 }
 
 // listAs lists the objects of one kind.
@@ -225,9 +232,18 @@ func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []
 	return list, nil
 }
 
+// PolicyChanges returns the changes of the policy after an entry, also behind gaps.
+func (c *Catalog) PolicyChanges(ctx context.Context, after uint64) ([]Change, error) {
+	list, err := c.Changes(ctx, Period{First: after, Last: c.Newest}, 0)
+	return slices.DeleteFunc(list, func(c Change) bool { return c.Action != state.ActionSetPolicy }), err
+}
+
 // CheckBases verifies the head of every base, and that the segment objects which it names exist.
 func (c *Catalog) CheckBases(ctx context.Context) error {
 	have := map[string]bool{}
+	for _, name := range c.Ignore {
+		have[name] = true
+	}
 	for o, err := range c.Bucket.List(ctx, SegmentPrefix(c.Cluster), "") {
 		if err != nil {
 			return err
@@ -242,7 +258,7 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 		}
 		b, err := o.base()
 		if i := slices.IndexFunc(b.Segments, func(s Segment) bool { return !have[s.Name] }); i >= 0 {
-			return &ObjectError{o.Name, fmt.Errorf("it needs %s: %w", b.Segments[i].Name, bucket.ErrNotFound)}
+			return &ObjectError{o.Name, &ObjectError{b.Segments[i].Name, bucket.ErrNotFound}}
 		}
 		return err
 	})

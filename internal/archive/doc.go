@@ -5,6 +5,8 @@
 // the cluster's ID, so whoever can write to the bucket and knows the public key cannot forge, move or reorder objects.
 // They can delete objects: a reader reports a gap, but cannot know that the newest ones are gone.
 //
+// Names carry a Mark of the writer's state, so two writers with one cluster ID show as two histories.
+//
 // Names, and the segments that a base needs, can be read without the private key, because nodes do not have it.
 //
 // The package does not decide when objects are written or deleted, and does not apply entries.

@@ -69,16 +69,19 @@ func (c *Catalog) cover(after, last uint64, wanted func(Log) bool) (list []Log) 
 }
 
 func (c *Catalog) readLog(ctx context.Context, l Log) ([]Entry, error) {
+	_, entries, err := c.readSigned(ctx, l)
+	return entries, err
+}
+
+// readSigned is readLog that also says who has signed the object.
+func (c *Catalog) readSigned(ctx context.Context, l Log) (*Object, []Entry, error) {
 	d, err := c.download(ctx, l.Name(c.Cluster), &c.Trust)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer d.Close()
 	entries, err := l.read(d.content)
-	if err != nil {
-		return nil, &ObjectError{d.object.Name, err}
-	}
-	return entries, nil
+	return d.object.withoutContent(), entries, about(d.object.Name, err)
 }
 
 // download is an object that is being read from the bucket.
@@ -88,18 +91,18 @@ type download struct {
 	content io.Reader
 }
 
-func (r *Reader) download(ctx context.Context, name string, trust *identity.SignerTrust) (_ *download, err error) {
-	body := &body{get: func(offset int64) (io.ReadCloser, error) { return r.Bucket.Get(ctx, name, offset, -1) }}
+func (c *Catalog) download(ctx context.Context, name string, trust *identity.SignerTrust) (_ *download, err error) {
+	body := &body{get: func(offset int64) (io.ReadCloser, error) { return c.Bucket.Get(ctx, name, offset, -1) }}
 	if body.ReadCloser, err = body.get(0); err != nil {
 		return nil, err
 	}
 	d := &download{Closer: body}
 	if d.object, err = openNamed(name, body, trust); err == nil {
-		d.content, err = d.object.Decrypt(r.Keys)
+		d.content, err = d.object.Decrypt(c.Keys)
 	}
 	if err != nil {
 		_ = body.Close()
-		return nil, &ObjectError{name, err}
+		return nil, &ObjectError{name, c.withRevocations(err)}
 	}
 	return d, nil
 }

@@ -2,6 +2,8 @@ package archive
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
 	"io"
 
@@ -17,20 +19,34 @@ const (
 	entryOverhead = 32 // the most bytes that an entry needs besides its data
 )
 
-// Log describes an object with the committed entries First to Last. Log objects may overlap, and then agree.
+// Log describes an object with the committed entries First to Last. Log objects may overlap, and then agree
+// unless they are of two histories.
 type Log struct {
-	First, Last uint64
-	TimeMs      int64 // log time at Last, unix ms
-	Changes     bool  // state.HasChanges is true for one of the entries
-	Revokes     bool  // state.HasRevocations, too
+	First, Last   uint64
+	TimeMs        int64  // log time at Last, unix ms
+	Before, After Mark   // of the entries First-1 and Last
+	Signer        uint64 // the same for objects with the same certificate
+	Changes       bool   // state.HasChanges is true for one of the entries
+	Revokes       bool   // state.HasRevocations, too
 }
 
-// Entry is an entry of the raft log. The content of a log object is the msgpack fields of its entries.
+// Entry is an entry of the raft log. The content of a log object is the chain before its first entry, and the
+// fields of its entries, in msgpack.
 type Entry struct {
 	Index, Term uint64
 	Type        uint8 // as in raft; 0 = a command
 	Skipped     bool  // skip.json lists it
 	Data        []byte
+
+	Chain state.Chain // of the writer, after this entry; only a reader sets it
+}
+
+// Extend returns a chain after the entry.
+func (e *Entry) Extend(c state.Chain) state.Chain {
+	if e.Type != 0 {
+		return c
+	}
+	return c.Next(e.Index, e.Data)
 }
 
 // Applies reports whether the state machine applies the entry.
@@ -44,23 +60,27 @@ func (e *Entry) fields(f *codec.Fields) {
 }
 
 // Log makes an object from consecutive entries of all types, which must not change until it is read. timeMs is log
-// time at the last one.
-func (w Writer) Log(entries []Entry, timeMs int64) (Log, *Sealed, error) {
-	l, size := Log{TimeMs: timeMs}, 0
+// time at the last one. before is the chain of the writer's own state before the first one.
+func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Sealed, error) {
+	signer := sha256.Sum256(w.Signer.Bytes())
+	l, size, chain := Log{TimeMs: timeMs, Signer: binary.BigEndian.Uint64(signer[:])}, 0, before
 	for i, e := range entries {
 		if l.First, l.Last = entries[0].Index, e.Index; l.Last != l.First+uint64(i) {
 			return Log{}, nil, fmt.Errorf("log object: entry %d follows entry %d", e.Index, entries[i-1].Index)
 		}
 		l.Changes = l.Changes || e.Applies() && state.HasChanges(e.Data)
 		l.Revokes = l.Revokes || l.Changes && e.Applies() && state.HasRevocations(e.Data)
-		size += len(e.Data)
+		size, chain = size+len(e.Data), e.Extend(chain)
 	}
+	l.Before, l.After = MarkOf(l.First-1, before), MarkOf(l.Last, chain)
 	name := l.Name(w.Cluster)
 	if _, ok := ParseLog(name); !ok || size > LogBytesMax {
 		return Log{}, nil, fmt.Errorf("log object %s with %d bytes: it can have 1 to %d entries, and %d bytes", name, size,
 			LogEntriesMax, LogBytesMax)
 	}
-	s, err := w.seal(name, nil, &entryReader{rest: entries})
+	content := &entryReader{rest: entries}
+	content.encoded.Write(codec.AppendUint(nil, uint64(before)))
+	s, err := w.seal(name, nil, content)
 	return l, s, err
 }
 
@@ -87,10 +107,16 @@ func (l Log) read(plain io.Reader) ([]Entry, error) {
 	}
 	entries := make([]Entry, l.Last-l.First+1)
 	err = codec.ReadAll(b, func(f *codec.Fields) {
+		var chain state.Chain
+		codec.Uint(f, &chain)
+		f.Require(MarkOf(l.First-1, chain) == l.Before, codec.ErrRange)
 		for i := range entries {
 			entries[i].fields(f)
 			f.Require(entries[i].Index == l.First+uint64(i), codec.ErrCount)
+			chain = entries[i].Extend(chain)
+			entries[i].Chain = chain
 		}
+		f.Require(MarkOf(l.Last, chain) == l.After, codec.ErrRange)
 	})
 	if err != nil || len(b) > LogBytesMax+LogEntriesMax*entryOverhead {
 		return nil, fmt.Errorf("%w: it does not hold the entries of its name", ErrCorrupt)

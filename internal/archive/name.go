@@ -8,10 +8,12 @@ import (
 )
 
 // The names of objects. Numbers have a fixed width, so that names sort by index. TIME is log time in unix ms.
+// BEFORE, AFTER and MARK are the Mark of the entries FIRST-1, LAST and FROM.
 //
-//	CLUSTER/log/FIRST-LAST-TIME[.c|.r] committed entries; .c with an administrative change, .r with a revocation
+//	CLUSTER/log/FIRST-LAST-TIME-BEFORE-AFTER-SIGNER[.c|.r]
+//	                                   committed entries; .c with an administrative change, .r with a revocation
 //	CLUSTER/segment/ID-AT-RANDOM       the records of one sealed segment, whose upload began at the entry AT
-//	CLUSTER/base/INDEX-FROM-TIME       a checkpoint, and the segment objects that belong to it
+//	CLUSTER/base/INDEX-FROM-TIME-MARK  a checkpoint, and the segment objects that belong to it
 //	CLUSTER/snapshot/INDEX             a whole backup; it is a file, and has this name only inside
 const (
 	logFolder      = "/log/"
@@ -19,7 +21,7 @@ const (
 	baseFolder     = "/base/"
 	snapshotFolder = "/snapshot/"
 
-	numbers       = "%020d-%020d-%015d"
+	numbers       = "%020d-%020d-%015d-%016x"
 	changesSuffix = ".c"
 	revokesSuffix = ".r"
 )
@@ -40,7 +42,8 @@ func LogsAfter(cluster string, index uint64) string {
 
 // Name returns the name of the object.
 func (l Log) Name(cluster string) string {
-	name := LogPrefix(cluster) + fmt.Sprintf(numbers, l.First, l.Last, l.TimeMs)
+	name := LogPrefix(cluster) +
+		fmt.Sprintf(numbers+"-%016x-%016x", l.First, l.Last, l.TimeMs, l.Before, l.After, l.Signer)
 	if l.Revokes {
 		name += revokesSuffix
 	} else if l.Changes {
@@ -52,7 +55,7 @@ func (l Log) Name(cluster string) string {
 // ParseLog is the inverse of Log.Name. ok is false for any other name.
 func ParseLog(name string) (l Log, ok bool) {
 	cluster, rest, _ := strings.Cut(name, logFolder)
-	_, _ = fmt.Sscanf(rest, "%d-%d-%d", &l.First, &l.Last, &l.TimeMs)
+	_, _ = fmt.Sscanf(rest, "%d-%d-%d-%x-%x-%x", &l.First, &l.Last, &l.TimeMs, &l.Before, &l.After, &l.Signer)
 	l.Revokes = strings.HasSuffix(rest, revokesSuffix)
 	l.Changes = l.Revokes || strings.HasSuffix(rest, changesSuffix)
 	return l, l.Name(cluster) == name && 0 < l.First && l.First <= l.Last && l.Last-l.First < LogEntriesMax &&
@@ -64,13 +67,13 @@ const indexMax = 1 << 63
 
 // Name returns the name of the object.
 func (b Base) Name(cluster string) string {
-	return BasePrefix(cluster) + fmt.Sprintf(numbers, b.Index, b.From, b.TimeMs)
+	return BasePrefix(cluster) + fmt.Sprintf(numbers, b.Index, b.From, b.TimeMs, b.Mark)
 }
 
 // ParseBase is the inverse of Base.Name, so the result has no segments. ok is false for any other name.
 func ParseBase(name string) (b Base, ok bool) {
 	cluster, rest, _ := strings.Cut(name, baseFolder)
-	_, _ = fmt.Sscanf(rest, "%d-%d-%d", &b.Index, &b.From, &b.TimeMs)
+	_, _ = fmt.Sscanf(rest, "%d-%d-%d-%x", &b.Index, &b.From, &b.TimeMs, &b.Mark)
 	return b, b.Name(cluster) == name && 0 < b.Index && b.Index <= b.From && b.From < indexMax
 }
 

@@ -82,7 +82,7 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 		err = trust.Check(o.signer, o.Node, o.Signed)
 	}
 	if refused, ok := errors.AsType[*identity.RefusedError](err); ok && refused.Reason == identity.ReasonRevoked {
-		return nil, fmt.Errorf("%w: node %s, with the key %s", ErrRevoked, o.Node, o.signer.Key())
+		return nil, &revokedError{o}
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}

@@ -1,8 +1,11 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -38,41 +41,125 @@ func (c *Catalog) stateOf(ctx context.Context, b Base) (*state.View, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := state.Restore(state.Limits{}, s.checkpoint)
-	if err != nil {
-		return nil, &ObjectError{b.Name(c.Cluster), err}
-	}
-	return m.View(), nil
+	return s.State()
 }
 
-// RefuseRevoked returns a catalog that refuses the bases and log objects of revoked signers with ErrRevoked.
+// Refusing returns who may sign bases and log objects, given revocations. Writers and readers decide with it.
+func Refusing(trust identity.SignerTrust, revoked ...state.Revocation) identity.SignerTrust {
+	trust.Revoked = identity.Revocations{}
+	for _, r := range revoked {
+		e := r.Entry()
+		trust.Revoked.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
+	}
+	return trust
+}
+
+// revokedError is ErrRevoked with the head of the object.
+type revokedError struct{ *Object }
+
+func (e *revokedError) Unwrap() error { return ErrRevoked }
+func (e *revokedError) Error() string {
+	return fmt.Sprintf("%v: node %s, with the key %s", ErrRevoked, e.Node, e.signer.Key())
+}
+
+// signedUnder reports whether the signer of an object is trusted.
+func (o *Object) signedUnder(trust identity.SignerTrust) bool {
+	return trust.Check(o.signer, o.Node, o.Signed) == nil
+}
+
+// withRevocations adds to ErrRevoked how to accept the object.
+func (c *Catalog) withRevocations(err error) error {
+	refused, ok := errors.AsType[*revokedError](err)
+	if !ok {
+		return err
+	}
+	var flags string
+	for _, r := range c.revoked {
+		if !refused.signedUnder(Refusing(c.Trust, r)) {
+			flags += " --trust-revoked " + r.Value
+		}
+	}
+	return fmt.Errorf("%w; if no thief can have written it, use%s", err, flags)
+}
+
+// RefuseRevoked returns a catalog that refuses the bases and log objects of revoked signers with ErrRevoked. It leaves
+// out the revocations whose values are in except.
 //
 // A stolen node can add a base without its revocation, or entries that hide it or take it back. So whatever any signer
-// says is revoked counts: in its last base, and in all log objects, even those that overlap.
-func (c *Catalog) RefuseRevoked(ctx context.Context) (*Catalog, error) {
-	signers := make([]string, len(c.bases))
+// says is revoked counts, until a signer whom nobody has revoked says otherwise.
+func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog, error) {
+	steps, err := cmp.Or(c.whole, c).revocationSteps(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var ever []state.Revocation
+	for _, s := range steps {
+		ever = append(ever, s.added...)
+	}
+	honest, listed := Refusing(c.Trust, ever...), map[state.Revocation]bool{}
+	for _, s := range steps {
+		if (s.complete || len(s.removed) > 0) && s.by.signedUnder(honest) {
+			maps.DeleteFunc(listed, func(r state.Revocation, _ bool) bool { return s.complete || s.removed[r] })
+		}
+		for _, r := range s.added {
+			listed[r] = true
+		}
+	}
+	refusing := *c
+	refusing.revoked = slices.DeleteFunc(slices.Collect(maps.Keys(listed)), func(r state.Revocation) bool {
+		return slices.Contains(except, r.Value)
+	})
+	refusing.Trust = Refusing(c.Trust, refusing.revoked...)
+	return &refusing, nil
+}
+
+// revocationStep is what a base or an entry says about revocations. They have only Kind, Value and Issuer.
+type revocationStep struct {
+	by       *Object
+	added    []state.Revocation
+	removed  map[state.Revocation]bool
+	complete bool // added is the whole list
+}
+
+// stepBetween compares two states.
+func stepBetween(by *Object, before, after *state.View) revocationStep {
+	s := revocationStep{by: by, removed: map[state.Revocation]bool{}}
+	for _, r := range before.Revocations() {
+		s.removed[state.Revocation{Kind: r.Kind, Value: r.Value, Issuer: r.Issuer}] = true
+	}
+	for _, r := range after.Revocations() {
+		if r = (state.Revocation{Kind: r.Kind, Value: r.Value, Issuer: r.Issuer}); !s.removed[r] {
+			s.added = append(s.added, r)
+		}
+		delete(s.removed, r)
+	}
+	return s
+}
+
+// revocationSteps reads the last base of each signer, and all log objects with revocations, even those that overlap.
+func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, _ error) {
+	heads, last := make([]*Object, len(c.bases)), map[string]int{}
 	err := c.eachHead(ctx, func(i int, o *Object, err error) error {
 		if err == nil {
-			signers[i] = o.signer.Key()
+			heads[i] = o.withoutContent()
 		}
 		return unlessUseless(err)
 	})
 	if err != nil {
 		return nil, err
 	}
-	refusing, logs, view := *c, c.logs, state.New(state.Limits{}).View()
-	refusing.Trust.Revoked = identity.Revocations{}
-	note := func(v *state.View) {
-		view = v
-		for _, r := range v.Revocations() {
-			e := r.Entry()
-			refusing.Trust.Revoked.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
+	for i, o := range heads {
+		if o != nil {
+			last[o.signer.Key()] = i
 		}
 	}
+	logs, empty := c.logs, state.New(state.Limits{}).View()
+	view := empty
 	for i, b := range c.bases {
-		if signers[i] != "" && !slices.Contains(signers[i+1:], signers[i]) {
+		if heads[i] != nil && last[heads[i].signer.Key()] == i {
 			if v, err := c.stateOf(ctx, b); err == nil {
-				note(v)
+				view, steps = v, append(steps, stepBetween(heads[i], empty, v))
+				steps[len(steps)-1].complete = true
 			} else if unlessUseless(err) != nil {
 				return nil, err
 			}
@@ -81,18 +168,24 @@ func (c *Catalog) RefuseRevoked(ctx context.Context) (*Catalog, error) {
 			if !logs[0].Revokes {
 				continue
 			}
-			entries, err := c.readLog(ctx, logs[0])
+			by, entries, err := c.readSigned(ctx, logs[0])
 			if unlessUseless(err) != nil {
 				return nil, err
 			}
 			for _, e := range entries {
 				if e.Applies() && state.HasRevocations(e.Data) {
-					note(view.PreviewRevocations(state.Limits{Revocations: math.MaxInt}, e.Data))
+					next := view.PreviewRevocations(state.Limits{Revocations: math.MaxInt}, e.Data)
+					view, steps = next, append(steps, stepBetween(by, view, next))
 				}
 			}
 		}
 	}
-	return &refusing, nil
+	return steps, nil
+}
+
+// withoutContent returns who has signed an object, without its buffers.
+func (o *Object) withoutContent() *Object {
+	return &Object{Node: o.Node, Signed: o.Signed, signer: o.signer}
 }
 
 // unlessUseless drops the error about an object that nobody could use. A restore that needs it will report it.

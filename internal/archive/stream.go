@@ -2,12 +2,16 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // Stream joins a base and its segment objects to the chunks of a backup. It implements snapshot.Source. An object is
@@ -21,7 +25,8 @@ type Stream struct {
 	base     string // its name
 	head     *snapshot.Head
 	segments []Segment
-	rest     []snapshot.Chunk // of the base: the description of the last segment, and the checkpoint
+	rest     []snapshot.Chunk         // of the base: the description of the last segment, and the checkpoint
+	lost     map[int][]snapshot.Chunk // what takes the place of segments that are ignored, by position
 
 	next    int // in segments
 	current *download
@@ -48,8 +53,87 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 	if err != nil {
 		return nil, &ObjectError{d.object.Name, err}
 	}
-	s.base, s.segments = d.object.Name, b.Segments
+	s.base, s.segments, s.lost = d.object.Name, b.Segments, map[int][]snapshot.Chunk{}
+	for i, segment := range s.segments {
+		if !slices.Contains(c.Ignore, segment.Name) {
+			continue
+		}
+		other, err := c.copyOf(ctx, segment)
+		if err != nil {
+			return nil, err
+		} else if other != nil {
+			s.segments[i] = *other
+		} else {
+			s.lost[i] = nil
+		}
+	}
 	return s, nil
+}
+
+// copyOf returns another object with the same records, which a leader has uploaded for a later base, or nil.
+func (c *Catalog) copyOf(ctx context.Context, segment Segment) (*Segment, error) {
+	copies := make([]*Segment, len(c.bases))
+	err := c.eachHead(ctx, func(i int, o *Object, err error) error {
+		var b Base
+		if err == nil {
+			b, err = o.base()
+		}
+		for _, s := range b.Segments {
+			if s.ID == segment.ID && !slices.Contains(c.Ignore, s.Name) {
+				copies[i] = &s
+			}
+		}
+		if errors.Is(err, ErrRevoked) {
+			return nil
+		}
+		return unlessUseless(err)
+	})
+	slices.Reverse(copies)
+	return cmp.Or(copies...), err
+}
+
+// Lacks reports whether segments are ignored, and have no copy. Then call Describe and Replace before Next.
+func (s *Stream) Lacks() bool { return len(s.lost) > 0 }
+
+// Describe calls visit for each segment with the payload of its first chunk, which only Next verifies. For a lost
+// segment that is nil, unless it is the last one.
+func (s *Stream) Describe(visit func(segment Segment, description []byte, lost bool)) error {
+	for i, segment := range s.segments {
+		_, lost := s.lost[i]
+		var first snapshot.Chunk
+		if i == len(s.segments)-1 {
+			first = s.rest[0]
+		} else if !lost {
+			err := s.begin(segment)
+			if err == nil {
+				first, err = s.chunks.Next()
+				err = about(segment.Name, err)
+			}
+			if s.Close(); err != nil {
+				return &ObjectError{s.base, err}
+			}
+		}
+		visit(segment, first.Payload, lost)
+	}
+	return nil
+}
+
+// Replace sets the chunks of the lost segment at a position.
+func (s *Stream) Replace(i int, chunks []snapshot.Chunk) {
+	if s.lost[i] = chunks; i == len(s.segments)-1 {
+		s.rest = s.rest[1:]
+	}
+}
+
+// begin opens a segment object.
+func (s *Stream) begin(segment Segment) (err error) {
+	if s.current, err = s.download(segment.Name); errors.Is(err, bucket.ErrNotFound) {
+		return &ObjectError{segment.Name, bucket.ErrNotFound}
+	} else if err != nil {
+		return err
+	}
+	s.chunks, err = snapshot.NewReader(s.current.content)
+	return about(segment.Name, err)
 }
 
 func (s *Stream) readBase(content io.Reader) error {
@@ -68,13 +152,19 @@ func (s *Stream) readBase(content io.Reader) error {
 	}
 }
 
-// checkpoint yields the chunks of the checkpoint. Use it instead of Next.
-func (s *Stream) checkpoint(yield func([]byte, error) bool) {
-	for _, c := range s.rest[1:] {
-		if !yield(c.Payload, nil) {
-			return
+// State returns the state in the base. Call it before Replace and Next.
+func (s *Stream) State() (*state.View, error) {
+	m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
+		for _, c := range s.rest[1:] {
+			if !yield(c.Payload, nil) {
+				return
+			}
 		}
+	})
+	if err != nil {
+		return nil, &ObjectError{s.base, err}
 	}
+	return m.View(), nil
 }
 
 // Head returns the head of the backup.
@@ -98,19 +188,25 @@ func (s *Stream) Next() (c snapshot.Chunk, err error) {
 func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 	for s.next < len(s.segments) {
 		segment, first := &s.segments[s.next], s.current == nil
+		if chunks, lost := s.lost[s.next]; lost {
+			if len(chunks) == 0 {
+				return c, &ObjectError{segment.Name, bucket.ErrNotFound}
+			}
+			if s.lost[s.next] = chunks[1:]; len(chunks) == 1 {
+				s.next++
+			}
+			return chunks[0], nil
+		}
 		if first {
-			if s.current, err = s.download(segment.Name); err != nil {
+			if err := s.begin(*segment); err != nil {
 				return c, err
 			}
-			s.chunks, err = snapshot.NewReader(s.current.content)
 		}
-		if err == nil {
-			c, err = s.chunks.Next()
-		}
-		switch {
-		case errors.Is(err, io.EOF) && [32]byte(s.current.object.sum.Sum(nil)) != segment.Sum:
-			return c, &ObjectError{segment.Name, fmt.Errorf("%w: its SHA-256 is not the one in the base", ErrCorrupt)}
+		switch c, err = s.chunks.Next(); {
 		case errors.Is(err, io.EOF):
+			if err := segment.checkSum(s.current.object); err != nil {
+				return c, &ObjectError{segment.Name, err}
+			}
 			s.Close()
 			s.next, err = s.next+1, nil
 		case err != nil:

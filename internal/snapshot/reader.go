@@ -30,6 +30,12 @@ func (c *Chunk) Value() (id topic.PartitionID, base topic.Offset, value []byte, 
 		c.Payload[valueHead:], nil
 }
 
+// ValueChunk is the inverse of Chunk.Value.
+func ValueChunk(id topic.PartitionID, base topic.Offset, value []byte) Chunk {
+	head := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(id)), uint64(base))
+	return Chunk{Kind: KindValue, Payload: append(head, value...)}
+}
+
 // Source is a snapshot that is being read. Its methods are those of Reader.
 type Source interface {
 	Head() *Head

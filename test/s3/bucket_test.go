@@ -2,6 +2,7 @@ package s3
 
 import (
 	"bytes"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/test/buckettest"
@@ -47,6 +49,27 @@ func TestLockedObjectsStayVisible(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrLocked", name, err)
 		}
 		buckettest.Want(t, b, name, buckettest.Random(size))
+	}
+}
+
+func TestLocksAreExtended(t *testing.T) {
+	s := startStore(t)
+	for _, kind := range []string{"plain", "versioned", "locked"} {
+		name := s.newBucket(t, kind)
+		b := open(t, urlOf(name, s.endpoint))
+		buckettest.Put(t, b, "old", nil)
+		for _, spare := range []time.Duration{48 * time.Hour, time.Hour} { // the second call must not shorten it
+			must(t, b.(bucket.Locker).ExtendLocks(t.Context(), []string{"missing", "old"}, spare))
+		}
+		if kind != "locked" {
+			must(t, b.Delete(t.Context(), "old"))
+			continue
+		}
+		var lock struct{ RetainUntilDate time.Time }
+		must(t, xml.Unmarshal([]byte(s.call(t, "GET", name+"/some/prefix/old?retention", "")), &lock))
+		if left := time.Until(lock.RetainUntilDate); left < 72*time.Hour || left > 120*time.Hour {
+			t.Errorf("the object is locked for %v, want 3 to 5 days", left)
+		}
 	}
 }
 

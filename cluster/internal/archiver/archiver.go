@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -28,12 +29,15 @@ const (
 	retryMax = 5 * time.Second
 )
 
-// Settings say where the archive is, and who can read it. All fields must be set.
+// Settings say where the archive is, and who can read it. All fields must be set, except the intervals.
 type Settings struct {
 	Bucket     bucket.Bucket
 	URL        string // of Bucket, without parameters
 	Recipients archive.Recipients
 	Keep       time.Duration // how far back a restore can go, in log time; at least KeepMin
+
+	UploadEvery time.Duration // between two log objects that are not full; default: 1 s
+	CheckEvery  time.Duration // in which the newest base and its segments are read once; default: 7 days
 
 	Identity *identity.Source // signs objects, and checks those of earlier leaders
 	Program  string           // its version
@@ -68,6 +72,7 @@ type Archiver struct {
 	mu       sync.Mutex
 	progress progress    // Guarded by mu.
 	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
+	damaged  []string    // Guarded by mu. Objects that have failed their check since the last base.
 }
 
 // job is one of the things that an archiver does side by side.
@@ -78,13 +83,18 @@ const (
 	uploadingLog
 	uploadingBase
 	sweeping
+	scrubbing
+	locking
 	comparing
 	following
 	jobs
 )
 
 // New makes an archiver.
-func New(o Options) *Archiver { return &Archiver{Options: o, calls: make(chan struct{}, callsMax)} }
+func New(o Options) *Archiver {
+	o.UploadEvery, o.CheckEvery = cmp.Or(o.UploadEvery, time.Second), cmp.Or(o.CheckEvery, 7*24*time.Hour)
+	return &Archiver{Options: o, calls: make(chan struct{}, callsMax)}
+}
 
 // Run works until ctx ends.
 func (a *Archiver) Run(ctx context.Context) {
@@ -122,18 +132,28 @@ func (a *Archiver) lead(ctx context.Context) {
 	<-ctx.Done()
 }
 
-// upload runs the three loops of a leader. It returns why they must begin anew.
+// upload runs the loops of a leader. It returns why they must begin anew.
 func (a *Archiver) upload(ctx context.Context) error {
-	defer tick.Start(ctx, a.logLoop)()
+	ctx, restart := context.WithCancelCause(ctx)
+	defer restart(nil)
+	defer tick.Start(ctx, func(ctx context.Context) { restart(a.logLoop(ctx)) })()
+	defer tick.Start(ctx, func(ctx context.Context) { restart(a.scrubLoop(ctx)) })()
 	defer tick.Start(ctx, a.baseLoop)()
+	defer tick.Start(ctx, a.lockLoop)()
 	return a.sweepLoop(ctx)
 }
 
-// retry repeats a step until it succeeds, it finds another writer, or ctx ends.
+// needsSurvey reports whether an error says that the bucket is not as the leader thought.
+func needsSurvey(err error) bool {
+	return errors.Is(err, errLost) || errors.Is(err, errDamaged) || errors.Is(err, errOtherWriter) ||
+		errors.Is(err, errSignerRevoked)
+}
+
+// retry repeats a step until it succeeds, the bucket needs a survey, or ctx ends.
 func (a *Archiver) retry(ctx context.Context, j job, pauseMax time.Duration, step func() error) error {
 	for pause := retryMin; ; pause = min(2*pause, pauseMax) {
 		err := step()
-		if a.report(ctx, j, err); err == nil || errors.Is(err, errOtherWriter) || !tick.Pause(ctx, pause) {
+		if a.report(ctx, j, err); err == nil || needsSurvey(err) || !tick.Pause(ctx, pause) {
 			return err
 		}
 	}

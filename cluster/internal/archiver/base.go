@@ -193,20 +193,22 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
 	view := u.View() // after the pin, so it has every merge that the segments have
 	b := archive.Base{From: view.Applied(), TimeMs: view.TimeMs(), Recipients: u.Recipients.Sum(), Roots: u.roots}
-	if len(b.Roots) > 0 {
-		b.Roots[0].Until = b.From
-	}
 	for _, id := range ids {
 		if err := u.putSegment(ctx, pin, id); err != nil {
 			return err
 		}
 		b.Segments = append(b.Segments, u.stored[id])
 	}
+	u.update(func(p *progress) { p.wanted = b.From })
 	p := u.current()
 	for ; p.uploaded < b.From; p = u.current() {
 		if !tick.Pause(ctx, logPoll) {
 			return context.Cause(ctx)
 		}
+	}
+	b.From, b.TimeMs, b.Mark = p.uploaded, max(b.TimeMs, p.uploadedMs), archive.MarkOf(p.uploaded, p.chain)
+	if len(b.Roots) > 0 {
+		b.Roots[0].Until = b.From
 	}
 	export, err := pin.ExportCheckpoint(u.head())
 	if err != nil {
@@ -231,6 +233,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		return err
 	}
 	u.update(func(p *progress) {
+		u.damaged = nil
 		if p.base, p.baseBytes, p.logBytes = b, u.bytes, 0; p.broken && b.Index >= p.resume {
 			p.broken, p.gapFromMs, p.gapToMs, p.uploadedMs = false, b.GapFromMs, b.GapToMs, max(p.uploadedMs, b.TimeMs)
 			p.advance(p.uploadedMs)

@@ -1,4 +1,4 @@
-// Package archiver writes the archive while this node leads: committed entries about every second, and from time to
+// Package archiver writes the archive while this node leads: committed entries at short intervals, and from time to
 // time the sealed segments and a base. It deletes what no restore within Keep needs. Package archive has the format.
 //
 //   - Nothing waits for the bucket. The raft log and pinned segments are held only as long as the node can afford it.
@@ -6,5 +6,5 @@
 //   - A base is written last: after its segments, and after the log that it needs.
 //   - Only a newer base makes an object obsolete, never its age alone.
 //
-// It cannot decrypt, so it notices objects that are missing, but not those that are damaged (docs/decisions/0655).
+// It cannot decrypt. It notices damage by signatures and sums, and only in the newest base and its segments.
 package archiver

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -14,44 +15,57 @@ import (
 )
 
 const (
-	logEvery = time.Second // between two log objects that are not full
-	logBytes = 8 << 20     // with which one is full
+	logBytes = 8 << 20 // with which a log object is full
 	logPoll  = 50 * time.Millisecond
 )
 
-// logLoop uploads applied entries until ctx ends. It uploads one object at a time, so that the log has no hole.
-func (a *Archiver) logLoop(ctx context.Context) {
-	for {
-		next := a.current().uploaded + 1
-		if a.Applied() < next {
+// logLoop uploads applied entries until ctx ends or the bucket needs a survey. It uploads one object at a time, so that
+// the log has no hole.
+func (a *Archiver) logLoop(ctx context.Context) error {
+	var began time.Time // the last upload
+	for bytes, more := a.AppliedBytes(), false; ; {
+		if next := a.current().uploaded + 1; a.Applied() < next {
 			a.update(func(p *progress) { p.idle = true })
-			if a.WaitApplied(ctx, next) != nil {
-				return
+			if err := a.WaitApplied(ctx, next); err != nil {
+				return err
 			}
 			now := a.NowMs()
 			a.update(func(p *progress) { p.idle = false; p.advance(now) })
 		}
-		began, bytes, full := time.Now(), a.AppliedBytes(), false
-		if a.retry(ctx, uploadingLog, retryMax, func() (err error) { full, err = a.putLog(ctx); return err }) != nil {
-			return
+		for !more && time.Since(began) < a.UploadEvery && a.AppliedBytes()-bytes < logBytes && !a.logAwaited() {
+			if !tick.Pause(ctx, logPoll) {
+				return context.Cause(ctx)
+			}
 		}
-		for !full && time.Since(began) < logEvery && tick.Pause(ctx, logPoll) {
-			full = a.AppliedBytes()-bytes >= logBytes
-		}
-		if ctx.Err() != nil {
-			return
+		began, bytes = time.Now(), a.AppliedBytes()
+		err := a.retry(ctx, uploadingLog, retryMax, func() (err error) { more, err = a.putLog(ctx); return err })
+		if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+			return err
 		}
 	}
+}
+
+// logAwaited reports whether a base waits for the next entries, or whether they keep the raft log from being trimmed.
+func (a *Archiver) logAwaited() bool {
+	p := a.current()
+	head, _ := a.Log.Head()
+	return p.uploaded < max(p.wanted, head.Point.Index)
 }
 
 // putLog uploads the next entries, and reports whether more were waiting. If the raft log has lost them, a gap begins.
 func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	p, now, applied := a.current(), a.NowMs(), a.Applied()
+	view := a.View()                               // it has every revocation up to applied
+	if view.RevocationVersion() != p.revocations { // the status must be right before a restore can find the revocation
+		if err := a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, &p, view) }); err != nil {
+			return false, err
+		}
+		a.update(func(p *progress) { p.revocations = view.RevocationVersion() })
+	}
 	entries, timeMs, size, err := a.readLog(p.uploaded+1, applied)
 	if errors.Is(err, raft.ErrLogNotFound) {
-		a.Logger.Error("the archive gets a gap: the raft log no longer has the entries that it lacks", "from",
-			p.uploaded+1, "to", applied)
-		a.update(func(p *progress) { p.breakAt(applied) })
+		a.logGap(p.uploaded+1, view.Applied())
+		a.update(func(p *progress) { p.skipTo(view) })
 		return false, nil
 	} else if err != nil || len(entries) == 0 {
 		return false, err
@@ -59,7 +73,7 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	if timeMs == 0 {
 		timeMs = p.uploadedMs
 	}
-	l, object, err := a.writer().Log(entries, timeMs)
+	l, object, err := a.writer().Log(entries, timeMs, p.chain)
 	if err == nil {
 		err = a.put(ctx, object, nil)
 	}
@@ -72,11 +86,36 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	if more = l.Last < applied; more {
 		now = timeMs
 	}
+	chain := extend(p.chain, entries)
 	a.update(func(p *progress) {
-		p.uploaded, p.uploadedMs, p.logBytes = l.Last, timeMs, p.logBytes+size
+		p.uploaded, p.uploadedMs, p.chain, p.logBytes = l.Last, timeMs, chain, p.logBytes+size
 		p.advance(now)
 	})
 	return more, nil
+}
+
+func (a *Archiver) logGap(from, to uint64) {
+	a.Logger.Error("the archive gets a gap: the raft log no longer has the entries that it lacks", "from", from, "to", to)
+}
+
+func extend(chain state.Chain, entries []archive.Entry) state.Chain {
+	for i := range entries {
+		chain = entries[i].Extend(chain)
+	}
+	return chain
+}
+
+// chainAt returns the chain of a state as it was at an earlier entry. It needs the raft log in between.
+func (a *Archiver) chainAt(ctx context.Context, view *state.View, index uint64) (state.Chain, error) {
+	chain := view.Chain()
+	for index < view.Applied() {
+		entries, _, _, err := a.readLog(index+1, view.Applied())
+		if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+			return 0, err
+		}
+		chain, index = chain-extend(0, entries), index+uint64(len(entries))
+	}
+	return chain, nil
 }
 
 // readLog reads as many of the entries first to last as fit into an object. timeMs is the last stamp in them, or 0.

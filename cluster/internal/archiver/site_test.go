@@ -259,6 +259,26 @@ func (s *site) verify(entries ...uint64) {
 	}
 }
 
+// verifyAlways checks for some time that every entry can be restored of which the status says so.
+func (s *site) verifyAlways(d time.Duration) {
+	s.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
+		if synctest.Wait(); s.status().Restorable > 0 {
+			s.verify(s.status().Restorable)
+		}
+	}
+}
+
+// refuse makes uploads of one kind fail.
+func (s *site) refuse(kind string) {
+	s.bucket.set(func(_ context.Context, r request) error {
+		if r.is("put", kind) {
+			return errDown
+		}
+		return r.do()
+	})
+}
+
 // objects returns the files of one kind, in order.
 func (s *site) objects(kind string) []string {
 	synctest.Wait()

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -28,7 +29,11 @@ type progress struct {
 
 	uploaded   uint64 // the archive needs no entry up to this one any more
 	uploadedMs int64
-	logBytes   int64 // uploaded since base
+	chain      state.Chain // of this node, at uploaded
+	logBytes   int64       // uploaded since base
+	wanted     uint64      // a base waits for this entry
+
+	revocations uint64 // the version of the list with which the signers were checked
 
 	base   archive.Base // the newest, with the segments that the next one may share; Index 0 = there is none
 	broken bool         // the log does not continue base; only a base at resume or later can be restored from
@@ -43,12 +48,12 @@ type progress struct {
 	gapFromMs, gapToMs int64 // the last gap; without an end it is open
 }
 
-// breakAt notes that nothing more can be restored until there is a base at index or later.
-func (p *progress) breakAt(index uint64) {
+// skipTo gives up the entries up to a state. Nothing more can be restored until there is a base from there on.
+func (p *progress) skipTo(view *state.View) {
 	if !p.broken && p.restorable > 0 {
 		p.gapFromMs, p.gapToMs = p.restorableMs, 0
 	}
-	p.broken, p.resume, p.uploaded = true, index, index
+	p.broken, p.resume, p.uploaded, p.chain = true, view.Applied(), view.Applied(), view.Chain()
 }
 
 // advance notes that the uploaded entries can be restored, if they can. They were all that existed at completeMs.
@@ -149,11 +154,11 @@ func (a *Archiver) SettingsID() string {
 	return fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, a.URL, a.Recipients.Sum(), a.Keep)))
 }
 
-// compareLoop reports a voter that would not continue this archive if it led, until ctx ends.
+// compareLoop reports a node that would not archive as this one does if it led, or took over, until ctx ends.
 func (a *Archiver) compareLoop(ctx context.Context) {
 	for range tick.Every(ctx, askSeldom) {
 		var problem error
-		for _, s := range a.Node.Voters() {
+		for _, s := range a.Node.Servers() {
 			if string(s.ID) == a.Node.ID() {
 				continue
 			}

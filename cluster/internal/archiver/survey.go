@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 
@@ -26,9 +27,9 @@ const triesMax = 16
 var errOtherWriter = errors.New("another cluster with this ID writes to the archive, or this one was started from an " +
 	"old copy of its data folders; nothing is uploaded or deleted: give one of them another archive.url")
 
-// survey reads from the bucket where to go on: the newest base, and the end of the log that continues it. With damaged,
-// a segment of that base is missing. Anybody can make a name, so both count only if a node has signed them.
-func (a *Archiver) survey(ctx context.Context, damaged bool) error {
+// survey reads from the bucket where to go on: the newest base, and the end of the log that continues it. With lost,
+// segments of that base are missing. Anybody can make a name, so both count only if a node has signed them.
+func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	var base archive.Base
 	var end logEnd
 	err := a.read(ctx, func(ctx context.Context) (err error) {
@@ -40,30 +41,66 @@ func (a *Archiver) survey(ctx context.Context, damaged bool) error {
 	if err != nil {
 		return err
 	}
-	// A base of the last leader may still arrive, and lack the segments that were merged away. No later one may name them.
-	bytes, named := a.storedBytes(), len(base.Segments)
-	layout, applied := a.View().Layout().Segments, a.Applied()
-	base.Segments = slices.DeleteFunc(base.Segments, func(s archive.Segment) bool {
-		return damaged || !slices.Contains(layout, s.ID)
-	})
-	if len(base.Segments) < named {
-		bytes = math.MaxUint64
+	p, view := a.current(), a.View()
+	p.surveyed, p.broken, p.base, p.baseBytes, p.logBytes = true, false, base, a.storedBytes(), end.bytes
+	p.revocations = view.RevocationVersion()
+	if base.Index > 0 {
+		p.uploaded, p.uploadedMs, p.gapFromMs, p.gapToMs = end.Last, end.TimeMs, base.GapFromMs, base.GapToMs
+		p.restorable, p.restorableMs, p.completeMs = end.Last, end.TimeMs, end.TimeMs
 	}
-	a.update(func(p *progress) {
-		p.surveyed, p.broken, p.base, p.baseBytes, p.logBytes = true, false, base, bytes, end.bytes
+	usable := base.Index > 0 && end.Last >= base.From
+	if !usable {
+		p.skipTo(view)
+	} else if err := a.continueLog(ctx, &p, view, end); err != nil {
+		return err
+	}
+	err = a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, new(p), view) })
+	if errors.Is(err, errSignerRevoked) {
+		a.Logger.Warn("the archive needs a new base", "reason", err)
+	} else if err != nil {
+		return err
+	}
+	if whole := a.dropUnshared(&p, view, lost || errors.Is(err, errBaseRevoked)); !usable || !whole || err != nil {
 		if base.Index > 0 {
-			p.uploaded, p.uploadedMs, p.gapFromMs, p.gapToMs = end.Last, end.TimeMs, base.GapFromMs, base.GapToMs
-			p.restorable, p.restorableMs, p.completeMs = end.Last, end.TimeMs, end.TimeMs
+			p.gapFromMs, p.gapToMs = base.TimeMs, 0
 		}
-		if damaged = damaged || end.Last < base.From; damaged && base.Index > 0 {
-			p.restorable, p.restorableMs = base.From, base.TimeMs
-		}
-		if base.Index == 0 || damaged {
-			p.breakAt(applied)
-			p.restorable, p.restorableMs = 0, 0
-		}
-	})
+		p.broken, p.resume, p.restorable, p.restorableMs = true, max(view.Applied(), p.uploaded), 0, 0
+	}
+	a.update(func(own *progress) { *own = p })
 	return nil
+}
+
+// continueLog finds this node's chain at the end of the log in the bucket, and checks that the log has the same.
+func (a *Archiver) continueLog(ctx context.Context, p *progress, view *state.View, end logEnd) (err error) {
+	p.chain, err = a.chainAt(ctx, view, end.Last)
+	switch {
+	case errors.Is(err, raft.ErrLogNotFound):
+		a.logGap(end.Last+1, view.Applied())
+		p.skipTo(view)
+		return nil
+	case err == nil && archive.MarkOf(end.Last, p.chain) != end.After:
+		return fmt.Errorf("the entries up to %d are not of this log: %w", end.Last, errOtherWriter)
+	}
+	return err
+}
+
+// dropUnshared leaves the segments in p.base that the next base may name, or none with all. It reports whether the
+// base is whole, as far as this node knows.
+func (a *Archiver) dropUnshared(p *progress, view *state.View, all bool) (whole bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	whole = !all && !slices.Contains(a.damaged, p.base.Name(a.cluster()))
+	named := len(p.base.Segments)
+	p.base.Segments = slices.DeleteFunc(slices.Clone(p.base.Segments), func(s archive.Segment) bool {
+		damaged := slices.Contains(a.damaged, s.Name)
+		whole = whole && !damaged
+		// A base of the last leader may still arrive, and lack the segments that were merged away.
+		return all || damaged || !slices.Contains(view.Layout().Segments, s.ID)
+	})
+	if len(p.base.Segments) < named {
+		p.baseBytes = math.MaxUint64
+	}
+	return whole
 }
 
 // newestBase returns the newest base that can be used; Index 0 = there is none. It lists few of the others.
@@ -110,7 +147,7 @@ type logEnd struct {
 
 // logAfter returns the furthest ends of the log after a base, as the names have them. The last one is the furthest.
 func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, error) {
-	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs}}}
+	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs, After: b.Mark}}}
 	for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), b.Index)) {
 		end := ends[len(ends)-1]
 		if l, ok := archive.ParseLog(o.Name); ok && a.isForeign(l) {
@@ -166,12 +203,17 @@ func (a *Archiver) otherWriter(ctx context.Context, name string) error {
 
 // checkHead verifies that a node has written an object.
 func (a *Archiver) checkHead(ctx context.Context, name string) error {
+	return a.get(ctx, name, func(body io.Reader) error { return archive.CheckHead(name, body, a.Identity.SignerTrust()) })
+}
+
+// get passes an object to read.
+func (a *Archiver) get(ctx context.Context, name string, read func(io.Reader) error) error {
 	body, err := a.Bucket.Get(ctx, name, 0, -1)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	return archive.CheckHead(name, body, a.Identity.SignerTrust())
+	return read(body)
 }
 
 // ignores is isUnusable, and logs that.

@@ -31,7 +31,7 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 	for range tick.NowAndEvery(ctx, every) {
 		limited, cancel := context.WithTimeoutCause(ctx, max(every, stuckAfter), errSlowSweep)
 		err := a.detach(limited, func() error { return s.sweep(limited) })
-		if cancel(); errors.Is(err, errLost) || errors.Is(err, errOtherWriter) {
+		if cancel(); needsSurvey(err) {
 			return err
 		}
 		a.report(ctx, sweeping, err)
@@ -69,6 +69,9 @@ func (s *sweeper) checkNewest(ctx context.Context, p *progress) error {
 	if _, err := s.readBase(ctx, p.base); errors.Is(err, bucket.ErrNotFound) || isUnusable(err) {
 		return fmt.Errorf("%w: %w", err, errLost)
 	} else if err != nil {
+		return err
+	}
+	if err := s.checkSigners(ctx, p, s.View()); err != nil { // an object of a deposed leader may have come late
 		return err
 	}
 	ends, err := s.logAfter(ctx, p.base)

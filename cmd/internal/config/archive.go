@@ -2,6 +2,7 @@ package config
 
 import (
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/archive"
@@ -13,7 +14,8 @@ func (c *Config) Archive() *cluster.ArchiveOptions {
 	if c.ArchiveURL == "" {
 		return nil
 	}
-	o := &cluster.ArchiveOptions{Keep: Duration(c.ArchiveKeep)}
+	o := &cluster.ArchiveOptions{Keep: Duration(c.ArchiveKeep), UploadEvery: Duration(c.ArchiveUpload),
+		CheckEvery: Duration(c.ArchiveCheck)}
 	o.URL, _, _ = strings.Cut(c.ArchiveURL, "?") // each node may reach the store in its own way
 	o.URL = strings.TrimRight(o.URL, "/")
 	o.Bucket, _ = bucket.Open(c.ArchiveURL)
@@ -26,6 +28,12 @@ func (k *configChecker) archive() {
 	c := k.c
 	if Duration(c.ArchiveKeep) < cluster.ArchiveKeepMin {
 		k.problem("archive.keep", "%q: it must be a duration of at least one minute, such as 7d", c.ArchiveKeep)
+	}
+	if d := Duration(c.ArchiveUpload); d < 100*time.Millisecond || d > time.Minute {
+		k.problem("archive.upload_every", "%q: it must be a duration from 100ms to 1m", c.ArchiveUpload)
+	}
+	if Duration(c.ArchiveCheck) < time.Minute {
+		k.problem("archive.check_every", "%q: it must be a duration of at least one minute, such as 7d", c.ArchiveCheck)
 	}
 	if c.ArchiveURL == "" {
 		if len(c.ArchiveKeys) > 0 {

@@ -62,6 +62,8 @@ type Config struct {
 	ArchiveURL       string
 	ArchiveKeys      []string // public
 	ArchiveKeep      string
+	ArchiveUpload    string
+	ArchiveCheck     string
 	LogLevel         string
 	LogFormat        string
 	AuditFile        string

@@ -190,6 +190,12 @@ func (c *Config) archiveSettings() []setting {
 		{key: "archive.keep", text: &c.ArchiveKeep, def: "7d",
 			doc: "How far back the archive can restore, at least 1m. Older objects are deleted, so deleted records stay in " +
 				"the archive for about this long."},
+		{key: "archive.upload_every", text: &c.ArchiveUpload, def: "1s",
+			doc: "How often the leader uploads new entries, 100ms to 1m. A restore loses up to this much. Each upload " +
+				"is a request that the store may charge for: 2.6 million a month at 1s."},
+		{key: "archive.check_every", text: &c.ArchiveCheck, def: "7d",
+			doc: "In this time the leader downloads and checks all archived segments that it still needs, at up to " +
+				"8 MiB/s; at least 1m."},
 	}
 }
 

@@ -31,24 +31,26 @@ func NewArchiveCommand(a *cli.App) *cobra.Command {
 type archiveFlags struct {
 	keyFlags
 	cluster string
+	history string
 	ignore  []string
 	at      string
 	before  uint64
 
-	trustRevoked bool
+	trustRevoked []string
 }
 
 func (f *archiveFlags) add(c *cobra.Command) {
 	f.keyFlags.add(c)
 	c.Flags().StringVar(&f.cluster, "cluster", "", "`ID` of the cluster, if the bucket has the archives of several")
-	c.Flags().StringArrayVar(&f.ignore, "ignore", nil,
-		"treat the base or log object with this `name` as missing; repeatable")
+	c.Flags().StringVar(&f.history, "history", "", "`ID` of a history, if a copy of a data folder has written another")
+	c.Flags().StringArrayVar(&f.ignore, "ignore", nil, "do without the object with this `name`; repeatable")
 }
 
 func (f *archiveFlags) addEntry(c *cobra.Command) {
 	c.Flags().StringVar(&f.at, "at", "", "the state at this `time`, such as 2026-11-24T10:00:00Z or -1h")
 	c.Flags().Uint64Var(&f.before, "before", 0, "the state before the entry with this `index`, from 'archive ls'")
-	c.Flags().BoolVar(&f.trustRevoked, "trust-revoked", false, "accept objects of nodes that were revoked")
+	c.Flags().StringArrayVar(&f.trustRevoked, "trust-revoked", nil,
+		"accept objects in spite of the revocation of this `key`, serial or identity; repeatable")
 }
 
 // parseTime reads a time or an age, and returns unix ms.
@@ -108,7 +110,10 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 		return o, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
 			strings.Join(clusterTable(list).Lines(), "\n"))
 	}
-	switch o.Catalog, o.TrustRevoked = list[0], f.trustRevoked; {
+	if o.Catalog, err = list[0].Choose(c.Context(), f.history); err != nil {
+		return o, err
+	}
+	switch o.TrustRevoked = f.trustRevoked; {
 	case at:
 		o.Index, err = o.Catalog.At(c.Context(), atMs)
 	case before:
@@ -138,7 +143,16 @@ func startProgress(a *cli.App, o *recovery.ArchiveOptions) *cli.Progress {
 // showArchive prints the result of a restore into dir, or of a verification.
 func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveReport, dir string) error {
 	if r.RevocationsGap {
-		fmt.Fprintln(a.Stderr, "warning: later entries are missing from the archive; revocations in them are not restored")
+		fmt.Fprintln(a.Stderr, "warning: later entries are missing from the archive; revocations in them are not "+
+			"restored, and changes of the policy are not listed")
+	}
+	for _, c := range r.PolicyChanges {
+		fmt.Fprintf(a.Stderr, "warning: a restore takes back the policy that %s set in entry %d (%s); apply it again "+
+			"before clients connect\n", cli.OrDash(c.By), c.Index, cli.FormatTime(c.Time))
+	}
+	for _, l := range r.Lost {
+		fmt.Fprintf(a.Stderr, "warning: a restore loses offsets %d to %d of topic %s, partition %d\n", l.First, l.Last,
+			l.Topic, l.Partition)
 	}
 	j := struct {
 		Cluster          string `json:"cluster"`
@@ -154,9 +168,11 @@ func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveRepor
 		RevocationsGap   bool   `json:"revocations_gap,omitempty"`
 		Digest           string `json:"state_digest"`
 
-		Recovered *recovery.Descendant `json:"recovered,omitempty"`
+		PolicyChanges []archive.Change       `json:"policy_changes_taken_back,omitempty"`
+		Lost          []recovery.LostRecords `json:"lost,omitempty"`
+		Recovered     *recovery.Descendant   `json:"recovered,omitempty"`
 	}{o.Catalog.Cluster, r.Cluster, dir, r.Resumed, r.Base, o.Index, cli.FormatTime(time.UnixMilli(r.TimeMs)), r.Topics,
-		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest, r.Descendant}
+		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest, r.PolicyChanges, r.Lost, r.Descendant}
 	t := &cli.Table{}
 	t.Add("cluster", j.Cluster)
 	if j.NewCluster != "" {
@@ -225,9 +241,10 @@ entry, or of the one that --at or --before selects. Certificates that were revok
 Open transactions are aborted, and the command prints what is left to do for clients. Start it
 with 'waxwing serve'.
 
-The signatures are checked with the roots of --ca, -c or the context. DIR must be empty or not exist
-yet; its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
-command again: it keeps the segments that it has.`,
+The signatures are checked with the roots of --ca, -c or the context. DIR is encrypted with
+--encryption-key-file, or else with the key of -c. It must be empty or not exist yet; its parent
+folder must exist. If the restore is interrupted, no broker starts on DIR. Run the command again:
+it keeps the segments that it has.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
 			if to.Dir == "" || to.NodeID == "" {
@@ -240,7 +257,7 @@ command again: it keeps the segments that it has.`,
 			if err != nil {
 				return err
 			}
-			if to.Keys, err = loadKeys(); err != nil {
+			if to.Keys, err = f.folderKeys(c.Context(), a, loadKeys); err != nil {
 				return err
 			}
 			cli.SetUmask()

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/durable"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
 // keyFlags say how the archive, or an encrypted backup, is decrypted and who may have signed it.
@@ -28,7 +30,7 @@ type keyFlags struct {
 func (k *keyFlags) add(c *cobra.Command) {
 	c.Flags().StringArrayVar(&k.files, "decrypt-key", nil, "`file` with private keys from 'archive keygen'; repeatable")
 	c.Flags().StringVarP(&k.config, "config", "c", "",
-		"configuration `file` of a node, for the roots and identity.rules that signatures are checked with")
+		"configuration `file` of a node, for its roots and identity.rules, and in a restore its encryption key")
 }
 
 // load reads the private keys, of which there may be none, and the roots.
@@ -62,6 +64,20 @@ func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust,
 	return k.keys, trust, nil
 }
 
+// folderKeys returns the keys for a restored folder: those that flag loads, or else those of the configuration.
+func (k *keyFlags) folderKeys(ctx context.Context, a *cli.App,
+	flag func() (*keyring.Ring, error)) (*keyring.Ring, error) {
+	ring, err := flag()
+	if err != nil || k.config == "" || len(ring.IDs()) > 0 {
+		return ring, err
+	}
+	conf, err := config.Load(k.config, a.Env, nil)
+	if err == nil {
+		_, err = conf.LoadKeys(ctx, ring)
+	}
+	return ring, err
+}
+
 // withAdvice adds what to do about an object that cannot be read.
 func withAdvice(err error) error {
 	object, named := errors.AsType[*archive.ObjectError](err)
@@ -72,11 +88,15 @@ func withAdvice(err error) error {
 	case errors.Is(err, archive.ErrUntrusted):
 		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one",
 			"if the nodes need identity.rules, give their configuration with -c")
-	case errors.Is(err, archive.ErrRevoked):
-		advice = append(advice, "if no thief can have written it, use --trust-revoked")
 	}
-	if named && (advice != nil || errors.Is(err, archive.ErrCorrupt) || errors.Is(err, bucket.ErrNotFound)) {
-		advice = append(advice, "to do without it, use --ignore "+object.Name)
+	if named && (advice != nil || errors.Is(err, archive.ErrRevoked) || errors.Is(err, archive.ErrCorrupt) ||
+		errors.Is(err, bucket.ErrNotFound)) {
+		if segment, ok := errors.AsType[*archive.ObjectError](object.Err); ok {
+			advice = append(advice, "to try an older base, use --ignore "+object.Name,
+				"to use a later copy of the segment, or else lose its records, use --ignore "+segment.Name)
+		} else {
+			advice = append(advice, "to do without it, use --ignore "+object.Name)
+		}
 	}
 	for _, text := range advice {
 		err = fmt.Errorf("%w; %s", err, text)

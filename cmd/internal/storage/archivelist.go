@@ -106,6 +106,13 @@ clusters, it lists those instead; choose one with --cluster.`,
 			if err != nil {
 				return err
 			}
+			if len(catalogs) == 1 && len(f.files) > 0 {
+				if catalogs[0], err = catalogs[0].Choose(c.Context(), f.history); err != nil {
+					return err
+				}
+			} else if len(catalogs) == 1 && f.history != "" {
+				return cli.UsageError("--history needs --decrypt-key")
+			}
 			var list []archiveJSON
 			for _, catalog := range catalogs {
 				list = append(list, describeArchive(catalog))

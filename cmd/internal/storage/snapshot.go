@@ -317,7 +317,7 @@ command again, or delete DIR.`,
 			if err := identity.CheckNode(to.NodeID); err != nil {
 				return cli.UsageError("--node-id %q cannot be part of an identity: %w", to.NodeID, err)
 			}
-			if to.Keys, err = loadKeys(); err != nil {
+			if to.Keys, err = decrypt.folderKeys(c.Context(), a, loadKeys); err != nil {
 				return err
 			}
 			return restoreSnapshot(c.Context(), a, &decrypt, list[0], to)

@@ -49,6 +49,13 @@ type Bucket interface {
 	Delete(ctx context.Context, name string) error
 }
 
+// Locker is a Bucket that may have object lock.
+type Locker interface {
+	// ExtendLocks makes sure that objects stay locked as long as one that is put within the next spare. It does nothing
+	// if the bucket has no default retention, and passes over missing objects.
+	ExtendLocks(ctx context.Context, names []string, spare time.Duration) error
+}
+
 // Open returns the bucket of file:///FOLDER or s3://BUCKET/PREFIX. It makes no request, and its errors do not quote the
 // URL. A folder is created by the first Put.
 //

@@ -229,3 +229,35 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 		}
 	}
 }
+
+// ExtendLocks implements Locker. A lock that is too short gets twice the spare, so that most calls only read it.
+func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duration) error {
+	_, mode, validity, unit, err := s.client.GetObjectLockConfig(ctx, s.bucket)
+	switch code := status(err); {
+	case code == http.StatusBadRequest, code == http.StatusNotFound, code == http.StatusMethodNotAllowed,
+		code == http.StatusNotImplemented, err == nil && (mode == nil || validity == nil):
+		return nil
+	case err != nil:
+		return fmt.Errorf("ask for object lock, which needs s3:GetBucketObjectLockConfiguration: %w", s.explain(err))
+	}
+	needed := time.Now().Add(spare).AddDate(0, 0, int(*validity))
+	if *unit == minio.Years {
+		needed = time.Now().Add(spare).AddDate(int(*validity), 0, 0)
+	}
+	for _, name := range names {
+		own, until, err := s.client.GetObjectRetention(ctx, s.bucket, s.prefix+name, "")
+		if code := status(err); code == http.StatusNotFound || code == http.StatusBadRequest || // it has no lock
+			err == nil && (until == nil || until.Before(needed)) {
+			if own == nil || !own.IsValid() {
+				own = mode
+			}
+			err = s.client.PutObjectRetention(ctx, s.bucket, s.prefix+name,
+				minio.PutObjectRetentionOptions{Mode: own, RetainUntilDate: new(needed.Add(spare).UTC().Truncate(time.Second))})
+		}
+		if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchKey {
+			return fmt.Errorf("extend the lock of %s, which needs s3:GetObjectRetention and s3:PutObjectRetention: %w", name,
+				s.explain(err))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// LostRecords are offsets that have no records after a restore, because a segment object was ignored.
+type LostRecords struct {
+	Topic     topic.Name   `json:"topic"`
+	Partition uint32       `json:"partition"`
+	First     topic.Offset `json:"first"`
+	Last      topic.Offset `json:"last"`
+}
+
+// replaceLost gives the stream placeholders for the segments that it lacks.
+func (p *replayer) replaceLost() error {
+	if !p.stream.Lacks() {
+		return nil
+	}
+	view, err := p.stream.State()
+	if err != nil {
+		return err
+	}
+	var partitions []storage.PartitionRange
+	for part := range view.Partitions() {
+		partitions = append(partitions, storage.PartitionRange{Partition: part.ID, Low: part.Low, Next: part.Next})
+	}
+	var segments []storage.SnapshotSegment
+	err = p.stream.Describe(func(s archive.Segment, description []byte, lost bool) {
+		segments = append(segments, storage.SnapshotSegment{ID: s.ID, Description: description, Lost: lost})
+	})
+	if err != nil {
+		return err
+	}
+	placeholders, err := storage.Placeholders(p.stream.Head(), segments, partitions)
+	for i, placeholder := range placeholders {
+		p.stream.Replace(i, placeholder.Chunks)
+		p.lost = append(p.lost, placeholder.Ranges...)
+	}
+	return err
+}
+
+// lostRecords returns the parts of ranges that are not deleted in a state anyway.
+func lostRecords(view *state.View, ranges []storage.PartitionRange) (list []LostRecords) {
+	for _, r := range ranges {
+		if p, ok := view.Partition(r.Partition); ok && p.Low < r.Next {
+			list = append(list, LostRecords{p.Topic, p.Index, max(p.Low, r.Low), r.Next - 1})
+		}
+	}
+	slices.SortFunc(list, func(a, b LostRecords) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.First, b.First))
+	})
+	return list
+}

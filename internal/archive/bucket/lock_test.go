@@ -1,0 +1,65 @@
+package bucket_test
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+)
+
+// The answers are those that Amazon documents. test/s3 asks a real server.
+func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	extended := make(chan string, 8)
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		refuse := func(status int, code string) {
+			w.WriteHeader(status)
+			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
+		}
+		switch name := path.Base(r.URL.Path); {
+		case name == "plain":
+			refuse(http.StatusNotFound, "ObjectLockConfigurationNotFoundError")
+		case name == "forbidden":
+			refuse(http.StatusForbidden, "AccessDenied")
+		case name == "locked":
+			fmt.Fprint(w, "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>"+
+				"<Mode>COMPLIANCE</Mode><Days>7</Days></DefaultRetention></Rule></ObjectLockConfiguration>")
+		case name == "missing":
+			refuse(http.StatusNotFound, "NoSuchKey")
+		case r.Method == http.MethodPut:
+			body, _ := io.ReadAll(r.Body)
+			_, mode, _ := strings.Cut(string(body), "<Mode>")
+			extended <- name + " " + mode[:len("COMPLIANCE")]
+		case name == "unlocked":
+			refuse(http.StatusNotFound, "NoSuchObjectLockConfiguration")
+		default:
+			until := time.Now().AddDate(0, 0, map[string]int{"short": 7, "long": 8}[name])
+			fmt.Fprintf(w, "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>%s</RetainUntilDate></Retention>",
+				until.Format(time.RFC3339))
+		}
+	}))
+	defer store.Close()
+	for _, name := range []string{"plain", "forbidden", "locked"} {
+		b := open(t, "s3://"+name+"?endpoint="+store.URL).(bucket.Locker)
+		err := b.ExtendLocks(t.Context(), []string{"missing", "short", "long", "unlocked"}, 12*time.Hour)
+		if (err != nil) != (name == "forbidden") {
+			t.Errorf("bucket %s: %v", name, err)
+		}
+	}
+	close(extended)
+	var got []string
+	for name := range extended {
+		got = append(got, name)
+	}
+	if want := []string{"short GOVERNANCE", "unlocked COMPLIANCE"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
