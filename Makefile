@@ -8,7 +8,7 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck vuln house static race modules kafka browser soak compose fuzz
+FULL    := workflows style staticcheck errcheck vuln house static race modules kafka browser soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients s3 soak-long fuzz-long
 
 # The tests of lane 2 that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
@@ -104,6 +104,10 @@ style: ## what `make fix` would change
 staticcheck:
 	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ honnef.co/go/tools/cmd/staticcheck
 	$(BIN)/staticcheck ./...
+
+errcheck: ## errors that the program drops; tools/errcheck.txt has the exceptions
+	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ github.com/kisielk/errcheck
+	$(BIN)/errcheck -ignoretests -exclude tools/errcheck.txt $$($(GO) list ./... | grep -v /test/)
 
 vuln: ## skipped where the vulnerability database cannot be reached, unless VULN=required
 	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ golang.org/x/vuln/cmd/govulncheck

@@ -51,7 +51,7 @@ func (n *snapshot) requestConfig(alpn string) *tls.Config {
 // root returns the trusted root of the node's own certificate, or nil if that has expired. Other roots of tls.ca may
 // be meant for clients only, so a client must not learn to trust them.
 func (n *snapshot) root() (root *x509.Certificate) {
-	verifyChain(n.brokers, n.files.chain, n.trust, peerUsages, func(p *validChain) error {
+	_, _ = verifyChain(n.brokers, n.files.chain, n.trust, peerUsages, func(p *validChain) error {
 		for _, c := range n.roots {
 			if SPKIHash(c) == p.certs[len(p.certs)-1].spki && (root == nil || c.NotAfter.After(root.NotAfter)) {
 				root = c

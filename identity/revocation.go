@@ -86,7 +86,7 @@ func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
 func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
 	n, id := s.current.Load(), ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
 	newest := -1
-	verifyChain(n.clients, p.presented, n.trust, clientUsages, func(c *validChain) error {
+	_, _ = verifyChain(n.clients, p.presented, n.trust, clientUsages, func(c *validChain) error {
 		root := slices.IndexFunc(n.files.cas, func(r *x509.Certificate) bool {
 			return SPKIHash(r) == c.certs[len(c.certs)-1].spki
 		})

@@ -64,8 +64,10 @@ func follow(ctx context.Context, files []string, unwatched func(error), tick <-c
 			return
 		case <-events:
 			settled.Reset(settle)
-		case <-lost:
-			settled.Reset(settle) // events were lost: check the files
+		case err := <-lost:
+			if err != nil { // events were lost: check the files
+				settled.Reset(settle)
+			}
 		case <-settled.C:
 			changed()
 		case <-poll.C:

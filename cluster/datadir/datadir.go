@@ -239,7 +239,7 @@ func readNode(name string) (m nodeInfo, err error) {
 // have changed.
 func checkVersion(name string, text []byte) error {
 	var head struct{ Version int }
-	json.Unmarshal(text, &head) // the caller reports damage
+	_ = json.Unmarshal(text, &head) // the caller reports damage
 	if err := format.DataFolder.Check(head.Version); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}

@@ -62,7 +62,7 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 		}
 	}
 	if len(c.waiting) > 0 { // a flush takes nothing from the queue while these wait
-		c.flush()
+		_ = c.flush()
 	}
 	return c.flush()
 }
@@ -115,7 +115,7 @@ func (c *chain) open() error {
 	}
 	var e entry
 	if last != nil {
-		json.Unmarshal(last, &e) // a damaged line has no number, and Verify reports it
+		_ = json.Unmarshal(last, &e) // a damaged line has no number, and Verify reports it
 		c.end.hash = hashOf(last)
 	}
 	c.end.seq, c.opened = max(e.Chain.Seq, head.Chain.Seq), true
@@ -179,7 +179,7 @@ func (c *chain) append(signer *identity.Signer) error {
 	if err := out.write(text); err != nil {
 		return err
 	}
-	out.close() // the lines are synced
+	_ = out.close() // the lines are synced
 	c.end, c.waiting, c.stale = end, nil, signer != nil
 	return nil
 }

@@ -101,7 +101,7 @@ func (l *Log) Run(ctx context.Context) error {
 		case <-l.activity.filled:
 			l.writeQueued()
 		case <-l.reopened:
-			l.out.close()
+			_ = l.out.close()
 		case now := <-ticker.C:
 			l.writeSuppressed(now)
 		case <-ctx.Done():

@@ -147,7 +147,7 @@ func (v *verifier) line(line []byte) {
 func hasOfflineKeys(line []byte) bool {
 	left := strings.Fields("time event node port user sudo_user request resource detail outcome reason chain")
 	in := json.NewDecoder(bytes.NewReader(line))
-	in.Token() // the brace; the line is valid JSON
+	_, _ = in.Token() // the brace; the line is valid JSON
 	for in.More() {
 		key, _ := in.Token()
 		i := slices.IndexFunc(left, func(k string) bool { return key == k })

@@ -95,7 +95,7 @@ func (d Delay) copy(to, from net.Conn) {
 		}
 	}()
 	sleep, release := newSleeper()
-	defer release()
+	defer func() { _ = release() }()
 	for c := range chunks {
 		if sleep(time.Until(c.due)); len(c.data) > 0 {
 			to.Write(c.data) // after an error the other direction closes from

@@ -16,7 +16,7 @@ func newSleeper() (sleep func(time.Duration), release func() error) {
 	timer := os.NewFile(uintptr(fd), "timer")
 	return func(d time.Duration) {
 		if d > 0 && unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil) == nil {
-			timer.Read(make([]byte, 8))
+			_, _ = timer.Read(make([]byte, 8))
 		}
 	}, timer.Close
 }

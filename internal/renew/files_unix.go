@@ -32,6 +32,6 @@ func copyOwner(file *os.File, model os.FileInfo) error {
 	if err := file.Chown(int(owner.Uid), int(owner.Gid)); !errors.Is(err, os.ErrPermission) {
 		return err
 	}
-	file.Chown(-1, int(owner.Gid))
+	_ = file.Chown(-1, int(owner.Gid))
 	return nil
 }

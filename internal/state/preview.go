@@ -12,7 +12,7 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 			kindIssueCertificate, kindSetStandby: // they use only the view
 			m := &Machine{limits: l.withDefaults(), next: *v}
 			m.next.timeMs = max(m.next.timeMs, in.timeMs)
-			m.command(cmd, &Effects{})
+			_, _ = m.command(cmd, &Effects{})
 			m.publishView()
 			v = m.View()
 		}

@@ -32,7 +32,7 @@ func serveWithDeadlines(h http.Handler, w http.ResponseWriter, r *http.Request) 
 		out.FlushError() // a request whose client takes no answer must still be counted
 	}
 	if !out.expired.Load() {
-		setDeadlines(time.Now().Add(progressTimeout)) // for what is still buffered
+		_ = setDeadlines(time.Now().Add(progressTimeout)) // for what is still buffered
 	}
 }
 
@@ -53,7 +53,7 @@ func (d *watchdog) start() {
 	d.fired = make(chan struct{})
 	d.timer = time.AfterFunc(progressTimeout, func() {
 		d.expired.Store(true)
-		d.setDeadline(time.Unix(1, 0))
+		_ = d.setDeadline(time.Unix(1, 0))
 		d.fired <- struct{}{}
 	})
 }

@@ -40,10 +40,11 @@ func (a *Archiver) detach(ctx context.Context, work func() error) error {
 	case <-ctx.Done():
 	}
 	select {
-	case <-done:
+	case err := <-done:
+		return cmp.Or(context.Cause(ctx), err)
 	case <-time.After(leaveAfter):
+		return context.Cause(ctx)
 	}
-	return context.Cause(ctx)
 }
 
 // read is detach for a few requests, which must be answered within stuckAfter.

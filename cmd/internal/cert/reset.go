@@ -44,7 +44,7 @@ step, with all that it has authorised since that time.`,
 			err = recovery.ResetRevocations(dir, id,
 				&datadir.RevocationReset{SinceMs: from.UnixMilli(), UntilMs: time.Now().UnixMilli(), Revoke: f.entry})
 			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
-				cli.AuditOffline(dir, id, "revoke reset", "since "+cli.FormatTime(from)+" "+f.value(), err)
+				a.AuditOffline(dir, id, "revoke reset", "since "+cli.FormatTime(from)+" "+f.value(), err)
 			}
 			if err == nil {
 				a.Infof("do the same on the other nodes; then start all of them")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -19,7 +20,7 @@ const (
 )
 
 // AuditOffline records in the node's audit log what a command did while the node was stopped.
-func AuditOffline(dir, node, request, detail string, err error) {
+func (a *App) AuditOffline(dir, node, request, detail string, err error) {
 	if errors.Is(err, format.ErrNewer) { // the command has done nothing, and the folder stays as it is
 		return
 	}
@@ -32,9 +33,12 @@ func AuditOffline(dir, node, request, detail string, err error) {
 		"request", request, "resource", dir, "detail", detail, "outcome", outcome, "reason", reason)
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	l.Run(ended)
-	if err == nil { // else the node may be running
-		l.RunChanges(ended, filepath.Join(dir, audit.ChangesDir), nil)
+	failed := l.Run(ended)
+	if err != nil { // the node may be running
+		return
+	}
+	if failed = errors.Join(failed, l.RunChanges(ended, filepath.Join(dir, audit.ChangesDir), nil)); failed != nil {
+		fmt.Fprintf(a.Stderr, "warning: %s is done, but missing from the audit log in %s: %v\n", request, dir, failed)
 	}
 }
 

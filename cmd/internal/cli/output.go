@@ -80,7 +80,7 @@ func (t *Table) write(w io.Writer, width int) error {
 // Lines returns the table in aligned columns, however wide they are.
 func (t *Table) Lines() []string {
 	var text strings.Builder
-	t.write(&text, 0)
+	_ = t.write(&text, 0)
 	return strings.Split(strings.TrimSuffix(text.String(), "\n"), "\n")
 }
 

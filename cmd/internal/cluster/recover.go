@@ -237,7 +237,7 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 			return err
 		}
 		err := s.Recover(ctx, at.options)
-		cli.AuditOffline(at.dir, j.Node, "cluster recover", "excluded "+orNobody(j.Removed), err)
+		a.AuditOffline(at.dir, j.Node, "cluster recover", "excluded "+orNobody(j.Removed), err)
 		if err != nil {
 			return err
 		}

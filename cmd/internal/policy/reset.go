@@ -46,7 +46,7 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			cli.SetUmask()
 			err = recovery.ResetPolicy(dir, id, keys, doc)
 			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
-				cli.AuditOffline(dir, id, "policy reset", fmt.Sprintf("sha256 %x, from %s", sha256.Sum256(doc), file), err)
+				a.AuditOffline(dir, id, "policy reset", fmt.Sprintf("sha256 %x, from %s", sha256.Sum256(doc), file), err)
 			}
 			if err != nil {
 				return err

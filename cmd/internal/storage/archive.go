@@ -267,7 +267,7 @@ it keeps the segments that it has.`,
 			if progress.Stop(); err != nil { // the folder may belong to something else and must not change
 				return withAdvice(err)
 			}
-			cli.AuditOffline(to.Dir, to.NodeID, "archive restore",
+			a.AuditOffline(to.Dir, to.NodeID, "archive restore",
 				fmt.Sprintf("entry %d of cluster %s as cluster %s", o.Index, o.Catalog.Cluster, report.Cluster), nil)
 			a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
 				report.Cluster, to.NodeID, to.Dir)

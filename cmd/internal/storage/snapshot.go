@@ -354,7 +354,7 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	if err != nil { // the folder may belong to something else and must not change
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	cli.AuditOffline(to.Dir, to.NodeID, "snapshot restore", name+" as cluster "+restored.Cluster, nil)
+	a.AuditOffline(to.Dir, to.NodeID, "snapshot restore", name+" as cluster "+restored.Cluster, nil)
 	j := reportJSON(name, &restored.SnapshotReport)
 	j.NewCluster, j.DataDir, j.Recovered = restored.Cluster, to.Dir, restored.Descendant
 	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,

@@ -88,7 +88,7 @@ func (p Problem) write(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", MediaProblem)
 	w.WriteHeader(p.Status)
-	encodeJSON(w, p)
+	_ = encodeJSON(w, p)
 }
 
 // encodeJSON leaves ">" as it is, because patterns are full of it.
