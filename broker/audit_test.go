@@ -83,7 +83,7 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		}
 		admin.Request(request)
 		if slices.Contains([]string{"manage", "admin", "backup", "issue"}, verb) && !reads[k] ||
-			k == protocol.KindScheduleCancel {
+			k == protocol.KindScheduleCancel || k == protocol.KindFence {
 			add("change admin " + k.String())
 		}
 	}
@@ -104,7 +104,7 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		switch l.Event {
 		case "change":
 			unnamed := l.Resource == "" && l.Outcome == "ok"
-			if unnamed || l.Outcome == "" || l.Policy == 0 || l.Rule == "" && l.Request != "SCHEDULE_CANCEL" {
+			if unnamed || l.Outcome == "" || l.Policy == 0 || l.Rule == "" && l.Request != "SCHEDULE_CANCEL" && l.Request != "FENCE" {
 				t.Errorf("%+v", l)
 			}
 		case "denied":

@@ -92,6 +92,7 @@ var free = map[protocol.Kind]protocol.Kind{
 	protocol.KindScheduleList: protocol.KindSchedules, protocol.KindScheduleCancel: protocol.KindError,
 	protocol.KindGroupList: protocol.KindGroups, protocol.KindSettle: protocol.KindError,
 	protocol.KindAnswer: protocol.KindError, protocol.KindTransactionList: protocol.KindTransactions,
+	protocol.KindFence: protocol.KindError, // no signature
 }
 
 // TestA01EveryKindNeedsItsRight sends each kind of the table without any right, with every right but

@@ -220,6 +220,8 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.TransactionList{}, 0, protocol.KindTransactions)
 	case protocol.KindScheduleList:
 		w.ask(&protocol.ScheduleList{}, 0, protocol.KindSchedules)
+	case protocol.KindFence:
+		w.ask(&protocol.Fence{}, protocol.CodeInvalid, 0)
 	case protocol.KindScheduleCancel:
 		w.ask(&protocol.ScheduleCancel{ID: 1 << 60}, protocol.CodeNotFound, 0)
 	case protocol.KindAnswer:
