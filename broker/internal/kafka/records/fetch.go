@@ -27,9 +27,11 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
 	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
+	var refusals []int16 // of each partition; the epoch may change while the fetch waits
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
-			if checkEpoch(r, p.CurrentLeaderEpoch) != 0 {
+			code := checkEpoch(r, p.CurrentLeaderEpoch)
+			if refusals = append(refusals, code); code != 0 {
 				f.Wait = 0
 				continue
 			}
@@ -43,7 +45,8 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	for _, t := range q.Topics {
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
-			if code := checkEpoch(r, p.CurrentLeaderEpoch); code != 0 {
+			code := refusals[0]
+			if refusals = refusals[1:]; code != 0 {
 				answers[i] = notFetched(p.Partition, code)
 				continue
 			}
