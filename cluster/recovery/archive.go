@@ -90,7 +90,8 @@ func (p *replayer) open(ctx context.Context) (err error) {
 	if p.Catalog, err = p.Catalog.Choose(ctx, ""); err != nil {
 		return err
 	}
-	if p.report.PolicyChanges, err = p.Catalog.PolicyChanges(ctx, p.Index); err != nil {
+	var allChanges bool
+	if p.report.PolicyChanges, allChanges, err = p.Catalog.PolicyChanges(ctx, p.Index); err != nil {
 		return fmt.Errorf("look for later changes of the policy: %w", err)
 	}
 	if p.Catalog, err = p.Catalog.RefuseRevoked(ctx, p.TrustRevoked); err != nil {
@@ -110,7 +111,7 @@ func (p *replayer) open(ctx context.Context) (err error) {
 		if p.later, complete, err = p.Catalog.Revocations(ctx); err != nil {
 			return fmt.Errorf("look for later revocations: %w", err)
 		}
-		p.report.RevocationsGap = !complete
+		p.report.RevocationsGap = !complete || !allChanges
 	}
 	return nil
 }

@@ -210,6 +210,19 @@ func (d *downloads) Get(ctx context.Context, name string, offset, length int64) 
 	return d.Bucket.Get(ctx, name, offset, length)
 }
 
+// damaged is a bucket in which one object has other bytes.
+type damaged struct {
+	bucket.Bucket
+	name string
+}
+
+func (d damaged) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	if name == d.name {
+		return io.NopCloser(strings.NewReader("not an object")), nil
+	}
+	return d.Bucket.Get(ctx, name, offset, length)
+}
+
 func TestRestoreFromTheArchive(t *testing.T) {
 	lane.Slow(t)
 	h := newHistory(t)
@@ -376,6 +389,16 @@ func TestRestoreFromTheArchive(t *testing.T) {
 				}
 			}
 			check(t, consumer.Close())
+		}
+	})
+
+	t.Run("a damaged object only shortens the list of policy changes", func(t *testing.T) {
+		c := h.at(t, 0).Catalog
+		for _, name := range h.logs {
+			c.Bucket = damaged{c.Bucket, name}
+		}
+		if list, complete, err := c.PolicyChanges(t.Context(), h.base.From); err != nil || complete {
+			t.Errorf("%v, complete: %v, %v", list, complete, err)
 		}
 	})
 

@@ -233,9 +233,11 @@ func (c *Catalog) Changes(ctx context.Context, p Period, sinceMs int64) (list []
 }
 
 // PolicyChanges returns the changes of the policy after an entry, also behind gaps.
-func (c *Catalog) PolicyChanges(ctx context.Context, after uint64) ([]Change, error) {
-	list, err := c.Changes(ctx, Period{First: after, Last: c.Newest}, 0)
-	return slices.DeleteFunc(list, func(c Change) bool { return c.Action != state.ActionSetPolicy }), err
+// A damaged object is no error, because a restore does not need it; the list is then not complete.
+func (c *Catalog) PolicyChanges(ctx context.Context, after uint64) (list []Change, complete bool, err error) {
+	list, err = c.Changes(ctx, Period{First: after, Last: c.Newest}, 0)
+	list = slices.DeleteFunc(list, func(c Change) bool { return c.Action != state.ActionSetPolicy })
+	return list, err == nil, unlessUseless(err)
 }
 
 // CheckBases verifies the head of every base, and that the segment objects which it names exist.
