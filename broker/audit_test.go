@@ -104,7 +104,8 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		switch l.Event {
 		case "change":
 			unnamed := l.Resource == "" && l.Outcome == "ok"
-			if unnamed || l.Outcome == "" || l.Policy == 0 || l.Rule == "" && l.Request != "SCHEDULE_CANCEL" && l.Request != "FENCE" {
+			needsRule := l.Request != "SCHEDULE_CANCEL" && l.Request != "FENCE"
+			if unnamed || l.Outcome == "" || l.Policy == 0 || l.Rule == "" && needsRule {
 				t.Errorf("%+v", l)
 			}
 		case "denied":
