@@ -202,7 +202,8 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,
-		Believes: n.directory.Believes, Admit: g.admit, Intercept: p.intercept, Logger: c.Logger})
+		Believes: n.directory.Believes, MayDepose: n.directory.MayDepose, Admit: g.admit, Intercept: p.intercept,
+		Logger: c.Logger})
 	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
 	g.fsm.written, g.fsm.committed = g.node.WaitWritten, n.transport.OnCommit
 

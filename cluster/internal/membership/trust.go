@@ -38,6 +38,15 @@ func (d *Directory) MayAdminister(node string) bool {
 	return voter && !m.Standby && !m.Removed
 }
 
+// MayDepose says whether a node's higher term counts with the leader: that of a voter, or of a node that is to become
+// one. A new disk raises its term while it replays a configuration in which it votes alone, and catches up only after
+// the others have followed.
+func (d *Directory) MayDepose(node string) bool {
+	m, _ := d.options.View().Member(node)
+	member, voter := d.IsMember(node, "")
+	return voter || member && !m.Standby && !m.Removed
+}
+
 // isJoining says whether this node has yet to get its vote. Its log may then be so old that it names no living voter.
 func (d *Directory) isJoining() bool {
 	_, voter := d.IsMember(d.self.Node, d.self.Disk)
@@ -51,7 +60,8 @@ func (d *Directory) isExcluded(node string) bool {
 	if m.Standby || d.isJoining() {
 		return m.Standby
 	}
-	retired := slices.ContainsFunc(d.promises.Known().Retired, func(s string) bool { return strings.HasPrefix(s, node+"/") })
+	isItsDisk := func(s string) bool { return strings.HasPrefix(s, node+"/") }
+	retired := slices.ContainsFunc(d.promises.Known().Retired, isItsDisk)
 	return m.Removed || retired && !raftnode.Contains(d.options.Node.Servers(), node)
 }
 

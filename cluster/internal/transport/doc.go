@@ -4,7 +4,7 @@
 //
 //   - a request counts only if it names the node at the other end of its link (inbound.go);
 //   - only raft's main loop acts on heartbeats, and slow disks do not delay their answers (heartbeat.go);
-//   - a node without a vote neither leads nor deposes a voter, and a deposed leader is silent (inbound.go, outbound.go);
+//   - a standby neither leads nor deposes a voter, and a deposed leader is silent (inbound.go, outbound.go);
 //   - a candidate that lacks committed entries gets no vote, and a node that came back with an older copy of its data
 //     folder gets no link (promises.go, vote.go);
 //   - the leader knows how far each follower is, and which requests it has answered (progress.go);

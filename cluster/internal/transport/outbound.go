@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 )
 
 // exchange makes one call, with the checks that every request and every answer must pass.
@@ -38,7 +36,7 @@ func (t *Transport) checkOutgoing(to raft.ServerID, request any) error {
 	return t.intercept(to, request, nil)
 }
 
-// checkAnswer keeps from raft what would make the leader step down, unless a voter says it (hashicorp/raft#525).
+// checkAnswer keeps from raft what would make the leader step down, unless Options.MayDepose (hashicorp/raft#525).
 func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 	if err := t.intercept(from, request, answer); err != nil {
 		return err
@@ -53,8 +51,7 @@ func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 	case *raft.InstallSnapshotResponse:
 		term, answered = request.(*raft.InstallSnapshotRequest).Term, a.Term
 	}
-	n := t.options.Node
-	if term > 0 && (deposes || answered > term) && n != nil && !raftnode.Contains(n.Voters(), string(from)) {
+	if term > 0 && (deposes || answered > term) && t.options.MayDepose != nil && !t.options.MayDepose(string(from)) {
 		return fmt.Errorf("node %s has no vote, and refuses term %d with term %d", from, term, answered)
 	}
 	return nil

@@ -42,6 +42,9 @@ type Options struct {
 	// Believes says whether raft may get the requests of a node. nil = those of every node (tests).
 	Believes func(node string) bool
 
+	// MayDepose says whether a node's refusal may make this leader step down. nil = that of every node (tests).
+	MayDepose func(node string) bool
+
 	// Admit is called before raft gets entries from the leader. It may wait, and its error refuses them. nil = no check.
 	Admit func(context.Context, *raft.AppendEntriesRequest) error
 
