@@ -43,7 +43,8 @@ func run(name string, args []string) error {
 type event struct{ Action, Package, Test, Output string }
 
 func report(w io.Writer, events io.Reader) {
-	held := map[string][]event{} // by package: the output of all but the tests that have passed or were skipped
+	held := map[string][]event{}  // by package: the output of all but the tests that have passed or were skipped
+	ended := map[[2]string]bool{} // by package and test: it has printed its result
 	for r := bufio.NewReader(events); ; {
 		line, err := r.ReadBytes('\n')
 		var e event
@@ -53,7 +54,14 @@ func report(w io.Writer, events io.Reader) {
 		case e.Action == "build-output":
 			fmt.Fprint(w, e.Output)
 		case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
+			if key := [2]string{e.Package, e.Test}; ended[key] {
+				e.Test = "" // go test files the panic of a timeout under the test that ended last
+			} else {
+				ended[key] = strings.HasPrefix(e.Output, "--- PASS") || strings.HasPrefix(e.Output, "--- SKIP")
+			}
 			held[e.Package] = append(held[e.Package], e)
+		case e.Action == "run":
+			delete(ended, [2]string{e.Package, e.Test}) // with -count, it runs again
 		case e.Action == "pass", e.Action == "skip", e.Action == "fail" && e.Test == "":
 			held[e.Package] = end(w, e, held[e.Package])
 		}
