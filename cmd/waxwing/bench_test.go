@@ -140,7 +140,9 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 				target != "self") {
 				t.Errorf("%s: %+v", row.Name, row.Figures)
 			}
-			if wanted := s != bench.Failover && row.Name != "storm" && (s != bench.Connections ||
+			published, ok := row.Get("published")
+			idle := ok && published.Value == 0 // costs are per message, and a slow machine may finish none in a short run
+			if wanted := !idle && s != bench.Failover && row.Name != "storm" && (s != bench.Connections ||
 				target != "self"); wanted && costs == 0 {
 				t.Errorf("%s: no costs: %+v", row.Name, row.Figures)
 			}
