@@ -192,8 +192,10 @@ func TestMalformed(t *testing.T) {
 			return false
 		}
 		clean := state.New(state.Limits{})
-		if err := clean.Apply(1, entryOf(every()[0]), new(state.Effects)); err != nil || m.Digest() != clean.Digest() ||
-			m.Digest() == before {
+		err := clean.Apply(1, entryOf(every()[0]), new(state.Effects))
+		m.ForgetChain()
+		clean.ForgetChain()
+		if err != nil || m.Digest() != clean.Digest() || m.Digest() == before {
 			t.Errorf("command %x was refused and left a trace: %v", cmd, err)
 		}
 		return e.Results[0].Status == state.StatusInvalid && e.Results[1].Status == state.StatusOK &&

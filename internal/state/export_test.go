@@ -92,3 +92,9 @@ func (m *Machine) Renumber(n uint16) {
 
 // Tried reports whether Try judges a command.
 func Tried(cmd []byte) bool { return rowOf(cmd).flags&tried != 0 }
+
+// ForgetChain clears the chain, which covers the bytes of refused commands too.
+func (m *Machine) ForgetChain() {
+	m.next.chain = 0
+	m.View().chain = 0
+}
