@@ -157,8 +157,9 @@ func TestR04Processes(t *testing.T) {
 	if len(c.Removed) != 1 || c.Removed[0].ID != "n2" {
 		t.Errorf("removed: %+v", c.Removed)
 	}
-	if out := s.must("cluster", "remove", "n4", "-y"); !strings.Contains(out, "remove n4 --revoke") { // it leads
-		t.Errorf("it does not say that the certificate is still valid: %s", out)
+	s.must("cluster", "remove", "n4", "-y") // it leads
+	if out := s.must("revoke", "ls"); strings.Contains(out, "/broker/n4") {
+		t.Errorf("n4 is revoked without --revoke: %s", out)
 	}
 	some()
 	s.must("cluster", "remove", "n4", "-y", "--revoke")
