@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
@@ -73,13 +74,13 @@ func (c *Catalog) withRevocations(err error) error {
 	if !ok {
 		return err
 	}
-	var flags string
+	var flags strings.Builder
 	for _, r := range c.revoked {
 		if !refused.signedUnder(Refusing(c.Trust, r)) {
-			flags += " --trust-revoked " + r.Value
+			flags.WriteString(" --trust-revoked " + r.Value)
 		}
 	}
-	return fmt.Errorf("%w; if no thief can have written it, use%s", err, flags)
+	return fmt.Errorf("%w; if no thief can have written it, use%s", err, flags.String())
 }
 
 // RefuseRevoked returns a catalog that refuses the bases and log objects of revoked signers with ErrRevoked. It leaves

@@ -178,13 +178,13 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 			p.CurrentLeaderEpoch = epoch
 			q.Topics[0].Partitions = append(q.Topics[0].Partitions, p)
 		}
-		var got string
+		var got strings.Builder
 		for _, p := range kafkatest.Do[*kmsg.FetchResponse](k.Client, q).Topics[0].Partitions {
-			if got += fmt.Sprint(" ", p.ErrorCode); len(p.RecordBatches) > 0 {
-				got += fmt.Sprint("@", binary.BigEndian.Uint32(p.RecordBatches[12:]))
+			if got.WriteString(fmt.Sprint(" ", p.ErrorCode)); len(p.RecordBatches) > 0 {
+				got.WriteString(fmt.Sprint("@", binary.BigEndian.Uint32(p.RecordBatches[12:])))
 			}
 		}
-		want(t, got, " 0@77 74 0@77 75 0@77")
+		want(t, got.String(), " 0@77 74 0@77 75 0@77")
 
 		want(t, k.commit(m.MemberID, m.Generation, -1, 2), "25 77 1")
 		want(t, k.commit("", -1, 1, 0), "0 77 0")
