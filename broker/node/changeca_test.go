@@ -118,6 +118,7 @@ func TestRevocationCrossesWithTheLineage(t *testing.T) {
 // TestRevokedCADoesNotCrossWithoutQuorum: a node that has not applied its log yet must know the revocation, too.
 func TestRevokedCADoesNotCrossWithoutQuorum(t *testing.T) {
 	withCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
+		time.Sleep(time.Second) // a node checks its CA when it starts, and would drop the revoked root
 		stolen := identitytest.New(t).Authority
 		c.trust(stolen)
 		forged := c.offline(stolen, ca.Request{Name: "n2", Role: identity.RoleBroker, DNS: []string{"n2"}})
