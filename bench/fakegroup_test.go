@@ -41,6 +41,7 @@ func (c *doubleConn) onGroupMessage(id uint64, m protocol.Message) bool {
 		c.group.members = append(c.group.members, doubleMember{c, m.Sub})
 		c.send(id, &protocol.OK{})
 		c.share()
+	case *protocol.Demand:
 	case *protocol.Settle:
 		for _, s := range m.Items {
 			if c.deaf {

@@ -87,6 +87,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindDeadList:    {right: consuming, handle: on(manage.ListDeadRecords)},
 	protocol.KindDeadSettle:  {right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},
 	protocol.KindConsume:     {right: consuming, handle: onWithID(callerOf, (*session.Caller).Consume)},
+	protocol.KindDemand:      {right: anybody, inline: inline(callerOf, (*session.Caller).Demand)},
 	protocol.KindSettle:      {right: anybody, inline: inline(callerOf, (*session.Caller).Settle)},
 	protocol.KindTake:        {right: consuming, inline: inline(callerOf, (*session.Caller).Take)},
 	protocol.KindTakeSettle:  {right: consuming, handle: on((*session.Caller).SettleTaken)},

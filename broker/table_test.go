@@ -87,7 +87,7 @@ var free = map[protocol.Kind]protocol.Kind{
 	protocol.KindUnsubscribe: protocol.KindOK, protocol.KindPing: protocol.KindPong,
 	protocol.KindTopicList:     protocol.KindTopics,
 	protocol.KindPolicyExplain: protocol.KindDecision, protocol.KindWhoAmI: protocol.KindIdentity,
-	protocol.KindCredit: 0, protocol.KindPong: 0,
+	protocol.KindCredit: 0, protocol.KindDemand: 0, protocol.KindPong: 0,
 	// no such record
 	protocol.KindScheduleList: protocol.KindSchedules, protocol.KindScheduleCancel: protocol.KindError,
 	protocol.KindGroupList: protocol.KindGroups, protocol.KindSettle: protocol.KindError,

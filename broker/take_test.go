@@ -109,7 +109,7 @@ func takeUntilDead(k taker) {
 	first := k.expect(3, "a/1", "b/1", "c/1")
 	k.settle(protocol.SettleAck, first[0], 0)
 	k.settle(protocol.SettleAck, first[0], 0)
-	k.settle(protocol.SettleNack, first[0], protocol.CodeConflict)
+	k.settle(protocol.SettleNack, first[0], 0) // the first settlement counts
 	k.settle(protocol.SettleTerm, first[1], 0)
 	time.Sleep(takeAckWait - time.Second)
 	k.settle(protocol.SettleExtend, first[2], 0)

@@ -184,6 +184,8 @@ func (w *walker) request(k protocol.Kind) {
 			w.spec[name] = true
 		}
 		w.ask(m, code, protocol.KindTopic)
+	case protocol.KindDemand:
+		w.r.Send(&protocol.Demand{Sub: w.random.Uint64N(4), HasHeld: true})
 	case protocol.KindCredit:
 		w.r.Send(&protocol.Credit{Sub: w.random.Uint64N(4)}) // unknown subscription: no answer
 	case protocol.KindPong:

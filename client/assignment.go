@@ -26,9 +26,12 @@ func (s *Subscription) assignmentsLocked() []Assignment {
 }
 
 // assign adopts the partitions of a SUBSCRIBED.
-func (s *Subscription) assign(as []protocol.Assignment) {
+func (s *Subscription) assign(sess *session, as []protocol.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.sess != sess {
+		return
+	}
 	s.retry.reset()
 	if s.running {
 		s.reassignLocked(as)
@@ -77,7 +80,9 @@ func (s *Subscription) reassignLocked(as []protocol.Assignment) {
 			s.recreatedLocked(key.topic)
 		}
 	}
-	s.pushLocked(delivery{event: &ResumedEvent{}})
+	if !s.handedOver {
+		s.pushLocked(delivery{event: &ResumedEvent{}})
+	}
 }
 
 // joinLocked adds a partition. A partition that is created after the subscription does not belong to what StopAtEnd

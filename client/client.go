@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -155,6 +157,7 @@ func (c *Client) run(s *session) {
 func (c *Client) connectLoop(ctx context.Context, s *session) {
 	var wait backoff
 	for s != nil {
+		s = c.followCertificate(ctx, s)
 		c.detach(s, s.waitOr(ctx))
 		if s.useful.Load() || time.Since(s.born) > steadyAfter {
 			wait.reset()
@@ -166,14 +169,21 @@ func (c *Client) connectLoop(ctx context.Context, s *session) {
 // reconnect tries until it has a session, or returns nil when ctx ends. The pause grows until a connection has carried
 // an ack or records.
 func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
-	pause := wait.next()
+	rejoinBy := time.Now().Add(protocol.RejoinTime)
+	next := func() time.Duration {
+		if time.Now().Before(rejoinBy) && slices.ContainsFunc(streamsOf[*Consumer](c), (*Consumer).holdsRecords) {
+			return backoffMin/2 + rand.N(rejoinPauseMax)
+		}
+		return wait.next()
+	}
+	pause := next()
 	for sleep(ctx, pause) == nil {
 		s, err := c.connect(ctx, nil)
 		if err == nil {
 			c.attach(s)
 			return s
 		}
-		pause = wait.next()
+		pause = next()
 		c.connectFailed(err, pause)
 	}
 	return nil
@@ -211,7 +221,7 @@ func (c *Client) detach(s *session, err error) {
 	closed := c.closed
 	c.changedLocked()
 	c.mu.Unlock()
-	c.servers.lost(s.server)
+	c.servers.lost(s.server, s.address)
 	c.chooseSession()
 	for _, k := range streamsOf[*Consumer](c) {
 		k.lost(s)
@@ -256,7 +266,6 @@ func (c *Client) maintainLoop(ctx context.Context) {
 		for _, s := range sessions {
 			if s != nil {
 				s.checkLiveness(now, c.opts.KeepAlive)
-				s.leaveOldCA(now)
 			}
 		}
 		c.producer.expire(now, lastErr)
@@ -264,8 +273,7 @@ func (c *Client) maintainLoop(ctx context.Context) {
 	}
 }
 
-// watchFiles reloads the certificate files when they change. Open connections keep the old certificate; the next one
-// uses the new one.
+// watchFiles reloads the certificate files when they change. followCertificate then moves to the new one.
 func (c *Client) watchFiles(ctx context.Context) {
 	err := c.source.Run(ctx, func(err error) {
 		if err != nil {

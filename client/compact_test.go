@@ -177,7 +177,9 @@ func TestCompactedGroups(t *testing.T) {
 					t.Fatalf("%s: %s, want %s", name, describe(&d.Message), want)
 				}
 			}
-			time.Sleep(10 * time.Second)
+			if more, err := k.Fetch(t.Context(), 1, 10*time.Second); len(more) > 0 || err != nil {
+				t.Errorf("%s: %d more records, %v", name, len(more), err)
+			}
 			g, err := c.Groups().Get(t.Context(), name)
 			if entries := n.Replica.View().Applied() - before; err != nil || g.Positions[0].Pending != 0 ||
 				g.Positions[0].Lost != 0 || entries > 30 {

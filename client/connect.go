@@ -42,10 +42,7 @@ func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, err
 			break
 		}
 	}
-	if len(errs) == 1 {
-		return nil, errs[0]
-	}
-	return nil, errors.Join(errs...)
+	return nil, joinErrors(errs)
 }
 
 // shareMin is the minimum time for one attempt, if the deadline allows it.
@@ -61,12 +58,20 @@ func share(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, max(time.Until(end)/time.Duration(n), shareMin))
 }
 
-// connectTo makes one attempt: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's handshake succeeds before the
-// broker has checked its certificate, so only WELCOME means success.
+// connectTo tries each address of a server.
 func (c *Client) connectTo(ctx context.Context, addr string, first *firstRecord) (*session, error) {
+	return tryAddresses(ctx, &c.opts, addr, c.servers.lostAddress(),
+		func(ctx context.Context, address string) (*session, error) {
+			return c.connectAt(ctx, addr, address, first)
+		})
+}
+
+// connectAt makes one attempt: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's handshake succeeds before the
+// broker has checked its certificate, so only WELCOME means success.
+func (c *Client) connectAt(ctx context.Context, addr, address string, first *firstRecord) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
-	raw, err := c.opts.Dialer(ctx, "tcp", addr)
+	raw, err := c.opts.dial(ctx, address)
 	if err != nil {
 		return nil, &ConnectError{Server: addr, Err: err}
 	}
@@ -92,7 +97,7 @@ func (c *Client) connectTo(ctx context.Context, addr string, first *firstRecord)
 		}
 		return nil, err
 	}
-	s.leaf, s.leaveAt = leaf, s.born.Add(leaveAfter)
+	s.leaf, s.address = leaf, address
 	return s, nil
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"iter"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/rows"
@@ -18,19 +18,22 @@ import (
 
 // Defaults of ConsumeOptions.
 const (
-	DefaultConsumeWindow = 256
+	DefaultConsumeWindow = 4_096
 	DefaultConsumeGrace  = 5 * time.Second
 )
 
 // ConsumeOptions say how to consume a group.
 type ConsumeOptions struct {
-	// Window is the most records that the consumer holds: delivered records that are not settled, whether or not the
-	// program has received them. Other members do not get them in the meantime. If one record takes long, 1 distributes
-	// the work best. At most 10,000; 0 = DefaultConsumeWindow.
+	// Concurrency is how many handlers Consume runs at once, at most Window; 0 = 1. In a group with OrderKey, they never
+	// work on one key at the same time. OpenConsumer does not use it: there, each waiting call gets records.
+	Concurrency int
+	// Window is the most records that the consumer holds, whether or not the program has received them. It seldom needs
+	// to be set: the broker sends ahead only what the program will start within moments, and takes back what it does
+	// not. At most 10,000; 0 = DefaultConsumeWindow.
 	Window int
 	// OnError gets each error of the handler of Consume, after the record was nacked. If it returns nil, Consume
 	// continues; otherwise Consume returns that error. Default: Consume logs a warning and continues. Without
-	// Options.Logger that goes to slog.Default. OpenConsumer does not use it.
+	// Options.Logger that goes to slog.Default. Calls do not overlap. OpenConsumer does not use it.
 	OnError func(*Delivery, error) error
 	// Grace is how long the handler of Consume may go on after the context of Consume has ended.
 	// 0 = DefaultConsumeGrace; negative = not at all. OpenConsumer does not use it.
@@ -41,7 +44,10 @@ type ConsumeOptions struct {
 // another member, or the group had been reset.
 var ErrStaleDelivery = errors.New("the record was delivered again since; this delivery does not count any more")
 
-// Consumer is a member of a consumer group. After a lost connection it continues its membership and keeps its records.
+// ErrLeaseLost is the cause with which the context of a handler ends if another member may get its record.
+var ErrLeaseLost = errors.New("the lease of the record is lost; another member may work on it")
+
+// Consumer is a member of a consumer group. If it is back within 5 s after a lost connection, it keeps its records.
 // Any goroutine may call its methods.
 type Consumer struct {
 	client *Client
@@ -49,51 +55,44 @@ type Consumer struct {
 	group  string
 	member [16]byte
 	window int
+	slots  int           // the most records that the program works on at once
 	opened chan struct{} // closed when the first CONSUME is accepted or the consumer ends
 	wake   chan struct{} // closed and replaced when queue or err changed; guarded by mu
-
-	handling atomic.Pointer[Delivery] // what the handler of Consume works on; nil = nothing
 
 	mu sync.Mutex
 	// Guarded by mu.
 	sess       *session // where it is a member, or asks to be one; nil = nowhere
+	epoch      uint64   // of the last CONSUME
 	cluster    string   // id of the cluster that delivered the held records
 	accepted   bool     // the broker accepted CONSUME on sess
 	retry      backoff
-	queue      []*Delivery
-	renewed    time.Time         // when the leases of the queued records were last extended
-	ackWait    time.Duration     // the duration of a lease
-	held       rows.Rows[uint64] // attempts of the records that are delivered and not settled
-	resets     uint64            // resets of the group when it delivered the held records
-	resetCount int               // how often the held records were dropped because of a reset
-	waiting    []settling        // not sent
-	inFlight   int               // SETTLE frames without an answer
+	held       rows.Rows[*Delivery] // delivered, and not known to be settled
+	queue      []*Delivery          // the held records that the program has not got
+	working    int                  // held records that it has got and not settled
+	wanted     int                  // records that its calls wait for
+	demand     int                  // what the broker was last told
+	ackWait    time.Duration        // the duration of a lease
+	alive      keepAlive
+	resets     uint64     // resets of the group when it delivered the held records
+	resetCount int        // how often the held records were dropped because of a reset
+	waiting    []settling // not sent
+	inFlight   int        // SETTLE frames without an answer
 	err        error
 	refused    error
 }
 
-// settling is a settlement that has no answer yet.
-type settling struct {
-	resetCount int // of the delivery
-	item       protocol.Settlement
-	done       func(error) // nil if nobody waits
-}
-
-// Limits on settlements sent at once.
-const (
-	settleFrames  = 4
-	settleItems   = 500
-	settleRecords = protocol.SettledMax
-)
-
 // OpenConsumer joins a group. It returns when the broker has accepted the member; any broker can accept members.
 // The membership lasts until Close. Errors: *DeniedError, ErrNotFound, *RejectedError, or as Dial.
 func (c *Client) OpenConsumer(ctx context.Context, group string, o ConsumeOptions) (*Consumer, error) {
+	return c.openConsumer(ctx, group, cmp.Or(o.Window, DefaultConsumeWindow), consumeWindowMax)
+}
+
+func (c *Client) openConsumer(ctx context.Context, group string, window, slots int) (*Consumer, error) {
 	if err := checkContext(ctx, "consume", group); err != nil {
 		return nil, err
 	}
-	setDefault(&o.Window, DefaultConsumeWindow)
-	k := &Consumer{client: c, group: group, window: o.Window, opened: make(chan struct{}), wake: make(chan struct{})}
+	k := &Consumer{client: c, group: group, window: window, slots: slots, opened: make(chan struct{}),
+		wake: make(chan struct{})}
 	rand.Read(k.member[:])
 	if _, err := c.register(k, &k.id); err != nil {
 		return nil, fmt.Errorf("%s: %w", k.where(), err)
@@ -119,12 +118,12 @@ func (c *Client) OpenConsumer(ctx context.Context, group string, o ConsumeOption
 
 func (k *Consumer) where() string { return where("consume", k.group) }
 
-// attach makes the consumer a member over the client's connection.
+// attach makes the consumer a member over the client's connection. That ends its membership over an earlier one.
 func (k *Consumer) attach() {
 	s := k.client.ownSession()
 	k.mu.Lock()
 	old := k.sess
-	if k.err != nil || s == nil || old == s {
+	if k.err != nil || s == nil || old != nil && old.number >= s.number {
 		k.mu.Unlock()
 		return
 	}
@@ -132,13 +131,15 @@ func (k *Consumer) attach() {
 		defer k.reportForgotten(k.forgetLocked())
 	}
 	k.sess, k.accepted, k.cluster = s, false, s.welcome.Cluster
+	k.epoch++
+	k.dropQueueLocked(0)
+	k.waiting = withoutReleases(k.waiting)
 	m := &protocol.Consume{Sub: k.id, Group: k.group, Member: k.member, Window: uint32(k.window), Held: k.heldLocked(),
-		Resets: k.resets, After: k.client.after(true)}
+		Resets: k.resets, After: k.client.after(true), Epoch: k.epoch, Buffers: true}
 	s.watch(k.id, k)
 	k.mu.Unlock()
 	if old != nil {
 		old.unwatch(k.id)
-		old.send(&protocol.Unsubscribe{Sub: k.id}, func(protocol.Message, error) {})
 	}
 	s.send(m, func(m protocol.Message, err error) { k.onConsume(s, m, err) })
 }
@@ -153,6 +154,8 @@ func (k *Consumer) onConsume(s *session, m protocol.Message, err error) {
 	if err == nil && k.sess == s { // else it is attached again
 		k.accepted = true
 		k.retry.reset()
+		k.confirmedLocked()
+		k.extendAllLocked() // the answer says which are lost
 		closeOnce(k.opened)
 	}
 	k.mu.Unlock()
@@ -167,8 +170,12 @@ func (k *Consumer) onRefused(s *session, e *protocol.Error) {
 		k.mu.Unlock()
 		return
 	}
-	k.sess, k.accepted, k.refused = nil, false, err
+	k.detachLocked()
+	k.refused = err
 	wait := k.retry.next()
+	if k.held.Len() > 0 {
+		wait = min(wait, rejoinPauseMax)
+	}
 	k.mu.Unlock()
 	s.unwatch(k.id)
 	switch {
@@ -193,7 +200,8 @@ func (k *Consumer) forget() {
 func (k *Consumer) forgetLocked() []settling {
 	old := k.waiting
 	k.resetCount++
-	k.waiting, k.queue, k.held = nil, nil, rows.Rows[uint64]{}
+	k.loseAllLocked()
+	k.waiting, k.queue, k.held, k.working = nil, nil, rows.Rows[*Delivery]{}, 0
 	k.wakeLocked()
 	return old
 }
@@ -212,10 +220,26 @@ func (k *Consumer) reportStale(w *settling) {
 func (k *Consumer) lost(s *session) {
 	k.mu.Lock()
 	if k.sess == s {
-		k.sess, k.accepted = nil, false
+		k.detachLocked()
 	}
 	k.mu.Unlock()
 	k.attach()
+}
+
+// detachLocked notes that the consumer is no member for now. It starts no more records, since it may lose them.
+func (k *Consumer) detachLocked() {
+	k.sess, k.accepted = nil, false
+	k.dropQueueLocked(0)
+	k.expectLocked(protocol.RejoinTime)
+}
+
+// rejoinPauseMax limits the pauses between attempts to come back while a member can still keep its records.
+const rejoinPauseMax = 250 * time.Millisecond
+
+func (k *Consumer) holdsRecords() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.held.Len() > 0
 }
 
 func (k *Consumer) wakeLocked() {
@@ -238,6 +262,7 @@ func (k *Consumer) closeWithin(ctx context.Context) error {
 	if s, bye := k.finish(ErrClosed); s != nil {
 		_, _ = s.ask(ctx, bye)
 	}
+	k.loseAll() // only now, because ctx may be that of a handler
 	return err
 }
 
@@ -263,6 +288,7 @@ func (k *Consumer) end(err error) {
 	if s, bye := k.finish(err); s != nil {
 		s.send(bye, func(protocol.Message, error) {})
 	}
+	k.loseAll()
 }
 
 // finish is end, but the caller tells the broker.
@@ -272,16 +298,16 @@ func (k *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 		k.mu.Unlock()
 		return nil, nil
 	}
-	if d := k.handling.Load(); d != nil && err == ErrClosed {
-		k.releaseLocked(d)
-	}
 	k.err = err
 	s, waiting := k.sess, k.waiting
-	for _, d := range k.queue {
-		k.held.Delete(d.id, d.Offset)
+	k.dropQueueLocked(0)
+	for d := range k.alive.records {
+		if d.handled && err == ErrClosed {
+			k.dropLocked(d)
+		}
 	}
 	bye := &protocol.Unsubscribe{Sub: k.id, HasHeld: true, Held: k.heldLocked()}
-	k.waiting, k.queue = nil, nil
+	k.waiting = nil
 	closeOnce(k.opened)
 	k.wakeLocked()
 	k.mu.Unlock()
@@ -297,15 +323,57 @@ func (k *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 
 // heldLocked lists the records that the consumer holds.
 func (k *Consumer) heldLocked() (list []protocol.HeldRecord) {
-	for p, attempt := range k.held.All() {
-		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: *attempt})
+	for p, d := range k.held.All() {
+		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: (*d).Attempt})
 	}
-	return list
+	return list[:min(len(list), consumeWindowMax)] // there are more only if the program lets leases expire
 }
 
-func (w *settling) complete(err error) {
-	if w.done != nil {
-		w.done(err)
+// dropLocked forgets a record, unless it was delivered again.
+func (k *Consumer) dropLocked(d *Delivery) {
+	if h := k.held.Get(d.id, d.Offset); h != nil && *h == d {
+		k.held.Delete(d.id, d.Offset)
+	}
+	k.doneLocked(d)
+}
+
+// doneLocked notes that the program no longer has a record to work on.
+func (k *Consumer) doneLocked(d *Delivery) {
+	if d.state == started && d.resetCount == k.resetCount {
+		k.working--
+	}
+	d.state = finished
+}
+
+// dropQueueLocked forgets the records that the program has not got, except the first keep. The next list of held
+// records returns them.
+func (k *Consumer) dropQueueLocked(keep int) {
+	keep = min(keep, len(k.queue))
+	for _, d := range k.queue[keep:] {
+		k.dropLocked(d)
+	}
+	k.queue = slices.Clone(k.queue[:keep])
+}
+
+// onRecall returns the records that the program has not got, so that other members can take them.
+func (k *Consumer) onRecall(s *session) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.err != nil || k.sess != s {
+		return
+	}
+	k.dropQueueLocked(k.wanted) // on a slow link, the recall comes right behind the records that calls wait for
+	k.waiting = withoutReleases(k.waiting)
+	k.demand = k.working + k.wanted
+	s.sendOneWay(&protocol.Demand{Sub: k.id, Records: uint32(k.demand), HasHeld: true, Held: k.heldLocked()})
+}
+
+// wantLocked notes that a call waits for n more records, and tells the broker if that is more than it knows. A program
+// that collects records asks for twice as many each time.
+func (k *Consumer) wantLocked(n int) {
+	if k.wanted += n; k.working+k.wanted > k.demand && k.demand < k.window && k.sess != nil {
+		k.demand = min(2*k.working+k.wanted, k.slots)
+		k.sess.sendOneWay(&protocol.Demand{Sub: k.id, Records: uint32(k.demand)})
 	}
 }
 
@@ -323,9 +391,8 @@ func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	for _, o := range m.Origin {
 		origin = &Origin{o.Topic, o.Partition, o.Offset, when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
 	}
-	if k.resets, k.ackWait = m.Resets, time.Duration(m.AckWaitMs)*time.Millisecond; len(k.queue) == 0 {
-		k.renewed = time.Now()
-	}
+	k.resets = m.Resets
+	k.setAckWaitLocked(time.Duration(m.AckWaitMs) * time.Millisecond)
 	records, deliveries := batch.Records(m.Records), make([]Delivery, m.Count)
 	for i := range int64(m.Count) {
 		d := &deliveries[i]
@@ -340,17 +407,16 @@ func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
 		}
 		d.Record = Record(r)
 	}
-	again := false
-	for i := range int64(m.Count) {
-		again = !k.held.Set(m.ID, m.Offset+i, m.Attempt) || again
-	}
-	if again { // the program gets only the newest delivery
-		k.queue = slices.DeleteFunc(k.queue, func(d *Delivery) bool {
-			return d.id == m.ID && d.Offset >= m.Offset && d.Offset < m.Offset+int64(m.Count)
-		})
-	}
 	for i := range deliveries {
-		k.queue = append(k.queue, &deliveries[i])
+		d := &deliveries[i]
+		if old := k.held.Get(d.id, d.Offset); old != nil { // the program gets only the newest delivery
+			if (*old).state == buffered {
+				k.queue = slices.DeleteFunc(k.queue, func(o *Delivery) bool { return o == *old })
+			}
+			k.loseLocked(*old)
+		}
+		k.held.Set(d.id, d.Offset, d)
+		k.queue = append(k.queue, d)
 	}
 	k.wakeLocked()
 	return nil
@@ -360,100 +426,46 @@ const consumeWindowMax = 10_000
 
 // Next returns the next record, waiting for one until ctx ends. Errors: ErrClosed after Close; *DeniedError or
 // ErrNotFound when the membership has ended.
-func (k *Consumer) Next(ctx context.Context) (*Delivery, error) { return k.next(ctx, nil) }
-
-// next is Next, but returns neither a record nor an error when timeout fires.
-func (k *Consumer) next(ctx context.Context, timeout <-chan time.Time) (*Delivery, error) {
-	for ctx.Err() == nil {
-		k.mu.Lock()
-		d, err, wake := k.takeLocked(), k.err, k.wake
-		late := d != nil && k.renewLocked(d)
-		k.mu.Unlock()
-		if late {
-			k.send()
-		}
-		switch {
-		case d != nil:
-			return d, nil
-		case err != nil:
-			return nil, err
-		}
-		select {
-		case <-wake:
-		case <-ctx.Done():
-		case <-timeout:
-			return nil, nil
-		}
-	}
-	return nil, fmt.Errorf("%s: next record: %w", k.where(), ended(ctx))
-}
-
-func (k *Consumer) takeLocked() *Delivery {
-	if len(k.queue) == 0 {
-		return nil
-	}
-	d := k.queue[0]
-	k.queue[0] = nil
-	k.queue = k.queue[1:]
-	return d
-}
-
-// renewPart is the part of a record's lease that may have passed when the program gets it.
-const renewPart = 10
-
-// renewLocked extends the lease of d, which the program gets now, and of the records after it in the queue, unless
-// they are almost new. So buffered records stay with this member as long as the program makes progress.
-func (k *Consumer) renewLocked(d *Delivery) bool {
-	now := time.Now()
-	if now.Sub(k.renewed) <= k.ackWait/renewPart {
-		return false
-	}
-	k.renewAllLocked(d)
-	return k.readyLocked()
-}
-
-// keepAliveParts is how often a record's lease is extended per lease period while the program works on it.
-const keepAliveParts = 3
-
-// renewAll extends the leases of d and of the queued records.
-func (k *Consumer) renewAll(d *Delivery) {
-	k.mu.Lock()
-	k.renewAllLocked(d)
-	k.mu.Unlock()
-	k.send()
-}
-
-func (k *Consumer) renewAllLocked(d *Delivery) {
-	k.renewed = time.Now()
-	k.extendLocked(d)
-	for _, d := range k.queue {
-		k.extendLocked(d)
-	}
-}
-
-func (k *Consumer) extendLocked(d *Delivery) {
-	if w := (settling{d.resetCount, d.item(protocol.SettleExtend), nil}); !k.joinLocked(&w) {
-		k.waiting = append(k.waiting, w)
-	}
+func (k *Consumer) Next(ctx context.Context) (*Delivery, error) {
+	var one [1]*Delivery
+	_, err := k.next(ctx, one[:0], 1, nil)
+	return one[0], err
 }
 
 // Fetch returns up to n records, as soon as there are some. After wait it returns none.
 func (k *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Delivery, error) {
-	d, err := k.next(ctx, time.After(wait))
-	if d == nil {
-		return nil, err
-	}
-	list := []*Delivery{d}
+	return k.next(ctx, nil, min(max(n, 1), k.window), time.After(wait))
+}
+
+// next appends up to n records to an empty list. It returns neither a record nor an error when timeout fires.
+func (k *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-chan time.Time) ([]*Delivery, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for len(list) < n {
-		d := k.takeLocked()
-		if d == nil {
-			break
+	k.wantLocked(n)
+	defer func() { k.wanted -= n }()
+	for late := false; len(k.queue) == 0 && k.err == nil && ctx.Err() == nil; {
+		if late {
+			return nil, nil
 		}
-		list = append(list, d)
+		wake := k.wake
+		k.mu.Unlock()
+		select {
+		case <-wake:
+		case <-ctx.Done():
+		case <-timeout:
+			late = true
+		}
+		k.mu.Lock()
 	}
-	return list, nil
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("%s: next record: %w", k.where(), ended(ctx))
+	}
+	for ; len(list) < n && len(k.queue) > 0; k.queue = k.queue[1:] {
+		list, k.queue[0].state = append(list, k.queue[0]), started
+		k.queue[0] = nil
+		k.working++
+	}
+	return list, k.err
 }
 
 // Deliveries iterates over the records until ctx ends or the consumer does. Any other end than Close is yielded as an
@@ -470,169 +482,6 @@ func (k *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
 			}
 		}
 	}
-}
-
-// settle queues a settlement. done may be nil.
-func (k *Consumer) settle(resetCount int, item protocol.Settlement, done func(error)) {
-	w := settling{resetCount, item, done}
-	k.mu.Lock()
-	err, stale := k.err, resetCount != k.resetCount
-	if err == nil && !stale && !k.joinLocked(&w) {
-		k.waiting = append(k.waiting, w)
-	}
-	ready := k.readyLocked()
-	k.mu.Unlock()
-	switch {
-	case err != nil:
-		w.complete(err)
-	case stale:
-		k.reportStale(&w)
-	case ready:
-		k.send()
-	}
-}
-
-// joinLocked merges an ack or an extension with the settlement before it, if their records are consecutive.
-func (k *Consumer) joinLocked(w *settling) bool {
-	if len(k.waiting) == 0 || w.done != nil || w.item.Op != protocol.SettleAck && w.item.Op != protocol.SettleExtend {
-		return false
-	}
-	last := &k.waiting[len(k.waiting)-1]
-	next := last.item
-	next.Offset += int64(next.Count)
-	if next.Count = w.item.Count; last.done != nil || next != w.item || last.item.Count == settleRecords {
-		return false
-	}
-	last.item.Count++
-	return true
-}
-
-// readyLocked reports whether something can be sent.
-func (k *Consumer) readyLocked() bool {
-	return k.accepted && len(k.waiting) > 0 && k.inFlight < settleFrames
-}
-
-// send sends queued settlements, a few frames at a time.
-func (k *Consumer) send() {
-	for {
-		s, sent := k.nextFrame()
-		if s == nil {
-			return
-		}
-		m := &protocol.Settle{Sub: k.id}
-		for i := range sent {
-			m.Items = append(m.Items, sent[i].item)
-		}
-		s.send(m, func(m protocol.Message, err error) { k.onSettled(s, sent, m, err) })
-	}
-}
-
-// nextFrame takes the settlements for the next frame.
-func (k *Consumer) nextFrame() (*session, []settling) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if !k.readyLocked() {
-		return nil, nil
-	}
-	n, records := 0, uint32(0)
-	for n < min(len(k.waiting), settleItems) && records+k.waiting[n].item.Count <= settleRecords {
-		records += k.waiting[n].item.Count
-		n++
-	}
-	sent := k.waiting[:n:n]
-	if k.waiting = k.waiting[n:]; len(k.waiting) == 0 {
-		k.waiting = nil
-	}
-	k.inFlight++
-	return k.sess, sent
-}
-
-// onSettled handles an answer. Settlements that the broker may not have got are sent again, which is harmless.
-func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, err error) {
-	failed, _ := m.(*protocol.Error)
-	if err != nil || failed != nil &&
-		(retryable(failed) || failed.Outcome == protocol.OutcomeUnknown || failed.Code == protocol.CodeNotLeader) {
-		k.sendAgain(s, sent)
-		if failed != nil {
-			k.onRefused(s, failed)
-		}
-		return
-	}
-	if failed != nil {
-		err = translate("settle", k.group, s.welcome.Identity, failed)
-		if failed.Code == protocol.CodeLimit { // Nack does not wait for an answer
-			k.client.events.put(&LimitedEvent{Text: err.Error()})
-		}
-	}
-	k.forgetSettled(sent)
-	stale := k.staleOf(m)
-	number := uint64(0)
-	for i := range sent {
-		w := &sent[i]
-		number += uint64(w.item.Count)
-		if stale[number-1] { // a settlement with a waiter has one record
-			k.reportStale(w)
-		} else {
-			w.complete(err)
-		}
-	}
-	k.send()
-}
-
-// sendAgain puts settlements back to the front of the queue, until the consumer is a member again.
-func (k *Consumer) sendAgain(s *session, sent []settling) {
-	k.mu.Lock()
-	k.inFlight--
-	end, old := k.err, 0
-	for old < len(sent) && sent[old].resetCount != k.resetCount { // the group was reset since; they are in front
-		old++
-	}
-	stale := sent[:old]
-	if sent = sent[old:]; end == nil {
-		k.waiting = append(sent, k.waiting...)
-	}
-	if k.sess == s {
-		k.accepted = false
-	}
-	k.wakeLocked()
-	k.mu.Unlock()
-	for i := range stale {
-		k.reportStale(&stale[i])
-	}
-	if end != nil {
-		for i := range sent {
-			sent[i].complete(end)
-		}
-	}
-}
-
-// forgetSettled forgets settled records.
-func (k *Consumer) forgetSettled(sent []settling) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.inFlight--
-	for i := range sent {
-		item := &sent[i].item
-		for at := item.Offset; at < item.Offset+int64(item.Count) && item.Op != protocol.SettleExtend; at++ {
-			if attempt := k.held.Get(item.ID, at); attempt != nil && *attempt == item.Attempt {
-				k.held.Delete(item.ID, at)
-			}
-		}
-	}
-	k.wakeLocked()
-}
-
-// staleOf finds the records that did not count by their numbers in the frame.
-func (k *Consumer) staleOf(m protocol.Message) map[uint64]bool {
-	a, ok := m.(*protocol.Settled)
-	if !ok || len(a.Stale) == 0 {
-		return nil
-	}
-	stale := map[uint64]bool{}
-	for _, i := range a.Stale {
-		stale[i] = true
-	}
-	return stale
 }
 
 // ownSession is the client's own session, which subscriptions and requests use; nil = there is none.

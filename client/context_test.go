@@ -25,6 +25,9 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
+// derivesContext takes a context, but does not wait and returns no error.
+const derivesContext = "Delivery.KeepAliveContext"
+
 // opened holds one of everything that a call can open. The context of those calls has ended.
 type opened struct {
 	client   *client.Client
@@ -76,6 +79,7 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 			}
 		}
 	}
+	delete(calls, derivesContext)
 	calls["Subscription.Messages"] = reflect.ValueOf(o.other.Messages)
 	return calls
 }
@@ -197,7 +201,7 @@ func TestContextOfEveryCall(t *testing.T) {
 				calls := o.contextCalls(t)
 				maps.Copy(calls, dialCalls(t, s))
 				for _, name := range declared {
-					if !calls[name].IsValid() {
+					if !calls[name].IsValid() && name != derivesContext {
 						t.Errorf("%s is not tested", name)
 					}
 				}

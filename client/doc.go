@@ -39,7 +39,7 @@
 //
 // Each record is delivered at least once. It is delivered again if its member does not acknowledge it in time. By
 // default, a failed record returns after 1 s, 5 s, 30 s and then every minute. [GroupSpec] sets other delays, a limit
-// of deliveries, and a dead-letter topic.
+// of deliveries, and a dead-letter topic. docs/work-queues.md describes long jobs, crashes and stopping.
 //
 // # Publishing
 //
@@ -88,8 +88,9 @@
 // # Connection
 //
 // Dial returns when a broker has accepted the client. After that the client reconnects automatically, to any of
-// Options.Servers, with random pauses that grow. It watches the certificate files and uses new ones for the next
-// connection. Requests without a connection wait for one until their context ends, or for Options.RequestTimeout.
+// Options.Servers, with random pauses that grow. Each address of a name counts as a server. The client watches the
+// certificate files, and moves to a connection with the new certificate before it closes the old one. Requests without
+// a connection wait for one until their context ends, or for Options.RequestTimeout.
 //
 // # Errors
 //

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
-	"github.com/waxwing-mq/waxwing/internal/lineage"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -94,7 +92,7 @@ func (o Options) forCertificateRequest() (Options, error) {
 	return o.withDefaults()
 }
 
-// renewCertificate renews the client's certificate, and uses the new one from the next connection on.
+// renewCertificate renews the client's certificate, and moves to a connection with the new one.
 func (c *Client) renewCertificate(ctx context.Context) error {
 	if err := Renew(ctx, c.opts); err != nil {
 		return err
@@ -130,27 +128,6 @@ func (c *Client) watchCA(ctx context.Context) {
 	}, func(err error) { c.log.Warn("could not check for a new CA; trying again", "error", err) })
 }
 
-var errNewCA = errors.New("the certificate was renewed by a new CA, so the client reconnects")
-
-// leaveAfter is how long a session waits for a moment without open requests before it leaves the old CA.
-const leaveAfter = 10 * time.Second
-
-// leaveOldCA ends a session whose certificate a new CA has renewed, so that the old CA can be retired.
-func (s *session) leaveOldCA(now time.Time) {
-	next := s.client.source.Leaf()
-	if bytes.Equal(next.RawIssuer, s.leaf.RawIssuer) ||
-		lineage.ID(identity.SerialText(next.SerialNumber)) != lineage.ID(identity.SerialText(s.leaf.SerialNumber)) {
-		s.leaveAt = now.Add(leaveAfter)
-		return
-	}
-	s.mu.Lock()
-	idle := len(s.pending) == 0
-	s.mu.Unlock()
-	if idle || now.After(s.leaveAt) {
-		s.fail(errNewCA)
-	}
-}
-
 // certificateRequest is an enrolment or a renewal.
 type certificateRequest struct {
 	opts     *Options
@@ -168,7 +145,10 @@ func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 		var errs []error
 		for i, addr := range r.opts.Servers {
 			attempt, cancel := share(ctx, len(r.opts.Servers)-i)
-			answer, err := r.ask(attempt, addr, m)
+			answer, err := tryAddresses(attempt, r.opts, addr, "",
+				func(ctx context.Context, address string) (*protocol.CertIssued, error) {
+					return r.ask(ctx, addr, address, m)
+				})
 			cancel()
 			if err == nil || final(err) {
 				return answer, err
@@ -180,11 +160,11 @@ func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 	return h
 }
 
-func (r *certificateRequest) ask(ctx context.Context, addr string,
+func (r *certificateRequest) ask(ctx context.Context, addr, address string,
 	request *protocol.CertRequest) (*protocol.CertIssued, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.DialTimeout)
 	defer cancel()
-	raw, err := r.opts.Dialer(ctx, "tcp", addr)
+	raw, err := r.opts.dial(ctx, address)
 	if err != nil {
 		return nil, &ConnectError{Server: addr, Err: err}
 	}

@@ -14,7 +14,7 @@ type Event interface {
 	event()
 }
 
-// ConnectedEvent says that a broker accepted the client.
+// ConnectedEvent says that a broker accepted the client. It also comes after a move to a new certificate.
 type ConnectedEvent struct {
 	Server  string // the address that was dialled
 	Node    string
@@ -33,8 +33,8 @@ type ConnectFailedEvent struct {
 	Retry time.Duration // when the next attempt is made
 }
 
-// ExpiringEvent warns that the certificate of this connection expires soon; the broker closes the connection then, and
-// the client reconnects with the certificate in its files.
+// ExpiringEvent warns that the certificate of this connection expires soon. The broker closes the connection then.
+// If the certificate is replaced before, the client moves to a new connection.
 type ExpiringEvent struct{ NotAfter time.Time }
 
 // ClosingEvent says that the broker is about to close the connection, and why.

@@ -21,7 +21,7 @@ func NewFeed(m *protocol.Deliver) *Feed {
 	c := newClient(Options{Logger: slog.New(slog.DiscardHandler)}, nil)
 	p := &m.Parts[0]
 	sub := newSubscription(c, SubscribeOptions{Topics: []string{p.Topic}, WindowBytes: 1 << 40, WindowRecords: 1 << 40})
-	sub.assign([]protocol.Assignment{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation}})
+	sub.assign(nil, []protocol.Assignment{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation}})
 	return &Feed{sub: sub, frame: protocol.AppendFrame(nil, m, 0)[4:]}
 }
 
@@ -35,7 +35,7 @@ func (f *Feed) Next() *Message {
 			p.position = 0
 		}
 		f.m.Parts[0].Next = 0
-		if err := f.sub.onDeliver(&f.m); err != nil {
+		if err := f.sub.onDeliver(nil, &f.m); err != nil {
 			panic(err)
 		}
 	}
@@ -48,7 +48,7 @@ func (f *Feed) Next() *Message {
 
 // Queue receives a part, and returns the offsets at which the queued deliveries end.
 func (f *Feed) Queue(p protocol.DeliverPart) (ends []int64, err error) {
-	err = f.sub.onDeliver(&protocol.Deliver{Parts: []protocol.DeliverPart{p}})
+	err = f.sub.onDeliver(nil, &protocol.Deliver{Parts: []protocol.DeliverPart{p}})
 	for _, d := range f.sub.queue {
 		ends = append(ends, d.next)
 	}
@@ -57,7 +57,7 @@ func (f *Feed) Queue(p protocol.DeliverPart) (ends []int64, err error) {
 
 // Gap receives the event that a partition continues at a later offset.
 func (f *Feed) Gap(topic string, to int64) {
-	f.sub.onEvent(&protocol.Event{Type: protocol.EventGap, Topic: topic, Value: uint64(to)})
+	f.sub.onEvent(nil, &protocol.Event{Type: protocol.EventGap, Topic: topic, Value: uint64(to)})
 }
 
 // Subscription returns the feed's subscription.
@@ -67,7 +67,7 @@ func (f *Feed) Subscription() *Subscription { return f.sub }
 func ServerOrder(addrs []string, lost int, leader string, publishes bool) []string {
 	l := &serverList{addrs: addrs}
 	for range lost {
-		l.lost("")
+		l.lost("", "")
 	}
 	l.setLeader(leader)
 	return l.order(publishes)

@@ -23,9 +23,12 @@ func TestGroupMembers(t *testing.T) {
 		}
 		far := s.follower()
 		other := s.dial(far)
-		openConsumer(t, c, 3)
-		near := openConsumer(t, other, 5)
-		next(t, near)
+		for member, holds := range map[*client.Client]int{c: 3, other: 5} {
+			k := openConsumer(t, member, holds)
+			for range holds {
+				next(t, k)
+			}
+		}
 		time.Sleep(10 * time.Second)
 		for _, id := range s.IDs {
 			info, err := s.dial(s.Nodes[id]).Groups().Get(t.Context(), "billing")

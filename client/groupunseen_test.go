@@ -44,8 +44,7 @@ func TestGroupUnseen(t *testing.T) {
 	}
 }
 
-// TestGroupSlowProgram: records buffered in the client stay with the member while the program works on another, however
-// many there are. A stuck member loses them.
+// TestGroupSlowProgram: no delivery fails while the program works on another record. A stuck member loses its record.
 func TestGroupSlowProgram(t *testing.T) {
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
@@ -69,7 +68,8 @@ func TestGroupSlowProgram(t *testing.T) {
 			}
 		}
 		next(t, k) // and nothing more: the program is stuck
-		if d := next(t, openConsumer(t, c, 15)); d.Offset < 6 || d.Attempt < 2 {
+		time.Sleep(5 * time.Second)
+		if d := next(t, openConsumer(t, c, 15)); d.Offset != 6 || d.Attempt != 2 {
 			t.Errorf("record %d, delivery %d of a member that is stuck", d.Offset, d.Attempt)
 		}
 	})

@@ -90,6 +90,9 @@ func (c *Client) target() (target, at string) {
 	defer c.mu.Unlock()
 	if c.leaderSession != nil {
 		at = c.leaderSession.server
+		if leaf := c.source.Leaf(); c.sess != nil && c.sess.leaf.Equal(leaf) && !c.leaderSession.leaf.Equal(leaf) {
+			at += " with the old certificate" // so it is not the target
+		}
 	}
 	switch {
 	case c.opts.StayOnServer:

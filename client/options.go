@@ -25,12 +25,13 @@ const (
 // are required; everything else has a default.
 //
 // Certificate, key and CA come from files or, when the program got them another
-// way, as PEM bytes; files are watched and reloaded when they change.
+// way, as PEM bytes; files are watched and reloaded when they change. The client then moves to a
+// connection with the new certificate, which the program does not notice.
 type Options struct {
 	// Servers are broker addresses, "host:port" or "host" (port 7420). They are
 	// tried in order; the first that accepts the client is used, and after a lost
 	// connection the client tries the next. When another one of them leads, publishing
-	// moves there; see StayOnServer.
+	// moves there; see StayOnServer. Each address of a host name counts as a server, unless Dialer is set.
 	Servers []string
 
 	// CertFile, KeyFile and CAFile are PEM files: the client's certificate with its
@@ -154,9 +155,6 @@ func (o Options) withDefaults() (Options, error) {
 	if o.DialTimeout < 0 || o.KeepAlive < 0 || o.WindowBytes < 0 || o.BatchBytes < 0 {
 		return o, fmt.Errorf("%w: DialTimeout, KeepAlive, WindowBytes and BatchBytes may not be negative; leave them 0 for "+
 			"the default", ErrOptions)
-	}
-	if o.Dialer == nil {
-		o.Dialer = new(net.Dialer).DialContext
 	}
 	return o, nil
 }

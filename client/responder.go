@@ -46,6 +46,7 @@ type Responder struct {
 	opened  chan struct{} // closed when the first RESPOND is accepted or the responder ends
 	done    chan struct{} // closed at the end
 	calls   sync.WaitGroup
+	slots   chan struct{} // one per running handler; for a moment, two sessions may each send a window
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -70,7 +71,7 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	}
 	setDefault(&o.Window, DefaultRespondWindow)
 	r := &Responder{client: c, pattern: pattern, window: o.Window, handle: fn, opened: make(chan struct{}),
-		done: make(chan struct{})}
+		done: make(chan struct{}), slots: make(chan struct{}, max(o.Window, 1))}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	s, err := c.register(r, &r.id)
 	if err != nil {
@@ -110,10 +111,11 @@ func (r *Responder) Err() error {
 // attach asks for requests over a new session.
 func (r *Responder) attach(s *session) {
 	r.mu.Lock()
-	if r.err != nil || r.closing || r.sess == s {
+	if r.err != nil || r.closing || r.sess != nil && r.sess.number >= s.number {
 		r.mu.Unlock()
 		return
 	}
+	old := r.sess
 	r.sess = s
 	s.watch(r.id, r)
 	r.mu.Unlock()
@@ -126,6 +128,9 @@ func (r *Responder) attach(s *session) {
 				r.retry.reset()
 				closeOnce(r.opened)
 				r.mu.Unlock()
+			}
+			if old != nil { // only now, so that requests find a responder all the time
+				old.send(&protocol.Unsubscribe{Sub: r.id}, func(protocol.Message, error) { old.unwatch(r.id) })
 			}
 		})
 }
@@ -143,7 +148,7 @@ func (r *Responder) onRefused(s *session, e *protocol.Error) {
 		r.sess, r.refused = nil, err
 		s.unwatch(r.id)
 		time.AfterFunc(r.retry.next(), func() {
-			if !s.ended() { // else the next session attaches it
+			if !s.ended() && !s.retired.Load() { // else the next session attaches it
 				r.attach(s)
 			}
 		})
@@ -164,7 +169,9 @@ func (r *Responder) onCall(s *session, m *protocol.Call) error {
 	call := &Call{Topic: m.Topic, Record: Record(record), Publisher: m.Publisher,
 		PublisherSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}
 	until := time.Now().Add(time.Duration(m.TimeoutMs) * time.Millisecond)
+	s.calls.Add(1)
 	r.calls.Go(func() {
+		defer s.calls.Add(-1)
 		ctx, cancel := context.WithDeadline(r.ctx, until)
 		defer cancel()
 		r.answer(ctx, s, m.Call, call)
@@ -174,7 +181,15 @@ func (r *Responder) onCall(s *session, m *protocol.Call) error {
 
 // answer runs the handler and sends what it returns. An answer that cannot be sent becomes a failure that says so.
 func (r *Responder) answer(ctx context.Context, s *session, number uint64, call *Call) {
-	record, err := r.handle(ctx, call)
+	var record Record
+	var err error
+	select {
+	case r.slots <- struct{}{}:
+		record, err = r.handle(ctx, call)
+		<-r.slots
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
 	answer := &protocol.Answer{Call: number}
 	if err == nil {
 		answer.Record, err = encodeRecord("answer", call.Topic, record, &s.welcome.Limits)

@@ -13,6 +13,7 @@ type serverList struct {
 	// Guarded by mu.
 	last   int    // index of the server that last accepted the client
 	leader string // leader hint, "" if none
+	lostAt string // the address of the last connection that was lost
 }
 
 // order returns all servers, starting with the last good one. A client that publishes tries the leader first, but only
@@ -36,13 +37,19 @@ func (l *serverList) welcomed(addr string) {
 }
 
 // lost selects the next server for the next attempt. The lost one no longer counts as the leader.
-func (l *serverList) lost(addr string) {
+func (l *serverList) lost(addr, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.last = (l.last + 1) % len(l.addrs)
+	l.last, l.lostAt = (l.last+1)%len(l.addrs), address
 	if l.leader == addr {
 		l.leader = ""
 	}
+}
+
+func (l *serverList) lostAddress() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lostAt
 }
 
 // listedLeader is the leader hint if it is one of the servers, else "".

@@ -28,6 +28,7 @@ var (
 type session struct {
 	client  *Client
 	server  string
+	address string // that was dialled: server, or one address of its name
 	conn    *tls.Conn
 	state   tls.ConnectionState
 	welcome protocol.Welcome
@@ -38,12 +39,14 @@ type session struct {
 
 	publishes bool // it is the one to the leader, and carries nothing else; written before start
 
-	ids    atomic.Uint64 // last request id
-	in     *activityReader
-	useful atomic.Bool   // an acknowledgement or records came
-	wake   chan struct{} // cap 1: there is something to write
-	done   chan struct{} // closed by fail
-	wg     sync.WaitGroup
+	ids     atomic.Uint64 // last request id
+	in      *activityReader
+	useful  atomic.Bool   // an acknowledgement or records came
+	retired atomic.Bool   // the client has moved to another session, and this one only finishes its work
+	calls   atomic.Int64  // requests that responders are handling
+	wake    chan struct{} // cap 1: there is something to write
+	done    chan struct{} // closed by fail
+	wg      sync.WaitGroup
 
 	// Owned by readLoop.
 	frames    *protocol.FrameReader
@@ -52,7 +55,6 @@ type session struct {
 
 	// Owned by the client's maintainLoop.
 	liveness liveness
-	leaveAt  time.Time // see leaveOldCA
 
 	mu sync.Mutex
 	// Guarded by mu.
@@ -131,17 +133,24 @@ func (s *session) fail(err error) {
 
 // send queues a request. done is called exactly once, from readLoop or fail, and must not block.
 func (s *session) send(m protocol.Message, done func(protocol.Message, error)) {
+	if err := s.enqueue(m, done); err != nil {
+		done(nil, err)
+	}
+}
+
+// enqueue is send, but if the session has ended it returns the error and does not call done.
+func (s *session) enqueue(m protocol.Message, done func(protocol.Message, error)) error {
 	id := s.ids.Add(1)
 	s.mu.Lock()
 	if err := s.err; err != nil {
 		s.mu.Unlock()
-		done(nil, fmt.Errorf("%w: %w", errLostRequest, err))
-		return
+		return fmt.Errorf("%w: %w", errLostRequest, err)
 	}
 	s.pending[id] = done
 	s.control = protocol.AppendFrame(s.control, m, id)
 	s.mu.Unlock()
 	tick.Wake(s.wake)
+	return nil
 }
 
 // sendOneWay sends a frame that has no answer.
@@ -302,7 +311,7 @@ func (s *session) onDeliver(body []byte) error {
 		return err
 	}
 	if sub, ok := s.stream(m.Sub).(*Subscription); ok {
-		err = sub.onDeliver(m)
+		err = sub.onDeliver(s, m)
 	}
 	for i := range m.Parts {
 		m.Parts[i].Batches = nil // would keep the frame alive
@@ -314,6 +323,8 @@ func (s *session) onEvent(m *protocol.Event) {
 	switch {
 	case m.Type == protocol.EventThrottled:
 		s.client.producer.onThrottled()
+		return
+	case m.Sub == 0 && s.retired.Load():
 		return
 	case m.Sub == 0 && !s.publishes:
 		s.client.onEvent(m)
@@ -327,13 +338,15 @@ func (s *session) onEvent(m *protocol.Event) {
 	closed, reason := m.Type == protocol.EventSubClosed, &protocol.Error{Code: m.Code, Text: m.Text}
 	switch st := s.stream(m.Sub).(type) {
 	case *Subscription:
-		st.onEvent(m)
+		st.onEvent(s, m)
 	case *Consumer:
 		if closed {
 			go st.onRefused(s, reason)
+		} else if m.Type == protocol.EventRecall {
+			st.onRecall(s)
 		}
 	case *Responder:
-		if closed {
+		if closed && !s.retired.Load() {
 			st.end(translate("respond", st.pattern, s.welcome.Identity, reason))
 		}
 	}

@@ -38,16 +38,17 @@ type Subscription struct {
 
 	mu sync.Mutex
 	// Guarded by mu.
-	sess     *session
-	running  bool // SUBSCRIBED came once
-	retry    backoff
-	parts    map[partitionKey]*subPartition
-	cursors  map[string][]Assignment // by cluster id: where it stood in the clusters that it has left
-	queue    []delivery
-	held     credit // received and not yet consumed
-	returned credit // consumed and not yet granted again
-	err      error  // why it ended
-	refused  error  // the broker's latest reason for not opening it
+	sess       *session
+	running    bool // SUBSCRIBED came once
+	handedOver bool // to sess, without a lost connection
+	retry      backoff
+	parts      map[partitionKey]*subPartition
+	cursors    map[string][]Assignment // by cluster id: where it stood in the clusters that it has left
+	queue      []delivery
+	held       credit // received and not yet consumed
+	returned   credit // consumed and not yet granted again
+	err        error  // why it ended
+	refused    error  // the broker's latest reason for not opening it
 
 	reader // owned by the reading goroutine
 }
@@ -162,8 +163,13 @@ func (s *Subscription) resume(sess *session) {
 	if s.sess != nil && s.sess.welcome.Cluster != sess.welcome.Cluster {
 		s.changeClusterLocked(s.sess.welcome.Cluster, sess.welcome.Cluster)
 	}
-	s.sess = sess
+	old := s.sess
+	s.sess, s.handedOver = sess, old != nil && old.retired.Load()
 	s.mu.Unlock()
+	if old != nil {
+		old.unwatch(s.id)
+		old.send(&protocol.Unsubscribe{Sub: s.id}, func(protocol.Message, error) {})
+	}
 	s.subscribe(sess)
 }
 
@@ -211,7 +217,7 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 func (s *Subscription) onSubscribed(sess *session, m protocol.Message) {
 	switch m := m.(type) {
 	case *protocol.Subscribed:
-		s.assign(m.Assignments)
+		s.assign(sess, m.Assignments)
 	case *protocol.Error:
 		s.onRefused(sess, m)
 	}
@@ -220,6 +226,10 @@ func (s *Subscription) onSubscribed(sess *session, m protocol.Message) {
 // onRefused decides what a refusal means: try again, or end.
 func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 	s.mu.Lock()
+	if s.sess != sess {
+		s.mu.Unlock()
+		return
+	}
 	wait := s.retry.next()
 	refusal := translate("subscribe", s.resource(), sess.welcome.Identity, m)
 	if retryable(m) {
@@ -257,10 +267,10 @@ func (s *Subscription) pushLocked(d delivery) {
 }
 
 // onDeliver queues a copy of the batches; the frame's buffer belongs to the session.
-func (s *Subscription) onDeliver(m *protocol.Deliver) error {
+func (s *Subscription) onDeliver(sess *session, m *protocol.Deliver) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err != nil {
+	if s.err != nil || s.sess != sess {
 		return nil
 	}
 	now := time.Now()
@@ -302,9 +312,9 @@ func fullBatches(publishers batch.Publishers, batches []byte, most int) ([]byte,
 }
 
 // onEvent queues an event in order with the deliveries.
-func (s *Subscription) onEvent(m *protocol.Event) {
+func (s *Subscription) onEvent(sess *session, m *protocol.Event) {
 	s.mu.Lock()
-	sess, ended := s.sess, s.err != nil
+	ended := s.err != nil || s.sess != sess
 	if !ended {
 		s.onEventLocked(m)
 	}

@@ -201,6 +201,7 @@ const (
 	EventLimited  EventType = 10 // Value partitions are left out of subscription Sub; Code and Text name the limit
 	// publishes wait for their quota of Value bytes per second; repeated at most once a second
 	EventThrottled EventType = 11
+	EventRecall    EventType = 12 // member Sub must drop the records that it has not started, and answer with Demand
 )
 
 // Event tells the client something that it did not ask for.

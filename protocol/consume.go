@@ -1,12 +1,15 @@
 package protocol
 
 import (
+	"time"
+
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Kinds of messages in this file. A comment names the answer.
 const (
+	KindDemand  Kind = 87 // no answer; also from a node, on a link of purpose group
 	KindConsume Kind = 88 // (KindOK)
 	KindLeased  Kind = 89 // broker, request id 0
 	KindSettle  Kind = 90 // (KindSettled)
@@ -15,6 +18,7 @@ const (
 
 var consumeKinds = []kindInfo{
 	kindOf[Consume]("CONSUME"),
+	kindOf[Demand]("DEMAND"),
 	kindOf[Leased]("LEASED"),
 	kindOf[Settle]("SETTLE"),
 	kindOf[Settled]("SETTLED"),
@@ -43,6 +47,11 @@ type Consume struct {
 	Held   []HeldRecord
 	Resets uint64 // as in LEASED; only used if it holds records
 	After  uint64
+	Epoch  uint64 // rises with each Consume of the member, so that an old connection cannot replace a new one
+
+	// Buffers says that the member keeps records which its program has not started. It then sends Demand, and answers
+	// EventRecall. Without it, every record counts as started, and the member gets its whole window.
+	Buffers bool
 }
 
 func (*Consume) Kind() Kind { return KindConsume }
@@ -54,9 +63,27 @@ func (m *Consume) fields(f *codec.Fields) {
 	codec.Structs(f, &m.Held, heldMax, (*HeldRecord).fields)
 	codec.Uint(f, &m.Resets)
 	codec.Uint(f, &m.After)
+	codec.Uint(f, &m.Epoch)
+	f.Bool(&m.Buffers)
 }
 
 func (m *Consume) AfterIndex() uint64 { return m.After }
+
+// Demand says how many records the program of a member wants to work on at once. With HasHeld it answers an
+// EventRecall: the member has dropped all records that are not in Held.
+type Demand struct {
+	Sub     uint64 // between nodes: the registration
+	Records uint32
+	HasHeld bool
+	Held    []HeldRecord // started, and not known to be settled
+}
+
+func (*Demand) Kind() Kind { return KindDemand }
+func (m *Demand) fields(f *codec.Fields) {
+	codec.Uint(f, &m.Sub)
+	codec.Uint(f, &m.Records)
+	heldFields(f, &m.HasHeld, &m.Held)
+}
 
 // Leased delivers consecutive records of one batch to the member, which holds them until it settles them.
 type Leased struct {
@@ -127,7 +154,12 @@ const (
 	SettleNack   uint8 = 2
 	SettleTerm   uint8 = 3
 	SettleExtend uint8 = 4 // does not settle: restarts the lease
+	// returns the record at once, and this delivery does not count
+	SettleRelease uint8 = 5
 )
+
+// RejoinTime is how long a member keeps its records without a connection, and after an election.
+const RejoinTime = 5 * time.Second
 
 // Settlement says how consecutive deliveries ended.
 type Settlement struct {
@@ -138,7 +170,7 @@ type Settlement struct {
 	Attempt  uint64
 	HasDelay bool   // SettleNack: DelayMs counts; else the back-off of the group
 	DelayMs  uint64 // SettleNack
-	Reason   string // SettleTerm; SettleNack: kept if that was the last delivery
+	Reason   string // SettleTerm and SettleNack
 }
 
 func (s *Settlement) fields(f *codec.Fields) {

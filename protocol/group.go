@@ -135,6 +135,47 @@ type GroupInfo struct {
 	Positions []GroupPosition `json:"positions,omitempty" doc:"By topic and partition. Lists leave them out."`
 	Lag       *GroupLag       `json:"lag,omitempty" doc:"In lists only on request."`
 	Members   GroupMembers    `json:"members,omitzero" doc:"Like lag, if the leader answers. Lists only count them."`
+
+	Retries   GroupRetries   `json:"retries,omitzero" doc:"Failed records that will be delivered again. Not in lists."`
+	Scheduled GroupScheduled `json:"scheduled,omitzero" doc:"Records that will be published to its topics. Not in lists."`
+}
+
+// GroupRecordsMax is the most records in each list of a GroupInfo.
+const GroupRecordsMax = 50
+
+// GroupRecord is a record that a group has not settled.
+type GroupRecord struct {
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	Offset    int64  `json:"offset"`
+	Attempt   uint64 `json:"attempt" doc:"The number of its latest delivery."`
+}
+
+// GroupWork is a record that a member holds.
+type GroupWork struct {
+	GroupRecord
+	Identity string `json:"identity" doc:"As in the list of members."`
+	Member   string `json:"member" doc:"The id in the list of members."`
+	AgeMs    int64  `json:"age_ms" doc:"For how long, at most since the last election."`
+}
+
+// GroupRetries describes the failed records of a group, without those in GroupMembers.Work.
+type GroupRetries struct {
+	Count uint64       `json:"count"`
+	List  []GroupRetry `json:"list" doc:"At most 50: those that are due first."`
+}
+
+// GroupRetry is a record whose delivery has failed.
+type GroupRetry struct {
+	GroupRecord
+	Due    time.Time `json:"due"`
+	Reason string    `json:"reason" doc:"Its first 200 bytes. Empty without the right consume, or if thousands wait."`
+}
+
+// GroupScheduled describes the scheduled records for the topics of a group.
+type GroupScheduled struct {
+	Count uint64            `json:"count"`
+	List  []ScheduledRecord `json:"list" doc:"At most 50: those that are due first."`
 }
 
 // Kafka reports whether the group belongs to Kafka clients.
@@ -183,12 +224,14 @@ type GroupMembers struct {
 	InFlight uint64        `json:"in_flight" doc:"Records that members hold."`
 	Count    uint64        `json:"count" doc:"How many members there are."`
 	List     []GroupMember `json:"list" doc:"At most 500: those that hold most."`
+	Work     []GroupWork   `json:"work" doc:"At most 50 records: those that were held longest."`
 }
 
-// GroupMember is a member of a group.
+// GroupMember is a member of a group, or an identity that holds records which it has taken without a membership.
 type GroupMember struct {
-	Identity string `json:"identity"`
-	Node     string `json:"node" doc:"To which it is connected."`
+	ID       string `json:"id" doc:"Tells members of one identity apart. Empty in a Kafka group."`
+	Identity string `json:"identity" doc:"For taken records, it is empty from an election until the next request."`
+	Node     string `json:"node" doc:"To which it is connected; empty if it is not."`
 	Held     uint64 `json:"held" doc:"Records that it holds."`
 }
 

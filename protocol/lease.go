@@ -43,6 +43,8 @@ type LeaseJoin struct {
 	SPKI          []byte
 	Window        uint32
 	Held          []HeldRecord // everything that the member holds
+	Epoch         uint64
+	Buffers       bool
 }
 
 func (*LeaseJoin) Kind() Kind { return KindLeaseJoin }
@@ -57,20 +59,23 @@ func (m *LeaseJoin) fields(f *codec.Fields) {
 	f.Bin(&m.SPKI, 32)
 	codec.Uint(f, &m.Window)
 	codec.Structs(f, &m.Held, heldMax, (*HeldRecord).fields)
+	codec.Uint(f, &m.Epoch)
+	f.Bool(&m.Buffers)
 }
 
-// LeaseLeave ends a membership; other members get its records. With HasHeld, only the records in Held count as
-// delivered.
+// LeaseLeave ends a registration. Other members get the records that are not in Held at once. They also get those in
+// Held, which count as delivered, unless Lost says that the member may come back for them.
 type LeaseLeave struct {
 	Registration uint64
-	HasHeld      bool
+	Lost         bool
 	Held         []HeldRecord
 }
 
 func (*LeaseLeave) Kind() Kind { return KindLeaseLeave }
 func (m *LeaseLeave) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
-	heldFields(f, &m.HasHeld, &m.Held)
+	f.Bool(&m.Lost)
+	codec.Structs(f, &m.Held, heldMax, (*HeldRecord).fields)
 }
 
 // LeaseSettle settles deliveries of a member. The answer is Settled or Error.

@@ -162,9 +162,10 @@ func TestLengthBombs(t *testing.T) {
 		b := body(sample(k), 7)
 		for _, bomb := range []string{"daffff", "dbffffffff", "c5ffff", "c6ffffffff", "dcffff", "ddffffffff", "deffff",
 			"dfffffffff"} {
+			bad := make([]byte, 0, len(b)+len(bomb))
 			got := allocated(func() {
 				for at := range b {
-					bad := append(slices.Clone(b[:at]), raw(t, bomb)...)
+					bad = append(append(bad[:0], b[:at]...), raw(t, bomb)...)
 					_, _, _ = protocol.Decode(bad) // inside a blob it is just bytes
 					decodeHot(bad)
 				}

@@ -37,7 +37,8 @@ type Schedule struct {
 	Producer    [16]byte
 	Epoch       uint64
 	Sequence    uint64
-	Records     []byte // one record
+	Key, Digest [16]byte // as in PlainPublish
+	Records     []byte   // one record
 }
 
 func (*Schedule) Kind() Kind { return KindSchedule }
@@ -50,6 +51,8 @@ func (m *Schedule) fields(f *codec.Fields) {
 	f.Fixed(m.Producer[:])
 	codec.Uint(f, &m.Epoch)
 	codec.Uint(f, &m.Sequence)
+	f.Fixed(m.Key[:])
+	f.Fixed(m.Digest[:])
 	f.Bin(&m.Records, math.MaxInt32)
 }
 
@@ -57,7 +60,7 @@ func (m *Schedule) fields(f *codec.Fields) {
 type Scheduled struct {
 	ID        uint64
 	DueMs     int64 // 0 with Duplicate: it was delivered, or removed
-	Duplicate bool  // the broker had this sequence already
+	Duplicate bool  // the broker had this sequence or key already
 	Applied   uint64
 }
 

@@ -58,6 +58,10 @@ type TopicSpec struct {
 	// KafkaConfigs has no effect. It keeps what Kafka's clients have set and the other settings cannot say, so that they
 	// read it back: NAME=VALUE, separated by spaces.
 	KafkaConfigs string `json:"kafka_configs" max:"1024"`
+
+	// Queue deletes the records that all groups of the topic have acknowledged, Kafka's too. Dead records stay until they
+	// are purged. Without a group nothing is deleted. The limits above still apply.
+	Queue bool `json:"queue"`
 }
 
 // MarshalJSON writes durations as text.

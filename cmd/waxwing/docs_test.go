@@ -45,6 +45,7 @@ var testedCommands = []struct {
 	{"docs/http.md", `.`, "TestHTTPPage in package web"},
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},
+	{"docs/work-queues.md", `^waxwing `, "TestDevPages"},
 	{"docs/policy.md", `^\$ waxwing `, "TestDevPages"},
 }
 
@@ -82,7 +83,7 @@ func TestDevPages(t *testing.T) {
 	lane.Slow(t)
 	w := newPageCommands(t)
 	w.broker, _ = w.dev()
-	for _, page := range []string{"compacted-topics", "tls", "policy"} {
+	for _, page := range []string{"compacted-topics", "work-queues", "tls", "policy"} {
 		text, err := os.ReadFile("../../docs/" + page + ".md")
 		if err != nil {
 			t.Fatal(err)

@@ -35,11 +35,16 @@ var Topic = newTable("topic", checkTopic,
 		Doc: "Larger records are refused; from Kafka's clients, larger batches."},
 	Setting{Number: 11, Name: "kafka_configs", Type: Text, Max: 1024, Since: 1,
 		Doc: "Configs without an effect that Kafka's clients have set, and read back."},
+	Setting{Number: 12, Name: "queue", Type: Bool, Since: 1,
+		Doc: "Delete the records that all groups of the topic have acknowledged."},
 )
 
 func checkTopic(s *protocol.TopicSpec) error {
 	if s.CompactWithin > 0 && s.CompactWithin < s.MinAge {
 		return errors.New("compact_within (max.compaction.lag.ms) must be at least min_age (min.compaction.lag.ms)")
+	}
+	if s.Compact && s.Queue {
+		return errors.New("a compacted topic keeps the latest record of each key, so it cannot be a queue")
 	}
 	if s.Compact && s.MaxRecords > 0 {
 		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +

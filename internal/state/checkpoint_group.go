@@ -13,11 +13,12 @@ const (
 	groupTag   = 0
 	cursorTag  = 1
 	settledTag = 2 // of the last cursor: pairs of a gap and a length
-	attemptTag = 3 // of the last cursor: offset, count, due
+	attemptTag = 3 // of the last cursor: offset, count, due, reason
 	parkedTag  = 4 // of the last cursor
 	replayTag  = 5 // of the last cursor, before its attempts
 	countTag   = 6 // the last item: the number of items after the first
 	holderTag  = 7 // of the last cursor: offset and holder of a detached lease
+	letterTag  = 8 // of the last cursor: offset, and the position of its dead letter
 )
 
 // settledItemBytes is where an item of settled ranges ends.
@@ -79,6 +80,7 @@ func (a *Attempt) fields(f *codec.Fields) {
 	codec.Uint(f, &a.Count)
 	f.Require(a.Count > 0, codec.ErrRange)
 	codec.UintMax(f, &a.DueMs, timeMsMax+DelayMsMax)
+	codec.Str(f, &a.Reason, retryReasonBytesMax)
 }
 
 func (p *ParkedRecord) fields(f *codec.Fields) {
@@ -109,6 +111,9 @@ func (c *Cursor) items(w *chunkWriter, key cursorKey) {
 	}
 	for at, h := range c.DetachedLeases() {
 		w.add(recordItem(holderTag, &at, h.fields))
+	}
+	for at, l := range c.letters.from(0) {
+		w.add(recordItem(letterTag, &at, l.fields))
 	}
 }
 

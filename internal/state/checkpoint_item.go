@@ -95,6 +95,7 @@ func (t *Topic) item(f *codec.Fields) {
 	codec.Str(f, &t.CreatedBy, principalBytesMax)
 	setting.Topic.Fields(f, &t.Spec, nil)
 	codec.List(f, &t.Partitions, setting.PartitionsMax, codec.Uint[topic.PartitionID])
+	codec.List(f, &t.AddedMs, setting.PartitionsMax, func(f *codec.Fields, ms *int64) { codec.UintMax(f, ms, timeMsMax) })
 }
 
 func (p *Partition) item(f *codec.Fields) {

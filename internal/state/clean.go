@@ -55,7 +55,7 @@ func removalFields(r *plan.Removal, f *codec.Fields) {
 	}
 }
 
-// checkRemovals refuses to remove records of a topic that is not compacted, or not any more, and scheduled ones.
+// checkRemovals refuses to remove records of a topic that is neither compacted nor a queue, and scheduled ones.
 func (m *Machine) checkRemovals(list plan.Removals) error {
 	for _, r := range list {
 		part := m.parts[r.Partition]
@@ -66,7 +66,7 @@ func (m *Machine) checkRemovals(list plan.Removals) error {
 			if m.next.schedulesAnyOf(&r) {
 				return fmt.Errorf("a record from %d to %d is still scheduled", r.Base, r.End-1)
 			}
-		} else if t, _ := m.next.Topic(part.name); !t.Spec.Compact || r.End > part.next {
+		} else if t, _ := m.next.Topic(part.name); !t.Spec.Compact && !t.Spec.Queue || r.End > part.next {
 			return fmt.Errorf("topic %s is not compacted, or partition %d ends before offset %d", t.Name, part.index, r.End)
 		}
 	}

@@ -25,6 +25,7 @@ type Cursor struct {
 	parked   *sparse[ParkedRecord] // dead records that are not in a dead-letter topic
 	replays  *sparse[replayMark]   // settled records that will be delivered again: AckFloor never falls
 	holders  *sparse[Holder]       // of unsettled records with a detached lease
+	letters  *sparse[letterAt]     // of the records of a queue that became dead letters; some may be settled by now
 	edit     *edit
 }
 
@@ -37,19 +38,21 @@ const (
 	rangeBytes    = 8
 )
 
-func (Attempt) size() int        { return 24 }
+func (a Attempt) size() int      { return 40 + len(a.Reason) }
 func (p ParkedRecord) size() int { return 48 + len(p.Reason) }
 func (replayMark) size() int     { return 8 }
 
 // recordBytes is the memory that counts for single records. It depends on nothing but the state.
 func (c *Cursor) recordBytes() int {
-	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size() + c.holders.size()
+	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size() + c.holders.size() +
+		c.letters.size()
 }
 
 // Attempt describes a record whose delivery failed.
 type Attempt struct {
-	Count uint64 // deliveries so far
-	DueMs int64  // not to be delivered again before this log time, unix ms
+	Count  uint64 // deliveries so far
+	DueMs  int64  // not to be delivered again before this log time, unix ms
+	Reason string // of the last failure; may be empty
 }
 
 // ParkedRecord is a dead record that stays in its topic. It counts as settled.
@@ -143,7 +146,7 @@ func (c *Cursor) Pending(end topic.Offset) uint64 {
 // count as lost.
 func (c *Cursor) above(low topic.Offset) *Cursor {
 	if c.AckFloor >= low && !anyBelow(c.attempts, low) && !anyBelow(c.parked, low) && !anyBelow(c.replays, low) &&
-		!anyBelow(c.holders, low) {
+		!anyBelow(c.holders, low) && !anyBelow(c.letters, low) {
 		return c
 	}
 	n := c.copy()
@@ -156,7 +159,7 @@ func (c *Cursor) above(low topic.Offset) *Cursor {
 		n.settle(low, low)
 		n.ranges = n.rangesIn(n.AckFloor, math.MaxInt64-1)
 	}
-	n.holders = n.holders.without(n.edit, 0, low)
+	n.holders, n.letters = n.holders.without(n.edit, 0, low), n.letters.without(n.edit, 0, low)
 	before := n.parked.len() + n.replays.len()
 	n.attempts, n.parked, n.replays = n.attempts.without(n.edit, 0, low), n.parked.without(n.edit, 0, low),
 		n.replays.without(n.edit, 0, low)
@@ -254,14 +257,14 @@ func (c *Cursor) reach(end topic.Offset) {
 	}
 }
 
-// retried notes that delivery number count of a record failed. c must be a copy.
-func (c *Cursor) retried(at topic.Offset, count uint64, dueMs int64) {
-	if old := c.Attempt(at); c.Settled(at) || old.Count >= count {
+// retried notes that a delivery of a record failed. c must be a copy.
+func (c *Cursor) retried(at topic.Offset, a Attempt) {
+	if old := c.Attempt(at); c.Settled(at) || old.Count >= a.Count {
 		return
 	}
 	c.Retries++
 	c.holders = c.holders.without(c.edit, at, at+1)
-	c.attempts = c.attempts.with(c.edit, at, Attempt{count, dueMs})
+	c.attempts = c.attempts.with(c.edit, at, a)
 }
 
 // forget drops what is known about the settled records [from, end). c must be a copy.

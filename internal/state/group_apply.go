@@ -95,6 +95,9 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 		return r
 	}
 	starts := m.starts(c)
+	if err := m.checkFirstGroup(c, starts); err != nil {
+		return Result{Status: StatusInvalid, Text: err.Error()}
+	}
 	if r, ok := m.positionRoom(c.By, len(starts)); !ok || m.trial {
 		return r
 	}
@@ -304,7 +307,8 @@ func (m *Machine) place(g *Group, starts []Position, fresh bool) {
 		}
 		floor := min(max(s.Offset, part.low), part.next)
 		*c = Cursor{AckFloor: floor, Lost: c.Lost, Retries: c.Retries, Dead: c.Dead, Replays: c.Replays, edit: c.edit,
-			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next)}
+			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next),
+			letters: c.letters.without(c.edit, floor, part.next)}
 	}
 }
 

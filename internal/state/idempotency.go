@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"math"
 	"time"
@@ -57,8 +58,8 @@ func (ks *idempotencyKeys) expire(v *View) {
 	}
 }
 
-// storeOnce is storeAll for a command with a key.
-func (m *Machine) storeOnce(c *PlainPublish, e *Effects) Result {
+// once calls store for a command with a key, unless it is a repeat.
+func (m *Machine) once(c *PlainPublish, store func() Result) Result {
 	hash := sha256.Sum256([]byte(c.Publish.Principal))
 	id := idempotencyID{[16]byte(hash[:]), c.Key}
 	if k := m.keys.byID[id]; k != nil {
@@ -70,9 +71,9 @@ func (m *Machine) storeOnce(c *PlainPublish, e *Effects) Result {
 			"later, or send more records with each key", most, IdempotencyTTL, c.Publish.Principal,
 			m.keys.batches.of(id.owner()))
 	}
-	r := m.storeAll(c, e)
+	r := store()
 	if r.Status == StatusOK {
-		k := &idempotencyKey{id, c.Digest, c.Memo, r.TimeMs, make([]topic.Offset, len(r.Batches))}
+		k := &idempotencyKey{id, c.Digest, cmp.Or(r.Memo, c.Memo), r.TimeMs, make([]topic.Offset, len(r.Batches))}
 		for i := range r.Batches {
 			k.offsets[i] = r.Batches[i].Offset
 		}

@@ -169,13 +169,15 @@ func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
 	return v.kafkaGroups.from(topic.Name(from + "\x00")) // the lowest key after from
 }
 
-// Expired returns the offsets of a group that have expired at a log time, and whether the whole group has.
+// Expired returns the offsets of a group that have expired at a log time, and whether the whole group has. Those in
+// queues do not expire, because they protect records.
 func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, whole bool) {
 	if len(g.Members) > 0 {
 		return nil, false
 	}
 	for o := range g.Offsets() {
-		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(codec.DurationOf(o.TTLMs), KafkaOffsetTTL)) {
+		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(codec.DurationOf(o.TTLMs), KafkaOffsetTTL)) &&
+			!v.inQueue(o.Partition) {
 			offsets = append(offsets, o)
 		}
 	}

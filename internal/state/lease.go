@@ -93,6 +93,20 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	return Result{}, true
 }
 
+// releaseLease ends the detached lease of a record, if it has one.
+func (m *Machine) releaseLease(g *Group, part *partition, at topic.Offset) {
+	if cur, _ := m.peek(g, part); cur.IsDetached(at) {
+		cur = m.cursor(g, part)
+		cur.holders = cur.holders.without(cur.edit, at, at+1)
+	}
+}
+
+// IsDetached reports whether DetachedLeases yields a record.
+func (c *Cursor) IsDetached(at topic.Offset) bool {
+	_, ok := c.holders.get(at)
+	return ok
+}
+
 // dropDetachedLeases ends the leases of a group in a topic, because nobody can settle them any more.
 func (m *Machine) dropDetachedLeases(g *Group, t *Topic) {
 	for _, id := range t.Partitions {

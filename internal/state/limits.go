@@ -37,9 +37,9 @@ type Limits struct {
 	Tokens      int // enrolment tokens that have not expired; default 10,000
 	Lineages    int // issued certificates, without their renewals; default 100,000
 	Groups      int // consumer groups; default 50,000
-	Scheduled   int // records that wait to be delivered; default 100,000
+	Scheduled   int // records that wait to be delivered; default 1,000,000
 
-	// PrincipalScheduled is how many scheduled records one principal can have; default 10,000.
+	// PrincipalScheduled is how many scheduled records one principal can have; default half of Scheduled.
 	PrincipalScheduled int
 
 	ScheduledBytes          int // of records that wait to be delivered; default 8 GiB
@@ -85,8 +85,8 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.Transactions, 100_000)
 	fill(&l.TransactionBytes, 256<<20)
 	fill(&l.GroupParked, 10_000)
-	fill(&l.Scheduled, 100_000)
-	fill(&l.PrincipalScheduled, 10_000)
+	fill(&l.Scheduled, 1_000_000)
+	fill(&l.PrincipalScheduled, half(l.Scheduled))
 	fill(&l.ScheduledBytes, min(8<<30, math.MaxInt)) // tests also run on 32 bits
 	fill(&l.PrincipalScheduledBytes, 1<<30)
 	fill(&l.GroupBytes, 512<<20)

@@ -58,7 +58,8 @@ func (m *Machine) fitLimits() {
 	l := m.ceilings
 	if least < MemoryBytesFull {
 		for _, limit := range []*int{&l.Topics, &l.Partitions, &l.Producers, &l.Windows, &l.Batches, &l.IdempotentBatches,
-			&l.Groups, &l.Scheduled, &l.GroupBytes, &l.PrincipalGroupBytes, &l.Transactions, &l.TransactionBytes} {
+			&l.Groups, &l.Scheduled, &l.PrincipalScheduled, &l.GroupBytes, &l.PrincipalGroupBytes, &l.Transactions,
+			&l.TransactionBytes} {
 			*limit = max(1, int(uint64(*limit)*least/MemoryBytesFull))
 		}
 	}

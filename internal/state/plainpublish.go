@@ -58,7 +58,7 @@ func (m *Machine) plainPublish(body []byte, e *Effects) (Result, error) {
 	case c.Key == [16]byte{}:
 		return m.storeAll(&c, e), nil
 	}
-	return m.storeOnce(&c, e), nil
+	return m.once(&c, func() Result { return m.storeAll(&c, e) }), nil
 }
 
 // storeAll checks every batch before it stores the first one.

@@ -132,6 +132,8 @@ func (r *restorer) record(c *codec.Cursor, tag uint64) error {
 		return readRecord(c, tag, (*ParkedRecord).fields, cur.Settled, &cur.parked, cur.edit)
 	case holderTag:
 		return readRecord(c, tag, (*Holder).fields, unsettled, &cur.holders, cur.edit)
+	case letterTag:
+		return readRecord(c, tag, (*letterAt).fields, cur.settledOnce, &cur.letters, cur.edit)
 	}
 	c.Fail(codec.ErrCount)
 	return nil

@@ -39,7 +39,7 @@ func TestResult(t *testing.T) {
 	if n := reflect.TypeFor[state.Result]().NumField(); n != 18 { // only the leader gets Transaction
 		t.Fatalf("a result has %d fields; does the encoding have them all?", n)
 	}
-	if n := reflect.TypeFor[state.Topic]().NumField(); n != 6 {
+	if n := reflect.TypeFor[state.Topic]().NumField(); n != 7 {
 		t.Fatalf("a topic has %d fields; does the encoding have them all?", n)
 	}
 	rapid.Check(t, func(t *rapid.T) {

@@ -37,6 +37,8 @@ type Schedule struct {
 	DueMs   int64  // log time; 0 = DelayMs counts
 	DelayMs uint64 // after the time of the entry
 	Publish Publish
+
+	Key, Digest [16]byte // as in PlainPublish
 }
 
 // PublishScheduled appends a scheduled record to its target and removes it from the schedule, in one entry.
@@ -89,15 +91,16 @@ type RequeueScheduled PublishScheduled
 
 func (c *RequeueScheduled) fields(f *codec.Fields) { (*PublishScheduled)(c).fields(f) }
 
-const scheduleFields = 3
+const scheduleFields = 5
 
 // ScheduleOverheadBytes is the most that AppendSchedule adds to principal and records.
-const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 5
+const ScheduleOverheadBytes = PublishOverheadBytes + BatchOverheadBytes + 9 + 9 + 2*18 + 5
 
 // AppendSchedule encodes c.
 func AppendSchedule(dst []byte, c *Schedule) []byte {
 	dst = codec.AppendUint(appendHead(dst, kindSchedule, scheduleFields), uint64(c.DueMs))
-	return codec.AppendBin(codec.AppendUint(dst, c.DelayMs), AppendPublish(nil, &c.Publish)[2:])
+	dst = codec.AppendBin(codec.AppendBin(codec.AppendUint(dst, c.DelayMs), c.Key[:]), c.Digest[:])
+	return codec.AppendBin(dst, AppendPublish(nil, &c.Publish)[2:])
 }
 
 // schedule is a decoded Schedule that points into the entry.
@@ -105,6 +108,8 @@ type schedule struct {
 	Publish
 	dueMs   int64
 	delayMs int64
+
+	key, digest [16]byte
 }
 
 func checkSchedule(body []byte) error {
@@ -118,6 +123,9 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 		c.Fail(codec.ErrCount)
 	}
 	s.dueMs, s.delayMs = int64(c.UintMax(timeMsMax)), int64(c.UintMax(timeMsMax))
+	if copy(s.key[:], c.Bin(len(s.key)))+copy(s.digest[:], c.Bin(len(s.digest))) != len(s.key)+len(s.digest) {
+		c.Fail(codec.ErrShort)
+	}
 	inner := c.Bin(len(body))
 	if c.Err() == nil && len(c.Rest()) > 0 {
 		c.Fail(codec.ErrTrailing)
@@ -146,6 +154,9 @@ func (v *View) ScheduledRecord(id topic.Offset) (*Scheduled, bool) {
 func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
 	return v.scheduled.from(from)
 }
+
+// ScheduleByTime yields the scheduled records, the one that is tried next first.
+func (v *View) ScheduleByTime() iter.Seq[*Scheduled] { return v.due.all() }
 
 // Due returns up to most records to publish at a time, the earliest first.
 func (v *View) Due(nowMs int64, most int) (list []*Scheduled) {

@@ -14,6 +14,22 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if c.key == [16]byte{} {
+		return m.scheduleRecord(&c, e), nil
+	}
+	r := m.once(&PlainPublish{Key: c.key, Digest: c.digest, Publish: c.Publish}, func() Result {
+		r := m.scheduleRecord(&c, e)
+		r.Batches, r.Memo = []BatchResult{{Offset: r.Offset}}, uint64(r.DueMs)
+		return r
+	})
+	if r.Status.Done() {
+		r.Offset, r.DueMs = r.Batches[0].Offset, int64(r.Memo)
+	}
+	r.Batches, r.Memo = nil, 0
+	return r, nil
+}
+
+func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 	home, p, b := m.parts[m.next.SchedulePartition()], m.beginPublish(&c.Publish), &c.Batches[0]
 	if refusal := p.producer.window(m.next.SchedulePartition()).check(b); refusal != nil {
 		r := refusal.result(nil, 0)
@@ -24,26 +40,26 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 				r.DueMs = s.DueMs
 			}
 		}
-		return r, nil
+		return r
 	}
 	target, refusal := m.targetOf(b, nil)
 	if refusal != nil {
-		return refusal.result(target, 0), nil
+		return refusal.result(target, 0)
 	}
 	by := c.Principal
 	if c.dueMs == 0 {
 		c.dueMs = m.next.timeMs + c.delayMs
 	}
 	if c.dueMs-m.next.timeMs > ScheduleAheadMax {
-		return Result{Status: StatusInvalid, Text: "a record can be scheduled at most a year ahead"}, nil
+		return Result{Status: StatusInvalid, Text: "a record can be scheduled at most a year ahead"}
 	}
 	if r, ok := m.usage.scheduled.check(by, 1, m.limits.Scheduled, m.limits.PrincipalScheduled, LimitScheduled,
 		"records that wait to be delivered"); !ok {
-		return r, nil
+		return r
 	}
 	if r, ok := m.usage.scheduledBytes.check(by, len(b.Records), m.limits.ScheduledBytes,
 		m.limits.PrincipalScheduledBytes, LimitScheduledBytes, "bytes of records that wait to be delivered"); !ok {
-		return r, nil
+		return r
 	}
 	if home == nil {
 		home = m.createSchedulePartition()
@@ -54,7 +70,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		By: by, Bytes: len(b.Records), Target: target.id}
 	m.next.putScheduled(s)
 	m.usage.schedule(s, 1)
-	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, DueMs: c.dueMs}, nil
+	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, DueMs: c.dueMs}
 }
 
 // createSchedulePartition creates the topic of scheduled records. It is not reported as a change, because no client can

@@ -14,10 +14,15 @@ type SettleOp byte
 // How deliveries end.
 const (
 	SettleAck SettleOp = 1 // done: records Offset to Offset+Count-1
-	// not done, whether refused, expired or released: delivery number Attempt of Count records; again after DelayMs
+	// not done, whether refused, expired or left: delivery number Attempt of Count records; again after DelayMs
 	SettleRetry SettleOp = 2
 	SettleDead  SettleOp = 3 // never to be delivered again: one record
+	// the delivery of one record does not count; this only ends a detached lease
+	SettleRelease SettleOp = 4
 )
+
+// retryReasonBytesMax is how much is kept of the reason for a retry.
+const retryReasonBytesMax = 200
 
 // Settlement says how the deliveries of a range of records ended.
 type Settlement struct {
@@ -27,11 +32,12 @@ type Settlement struct {
 	Count      uint32 // 1 for SettleDead
 	Attempt    uint64 // number of the delivery, from 1; 0 for SettleAck
 	DelayMs    uint64 // SettleRetry
+	Reason     string // SettleRetry
 	DeadLetter *DeadLetter
 }
 
 func (s *Settlement) fields(f *codec.Fields) {
-	codec.UintMax(f, &s.Op, uint64(SettleDead))
+	codec.UintMax(f, &s.Op, uint64(SettleRelease))
 	codec.Uint(f, &s.Partition)
 	codec.UintMax(f, &s.Offset, math.MaxInt64)
 	codec.UintMax(f, &s.Count, settledAheadMax)
@@ -39,8 +45,11 @@ func (s *Settlement) fields(f *codec.Fields) {
 	f.Require(s.Count > 0, codec.ErrCount)
 	switch s.Op {
 	case SettleAck:
+	case SettleRelease:
+		f.Require(s.Count == 1, codec.ErrCount)
 	case SettleRetry:
 		codec.UintMax(f, &s.DelayMs, DelayMsMax)
+		f.Text(&s.Reason, retryReasonBytesMax)
 		f.Require(s.Count <= countMax, codec.ErrCount)
 	case SettleDead:
 		if f.Reading() {

@@ -75,6 +75,8 @@ func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, 
 				"dead-letter topic", m.limits.GroupParked), false
 	case parked:
 		records = ParkedRecord{Reason: s.DeadLetter.Reason}.size()
+	case s.Op == SettleDead && m.next.inQueue(part.id) && !cur.Redelivered(s.Offset):
+		records = letterAt{}.size()
 	case s.Op == SettleRetry && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
 		records = int(s.Count) * Attempt{}.size()
 	}
@@ -90,14 +92,19 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	if part == nil {
 		return Result{}, true
 	}
+	if s.Op == SettleRelease {
+		m.releaseLease(g, part, s.Offset)
+		return Result{}, true
+	}
 	if r, ok := m.settleRoom(g, part, s); !ok {
 		return r, false
 	}
 	cur, end := m.cursor(g, part), s.Offset+topic.Offset(s.Count)
 	switch s.Op {
 	case SettleRetry:
+		a := Attempt{s.Attempt, m.next.timeMs + int64(s.DelayMs), m.reasonIfRoom(g, s)}
 		for at := s.Offset; at < end; at++ {
-			cur.retried(at, s.Attempt, m.next.timeMs+int64(s.DelayMs))
+			cur.retried(at, a)
 		}
 		return Result{}, true
 	case SettleDead:
@@ -109,6 +116,18 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	cur.settle(s.Offset, end)
 	cur.forget(s.Offset, end)
 	return Result{}, true
+}
+
+// reasonIfRoom returns the reason for a retry while the group uses little memory, and otherwise "".
+func (m *Machine) reasonIfRoom(g *Group, s *Settlement) string {
+	bytes, u := int(s.Count)*len(s.Reason), m.usage.uses[g.ID]
+	if u.records+u.growth+bytes > m.limits.OneGroupBytes/32 {
+		return ""
+	}
+	if _, ok := m.recordRoom(g, bytes, 0); !ok {
+		return ""
+	}
+	return s.Reason
 }
 
 // deadLetterPartition returns the partition for a dead letter. It is nil if the topic was deleted, or if the group has
@@ -130,6 +149,9 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 		cur.parked = cur.parked.with(cur.edit, s.Offset,
 			ParkedRecord{Count: s.Attempt, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
 		return
+	}
+	if m.next.inQueue(s.Partition) {
+		m.keepOriginal(g, cur, s.Offset, letterAt{target.id, target.next})
 	}
 	origin := s.DeadLetter.Origin
 	origin.Reason, origin.Count = s.DeadLetter.Reason, s.Attempt

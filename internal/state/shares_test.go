@@ -122,8 +122,8 @@ func TestGroupsAreLimited(t *testing.T) {
 		limits state.Limits
 		one    func(topic.Offset) state.Settlement
 	}{
-		"failed, of one group":     {state.Limits{OneGroupBytes: 24 * most}, retry},
-		"failed, of one identity":  {state.Limits{GroupBytes: 1 << 20, PrincipalGroupBytes: 400 + 24*most}, retry},
+		"failed, of one group":     {state.Limits{OneGroupBytes: 40 * most}, retry},
+		"failed, of one identity":  {state.Limits{GroupBytes: 1 << 20, PrincipalGroupBytes: 400 + 40*most}, retry},
 		"out of order, of a group": {state.Limits{OneGroupBytes: 8 * most}, ack},
 	} {
 		t.Run(name, func(t *testing.T) {

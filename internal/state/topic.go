@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -18,6 +20,13 @@ type Topic struct {
 	CreatedBy   string
 	Spec        Spec
 	Partitions  []topic.PartitionID // by number; read-only
+	AddedMs     []int64             // log time of each partition that it got later; read-only
+}
+
+// PartitionsAt returns how many partitions the topic had at the end of a millisecond of log time.
+func (t *Topic) PartitionsAt(ms int64) uint32 {
+	added, _ := slices.BinarySearch(t.AddedMs, ms+1)
+	return uint32(len(t.Partitions) - len(t.AddedMs) + added)
 }
 
 // CreateTopic creates a topic. If a topic with the same name and settings exists, the command succeeds; with

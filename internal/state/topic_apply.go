@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -78,6 +79,9 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
 	t.Spec = spec
 	have := uint32(len(old.Partitions))
+	if err == nil && spec.Queue && !old.Spec.Queue {
+		err = m.checkNewQueue(old)
+	}
 	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
 		r.Status, r.Text = StatusInvalid, err.Error()
 		return r
@@ -91,6 +95,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 			return r
 		}
 		m.grow(&t)
+		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(t.Spec.Partitions-have)))
 		m.next.generation++
 	}
 	m.setTopic(&t, e)

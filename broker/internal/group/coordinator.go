@@ -1,7 +1,9 @@
 package group
 
 import (
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
@@ -13,7 +15,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // coordinator assigns the records of one consumer group, on the leader. While the group has members or leases, a loop
@@ -24,9 +25,9 @@ type coordinator struct {
 	name       topic.Name
 	id         state.GroupID
 	resets     uint64
-	secret     [16]byte      // random; see nameOf
 	leasesFrom time.Time     // no records are leased before this time
 	wake       chan struct{} // cap 1
+	refresh    atomic.Bool   // any partition may have records to replay
 
 	mu      sync.Mutex
 	closed  *request.Error           // Guarded by mu. Why the coordinator has ended.
@@ -35,6 +36,12 @@ type coordinator struct {
 	members map[lease.Member]*member // Guarded by mu.
 	skipped skippedRecords           // Guarded by mu.
 	times   settleTimes              // Guarded by mu.
+
+	// Guarded by mu.
+	ackWait  time.Duration
+	turns    uint64                              // how often a member has got records
+	recallAt time.Time                           // when to look for records that wait in buffers; zero = never
+	takers   map[lease.Member]identity.Principal // who has detached leases, as far as this leader has seen
 }
 
 var errNotCoordinator = request.Rejected(protocol.CodeNotLeader,
@@ -90,25 +97,39 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 	if l.closed != nil {
 		return l.closed
 	}
-	if old := l.members[m.Name]; old != nil {
+	if old := l.members[m.Name]; old != nil && old.Epoch > m.Epoch {
+		return errReplaced
+	} else if old != nil {
 		old.Receiver.Ended(errReplaced)
 	}
-	m.coordinator, l.members[m.Name] = l, m
-	l.table.Configure(settingsOf(g))
+	l.turns++
+	m.coordinator, m.turn, l.members[m.Name] = l, l.turns, m
+	l.configureLocked(g)
 	now := time.Now()
-	releaseUnclaimed(l.table, now, m.Name, records)
 	for _, h := range records {
 		id, at := topic.PartitionID(h.ID), topic.Offset(h.Offset)
-		if p, _ := view.Partition(id); !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
+		p, _ := view.Partition(id)
+		if !g.Spec.Matches(p.Topic) || !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
 			continue
 		}
 		// Any other delivery is over or never happened.
 		if c, ok := view.Cursor(l.id, id); ok && !c.Settled(at) && h.Attempt == c.Attempt(at).Count+1 {
-			l.table.Register(now, m.Name, lease.Record{Partition: id, Offset: at}, h.Attempt)
+			l.table.Register(now, m.Name, lease.Record{Partition: id, Offset: at}, h.Attempt, !m.Buffers)
 		}
+	}
+	l.table.Keep(m.Name, among(records), false, now.Add(l.ackWait))
+	if m.Buffers {
+		m.recallLocked(now) // the answer has its demand, and shows how far away it is
+	} else {
+		m.demand = m.Window
 	}
 	l.startLocked()
 	return nil
+}
+
+func (l *coordinator) configureLocked(g *state.Group) {
+	l.table.Configure(settingsOf(g))
+	l.ackWait, l.table.MaxDeliver = g.Spec.AckWait, g.Spec.MaxDeliver
 }
 
 // startLocked starts or wakes the loop.
@@ -122,24 +143,8 @@ func (l *coordinator) startLocked() {
 
 var errReplaced = request.New(protocol.CodeConflict, "the member has reconnected over another connection")
 
-// suspend leases no more records to the member. It keeps those that it holds.
-func (m *member) suspend() {
-	m.coordinator.mu.Lock()
-	defer m.coordinator.mu.Unlock()
-	m.Window = 0
-}
-
-// Leave implements Registration.
+// Leave implements Registration. A member that has reconnected stays.
 func (m *member) Leave(delivered []protocol.HeldRecord) {
-	m.remove(func(now time.Time, table *lease.Table) { releaseUnclaimed(table, now, m.Name, delivered) })
-}
-
-// disconnect removes a member that can no longer say what it received. All records that it holds count as delivered.
-func (m *member) disconnect() { m.remove(func(time.Time, *lease.Table) {}) }
-
-// remove ends the registration. free first frees the records that were never delivered. A member that has
-// reconnected stays.
-func (m *member) remove(free func(time.Time, *lease.Table)) {
 	l := m.coordinator
 	l.mu.Lock()
 	if l.members[m.Name] != m {
@@ -147,23 +152,57 @@ func (m *member) remove(free func(time.Time, *lease.Table)) {
 		return
 	}
 	delete(l.members, m.Name)
-	free(time.Now(), l.table)
-	ended := l.table.Leave(m.Name)
+	l.table.Keep(m.Name, among(delivered), true, time.Time{})
+	ended := l.table.Leave(time.Now(), m.Name)
 	l.mu.Unlock()
-	l.endDeliveries(ended, false)
+	l.endDeliveries(ended, causeLeft)
 	l.signal()
 }
 
-// releaseUnclaimed frees the records that a member does not claim to hold.
-func releaseUnclaimed(table *lease.Table, now time.Time, name lease.Member, records []protocol.HeldRecord) {
+// Suspend implements Registration.
+func (m *member) Suspend(sent []protocol.HeldRecord) { m.suspend(among(sent)) }
+
+// suspend keeps a member's records for it, and leases it no more. Only those for which sent is true can have arrived.
+func (m *member) suspend(sent func(lease.Record, uint64) bool) {
+	l := m.coordinator
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.members[m.Name] != m || !m.awayUntil.IsZero() {
+		return
+	}
+	m.Window, m.node, m.awayUntil = 0, "", time.Now().Add(protocol.RejoinTime)
+	l.table.Keep(m.Name, sent, false, m.awayUntil)
+	if _, active := l.table.Held(m.Name); active == 0 {
+		delete(l.members, m.Name)
+	}
+	l.signal()
+}
+
+// removeLostLocked removes the members that have not come back. It returns their records, and when to look again.
+func (l *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, again time.Time) {
+	for name, m := range l.members {
+		switch {
+		case m.awayUntil.IsZero():
+		case m.awayUntil.After(now):
+			again = earlier(again, m.awayUntil)
+		default:
+			delete(l.members, name)
+			ended = append(ended, l.table.Crash(now, name)...)
+		}
+	}
+	return ended, again
+}
+
+// among returns a check for the deliveries in a list.
+func among(records []protocol.HeldRecord) func(lease.Record, uint64) bool {
 	var claimed rows.Rows[uint64]
 	for _, h := range records {
 		claimed.Set(h.ID, h.Offset, h.Attempt)
 	}
-	table.Keep(now, name, func(r lease.Record, attempt uint64) bool {
+	return func(r lease.Record, attempt uint64) bool {
 		h := claimed.Get(uint64(r.Partition), int64(r.Offset))
 		return h != nil && *h == attempt
-	})
+	}
 }
 
 // GiveBack implements Registration.
@@ -174,29 +213,22 @@ func (m *member) GiveBack(g lease.Range, after time.Duration) {
 	if l.members[m.Name] != m {
 		return
 	}
-	due := time.Now().Add(after)
-	for i := range g.Count {
-		l.table.GiveBack(m.Name, lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}, g.Attempt,
-			due)
+	now := time.Now()
+	for i := range topic.Offset(g.Count) {
+		l.table.GiveBack(now, m.Name, lease.Record{Partition: g.Partition, Offset: g.Offset + i}, g.Attempt, after)
 	}
 	l.signal()
 }
 
-// watchedPartitions are the partitions of a group, as the coordinator's loop last saw them.
-type watchedPartitions struct {
-	generation uint64 // of topics
-	waiters    []*storage.Waiter
-	lookahead  lookahead
-}
-
 // loop leases records until the group has neither members nor leases, or the coordinator ends.
 func (l *coordinator) loop() {
-	var p watchedPartitions
-	defer func() { l.cancel(&p) }()
+	watch, ahead := &partitionWatch{store: l.options.Store, signal: l.signal}, &lookahead{}
+	defer watch.cancel()
+	defer ahead.cancel(l.options.Store)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		again, more := l.runOnce(&p)
+		again, more := l.runOnce(watch, ahead)
 		if !more {
 			return
 		}
@@ -212,56 +244,57 @@ func (l *coordinator) loop() {
 	}
 }
 
-func (l *coordinator) cancel(p *watchedPartitions) {
-	p.lookahead.cancel(l.options.Store)
-	for _, w := range p.waiters {
-		l.options.Store.RemoveWaiter(w)
-	}
-}
-
 // runOnce ends expired deliveries, leases records to members, and returns when to run again without a signal.
-func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool) {
-	view := l.options.Replica.View()
-	g, fail := l.group(view)
-	if fail != nil {
-		l.close(fail)
-		return time.Time{}, false
-	}
-	fresh := l.watchPartitions(p, view, g)
+func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again time.Time, more bool) {
+	woken, refresh := watch.take(), l.refresh.Swap(false)
 	l.mu.Lock()
-	if more = l.closed == nil && (len(l.members) > 0 || l.table.InFlight() > 0); !more {
-		l.running = false
+	view := l.options.Replica.View() // the table may know of settlements that an older view lacks
+	g, fail := l.group(view)
+	if l.running = fail == nil && l.closed == nil && len(l.members)+l.table.InFlight() > 0; !l.running {
 		l.mu.Unlock()
+		if fail != nil {
+			l.close(fail)
+		}
 		return time.Time{}, false
 	}
-	view = l.options.Replica.View() // the table may know of settlements that the older view lacks
-	l.table.Configure(settingsOf(g))
-	if fresh {
-		l.table.SetParts(Partitions(view, g), l.source(view))
+	l.configureLocked(g)
+	if watch.generation != view.Generation() {
+		lists := partitionLists(view, g)
+		watch.reset(view, lists)
+		l.table.SetParts(lists, l.source(view))
+	}
+	if watch.renew(view, woken); refresh {
+		woken = watch.waiters
+	}
+	for _, w := range woken {
+		l.table.Wake(w.Partition)
 	}
 	now := time.Now()
-	ended := l.table.Expire(now)
+	lost, again := l.removeLostLocked(now)
+	expired := l.table.Expire(now)
+	l.recallLocked(now)
+	if slices.ContainsFunc(slices.Concat(lost, expired), func(e lease.Ended) bool { return e.Suspect }) {
+		l.recallAllLocked(now)
+	}
 	var blind lease.Record
 	var look bool
 	switch {
 	case now.Before(l.leasesFrom):
-		again = l.leasesFrom
-	case !g.Paused:
+		again = earlier(again, l.leasesFrom)
+	case g.Paused:
+		l.reportIdleLocked()
+	default:
 		l.leaseLocked(now, view)
-		if needsLookahead(&g.Spec) || l.table.AwaitsMarks() {
-			blind, look = l.unmarkedLocked(view)
+		if blind, look = l.unmarkedLocked(now, view); !look {
+			l.reportIdleLocked()
 		}
 	}
-	if again.IsZero() && !look {
-		l.reportIdleLocked()
-	}
-	if again = earlier(again, l.table.NextExpiry()); len(l.members) > 0 {
-		again = earlier(again, l.table.Due())
-	}
+	again = earlier(earlier(again, l.recallAt), earlier(l.table.NextExpiry(), l.table.Due(now)))
 	l.mu.Unlock()
-	l.endDeliveries(ended, true)
+	l.endDeliveries(lost, causeLost)
+	l.endDeliveries(expired, causeLate)
 	if look {
-		again = earlier(again, l.lookAhead(&p.lookahead, &g.Spec, blind))
+		again = earlier(again, l.lookAhead(ahead, &g.Spec, blind))
 	}
 	return earlier(again, l.settleSkipped()), true
 }
@@ -269,11 +302,16 @@ func (l *coordinator) runOnce(p *watchedPartitions) (again time.Time, more bool)
 // reportIdleLocked tells each member without leases, once, that there are no records for it.
 func (l *coordinator) reportIdleLocked() {
 	for _, m := range l.members {
-		if !m.idleSent && l.table.Held(m.Name) == 0 {
+		if !m.idleSent && !l.holdsLocked(m) {
 			m.idleSent = true
 			m.Receiver.Leased(nil, 0)
 		}
 	}
+}
+
+func (l *coordinator) holdsLocked(m *member) bool {
+	held, _ := l.table.Held(m.Name)
+	return held > 0
 }
 
 // earlier returns the earlier of two times. The zero time means never.
@@ -286,29 +324,6 @@ func earlier(a, b time.Time) time.Time {
 
 func settingsOf(g *state.Group) (ackWait time.Duration, maxInFlight int) {
 	return g.Spec.AckWait, int(min(g.Spec.MaxInFlight, 1<<30))
-}
-
-// watchPartitions requests a signal for new records, and reports whether the set of partitions has changed.
-func (l *coordinator) watchPartitions(p *watchedPartitions, view *state.View, g *state.Group) (fresh bool) {
-	if fresh = p.generation != view.Generation(); fresh {
-		l.cancel(p)
-		p.generation, p.waiters = view.Generation(), nil
-		for _, id := range Partitions(view, g) {
-			p.waiters = append(p.waiters, &storage.Waiter{Partition: id, From: -1, Wake: l.signal})
-		}
-	}
-	for _, w := range p.waiters {
-		part, _ := view.Partition(w.Partition)
-		if w.From == part.Next { // still waiting: a partition's end advances before its records are readable
-			continue
-		}
-		l.options.Store.RemoveWaiter(w)
-		w.From = part.Next
-		if !l.options.Store.AddWaiter(w) {
-			l.signal()
-		}
-	}
-	return fresh
 }
 
 // Partitions lists the partitions that a group consumes.
@@ -328,20 +343,6 @@ func (l *coordinator) source(view *state.View) lease.Source {
 			return nil, 0, false
 		}
 		return c, view.Stable(id), true
-	}
-}
-
-// leaseLocked leases to every member the records that it may have, up to its window.
-func (l *coordinator) leaseLocked(now time.Time, view *state.View) {
-	source := l.source(view)
-	for _, m := range l.members {
-		may := l.allowedPartitions(m.Principal, view)
-		if may == nil {
-			continue // the node that it is connected to ends it
-		}
-		if ranges := l.table.Take(now, m.Name, m.Window-l.table.Held(m.Name), source, may); len(ranges) > 0 {
-			m.Receiver.Leased(ranges, view.Applied())
-		}
 	}
 }
 

@@ -2,7 +2,6 @@ package group
 
 import (
 	"context"
-	"crypto/rand"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -19,12 +18,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-)
-
-const (
-	// registerWait is how long after an election no records are leased, so that members can register the records that
-	// they hold.
-	registerWait = 2 * time.Second
 )
 
 // RetryDelay is the time between two tries to reach a coordinator, or to read records that this node could not read.
@@ -51,7 +44,6 @@ type Options struct {
 type Coordinators struct {
 	options Options
 	work    sync.WaitGroup // loops of coordinators
-	stopped chan struct{}  // closed by Close
 
 	connector  *peer.Reconnector
 	linkNeeded atomic.Bool                // a member wants to register with another node
@@ -68,7 +60,7 @@ type Coordinators struct {
 
 // New makes the coordinators of a node.
 func New(o Options) *Coordinators {
-	c := &Coordinators{options: o, stopped: make(chan struct{}), reached: make(chan struct{})}
+	c := &Coordinators{options: o, reached: make(chan struct{})}
 	c.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: c.linkTarget, Serve: c.serveLeaderLink,
 		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
 			return o.Replica.OpenLink(ctx, to, protocol.PeerGroup)
@@ -154,7 +146,6 @@ func (c *Coordinators) Close() {
 	c.mu.Lock()
 	if !c.closed {
 		c.closed = true
-		close(c.stopped)
 		c.endAllLocked(request.ErrShutdown)
 	}
 	c.mu.Unlock()
@@ -170,6 +161,7 @@ func (c *Coordinators) Refresh(view *state.View) {
 			l.close(fail)
 			delete(c.byGroup, id)
 		}
+		l.refresh.Store(true)
 		l.signal()
 	}
 }
@@ -186,8 +178,12 @@ func (c *Coordinators) Count() int {
 func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
 	if c.options.Replica.IsLeader() {
 		if l := c.coordinatorOf(g); l != nil {
-			if r := (&member{Member: *m, coordinator: l, node: c.options.NodeID}); l.join(r, held) == nil {
+			r := &member{Member: *m, coordinator: l, node: c.options.NodeID}
+			switch l.join(r, held) {
+			case nil:
 				return r
+			case errReplaced:
+				m.Receiver.Ended(errReplaced)
 			}
 		}
 		return nil
@@ -214,11 +210,11 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 		l.close(ErrReset)
 	}
 	l = &coordinator{options: &c.options, work: &c.work, name: g.Name, id: g.ID, resets: g.Resets,
-		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{}}
+		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{},
+		takers: map[lease.Member]identity.Principal{}}
 	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it
-		l.leasesFrom = c.since.Add(registerWait)
+		l.leasesFrom = c.since.Add(protocol.RejoinTime) // until then, members register the records that they hold
 	}
-	rand.Read(l.secret[:])
 	l.restoreDetached(g)
 	c.byGroup[g.ID] = l
 	return l

@@ -1,12 +1,13 @@
 package group
 
 import (
-	"crypto/subtle"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -19,10 +20,19 @@ var errDetachedMax = request.Rejected(protocol.CodeLimit,
 	fmt.Sprintf("this identity has %d leases in the group, which is the limit; settle some first", DetachedMax)).
 	WithLimit("leases_per_identity")
 
-// nameOf returns the name of a holder in the table. Members choose their own names, so they must not know this one.
-func (l *coordinator) nameOf(h state.Holder) (name lease.Member) {
-	subtle.XORBytes(name[:], h[:], l.secret[:])
-	return name
+// holderName returns the name under which the table has the detached leases of an identity.
+func holderName(p identity.Principal) lease.Member { return lease.Member(state.HolderOf(string(p))) }
+
+// noteTakerLocked remembers whose name that is, for as long as it has leases.
+func (l *coordinator) noteTakerLocked(p identity.Principal) {
+	name := holderName(p)
+	if l.takers[name] == "" {
+		maps.DeleteFunc(l.takers, func(other lease.Member, _ identity.Principal) bool {
+			held, _ := l.table.Held(other)
+			return held == 0
+		})
+		l.takers[name] = p
+	}
 }
 
 // restoreDetached adds the detached leases of earlier leaders to a new coordinator. Their ack wait starts again,
@@ -32,7 +42,7 @@ func (l *coordinator) restoreDetached(g *state.Group) {
 	for _, id := range Partitions(view, g) {
 		cur, _ := view.Cursor(l.id, id)
 		for at, h := range cur.DetachedLeases() {
-			l.table.Register(now, l.nameOf(h), lease.Record{Partition: id, Offset: at}, cur.Attempt(at).Count+1)
+			l.table.Register(now, lease.Member(h), lease.Record{Partition: id, Offset: at}, cur.Attempt(at).Count+1, true)
 		}
 	}
 }
@@ -40,7 +50,7 @@ func (l *coordinator) restoreDetached(g *state.Group) {
 // Detach implements Registration.
 func (m *member) Detach(held []protocol.HeldRecord, done func(int, *request.Error)) {
 	l, holder := m.coordinator, state.HolderOf(string(m.Principal))
-	items, fail := m.transfer(held, l.nameOf(holder))
+	items, fail := m.transfer(held, lease.Member(holder))
 	if len(items) == 0 {
 		done(0, fail)
 		return
@@ -69,12 +79,13 @@ func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []
 		return nil, l.closed
 	}
 	m.Window = 0
+	l.noteTakerLocked(m.Principal)
 	for _, h := range held {
-		if l.table.Held(to) >= DetachedMax {
+		if n, _ := l.table.Held(to); n >= DetachedMax {
 			return items, errDetachedMax
 		}
 		r := lease.Record{Partition: topic.PartitionID(h.ID), Offset: topic.Offset(h.Offset)}
-		if may == nil || !may(r.Partition) || !l.table.Transfer(m.Name, to, r, h.Attempt) {
+		if may == nil || !may(r.Partition) || !l.table.Transfer(m.Name, to, r, h.Attempt, len(held) == 1) {
 			break
 		}
 		items = append(items, state.Lease{Partition: r.Partition, Offset: r.Offset, Attempt: h.Attempt})
@@ -91,7 +102,7 @@ func (l *coordinator) onDetached(items []state.Lease, count int) {
 		if r := (lease.Record{Partition: item.Partition, Offset: item.Offset}); i < count {
 			l.table.Undo(now, r)
 		} else {
-			l.table.Done(r, now)
+			l.table.Return(r)
 		}
 	}
 	l.signal()

@@ -90,7 +90,7 @@ func (l *leaderLink) register(g *state.Group, m *Member, held []protocol.HeldRec
 	l.registrations[r.number] = r
 	l.link.Notify(&protocol.LeaseJoin{Registration: r.number, RevocationVer: l.authority.Version().Revocations,
 		Group: string(g.Name), ID: uint64(g.ID), Resets: g.Resets, Member: m.Name, Principal: string(m.Principal),
-		SPKI: m.SPKI[:], Window: uint32(m.Window), Held: held})
+		SPKI: m.SPKI[:], Window: uint32(m.Window), Held: held, Epoch: m.Epoch, Buffers: m.Buffers})
 	return r
 }
 
@@ -150,7 +150,18 @@ func (r *remoteRegistration) GiveBack(g lease.Range, after time.Duration) {
 // Leave implements Registration.
 func (r *remoteRegistration) Leave(delivered []protocol.HeldRecord) {
 	r.leader.take(r.number)
-	r.leader.link.Notify(&protocol.LeaseLeave{Registration: r.number, HasHeld: true, Held: delivered})
+	r.leader.link.Notify(&protocol.LeaseLeave{Registration: r.number, Held: delivered})
+}
+
+// Suspend implements Registration.
+func (r *remoteRegistration) Suspend(sent []protocol.HeldRecord) {
+	r.leader.take(r.number)
+	r.leader.link.Notify(&protocol.LeaseLeave{Registration: r.number, Lost: true, Held: sent})
+}
+
+// Demand implements Registration.
+func (r *remoteRegistration) Demand(d *protocol.Demand) {
+	r.leader.link.Notify(&protocol.Demand{Sub: r.number, Records: d.Records, HasHeld: d.HasHeld, Held: d.Held})
 }
 
 func toWireRange(g lease.Range) protocol.LeasedRange {
@@ -166,9 +177,7 @@ func fromWireRange(r *protocol.LeasedRange) lease.Range {
 func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.LeaseAssign:
-		l.mu.Lock()
-		r := l.registrations[m.Registration]
-		l.mu.Unlock()
+		r := l.find(m.Registration)
 		if r == nil {
 			return nil
 		}
@@ -177,6 +186,10 @@ func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 			ranges[i] = fromWireRange(&m.Ranges[i])
 		}
 		r.receiver.Leased(ranges, m.Applied)
+	case *protocol.Event:
+		if r := l.find(m.Sub); r != nil && m.Type == protocol.EventRecall {
+			r.receiver.Recall()
+		}
 	case *protocol.LeaseEnd:
 		if r := l.take(m.Registration); r != nil {
 			r.Leave(nil) // the leader forgets its number
@@ -186,6 +199,13 @@ func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 		return fmt.Errorf("the leader sent %v", m.Kind())
 	}
 	return nil
+}
+
+// find returns a registration, or nil if there is none.
+func (l *leaderLink) find(number uint64) *remoteRegistration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.registrations[number]
 }
 
 // take removes a registration and returns it, or nil if there is none.

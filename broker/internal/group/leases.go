@@ -3,17 +3,18 @@ package group
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-const (
-	membersShown  = 500
-	leasesTimeout = 2 * time.Second // for the leader to say who holds records
-)
+const leasesTimeout = 2 * time.Second // for the leader to say who holds records
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.
 func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
@@ -30,22 +31,47 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
 	if !c.options.Replica.IsLeader() {
 		return m
 	}
-	c.mu.Lock()
-	l, leads := c.byGroup[g.ID], c.term != 0
-	c.mu.Unlock()
-	if m.Known = leads; l == nil {
+	l := c.coordinatorOf(g) // it restores the detached leases
+	if l == nil {
 		return m
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	m.InFlight, m.Count = uint64(l.table.InFlight()), uint64(len(l.members))
-	for name, member := range l.members {
-		m.List = append(m.List, protocol.GroupMember{Identity: string(member.Principal), Node: member.node,
-			Held: uint64(l.table.Held(name))})
+	if l.table.InFlight() > 0 && l.closed == nil {
+		l.startLocked() // they must expire
 	}
-	slices.SortFunc(m.List, func(a, b protocol.GroupMember) int {
-		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Node, b.Node))
+	members := l.describeMembersLocked()
+	m = protocol.GroupMembers{Known: true, InFlight: uint64(l.table.InFlight()), Count: uint64(len(members))}
+	m.List = slices.SortedFunc(maps.Values(members), func(a, b protocol.GroupMember) int {
+		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.ID, b.ID))
 	})
-	m.List = m.List[:min(len(m.List), membersShown)]
+	m.List = m.List[:min(len(m.List), protocol.GroupMembersMax)]
+	oldest := slices.SortedFunc(l.table.Leases(), func(a, b lease.Lease) int {
+		return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	view := c.options.Replica.View()
+	for _, h := range oldest[:min(len(oldest), protocol.GroupRecordsMax)] {
+		p, _ := view.Partition(h.Partition)
+		m.Work = append(m.Work, protocol.GroupWork{Identity: members[h.Member].Identity, Member: members[h.Member].ID,
+			AgeMs: time.Since(h.Since).Milliseconds(), GroupRecord: protocol.GroupRecord{Topic: string(p.Topic),
+				Partition: p.Index, Offset: int64(h.Offset), Attempt: h.Attempt}})
+	}
 	return m
+}
+
+// describeMembersLocked returns the members, and the identities that have detached leases.
+func (l *coordinator) describeMembersLocked() map[lease.Member]protocol.GroupMember {
+	list := map[lease.Member]protocol.GroupMember{}
+	add := func(name lease.Member, p identity.Principal, node string) {
+		held, _ := l.table.Held(name)
+		list[name] = protocol.GroupMember{ID: hex.EncodeToString(name[:4]), Identity: string(p), Node: node,
+			Held: uint64(held)}
+	}
+	for name := range l.table.Holders() {
+		add(name, l.takers[name], "")
+	}
+	for name, m := range l.members {
+		add(name, m.Principal, m.node)
+	}
+	return list
 }

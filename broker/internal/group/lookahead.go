@@ -2,6 +2,7 @@ package group
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 )
 
 const (
-	lookaheadRecords = 1_024       // read ahead per partition before leasing; 8 bytes each
+	lookaheadRecords = 1_024       // read ahead per partition before leasing; 16 bytes each
 	lookaheadRetry   = time.Second // after an error
 	lookaheadBytes   = 256 << 10   // of one read
 )
@@ -32,12 +33,16 @@ type lookahead struct {
 }
 
 // unmarkedLocked returns a record that was not read yet and that a member could take.
-func (l *coordinator) unmarkedLocked(view *state.View) (r lease.Record, ok bool) {
-	if len(l.skipped.list) >= state.SettleItemsMax {
+func (l *coordinator) unmarkedLocked(now time.Time, view *state.View) (r lease.Record, ok bool) {
+	if !l.table.AwaitsMarks() || len(l.skipped.list) >= state.SettleItemsMax {
 		return r, false
 	}
 	for _, m := range l.members {
-		if may := l.allowedPartitions(m.Principal, view); may != nil && m.Window > l.table.Held(m.Name) {
+		held, active := l.table.Held(m.Name)
+		if !m.takes() || held >= m.Window || active >= m.demand && m.prefetch(now, active) <= 0 {
+			continue
+		}
+		if may := l.allowedPartitions(m.Principal, view); may != nil {
 			if r, ok = l.table.Unmarked(l.source(view), may); ok {
 				return r, true
 			}
@@ -66,7 +71,7 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 	if err == nil && l.skipRemoved(buf, r) {
 		return time.Time{}
 	}
-	var marks []lease.Mark
+	var marks []lease.Marked
 	if err == nil {
 		marks, err = l.marks(spec, buf, r)
 	}
@@ -96,9 +101,8 @@ func (l *coordinator) reportDamage(id topic.PartitionID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, m := range l.members {
-		if may := l.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && l.table.Held(name) == 0 {
+		if may := l.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && !l.holdsLocked(m) {
 			delete(l.members, name)
-			l.table.Leave(name)
 			m.Receiver.Ended(request.Corrupt(part.Topic))
 		}
 	}
@@ -131,15 +135,18 @@ func (a *lookahead) cancel(log *storage.Log) {
 }
 
 // marks returns the marks of the records in buf, from one record on.
-func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Mark, err error) {
-	known, ok := l.options.Replica.View().Cursor(l.id, from.Partition)
+func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Marked, err error) {
+	view := l.options.Replica.View()
+	part, ok := view.Partition(from.Partition)
 	if !ok {
 		return nil, nil // its topic was deleted just now
 	}
+	known, _ := view.Cursor(l.id, from.Partition)
+	t := view.TopicByIncarnation(part.Incarnation)
 	// skipTo marks the offsets whose records were removed, and reports whether there is room for more marks.
 	skipTo := func(at topic.Offset) bool {
 		for len(marks) < lookaheadRecords && from.Offset+topic.Offset(len(marks)) < at {
-			marks = append(marks, lease.Skipped)
+			marks = append(marks, lease.Marked{Mark: lease.Skipped})
 		}
 		return len(marks) < lookaheadRecords
 	}
@@ -155,11 +162,12 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 				return false
 			case at < from.Offset:
 			case b.Expired(r, now) && !known.Redelivered(at), !matches(spec.Filters, r.Headers):
-				marks = append(marks, lease.Skipped)
+				marks = append(marks, lease.Marked{Mark: lease.Skipped})
 			case spec.Order == protocol.OrderKey && r.Key != nil:
-				marks = append(marks, l.table.KeyMark(r.Key))
+				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
+				marks = append(marks, lease.Marked{Mark: l.table.KeyMark(t.Incarnation, r.Key), Rank: rank(b.TimeMs, moved)})
 			default:
-				marks = append(marks, lease.Free)
+				marks = append(marks, lease.Marked{Mark: lease.Free})
 			}
 			return true
 		})
@@ -167,7 +175,23 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 			return nil, err
 		}
 	}
+	lowest := int64(math.MaxInt64)
+	for i := len(marks) - 1; i >= 0; i-- { // no record may hold up a later one that has a lower rank
+		if marks[i].Rank > 0 {
+			lowest = min(lowest, marks[i].Rank)
+			marks[i].Rank = lowest
+		}
+	}
 	return marks, nil
+}
+
+// rank orders the records of a topic by their append time. Within a millisecond, a record whose key had then moved to
+// another partition comes first.
+func rank(timeMs int64, moved bool) int64 {
+	if moved {
+		return 2 * timeMs
+	}
+	return 2*timeMs + 1
 }
 
 // matches reports whether each filter matches one of the headers.

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"time"
 
@@ -17,11 +18,22 @@ const WindowMax = 10_000
 
 // Member is a consumer that wants records of a group.
 type Member struct {
-	Name      lease.Member
+	Name      lease.Member // from NameOf
 	Principal identity.Principal
 	SPKI      [32]byte
 	Window    int // maximum number of records it holds
 	Receiver  Receiver
+
+	// As in protocol.Consume.
+	Epoch   uint64
+	Buffers bool
+}
+
+// NameOf returns the name of a member from the one that it has chosen. No identity can choose that of another one's
+// member, or of a state.Holder.
+func NameOf(p identity.Principal, chosen [16]byte) lease.Member {
+	sum := sha256.Sum256(append(append([]byte{0}, chosen[:]...), p...))
+	return lease.Member(sum[:])
 }
 
 // Receiver receives the leases of a member. Its methods must not block: the coordinator calls them with its lock held.
@@ -29,6 +41,9 @@ type Receiver interface {
 	// Leased adds records that the member holds from now on. They are readable on nodes that have applied index.
 	// A call without ranges says that there are no records for the member now.
 	Leased(ranges []lease.Range, index uint64)
+
+	// Recall asks for the records that the member has not started. It gets no more until Demand has the answer.
+	Recall()
 
 	// Ended says that the registration has ended, and why. If Moved(fail), the member should register again.
 	Ended(fail *request.Error)
@@ -46,6 +61,13 @@ type Registration interface {
 
 	// GiveBack returns records that were never sent. They can be leased again after the given time.
 	GiveBack(g lease.Range, after time.Duration)
+
+	// Demand passes on what a member with Buffers wants. An answer to Recall must be that to the latest one.
+	Demand(*protocol.Demand)
+
+	// Suspend ends the registration of a member that may come back within protocol.RejoinTime. It keeps the records
+	// that were sent to it.
+	Suspend(sent []protocol.HeldRecord)
 
 	// Leave ends the registration and frees the records that the member holds. Only those in delivered count as
 	// deliveries.
@@ -78,7 +100,7 @@ func NotNative(view *state.View, name topic.Name) *request.Error {
 func CheckSettlements(items []protocol.Settlement) *request.Error {
 	records := 0
 	for i := range items {
-		if op := items[i].Op; op < protocol.SettleAck || op > protocol.SettleExtend {
+		if op := items[i].Op; op < protocol.SettleAck || op > protocol.SettleRelease {
 			return request.Invalid("settlement %d: unknown operation %d", i, op)
 		}
 		if records += int(items[i].Count); items[i].Count == 0 || records > protocol.SettledMax {
@@ -94,6 +116,14 @@ func CheckSettlements(items []protocol.Settlement) *request.Error {
 type member struct {
 	Member
 	coordinator *coordinator
-	node        string // that it is connected to
-	idleSent    bool   // Guarded by coordinator.mu.
+
+	// Guarded by coordinator.mu.
+	pace
+	node      string    // that it is connected to; "" = none
+	awayUntil time.Time // when it counts as lost; zero = it is connected
+	turn      uint64    // coordinator.turns when it last got records
+	idleSent  bool
 }
+
+// takes reports whether the member can get records now.
+func (m *member) takes() bool { return m.Window > 0 && m.recalled.IsZero() }

@@ -40,13 +40,18 @@ func (r remoteReceiver) Leased(ranges []lease.Range, index uint64) {
 	r.link.Notify(m)
 }
 
+// Recall implements Receiver.
+func (r remoteReceiver) Recall() {
+	r.link.Notify(&protocol.Event{Type: protocol.EventRecall, Sub: r.number})
+}
+
 // Ended implements Receiver.
 func (r remoteReceiver) Ended(fail *request.Error) {
 	r.link.Notify(&protocol.LeaseEnd{Registration: r.number, Code: fail.Code(), Text: fail.Text()})
 }
 
 // ServeNode serves the members that another node registers over a link, until the link ends. The members can then
-// reconnect for as long as after an election.
+// come back on any node.
 func (c *Coordinators) ServeNode(conn *peer.Conn) {
 	r := &remoteMembers{coordinators: c, members: map[uint64]*member{}}
 	r.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax,
@@ -54,18 +59,8 @@ func (c *Coordinators) ServeNode(conn *peer.Conn) {
 	err := r.link.Run(context.Background())
 	c.options.Logger.Info("a link to members of groups ended", "peer", conn.Node(), "members", len(r.members), "error",
 		err)
-	if len(r.members) == 0 {
-		return
-	}
 	for _, m := range r.members {
-		m.suspend()
-	}
-	select {
-	case <-time.After(registerWait):
-	case <-c.stopped:
-	}
-	for _, m := range r.members {
-		m.disconnect()
+		m.suspend(func(lease.Record, uint64) bool { return true })
 	}
 }
 
@@ -92,11 +87,15 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	case *protocol.LeaseLeave:
 		if member := r.members[m.Registration]; member != nil {
 			delete(r.members, m.Registration)
-			if m.HasHeld {
-				member.Leave(m.Held)
+			if m.Lost {
+				member.Suspend(m.Held)
 			} else {
-				member.disconnect()
+				member.Leave(m.Held)
 			}
+		}
+	case *protocol.Demand:
+		if member := r.members[m.Sub]; member != nil {
+			member.Demand(m)
 		}
 	case *protocol.GroupGet:
 		answer := &protocol.ConsumerGroup{}
@@ -135,7 +134,7 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {
 	}
 	member := &member{coordinator: l, node: r.link.Node(), Member: Member{Name: m.Member,
 		Principal: identity.Principal(m.Principal), SPKI: [32]byte(m.SPKI), Window: int(m.Window),
-		Receiver: remoteReceiver{r.link, m.Registration}}}
+		Receiver: remoteReceiver{r.link, m.Registration}, Epoch: m.Epoch, Buffers: m.Buffers}}
 	r.members[m.Registration] = member
 	return l.join(member, m.Held)
 }

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -8,7 +9,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -16,6 +16,13 @@ import (
 
 // deadReason begins the reason of records that were delivered too often.
 const deadReason = "delivered too often"
+
+// Why a delivery has ended without a settlement.
+const (
+	causeLeft = "the member left without settling it"
+	causeLost = "the member crashed or lost its connection"
+	causeLate = "not settled within the ack wait"
+)
 
 // Settle implements Registration.
 func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
@@ -31,63 +38,87 @@ func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled,
 }
 
 // check compares settlements with the member's leases, and marks the records whose settlement is to be proposed.
-func (m *member) check(list []protocol.Settlement) (items []state.Settlement, answer *protocol.Settled,
-	fail *request.Error) {
+func (m *member) check(list []protocol.Settlement) ([]state.Settlement, *protocol.Settled, *request.Error) {
 	l := m.coordinator
-	view, subject := l.options.Replica.View(), l.options.Authority.Policy().For(string(m.Principal))
-	g, fail := l.group(view)
-	if fail != nil {
-		return nil, nil, fail
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	c, fail := l.newCheckLocked(m.Name, m.Principal)
 	switch {
-	case l.closed != nil:
-		return nil, nil, l.closed
+	case fail != nil:
+		return nil, nil, fail
 	case l.members[m.Name] != m:
 		return nil, nil, errReplaced
 	}
-	answer = &protocol.Settled{}
-	now, number := time.Now(), uint64(0)
+	answer, number := &protocol.Settled{}, uint64(0)
+	_, before := l.table.Held(m.Name)
 	for i := range list {
-		s := &list[i]
-		id, first, count := topic.PartitionID(s.ID), topic.Offset(s.Offset), topic.Offset(s.Count)
-		number += uint64(count)
-		cur, ok := view.Cursor(l.id, id)
-		part, _ := view.Partition(id)
-		if !ok || first < 0 || first > view.Stable(part.ID)-count || !g.Spec.Matches(part.Topic) || s.Attempt == 0 {
-			continue // its topic is gone
+		for _, at := range c.stale(&list[i]) {
+			answer.Stale = append(answer.Stale, number+at)
 		}
-		may := subject.Decide(policy.Consume, part.Topic).Allow
-		for at := range count {
-			r := lease.Record{Partition: id, Offset: first + at}
-			if !may || !m.checkRecord(now, r, s, cur, &g.Spec, &items) {
-				answer.Stale = append(answer.Stale, number-uint64(count-at))
-			}
-		}
+		number += uint64(list[i].Count)
 	}
-	return items, answer, nil
+	if _, active := l.table.Held(m.Name); active < before {
+		m.settled(c.now, before-active)
+		l.signal() // the next record need not wait for the log
+	}
+	return c.items, answer, nil
 }
 
-// checkRecord checks one record of a settlement and adds it to the items to propose. It returns false if the
-// settlement is stale.
-func (m *member) checkRecord(now time.Time, r lease.Record, s *protocol.Settlement, cur *state.Cursor,
-	spec *state.GroupSpec, items *[]state.Settlement) bool {
-	table := m.coordinator.table
-	if now.Before(m.coordinator.leasesFrom) && !cur.Settled(r.Offset) && s.Attempt <= cur.Attempt(r.Offset).Count {
-		return false // that delivery is over; the current holder may not have registered yet
+// check judges the settlements of one request, whichever protocol has carried it. The coordinator's lock is held.
+type check struct {
+	*coordinator
+	view   *state.View
+	spec   *state.GroupSpec
+	holder lease.Member
+	may    func(topic.PartitionID) bool // nil = none
+	now    time.Time
+	items  []state.Settlement // to propose
+}
+
+func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *request.Error) {
+	view := l.options.Replica.View()
+	g, fail := l.group(view)
+	if fail = cmp.Or(fail, l.closed); fail != nil {
+		return nil, fail
 	}
-	if s.Op == protocol.SettleExtend {
-		return table.Extend(now, m.Name, r, s.Attempt) || cur.Settled(r.Offset)
+	return &check{coordinator: l, view: view, spec: &g.Spec, holder: holder, may: l.allowedPartitions(by, view),
+		now: time.Now()}, nil
+}
+
+// stale takes a settlement, and returns the numbers of its records for which it does not count.
+func (c *check) stale(s *protocol.Settlement) (numbers []uint64) {
+	id, first, count := topic.PartitionID(s.ID), topic.Offset(s.Offset), topic.Offset(s.Count)
+	part, _ := c.view.Partition(id)
+	cur, ok := c.view.Cursor(c.id, id)
+	ok = ok && c.may != nil && c.may(id) && c.spec.Matches(part.Topic) && s.Attempt > 0 && first >= 0 &&
+		first <= c.view.Stable(id)-count
+	for at := range count {
+		if !ok || !c.counts(lease.Record{Partition: id, Offset: first + at}, s, cur) {
+			numbers = append(numbers, uint64(at))
+		}
 	}
-	switch table.Settle(now, m.Name, r, s.Attempt, cur) {
+	return numbers
+}
+
+// counts checks one record of a settlement, and adds it to the items to propose. It returns false if the settlement is
+// stale.
+func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor) bool {
+	switch over := s.Attempt <= cur.Attempt(r.Offset).Count; {
+	case over && c.now.Before(c.leasesFrom): // the current holder may not have registered yet
+		return false
+	case over && s.Op == protocol.SettleRelease: // it has been counted
+		return false
+	case s.Op == protocol.SettleExtend:
+		return c.table.Extend(c.now, c.holder, r, s.Attempt) || cur.Settled(r.Offset)
+	}
+	switch c.table.Settle(c.now, c.holder, r, s.Attempt, cur) {
 	case lease.Stale:
 		return false
 	case lease.Accepted:
-		if last := len(*items) - 1; s.Op != protocol.SettleAck || last < 0 || !extends(&(*items)[last], r) {
-			*items = append(*items, settlementOf(spec, s, r))
+		if last := len(c.items) - 1; s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r) {
+			c.items = append(c.items, settlementOf(c.spec, s, r))
 		} else {
-			(*items)[last].Count++
+			c.items[last].Count++
 		}
 	}
 	return true
@@ -103,20 +134,25 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 	out := state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: s.Attempt}
 	switch s.Op {
 	case protocol.SettleNack:
-		out.Op = state.SettleRetry
+		out.Op, out.Reason = state.SettleRetry, s.Reason
 		if out.DelayMs = backoff(nackDelays(spec), s.Attempt); s.HasDelay {
 			out.DelayMs = min(s.DelayMs, state.DelayMsMax)
 		}
-		return applyMaxDeliver(spec, out, s.Reason)
+		return applyMaxDeliver(spec, out)
 	case protocol.SettleTerm:
 		out.Op, out.DeadLetter = state.SettleDead, &state.DeadLetter{Reason: s.Reason}
+	case protocol.SettleRelease:
+		out.Op = state.SettleRelease
 	}
 	return out
 }
 
 // endDeliveries proposes that deliveries have ended without an acknowledgement. The node proposes this itself, not for
 // a member.
-func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
+func (l *coordinator) endDeliveries(ended []lease.Ended, cause string) {
+	if len(ended) == 0 {
+		return
+	}
 	g, fail := l.group(l.options.Replica.View())
 	if fail != nil {
 		return
@@ -125,12 +161,14 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, late bool) {
 		var items []state.Settlement
 		for _, e := range batch {
 			s := state.Settlement{Op: state.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
-				Attempt: e.Attempt}
-			cause := "the member left without settling it"
-			if late {
-				s.DelayMs, cause = backoff(g.Spec.Backoff, e.Attempt), "not settled within the ack wait"
+				Attempt: e.Attempt, Reason: cause}
+			if cause == causeLate {
+				s.DelayMs = backoff(g.Spec.Backoff, e.Attempt)
 			}
-			items = append(items, applyMaxDeliver(&g.Spec, s, cause))
+			if !e.Counts {
+				s.Op = state.SettleRelease
+			}
+			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
 		l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *request.Error, _ uint64) {
 			if fail != nil && fail.Code() == protocol.CodeLimit {
@@ -156,15 +194,14 @@ func backoff(delays []time.Duration, attempt uint64) uint64 {
 	return min(ms-ms/10+rand.Uint64N(ms/5+1), state.DelayMsMax)
 }
 
-// applyMaxDeliver turns the settlement of a last allowed delivery into a dead record. cause says why that delivery has
-// failed, or is empty.
-func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement, cause string) state.Settlement {
-	if spec.MaxDeliver == 0 || s.Attempt < spec.MaxDeliver {
+// applyMaxDeliver turns the retry after a last allowed delivery into a dead record.
+func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement {
+	if s.Op != state.SettleRetry || spec.MaxDeliver == 0 || s.Attempt < spec.MaxDeliver {
 		return s
 	}
 	s.Op, s.DelayMs, s.DeadLetter = state.SettleDead, 0, &state.DeadLetter{Reason: deadReason}
-	if cause != "" {
-		s.DeadLetter.Reason += ": " + cause
+	if s.Reason != "" {
+		s.DeadLetter.Reason += ": " + s.Reason
 	}
 	return s
 }
@@ -222,10 +259,13 @@ func (l *coordinator) onProposed(items []state.Settlement, ok bool, leftOut []to
 			leftOut, due = leftOut[1:], now.Add(limitedRetryDelay)
 		}
 		for r := range l.table.HeldIn(lease.Record{Partition: s.Partition, Offset: s.Offset}, s.Count) {
-			if ok {
-				l.table.Done(r, due)
-			} else {
+			switch {
+			case !ok:
 				l.table.Undo(now, r)
+			case s.Op == state.SettleRelease:
+				l.table.Return(r)
+			default:
+				l.table.Done(r, due)
 			}
 		}
 	}

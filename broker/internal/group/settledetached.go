@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -26,7 +25,7 @@ var (
 
 // errNotHeld is the same for every reason, so that a forged lease reveals nothing.
 var errNotHeld = request.Rejected(protocol.CodeConflict,
-	"this identity does not hold the lease, or the lease has ended; the record may be delivered again")
+	"this identity does not hold the lease, or the record has been delivered again since")
 
 // SettleDetached settles detached leases of a client, here or on the leader, and waits for the result.
 func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer,
@@ -89,7 +88,7 @@ func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*pro
 	default:
 		s.coordinator.propose(identity.Principal(m.Principal), m.SPKI, s.items, func(fail *request.Error, index uint64) {
 			if s.answer.Applied = index; fail != nil {
-				s.onFailed(fail)
+				s.onFailed(m.Items, fail)
 			}
 			done(&s.answer, nil)
 		})
@@ -100,7 +99,7 @@ func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*pro
 type detachedSettle struct {
 	coordinator *coordinator
 	items       []state.Settlement // to propose
-	numbers     []int              // of each item in the request
+	counted     []int              // the numbers of the settlements of the request that were not refused
 	answer      protocol.TakeSettled
 }
 
@@ -127,7 +126,7 @@ func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedS
 
 func checkTakeSettlements(list []protocol.TakeSettlement) *request.Error {
 	for i := range list {
-		if s := &list[i].Settlement; s.Count != 1 || s.Op < protocol.SettleAck || s.Op > protocol.SettleExtend {
+		if s := &list[i].Settlement; s.Count != 1 || s.Op < protocol.SettleAck || s.Op > protocol.SettleRelease {
 			return request.Invalid("settlement %d must name one record and a known operation", i)
 		}
 	}
@@ -139,57 +138,47 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 	l := s.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed != nil {
-		return l.closed
-	}
-	view := l.options.Replica.View()
-	g, fail := l.group(view)
+	c, fail := l.newCheckLocked(holderName(by), by)
 	if fail != nil {
 		return fail
 	}
 	l.startLocked() // restored leases must expire
-	now, name, may := time.Now(), l.nameOf(state.HolderOf(string(by))), l.allowedPartitions(by, view)
+	l.noteTakerLocked(by)
 	for i := range list {
-		item := &list[i].Settlement
-		r := lease.Record{Partition: topic.PartitionID(item.ID), Offset: topic.Offset(item.Offset)}
-		cur, _ := view.Cursor(l.id, r.Partition)
-		switch {
-		case list[i].GroupID != uint64(l.id) || list[i].Resets != l.resets || may == nil || !may(r.Partition):
+		if list[i].GroupID != uint64(l.id) || list[i].Resets != l.resets || len(c.stale(&list[i].Settlement)) > 0 {
 			s.fail(i, errNotHeld)
-		case !l.table.Holds(name, r, item.Attempt):
-			repeatable := item.Op == protocol.SettleAck || item.Op == protocol.SettleTerm
-			if !repeatable || r.Offset < 0 || !cur.Settled(r.Offset) {
-				s.fail(i, errNotHeld)
-			}
-		case item.Op == protocol.SettleExtend:
-			l.table.Extend(now, name, r, item.Attempt)
-		case l.table.Settle(now, name, r, item.Attempt, cur) == lease.Accepted:
-			s.items, s.numbers = append(s.items, settlementOf(&g.Spec, item, r)), append(s.numbers, i)
+		} else {
+			s.counted = append(s.counted, i)
 		}
 	}
+	s.items = c.items
 	return nil
 }
 
-// onFailed gives the error of a proposal to the items that have not taken effect. A limit may refuse only some, and
-// dead letters may need several commands.
-func (s *detachedSettle) onFailed(fail *request.Error) {
+// onFailed gives the error of a proposal to the settlements that have not taken effect. A limit may refuse only some,
+// and dead letters may need several commands.
+func (s *detachedSettle) onFailed(list []protocol.TakeSettlement, fail *request.Error) {
 	if fail.Outcome() == protocol.OutcomeUnknown {
 		fail = ErrNoAnswer
 	}
 	view := s.coordinator.options.Replica.View()
-	for i, item := range s.items {
-		cur, ok := view.Cursor(s.coordinator.id, item.Partition)
-		if !ok || !tookEffect(&item, cur) {
-			s.fail(s.numbers[i], fail)
+	for _, i := range s.counted {
+		item := &list[i].Settlement
+		if cur, ok := view.Cursor(s.coordinator.id, topic.PartitionID(item.ID)); !ok || !tookEffect(item, cur) {
+			s.fail(i, fail)
 		}
 	}
 }
 
-func tookEffect(s *state.Settlement, cur *state.Cursor) bool {
-	if s.Op == state.SettleRetry {
-		return cur.Attempt(s.Offset).Count >= s.Attempt
+func tookEffect(s *protocol.Settlement, cur *state.Cursor) bool {
+	switch at := topic.Offset(s.Offset); {
+	case s.Op == protocol.SettleExtend || cur.Settled(at):
+		return true
+	case s.Op == protocol.SettleRelease:
+		return !cur.IsDetached(at)
+	default:
+		return s.Op == protocol.SettleNack && cur.Attempt(at).Count >= s.Attempt
 	}
-	return cur.Settled(s.Offset)
 }
 
 func (s *detachedSettle) fail(number int, fail *request.Error) {

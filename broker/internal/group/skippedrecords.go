@@ -21,9 +21,9 @@ type skippedRecords struct {
 const skipMax = 1 << 30
 
 // add notes the skipped records among the marks from r on.
-func (s *skippedRecords) add(r lease.Record, marks []lease.Mark) {
+func (s *skippedRecords) add(r lease.Record, marks []lease.Marked) {
 	for i, mark := range marks {
-		if mark == lease.Skipped {
+		if mark.Mark == lease.Skipped {
 			s.addRange(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, 1)
 		}
 	}

@@ -160,7 +160,7 @@ func (g *group) removeDenied(allChains bool) {
 		if allChains || !m.checked {
 			chain, m.checked = m.Chain, true
 		}
-		return !g.coordinator.allowed(m.Principal, chain, g.name, Topics(g.protocolType, &m.KafkaMember))
+		return !g.coordinator.allowed(m.Principal, chain, g.name, m.Topics(g.protocolType))
 	}) {
 		g.rebalance("a member has lost its right")
 	}

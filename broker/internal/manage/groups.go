@@ -119,9 +119,18 @@ func tooManyPositions() *request.Error {
 			"record, and then reset one topic at a time", state.PositionsMax)).WithLimit("group_partitions")
 }
 
-// GetGroup shows a group and its positions.
+// GetGroup shows a group, its positions, and the records that are on their way.
 func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *request.Error) {
-	name := topic.Name(q.Name)
+	m, fail := measureGroup(c, topic.Name(q.Name))
+	view := c.Node.Replica.View()
+	if g, ok := view.Group(topic.Name(q.Name)); ok && fail == nil {
+		addWork(c, view, g, &m.(*protocol.ConsumerGroup).Info)
+	}
+	return m, fail
+}
+
+// measureGroup returns a group with its positions, its lag and its members.
+func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *request.Error) {
 	view := c.Node.Replica.View()
 	if g, ok := view.KafkaGroup(name); ok {
 		return kafkaGroupAnswer(c, view, g), nil
@@ -178,9 +187,9 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *re
 		}
 		if !m.Lag {
 			answer.Groups = append(answer.Groups, g.info(subject, view))
-		} else if one, fail := GetGroup(c, &protocol.GroupGet{Name: string(name)}); fail == nil { // else it was just deleted
+		} else if one, fail := measureGroup(c, name); fail == nil { // else it was just deleted
 			info := one.(*protocol.ConsumerGroup).Info
-			info.Positions, info.Members.List = nil, nil
+			info.Positions, info.Members.List, info.Members.Work = nil, nil, nil
 			answer.Groups = append(answer.Groups, info)
 		}
 	}

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -25,6 +27,8 @@ type consumer struct {
 	groupID     state.GroupID
 	name        lease.Member
 	window      int
+	epoch       uint64
+	buffers     bool
 	resets      uint64        // the group's reset count when this member joined
 	settleSlots chan struct{} // one per SETTLE without an answer
 
@@ -43,11 +47,13 @@ type consumer struct {
 	held       rows.Rows[heldRecord] // Guarded by mu.
 	pending    []*pendingSettlement  // Guarded by mu. Without an answer.
 	// Guarded by mu. The client is leaving, and has listed the records that its program got:
-	leaving       bool
-	heldByProgram []protocol.HeldRecord
-	settleAfter   time.Time      // Guarded by mu. Earliest time to send settlements again.
-	ended         *request.Error // Guarded by mu. Why the membership ended.
-	closed        bool           // Guarded by mu. The loop has ended.
+	leaving         bool
+	heldByProgram   []protocol.HeldRecord
+	settleAfter     time.Time      // Guarded by mu. Earliest time to send settlements again.
+	ended           *request.Error // Guarded by mu. Why the membership ended.
+	closed          bool           // Guarded by mu. The loop has ended.
+	registeredUntil time.Time      // Guarded by mu. When its last registration ended, or when it was opened.
+	recalls         int            // Guarded by mu. Sent to the client, and not answered.
 }
 
 // pendingLease is a range of leased records that were not sent. They are readable once this node has applied index.
@@ -71,11 +77,9 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 		return nil, errHeldBeforeReset
 	}
 	k := newConsumer(name, m.Window)
-	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, m.Member, k.push
-	until := time.Now().Add(g.Spec.AckWait)
-	for _, h := range m.Held {
-		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
-	}
+	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, group.NameOf(c.Peer.Principal, m.Member), k.push
+	k.epoch, k.buffers, k.registeredUntil = m.Epoch, m.Buffers, time.Now()
+	k.setHeldLocked(m.Held, g.Spec.AckWait)
 	if fail := k.open(c, m.Sub, k); fail != nil {
 		return nil, fail
 	}
@@ -106,19 +110,25 @@ var errHeldBeforeReset = request.Rejected(protocol.CodeConflict,
 
 // Unsubscribe implements Stream.
 func (k *consumer) Unsubscribe(m *protocol.Unsubscribe) {
-	if m.HasHeld {
-		k.clientLeaves(m.Held)
-	}
+	k.clientLeaves(m)
 	k.stream.Unsubscribe(m)
 }
 
 // loop sends leased records until the membership or its connection ends.
 func (k *consumer) loop() {
-	defer k.close()
+	fail := k.repeat(k.runOnce)
+	k.close(k.mayReturn(fail))
 	// After a conflict the member has come back over another connection.
-	if fail := k.repeat(k.runOnce); fail != nil && fail.Code() != protocol.CodeConflict {
+	if fail != nil && fail.Code() != protocol.CodeConflict {
 		k.report(fail)
 	}
+}
+
+// mayReturn reports whether a member that has ended for this reason, or with its connection, could come back.
+func (k *consumer) mayReturn(fail *request.Error) bool {
+	refused, _ := errors.AsType[*identity.RefusedError](k.c.Node.Identity.Recheck(&k.c.Peer))
+	return (refused == nil || refused.Reason != identity.ReasonRevoked) &&
+		(fail == nil || fail.Code() != protocol.CodeDenied)
 }
 
 // runOnce registers the consumer if necessary, and sends leased records while the outbox has space.
@@ -128,7 +138,7 @@ func (k *consumer) runOnce() *request.Error {
 	}
 	k.sendSettlements()
 	k.giveBackThrottled()
-	for !k.full && k.mayDeliver() {
+	for k.sendRecall(); !k.full && k.mayDeliver(); k.sendRecall() {
 		k.reader = k.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
 		if fail := k.c.Require(Consuming, k.group); fail != nil {
 			return fail
@@ -157,9 +167,10 @@ func (k *consumer) runOnce() *request.Error {
 }
 
 // giveBackThrottled returns the leases that have waited for the read quota for a quarter of their time. If they
-// expired, they would count as failed deliveries. The coordinator leases them again.
+// expired, they would count as failed deliveries. The coordinator leases them again. A member with a buffer gets a
+// recall instead.
 func (k *consumer) giveBackThrottled() {
-	if k.c.rates().read.Bytes == 0 {
+	if k.buffers || k.c.rates().read.Bytes == 0 {
 		return
 	}
 	var old []pendingLease

@@ -126,28 +126,22 @@ func (k *consumer) releaseHeldLocked(items []protocol.Settlement) {
 	}
 }
 
-// clientLeaves notes which records the client's program is working on when the client leaves.
-func (k *consumer) clientLeaves(inHand []protocol.HeldRecord) {
+// clientLeaves notes which records the client's program is working on when the client leaves. If it does not say, these
+// are all that were sent.
+func (k *consumer) clientLeaves(m *protocol.Unsubscribe) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.leaving, k.heldByProgram = true, inHand
-}
-
-// deliveredLocked lists the records that were sent and are not settled, without those that the client says its program
-// never received.
-func (k *consumer) deliveredLocked() []protocol.HeldRecord {
-	if k.leaving {
-		return k.heldByProgram
+	if k.leaving, k.heldByProgram = true, m.Held; !m.HasHeld {
+		k.heldByProgram = k.heldLocked()
 	}
-	return k.heldLocked()
 }
 
-// close ends the membership. Records that were not sent, or that the program never received, do not count as
-// delivered. Settlements that the coordinator has not received fail.
-func (k *consumer) close() {
+// close ends the membership on this connection. Only the records that a client has left with count as delivered. One
+// that may return keeps those that were sent. Settlements that the coordinator has not received fail.
+func (k *consumer) close(mayReturn bool) {
 	k.mu.Lock()
 	k.closed = true
-	p, delivered := k.membership, k.deliveredLocked()
+	p, sent, leaving, delivered := k.membership, k.heldLocked(), k.leaving, k.heldByProgram
 	k.membership, k.leases = nil, nil
 	var lost []*pendingSettlement
 	k.pending = slices.DeleteFunc(k.pending, func(w *pendingSettlement) bool {
@@ -161,8 +155,11 @@ func (k *consumer) close() {
 	for _, w := range lost {
 		w.done(nil, errNotMember)
 	}
-	if p == nil || p.registration == nil {
-		return
+	switch {
+	case p == nil || p.registration == nil:
+	case mayReturn && !leaving:
+		p.registration.Suspend(sent)
+	default:
+		p.registration.Leave(delivered)
 	}
-	p.registration.Leave(delivered)
 }

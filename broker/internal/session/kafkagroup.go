@@ -93,7 +93,7 @@ func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 
 // Join makes the caller a member; see kafkagroup.Coordinator.Join.
 func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
-	for name := range kafkagroup.Topics(j.ProtocolType, &j.KafkaMember) {
+	for name := range j.KafkaMember.Topics(j.ProtocolType) {
 		if fail := g.notDenied(name); fail != nil {
 			return kafkagroup.Membership{}, fail
 		}
@@ -107,7 +107,7 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
 	s.MemberRef = g.own(s.MemberRef)
 	m, err := g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
-	for name := range kafkagroup.Topics(m.ProtocolType, &state.KafkaMember{Assignment: m.Assignment}) {
+	for name := range (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType) {
 		if fail := g.notDenied(name); fail != nil {
 			return kafkagroup.Membership{}, fail
 		}

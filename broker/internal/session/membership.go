@@ -14,6 +14,8 @@ type membership struct {
 	k            *consumer
 	registration group.Registration // Guarded by consumer.mu. nil until it is there.
 	idle         bool               // Guarded by consumer.mu. The coordinator had no records for it at some time.
+	recall       recallState        // Guarded by consumer.mu.
+	demand       uint32             // Guarded by consumer.mu. The last one that the coordinator was told.
 }
 
 // Leased implements group.Receiver.
@@ -39,6 +41,7 @@ func (p *membership) Ended(fail *request.Error) {
 		return
 	}
 	p.k.membership, p.k.leases = nil, nil // unsent records are leased again
+	p.k.registeredUntil = time.Now()
 	if !group.Moved(fail) {
 		p.k.ended = fail
 	}
@@ -53,6 +56,7 @@ func (k *consumer) register() *request.Error {
 	if over != nil || registered {
 		return over
 	}
+	k.endIfStranded()
 	if wait := time.Until(k.registerAfter); wait > 0 {
 		time.AfterFunc(wait, k.Signal)
 		return nil
@@ -65,7 +69,7 @@ func (k *consumer) register() *request.Error {
 	p := &membership{k: k}
 	held := k.startMembership(p)
 	registration := k.c.Node.Groups.Register(g, &group.Member{Name: k.name, Principal: k.c.Peer.Principal,
-		SPKI: k.c.Peer.SPKI, Window: k.window, Receiver: p}, held)
+		SPKI: k.c.Peer.SPKI, Window: k.window, Receiver: p, Epoch: k.epoch, Buffers: k.buffers}, held)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch {
@@ -77,6 +81,19 @@ func (k *consumer) register() *request.Error {
 		p.registration = registration
 	}
 	return nil
+}
+
+var errStranded = request.New(protocol.CodeNoQuorum,
+	"this node cannot reach the leader; connect to another one, so that your group keeps your records for you")
+
+// endIfStranded sends a client to another node while it can still keep its records there.
+func (k *consumer) endIfStranded() {
+	k.mu.Lock()
+	stranded := k.buffers && k.held.Len() > 0 && time.Since(k.registeredUntil) > protocol.RejoinTime/2
+	k.mu.Unlock()
+	if stranded {
+		k.c.Lifetime.end(errStranded)
+	}
 }
 
 // startMembership makes p the current registration, and lists the records that the consumer holds.

@@ -22,10 +22,11 @@ type Rule struct {
 // error, it has answered by itself.
 type Handler func(j cluster.AuthVersion) (protocol.Message, *request.Error)
 
-// allowedWithoutQuorum are the requests that a status-only caller may send while the node serves nobody. CREDIT has
-// no answer, and gets no delivery then.
+// allowedWithoutQuorum are the requests that a status-only caller may send while the node serves nobody. CREDIT and
+// DEMAND have no answer, and get no delivery then.
 var allowedWithoutQuorum = map[protocol.Kind]bool{
 	protocol.KindClusterStatus: true, protocol.KindPing: true, protocol.KindPong: true, protocol.KindCredit: true,
+	protocol.KindDemand: true,
 }
 
 // Accept counts a request and reports whether this node may serve it now. If not, Accept has answered it.

@@ -47,5 +47,6 @@ func (p *publication) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedul
 	if fail != nil {
 		return nil, fail
 	}
-	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd}), nil
+	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key,
+		Digest: m.Digest}), nil
 }

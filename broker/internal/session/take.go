@@ -67,7 +67,7 @@ func newTake(c *Caller, m *protocol.Take) (*take, *request.Error) {
 
 // run leaves the records for the answer in parts. Other records that it was leased do not count as delivered.
 func (t *take) run(wait time.Duration) *request.Error {
-	defer t.close()
+	defer t.close(false)
 	g, fail := findGroup(t.c, t.group)
 	if fail != nil {
 		return fail

@@ -35,6 +35,7 @@ type Cleaner struct {
 	KeysMax int    // of one pass; 0 = KeysMaxDefault
 
 	partitions    map[topic.PartitionID]*partition
+	kept          map[queueExtent]topic.Offset // how many of its records the last merge has left
 	passes        uint64
 	reads, writes pace
 	overdueMs     int64 // when findOverdue looks again
@@ -54,12 +55,12 @@ func (c *Cleaner) Reset() { c.partitions, c.backlog = nil, backlog{} }
 // Step makes the passes and merges that are due, and reports whether more are due at once. Partitions and segments that
 // fail are reported, and do not stop the others.
 func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
-	parts := c.refresh()
+	parts, errQueues := c.refresh(), c.cleanQueues(ctx)
 	if len(parts) == 0 {
-		return false, nil
+		return false, errQueues
 	}
 	segments, complete := c.Log.Sealed()
-	errs := []error{c.findOverdue(ctx, parts, segments)}
+	errs := []error{errQueues, c.findOverdue(ctx, parts, segments)}
 	held := obsoleteBytes(parts...)
 	for _, p := range parts {
 		if held > obsoleteBytesMax || ctx.Err() != nil {

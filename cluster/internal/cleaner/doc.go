@@ -8,5 +8,7 @@
 // When all records that a window replaces are gone, the command MarkClean notes its end and the time. After the topic's
 // tombstone age, another pass finds the tombstones below that mark. It checks that their keys have no older records.
 //
+// In a queue, it removes the acknowledged records behind one that must be kept. The state knows which these are.
+//
 // Only the marks are durable. A new leader starts from them.
 package cleaner

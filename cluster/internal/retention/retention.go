@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Retention applies the limits of topics: age (by log time), bytes and records.
+// Retention applies the limits of topics: age (by log time), bytes and records. It also trims queues.
 type Retention struct {
 	Log     *storage.Log
 	Node    *raftnode.Node
@@ -58,7 +58,21 @@ func (r *Retention) Apply(ctx context.Context) error {
 		}
 		lows = lows[:0]
 	}
+	raise := func(p *state.Partition, low topic.Offset) {
+		if low > p.Low {
+			lows = append(lows, state.LowOffset{Partition: p.ID, Low: low})
+		}
+		if len(lows) == state.TrimOffsetsMax {
+			propose()
+		}
+	}
 	view := r.View()
+	for _, q := range view.Queues() {
+		for _, id := range q.Partitions {
+			p, _ := view.Partition(id)
+			raise(&p, q.Needed(id)[0].From)
+		}
+	}
 	nowMs := r.Clock.NowMs()
 	view.Topics("", func(t *state.Topic) bool {
 		if t.Spec.MaxAge == 0 && t.Spec.MaxBytes == 0 && t.Spec.MaxRecords == 0 {
@@ -71,12 +85,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 				errs = append(errs, fmt.Errorf("topic %s: %w", t.Name, err))
 				continue
 			}
-			if low = min(low, view.Stable(id)); low > p.Low { // no reader has had a chance to get the rest
-				lows = append(lows, state.LowOffset{Partition: id, Low: low})
-			}
-			if len(lows) == state.TrimOffsetsMax {
-				propose()
-			}
+			raise(&p, min(low, view.Stable(id))) // no reader has had a chance to get the rest
 		}
 		return ctx.Err() == nil
 	})

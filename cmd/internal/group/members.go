@@ -1,6 +1,7 @@
 package group
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -27,13 +28,41 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	showLag(a, i.Lag)
 	if !i.Members.Known {
 		a.Infof("members are unknown, because the leader did not answer")
-		return nil
+	} else {
+		a.Infof("%d members hold %d records", i.Members.Count, i.Members.InFlight)
 	}
-	a.Infof("%d members hold %d records", i.Members.Count, i.Members.InFlight)
 	for _, m := range i.Members.List {
-		a.Infof("%s on %s holds %d", m.Identity, m.Node, m.Held)
+		where := "on " + m.Node
+		if m.Node == "" {
+			where = "without a connection"
+		}
+		a.Infof("%s %s holds %d (member %s)", cli.OrDash(m.Identity), where, m.Held, m.ID)
 	}
+	showWork(a, i)
 	return nil
+}
+
+// showWork prints the records that are being worked on, that wait for a retry, and that are scheduled.
+func showWork(a *cli.App, i *client.GroupInfo) {
+	place := func(r protocol.GroupRecord) string {
+		return fmt.Sprintf("%s/%d@%d, delivery %d", r.Topic, r.Partition, r.Offset, r.Attempt)
+	}
+	for _, w := range i.Members.Work {
+		a.Infof("  %s: with %s (member %s) for %v", place(w.GroupRecord), cli.OrDash(w.Identity), w.Member,
+			units.Duration(time.Duration(w.AgeMs)*time.Millisecond))
+	}
+	if n := i.Retries.Count; n > 0 {
+		a.Infof("waiting for a retry: %d", n)
+	}
+	for _, r := range i.Retries.List {
+		a.Infof("  %s: failed with %q; again from %s", place(r.GroupRecord), r.Reason, cli.FormatTime(r.Due))
+	}
+	if n := i.Scheduled.Count; n > 0 {
+		a.Infof("scheduled: %d", n)
+	}
+	for _, r := range i.Scheduled.List {
+		a.Infof("  %d for %s/%d: due %s", r.ID, r.Topic, r.Partition, cli.FormatTime(r.Due))
+	}
 }
 
 func showLag(a *cli.App, lag *protocol.GroupLag) {

@@ -32,10 +32,11 @@ type SubOptions struct {
 	local       bool
 	latestByKey bool
 
-	group string
-	exec  string
-	grace time.Duration
-	ack   string
+	group       string
+	exec        string
+	concurrency int
+	grace       time.Duration
+	ack         string
 }
 
 func NewSubCommand(a *cli.App) *cobra.Command {
@@ -66,7 +67,7 @@ With -g, the command is a member of a consumer group. It acknowledges each recor
 With --stop-at-end, it stops when the group has settled all records that existed when it started.
 
 With --ack manual, you settle records with lines on standard input: "ack HANDLE", "nack HANDLE
-[DELAY]" or "term HANDLE REASON". HANDLE is TOPIC/PARTITION@OFFSET and is printed with each record.
+[DELAY [REASON]]" or "term HANDLE REASON". HANDLE is TOPIC/PARTITION@OFFSET and is printed with each record.
 Records that are still open when the input ends are returned to the group. With --ack none, records
 are only shown, and the group delivers them again.
 
@@ -75,7 +76,8 @@ environment WAXWING_TOPIC, WAXWING_PARTITION, WAXWING_OFFSET, WAXWING_ATTEMPT, W
 one WAXWING_HEADER_NAME for each header. Exit code 0 acknowledges the record; any other exit code
 returns it to the group, and a dead letter keeps the end of the command's standard error. After
 SIGTERM or Ctrl-C the command has --grace to finish. If it does not succeed, the record is returned
-and this delivery does not count.`,
+and this delivery does not count. If its lease is lost, the command gets SIGTERM at once. In a group
+with --order key, --concurrency never runs two records of one key at the same time.`,
 		Example: `  waxwing sub 'orders.>' --from earliest --stop-at-end
   waxwing sub logs.app --from -1h -o jsonl
   waxwing sub orders.eu -n 1 --wait 5s`,
@@ -97,8 +99,8 @@ and this delivery does not count.`,
 				return cli.UsageError("sub: name at least one topic, or a consumer group with -g")
 			case o.group == "" && (o.exec != "" || c.Flags().Changed("ack")):
 				return cli.UsageError("sub: --exec and --ack require -g")
-			case o.exec == "" && c.Flags().Changed("grace"):
-				return cli.UsageError("sub: --grace requires --exec")
+			case o.exec == "" && (c.Flags().Changed("grace") || c.Flags().Changed("concurrency")):
+				return cli.UsageError("sub: --grace and --concurrency require --exec")
 			case o.group == "":
 				return Subscribe(c.Context(), a, &o)
 			case len(list) > 0 || c.Flags().Changed("from") || o.hasPart || o.local:
@@ -111,6 +113,7 @@ and this delivery does not count.`,
 	f := c.Flags()
 	f.StringVarP(&o.group, "group", "g", "", "consume as a member of this consumer group")
 	f.StringVar(&o.exec, "exec", "", "with -g: run this shell command for each record")
+	f.IntVar(&o.concurrency, "concurrency", 1, "with --exec: run up to `N` commands at once")
 	f.Var((*units.Duration)(&o.grace), "grace", "with --exec: how long the command may go on after a signal to stop")
 	f.StringVar(&o.ack, "ack", "auto", "with -g: auto, manual (lines on the standard input) or none")
 	f.StringVar(&o.From, "from", "latest", "where to start: latest, earliest, OFFSET, -1h, a time or tail:N")

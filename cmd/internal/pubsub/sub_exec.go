@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -26,11 +27,66 @@ const (
 	signalDelay    = time.Second // between a signal to the command and the same one to this process
 )
 
-// run runs the command for a record. The exit code decides between ack and nack, unless ctx has ended.
+// execute runs the command for each record, several at once if the options say so. It returns their number.
+func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, quiet *idleTimer) (int, error) {
+	shared, output := *a, new(sync.Mutex)
+	shared.Stdout, shared.Stderr = sharedWriter(output, a.Stdout), sharedWriter(output, a.Stderr)
+	var commands sync.WaitGroup
+	defer commands.Wait()
+	var mu sync.Mutex
+	running := 0 // Guarded by mu.
+	count := func(change int) {
+		mu.Lock()
+		defer mu.Unlock()
+		if running += change; running == 0 {
+			quiet.restart()
+		} else {
+			quiet.Stop() // a member that works is not idle
+		}
+	}
+	slots, begun := make(chan struct{}, o.concurrency), 0
+	for ; o.Count == 0 || begun < o.Count; begun++ {
+		slots <- struct{}{}
+		d, err := k.Next(ctx)
+		if ctx.Err() != nil && err != nil || errors.Is(err, client.ErrClosed) {
+			break
+		} else if err != nil {
+			return begun, err
+		}
+		count(1)
+		commands.Go(func() {
+			run(ctx, &shared, o, d)
+			count(-1)
+			<-slots
+		})
+	}
+	return begun, nil
+}
+
+// sharedWriter returns a writer that several commands can use. A file is passed on as it is.
+func sharedWriter(mu *sync.Mutex, w io.Writer) io.Writer {
+	if _, ok := w.(*os.File); ok {
+		return w
+	}
+	return lockedWriter{mu, w}
+}
+
+type lockedWriter struct {
+	mu   *sync.Mutex
+	next io.Writer
+}
+
+func (w lockedWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.next.Write(p)
+}
+
+// run runs the command for a record. The exit code decides between ack and nack, unless ctx or the lease has ended.
 func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
-	stop := d.KeepAlive() // the command may take longer than the group's acknowledgement time
+	lease, stop := d.KeepAliveContext(context.WithoutCancel(ctx))
 	complaint := tailWriter{next: a.Stderr}
-	err := runWithGrace(ctx, a, o, d, &complaint)
+	err := runWithGrace(ctx, lease, a, o, d, &complaint)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && (!exit.Exited() || exit.ExitCode() > 128) {
 		tick.Pause(ctx, signalDelay) // systemd and terminals signal all processes, in any order
 	}
@@ -40,6 +96,9 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
 		if err := d.AckSync(context.WithoutCancel(ctx)); errors.Is(err, client.ErrStaleDelivery) {
 			a.Infof("record %d of %s: acknowledged too late; it is delivered again", d.Offset, d.Topic)
 		}
+	case errors.Is(context.Cause(lease), client.ErrLeaseLost):
+		a.Infof("record %d of %s: stopped, because %v", d.Offset, d.Topic, client.ErrLeaseLost)
+		d.Release()
 	case ctx.Err() != nil:
 		a.Infof("record %d of %s: returned to the group; this delivery does not count", d.Offset, d.Topic)
 		d.Release()
@@ -49,10 +108,10 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
 	}
 }
 
-// runWithGrace runs the command. Once ctx has ended and the grace period is over, the command gets SIGTERM, and
-// SIGKILL after pipeDelay.
-func runWithGrace(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery, stderr io.Writer) error {
-	working, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+// runWithGrace runs the command. Once ctx has ended and the grace period is over, or once lease has ended, the
+// command gets SIGTERM, and SIGKILL after pipeDelay.
+func runWithGrace(ctx, lease context.Context, a *cli.App, o *SubOptions, d *client.Delivery, stderr io.Writer) error {
+	working, interrupt := context.WithCancel(lease)
 	defer interrupt()
 	defer context.AfterFunc(ctx, func() { tick.Pause(working, o.grace); interrupt() })()
 	c := exec.CommandContext(working, "sh", "-c", o.exec)

@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -25,22 +26,21 @@ func (o *SubOptions) checkGroup() error {
 		return cli.UsageError("sub -g: with --exec, the exit code settles each record; omit --ack %s", o.ack)
 	case o.StopAtEnd && o.ack == "none":
 		return cli.UsageError("sub -g: --stop-at-end never stops with --ack none, which settles nothing; use -n or --wait")
+	case o.concurrency < 1 || o.concurrency > client.DefaultConsumeWindow:
+		return cli.UsageError("--concurrency %d: give a number from 1 to %d", o.concurrency, client.DefaultConsumeWindow)
 	case o.Count < 0:
 		return cli.UsageError("-n %d: the number must not be negative", o.Count)
 	}
 	return nil
 }
 
-// window returns how many records the member may hold: no more than it will print, and only one with --exec, so that
-// other members get the rest.
+// window returns how many records the member may hold: no more than it will handle.
 func (o *SubOptions) window() int {
-	switch {
-	case o.exec != "":
-		return 1
-	case o.Count > 0:
-		return min(o.Count, client.DefaultConsumeWindow)
+	window := client.DefaultConsumeWindow
+	if o.exec != "" { // a command takes longer than a delivery
+		window = o.concurrency
 	}
-	return client.DefaultConsumeWindow
+	return min(cmp.Or(o.Count, window), window)
 }
 
 // consume consumes as a member of a group until ctx ends or a limit is reached.
@@ -65,7 +65,11 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		if err != nil {
 			return err
 		}
-		shown, err := handle(ctx, a, k, o, quiet)
+		work := handle
+		if o.exec != "" {
+			work = execute
+		}
+		shown, err := work(ctx, a, k, o, quiet)
 		if err == nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
@@ -105,7 +109,7 @@ func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo)
 	}
 }
 
-// handle handles records one by one, settles and counts them.
+// handle prints records one by one, settles and counts them.
 func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, quiet *idleTimer) (shown int,
 	err error) {
 	p := NewPrinter(a, o.Headers)
@@ -131,25 +135,19 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 			return shown, err
 		}
 		quiet.restart()
-		if o.exec != "" {
-			quiet.Stop() // a member that works is not idle
-			run(ctx, a, o, d)
-			quiet.restart()
-		} else {
-			if m != nil {
-				m.hold(d)
-			}
-			err := p.Print(&d.Message)
-			if err == nil && o.ack == "auto" {
-				err = awaitReader(ctx, a.Stdout) // what waits in a pipe can still be lost
-			}
-			if err != nil {
-				d.Release() // the record is not at fault
-				return shown, err
-			}
-			if o.ack == "auto" {
-				d.Ack()
-			}
+		if m != nil {
+			m.hold(d)
+		}
+		err := p.Print(&d.Message)
+		if err == nil && o.ack == "auto" {
+			err = awaitReader(ctx, a.Stdout) // what waits in a pipe can still be lost
+		}
+		if err != nil {
+			d.Release() // the record is not at fault
+			return shown, err
+		}
+		if o.ack == "auto" {
+			d.Ack()
 		}
 		if shown++; o.Count > 0 && shown == o.Count {
 			break

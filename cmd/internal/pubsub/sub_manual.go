@@ -14,8 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
-// manualAcks settles records according to lines on standard input: "ack HANDLE", "nack HANDLE [DELAY]" or "term HANDLE
-// REASON".
+// manualAcks settles records according to lines on standard input: see manualUsage.
 type manualAcks struct {
 	a       *cli.App
 	settled chan struct{} // cap 1: a record has left held
@@ -48,7 +47,7 @@ func (m *manualAcks) readLoop(ctx context.Context) {
 	}
 }
 
-const manualUsage = "%q: use ack HANDLE, nack HANDLE [DELAY] or term HANDLE REASON"
+const manualUsage = "%q: use ack HANDLE, nack HANDLE [DELAY [REASON]] or term HANDLE REASON"
 
 // settle executes one line.
 func (m *manualAcks) settle(ctx context.Context, line string) error {
@@ -75,10 +74,11 @@ func (m *manualAcks) settle(ctx context.Context, line string) error {
 		d.Nack()
 	case word == "nack":
 		var delay time.Duration
+		rest, reason, _ := strings.Cut(rest, " ")
 		if delay, err = units.ParseDuration(rest); err != nil || delay < 0 {
 			return fmt.Errorf("%q: give a delay such as 30s", line)
 		}
-		d.NackDelay(delay)
+		d.NackReasonDelay(reason, delay)
 	case word == "term" && rest != "":
 		err = d.Term(ctx, rest)
 	default:

@@ -21,6 +21,7 @@ var usage = map[string]string{
 	"compact":       "keep only the latest record of each key",
 	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
 	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
+	"queue":         "delete the records that all groups of the topic have acknowledged",
 	"append_time":   "show Kafka clients the append time of new records, not their event time",
 
 	"compact_within":    "with --compact: compact when a record has this `age`, however little that gains",

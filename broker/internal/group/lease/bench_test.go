@@ -16,9 +16,9 @@ func BenchmarkTable(b *testing.B) {
 	table, cursor, part, now := lease.New(time.Hour, 0), new(state.Cursor), topic.PartitionID(1), time.Now()
 	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 1 << 40, true }
 	may := func(topic.PartitionID) bool { return true }
-	table.SetParts([]topic.PartitionID{part}, source)
+	table.SetParts([][]topic.PartitionID{{part}}, source)
 	for m := range others {
-		table.Take(now, lease.Member{byte(m + 1)}, window, source, may)
+		table.Take(now, lease.Taker{Name: lease.Member{byte(m + 1)}, Room: window, May: may}, source)
 	}
 	me, done := lease.Member{100}, 0
 	b.ReportAllocs()
@@ -27,7 +27,7 @@ func BenchmarkTable(b *testing.B) {
 			continue
 		}
 		table.Expire(now)
-		for _, g := range table.Take(now, me, turn, source, may) {
+		for _, g := range table.Take(now, lease.Taker{Name: me, Room: turn, May: may}, source) {
 			for i := range g.Count {
 				r := lease.Record{Partition: part, Offset: g.Offset + topic.Offset(i)}
 				if table.Settle(now, me, r, g.Attempt, cursor) != lease.Accepted {
@@ -36,6 +36,6 @@ func BenchmarkTable(b *testing.B) {
 				table.Done(r, time.Time{})
 			}
 		}
-		table.Due()
+		table.Due(now)
 	}
 }

@@ -20,32 +20,42 @@ const (
 	keyMark Mark = 1 << 2 // is set in the marks of keys, and nothing below is one
 )
 
-// KeyMark returns the mark of a key. Two keys may have the same mark; their records then wait for each other.
-func (t *Table) KeyMark(key []byte) Mark { return Mark(maphash.Bytes(t.seed, key)) | keyMark }
-
-// AwaitsMarks reports whether Take has stopped at a record without a mark since the last call.
-func (t *Table) AwaitsMarks() bool {
-	awaits := t.awaitsMarks
-	t.awaitsMarks = false
-	return awaits
+// Marked is a record that was checked.
+type Marked struct {
+	Mark Mark
+	Rank int64 // among partitions that are read together, the lowest comes first
 }
 
-// Unmarked returns the first record without a mark that a member could get. The records after it are to be checked,
-// too.
+// KeyMark returns the mark of a key in a topic. Two keys may have the same mark; their records then wait for each
+// other.
+func (t *Table) KeyMark(in topic.Incarnation, key []byte) Mark {
+	return Mark(maphash.Bytes(t.seed, key)+uint64(in)<<3) | keyMark
+}
+
+// AwaitsMarks reports whether Take has stopped at a record without a mark.
+func (t *Table) AwaitsMarks() bool { return len(t.unmarked) > 0 }
+
+// Unmarked returns a record at which Take has stopped for lack of a mark, and that a member could get. The records
+// after it are to be checked, too.
 func (t *Table) Unmarked(src Source, may func(topic.PartitionID) bool) (Record, bool) {
-	for i := range t.parts {
-		p := t.parts[(t.turn+i)%len(t.parts)]
+	for range len(t.unmarked) {
+		p := t.unmarked[0]
 		c, end, ok := src(p.id)
-		if !ok || p.queued >= t.queueMax() || !may(p.id) {
+		if !ok || !may(p.id) {
+			p.moveTo(&t.unmarked)
 			continue
 		}
 		t.reach(p, c)
-		switch {
-		case len(p.again) > 0:
-			return Record{p.id, p.again[0]}, true
-		case len(p.marks) == 0 && p.next < t.markedBelow(p, end):
-			return Record{p.id, p.next}, true
+		r := Record{p.id, p.next}
+		if len(p.again) > 0 {
+			r.Offset = p.again[0]
 		}
+		if r.Offset >= end { // retention was faster
+			p.moveTo(&t.ready)
+			continue
+		}
+		p.moveTo(&t.unmarked) // one that cannot be read must not hold up the others
+		return r, true
 	}
 	return Record{}, false
 }
@@ -64,34 +74,28 @@ func (t *Table) markedBelow(p *part, end topic.Offset) topic.Offset {
 // Skip is Learn for count records with the mark Skipped.
 func (t *Table) Skip(r Record, count uint32) {
 	end := r.Offset + topic.Offset(count)
-	if p := t.part(r.Partition); p != nil && p.next >= r.Offset {
+	if p := t.parts[r.Partition]; p != nil && p.next >= r.Offset {
 		p.again = slices.DeleteFunc(p.again, func(at topic.Offset) bool { return at >= r.Offset && at < end })
 		p.pass(end)
+		p.moveTo(&t.ready)
 	}
 }
 
 // Learn sets the marks of the records from r on. It ignores marks that are known or no longer needed.
-func (t *Table) Learn(r Record, marks []Mark) {
-	p := t.part(r.Partition)
+func (t *Table) Learn(r Record, marks []Marked) {
+	p := t.parts[r.Partition]
 	if p == nil {
 		return
 	}
 	for len(p.again) > 0 && p.again[0] >= r.Offset && p.again[0] < r.Offset+topic.Offset(len(marks)) {
 		at := p.again[0]
 		p.again = p.again[1:]
-		if mark := marks[at-r.Offset]; mark != Skipped && !t.enqueue(p, at, mark) {
-			heap.Push(&t.waiting, retry{Record{p.id, at}, t.now, mark})
+		if mark := marks[at-r.Offset].Mark; mark != Skipped && !t.enqueue(p, at, mark) {
+			heap.Push(&t.next, retry{Record{p.id, at}, t.now, mark})
 		}
 	}
 	if seen := p.next - r.Offset; len(p.marks) == 0 && seen >= 0 && seen < topic.Offset(len(marks)) {
 		p.marks = marks[seen:]
 	}
-}
-
-// pass skips all records below an offset.
-func (p *part) pass(to topic.Offset) {
-	if n := to - p.next; n > 0 {
-		p.next = to
-		p.marks = p.marks[min(int(n), len(p.marks)):]
-	}
+	p.moveTo(&t.ready)
 }

@@ -85,7 +85,12 @@ func (w *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uin
 	if op == state.SettleRetry {
 		due = w.now.Add(time.Duration(delayMs) * time.Millisecond)
 	}
-	w.table.Done(r, due)
+	if op == state.SettleRelease {
+		w.table.Return(r)
+		delete(w.has, r)
+	} else {
+		w.table.Done(r, due)
+	}
 	delete(w.taken, r)
 }
 
@@ -136,12 +141,15 @@ func (w *fixture) publish(rt *rapid.T) {
 	_, end, _ := w.source(w.part)
 	w.apply(state.AppendPublish(nil, &state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: w.part,
 		Sequence: uint64(end), Info: batch.Info{Count: uint32(n)}, Records: b}}}))
+	w.table.Wake(w.part)
 }
 
 func (w *fixture) take(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
 	w.look(rapid.IntRange(0, 4).Draw(rt, "looks"), rapid.IntRange(1, 6).Draw(rt, "marks"))
-	for _, g := range w.table.Take(w.now, m, rapid.IntRange(0, 4).Draw(rt, "n"), w.source, anywhere) {
+	taker := lease.Taker{Name: m, Room: rapid.IntRange(0, 4).Draw(rt, "n"), May: anywhere,
+		Buffers: rapid.Bool().Draw(rt, "buffers"), Drains: rapid.Bool().Draw(rt, "drains")}
+	for _, g := range w.table.Take(w.now, taker, w.source) {
 		for i := range g.Count {
 			r := lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}
 			old := w.has[r]
@@ -165,6 +173,10 @@ func (w *fixture) take(rt *rapid.T) {
 
 func anywhere(topic.PartitionID) bool { return true }
 
+func (w *fixture) takeFor(member byte, n int) []lease.Range {
+	return w.table.Take(w.now, lease.Taker{Name: lease.Member{member}, Room: n, May: anywhere}, w.source)
+}
+
 // look gives the table up to n marks, a few times. It settles skipped records, as the leader does.
 func (w *fixture) look(times, n int) {
 	for range times {
@@ -172,15 +184,15 @@ func (w *fixture) look(times, n int) {
 		if !ok || !w.rules.keys {
 			return
 		}
-		var marks []lease.Mark
+		var marks []lease.Marked
 		for i, key := range w.keys[r.Offset:min(int(r.Offset)+n, len(w.keys))] {
 			switch {
 			case key > 0:
-				marks = append(marks, w.table.KeyMark([]byte{byte(key)}))
+				marks = append(marks, lease.Marked{Mark: w.table.KeyMark(1, []byte{byte(key)})})
 			case key == 0:
-				marks = append(marks, lease.Free)
+				marks = append(marks, lease.Marked{Mark: lease.Free})
 			default:
-				marks = append(marks, lease.Skipped)
+				marks = append(marks, lease.Marked{Mark: lease.Skipped})
 				w.settle(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, state.SettleAck, 0,
 					0)
 			}
@@ -256,6 +268,7 @@ func (w *fixture) replay(rt *rapid.T) {
 		rt.Fatalf("replay %d records: %+v", len(c.Items), res)
 	}
 	w.replayed += len(c.Items)
+	w.table.Wake(w.part)
 }
 
 // applySent applies settlements in flight to the state.
@@ -278,10 +291,14 @@ func (w *fixture) wait(rt *rapid.T) {
 
 func (w *fixture) leave(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
-	w.end(w.table.Leave(m))
+	if rapid.Bool().Draw(rt, "crashes") {
+		w.end(w.table.Crash(w.now, m))
+	} else {
+		w.end(w.table.Leave(w.now, m))
+	}
 	w.applySent(rt)
-	if w.table.Held(m) != 0 {
-		rt.Fatalf("%v has left and holds %d records", m, w.table.Held(m))
+	if held, active := w.table.Held(m); held != 0 || active != 0 {
+		rt.Fatalf("%v has left and holds %d records, %d of them unsettled", m, held, active)
 	}
 }
 
@@ -293,7 +310,7 @@ func (w *fixture) lose(rt *rapid.T) {
 	kept := func(r lease.Record, attempt uint64) bool { return r.Offset%2 == 0 && w.has[r].attempt == attempt }
 	byMember := rapid.Bool().Draw(rt, "by member")
 	if byMember {
-		w.table.Keep(w.now, m, kept)
+		w.table.Keep(m, kept, true, time.Time{})
 	}
 	for r := range w.taken {
 		d := w.has[r]
@@ -301,8 +318,8 @@ func (w *fixture) lose(rt *rapid.T) {
 			continue
 		}
 		if !byMember {
-			w.table.GiveBack(lease.Member{9}, r, d.attempt, w.now) // ignored: another member
-			w.table.GiveBack(m, r, d.attempt, w.now)
+			w.table.GiveBack(w.now, lease.Member{9}, r, d.attempt, 0) // ignored: another member
+			w.table.GiveBack(w.now, m, r, d.attempt, 0)
 		}
 		delete(w.taken, r)
 		delete(w.has, r)
@@ -314,7 +331,11 @@ func (w *fixture) lose(rt *rapid.T) {
 
 func (w *fixture) end(list []lease.Ended) {
 	for _, e := range list {
-		w.settle(e.Record, state.SettleRetry, e.Attempt, 0)
+		op := state.SettleRelease
+		if e.Counts {
+			op = state.SettleRetry
+		}
+		w.settle(e.Record, op, e.Attempt, 0)
 	}
 }
 
@@ -328,16 +349,14 @@ func (w *fixture) failover(rt *rapid.T) {
 	default:
 		w.table = lease.New(ackWait, 0)
 	}
-	w.table.SetParts([]topic.PartitionID{w.part}, w.source)
+	w.table.SetParts([][]topic.PartitionID{{w.part}}, w.source)
 	w.applySent(rt)
 	has, taken := w.has, w.taken
 	w.has, w.taken = map[lease.Record]delivery{}, map[lease.Record]bool{}
 	for i := range w.keys {
 		r := lease.Record{Partition: w.part, Offset: topic.Offset(i)}
 		if d := has[r]; taken[r] && rapid.Bool().Draw(rt, "registers") {
-			if !w.table.Register(w.now, d.member, r, d.attempt) {
-				rt.Fatalf("record %d is not registered", i)
-			}
+			w.table.Register(w.now, d.member, r, d.attempt, false)
 			w.has[r], w.taken[r] = delivery{d.member, d.attempt, w.now.Add(ackWait)}, true
 		}
 	}
@@ -353,7 +372,7 @@ func (w *fixture) finish() {
 		w.now = w.now.Add(time.Minute)
 		w.end(w.table.Expire(w.now))
 		w.look(100, 100)
-		for _, g := range w.table.Take(w.now, lease.Member{7}, 100, w.source, anywhere) {
+		for _, g := range w.takeFor(7, 100) {
 			for i := range g.Count {
 				w.settle(lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}, state.SettleAck,
 					g.Attempt, 0)
@@ -370,14 +389,17 @@ func TestLateNack(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newFixture(rt, rules{keys: rapid.Bool().Draw(rt, "keys")})
 		w.publish(rt)
-		w.look(1, 10)
-		for _, g := range w.table.Take(w.now, lease.Member{1}, 1, w.source, anywhere) {
+		if w.rules.keys {
+			w.takeFor(1, 1) // it finds no mark
+			w.look(1, 10)
+		}
+		for _, g := range w.takeFor(1, 1) {
 			w.now = w.now.Add(ackWait)
 			w.end(w.table.Expire(w.now))
 			if v := w.table.Settle(w.now, lease.Member{1}, g.Record, g.Attempt, w.cursor()); v != lease.Accepted {
 				rt.Fatalf("verdict %d", v)
 			}
-			if again := w.table.Take(w.now, lease.Member{2}, 1, w.source, anywhere); len(again) > 0 &&
+			if again := w.takeFor(2, 1); len(again) > 0 &&
 				again[0].Record == g.Record {
 				rt.Fatalf("record %d is being settled and given to another", g.Offset)
 			}

@@ -12,6 +12,15 @@ type retry struct {
 	mark Mark
 }
 
+// isDue reports whether the wait is over: its time has come, or the record needs no delivery any more.
+func (w *retry) isDue(now time.Time, src Source) bool {
+	if !w.due.After(now) {
+		return true
+	}
+	c, _, ok := src(w.Partition)
+	return !ok || c.Settled(w.Offset)
+}
+
 // waiting is a heap by time, then by position.
 type waiting []retry
 

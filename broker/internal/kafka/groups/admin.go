@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -51,7 +52,7 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 		case d.Phase != kafkagroup.Stable:
 		case m.Principal == string(c.Peer.Principal):
 			a.ProtocolMetadata, a.MemberAssignment = metadata, m.Assignment
-		case d.ProtocolType == kafkagroup.ConsumerProtocol:
+		case d.ProtocolType == state.ConsumerProtocol:
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		}
 		list = append(list, a)

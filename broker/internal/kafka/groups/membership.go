@@ -41,7 +41,7 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 	j := kafkagroup.Join{ProtocolType: q.ProtocolType, TwoSteps: q.Version >= 4, SameInput: bytes.Equal}
 	j.SkipsAssignment = q.Version >= 9
 	j.InitialDelay = cmp.Or(r.Options.InitialRebalanceDelay, 3*time.Second)
-	if q.ProtocolType == kafkagroup.ConsumerProtocol {
+	if q.ProtocolType == state.ConsumerProtocol {
 		j.SameInput = sameTopics
 	}
 	j.ID, j.InstanceID, j.ClientID = q.MemberID, text(q.InstanceID), r.ClientID

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -58,12 +59,12 @@ func usedTopics(g *session.KafkaGroup) (map[topic.Name]bool, error) {
 		return nil, err
 	case d.Phase == kafkagroup.Dead:
 		return nil, errNoGroup
-	case len(d.Members) > 0 && d.ProtocolType != kafkagroup.ConsumerProtocol:
+	case len(d.Members) > 0 && d.ProtocolType != state.ConsumerProtocol:
 		return nil, errNotEmpty
 	}
 	used := map[topic.Name]bool{}
 	for i := range d.Members {
-		for name := range kafkagroup.Topics(d.ProtocolType, &d.Members[i]) {
+		for name := range d.Members[i].Topics(d.ProtocolType) {
 			used[name] = true
 		}
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"strconv"
@@ -22,7 +23,8 @@ func scheduleCalls() []api.Call {
 	return []api.Call{
 		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
 			Right: "publish", Quota: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
-			Params:  []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."}},
+			Params: []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."},
+				api.IdempotencyParam},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
 		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",
 			Right: api.Filtered, Summary: "List your scheduled records",
@@ -48,12 +50,20 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 	if err != nil {
 		return nil, err
 	}
+	m.Records = batch.AppendRecord(nil, &line.Record)
+	if key, err := r.IdempotencyKey(); err != nil {
+		return nil, err
+	} else if key != "" {
+		m.Key = api.DigestOf("0", []byte(key)) // as for a publish, so that one key cannot be used for both
+		m.Digest = api.DigestOf(fmt.Sprintf("%q due %d %d in %d", m.Topic, m.DueMs, m.DelayMs, line.PartitionIn(m.Topic)),
+			m.Records)
+	}
 	if err := choosePartition(r, m, line); err != nil {
 		return nil, err
 	}
 	p := pool.get()
 	defer pool.put(p)
-	m.Producer, m.Epoch, m.Records = p.id, p.epoch, batch.AppendRecord(nil, &line.Record)
+	m.Producer, m.Epoch = p.id, p.epoch
 	return ask(r, m, func(a *protocol.Scheduled) *protocol.ScheduledRecord {
 		return &protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition, Due: codec.TimeOf(a.DueMs).UTC()}
 	})
@@ -73,6 +83,8 @@ func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line
 		m.Partition = uint32(min(named, math.MaxUint32))
 	case line.Key != nil:
 		m.Partition = topic.PartitionFor(line.Key, t.Partitions)
+	case m.Key != [16]byte{}: // a repeat must get the same answer
+		m.Partition = topic.PartitionFor(m.Key[:], t.Partitions)
 	default:
 		m.Partition = rand.N(t.Partitions)
 	}

@@ -19,7 +19,7 @@ func publishCall() api.Call {
 		Handle:  publish,
 		Summary: "Publish the body as one record, a CloudEvent, or one record for each line",
 		Params: []api.Param{
-			header(headerIdempotency, "A repeat of the request with this key stores nothing again, for ten minutes."),
+			api.IdempotencyParam,
 			header(headerKey, "The key of the record. It chooses the partition."),
 			header(headerKeyBase64, "The key in base64."),
 			header(headerHeaders, `Headers of the record, as {"NAME":"VALUE"}. Waxwing-Header-NAME sets a single one.`),

@@ -96,7 +96,7 @@ func (p *publication) readLines() ([]byte, error) {
 			"clients of this identity have not read their responses; read them, and try again")
 	}
 	if p.key != "" {
-		p.digest = digestOf(string(p.name), body)
+		p.digest = api.DigestOf(string(p.name), body)
 	}
 	return body, p.resolve()
 }

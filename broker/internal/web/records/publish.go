@@ -1,7 +1,6 @@
 package records
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
@@ -17,11 +16,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-)
-
-const (
-	headerIdempotency      = "Idempotency-Key"
-	idempotencyKeyBytesMax = 255
 )
 
 // publication is one POST.
@@ -47,14 +41,10 @@ func publish(w http.ResponseWriter, r *api.Request) error {
 }
 
 // begin checks what it can before the body is read.
-func (p *publication) begin() error {
+func (p *publication) begin() (err error) {
 	p.name = topic.Name(p.PathValue("topic"))
-	if keys := p.Header[headerIdempotency]; keys != nil {
-		if p.key = keys[0]; len(keys) > 1 || p.key == "" || len(p.key) > idempotencyKeyBytesMax {
-			return request.Invalid("send one %s of 1 to %d bytes", headerIdempotency, idempotencyKeyBytesMax)
-		}
-	}
-	return nil
+	p.key, err = p.IdempotencyKey()
+	return err
 }
 
 // resolve finds the topic. Another node may just have created it, or an auto_create rule may cover it.
@@ -76,7 +66,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 	m := &protocol.PlainPublish{Topic: string(p.name), Incarnation: uint64(p.topic.Incarnation), Digest: p.digest}
 	keyless := rand.Uint32()
 	if p.key != "" {
-		m.Key = digestOf(strconv.Itoa(number), []byte(p.key))
+		m.Key = api.DigestOf(strconv.Itoa(number), []byte(p.key))
 		keyless = binary.BigEndian.Uint32(m.Key[:])
 	}
 	build := func(partitions uint32) *chunk {
@@ -123,14 +113,6 @@ func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, 
 			return nil, err
 		}
 	}
-}
-
-// digestOf hashes a label without a line break, and content.
-func digestOf(label string, content []byte) [16]byte {
-	h := sha256.New()
-	h.Write([]byte(label + "\n"))
-	h.Write(content)
-	return [16]byte(h.Sum(nil))
 }
 
 // rejected gives an outcome to an error that came before anything was sent. The errors of send have their own.

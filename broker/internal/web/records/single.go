@@ -92,7 +92,7 @@ func (p *publication) readSingle(media string) (*single, error) {
 		s.Body = []byte{}
 	}
 	if p.key != "" {
-		p.digest = digestOf(fmt.Sprintf("%s %d", p.name, s.partition), batch.AppendRecord(nil, &s.Record))
+		p.digest = api.DigestOf(fmt.Sprintf("%s %d", p.name, s.partition), batch.AppendRecord(nil, &s.Record))
 	}
 	return s, p.resolve()
 }

@@ -20,7 +20,7 @@ func Calls() []api.Call {
 		Handle:  take,
 	}, {
 		Name: "settleLeases", Method: http.MethodPost, Path: "/v1/groups/{group}/settle", Right: "consume",
-		Summary: "Ack, nack, extend or reject leased records",
+		Summary: "Ack, nack, extend, reject or release leased records",
 		Body:    api.JSON(Settlements{}), Answer: api.JSON(Settled{}),
 		Example: api.Example{Path: "/v1/groups/billing/settle", ContentType: api.MediaJSON,
 			Body: `{"leases": [{"lease": "LEASE", "action": "ack"}]}`},

@@ -120,7 +120,7 @@ func testActions(f fixture) {
 	dead.settle("rejected:conflict", ack)
 
 	f.user = webtest.DialHTTP1(f, f.cluster.Nodes["n1"], "user")
-	f.settle("rejected:invalid done rejected:conflict done done done done",
+	f.settle("rejected:invalid done done done done done done",
 		take.Settlement{Lease: d[0].Lease[1:], Action: "ack"}, ack,
 		take.Settlement{Lease: d[0].Lease, Action: "nack"},
 		take.Settlement{Lease: d[1].Lease, Action: "nack"},

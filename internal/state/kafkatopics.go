@@ -1,10 +1,9 @@
-package kafkagroup
+package state
 
 import (
 	"encoding/binary"
 	"iter"
 
-	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -12,7 +11,7 @@ import (
 const ConsumerProtocol = "consumer"
 
 // Topics yields the topics to which a member has subscribed in any of its protocols, and those assigned to it.
-func Topics(protocolType string, m *state.KafkaMember) iter.Seq[topic.Name] {
+func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 	return func(yield func(topic.Name) bool) {
 		more := protocolType == ConsumerProtocol && eachTopic(m.Assignment, true, yield)
 		for _, p := range m.Protocols {

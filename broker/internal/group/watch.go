@@ -1,0 +1,87 @@
+package group
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// partitionWatch tells a coordinator's loop which partitions have new records, so that idle ones cost nothing.
+type partitionWatch struct {
+	store  *storage.Log
+	signal func()
+
+	// Owned by the loop.
+	generation uint64 // of topics
+	waiters    []*storage.Waiter
+
+	mu    sync.Mutex
+	woken []*storage.Waiter // Guarded by mu.
+}
+
+// take returns the waiters that were woken. A view that is read afterwards has their records.
+func (p *partitionWatch) take() []*storage.Waiter {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	woken := p.woken
+	p.woken = nil
+	return woken
+}
+
+// renew waits for the records after those in a view.
+func (p *partitionWatch) renew(view *state.View, waiters []*storage.Waiter) {
+	for _, w := range waiters {
+		if _, ok := view.Partition(w.Partition); !ok || w.From < 0 {
+			continue
+		}
+		if w.From = view.NextOffset(w.Partition); !p.store.AddWaiter(w) {
+			w.Wake()
+		}
+	}
+}
+
+// reset watches other partitions.
+func (p *partitionWatch) reset(view *state.View, lists [][]topic.PartitionID) {
+	p.cancel()
+	p.generation = view.Generation()
+	for _, ids := range lists {
+		for _, id := range ids {
+			w := &storage.Waiter{Partition: id}
+			w.Wake = func() {
+				p.mu.Lock()
+				p.woken = append(p.woken, w)
+				p.mu.Unlock()
+				p.signal()
+			}
+			p.waiters = append(p.waiters, w)
+		}
+	}
+	p.renew(view, p.waiters)
+}
+
+// cancel ends all waiters. One that is woken meanwhile is not renewed.
+func (p *partitionWatch) cancel() {
+	for _, w := range p.waiters {
+		p.store.RemoveWaiter(w)
+		w.From = -1
+	}
+	p.waiters = nil
+}
+
+// partitionLists returns the partitions of a group for lease.Table.SetParts. Keys have moved between the partitions of
+// a topic that has grown, so for their order these are read together.
+func partitionLists(view *state.View, g *state.Group) (lists [][]topic.PartitionID) {
+	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+		if len(t.AddedMs) > 0 && g.Spec.Order == protocol.OrderKey {
+			lists = append(lists, t.Partitions)
+		} else {
+			lists = slices.AppendSeq(lists, slices.Chunk(t.Partitions, 1))
+		}
+		return true
+	})
+	return lists
+}

@@ -1,0 +1,65 @@
+package manage
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// addWork adds the retries and the scheduled records of a group, for the topics that the caller may see. It removes the
+// leases in other topics.
+func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
+	subject, held := c.Subject(), map[protocol.GroupRecord]bool{}
+	info.Members.Work = slices.DeleteFunc(info.Members.Work, func(w protocol.GroupWork) bool {
+		w.Attempt--
+		held[w.GroupRecord] = true
+		return !session.MayUse(subject, topic.Name(w.Topic))
+	})
+	visible := map[topic.PartitionID]bool{}
+	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+		if !session.MayUse(subject, t.Name) {
+			return true
+		}
+		reasons := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow // they may quote records
+		for i, id := range t.Partitions {
+			visible[id] = true
+			cur, _ := view.Cursor(g.ID, id)
+			for at, a := range cur.Attempts() {
+				r := protocol.GroupRetry{Due: codec.TimeOf(a.DueMs), GroupRecord: protocol.GroupRecord{Topic: string(t.Name),
+					Partition: uint32(i), Offset: int64(at), Attempt: a.Count}}
+				if reasons {
+					r.Reason = a.Reason
+				}
+				if !held[r.GroupRecord] {
+					addRetry(&info.Retries, &r)
+				}
+			}
+		}
+		return true
+	})
+	for s := range view.ScheduleByTime() {
+		if !visible[s.Target] {
+			continue
+		}
+		if info.Scheduled.Count++; info.Scheduled.Count <= protocol.GroupRecordsMax {
+			target, _ := view.Partition(s.Target)
+			info.Scheduled.List = append(info.Scheduled.List, protocol.ScheduledRecord{ID: uint64(s.ID),
+				Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs)})
+		}
+	}
+}
+
+// addRetry counts a retry, and lists it if it is among the first that are due.
+func addRetry(to *protocol.GroupRetries, r *protocol.GroupRetry) {
+	to.Count++
+	i := sort.Search(len(to.List), func(i int) bool { return to.List[i].Due.After(r.Due) })
+	if i < protocol.GroupRecordsMax {
+		to.List = slices.Insert(to.List[:min(len(to.List), protocol.GroupRecordsMax-1)], i, *r)
+	}
+}

@@ -1,0 +1,184 @@
+package take_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
+)
+
+// Each case has the records a and b, an ack wait of 10 s, and no more than 2 deliveries. A step is:
+//
+//	take N a/1 ...   asks for N records and gets these deliveries
+//	ack a/1          settles a delivery, as do nack, extend, reject and release; with "!" it is refused
+//	later a/1        nacks with a reason and a delay of 30 s
+//	wait 11s         lets time pass
+//	shows TEXT       compares the state of the group
+var leaseRules = map[string]string{
+	"late ack":          "take 1 a/1; wait 11s; ack a/1; take 9 b/1; shows members 1, pending 1",
+	"late nack":         "take 1 a/1; wait 11s; nack a/1; shows retry a/1 not settled",
+	"too late":          "take 1 a/1; wait 11s; take 1 a/2; ack a/1 !; extend a/1 !; take 9 b/1; ack a/2",
+	"first one counts":  "take 1 a/1; ack a/1; ack a/1; nack a/1; reject a/1; shows pending 1, dead 0",
+	"extend":            "take 1 a/1; wait 9s; extend a/1; wait 9s; take 9 b/1",
+	"release":           "take 1 a/1; release a/1; take 1 a/1; release a/1; take 9 a/1 b/1; shows members 1, pending 2",
+	"reason and delay":  "take 9 a/1 b/1; ack b/1; later a/1; shows retry a/1 why; wait 29s; take 1; wait 1s; take 1 a/2",
+	"only culprits die": "take 9 a/1 b/1; wait 11s; take 9 a/2; wait 11s; take 9 b/2; ack b/2; shows pending 0, dead 1",
+}
+
+// leaser is a worker of one protocol.
+type leaser interface {
+	take(most int) []string
+	settle(action, delivery string) (counts bool)
+}
+
+func TestBothProtocolsHaveTheSameRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
+		native, user, number := c.Native("orders"), webtest.Dial(t, c.Nodes["n1"], "user"), 0
+		for name, steps := range leaseRules {
+			for over, open := range map[string]func(fixture) leaser{"native": newNativeLeaser, "HTTPS": newWebLeaser} {
+				number++
+				f := fixture{t, c, native, user, fmt.Sprint("case", number)}
+				f.create(f.name, "")
+				f.user.Do(http.MethodPatch, "/v1/groups/"+f.name, `{"max_deliver":2,"ack_wait":"10s","backoff":["0s"]}`).Want(200)
+				f.publish("a", "b")
+				l := open(f)
+				for step := range strings.SplitSeq(steps, "; ") {
+					if got, ok := f.play(l, strings.Fields(step)); !ok {
+						t.Errorf("%s over %s: %q gives %q", name, over, step, got)
+						break
+					}
+				}
+			}
+		}
+	})
+}
+
+func (f fixture) play(l leaser, words []string) (got string, ok bool) {
+	switch rest := strings.Join(words[1:], " "); words[0] {
+	case "wait":
+		d, err := time.ParseDuration(rest)
+		time.Sleep(d)
+		return "", err == nil
+	case "take":
+		got = strings.Join(l.take(int(rest[0]-'0')), " ")
+		return got, got == strings.Join(words[2:], " ")
+	case "shows":
+		info, err := f.native.Groups().Get(f.Context(), f.name)
+		got = fmt.Sprintf("members %d, pending %d, dead %d", info.Members.Count, info.Lag.Records, info.Lag.Dead)
+		for _, r := range info.Retries.List {
+			got += fmt.Sprintf(", retry %c/%d %s", 'a'+rune(r.Offset), r.Attempt, r.Reason)
+		}
+		return got, err == nil && strings.Contains(got, rest)
+	}
+	counts := l.settle(words[0], words[1])
+	return fmt.Sprint("counts: ", counts), counts == (len(words) == 2)
+}
+
+type webLeaser struct {
+	fixture
+	leases map[string]string
+}
+
+func newWebLeaser(f fixture) leaser { return webLeaser{f, map[string]string{}} }
+
+func (l webLeaser) take(most int) (got []string) {
+	var answer take.Taken
+	l.post(fmt.Sprint("take?max=", most), "").Want(http.StatusOK).Decode(&answer)
+	for _, d := range answer.Records {
+		got = append(got, fmt.Sprintf("%s/%d", d.Body, d.Attempt))
+		l.leases[got[len(got)-1]] = d.Lease
+	}
+	return got
+}
+
+func (l webLeaser) settle(action, delivery string) bool {
+	s := take.Settlement{Lease: l.leases[delivery], Action: action}
+	if action == "later" {
+		s.Action, s.Reason, s.Delay = "nack", "why", "30s"
+	}
+	body, _ := json.Marshal(take.Settlements{Leases: []take.Settlement{s}})
+	var answer take.Settled
+	l.post("settle", string(body)).Want(http.StatusOK).Decode(&answer)
+	return answer.Results[0].Outcome == "done"
+}
+
+// nativeLeaser is a member of the Go client. The group is paused between its calls of take.
+type nativeLeaser struct {
+	fixture
+	consumer *client.Consumer
+	held     map[string]*client.Delivery
+}
+
+func newNativeLeaser(f fixture) leaser {
+	k, err := f.native.OpenConsumer(f.Context(), f.name, client.ConsumeOptions{})
+	if err != nil {
+		f.Fatal(err)
+	}
+	return nativeLeaser{f, k, map[string]*client.Delivery{}}
+}
+
+func (l nativeLeaser) take(most int) (got []string) {
+	l.native.Groups().Pause(l.Context(), l.name, false)
+	for len(got) < most {
+		list, _ := l.consumer.Fetch(l.Context(), most-len(got), time.Millisecond)
+		if len(list) == 0 {
+			break
+		}
+		for _, d := range list {
+			got = append(got, fmt.Sprintf("%s/%d", d.Body, d.Attempt))
+			l.held[got[len(got)-1]] = d
+		}
+	}
+	l.native.Groups().Pause(l.Context(), l.name, true)
+	time.Sleep(200 * time.Millisecond) // for the recall
+	return got
+}
+
+// settle cannot see whether a nack or a release has counted, so later steps must show that.
+func (l nativeLeaser) settle(action, delivery string) bool {
+	defer l.consumer.Flush(l.Context())
+	switch d := l.held[delivery]; action {
+	case "ack":
+		return d.AckSync(l.Context()) == nil
+	case "extend":
+		return d.Extend(l.Context()) == nil
+	case "reject":
+		return d.Term(l.Context(), "") == nil
+	case "nack":
+		d.Nack()
+	case "later":
+		d.NackReasonDelay("why", 30*time.Second)
+	case "release":
+		d.Release()
+	}
+	return true
+}
+
+func TestScheduledRecordIsStoredOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
+		user := webtest.Dial(t, c.Nodes["n1"], "user")
+		user.Do(http.MethodPut, "/v1/topics/t", `{"partitions":50}`).Want(http.StatusOK)
+		schedule := func(due, key string) webtest.Response {
+			return user.Do(http.MethodPost, "/v1/topics/t/scheduled?due="+due, `{"body":"x"}`, "Idempotency-Key", key)
+		}
+		var first, again, other client.Scheduled
+		schedule("1m", "k").Want(http.StatusOK).Decode(&first)
+		time.Sleep(2 * time.Minute) // it has been published
+		schedule("1m", "k").Want(http.StatusOK).Decode(&again)
+		schedule("2m", "k").Want(http.StatusConflict)
+		schedule("1m", "l").Want(http.StatusOK).Decode(&other)
+		if again != first || other.ID != first.ID+1 {
+			t.Errorf("%+v is repeated as %+v, and followed by %+v", first, again, other)
+		}
+	})
+}

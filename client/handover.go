@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// A broker ends a connection when its certificate expires. So when the client has a new one, it opens a second
+// connection to the same node and moves everything there. The first one stays until its requests are answered.
+
+// retireAfter is how long a retired session must be idle before it is closed.
+const retireAfter = 2 * time.Second
+
+var errRetired = errors.New("the client has moved to a connection with its new certificate")
+
+// followCertificate replaces the session whenever the certificate changes. It returns the one in use when that or ctx
+// has ended.
+func (c *Client) followCertificate(ctx context.Context, s *session) *session {
+	ticker := time.NewTicker(tickEvery)
+	defer ticker.Stop()
+	var retry time.Time
+	for failures := 0; ; {
+		select {
+		case <-ticker.C:
+		case <-s.done:
+			return s
+		case <-ctx.Done():
+			return s
+		}
+		if s.leaf.Equal(c.source.Leaf()) || time.Now().Before(retry) {
+			continue
+		}
+		next, err := c.connectAgain(ctx, s)
+		if err != nil {
+			c.log.Warn("the connection keeps its old certificate for now", "server", s.server, "error", err)
+			failures++
+			retry = time.Now().Add(moveAfter(failures))
+			continue
+		}
+		old := s
+		old.retired.Store(true)
+		c.attach(next)
+		c.wg.Go(func() { old.closeWhenIdle(ctx) })
+		s, failures = next, 0
+	}
+}
+
+// connectAgain opens a session that can take the place of s. It gives up when s ends.
+func (c *Client) connectAgain(ctx context.Context, s *session) (*session, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer tick.Start(ctx, func(ctx context.Context) {
+		select {
+		case <-s.done:
+		case <-ctx.Done():
+		}
+		cancel()
+	})()
+	next, err := c.connectAt(ctx, s.server, s.address, nil)
+	if err == nil && (next.welcome.Identity != s.welcome.Identity || next.welcome.Cluster != s.welcome.Cluster) {
+		next.conn.Close()
+		return nil, fmt.Errorf("the new connection is that of %s in cluster %s", next.welcome.Identity, next.welcome.Cluster)
+	}
+	return next, err
+}
+
+// closeWhenIdle ends a retired session once nothing uses it, and waits for its loops.
+func (s *session) closeWhenIdle(ctx context.Context) {
+	for last, used := s.ids.Load(), true; used && tick.Pause(ctx, retireAfter); {
+		s.mu.Lock()
+		used = s.err == nil && (len(s.pending) > 0 || s.calls.Load() > 0 || s.ids.Load() != last)
+		s.mu.Unlock()
+		last = s.ids.Load()
+	}
+	s.fail(errRetired)
+	_ = s.waitOr(ctx)
+}

@@ -1,0 +1,216 @@
+package client
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// settling is a settlement that has no answer yet.
+type settling struct {
+	resetCount int // of the delivery
+	item       protocol.Settlement
+	done       func(error) // nil if nobody waits
+}
+
+// Limits on settlements sent at once.
+const (
+	settleFrames  = 4
+	settleItems   = 500
+	settleRecords = protocol.SettledMax
+)
+
+func (w *settling) complete(err error) {
+	if w.done != nil {
+		w.done(err)
+	}
+}
+
+// settle queues a settlement of a record. done may be nil.
+func (d *Delivery) settle(item protocol.Settlement, done func(error)) {
+	k, w := d.consumer, settling{d.resetCount, item, done}
+	k.mu.Lock()
+	err, stale := k.err, d.resetCount != k.resetCount
+	switch {
+	case item.Op == protocol.SettleRelease && d.state != started: // it may have come again, with the same number
+		stale = true
+	case item.Op == protocol.SettleRelease:
+		k.dropLocked(d)
+	case item.Op != protocol.SettleExtend:
+		k.doneLocked(d)
+	}
+	if err == nil && !stale {
+		k.queueLocked(&w)
+	}
+	ready := k.readyLocked()
+	k.mu.Unlock()
+	switch {
+	case err != nil:
+		w.complete(err)
+	case stale:
+		k.reportStale(&w)
+	case ready:
+		k.send()
+	}
+}
+
+func (k *Consumer) queueLocked(w *settling) {
+	if !k.joinLocked(w) {
+		k.waiting = append(k.waiting, *w)
+	}
+}
+
+// withoutReleases returns the settlements that may be sent after a list of the held records. That has released records
+// by not naming them, and they may come again with the same number.
+func withoutReleases(list []settling) []settling {
+	return slices.DeleteFunc(list, func(w settling) bool { return w.item.Op == protocol.SettleRelease })
+}
+
+// joinLocked merges an ack or an extension with the settlement before it, if their records are consecutive.
+func (k *Consumer) joinLocked(w *settling) bool {
+	if len(k.waiting) == 0 || w.done != nil || w.item.Op != protocol.SettleAck && w.item.Op != protocol.SettleExtend {
+		return false
+	}
+	last := &k.waiting[len(k.waiting)-1]
+	next := last.item
+	next.Offset += int64(next.Count)
+	if next.Count = w.item.Count; last.done != nil || next != w.item || last.item.Count == settleRecords {
+		return false
+	}
+	last.item.Count++
+	return true
+}
+
+// readyLocked reports whether something can be sent.
+func (k *Consumer) readyLocked() bool {
+	return k.accepted && len(k.waiting) > 0 && k.inFlight < settleFrames
+}
+
+// send sends queued settlements, a few frames at a time.
+func (k *Consumer) send() {
+	k.mu.Lock()
+	for k.readyLocked() {
+		s, sent := k.sess, k.nextFrameLocked()
+		m := &protocol.Settle{Sub: k.id}
+		for i := range sent {
+			m.Items = append(m.Items, sent[i].item)
+		}
+		// Under the lock, so that no list of the held records overtakes a release.
+		if err := s.enqueue(m, func(m protocol.Message, err error) { k.onSettled(s, sent, m, err) }); err != nil {
+			k.mu.Unlock()
+			k.onSettled(s, sent, nil, err)
+			return
+		}
+	}
+	k.mu.Unlock()
+}
+
+// nextFrameLocked takes the settlements for the next frame.
+func (k *Consumer) nextFrameLocked() []settling {
+	n, records := 0, uint32(0)
+	for n < min(len(k.waiting), settleItems) && records+k.waiting[n].item.Count <= settleRecords {
+		records += k.waiting[n].item.Count
+		n++
+	}
+	sent := k.waiting[:n:n]
+	if k.waiting = k.waiting[n:]; len(k.waiting) == 0 {
+		k.waiting = nil
+	}
+	k.inFlight++
+	return sent
+}
+
+// onSettled handles an answer. Settlements that the broker may not have got are sent again, which is harmless.
+func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, err error) {
+	failed, _ := m.(*protocol.Error)
+	if err != nil || failed != nil && (retryable(failed) || failed.Outcome == protocol.OutcomeUnknown ||
+		failed.Code == protocol.CodeNotLeader || s.retired.Load()) {
+		k.sendAgain(s, withoutReleases(sent))
+		if failed != nil {
+			k.onRefused(s, failed)
+		}
+		k.send() // it may have another session by now
+		return
+	}
+	if failed != nil {
+		err = translate("settle", k.group, s.welcome.Identity, failed)
+		if failed.Code == protocol.CodeLimit { // Nack does not wait for an answer
+			k.client.events.put(&LimitedEvent{Text: err.Error()})
+		}
+	}
+	stale := k.staleOf(m)
+	k.forgetSettled(sent, stale)
+	number := uint64(0)
+	for i := range sent {
+		w := &sent[i]
+		number += uint64(w.item.Count)
+		if stale[number-1] { // a settlement with a waiter has one record
+			k.reportStale(w)
+		} else {
+			w.complete(err)
+		}
+	}
+	k.send()
+}
+
+// sendAgain puts settlements back to the front of the queue, until the consumer is a member again.
+func (k *Consumer) sendAgain(s *session, sent []settling) {
+	k.mu.Lock()
+	k.inFlight--
+	end, old := k.err, 0
+	for old < len(sent) && sent[old].resetCount != k.resetCount { // the group was reset since; they are in front
+		old++
+	}
+	stale := sent[:old]
+	if sent = sent[old:]; end == nil {
+		k.waiting = append(sent, k.waiting...)
+	}
+	if k.sess == s {
+		k.accepted = false
+	}
+	k.wakeLocked()
+	k.mu.Unlock()
+	for i := range stale {
+		k.reportStale(&stale[i])
+	}
+	if end != nil {
+		for i := range sent {
+			sent[i].complete(end)
+		}
+	}
+}
+
+// forgetSettled forgets the records that are settled, and those whose lease could not be extended.
+func (k *Consumer) forgetSettled(sent []settling, stale map[uint64]bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.inFlight--
+	k.confirmedLocked()
+	number := uint64(0)
+	for i := range sent {
+		item := &sent[i].item
+		for at := item.Offset; at < item.Offset+int64(item.Count); at, number = at+1, number+1 {
+			switch d := k.held.Get(item.ID, at); {
+			case d == nil || (*d).Attempt != item.Attempt || item.Op == protocol.SettleRelease:
+			case item.Op != protocol.SettleExtend && (*d).state == finished:
+				k.dropLocked(*d)
+			case stale[number] && (*d).state == started:
+				k.loseLocked(*d)
+			}
+		}
+	}
+	k.wakeLocked()
+}
+
+// staleOf finds the records that did not count by their numbers in the frame.
+func (k *Consumer) staleOf(m protocol.Message) map[uint64]bool {
+	a, ok := m.(*protocol.Settled)
+	if !ok || len(a.Stale) == 0 {
+		return nil
+	}
+	stale := map[uint64]bool{}
+	for _, i := range a.Stale {
+		stale[i] = true
+	}
+	return stale
+}
