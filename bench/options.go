@@ -72,6 +72,8 @@ func Defaults(s Scenario) Options {
 		o.Rate = 1000
 	case Compression:
 		o.Size, o.Window, o.Duration, o.Warmup = 1024, 16_384, 2*time.Second, 300*time.Millisecond
+	case Jobs:
+		o.Members, o.Duration, o.Warmup = 8, 10*time.Second, 0
 	case Fanout:
 		o.Members = 10
 	case Connections:
@@ -146,7 +148,7 @@ func (o *Options) sequential() bool {
 }
 
 // grouped reports whether the readers are members of a group.
-func (o *Options) grouped() bool { return o.Scenario == Group || o.Group }
+func (o *Options) grouped() bool { return o.Scenario == Group || o.Scenario == Jobs || o.Group }
 
 // openLoop reports whether the loop is open: each record has a time at which it is due.
 func (o *Options) openLoop() bool { return o.Rate > 0 }

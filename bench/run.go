@@ -56,7 +56,7 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 var scenarios = map[Scenario]func(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error){
 	Pub: runFlow, E2E: runFlow, Latency: runFlow, Fanout: runFlow, Sub: runRetained, Group: runGroup,
 	Handshake: runHandshake, Connections: runIdle, Failover: runFailover,
-	Compression: runCompression,
+	Compression: runCompression, Jobs: runJobs,
 }
 
 // runOnce runs a scenario once, on its own topics.

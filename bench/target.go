@@ -23,7 +23,7 @@ type Target struct {
 	Notes       []string       // how the brokers differ from the defaults
 	ClientDelay time.Duration  // the round trip that Client.Dialer adds to connections; 0 = none
 	// Other is measured instead of Waxwing; nil = Client counts. It has one empty topic with one partition, whatever
-	// name a run gives it, and serves one run of Pub, Sub, E2E, Latency, Fanout or Group.
+	// name a run gives it, and serves one run of Pub, Sub, E2E, Latency, Fanout, Group or Jobs.
 	Other Broker
 	// StartBaseline starts handshake.ServeBaseline with a broker's certificate in its own process; nil = there is no
 	// such certificate.

@@ -29,17 +29,23 @@ var allJobs = []job{
 	{"share and acknowledge, 8 members", bench.Group, 1, 8, inFlight},
 	{"8 publish while 8 members share and acknowledge", bench.E2E, 8, 8, inFlight},
 	{"publish to subscriber, 1,000/s", bench.Latency, 1, 1, inFlight},
+	{"real jobs", bench.Jobs, 1, 8, inFlight},
 }
 
 // String is the name of the job in the flag -jobs, where commas separate the names.
 func (j job) String() string { return strings.ReplaceAll(j.name, ",", "") }
 
 // options make one pass over the records, without a warm-up. The other systems do not compress.
-func (j job) options(s *settings) bench.Options {
+func (j job) options(s *settings, k kind) bench.Options {
 	o := bench.Defaults(j.scenario)
 	o.Conns, o.Members, o.Window, o.Group = j.conns, j.members, j.window, j.scenario == bench.E2E
 	o.Messages, o.Duration, o.Warmup, o.Size, o.DisableCompression = s.records, 0, 0, s.size, true
 	switch {
+	case j.scenario == bench.Jobs:
+		o.Messages, o.Duration = 0, s.steady
+		if k.prefetch > 0 {
+			o.Hold = k.prefetch
+		}
 	case j.scenario == bench.Latency:
 		o.Messages, o.Duration = 0, s.steady
 	case j.window == 1:

@@ -66,7 +66,7 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.Uint64Var(&s.slow, "slow", 2_000, "records of each publisher that sends one at a time")
 	f.Var((*units.Duration)(&s.delay), "delay", "add this round trip between the nodes, such as 10ms")
 	s.steady, s.size = 5*time.Second, 256
-	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read")
+	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read, or jobs last")
 	f.Var((*units.Size)(&s.size), "size", "bytes of a record's body, at least 40; random")
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
@@ -164,7 +164,8 @@ func write(w io.Writer, results [][]*bench.Result) error {
 	}
 	for _, other := range results[1:] {
 		figures := slices.DeleteFunc(bench.Compare(results[0], other), func(c bench.Comparison) bool {
-			return c.Unit != "messages/s" && !slices.Contains([]string{"server CPU", "deliver p50", "deliver p99"}, c.Figure)
+			return c.Unit != "messages/s" &&
+				!slices.Contains([]string{"server CPU", "deliver p50", "deliver p99", "time over ideal"}, c.Figure)
 		})
 		if err := bench.WriteComparison(w, results[0], other, figures); err != nil {
 			return err
@@ -205,11 +206,13 @@ func (s *settings) once(ctx context.Context, dir string, k kind, j job) (_ *benc
 		return nil, err
 	}
 	r, err := bench.Run(ctx, &bench.Target{Name: k.name, Client: sys.client, Other: sys.other, Nodes: running.measured(),
-		Own: true, SameMachine: true, Notes: notes}, j.options(s))
+		Own: true, SameMachine: true, Notes: notes}, j.options(s, k))
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return nil, err
 	}
-	r.Runs[0].Rows[0].Name, r.Conditions.Durability = j.name, k.durability
+	if r.Conditions.Durability = k.durability; j.scenario != bench.Jobs { // that has a row for each mix
+		r.Runs[0].Rows[0].Name = j.name
+	}
 	if sys.other != nil {
 		state, err := running.handshake(ctx)
 		if err != nil {

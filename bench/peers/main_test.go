@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/bench"
 )
 
 // TestMain is a nats-server where a test starts this program as one.
@@ -41,6 +43,9 @@ func TestEveryJob(t *testing.T) {
 		t.Fatalf("%v\n%s", err, log)
 	}
 	for _, j := range allJobs {
+		if j.scenario == bench.Jobs {
+			j.name = "jobs of 1 ms"
+		}
 		for _, name := range systems {
 			if !hasResult(t, table, j.name, name) {
 				t.Errorf("no result %q of %s with its durability in\n%s", j.name, name, table)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os/exec"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/client"
 )
@@ -21,6 +23,7 @@ type kind struct {
 	name       string
 	durability string
 	nodes      int
+	prefetch   int // of a worker with real jobs; 0 = it needs none
 	start      func(context.Context, *settings, *servers) (system, error)
 	need       func() error // says what this machine lacks; nil = no requirements
 }
@@ -29,7 +32,9 @@ var kinds = []kind{
 	{name: "waxwing-3", durability: "fsynced by a majority of 3", nodes: 3, start: startWaxwing},
 	{name: "waxwing-1", durability: "fsynced on 1 node", nodes: 1, start: startWaxwing},
 	{name: "nats-3", durability: "raft log fsynced by a majority of 3 (sync_interval: always)",
-		nodes: 3, start: natsKind(true, false)},
+		nodes: 3, prefetch: jetstream.DefaultMaxMessages, start: natsKind(true, false)},
+	{name: "nats-3-prefetch-1", durability: "as nats-3", nodes: 3, prefetch: 1, start: natsKind(true, false)},
+	{name: "nats-3-prefetch-10", durability: "as nats-3", nodes: 3, prefetch: 10, start: natsKind(true, false)},
 	{name: "nats-3-fast", durability: "the same, fast batch publish", nodes: 3, start: natsKind(true, true)},
 	{name: "nats-3-default", durability: "page cache of a majority of 3, fsynced every 2 min",
 		nodes: 3, start: natsKind(false, false)},

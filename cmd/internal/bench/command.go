@@ -41,6 +41,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		scenario(a, bench.Pub, "Publish records, then read them all back and verify them"),
 		scenario(a, bench.Sub, "Read retained records"),
 		scenario(a, bench.Group, "Consume and acknowledge retained records as a consumer group"),
+		scenario(a, bench.Jobs, "Share jobs of 1 ms, of 1 s and of mixed lengths, and compare with an ideal queue"),
 		scenario(a, bench.E2E, "Publish and receive at the same time"),
 		scenario(a, bench.Latency, "Measure the time from publisher to subscriber at a fixed rate"),
 		scenario(a, bench.Handshake, "Compare a full TLS handshake per record, a resumed one, and a single connection"),
@@ -74,6 +75,12 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			return runBench(c.Context(), a, &f, o)
 		}}
+	if s == bench.Jobs {
+		f.sizeDist = "fixed"
+		f.target(c.Flags())
+		addJobsOptions(c.Flags(), &o)
+		return c
+	}
 	f.add(c.Flags())
 	if s != bench.Sub && s != bench.Group && s != bench.Compression {
 		c.Flags().StringVar(&f.hgrm, "hgrm", "",
@@ -112,6 +119,13 @@ func (f *runFlags) target(p *pflag.FlagSet) {
 func (f *runFlags) keyExchanges(p *pflag.FlagSet) {
 	p.StringSliceVar(&f.kex, "kex", []string{"pq", "x25519"},
 		"key exchanges to compare: pq (X25519MLKEM768), x25519, p256")
+}
+
+func addJobsOptions(p *pflag.FlagSet, o *bench.Options) {
+	p.IntVar(&o.Members, "members", o.Members, "number of workers, each with its own connection")
+	p.Var((*units.Duration)(&o.Duration), "duration", "how much work each worker gets in each mix, on average")
+	p.Uint64Var(&o.Seed, "seed", o.Seed, "seed for the places of the long jobs")
+	p.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
 }
 
 func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
