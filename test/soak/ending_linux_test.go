@@ -87,6 +87,7 @@ func (l *load) kept(durable *History) Recovery {
 // finish stops the writers, lets everybody else reach the end, reads from each of the nodes, and closes the clients.
 func (l *load) finish(ids []string) *History {
 	l.writers.end()
+	l.finishJobs()
 	offsets := map[string]int64{}
 	l.await("the groups to reach the end", func(ctx context.Context) error {
 		positions, err := l.positions(ctx)

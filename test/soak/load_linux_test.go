@@ -29,6 +29,9 @@ var workloads = []struct {
 	{"guest writer", true, writeEvents("guest", publishNative)},
 	{"price writer", true, writePrices},
 	{"throttled writer", true, writeBulk},
+	{"job writer", true, writeJobs},
+	{"job worker-1", false, runJobs("native", 1)},
+	{"job worker-2", false, runJobs("https", 4)},
 	{"native reader", false, followNative},
 	{"https reader", false, followHTTPS},
 	{"kafka reader", false, followKafka},
@@ -53,6 +56,7 @@ type load struct {
 	native  map[string]*client.Client // by identity; each renews the certificate for all protocols
 	admin   *client.Client
 	kafka   *kgo.Client
+	jobs    jobLog
 
 	partitions atomic.Uint32 // of events
 	behind     atomic.Bool   // writers wait for the slowest reader, so that a slow machine needs no more disk
@@ -92,7 +96,7 @@ func newLoad(s *site, members []string) *load {
 
 // start starts all workloads. Readers continue the logs in kept.
 func (l *load) start(kept Logs) {
-	l.journal = newJournal(kept)
+	l.journal, l.jobs.runs = newJournal(kept), map[int64]int{}
 	l.await("count the partitions", func(ctx context.Context) error {
 		info, err := l.admin.Topics().Get(ctx, events)
 		l.partitions.Store(info.Partitions)

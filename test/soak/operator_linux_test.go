@@ -45,23 +45,29 @@ quotas:
 `, identityOf("*"), identityOf("guest"), denied, identityOf(bulk), bulkQuota>>10)
 }
 
-// create creates the topics and the native group.
+// create creates the topics and the native groups.
 func (l *load) create() {
 	for name, spec := range map[string]client.TopicSpec{
 		events:      {Partitions: 2},
 		debits:      {Partitions: outputPartitions},
 		credits:     {Partitions: outputPartitions},
 		deadLetters: {},
+		jobs:        {Queue: true},
 		prices:      {Compact: true, TombstoneAge: time.Minute},
 		bulk:        {MaxAge: 5 * time.Second},
 	} {
 		l.createTopic(name, spec)
 	}
-	l.await("create the group", func(ctx context.Context) error {
-		_, _, err := l.admin.Groups().Create(ctx, handlers, client.GroupSpec{Topics: []string{events}, AckWait: ackWait,
-			Backoff: []time.Duration{100 * time.Millisecond}, DeadLetter: deadLetters}, client.Earliest())
-		return err
-	})
+	for name, spec := range map[string]client.GroupSpec{
+		handlers: {Topics: []string{events}, DeadLetter: deadLetters},
+		jobs:     {Topics: []string{jobs}, MaxDeliver: 2},
+	} {
+		spec.AckWait, spec.Backoff = ackWait, []time.Duration{100 * time.Millisecond}
+		l.await("create the group "+name, func(ctx context.Context) error {
+			_, _, err := l.admin.Groups().Create(ctx, name, spec, client.Earliest())
+			return err
+		})
+	}
 }
 
 func (l *load) createTopic(name string, spec client.TopicSpec) {

@@ -50,8 +50,9 @@ type site struct {
 	https  map[string]*httpsClient // by identity
 	key    string                  // the current line of the key file
 
-	standbyConfig []byte   // without the settings for its renewal
-	stopping      sync.Map // has the processes that may end
+	standbyConfig []byte    // without the settings for its renewal
+	issued        time.Time // when issue last ran
+	stopping      sync.Map  // has the processes that may end
 }
 
 // newSite writes all files.
@@ -103,11 +104,14 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
+const certificateTTL = 2 * time.Minute
+
 // issue writes a short certificate. Its files are links into a folder of its own, because a renewal locks the folder
 // while it waits for an answer.
 func (s *site) issue(r ca.Request) {
-	r.TTL = 2 * time.Minute
+	r.TTL = certificateTTL
 	s.must(s.Issue(r))
+	s.issued = time.Now()
 	f, dir := s.FilesOf(r.Name), s.File("certificate-"+r.Name)
 	s.must(os.Mkdir(dir, 0o700))
 	for _, file := range []string{f.Cert, f.Key} {

@@ -51,6 +51,7 @@ func soak(t *testing.T, seed uint64, e ending) {
 	old.create()
 	old.start(nil)
 	old.awaitCaughtUp(nodes)
+	maintain(old, seed)
 	disturb(old, seed)
 
 	s.logf("the site is lost; the way back is a %s", e.name)
