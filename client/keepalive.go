@@ -25,8 +25,8 @@ func (d *Delivery) KeepAlive() (stop func()) {
 	return stop
 }
 
-// KeepAliveContext is KeepAlive, and also returns a context for the work. It ends with ctx, with stop, or with the cause
-// ErrLeaseLost: when the broker says that the lease has ended, when the consumer ends, when it has been without a
+// KeepAliveContext is KeepAlive, and also returns a context for the work. It ends with ctx, with stop, or with the
+// cause ErrLeaseLost: when the broker says that the lease has ended, when the consumer ends, when it has been without a
 // connection for 5 s, or when the broker has not answered for as long as a lease lasts, and at least 5 s. Call it
 // once for a delivery.
 func (d *Delivery) KeepAliveContext(ctx context.Context) (_ context.Context, stop func()) {

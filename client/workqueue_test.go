@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// workQueue is the topic "orders" with the group "billing", in a bubble. The body of a record is how long its job takes.
+// workQueue is the topic "orders" with the group "billing", in a bubble. A record says how long its job takes.
 type workQueue struct {
 	*brokertest.Cluster
 	t     *testing.T
@@ -409,7 +409,8 @@ func TestGroupShowsItsJobs(t *testing.T) {
 			work[0].AgeMs < 2_900 || work[0].Member != info.Members.List[0].ID {
 			t.Errorf("the work is %+v", work)
 		}
-		if len(retries) != 1 || retries[0].Reason != "no database" || time.Until(retries[0].Due).Round(time.Second) != 57*time.Second {
+		if len(retries) != 1 || retries[0].Reason != "no database" ||
+			time.Until(retries[0].Due).Round(time.Second) != 57*time.Second {
 			t.Errorf("the retries are %+v", retries)
 		}
 		if info.Scheduled.Count != 1 || len(info.Scheduled.List) != 1 {
