@@ -256,7 +256,7 @@ func TestOnlyTheCulpritDies(t *testing.T) {
 func TestNewJobsGetAShareBesideRetries(t *testing.T) {
 	lane.Slow(t)
 	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
-		q.add(30, time.Millisecond)
+		q.add(10, 0)
 		q.work(q.connect("a", nil), client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
 			if d.Offset >= 10 {
 				return nil
@@ -264,7 +264,9 @@ func TestNewJobsGetAShareBesideRetries(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			return errors.New("no database")
 		})
-		if done := q.doneAfter(210 * time.Second); done != 20 || q.runs["0@0"] < 2 {
+		time.Sleep(205 * time.Second)
+		q.add(20, time.Millisecond)
+		if done := q.doneAfter(20 * time.Second); done != 20 || q.runs["0@0"] < 2 {
 			t.Errorf("%d good jobs are done, and the runs are %v", done, q.runs)
 		}
 	})
