@@ -74,7 +74,7 @@ func TestQueueKeepsOnlyWhatIsNeeded(t *testing.T) {
 	})
 }
 
-func TestQueueRefusesWhatWouldLoseRecords(t *testing.T) {
+func TestQueueLosesNoUnseenRecord(t *testing.T) {
 	withWorkQueue(t, 0, client.GroupSpec{DeadLetter: "dead"}, func(t *testing.T, q *workQueue) {
 		c, ctx := q.admin, t.Context()
 		refused := func(err error, text string) {
@@ -97,7 +97,7 @@ func TestQueueRefusesWhatWouldLoseRecords(t *testing.T) {
 		check(t, errOf(c.Groups().Create(ctx, "some", some, client.Latest())))
 		check(t, c.Groups().Delete(ctx, "billing"))
 		refused(errOf(c.Groups().Create(ctx, "second", some, client.Earliest())), "needs a group without filters")
-		refused(errOf(c.Groups().Create(ctx, "second", all, client.Latest())), "start at the earliest record")
+		check(t, errOf(c.Groups().Create(ctx, "late", all, client.Latest())))
 		time.Sleep(time.Minute)
 		check(t, errOf(c.Groups().Create(ctx, "billing", all, client.Earliest())))
 		if lag := q.info().Lag.Records; lag != 3 {

@@ -61,6 +61,7 @@ func (c *Cursor) item(key *cursorKey) itemFields {
 		codec.Uint(f, &key.partition)
 		codec.Uint(f, &key.group)
 		codec.UintMax(f, &c.AckFloor, math.MaxInt64)
+		codec.UintMax(f, &c.start, math.MaxInt64)
 		f.Uints(&c.Lost, &c.Retries, &c.Dead, &c.Replays)
 	}
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"iter"
@@ -94,10 +95,10 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	if r, ok := m.usage.groups.check(c.By, 1, all, half(all), LimitGroups, "groups"); !ok {
 		return r
 	}
-	starts := m.starts(c)
-	if err := m.checkFirstGroup(c, starts); err != nil {
+	if err := m.checkFilters(&c.Spec, &GroupSpec{}); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+	starts := m.starts(c)
 	if r, ok := m.positionRoom(c.By, len(starts)); !ok || m.trial {
 		return r
 	}
@@ -137,7 +138,7 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 		return r
 	}
 	spec, err := setting.Group.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
-	if err != nil {
+	if err := cmp.Or(err, m.checkFilters(&spec, &old.Spec)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	g := *old
@@ -301,14 +302,13 @@ func (m *Machine) place(g *Group, starts []Position, fresh bool) {
 		if part == nil || !g.Spec.Matches(part.name) {
 			continue
 		}
-		c := m.cursor(g, part)
+		c, floor := m.cursor(g, part), min(max(s.Offset, part.low), part.next)
 		if fresh { // records that retention deleted before the group got the topic do not count as lost
-			c.Lost = 0
+			c.Lost, c.start = 0, floor
 		}
-		floor := min(max(s.Offset, part.low), part.next)
 		*c = Cursor{AckFloor: floor, Lost: c.Lost, Retries: c.Retries, Dead: c.Dead, Replays: c.Replays, edit: c.edit,
 			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next),
-			letters: c.letters.without(c.edit, floor, part.next)}
+			letters: c.letters.without(c.edit, floor, part.next), start: min(c.start, floor)}
 	}
 }
 

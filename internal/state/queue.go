@@ -82,8 +82,8 @@ func (v *View) kafkaTopics(g *KafkaGroup) map[topic.Name]bool {
 // OffsetRange is the offsets from From to End-1.
 type OffsetRange struct{ From, End topic.Offset }
 
-// Needed returns the records of a partition that must be kept, in order: those that a group has not settled, and dead
-// ones that can be replayed. The ranges do not touch, and the last one has no end.
+// Needed returns the records of a partition that must be kept, in order: those that a group has not settled, dead ones
+// that can be replayed, and those before the start of all groups. The ranges do not touch, and the last one has no end.
 func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 	list := []OffsetRange{{q.view.Stable(id), math.MaxInt64}}
 	for _, g := range q.kafka {
@@ -93,8 +93,15 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 		}
 		list = append(list, OffsetRange{from, math.MaxInt64})
 	}
+	start := topic.Offset(math.MaxInt64)
 	for _, g := range q.groups {
-		list = q.view.appendNeeded(list, g, id)
+		c, _ := q.view.Cursor(g.ID, id)
+		if list = q.view.appendNeeded(list, g, c); len(g.Spec.Filters) == 0 && g.Spec.Matches(q.Name) {
+			start = min(start, c.start)
+		}
+	}
+	if p, _ := q.view.Partition(id); len(q.kafka) == 0 && start > p.Low {
+		list = append(list, OffsetRange{p.Low, start})
 	}
 	slices.SortFunc(list, func(a, b OffsetRange) int { return cmp.Compare(a.From, b.From) })
 	merged := list[:1]
@@ -108,8 +115,7 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 	return merged
 }
 
-func (v *View) appendNeeded(list []OffsetRange, g *Group, id topic.PartitionID) []OffsetRange {
-	c, _ := v.Cursor(g.ID, id)
+func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRange {
 	unsettled := c.AckFloor
 	for from, end := range c.SettledAbove() {
 		list, unsettled = append(list, OffsetRange{unsettled, from}), end
@@ -147,25 +153,15 @@ func (v *View) inQueue(id topic.PartitionID) bool {
 	return ok && t.Spec.Queue
 }
 
-// checkFirstGroup refuses a group that would be the only one of a queue and would not get all its records.
-func (m *Machine) checkFirstGroup(c *CreateGroup, starts []Position) (err error) {
-	skips := map[topic.Name]bool{}
-	for _, s := range starts {
-		if part := m.parts[s.Partition]; part != nil && min(s.Offset, part.next) > part.low {
-			skips[part.name] = true
-		}
-	}
-	if len(skips) == 0 && len(c.Spec.Filters) == 0 {
+// checkFilters refuses a group with filters that would become the only one of a queue, which would never empty.
+func (m *Machine) checkFilters(s, before *GroupSpec) (err error) {
+	if len(s.Filters) == 0 {
 		return nil
 	}
 	consumed := m.next.Queues()
-	m.next.TopicsOf(&c.Spec, func(t *Topic) bool {
-		switch {
-		case !t.Spec.Queue || slices.ContainsFunc(consumed, func(q *Queue) bool { return q.Name == t.Name }):
-		case skips[t.Name]:
-			err = fmt.Errorf("the queue %s would delete the records that its first group skips; "+
-				"start at the earliest record, or purge the topic first", t.Name)
-		case len(c.Spec.Filters) > 0:
+	m.next.TopicsOf(s, func(t *Topic) bool {
+		if t.Spec.Queue && !before.Matches(t.Name) &&
+			!slices.ContainsFunc(consumed, func(q *Queue) bool { return q.Name == t.Name }) {
 			err = fmt.Errorf("the queue %s needs a group without filters first, since no other gets all its records; "+
 				"or use one queue for each kind of record", t.Name)
 		}
