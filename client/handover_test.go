@@ -13,14 +13,17 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// renewer supplies certificates of 15 s, each after 10 s.
-type renewer struct{ *identitytest.PKI }
+// renewer supplies a certificate every 10 s.
+type renewer struct {
+	*identitytest.PKI
+	ttl time.Duration
+}
 
 func (renewer) String() string { return "renewer" }
 
 func (r renewer) Watch(ctx context.Context, update func(*identity.Credentials, error)) {
 	for range tick.NowAndEvery(ctx, 10*time.Second) {
-		cert := r.Must(ca.Request{Name: "app", TTL: 15 * time.Second})
+		cert := r.Must(ca.Request{Name: "app", TTL: r.ttl})
 		update(&identity.Credentials{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: r.RootsPEM()}, nil)
 	}
 }
@@ -31,7 +34,7 @@ func TestRenewalsGoUnnoticed(t *testing.T) {
 		const records = 320
 		time.Sleep(3 * time.Second) // the leader notes where clients reach each node
 		w := q.connect("app", func(o *client.Options) {
-			o.CertPEM, o.KeyPEM, o.CAPEM, o.Provider = nil, nil, nil, renewer{q.PKI}
+			o.CertPEM, o.KeyPEM, o.CAPEM, o.Provider = nil, nil, nil, renewer{q.PKI, 15 * time.Second}
 			o.Servers = []string{q.Followers()[0].Addr, q.Leader().Addr}
 			o.OnEvent = func(e client.Event) {
 				if _, lost := e.(*client.DisconnectedEvent); lost {
@@ -65,5 +68,22 @@ func TestRenewalsGoUnnoticed(t *testing.T) {
 		if n := len(w.conns); n < 8 || n > 10 {
 			t.Errorf("%d connections, want two for each certificate", n)
 		}
+	})
+}
+
+// slowWriter takes 20 s for its first write.
+type slowWriter struct{ once sync.Once }
+
+func (w *slowWriter) Write(p []byte) (int, error) {
+	w.once.Do(func() { time.Sleep(20 * time.Second) })
+	return len(p), nil
+}
+
+func TestSnapshotOutlastsARenewal(t *testing.T) {
+	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
+		w := q.connect("app", func(o *client.Options) {
+			o.CertPEM, o.KeyPEM, o.CAPEM, o.Provider = nil, nil, nil, renewer{q.PKI, time.Minute}
+		})
+		check(t, errOf(w.SaveSnapshot(t.Context(), &slowWriter{}, client.SnapshotOptions{})))
 	})
 }

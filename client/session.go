@@ -43,7 +43,7 @@ type session struct {
 	in      *activityReader
 	useful  atomic.Bool   // an acknowledgement or records came
 	retired atomic.Bool   // the client has moved to another session, and this one only finishes its work
-	calls   atomic.Int64  // requests that responders are handling
+	calls   atomic.Int64  // requests that responders are handling, and snapshots that are being saved
 	wake    chan struct{} // cap 1: there is something to write
 	done    chan struct{} // closed by fail
 	wg      sync.WaitGroup

@@ -54,6 +54,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
+	s.calls.Add(1)
+	defer s.calls.Add(-1)
 	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout, &protocol.SnapshotOpen{Recipients: o.Recipients})
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
