@@ -175,7 +175,7 @@ type GroupRetry struct {
 // GroupScheduled describes the scheduled records for the topics of a group.
 type GroupScheduled struct {
 	Count uint64            `json:"count"`
-	List  []ScheduledRecord `json:"list" doc:"At most 50: those that are due first."`
+	List  []ScheduledRecord `json:"list" doc:"At most 50: those that are due first. Only with the right consume."`
 }
 
 // Kafka reports whether the group belongs to Kafka clients.

@@ -188,6 +188,7 @@ func (v *View) putScheduled(s *Scheduled) {
 	v.scheduledByOffset.set(s.At, s)
 	v.scheduled.set(s.ID, s)
 	v.due.set(s.dueKey(), s)
+	v.scheduledFor.set(s.Target, v.ScheduledFor(s.Target)+1)
 }
 
 // removeScheduled removes a scheduled record.
@@ -195,6 +196,17 @@ func (v *View) removeScheduled(s *Scheduled) {
 	v.scheduled.delete(s.ID)
 	v.due.delete(s.dueKey())
 	v.scheduledByOffset.delete(s.At)
+	if n := v.ScheduledFor(s.Target); n > 1 {
+		v.scheduledFor.set(s.Target, n-1)
+	} else {
+		v.scheduledFor.delete(s.Target)
+	}
+}
+
+// ScheduledFor returns how many scheduled records will be appended to a partition.
+func (v *View) ScheduledFor(id topic.PartitionID) uint64 {
+	n, _ := v.scheduledFor.get(id)
+	return n
 }
 
 // oldestScheduled is the lowest offset of the schedule that must be kept.

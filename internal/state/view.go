@@ -50,9 +50,10 @@ type View struct {
 	tickets         []TicketKey            // newest first; never changed in place
 	skipped         []Skipped              // by index; never changed in place
 
-	scheduled         btree[topic.Offset, *Scheduled] // by id
-	due               btree[string, *Scheduled]       // by dueKey
-	scheduledByOffset btree[topic.Offset, *Scheduled] // by At
+	scheduled         btree[topic.Offset, *Scheduled]  // by id
+	due               btree[string, *Scheduled]        // by dueKey
+	scheduledByOffset btree[topic.Offset, *Scheduled]  // by At
+	scheduledFor      btree[topic.PartitionID, uint64] // how many, by Target
 
 	transactions, openTransactions btree[string, *Transaction]      // by transactionKey
 	idleTransactions               btree[string, *Transaction]      // the others, by idleKey
@@ -77,6 +78,7 @@ func (v *View) freeze() {
 	v.scheduled.freeze()
 	v.due.freeze()
 	v.scheduledByOffset.freeze()
+	v.scheduledFor.freeze()
 	v.transactions.freeze()
 	v.openTransactions.freeze()
 	v.idleTransactions.freeze()

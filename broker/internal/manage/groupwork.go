@@ -21,14 +21,16 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 		held[w.GroupRecord] = true
 		return !session.MayUse(subject, topic.Name(w.Topic))
 	})
-	visible := map[topic.PartitionID]bool{}
+	consumed, listed := map[topic.PartitionID]bool{}, uint64(0)
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if !session.MayUse(subject, t.Name) {
 			return true
 		}
 		reasons := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow // they may quote records
 		for i, id := range t.Partitions {
-			visible[id] = true
+			if info.Scheduled.Count += view.ScheduledFor(id); reasons {
+				consumed[id], listed = true, listed+view.ScheduledFor(id)
+			}
 			cur, _ := view.Cursor(g.ID, id)
 			for at, a := range cur.Attempts() {
 				r := protocol.GroupRetry{Due: codec.TimeOf(a.DueMs), GroupRecord: protocol.GroupRecord{Topic: string(t.Name),
@@ -44,10 +46,10 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 		return true
 	})
 	for s := range view.ScheduleByTime() {
-		if !visible[s.Target] {
-			continue
+		if uint64(len(info.Scheduled.List)) == min(listed, protocol.GroupRecordsMax) {
+			break
 		}
-		if info.Scheduled.Count++; info.Scheduled.Count <= protocol.GroupRecordsMax {
+		if consumed[s.Target] {
 			target, _ := view.Partition(s.Target)
 			info.Scheduled.List = append(info.Scheduled.List, protocol.ScheduledRecord{ID: uint64(s.ID),
 				Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs)})
