@@ -50,7 +50,11 @@ func newPlan(ctx context.Context, c *client.Client, m *manifest, prune string) (
 	for _, name := range slices.Sorted(maps.Keys(m.topics)) {
 		p.compareTopic(name, m.topics[name])
 	}
-	for _, name := range slices.Sorted(maps.Keys(m.groups)) {
+	groups := slices.Sorted(maps.Keys(m.groups))
+	slices.SortStableFunc(groups, func(a, b string) int { // a queue needs a group without filters first
+		return min(len(m.groups[a].spec.Filters), 1) - min(len(m.groups[b].spec.Filters), 1)
+	})
+	for _, name := range groups {
 		p.compareGroup(name, m.groups[name])
 	}
 	if prune != "" {

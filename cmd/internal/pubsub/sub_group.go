@@ -34,11 +34,16 @@ func (o *SubOptions) checkGroup() error {
 	return nil
 }
 
+// openMax is how many records are printed and not settled with --ack manual and none.
+const openMax = 256
+
 // window returns how many records the member may hold: no more than it will handle.
 func (o *SubOptions) window() int {
 	window := client.DefaultConsumeWindow
 	if o.exec != "" { // a command takes longer than a delivery
 		window = o.concurrency
+	} else if o.ack != "auto" {
+		window = openMax
 	}
 	return min(cmp.Or(o.Count, window), window)
 }
@@ -119,7 +124,7 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 	case "manual":
 		m = newManualAcks(a)
 		p.handles = true
-		defer m.releaseIfEnded(ctx)
+		defer m.release()
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()

@@ -108,14 +108,12 @@ func (m *manualAcks) wait(ctx context.Context) {
 	}
 }
 
-// releaseIfEnded returns the open records without counting their deliveries, if the member was told to stop.
-func (m *manualAcks) releaseIfEnded(ctx context.Context) {
+// release returns the open records without counting their deliveries.
+func (m *manualAcks) release() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if ctx.Err() != nil {
-		for _, d := range m.held {
-			d.Release()
-		}
+	for _, d := range m.held {
+		d.Release()
 	}
 }
 
