@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -171,7 +170,7 @@ func (c *Client) connectLoop(ctx context.Context, s *session) {
 func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 	rejoinBy := time.Now().Add(protocol.RejoinTime)
 	next := func() time.Duration {
-		if time.Now().Before(rejoinBy) && slices.ContainsFunc(streamsOf[*Consumer](c), (*Consumer).holdsRecords) {
+		if time.Now().Before(rejoinBy) && c.holdsRecords() {
 			return backoffMin/2 + rand.N(rejoinPauseMax)
 		}
 		return wait.next()

@@ -236,6 +236,10 @@ func (k *Consumer) detachLocked() {
 // rejoinPauseMax limits the pauses between attempts to come back while a member can still keep its records.
 const rejoinPauseMax = 250 * time.Millisecond
 
+func (c *Client) holdsRecords() bool {
+	return slices.ContainsFunc(streamsOf[*Consumer](c), (*Consumer).holdsRecords)
+}
+
 func (k *Consumer) holdsRecords() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()

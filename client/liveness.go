@@ -13,11 +13,13 @@ import (
 // to PING does not.
 
 const (
-	answerProbeAfter  = time.Second     // silence before a probe, with an unanswered request
+	answerProbeAfter  = time.Second     // silence before a probe, with an unanswered request or a held record
 	deliverProbeAfter = 5 * time.Second // the same with a subscription, a group member or a responder
 	// How long to wait for the answer. It counts ticks so that time while the client itself was suspended does not
 	// count.
 	pongTicks = 4
+	// The same while a member holds records: it must be at another node within protocol.RejoinTime.
+	holdingPongTicks = 2
 )
 
 // activityReader reads from a connection, and notes when any bytes arrive, even part of a large frame.
@@ -48,7 +50,7 @@ func (s *session) checkLiveness(now time.Time, keepAlive time.Duration) {
 	switch {
 	case s.in.heard.Swap(false):
 		q.heard, q.pinged = now, 0
-	case q.pinged > pongTicks:
+	case q.pinged > pongTicks, q.pinged > holdingPongTicks && s.client.holdsRecords():
 		s.fail(errNoAnswer)
 	case q.pinged > 0 && s.isSending():
 		q.pinged = 1
@@ -63,7 +65,7 @@ func (s *session) checkLiveness(now time.Time, keepAlive time.Duration) {
 
 // probeAfter is how long the broker may be silent before it is probed.
 func (s *session) probeAfter() time.Duration {
-	waits := s.client.producer.waitsFor(s)
+	waits := s.client.producer.waitsFor(s) || s.client.holdsRecords()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -92,11 +93,11 @@ func TestSuspectIdlesOtherHandlersOnlyBriefly(t *testing.T) {
 
 func TestWorkerLeavesAnIsolatedNodeInTime(t *testing.T) {
 	lane.Slow(t)
-	for _, role := range []string{"follower", "leader"} {
+	for _, role := range []string{"follower", "leader", "silent follower", "silent leader"} {
 		t.Run(role, func(t *testing.T) {
 			withWorkQueue(t, 3, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 				isolated, other := q.Followers()[0], q.Followers()[1]
-				if role == "leader" {
+				if strings.HasSuffix(role, "leader") {
 					isolated = q.Leader()
 				}
 				q.work(q.connect("a", at(isolated, other)), client.ConsumeOptions{}, nil)
@@ -106,6 +107,10 @@ func TestWorkerLeavesAnIsolatedNodeInTime(t *testing.T) {
 				q.work(q.connect("b", at(other)), client.ConsumeOptions{}, nil)
 				q.isolate(isolated.ID, q.Peers.Hold)
 				defer q.isolate(isolated.ID, q.Peers.Release)
+				if strings.HasPrefix(role, "silent") {
+					q.Clients.Hold(isolated.ID+".client", "a")
+					defer q.Clients.Release(isolated.ID+".client", "a")
+				}
 				q.after(20*time.Second, 1)
 			})
 		})
@@ -160,5 +165,18 @@ func TestForgedHeldRecordBlocksNoJob(t *testing.T) {
 		q.after(time.Second, 0)
 		liar.Conn.Close()
 		q.after(10*time.Second, 1)
+	})
+}
+
+func TestLateAckCountsForASuspect(t *testing.T) {
+	withWorkQueue(t, 0, client.GroupSpec{MaxDeliver: 1}, func(t *testing.T, q *workQueue) {
+		q.add(2, 0)
+		k := openConsumer(t, q.admin, 0)
+		held := []*client.Delivery{next(t, k), next(t, k)}
+		check(t, errOf(q.admin.Groups().Pause(t.Context(), "billing", true)))
+		time.Sleep(time.Minute)
+		for _, d := range held {
+			check(t, d.AckSync(t.Context()))
+		}
 	})
 }

@@ -77,8 +77,9 @@ type Table struct {
 	next      waiting // have not failed: returned, replayed, or first in the queue of their key
 	retries   waiting
 	suspects  waiting
-	retryLead time.Duration // see retryLeadMax
-	hiddenDue time.Time     // when Take can lease a record that is not first in its line
+	uncounted map[Record]uint64 // the last delivery of each suspect that waits, if that did not count
+	retryLead time.Duration     // see retryLeadMax
+	hiddenDue time.Time         // when Take can lease a record that is not first in its line
 
 	// By key: its checked records that may still be unsettled, in order. The first is leased or waiting; the others
 	// follow one by one.
@@ -89,7 +90,8 @@ type Table struct {
 // New returns an empty table. maxInFlight 0 means no limit. With 1, a failed record is delivered again before any
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
-	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{}}
+	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{},
+		uncounted: map[Record]uint64{}}
 }
 
 // NewMarked returns a table that only leases records with a mark (Learn), and those with the same key one after the
@@ -127,6 +129,7 @@ func (t *Table) dropIfEmpty(h *holder) {
 // hold adds a lease that is not settling.
 func (t *Table) hold(r Record, h held) {
 	t.held.Set(uint64(r.Partition), int64(r.Offset), h)
+	delete(t.uncounted, r)
 	h.holder.held++
 	h.holder.active++
 	t.endAt(h.until)
@@ -289,7 +292,7 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 			t.Done(r, time.Time{})
 		}
 		return Settled
-	case h == nil && attempt > c.Attempt(r.Offset).Count: // nobody holds it, so that delivery never happened
+	case h == nil && attempt > max(c.Attempt(r.Offset).Count, t.uncounted[r]): // that delivery never happened
 		return Stale
 	case h == nil:
 		t.Register(now, m, r, attempt, true)
@@ -333,6 +336,7 @@ func (t *Table) Done(r Record, due time.Time) {
 // Return ends a lease whose delivery does not count. The record is leased again before new ones.
 func (t *Table) Return(r Record) {
 	if h := t.heldAt(r); h != nil && h.suspect {
+		t.uncounted[r] = h.attempt
 		t.requeue(&t.suspects, r, h, t.now)
 	} else if h != nil {
 		t.requeue(&t.next, r, h, time.Time{})
