@@ -58,7 +58,7 @@ func (p *parser) setting(n *yaml.Node, v setting.Value) {
 // autoTopics reads one pattern or a list of them.
 func (p *parser) autoTopics(n *yaml.Node, into *[]topic.Pattern) {
 	one := func(_ int, item *yaml.Node) {
-		if pattern, ok := parsed(p, item, "a pattern", topic.ParsePattern); ok {
+		if pattern, ok := parsed(p, item, "a pattern", namePatterns); ok {
 			*into = append(*into, pattern)
 			p.countPattern(item)
 		}

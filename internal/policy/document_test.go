@@ -401,12 +401,15 @@ func FuzzCompile(f *testing.F) {
 	})
 }
 
-// A pattern that looks like a prefix would never match, and a deny rule with it would deny nothing.
+// Another spelling would never match, and a deny rule with it would deny nothing.
 func TestPatternsOfIDsHaveOneSpelling(t *testing.T) {
 	for rule, valid := range map[string]bool{
 		`{verbs: [consume], groups: ["%2A"]}`:      true,
 		`{verbs: [manage], topics: ["50%25.%2A"]}`: true,
-		`{verbs: [consume], groups: ["shop::*"]}`:  false,
+		`{verbs: [consume], groups: ["shop::*"]}`:  true,
+		`{verbs: [consume], groups: ["a*.b"]}`:     false,
+		`{verbs: [consume], groups: ["a**"]}`:      false,
+		`{verbs: [consume], groups: ["a%2*"]}`:     false,
 		`{verbs: [consume], groups: [">.a"]}`:      false,
 		`{verbs: [consume], groups: ["a%20b"]}`:    false,
 		`{verbs: [consume], groups: ["%2a"]}`:      false,
@@ -430,5 +433,34 @@ func TestEmptySegmentsSurpriseNoRule(t *testing.T) {
 	}
 	if got := p.StorageQuotas(nil, ".a"); len(got) != 1 {
 		t.Errorf("%d quotas apply, want 1", len(got))
+	}
+}
+
+func TestPrefixesInEveryPlace(t *testing.T) {
+	const document = `
+bindings:
+  - identity: "spiffe://x/client/{name}"
+    allow:
+      - {verbs: [publish, consume], topics: ["billing-app-*", "{name}.app-*"], groups: ["shop::*", "50%25*"]}
+      - {verbs: [transact], transactional_ids: ["billing-app-*"]}
+auto_create: [{topics: "billing-app-*"}]
+quotas: [{topics: "billing-app-*", storage: 1GiB}]
+tests:
+  - identity: spiffe://x/client/a
+    can: ["publish billing-app-x.y", "publish billing-app-x.>", "publish a.app-1", "consume group:shop::1",
+      "consume group:50%25off", "transact billing-app-0_1"]
+    cannot: ["publish billing-app", "publish billing-apple", "publish ab.app-1", "publish *", "consume group:shop:1"]
+  - {topic: billing-app-x.y, storage: 1GiB}
+`
+	p, err := policy.Compile([]byte(document), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if failures := p.Test(); len(failures) > 0 {
+		t.Error(failures)
+	}
+	_, err = policy.Compile([]byte(strings.Replace(document, "{name}.app-*", "{name}-*", 1)), 1)
+	if err == nil || !strings.Contains(err.Error(), "begins alike") {
+		t.Errorf("a may reach the topics of a-b: %v", err)
 	}
 }

@@ -17,11 +17,11 @@ import (
 
 // The brute-force model of A-02: a finite world of names, in which the language of a
 // pattern is the set of names that it matches, by the plainest definition. Patterns have
-// at most 3 segments of {a, b, *, >}; names at most 5 of {a, b, c}. c is in no pattern
-// and 5 is longer than any: what holds in this world holds in the endless one.
+// at most 3 segments of {a, b, *, >}, and those of rules may end in a* or b*; names have at most 4 of {a, b, ac, c}.
+// c is in no pattern and 4 is longer than any: what holds in this world holds in the endless one.
 
 const (
-	worldDepth   = 5
+	worldDepth   = 4
 	patternDepth = 3
 )
 
@@ -51,12 +51,13 @@ func (s set) size() (n int) {
 type world struct {
 	names     []topic.Name
 	patterns  []string
+	prefixes  []string
 	languages map[string]set
 }
 
 func newWorld() *world {
 	w := &world{languages: map[string]set{}}
-	for _, n := range words([]string{"a", "b", "c"}, worldDepth) {
+	for _, n := range words([]string{"a", "b", "ac", "c"}, worldDepth) {
 		w.names = append(w.names, topic.Name(n))
 	}
 	for _, p := range words([]string{"a", "b", "*", ">"}, patternDepth) {
@@ -65,6 +66,9 @@ func newWorld() *world {
 		}
 		w.patterns = append(w.patterns, p)
 		w.languages[p] = w.language(p)
+		if strings.HasSuffix(p, "a") || strings.HasSuffix(p, "b") {
+			w.prefixes, w.languages[p+"*"] = append(w.prefixes, p+"*"), w.language(p+"*")
+		}
 	}
 	return w
 }
@@ -100,6 +104,8 @@ func matches(p, n []string) bool {
 		return len(p) == len(n)
 	case p[0] == ">":
 		return true
+	case p[0] == "a*" || p[0] == "b*":
+		return n[0][0] == p[0][0]
 	}
 	return (p[0] == "*" || p[0] == n[0]) && matches(p[1:], n[1:])
 }
@@ -135,9 +141,9 @@ func drawPolicy(rt *rapid.T, w *world) modelPolicy {
 			viaTwo: rapid.Bool().Draw(rt, "second"),
 		}
 		for range rapid.IntRange(1, 4).Draw(rt, "patterns") {
-			p := rapid.SampledFrom(w.patterns).Draw(rt, "pattern")
+			p := rapid.SampledFrom(slices.Concat(w.patterns, w.prefixes)).Draw(rt, "pattern")
 			if !r.viaTwo && rapid.IntRange(0, 3).Draw(rt, "template") == 0 {
-				p = strings.ReplaceAll(p, "b", "{n}")
+				p = strings.NewReplacer("b*", "b*", "b", "{n}").Replace(p)
 			}
 			r.topics = append(r.topics, p)
 		}
@@ -223,7 +229,7 @@ func (m *modelPolicy) languages(w *world, v policy.Verb, groups bool) (allow, de
 // wholly denied. A million cases.
 func TestLanguageModel(t *testing.T) {
 	w := newWorld()
-	if len(w.names) != 363 || len(w.patterns) != 52 {
+	if len(w.names) != 340 || len(w.patterns) != 52 {
 		t.Fatalf("%d names, %d patterns", len(w.names), len(w.patterns))
 	}
 	cases, allowed := 0, 0

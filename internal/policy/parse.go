@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"go.yaml.in/yaml/v4"
-
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // parser reads a document from YAML nodes. It names rules by their position.
@@ -76,23 +74,23 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	p.fields(n, "a rule",
 		field{"verbs", func(n *yaml.Node) { p.verbs(n, r) }},
 		field{"topics", func(n *yaml.Node) { topics = n }},
-		field{"groups", func(n *yaml.Node) { p.templates(n, "groups", topic.ParseIDPattern, &r.groups) }},
+		field{"groups", func(n *yaml.Node) { p.templates(n, "groups", idPatterns, &r.groups) }},
 		field{"identities", func(n *yaml.Node) { p.identities(n, r) }},
 		field{"transactional_ids", func(n *yaml.Node) { ids = n }},
 	)
 	switch {
 	case ids != nil || r.verbs.has(Transact):
 		if ids != nil {
-			p.templates(ids, "transactional_ids", topic.ParseIDPattern, &r.topics)
+			p.templates(ids, "transactional_ids", idPatterns, &r.topics)
 		}
 		if len(p.problems) == before && (r.verbs != 1<<Transact || len(r.topics) == 0 || topics != nil) {
 			p.problem(n, "transact needs a rule of its own, such as {verbs: [transact], transactional_ids: [\"orders.>\"]}")
 		}
 	case topics == nil:
 	case r.verbs == 1<<Manage: // it finds groups among its topics
-		p.templates(topics, "topics", topic.ParseIDPattern, &r.topics)
+		p.templates(topics, "topics", idPatterns, &r.topics)
 	default:
-		p.templates(topics, "topics", topic.ParsePattern, &r.topics)
+		p.templates(topics, "topics", namePatterns, &r.topics)
 	}
 	if len(p.problems) == before {
 		p.checkRule(n, r)

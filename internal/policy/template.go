@@ -15,8 +15,11 @@ type template struct {
 	parse   grammar
 }
 
-// grammar is topic.ParsePattern or topic.ParseIDPattern.
+// grammar parses patterns.
 type grammar func(string) (topic.Pattern, error)
+
+// The grammars of a document.
+var namePatterns, idPatterns grammar = topic.OrPrefix(topic.ParsePattern), topic.OrPrefix(topic.ParseIDPattern)
 
 func (parse grammar) template(s string) (template, error) {
 	if !strings.ContainsAny(s, "{}") {
@@ -81,6 +84,10 @@ func (t *template) fill(caps captures) (p topic.Pattern, ok bool) {
 func parseCapture(seg string) (name string, ok bool, err error) {
 	if !strings.ContainsAny(seg, "{}") {
 		return "", false, nil
+	}
+	if strings.HasPrefix(seg, "{") && strings.HasSuffix(seg, "*") {
+		return "", false, fmt.Errorf("%.64q would reach the names of every identity that begins alike; "+
+			"end the capture with a dot, as in {name}.app-*", seg)
 	}
 	name, hasOpen := strings.CutPrefix(seg, "{")
 	name, hasClose := strings.CutSuffix(name, "}")

@@ -6,10 +6,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// node is a node in a trie of patterns, with one level per segment. A lookup costs a few steps per segment, however
-// many patterns there are.
+// node is a node in a trie of patterns, with one level per segment. A lookup costs a few steps per segment, or
+// per byte where there are prefixes, however many patterns there are.
 type node struct {
 	children map[string]*node // by literal segment
+	prefixes map[string]*hit  // patterns that end in a prefix here, by its text
 	star     *node            // after '*'
 	end      hit              // patterns that end here
 	tail     hit              // patterns that end in '>' here
@@ -50,9 +51,23 @@ func (n *node) insert(p topic.Pattern, r *rule) {
 			n.tail.add(r)
 			return
 		}
+		if text, ok := strings.CutSuffix(seg, "*"); ok && text != "" {
+			n.prefix(topic.Unescape(text)).add(r)
+			return
+		}
 		n = n.child(seg)
 	}
 	n.end.add(r)
+}
+
+func (n *node) prefix(text string) *hit {
+	if n.prefixes == nil {
+		n.prefixes = map[string]*hit{}
+	}
+	if n.prefixes[text] == nil {
+		n.prefixes[text] = &hit{}
+	}
+	return n.prefixes[text]
 }
 
 // child returns the node for a segment, and creates it if necessary.
@@ -80,6 +95,11 @@ func (n *node) child(seg string) *node {
 func (n *node) find(rest string, best *hit) {
 	best.merge(&n.tail)
 	seg, rest, more := strings.Cut(rest, ".")
+	for end := len(seg); end > 0 && n.prefixes != nil; end-- {
+		if h := n.prefixes[seg[:end]]; h != nil {
+			best.merge(h)
+		}
+	}
 	if kid := n.children[seg]; kid != nil {
 		kid.descend(rest, more, best)
 	}

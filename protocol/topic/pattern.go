@@ -3,7 +3,7 @@ package topic
 import "strings"
 
 // Pattern matches names by whole segments: '*' stands for exactly one segment, '>' as
-// the last segment for one or more. Patterns are comparable; the zero Pattern matches nothing.
+// the last segment for one or more. See also OrPrefix. Patterns are comparable; the zero Pattern matches nothing.
 type Pattern struct{ text string }
 
 // ParsePattern checks s against the grammar of patterns. Every name is a pattern.
@@ -13,6 +13,27 @@ func ParsePattern(s string) (Pattern, error) {
 	}
 	return Pattern{s}, nil
 }
+
+// OrPrefix extends ParsePattern or ParseIDPattern by prefixes, which only the policy has. A '*' at the end, behind
+// other text of its segment, stands for any text, even none or one with dots: "billing-*" matches "billing-",
+// "billing-a" and "billing-a.b".
+func OrPrefix(parse func(string) (Pattern, error)) func(string) (Pattern, error) {
+	return func(s string) (Pattern, error) {
+		last := s[strings.LastIndexByte(s, '.')+1:]
+		if !isPrefix(last) || strings.ContainsAny(last[:len(last)-1], "*>") {
+			return parse(s)
+		}
+		if _, err := parse(s[:len(s)-1]); err != nil {
+			return Pattern{}, err
+		}
+		return Pattern{s}, nil
+	}
+}
+
+func isPrefix(segment string) bool { return len(segment) > 1 && segment[len(segment)-1] == '*' }
+
+// begins reports whether the segment p is a prefix, and text begins with it.
+func begins(text, p string) bool { return isPrefix(p) && strings.HasPrefix(text, p[:len(p)-1]) }
 
 func (p Pattern) String() string { return p.text }
 
@@ -30,8 +51,6 @@ func (p Pattern) Match(n Name) bool { return match(p.text, string(n)) }
 // Match is Pattern.Match for the text of a pattern that ParsePattern has accepted.
 func Match(pattern string, n Name) bool { return match(pattern, string(n)) }
 
-// match compares segment by segment; a segment of name that is a witness (see Covered)
-// equals only wildcards.
 func match(pattern, name string) bool {
 	if pattern == "" || name == "" {
 		return false
@@ -43,7 +62,7 @@ func match(pattern, name string) bool {
 		}
 		n, nRest, nMore := cut(name)
 		if p != n && p != "*" {
-			return false
+			return begins(n, p)
 		}
 		if !pMore || !nMore {
 			return pMore == nMore
@@ -70,6 +89,9 @@ func (p Pattern) Overlaps(q Pattern) bool {
 		x, aRest, aMore := cut(a)
 		y, bRest, bMore := cut(b)
 		if x == ">" || y == ">" {
+			return true
+		}
+		if begins(x, y) || begins(y, x) || x == "*" && isPrefix(y) || y == "*" && isPrefix(x) {
 			return true
 		}
 		if x != y && x != "*" && y != "*" {

@@ -11,7 +11,7 @@ import (
 
 func pattern(t testing.TB, s string) topic.Pattern {
 	t.Helper()
-	p, err := topic.ParsePattern(s)
+	p, err := topic.OrPrefix(topic.ParsePattern)(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,6 +64,10 @@ func TestCovered(t *testing.T) {
 	for n := range 16 {
 		lengths = append(lengths, segments("*", n+1))
 	}
+	var initials []string // a prefix for each character
+	for _, c := range "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-" {
+		initials = append(initials, "a."+string(c)+"*")
+	}
 	for _, c := range []struct {
 		name, q string
 		by      []string
@@ -79,6 +83,10 @@ func TestCovered(t *testing.T) {
 		{"tail in all lengths", ">", append(lengths[:16:16], lengths[15]+".>"), true},
 		{"tail in all lengths but one", ">", append(lengths[1:16:16], lengths[15]+".>"), false},
 		{"tail in all lengths but the longest", ">", lengths, false},
+		{"star in all initials and the empty segment", "a.*", append(initials[:64:64], "a."), true},
+		{"star in all initials", "a.*", initials, false},
+		{"star in all initials but one", "a.*", append(initials[1:64:64], "a.", "a.a", "a.aa*"), false},
+		{"tail in all initials", "a.>", append(initials[:64:64], "a.", "a..>"), true},
 		{"literal prefix differs", "a.*", []string{"b.>"}, false},
 	} {
 		if got := topic.Covered(pattern(t, c.q), patterns(t, c.by...)); got != c.want {
@@ -88,11 +96,11 @@ func TestCovered(t *testing.T) {
 }
 
 // The model: a language is the set of its names over a small alphabet with one segment, "z", that no
-// pattern spells, up to one segment more than the longest pattern has. Behind that length patterns
-// that end in '>' all go on, and the others have ended.
+// pattern spells, and "ab" for prefixes, up to one segment more than the longest pattern has. Behind that length
+// patterns that end in '>' or a prefix all go on, and the others have ended.
 const modelSegments = 4
 
-var modelNames = allNames([]string{"a", "b", "z"}, modelSegments+1)
+var modelNames = allNames([]string{"a", "b", "ab", "z"}, modelSegments+1)
 
 func allNames(alphabet []string, longest int) []topic.Name {
 	level, all := []string{""}, []topic.Name{}
@@ -116,14 +124,16 @@ func modelMatch(pattern, name []string) bool {
 		return len(pattern) == len(name)
 	case pattern[0] == ">":
 		return true
+	case pattern[0] != "*" && strings.HasSuffix(pattern[0], "*"):
+		return strings.HasPrefix(name[0], strings.TrimSuffix(pattern[0], "*"))
 	}
 	return (pattern[0] == "*" || pattern[0] == name[0]) && modelMatch(pattern[1:], name[1:])
 }
 
-func genPattern() *rapid.Generator[string] {
+func genPattern(prefixes ...string) *rapid.Generator[string] {
 	return rapid.Custom(func(t *rapid.T) string {
-		segs := rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "*", "*"}), 0, modelSegments-1).Draw(t, "segments")
-		last := rapid.SampledFrom([]string{"a", "b", "*", ">", ">"}).Draw(t, "last")
+		segs := rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "ab", "*", "*"}), 0, modelSegments-1).Draw(t, "segments")
+		last := rapid.SampledFrom(append(prefixes, "a", "b", "*", ">", ">")).Draw(t, "last")
 		return strings.Join(append(segs, last), ".")
 	})
 }
@@ -132,9 +142,14 @@ func genPattern() *rapid.Generator[string] {
 func TestAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		q := pattern(t, genPattern().Draw(rt, "q"))
-		by := patterns(t, rapid.SliceOfN(genPattern(), 0, 6).Draw(rt, "by")...)
+		by := patterns(t, rapid.SliceOfN(genPattern("a*", "ab*", "b*"), 0, 6).Draw(rt, "by")...)
 		covered, overlaps := true, make([]bool, len(by))
 		for _, n := range modelNames {
+			for _, p := range by {
+				if p.Match(n) != modelMatch(strings.Split(p.String(), "."), strings.Split(string(n), ".")) {
+					rt.Fatalf("%s on %s: %v", p, n, p.Match(n))
+				}
+			}
 			in := modelMatch(strings.Split(q.String(), "."), strings.Split(string(n), "."))
 			if got := q.Match(n); got != in {
 				rt.Fatalf("%s on %s: %v", q, n, got)
