@@ -115,12 +115,19 @@ type trust struct {
 	roots   *x509.CertPool
 	issuers []*x509.Certificate // who may have signed a root or a revocation list
 	lists   []*revocationList
+	usages  usageRules
+}
+
+// usageRules are the settings that let a leaf have fewer extended key usages.
+type usageRules struct {
+	optionalForClients bool
+	nodesAreClients    bool // nodes show other certificates as servers
 }
 
 // verify does cheap checks first, so that a hostile certificate does not cost signature checks.
 func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage, now time.Time) (verified, error) {
 	leaf := presented[0]
-	if err := checkLeaf(leaf, usages); err != nil {
+	if err := t.usages.checkLeaf(leaf, usages); err != nil {
 		return nil, err
 	}
 	intermediates := x509.NewCertPool()
@@ -189,25 +196,42 @@ func (t *trust) issuerOf(root *x509.Certificate) *x509.Certificate {
 }
 
 // checkLeaf applies the rules that need no chain.
-func checkLeaf(leaf *x509.Certificate, usages []x509.ExtKeyUsage) error {
+func (r usageRules) checkLeaf(leaf *x509.Certificate, usages []x509.ExtKeyUsage) error {
 	if leaf.IsCA || leaf.KeyUsage&(x509.KeyUsageCertSign|x509.KeyUsageCRLSign) != 0 {
 		return &RefusedError{Reason: ReasonUsage,
 			Detail: "this is the certificate of a certificate authority, not a leaf certificate"}
 	}
-	if slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageAny) {
-		return &RefusedError{Reason: ReasonUsage,
-			Detail: "the extended key usage 'any' is not accepted; use clientAuth"}
-	}
-	for _, u := range usages {
-		if !slices.Contains(leaf.ExtKeyUsage, u) {
-			return &RefusedError{Reason: ReasonUsage,
-				Detail: "the certificate lacks the extended key usage " + usageText(u)}
-		}
+	if problem := r.problem(leaf, usages); problem != "" {
+		return &RefusedError{Reason: ReasonUsage, Detail: problem}
 	}
 	if err := checkKey(leaf); err != nil {
 		return &RefusedError{Reason: ReasonWeakKey, Detail: err.Error(), Err: err}
 	}
 	return nil
+}
+
+// problem says what is wrong with the extended key usages of a leaf, or returns "".
+func (r usageRules) problem(leaf *x509.Certificate, usages []x509.ExtKeyUsage) string {
+	anything := slices.Contains(leaf.ExtKeyUsage, x509.ExtKeyUsageAny)
+	unlimited := anything || len(leaf.ExtKeyUsage)+len(leaf.UnknownExtKeyUsage) == 0
+	hint := ""
+	switch client := slices.Equal(usages, clientUsages); {
+	case client && unlimited && r.optionalForClients:
+		return ""
+	case client && unlimited:
+		hint = "; to accept such certificates, set tls.client_usage: optional on the brokers"
+	case r.nodesAreClients && slices.Equal(usages, peerUsages):
+		usages = clientUsages
+	}
+	if anything {
+		return "the extended key usage 'any' is not accepted; use clientAuth" + hint
+	}
+	for _, u := range usages {
+		if !slices.Contains(leaf.ExtKeyUsage, u) {
+			return "the certificate lacks the extended key usage " + usageText(u) + hint
+		}
+	}
+	return ""
 }
 
 // untrusted translates errors of x509.

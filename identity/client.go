@@ -134,7 +134,7 @@ func (o *ClientOptions) ownPair(texts *Credentials) (certPEM, keyPEM []byte, err
 
 // whoAmI stores the client's own identity. Its trust domain, if it has one, is the default trust domain.
 func (f *clientFiles) whoAmI() error {
-	uris, err := rawURIs(f.cert.Leaf)
+	uris, err := identityURIs(f.cert.Leaf)
 	if err != nil {
 		return err
 	}
@@ -160,7 +160,7 @@ func textOf(what string, text []byte, file string) ([]byte, error) {
 	return readFile(file)
 }
 
-// Principal is the identity in the client's own certificate; "" if that has no URI SAN.
+// Principal is the identity in the client's own certificate; "" if that has no SPIFFE ID.
 func (s *ClientSource) Principal() Principal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +235,7 @@ func (f *clientFiles) verifyServer(cs tls.ConnectionState, serverName string) er
 // domain if that is known. Without one, the certificate is an ordinary server's, and only its host name can be checked.
 func (f *clientFiles) checkBroker(leaf *x509.Certificate) error {
 	trustDomain := f.trustDomain
-	uris, err := rawURIs(leaf)
+	uris, err := identityURIs(leaf)
 	if err == nil && len(uris) == 0 {
 		return nil
 	}

@@ -25,15 +25,14 @@ func expiryStep(notBefore, notAfter, now time.Time) time.Duration {
 
 // warnExpiry logs once for each step that the node's certificate reaches.
 func (s *Source) warnExpiry(now time.Time) {
-	leaf := s.current.Load().files.cert.Leaf
+	leaf, file := s.current.Load().files.firstToEnd(&s.options)
 	step := expiryStep(leaf.NotAfter.Add(-Lifetime(leaf)), leaf.NotAfter, now)
 	s.mu.Lock()
 	again := step == 0 || step == s.warned
 	s.warned = step
 	s.mu.Unlock()
 	if !again {
-		s.options.Logger.Warn("the node's certificate ends soon: renew it", "file",
-			s.options.provided.name(s.options.CertFile), "ends",
+		s.options.Logger.Warn("the node's certificate ends soon: renew it", "file", file, "ends",
 			leaf.NotAfter.UTC().Format(time.RFC3339), "left", leaf.NotAfter.Sub(now).Round(time.Minute).String())
 	}
 }

@@ -123,7 +123,7 @@ func subject(c *x509.Certificate) string {
 	if c == nil {
 		return ""
 	}
-	if uris, err := rawURIs(c); err == nil && len(uris) == 1 {
+	if uris, err := identityURIs(c); err == nil && len(uris) == 1 {
 		return uris[0]
 	}
 	return c.Subject.String()

@@ -8,6 +8,7 @@ import (
 	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
 	"os"
@@ -50,7 +51,7 @@ func CheckKeyMode(name string) error {
 // pemBlocks returns the blocks of one type. Package pem skips damaged blocks, which would lose a root or a revocation
 // list; here they are an error, returned together with the good blocks.
 func pemBlocks(where string, text []byte, kind string) (ders [][]byte, err error) {
-	for rest := text; ; {
+	for rest := CleanPEM(text); ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
 			break
@@ -75,26 +76,26 @@ func ParseCertificates(where string, text []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for i, der := range ders {
 		c, err := x509.ParseCertificate(der)
-		if err != nil {
+		if err != nil && firstElement(der).Tag == asn1.TagOID { // as Windows CAs write a chain
+			return nil, notPEM(where, []byte("-----BEGIN PKCS7-----"), false)
+		} else if err != nil {
 			return nil, fmt.Errorf("%s: certificate %d: %w", where, i+1, err)
 		}
 		certs = append(certs, c)
 	}
 	if len(certs) == 0 {
-		return nil, fmt.Errorf("%s: the file contains no certificate; expected PEM (-----BEGIN CERTIFICATE-----)",
-			where)
+		return nil, notPEM(where, text, false)
 	}
 	return certs, nil
 }
 
 // parseKey reads the first private key of a PEM text: PKCS#8, PKCS#1 or SEC1.
 func parseKey(where string, text []byte) (crypto.Signer, error) {
-	rest := text
+	rest := CleanPEM(text)
 	for {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
-			return nil, fmt.Errorf("%s: the file contains no private key; expected PEM (-----BEGIN PRIVATE KEY-----)",
-				where)
+			return nil, notPEM(where, text, true)
 		}
 		if block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "" {
 			return nil,

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/hex"
@@ -51,7 +52,7 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 	id, err := identify(leaf, o.TrustDomain, o.Rules)
 	r.addError(err)
 	r.Identity, r.Role = string(id.Principal), id.Role.String()
-	if id.Role == RoleBroker && len(ServerNames(leaf)) == 0 {
+	if id.Role == RoleBroker && o.ServerCertFile == "" && len(ServerNames(leaf)) == 0 {
 		r.addError(errors.New("clients refuse it, because it has no DNS name and no IP address"))
 	}
 	if o.KeyFile != "" {
@@ -87,7 +88,7 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 		port, usages = PeerPort, peerUsages
 	}
 	before := len(r.Errors)
-	r.addError(checkLeaf(certs[0], usages))
+	r.addError(o.usageRules().checkLeaf(certs[0], usages))
 	if now := time.Now(); now.After(r.NotAfter) || now.Before(r.NotBefore) {
 		r.addError(fmt.Errorf("it is valid from %s to %s, and not now", r.NotBefore.UTC().Format(time.RFC3339),
 			r.NotAfter.UTC().Format(time.RFC3339)))
@@ -117,14 +118,16 @@ func (o *Options) trustFor(chain []*x509.Certificate) (_ *snapshot, err error) {
 	if err := errors.Join(m.readCAs(o), m.readLists(o, nil)); err != nil {
 		return nil, err
 	}
-	return &snapshot{files: m, trust: m.trust(), issuers: newIssuers(o.Issuers), refuseExpired: o.RefuseExpiredCRLs,
+	return &snapshot{files: m, trust: m.trust(o), issuers: newIssuers(o.Issuers), refuseExpired: o.RefuseExpiredCRLs,
 		revoked: &Revocations{}, clients: &chainCache{}, brokers: &chainCache{}}, nil
 }
 
 // CheckHost returns an error if clients that expect this host name refuse the node's certificate. For "" any name will
 // do.
 func (s *Source) CheckHost(host string) error {
-	leaf, name := s.current.Load().files.cert.Leaf, s.options.provided.name(s.options.CertFile)
+	files := s.current.Load().files
+	leaf := cmp.Or(files.server, files.cert).Leaf
+	name := cmp.Or(s.options.ServerCertFile, s.options.provided.name(s.options.CertFile))
 	switch names := ServerNames(leaf); {
 	case len(names) == 0:
 		return fmt.Errorf("%s has no DNS name and no IP address, so clients refuse it; get a certificate with one", name)

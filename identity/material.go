@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,10 +13,11 @@ import (
 
 // material is the last valid content of a node's files.
 type material struct {
-	cert  *tls.Certificate
-	chain []*x509.Certificate // the node's own, leaf first
-	cas   []*x509.Certificate
-	lists []*revocationList
+	cert   *tls.Certificate
+	chain  []*x509.Certificate // the node's own, leaf first
+	server *tls.Certificate    // that clients see; nil = cert
+	cas    []*x509.Certificate
+	lists  []*revocationList
 
 	mayBeExpired bool // the node starts, and will renew its certificate
 }
@@ -39,11 +41,11 @@ func (o *Options) read(before *material, checkIssuer func(ID, *validChain) error
 	if before == nil && fitErr != nil {
 		return nil, fitErr
 	}
-	listErr := m.readLists(o, before)
-	if before == nil && listErr != nil {
-		return nil, listErr
+	restErr := errors.Join(m.readLists(o, before), m.readServerCert(o, before))
+	if before == nil && restErr != nil {
+		return nil, restErr
 	}
-	return m, errors.Join(certErr, caErr, fitErr, listErr)
+	return m, errors.Join(certErr, caErr, fitErr, restErr)
 }
 
 func (m *material) readCert(o *Options) (err error) {
@@ -110,9 +112,9 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 	}
 	refuse := func(p *validChain) error { return checkIssuer(id, p) }
 	if m.mayBeExpired {
-		err = m.trust().verifyRenewable(m.chain, peerUsages, refuse)
+		err = m.trust(o).verifyRenewable(m.chain, peerUsages, refuse)
 	} else {
-		_, err = verifyChain(&chainCache{}, m.chain, m.trust(), peerUsages, refuse)
+		_, err = verifyChain(&chainCache{}, m.chain, m.trust(o), peerUsages, refuse)
 	}
 	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))
@@ -121,8 +123,46 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 }
 
 // trust is what the files say about chains.
-func (m *material) trust() *trust {
-	return &trust{roots: CertPool(m.cas...), issuers: slices.Concat(m.chain[1:], m.cas), lists: m.lists}
+func (m *material) trust(o *Options) *trust {
+	return &trust{roots: CertPool(m.cas...), issuers: slices.Concat(m.chain[1:], m.cas), lists: m.lists,
+		usages: o.usageRules()}
+}
+
+func (o *Options) usageRules() usageRules {
+	return usageRules{optionalForClients: o.ClientUsageOptional, nodesAreClients: o.ServerCertFile != ""}
+}
+
+// readServerCert reads the certificate for clients. They have their own roots, so its chain is not checked.
+func (m *material) readServerCert(o *Options, before *material) error {
+	if o.ServerCertFile == "" {
+		return nil
+	}
+	cert, err := loadPair(o.ServerCertFile, o.ServerKeyFile, o.AnyKeyMode)
+	if err == nil {
+		if err = checkServerLeaf(cert.Leaf); err != nil {
+			err = fmt.Errorf("%s: %w", o.ServerCertFile, err)
+		}
+	}
+	if m.server = cert; err != nil && before != nil {
+		m.server = before.server
+	}
+	return err
+}
+
+func checkServerLeaf(leaf *x509.Certificate) error {
+	if now := time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+		return fmt.Errorf("it is valid from %s to %s, and not now", leaf.NotBefore.UTC().Format(time.RFC3339),
+			leaf.NotAfter.UTC().Format(time.RFC3339))
+	}
+	return usageRules{}.checkLeaf(leaf, serverUsages)
+}
+
+// firstToEnd returns the node's certificate that expires first, and its file.
+func (m *material) firstToEnd(o *Options) (*x509.Certificate, string) {
+	if m.server != nil && m.server.Leaf.NotAfter.Before(m.cert.Leaf.NotAfter) {
+		return m.server.Leaf, o.ServerCertFile
+	}
+	return m.cert.Leaf, o.provided.name(o.CertFile)
 }
 
 // readLists reads the revocation lists. They may be signed by issuers in the files or by issuers of earlier chains.
@@ -130,7 +170,7 @@ func (m *material) readLists(o *Options, before *material) error {
 	if o.CRLFile == "" {
 		return nil
 	}
-	issuers := m.trust().issuers
+	issuers := m.trust(o).issuers
 	if before != nil {
 		for _, l := range before.lists {
 			if c := l.knownSigner(); c != nil {
@@ -174,4 +214,9 @@ func (m *material) expired(now time.Time) (old []*revocationList) {
 		}
 	}
 	return old
+}
+
+// sameServerCert reports whether clients would see the same chain.
+func (m *material) sameServerCert(o *material) bool {
+	return m.server == nil || slices.EqualFunc(m.server.Certificate, o.server.Certificate, bytes.Equal)
 }

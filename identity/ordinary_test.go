@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -160,5 +161,57 @@ func TestCommonNameNodes(t *testing.T) {
 				t.Errorf("%s as %s: %v", name, serverName, m.clientErr)
 			}
 		}
+	}
+}
+
+func TestNodesWithServerCertificates(t *testing.T) {
+	root, public := authorityOf(t, "root", nil, nil, nil), authorityOf(t, "public", nil, nil, nil)
+	save := func(c tls.Certificate, certFile, keyFile string) {
+		key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
+		if err := errors.Join(err, os.WriteFile(certFile, pemOf("CERTIFICATE", c.Certificate...), 0o600),
+			os.WriteFile(keyFile, pemOf("PRIVATE KEY", key), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	o := filesBelow(t, root, nil)
+	save(root.leaf(identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n1"}, Usages: bothUsages[:1]}),
+		o.CertFile, o.KeyFile)
+	if _, err := identity.Open(o); err == nil {
+		t.Error("a node without serverAuth starts without a server certificate")
+	}
+	o.ServerCertFile, o.ServerKeyFile = o.CertFile+".server", o.KeyFile+".server"
+	issue := func(usages []x509.ExtKeyUsage) tls.Certificate {
+		c := public.leaf(identitytest.Odd{URIs: []string{}, DNS: []string{"localhost"}, Usages: usages})
+		save(c, o.ServerCertFile, o.ServerKeyFile)
+		return c
+	}
+	issue(bothUsages[1:])
+	source := opened(t, o)
+	if m := runHandshake(source.ServerConfig(identity.PeerPort), source.DialConfig("n1")); m.serverErr != nil ||
+		m.clientErr != nil {
+		t.Errorf("a link between nodes: %v, %v", m.serverErr, m.clientErr)
+	}
+	renewed, client := issue(bothUsages[1:]), root.leaf(identitytest.Odd{})
+	if err := source.Reload(); err != nil {
+		t.Fatal(err)
+	}
+	if issue(bothUsages[:1]); source.Reload() == nil {
+		t.Error("a server certificate without serverAuth is accepted")
+	}
+	m := runHandshake(source.ServerConfig(identity.KafkaPort), &tls.Config{ServerName: "localhost",
+		RootCAs: identity.CertPool(public.cert), Certificates: []tls.Certificate{client}})
+	if m.clientErr != nil || !m.client.PeerCertificates[0].Equal(renewed.Leaf) {
+		t.Errorf("a client does not see the renewed certificate: %v", m.clientErr)
+	}
+}
+
+func TestBundleOfTheSystem(t *testing.T) {
+	text, err := os.ReadFile("/etc/ssl/certs/ca-certificates.crt")
+	if err != nil {
+		t.Skip(err)
+	}
+	roots, err := identity.ParseCertificates("bundle", text)
+	if want := strings.Count(string(text), "BEGIN CERTIFICATE"); err != nil || len(roots) != want {
+		t.Errorf("%d of %d roots: %v", len(roots), want, err)
 	}
 }

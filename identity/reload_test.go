@@ -268,7 +268,7 @@ func TestRules(t *testing.T) {
 			Emails: []string{"ops@example.org"}}, "dns:a.clients.example", ""},
 		"a URI SAN comes first": {identitytest.Odd{URIs: []string{ordersID}, DNS: []string{"a.clients.example"}},
 			ordersID, ""},
-		"a bad URI SAN is not mapped": {identitytest.Odd{URIs: []string{"https://test.example/x"},
+		"a bad SPIFFE ID is not mapped": {identitytest.Odd{URIs: []string{"spiffe://other.example/x"},
 			DNS: []string{"a.clients.example"}}, "", identity.ReasonBadIdentity},
 	} {
 		t.Run(name, func(t *testing.T) {

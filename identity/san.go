@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Rule maps certificates of an existing PKI, which have no URI SAN, to principals. A certificate with a URI SAN is
+// Rule maps certificates of an existing PKI, which have no SPIFFE ID, to principals. A certificate with a SPIFFE ID is
 // never mapped.
 type Rule struct {
 	From string // which name in the certificate: dns, email or cn
@@ -113,9 +113,9 @@ func commonNames(c *x509.Certificate) []string {
 	return names
 }
 
-// identify returns the identity of a leaf certificate, from its URI SAN or, without one, from the rules.
+// identify returns the identity of a leaf certificate, from its SPIFFE ID or, without one, from the rules.
 func identify(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error) {
-	uris, err := rawURIs(leaf)
+	uris, err := identityURIs(leaf)
 	if err != nil {
 		return ID{}, &RefusedError{Reason: ReasonBadIdentity,
 			Detail: "the subject alternative names cannot be read: " + err.Error(), Err: err}
@@ -166,7 +166,7 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 		return mappedID(name)
 	}
 	return ID{}, &RefusedError{Reason: ReasonNoIdentity,
-		Detail: "the certificate has no URI SAN (spiffe://TRUST-DOMAIN/client/NAME) and no identity rule maps it"}
+		Detail: "the certificate has no SPIFFE ID (spiffe://TRUST-DOMAIN/client/NAME) and no identity rule maps it"}
 }
 
 // mappedNode returns the identity of a node whose certificate has no SPIFFE ID. It is the SPIFFE ID of the node's ID.
@@ -203,6 +203,16 @@ const (
 
 // constructedNames lists, by tag, whether the DER encoding of an alternative name is constructed.
 var constructedNames = [...]bool{0: true, 3: true, 4: true, 5: true, 8: false}
+
+// identityURIs is rawURIs, but returns none unless one of them looks like a SPIFFE ID, in any spelling. Other URIs,
+// such as the security identifier that Windows CAs add, mean nothing here.
+func identityURIs(c *x509.Certificate) ([]string, error) {
+	uris, err := rawURIs(c)
+	if !slices.ContainsFunc(uris, func(u string) bool { return strings.Contains(strings.ToLower(u), "spiffe") }) {
+		return nil, err
+	}
+	return uris, nil
+}
 
 // rawURIs returns the URI SANs byte for byte. Package x509 only has them as url.URL, which has already normalised what
 // must be refused. Since x509 checks name constraints on the names that it has parsed itself, it is an error if they

@@ -39,6 +39,9 @@ func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.C
 		SessionTicketsDisabled: port != ClientPort,
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
+	if port != PeerPort && n.files.server != nil {
+		c.Certificates[0] = *n.files.server
+	}
 	if port == ClientPort {
 		tickets := newTicketCodec(ticketKeys, n.files.cas)
 		c.WrapSession, c.UnwrapSession = tickets.wrap, tickets.unwrap

@@ -129,11 +129,12 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	if at.Before(leaf.NotBefore) || at.After(leaf.NotAfter) {
 		at = leaf.NotAfter
 	}
-	chains, err := (&trust{roots: CertPool(t.Roots...)}).verify(s.chain, peerUsages, at)
+	roots := trust{roots: CertPool(t.Roots...), usages: usageRules{nodesAreClients: true}}
+	chains, err := roots.verify(s.chain, peerUsages, at)
 	if err != nil {
 		return err
 	}
-	if t.TrustDomain == "" && len(leaf.URIs) > 0 {
+	if uris, _ := identityURIs(leaf); t.TrustDomain == "" && len(uris) > 0 {
 		t.TrustDomain = leaf.URIs[0].Host
 	}
 	id, err := identify(leaf, t.TrustDomain, t.Rules)

@@ -74,8 +74,14 @@ type Options struct {
 	CAFile      string   // roots that clients and peers must lead to, PEM
 	AnyKeyMode  bool     // accept a key file that every user of the machine can read
 	CRLFile     string   // "" = none
-	Rules       []Rule   // for certificates without URI SAN, in order
+	Rules       []Rule   // for certificates without a SPIFFE ID, in order
 	Issuers     []Issuer // identities that each issuer may certify; empty = all
+
+	// ServerCertFile and ServerKeyFile are what clients see, from any CA; "" = CertFile. With them, the certificates of
+	// nodes need only the usage of a client.
+	ServerCertFile, ServerKeyFile string
+
+	ClientUsageOptional bool // accept clients without an extended key usage, or with "any"
 
 	Provider Provider // in place of CertFile, KeyFile and CAFile
 	provided *provided
@@ -184,7 +190,7 @@ func (s *Source) Reload() error {
 	}
 	defer s.checkListsLocked()
 	next := s.snapshotOf(files)
-	if old != nil && before.hash() == files.hash() && old.trustHash == next.trustHash {
+	if old != nil && before.hash() == files.hash() && old.trustHash == next.trustHash && files.sameServerCert(before) {
 		return err
 	}
 	if old != nil {
@@ -208,7 +214,7 @@ func (s *Source) Reload() error {
 // snapshotOf makes a snapshot of files. installLocked completes it.
 func (s *Source) snapshotOf(files *material) *snapshot {
 	self, _ := identify(files.cert.Leaf, s.options.TrustDomain, s.options.Rules) // read has checked it
-	return &snapshot{files: files, self: self, trust: files.trust(), trustHash: files.trustHash(),
+	return &snapshot{files: files, self: self, trust: files.trust(&s.options), trustHash: files.trustHash(),
 		refuseExpired: s.options.RefuseExpiredCRLs, clients: &chainCache{}, brokers: &chainCache{}}
 }
 
@@ -259,8 +265,9 @@ func (s *Source) installLocked(n *snapshot) {
 		n.configs[port] = s.newConfig(n, port, keys)
 	}
 	s.current.Store(n)
-	s.status.NotAfter, s.status.Generation = n.files.cert.Leaf.NotAfter, n.generation
-	s.options.Metrics.Expires(n.files.cert.Leaf.NotAfter, Lifetime(n.files.cert.Leaf), n.files.nextUpdates())
+	leaf, _ := n.files.firstToEnd(&s.options)
+	s.status.NotAfter, s.status.Generation = leaf.NotAfter, n.generation
+	s.options.Metrics.Expires(leaf.NotAfter, Lifetime(leaf), n.files.nextUpdates())
 }
 
 // notifyLocked tells the watchers.

@@ -30,7 +30,7 @@ func (s *Source) Run(ctx context.Context) error {
 			"error", err)
 	}
 	s.warnExpiry(time.Now())
-	files := []string{o.CertFile, o.KeyFile, o.CAFile, o.CRLFile}
+	files := []string{o.CertFile, o.KeyFile, o.CAFile, o.CRLFile, o.ServerCertFile, o.ServerKeyFile}
 	report := func(err error) {
 		if err != nil {
 			o.Logger.Error("reload of certificates failed; the ones from before stay in use", "error", err)

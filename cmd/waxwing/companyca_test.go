@@ -83,11 +83,17 @@ var certificateSources = []struct{ name, identity, script string }{
 	{"AD CS", "cn:svc-orders", `
 		openssl genrsa -out tls.key 2048
 		sign -subj "/DC=com/DC=example/CN=Users/CN=svc-orders" -addext extendedKeyUsage=clientAuth,msEFS \
-			-addext "subjectAltName=otherName:msUPN;UTF8:svc-orders@example.com" \
+			-addext "subjectAltName=otherName:msUPN;UTF8:svc-orders@example.com,URI:tag:microsoft.com:sid:S-1-5-21" \
 			-addext keyUsage=critical,digitalSignature,keyEncipherment
 		openssl pkcs12 -export -in tls.crt -inkey tls.key -passout pass:x -out tls.pfx
 		unpack() { openssl pkcs12 -in tls.pfx -passin pass:x -nodes $1 | awk '{printf "%s\r\n", $0}'; }
 		unpack -nokeys > tls.crt; unpack -nocerts > tls.key`},
+	{"Notepad and cat", "dns:notepad.services.example.com", `
+		openssl ecparam -name prime256v1 -genkey -noout -out key
+		printf '\357\273\277%s' "$(cat key)" > tls.key; mv key tls.key.plain
+		openssl req -config /dev/null -x509 -days 1 -key tls.key.plain -CA ../issuing.crt -CAkey ../issuing.key -subj / \
+			-addext subjectAltName=critical,DNS:notepad.services.example.com -addext extendedKeyUsage=clientAuth > leaf
+		printf '\357\273\277%s' "$(cat leaf)" "$(cat ../issuing.crt)" > tls.crt`},
 	{"SPIRE", "spiffe://example.com/client/workload", `
 		openssl genpkey -algorithm ec -pkeyopt ec_paramgen_curve:P-256 -out tls.key
 		sign -subj /C=US/O=SPIRE -addext subjectAltName=URI:spiffe://example.com/client/workload \
@@ -115,5 +121,59 @@ func TestCertificateSources(t *testing.T) {
 	w.serve()
 	for _, s := range certificateSources {
 		w.step("waxwing pub orders hello --ca root.crt --cert '" + s.name + "/tls.crt' --key '" + s.name + "/tls.key'")
+	}
+}
+
+// Strimzi's certificates of clients have no extended key usage.
+func TestClientWithoutUsage(t *testing.T) {
+	lane.Slow(t)
+	w := withCompanyCA(t, "n1", `openssl req $issue -subj /CN=billing -keyout billing.key -out billing.crt
+		cat issuing.crt >> billing.crt`)
+	config := w.filled(blockWith(t, "docs/certificates.md", "trust_domain:").text)
+	w.write("waxwing.yaml", config)
+	w.write("policy.yaml", blockWith(t, "docs/certificates.md", "bindings:").text)
+	w.step("waxwing cert inspect billing.crt -c waxwing.yaml | grep 'set tls.client_usage: optional'")
+	w.write("waxwing.yaml", strings.Replace(config, "tls: {", "tls: {client_usage: optional, ", 1))
+	w.serve()
+	w.step("waxwing whoami --cert billing.crt --key billing.key --ca root.crt | grep cn:billing")
+}
+
+func TestServerCertificateOfAnotherCA(t *testing.T) {
+	lane.Slow(t)
+	w := withCompanyCA(t, "n1", `
+		openssl req $issue -subj /CN=n1 -addext subjectAltName=DNS:n1.brokers.example.com \
+			-addext extendedKeyUsage=clientAuth -keyout n1.key -out n1.crt
+		cat issuing.crt >> n1.crt
+		openssl req $new $ca -subj /CN=Public -keyout public-ca.key -out public-ca.crt
+		openssl req $new -CA public-ca.crt -CAkey public-ca.key -subj /CN=localhost -addext subjectAltName=DNS:localhost \
+			-addext extendedKeyUsage=serverAuth -keyout public.key -out public.crt`)
+	config := w.filled(blockWith(t, "docs/certificates.md", "trust_domain:").text)
+	const server = "tls: {server_cert: public.crt, server_key: public.key, "
+	w.write("waxwing.yaml", strings.Replace(config, "tls: {", server, 1))
+	w.write("policy.yaml", blockWith(t, "docs/certificates.md", "bindings:").text)
+	w.serve()
+	w.step("waxwing pub orders.eu hello --cert orders.crt --key orders.key --ca public-ca.crt")
+	w.step("waxwing healthcheck -c waxwing.yaml --listen-https " + w.broker.Ready.HTTPS)
+}
+
+// The command in each error must give a file that works.
+func TestOtherFormatsNameTheirConversion(t *testing.T) {
+	lane.Slow(t)
+	w := withCompanyCA(t, "n1", `
+		openssl x509 -in orders.crt -outform DER -out DER
+		openssl crl2pkcs7 -nocrl -certfile orders.crt -out P7B
+		openssl crl2pkcs7 -nocrl -certfile orders.crt -outform DER -out P7B-DER
+		sed s/PKCS7/CERTIFICATE/ P7B > P7B-WINDOWS
+		openssl pkcs12 -export -in orders.crt -inkey orders.key -passout pass: -out PFX
+		openssl x509 -in orders.crt -addtrust clientAuth -out TRUSTED
+		iconv -t UTF-16 orders.crt > UTF
+		openssl pkey -in orders.key -outform DER -out KEY`)
+	const convert = ` 2>&1 | sed -n 's/.*to convert it, run: //p' | sed 's/openssl pkcs12/& -passin pass:/' | sh`
+	for _, file := range []string{"DER", "P7B", "P7B-DER", "P7B-WINDOWS", "PFX", "TRUSTED", "UTF"} {
+		w.step("rm -f NEW; waxwing cert inspect " + file + convert + "; waxwing cert inspect NEW | grep orders.services")
+	}
+	for _, file := range []string{"KEY", "PFX"} {
+		w.step("rm -f NEW; waxwing whoami -s localhost:1 --ca root.crt --cert orders.crt --key " + file + convert +
+			"; grep 'BEGIN PRIVATE KEY' NEW")
 	}
 }

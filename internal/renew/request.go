@@ -108,7 +108,7 @@ func UpdateRoots(file string, roots []*x509.Certificate, retired []byte) error {
 }
 
 func withRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []byte) {
-	missing := slices.Clone(roots)
+	old, missing := identity.CleanPEM(old), slices.Clone(roots)
 	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
 		keep := true
 		if c, err := identity.ParseCertificates("", pem.EncodeToMemory(block)); err == nil {

@@ -188,6 +188,12 @@ func (k *configChecker) identity() {
 	if err := workload.CheckAddress(k.c.WorkloadAPI); k.c.WorkloadAPI != "" && err != nil {
 		k.problem("tls.workload_api", "%v", err)
 	}
+	if (k.c.TLSServerCert == "") != (k.c.TLSServerKey == "") {
+		k.problem("tls.server_cert", "set it together with tls.server_key")
+	} else if k.c.TLSServerCert != "" && k.c.WorkloadAPI != "" {
+		k.problem("tls.server_cert", "it cannot be combined with tls.workload_api")
+	}
+	k.oneOf("tls.client_usage", k.c.ClientUsage, UsageRequired, UsageOptional)
 	k.oneOf("tls.key_mode", k.c.KeyMode, cli.KeyModePrivate, cli.KeyModeAny)
 	k.oneOf("kafka.publisher_header", k.c.PublisherHeader, "true", "false")
 	if _, err := units.ParseDuration(k.c.RebalanceDelay); err != nil {

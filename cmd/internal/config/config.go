@@ -36,6 +36,9 @@ type Config struct {
 	Election         string
 	TLSCert          string
 	TLSKey           string
+	TLSServerCert    string
+	TLSServerKey     string
+	ClientUsage      string
 	TLSCA            string
 	TLSCRL           string
 	WorkloadAPI      string
@@ -99,6 +102,12 @@ func Duration(text string) time.Duration {
 const (
 	rulesKey   = "identity.rules"
 	issuersKey = "identity.issuers"
+)
+
+// Values of tls.client_usage.
+const (
+	UsageRequired = "required"
+	UsageOptional = "optional"
 )
 
 // Values of tls.crl_expired.

@@ -76,6 +76,14 @@ func (c *Config) securitySettings() []setting {
 				"spiffe://TRUST-DOMAIN/broker/NODE."},
 		{key: "tls.key", text: &c.TLSKey, required: true, example: "/etc/waxwing/node-1.key",
 			doc: "Private key of this node, PEM. Other users must not be able to read it."},
+		{key: "tls.server_cert", text: &c.TLSServerCert, example: "/etc/waxwing/public.crt",
+			doc: "Certificate chain that clients see instead of tls.cert, from any CA, PEM. If all nodes have one, " +
+				"tls.cert needs only clientAuth."},
+		{key: "tls.server_key", text: &c.TLSServerKey, example: "/etc/waxwing/public.key",
+			doc: "Private key of tls.server_cert, PEM."},
+		{key: "tls.client_usage", text: &c.ClientUsage, def: UsageRequired,
+			doc: "required: a client's certificate needs the extended key usage clientAuth. optional: it may also have " +
+				"none, or any, so a server's certificate of that shape is a client's too."},
 		{key: "tls.key_mode", text: &c.KeyMode, def: cli.KeyModePrivate,
 			doc: "private: only the owner and group may be able to read the key file. any: all users may, as containers " +
 				"often mount it."},

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -38,7 +39,8 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 
 // healthcheck requests one page and checks the answer.
 func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string) error {
-	source, err := identity.OpenClient(identity.ClientOptions{CertFile: c.TLSCert, KeyFile: c.TLSKey, CAFile: c.TLSCA,
+	source, err := identity.OpenClient(identity.ClientOptions{CertFile: c.TLSCert, KeyFile: c.TLSKey,
+		CAFile:      cmp.Or(c.TLSServerCert, c.TLSCA), // the CA of a server certificate is not known here
 		TrustDomain: c.TrustDomain, AnyKeyMode: c.KeyMode == cli.KeyModeAny, Provider: workload.API(c.WorkloadAPI)})
 	if err != nil {
 		return err
@@ -50,8 +52,16 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
 	}
+	leaf := source.Leaf()
+	if c.TLSServerCert != "" {
+		chain, err := identity.ReadCertificates(c.TLSServerCert)
+		if err != nil {
+			return err
+		}
+		leaf = chain[0]
+	}
 	name := host // that the certificate must have: the node's own need not name this address
-	if names := identity.ServerNames(source.Leaf()); source.Leaf().VerifyHostname(host) != nil && len(names) > 0 {
+	if names := identity.ServerNames(leaf); leaf.VerifyHostname(host) != nil && len(names) > 0 {
 		name = names[0]
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

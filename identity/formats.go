@@ -1,0 +1,63 @@
+package identity
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/asn1"
+	"fmt"
+)
+
+// CleanPEM removes what editors and cat leave in PEM files, and what would make package pem skip a block: byte order
+// marks, and a missing line break between two blocks.
+func CleanPEM(text []byte) []byte {
+	text = bytes.ReplaceAll(text, []byte("\xef\xbb\xbf-----BEGIN"), []byte("-----BEGIN"))
+	return bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
+}
+
+// notPEM returns the error for a file that lacks a certificate or, with key, a private key. If the file has another
+// known format, the error names it and the command that converts it.
+func notPEM(where string, text []byte, key bool) error {
+	what, label, pkcs12 := "certificate", "CERTIFICATE", "-nokeys"
+	if key {
+		what, label, pkcs12 = "private key", "PRIVATE KEY", "-nocerts -nodes"
+	}
+	var format, command string
+	switch first := firstElement(text); {
+	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
+		format, command = "UTF-16", "iconv -f UTF-16 -t UTF-8 %s > NEW"
+	case bytes.HasPrefix(text, []byte("\xfe\xed\xfe\xed")):
+		format, command = "a Java key store", "keytool -importkeystore -srckeystore %s -destkeystore P12 && "+
+			"openssl pkcs12 -in P12 "+pkcs12+" -out NEW"
+	case bytes.Equal(first.FullBytes, []byte{asn1.TagInteger, 1, 3}): // RFC 7292, section 4
+		format, command = "PKCS #12", "openssl pkcs12 -in %s "+pkcs12+" -out NEW"
+	case key && first.Tag == asn1.TagInteger:
+		format, command = "DER", "openssl pkey -inform DER -in %s -out NEW"
+	case key:
+	case bytes.Contains(text, []byte("-----BEGIN PKCS7-----")):
+		format, command = "PKCS #7", "openssl pkcs7 -print_certs -in %s -out NEW"
+	case first.Tag == asn1.TagOID: // RFC 2315, section 7
+		format, command = "PKCS #7", "openssl pkcs7 -inform DER -print_certs -in %s -out NEW"
+	case bytes.Contains(text, []byte("-----BEGIN TRUSTED CERTIFICATE-----")):
+		format, command = "OpenSSL's format with trust settings", "openssl x509 -in %s -out NEW"
+	case isCertificate(text):
+		format, command = "DER", "openssl x509 -inform DER -in %s -out NEW"
+	}
+	if format == "" {
+		return fmt.Errorf("%s: the file contains no %s; expected PEM (-----BEGIN %s-----)", where, what, label)
+	}
+	return fmt.Errorf("%s: the file is %s, not PEM; to convert it, run: %s", where, format, fmt.Sprintf(command, where))
+}
+
+// firstElement returns the first element of a sequence in DER, or zero.
+func firstElement(der []byte) (first asn1.RawValue) {
+	var outer asn1.RawValue
+	if _, err := asn1.Unmarshal(der, &outer); err == nil && outer.Tag == asn1.TagSequence {
+		_, _ = asn1.Unmarshal(outer.Bytes, &first)
+	}
+	return first
+}
+
+func isCertificate(der []byte) bool {
+	_, err := x509.ParseCertificate(der)
+	return err == nil
+}
