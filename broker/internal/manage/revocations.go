@@ -19,6 +19,9 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 	switch {
 	case err != nil:
 		return nil, request.Invalid("%v", err)
+	case !m.Remove && m.Entry.Identity != "" && !strings.Contains(m.Entry.Identity, ":"):
+		return nil, request.Invalid("give the identity in full, such as %.300q",
+			"spiffe://"+c.Node.Identity.TrustDomain()+"/client/"+m.Entry.Identity)
 	case m.Remove && (m.Descendants || m.DryRun):
 		return nil, request.Invalid("entries are removed one at a time, and without a dry run")
 	case !m.Since.IsZero() && (!m.Descendants || time.Until(m.Since) > 0):
