@@ -45,7 +45,7 @@ func (l *log) want(status state.Status, cmd []byte) {
 }
 
 func TestTokens(t *testing.T) {
-	l := newLog(t, state.Limits{Tokens: 2})
+	l := newLog(t, state.Limits{Tokens: 4})
 	other := certificate(1, 0)
 	other.Principal = "admin"
 	l.want(state.StatusOK, createToken(1))
@@ -57,6 +57,8 @@ func TestTokens(t *testing.T) {
 	l.want(state.StatusDenied, enrol(1, certificate(2, 0)))
 	l.want(state.StatusOK, createToken(2))
 	l.want(state.StatusLimit, createToken(3))
+	l.want(state.StatusOK, state.Encode(&state.CreateToken{Token: state.Token{Hash: [32]byte{9}, Creator: other,
+		ExpiresMs: dayMs}}))
 	l.at = dayMs
 	l.want(state.StatusDenied, enrol(2, certificate(2, 0)))
 	l.want(state.StatusOK, createToken(3))

@@ -69,19 +69,33 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 		}
 		return Result{TimeMs: old.ExpiresMs}
 	}
-	if m.next.tokens.len >= m.limits.Tokens {
+	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		m.dropExpiredTokens()
 		m.next.tokens.deleteFunc(m.next.creatorRevoked) // or a thief could block enrolment for a day
 	}
-	if m.next.tokens.len >= m.limits.Tokens {
-		return Result{Status: StatusLimit, Limit: "tokens",
-			Text: fmt.Sprintf("%d tokens have not expired yet, which is the limit; wait until some do", m.limits.Tokens)}
+	if !m.hasRoomForToken(c.Token.Creator.Principal) {
+		return Result{Status: StatusLimit, Limit: "tokens", Text: fmt.Sprintf("%d of at most %d tokens have not expired "+
+			"yet, and this identity has used its share; wait until some do", m.next.tokens.len, m.limits.Tokens)}
 	}
 	if m.next.Token(c.Token.ID()) != nil { // the creator chooses the hash, and could hide it behind another token
 		return Result{Status: StatusExists, Text: "another token has the same ID; create a new one"}
 	}
 	m.putToken(c.Token)
 	return Result{TimeMs: c.Token.ExpiresMs}
+}
+
+// hasRoomForToken reports whether an identity has created fewer tokens than are free. So it leaves half for the others.
+func (m *Machine) hasRoomForToken(creator string) bool {
+	free := m.limits.Tokens - m.next.tokens.len
+	if free > m.next.tokens.len {
+		return true
+	}
+	for t := range m.next.tokens.all() {
+		if t.Creator.Principal == creator {
+			free--
+		}
+	}
+	return free > 0
 }
 
 // RemoveToken makes a token unusable. It stays until it expires, so that a repeated CreateToken cannot bring it back.
