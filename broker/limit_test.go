@@ -128,8 +128,9 @@ func TestAccountsAreForgotten(t *testing.T) {
 
 func TestO05Connections(t *testing.T) {
 	n := limited(t, func(l *session.Limits) { l.Connections = 2 })
-	n.Dial(t, "a")
-	n.Dial(t, "b")
+	for range 2 + 16 { // all are admins, who have a reserve
+		n.Dial(t, "a")
+	}
 	r := n.Connect(t, n.PKI.Client("c"))
 	r.Send(&protocol.Hello{Versions: []uint64{1}})
 	reached(t, n, r.Receive(), protocol.CodeLimit, "connections", "limits.connections", "2")

@@ -91,7 +91,7 @@ func New(o Options) (*Server, error) {
 			s.calls.Recheck()
 		}})
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
-		Identity: o.Identity, Logger: o.Logger, Connected: n.WakeStreams,
+		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
 	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)

@@ -62,6 +62,11 @@ func (g *issueGrant) text() string {
 // HasAnyRight reports whether the subject may do anything: whether the deny rules leave something of an allow rule. For
 // a wildcard it asks about a name that no rule has.
 func (s *Subject) HasAnyRight() bool {
+	s.asked.Do(func() { s.hasAnyRight = s.findRight() })
+	return s.hasAnyRight
+}
+
+func (s *Subject) findRight() bool {
 	for _, r := range s.Rights() {
 		if !r.Allow {
 			continue

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -16,6 +17,9 @@ type Subject struct {
 	issues []issueGrant
 
 	require Requirements
+
+	asked       sync.Once
+	hasAnyRight bool // set by asked
 }
 
 // grant is one pattern of one rule.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
@@ -30,6 +31,7 @@ type Options struct {
 	Store     *storage.Log
 	Authority *authority.Authority
 	Identity  *identity.Source
+	Quotas    *quota.Storage
 	Logger    *slog.Logger
 
 	// Failed counts an error that no client gets.

@@ -132,6 +132,9 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 			"partition", part.Index, "offset", s.Offset, "error", err)
 		return nil
 	}
+	if _, full := w.options.Quotas.Admit(w.options.Authority.Policy(), w.target.Name, len(raw)); full {
+		return nil
+	}
 	l := s.DeadLetter
 	l.Target, l.Info, l.Records = w.partition(&part, raw), info, bytes.Clone(raw)
 	l.Origin = batch.Origin{Topic: string(part.Topic), Partition: part.Index, Offset: s.Offset, TimeMs: b.TimeMs,

@@ -43,8 +43,9 @@ type Account struct {
 
 // Accounts are the accounts of all identities that are connected to a node.
 type Accounts struct {
-	limits Limits
-	pools  pools
+	limits    Limits
+	pools     pools
+	strangers Budget // large requests that all identities without any right are sending
 
 	mu          sync.Mutex
 	byPrincipal map[identity.Principal]*Account // Guarded by mu.
@@ -62,8 +63,18 @@ const accountsKept = 1024
 
 // NewAccounts makes the accounts of a node. r may be nil.
 func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
-	return &Accounts{limits: l, pools: newPools(&l, r), byPrincipal: map[identity.Principal]*Account{},
-		sweepAt: accountsKept}
+	p := newPools(&l, r)
+	return &Accounts{limits: l, pools: p, strangers: Budget{max: 2 * l.FrameBytes(), pool: p.receiving},
+		byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
+}
+
+func (s *Accounts) connections(p identity.Principal) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if a := s.byPrincipal[p]; a != nil {
+		return a.conns
+	}
+	return 0
 }
 
 // Connect counts a connection of an identity, or returns the limit that is reached.

@@ -101,7 +101,7 @@ func (b *Budget) TryAcquire(n int) bool {
 }
 
 func (b *Budget) takeLocked(n int) bool {
-	if b.used+n > b.max || !b.pool.hasRoom(int64(b.used)) {
+	if b.used+n > b.max || !b.pool.hasRoomFor(int64(b.used), int64(n)) {
 		return false
 	}
 	b.used += n

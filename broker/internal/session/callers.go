@@ -9,15 +9,19 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // register adds a caller, or returns the limit that is reached.
 func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *request.Error) {
+	subject := n.Authority.Policy().For(string(peer.Principal))
+	stranger := peer.Role == identity.RoleClient && n.Authority.Valid() && !subject.HasAnyRight()
+	exempt := peer.Role == identity.RoleBroker || subject.Has(policy.Admin).Allow
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if most := n.Limits.Connections; len(n.callers) >= most {
-		return nil, request.LimitReached("connections", most)
+	if !n.hasRoomLocked(peer.Principal, stranger, exempt) {
+		return nil, request.LimitReached("connections", n.Limits.Connections)
 	}
 	account, fail := n.Accounts.Connect(peer.Principal)
 	if fail != nil {
@@ -27,6 +31,10 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 		n.callers = map[*Caller]struct{}{}
 	}
 	c := newCaller(ctx, n, peer, account, t)
+	if c.stranger, c.receiving = stranger, &account.receiving; stranger {
+		n.strangers++
+		c.receiving = &n.Accounts.strangers
+	}
 	if rate := c.rates().read.Bytes; rate > 0 { // a new connection does not escape the debt
 		c.readTicket.Store(account.read.Take(rate, 0))
 	}
@@ -38,6 +46,26 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	return c, nil
 }
 
+// Shares of Limits.Connections.
+const (
+	strangersPart      = 16 // for all identities without any right together
+	connectionsReserve = 16 // beyond the limit, so that an admin can revoke and a health check passes
+)
+
+// hasRoomLocked reports whether an identity may have another connection. In the last quarter of the limit, it must have
+// fewer than are free, so that a few identities cannot take all.
+func (n *Node) hasRoomLocked(p identity.Principal, stranger, exempt bool) bool {
+	most := n.Limits.Connections
+	switch free := most - len(n.callers); {
+	case exempt:
+		return free > -connectionsReserve
+	case stranger && n.strangers > most/strangersPart:
+		return false
+	default:
+		return free > most/4 || n.Accounts.connections(p) < free
+	}
+}
+
 // Disconnect undoes Connect.
 func (l *Lifetime) Disconnect() {
 	c := l.caller
@@ -47,7 +75,9 @@ func (l *Lifetime) Disconnect() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.Accounts.Disconnect(c)
-	delete(n.callers, c)
+	if delete(n.callers, c); c.stranger {
+		n.strangers--
+	}
 	n.Metrics.Connections.Set(float64(len(n.callers)))
 }
 

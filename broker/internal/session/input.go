@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Input makes a front end stop reading requests while the caller's identity uses too much memory, on all its
@@ -21,14 +22,14 @@ type Input struct {
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
 // memory is allocated for the request.
 func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
-	in.reserved, waited, err = in.acquire(in.caller.ctx, &in.caller.Account.receiving, bytes)
+	in.reserved, waited, err = in.acquire(in.caller.ctx, in.caller.receiving, bytes)
 	return waited, err
 }
 
 // Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it.
 func (in *Input) Acquire(ctx context.Context, bytes int) (release func(), err error) {
-	reserved, _, err := in.acquire(ctx, &in.caller.Account.receiving, bytes)
-	return func() { in.caller.Account.receiving.Release(reserved) }, err
+	reserved, _, err := in.acquire(ctx, in.caller.receiving, bytes)
+	return func() { in.caller.receiving.Release(reserved) }, err
 }
 
 // AcquireDecoded is Acquire for the memory that a request or its answer needs beyond its bytes. It has a budget of its
@@ -50,9 +51,15 @@ func (in *Input) Open(bytes int) (release func(), fail *request.Error) {
 	return func() { c.Account.requests.Release(bytes) }, nil
 }
 
+var errLargeOfStranger = request.Rejected(protocol.CodeDenied,
+	"this identity had no right when it connected, so it may not send large requests; see 'waxwing whoami'")
+
 func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserved int, waited time.Duration,
 	err error) {
 	c := in.caller
+	if budget == &c.Node.Accounts.strangers && bytes > budget.max {
+		return 0, 0, errLargeOfStranger
+	}
 	bytes = min(bytes, budget.max)
 	if !budget.TryAcquire(bytes) {
 		c.Node.Metrics.Limits.WithLabelValues("in_flight_bytes").Inc()
@@ -67,7 +74,7 @@ func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserv
 
 // Release undoes Reserve. It must come before the next Reserve, and before the session is finished.
 func (in *Input) Release() {
-	in.caller.Account.receiving.Release(in.reserved)
+	in.caller.receiving.Release(in.reserved)
 	in.reserved = 0
 }
 

@@ -58,4 +58,5 @@ type Node struct {
 	mu         sync.Mutex
 	lastCaller uint64               // Guarded by mu.
 	callers    map[*Caller]struct{} // Guarded by mu.
+	strangers  int                  // Guarded by mu. Callers whose identity has no right.
 }

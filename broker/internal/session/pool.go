@@ -73,6 +73,15 @@ func (p *pool) hasRoom(own int64) bool {
 	return own < p.size-used || own < p.size/64 && used < p.size*3/2
 }
 
+// hasRoomFor is hasRoom for n bytes. Large amounts stay out of what is kept for those that hold little, because a
+// client can claim a length and then send nothing.
+func (p *pool) hasRoomFor(own, n int64) bool {
+	if !p.hasRoom(own) {
+		return false
+	}
+	return p == nil || n <= p.size/4 || p.used.Load()+min(n, p.size) <= p.size*5/4
+}
+
 // hasRoomForAnswers is hasRoom for what clients need to make progress. It never stops one that holds little.
 func (p *pool) hasRoomForAnswers(own int64) bool {
 	return p == nil || own < 2*p.size-p.used.Load() || own < p.size/64

@@ -39,7 +39,9 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 				Offset: topic.Offset(p.FetchOffset), MaxBytes: int(max(p.PartitionMaxBytes, 0))})
 		}
 	}
+	r.Release() // the client chooses how long it waits; meanwhile its parts count as positions
 	r.Hold(f.Run(r.Caller()))
+	r.Defer(r.Session.CountUnsent(len(refusals) * api.EntryBytes))
 	a.ThrottleMillis = throttleMillis(r.Caller(), protocol.QuotaRead)
 	parts := f.Parts
 	for _, t := range q.Topics {
