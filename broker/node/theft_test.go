@@ -2,8 +2,13 @@ package node_test
 
 import (
 	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -295,5 +300,36 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 			}
 			return err
 		}), nil)
+	})
+}
+
+// A thief of the issuing key copies a certificate that cannot be renewed, and leaves that out.
+func TestForgedTwinIsNotRenewed(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		dir := filepath.Join(t.TempDir(), "pki")
+		stolen, err := ca.Init(dir, identitytest.TrustDomain)
+		wantError(t, err, nil)
+		c.trust(stolen)
+		c.issueFrom("n1", stolen)
+		o := c.service("n1")
+		token := c.token("admin", client.TokenSpec{Identity: "orders", Lifetime: time.Hour, NoRenew: true})
+		wantError(t, client.Enroll(t.Context(), o, token), nil)
+		twin := *leaf(t, o.CertFile)
+		twin.RawSubject, twin.Subject = nil, pkix.Name{CommonName: "orders"}
+		issuing, err := identity.LoadPair(filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key"))
+		wantError(t, err, nil)
+		twin.Raw, err = x509.CreateCertificate(rand.Reader, &twin, issuing.Leaf, twin.PublicKey, issuing.PrivateKey)
+		wantError(t, errors.Join(err, os.WriteFile(o.CertFile, identity.CertificatesPEM(&twin, issuing.Leaf), 0o600)), nil)
+		wantText(t, client.Renew(t.Context(), o), "forged")
+	})
+}
+
+func TestRenewalLastsAtMostAYear(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		o := c.offline(c.pki.Authority, ca.Request{Name: "orders", TTL: 500 * day})
+		wantError(t, client.Renew(t.Context(), o), nil)
+		if left := time.Until(leaf(t, o.CertFile).NotAfter); left > 366*day {
+			t.Errorf("the renewal lasts for %v", left)
+		}
 	})
 }

@@ -80,7 +80,14 @@ func stolenIssuingKey(s *runbookSite) {
 	thief := s.options("thief")
 	token := strings.Fields(s.step("waxwing token create --identity backdoor --cert thief/tls.crt --key thief/tls.key " +
 		"2>/dev/null"))[0]
+	s.must("cert", "issue", "tls", "--id", "spiffe://example.org/broker/n2", "--dns", "bank.example", "--pki", "pki",
+		"-o", "broker")
+	broker := s.options("broker")
+	s.check(client.Renew(s.t.Context(), broker)) // so the log has it
 	wantNoWayIn := func() {
+		if err := client.Renew(s.t.Context(), broker); err == nil {
+			s.t.Fatal("the forged certificate of a node was renewed")
+		}
 		if err := client.Renew(s.t.Context(), thief); err == nil {
 			s.t.Fatal("the forged certificate was renewed")
 		}

@@ -118,12 +118,8 @@ func (s *runbookSite) service(name string, renews bool) *client.Client {
 	o.Renew, o.CheckCAInterval = renews, time.Second
 	o.OnEvent = func(e client.Event) {
 		switch e := e.(type) {
-		case *client.ConnectFailedEvent, *client.RenewFailedEvent, *client.ReloadFailedEvent:
+		case *client.ConnectFailedEvent, *client.RenewFailedEvent, *client.ReloadFailedEvent, *client.DisconnectedEvent:
 			s.t.Errorf("%s: %v", name, e)
-		case *client.DisconnectedEvent:
-			if !strings.Contains(e.Err.Error(), "renewed by a new CA") {
-				s.t.Errorf("%s: %v", name, e)
-			}
 		}
 	}
 	return s.nodes.Dial(s.t, o)

@@ -18,6 +18,7 @@ type Certificate struct {
 	Issuer    string // RFC 2253
 	SPKI      string // SHA-256 of the public key, lower-case hex
 	ExpiresMs int64  // unix ms
+	Digest    string // SHA-256 of the whole certificate, lower-case hex; needed only where it is issued or authorises that
 }
 
 func (c *Certificate) fields(f *codec.Fields) {
@@ -26,6 +27,7 @@ func (c *Certificate) fields(f *codec.Fields) {
 	codec.Str(f, &c.Issuer, issuerBytesMax)
 	codec.Str(f, &c.SPKI, 64)
 	codec.UintMax(f, &c.ExpiresMs, timeMsMax)
+	codec.Str(f, &c.Digest, 64)
 }
 
 func (c *Certificate) bySerial() Revocation {
@@ -89,6 +91,10 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	known, _ := v.lineages.get(added.ID())
 	if slices.Contains(known, c.Certificate) {
 		return Result{}
+	}
+	if slices.ContainsFunc(known, func(k Certificate) bool { return k.Serial == c.Previous.Serial && k != c.Previous }) {
+		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
+			"forged; follow docs/runbooks/stolen-issuing-key.md"}
 	}
 	if !enrolment {
 		return m.extendLineage(known, added)
@@ -197,10 +203,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 // Recorded reports whether a node has issued or renewed exactly this certificate.
 func (v *View) Recorded(c *Certificate) bool {
 	l, _ := v.lineages.get(lineage.ID(c.Serial))
-	return slices.ContainsFunc(l, func(k Certificate) bool {
-		return k.Principal == c.Principal && k.Serial == c.Serial && k.Issuer == c.Issuer && k.SPKI == c.SPKI &&
-			k.ExpiresMs == c.ExpiresMs
-	})
+	return slices.Contains(l, *c)
 }
 
 // RevokedWith returns the entries that are added together with r. For a key, these are the serial numbers of its

@@ -42,11 +42,13 @@ func (i *Issuer) checkHosts(r *ca.Request) *request.Error {
 
 // successor returns the request for the certificate after presented[0], whose chain is verified. That the chain is
 // trusted does not entitle to a certificate of this CA. It must come from this CA or a former one that is not stolen,
-// or be in the log, or be this node's own.
-func (i *Issuer) successor(who identity.Principal, presented []*x509.Certificate) (ca.Request, *request.Error) {
+// or be in the log, or be this node's own. After a theft the log does not count for nodes, because the thief may have
+// renewed a forged certificate.
+func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *request.Error) {
 	config, old := i.options.Config(), presented[0]
-	from, described := config.CA, Describe(who, old)
-	if old.Equal(i.options.Identity.Leaf()) || i.options.Replica.View().Recorded(&described) {
+	from, described := config.CA, Describe(who.Principal, old)
+	recorded := i.options.Replica.View().Recorded(&described) && (who.Role != identity.RoleBroker || !wasStolen(from))
+	if recorded || old.Equal(i.options.Identity.Leaf()) {
 		from = from.Adopt(presented[1:]...)
 	}
 	r, err := from.Renewal(old)
@@ -55,6 +57,7 @@ func (i *Issuer) successor(who identity.Principal, presented []*x509.Certificate
 	} else if err != nil {
 		return r, request.Invalid("%v", err)
 	}
+	r.TTL = min(r.TTL, state.CertificateLifetimeMax)
 	if i.crosses(old) && slices.ContainsFunc(presented[1:], func(c *x509.Certificate) bool {
 		return c.NotBefore.After(config.CA.Issuer().NotBefore)
 	}) {
@@ -85,8 +88,13 @@ func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
 // With a root's key, a thief can make issuing CAs that nobody else knows.
 func (i *Issuer) mayBeForged(t *state.Token) bool {
 	from := i.options.Config().CA
-	return slices.ContainsFunc(from.Former(), func(f ca.Former) bool { return f.Stolen }) &&
-		!slices.Contains(t.CreatorCAs, identity.SPKIHash(from.Issuer())) && !i.options.Replica.View().Recorded(&t.Creator)
+	return wasStolen(from) && !slices.Contains(t.CreatorCAs, identity.SPKIHash(from.Issuer())) &&
+		!i.options.Replica.View().Recorded(&t.Creator)
+}
+
+// wasStolen reports whether an authority replaces one whose key was stolen.
+func wasStolen(a *ca.Authority) bool {
+	return slices.ContainsFunc(a.Former(), func(f ca.Former) bool { return f.Stolen })
 }
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and
@@ -101,7 +109,7 @@ func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (
 		return nil, request.FromIdentity(err)
 	}
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
-	if _, fail := i.successor(id.Principal, presented); fail != nil && fail.Code() != protocol.CodeDenied {
+	if _, fail := i.successor(id, presented); fail != nil && fail.Code() != protocol.CodeDenied {
 		return nil, fail
 	}
 	answer := i.answer(m, nil)

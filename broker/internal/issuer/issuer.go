@@ -3,6 +3,7 @@ package issuer
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
 	"log/slog"
@@ -62,9 +63,10 @@ func New(o Options) *Issuer {
 
 // Describe returns what the state machine knows of a certificate.
 func Describe(who identity.Principal, c *x509.Certificate) state.Certificate {
-	key := identity.SPKIHash(c)
+	key, digest := identity.SPKIHash(c), sha256.Sum256(c.Raw)
 	return state.Certificate{Principal: string(who), Serial: identity.SerialText(c.SerialNumber),
-		Issuer: c.Issuer.String(), SPKI: hex.EncodeToString(key[:]), ExpiresMs: c.NotAfter.UnixMilli()}
+		Issuer: c.Issuer.String(), SPKI: hex.EncodeToString(key[:]), ExpiresMs: c.NotAfter.UnixMilli(),
+		Digest: hex.EncodeToString(digest[:])}
 }
 
 // issued is a signed certificate, and the command that records it.

@@ -36,7 +36,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	if fail := i.identities.allow(string(id.Principal)); fail != nil {
 		return nil, fail
 	}
-	done, fail := i.signNext(id.Principal, presented, csr)
+	done, fail := i.signNext(id, presented, csr)
 	if fail != nil {
 		return nil, fail
 	}
@@ -72,7 +72,7 @@ func mayRenew(s *policy.Subject, conn policy.Connection) *request.Error {
 	return nil
 }
 
-func (i *Issuer) signNext(who identity.Principal, presented []*x509.Certificate, csr []byte) (*issued, *request.Error) {
+func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []byte) (*issued, *request.Error) {
 	r, fail := i.successor(who, presented)
 	if fail != nil {
 		return nil, fail

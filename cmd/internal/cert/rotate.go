@@ -48,7 +48,7 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 		}}
 	p := c.Flags()
 	p.BoolVar(&o.Root, "root", false, "also replace the root")
-	p.BoolVar(&o.Stolen, "stolen", false, "of the old CA's certificates, renew only those that 'waxwing cert ls' has")
+	p.BoolVar(&o.Stolen, "stolen", false, "of the old CA's certificates, renew only clients that 'waxwing cert ls' has")
 	p.StringVar(&o.RootKeyFile, "root-key", "", "file with the root's key (default: DIR/"+ca.RootKeyFile+")")
 	p.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
 	return c
