@@ -169,6 +169,7 @@ func TestJobsAreDealtInTurns(t *testing.T) {
 			q.add(1, time.Millisecond)
 			time.Sleep(time.Second)
 		}
+		q.after(0, 48)
 		if got := slices.Collect(maps.Values(q.by)); !slices.Equal(got, []int{12, 12, 12, 12}) {
 			t.Errorf("the workers got %v", q.by)
 		}

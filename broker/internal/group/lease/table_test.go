@@ -110,16 +110,17 @@ func checkLeases(t *testing.T, rules rules) {
 	for range lane.Pick(3, 10, 200) {
 		rapid.Check(t, func(rt *rapid.T) {
 			w := newFixture(rt, rules)
+			w.publish(rt)
 			rt.Repeat(map[string]func(*rapid.T){"publish": w.publish, "take": w.take, "say": w.settleDelivery,
-				"land": w.applySent,
+				"land": w.applySent, "work": func(rt *rapid.T) { w.take(rt); w.settleDelivery(rt); w.applySent(rt) },
 				"wait": w.wait, "leave": w.leave, "lose": w.lose, "failover": w.failover, "replay": w.replay})
 			taken += len(w.has)
 			replayed += w.replayed
 			w.finish()
 		})
 	}
-	if taken == 0 || replayed == 0 {
-		t.Errorf("%d records were taken, %d replayed", taken, replayed)
+	if t.Logf("%d records were taken, %d replayed", taken, replayed); taken == 0 || replayed == 0 {
+		t.Error("the steps do not reach everything")
 	}
 }
 
