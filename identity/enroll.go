@@ -86,7 +86,7 @@ func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
 	}
-	err := n.trust.verifyRenewable(presented, usages, func(p *validChain) error { return n.refusePath(port, id, p) })
+	err := n.trust.verifyRenewable(presented, usages, func(p *validChain) error { return n.refusePath(id, p) })
 	if err != nil {
 		return ID{}, named(err, id)
 	}

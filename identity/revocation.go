@@ -90,7 +90,7 @@ func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
 		root := slices.IndexFunc(n.files.cas, func(r *x509.Certificate) bool {
 			return SPKIHash(r) == c.certs[len(c.certs)-1].spki
 		})
-		if n.refusePath(p.port, id, c) == nil && root >= 0 &&
+		if n.refusePath(id, c) == nil && root >= 0 &&
 			(newest < 0 || n.files.cas[root].NotBefore.After(n.files.cas[newest].NotBefore)) {
 			newest, keys = root, nil
 			for _, ca := range c.certs[1:] {

@@ -198,6 +198,11 @@ func TestExpiredList(t *testing.T) {
 		}
 		live, err := presentTo(source, &good)
 		refusedFor(t, "not revoked", err, want)
+		node := root.leaf(identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n2"}, Usages: bothUsages})
+		for _, port := range []identity.Port{identity.PeerPort, identity.WebPort} { // a health check uses HTTPS
+			_, err = presentAt(t, source, port, &node)
+			refusedFor(t, "a node on the port "+port.String(), err, "")
+		}
 		rewrite(t, o.CRLFile, root.list(time.Hour, bad.Leaf))
 		if err := source.Reload(); err != nil {
 			t.Error(err)

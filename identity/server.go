@@ -122,7 +122,7 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 
 // chain verifies the chain for the usages of the role and checks every certificate in it.
 func (n *snapshot) chain(port Port, id ID, presented []*x509.Certificate) (time.Time, error) {
-	refuse := func(p *validChain) error { return n.refusePath(port, id, p) }
+	refuse := func(p *validChain) error { return n.refusePath(id, p) }
 	if port == PeerPort || id.Role == RoleBroker {
 		return verifyChain(n.brokers, presented, n.trust, peerUsages, refuse)
 	}
@@ -130,7 +130,7 @@ func (n *snapshot) chain(port Port, id ID, presented []*x509.Certificate) (time.
 }
 
 // refusePath returns why a chain is refused, for everybody or for one identity; nil = it is accepted.
-func (n *snapshot) refusePath(port Port, id ID, p *validChain) error {
+func (n *snapshot) refusePath(id ID, p *validChain) error {
 	for i, c := range p.certs {
 		how := n.revoked.of(c)
 		if how == "" {
@@ -143,7 +143,7 @@ func (n *snapshot) refusePath(port Port, id ID, p *validChain) error {
 		return &RefusedError{Reason: ReasonRevoked, Detail: how + "; get a new certificate, or ask an admin"}
 	}
 	// Nodes are not refused, because the cluster must work to get a new list. To refuse a node, remove it.
-	if n.refuseExpired && port != PeerPort && !p.listsEnd.IsZero() && time.Now().After(p.listsEnd) {
+	if n.refuseExpired && id.Role != RoleBroker && !p.listsEnd.IsZero() && time.Now().After(p.listsEnd) {
 		return &RefusedError{Reason: ReasonOldCRL,
 			Detail: "the revocation list of its issuer is out of date since " +
 				p.listsEnd.UTC().Format(time.RFC3339) + "; install a new list on the broker (tls.crl)"}
