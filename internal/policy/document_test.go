@@ -422,6 +422,16 @@ func TestPatternsOfIDsHaveOneSpelling(t *testing.T) {
 	}
 }
 
+func TestADeniedPrefixLeavesTheOtherNames(t *testing.T) {
+	for denied, want := range map[string]bool{"app-a*": true, "app-_*": true, "app-*": false, "a*": false} {
+		p, err := policy.Compile([]byte(`bindings: [{identity: "cn:a", allow: [{verbs: [publish], topics: ["app-*"]}],
+  deny: [{verbs: [publish], topics: ["`+denied+`"]}]}]`), 1)
+		if err != nil || p.For("cn:a").HasAnyRight() != want {
+			t.Errorf("with %s denied, having a right must be %v: %v", denied, want, err)
+		}
+	}
+}
+
 func TestEmptySegmentsSurpriseNoRule(t *testing.T) {
 	if _, err := policy.Compile([]byte("bindings: [{identity: 'cn:a', deny: [{verbs: [publish], topics: [a.]}]}]"),
 		1); err == nil {

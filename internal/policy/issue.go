@@ -76,8 +76,9 @@ func (s *Subject) findRight() bool {
 			separator = "/"
 		}
 		for n := range witnessTail {
-			tail := strings.Repeat("_"+separator, n) + freshSegment
-			witness := strings.NewReplacer("*", freshSegment, ">", tail).Replace(r.Pattern)
+			const fresh = "-" + freshSegment // a denied prefix such as "a*" must not cover it
+			tail := strings.Repeat("_"+separator, n) + fresh
+			witness := strings.NewReplacer("*", fresh, ">", tail).Replace(r.Pattern)
 			if r.Verb != Issue && r.Verb != Manage { // their resources are patterns
 				witness = topic.Unescape(witness)
 			}
