@@ -70,6 +70,23 @@ func TestClaimedLengthsStopNoPublisher(t *testing.T) {
 	})
 }
 
+func TestANewRightEndsTheSharingWithStrangers(t *testing.T) {
+	withTenants(t, func(*session.Limits) {}, func(t *testing.T, n *brokertest.Node) {
+		late := clientAt(t, n, "late")
+		n.SetPolicy(t, brokertest.PolicyFor("late", "publish, manage", "orders"))
+		_, err := late.Topics().Create(t.Context(), "orders", client.TopicSpec{})
+		noError(t, err)
+		for range 8 {
+			header := binary.BigEndian.AppendUint32(nil, 1<<20)
+			header = append(header, kafkatest.Frame(&kmsg.ProduceRequest{Version: 7}, 1)[4:12]...)
+			kafkatest.Dial(t, n, "stranger").Conn.Write(header)
+		}
+		synctest.Wait()
+		_, err = late.Publish(t.Context(), "orders", client.Record{Body: make([]byte, 500_000)})
+		noError(t, err)
+	})
+}
+
 func TestIdleFetchesDelayNoOtherFetch(t *testing.T) {
 	withTenants(t, func(*session.Limits) {}, func(t *testing.T, n *brokertest.Node) {
 		const partitions = 500

@@ -29,15 +29,14 @@ type Caller struct {
 
 	Welcomed protocol.ResolvedTopic // as in its WELCOME; set before its first request
 
-	stranger  bool    // its identity had no right when it connected
-	receiving *Budget // of its account, or that of all strangers
-	ctx       context.Context
-	window    window         // of publishes without an answer
-	reads     chan struct{}  // one per delivery that is being read
-	requests  chan struct{}  // one per request that is being handled
-	work      sync.WaitGroup // requests, and loops of streams
-	used      usedTopics
-	accepted  atomic.Pointer[cluster.AuthVersion] // under which stillAccepted last said yes
+	stranger bool // its identity had no right when it connected
+	ctx      context.Context
+	window   window         // of publishes without an answer
+	reads    chan struct{}  // one per delivery that is being read
+	requests chan struct{}  // one per request that is being handled
+	work     sync.WaitGroup // requests, and loops of streams
+	used     usedTopics
+	accepted atomic.Pointer[cluster.AuthVersion] // under which stillAccepted last said yes
 
 	toldThrottled time.Time                 // Owned by whoever passes requests to the session.
 	readTicket    atomic.Int64              // a quota.Ticket: the next delivery waits for it

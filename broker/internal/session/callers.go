@@ -31,9 +31,8 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 		n.callers = map[*Caller]struct{}{}
 	}
 	c := newCaller(ctx, n, peer, account, t)
-	if c.stranger, c.receiving = stranger, &account.receiving; stranger {
+	if c.stranger = stranger; stranger {
 		n.strangers++
-		c.receiving = &n.Accounts.strangers
 	}
 	if rate := c.rates().read.Bytes; rate > 0 { // a new connection does not escape the debt
 		c.readTicket.Store(account.read.Take(rate, 0))

@@ -15,6 +15,7 @@ type Input struct {
 	caller   *Caller
 	room     chan struct{} // cap 1: the identity may get answers again
 	reserved int           // bytes of the current request
+	from     *Budget       // of reserved
 
 	notBefore atomic.Pointer[time.Time] // of the next request, after too many have failed; nil = at once
 }
@@ -22,14 +23,24 @@ type Input struct {
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
 // memory is allocated for the request.
 func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
-	in.reserved, waited, err = in.acquire(in.caller.ctx, in.caller.receiving, bytes)
+	in.from = in.receiving()
+	in.reserved, waited, err = in.acquire(in.caller.ctx, in.from, bytes)
 	return waited, err
 }
 
 // Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it.
 func (in *Input) Acquire(ctx context.Context, bytes int) (release func(), err error) {
-	reserved, _, err := in.acquire(ctx, in.caller.receiving, bytes)
-	return func() { in.caller.receiving.Release(reserved) }, err
+	budget := in.receiving()
+	reserved, _, err := in.acquire(ctx, budget, bytes)
+	return func() { budget.Release(reserved) }, err
+}
+
+// receiving returns the budget for a large request. It asks the policy each time, because a connection outlives it.
+func (in *Input) receiving() *Budget {
+	if !in.caller.Subject().HasAnyRight() {
+		return &in.caller.Node.Accounts.strangers
+	}
+	return &in.caller.Account.receiving
 }
 
 // AcquireDecoded is Acquire for the memory that a request or its answer needs beyond its bytes. It has a budget of its
@@ -52,7 +63,7 @@ func (in *Input) Open(bytes int) (release func(), fail *request.Error) {
 }
 
 var errLargeOfStranger = request.Rejected(protocol.CodeDenied,
-	"this identity had no right when it connected, so it may not send large requests; see 'waxwing whoami'")
+	"this identity has no right, so it may not send large requests; see 'waxwing whoami'")
 
 func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserved int, waited time.Duration,
 	err error) {
@@ -74,8 +85,10 @@ func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserv
 
 // Release undoes Reserve. It must come before the next Reserve, and before the session is finished.
 func (in *Input) Release() {
-	in.caller.receiving.Release(in.reserved)
-	in.reserved = 0
+	if in.reserved > 0 {
+		in.from.Release(in.reserved)
+		in.reserved = 0
+	}
 }
 
 // AwaitRoom is AwaitTurn, and waits while the identity's clients have too many bytes left to read. Call it before a
