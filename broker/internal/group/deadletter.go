@@ -45,7 +45,7 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 	// The identity that chose the topic must still have the right to publish there.
 	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
-	if ok && !t.Spec.Compact && subject.Decide(policy.Publish, t.Name).Allow {
+	if ok && !t.Spec.Compact && subject.Decide(policy.Publish, t.Name).Allow && !view.IdentityRevoked(g.DeadLetterBy) {
 		w.target = t
 	}
 	return w
