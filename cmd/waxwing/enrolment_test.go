@@ -30,6 +30,7 @@ func TestEnrolmentPage(t *testing.T) {
 	unused := w.step("waxwing token create --identity found 2>/dev/null")
 	w.write("data/passphrase", "not the right one")
 	w.write("wrong", "not the right one")
+	w.step("install -m 644 passphrase public")
 	for _, c := range []struct {
 		args string
 		code int
@@ -52,6 +53,7 @@ func TestEnrolmentPage(t *testing.T) {
 		{"token create --identity x --role broker --dns login.bank.example", cli.ExitFailure, "issuer.hosts"},
 		{"token create --identity n3 --role broker", cli.ExitUsage, "--dns"},
 		{"serve -c waxwing.yaml --issuer-passphrase-file wrong", cli.ExitConfig, "the passphrase is wrong"},
+		{"serve -c waxwing.yaml --issuer-passphrase-file public", cli.ExitConfig, "chmod 600"},
 		{"serve -c waxwing.yaml --issuer-passphrase-file data/passphrase", cli.ExitConfig, "inside node.data_dir"},
 	} {
 		out, code := w.finish(w.command(w.program, strings.Fields(c.args)...))

@@ -33,6 +33,10 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 			if len(o.Hosts) > 0 && !o.Root {
 				return cli.UsageError("pki rotate: --host needs --root, because the root has the name constraints")
 			}
+			keyFile := cmp.Or(o.RootKeyFile, filepath.Join(list[0], ca.RootKeyFile))
+			if err := a.CheckKeyModes(keyFile); err != nil {
+				return err
+			}
 			cli.SetUmask()
 			authority, err := ca.Rotate(list[0], o)
 			if err != nil {
@@ -40,8 +44,7 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 			}
 			if o.Root {
 				a.Infof("%s now also has the new root's key: replace its copies, and append %s to tls.ca of the "+
-					"issuing nodes", cmp.Or(o.RootKeyFile, filepath.Join(list[0], ca.RootKeyFile)),
-					filepath.Join(list[0], ca.RootsFile))
+					"issuing nodes", keyFile, filepath.Join(list[0], ca.RootsFile))
 			}
 			a.Infof("the issuing CA is now %s; give it to the nodes with 'waxwing pki export'", authority.Issuer().Subject)
 			return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -113,6 +114,20 @@ func (a *App) IdentityFlags() *identity.ClientOptions {
 	f := &a.Flags
 	return &identity.ClientOptions{CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, ServerName: f.serverName,
 		AnyKeyMode: f.keyMode == KeyModeAny}
+}
+
+// CheckKeyModes refuses files of private keys that all users can read, unless --key-mode or its variable allows that.
+// Whoever opens a file reports that it is missing.
+func (a *App) CheckKeyModes(files ...string) error {
+	if cmp.Or(a.Flags.keyMode, a.Env("WAXWING_KEY_MODE")) == KeyModeAny {
+		return nil
+	}
+	for _, file := range files {
+		if err := identity.CheckKeyMode(file); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return UsageError("%w", err)
+		}
+	}
+	return nil
 }
 
 // WithClient connects, calls f and closes the connection.

@@ -95,6 +95,9 @@ func (a *App) KeyFlag(c *cobra.Command) func() (*keyring.Ring, error) {
 		if command := a.Env("WAXWING_ENCRYPTION_KEY_COMMAND"); command != "" {
 			s.Command = strings.Split(command, ",")
 		}
+		if err := a.CheckKeyModes(s.File); err != nil {
+			return nil, err
+		}
 		ring := new(keyring.Ring)
 		_, err := s.Load(c.Context(), ring)
 		return ring, err

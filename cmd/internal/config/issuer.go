@@ -50,6 +50,9 @@ func (c *Config) Issuer(before *ca.Authority) (*ca.Authority, error) {
 		return nil, nil
 	}
 	passphrase, err := ca.ReadPassphrase(c.IssuerPassphrase)
+	if err == nil && c.KeyMode == cli.KeyModePrivate {
+		err = identity.CheckKeyMode(c.IssuerPassphrase)
+	}
 	if err != nil {
 		return nil, cli.UsageError("issuer.passphrase_file: %w", err)
 	}

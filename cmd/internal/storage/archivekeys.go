@@ -36,6 +36,9 @@ func (k *keyFlags) add(c *cobra.Command) {
 // load reads the private keys, of which there may be none, and the roots.
 func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust, err error) {
 	if k.keys == nil {
+		if err := a.CheckKeyModes(k.files...); err != nil {
+			return nil, trust, err
+		}
 		if k.keys, err = archive.ReadKeys(k.files...); err != nil {
 			return nil, trust, cli.UsageError("--decrypt-key: %w", err)
 		}
