@@ -54,6 +54,8 @@ func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
 				&protocol.TopicResolve{Names: []string{"beyond.the.limit"}, Create: true},
 				&protocol.TopicAlter{Name: "t", Spec: protocol.TopicSpec{Partitions: 1}},
 				&protocol.TopicDelete{Name: "missing"},
+				&protocol.TopicPurge{Name: "missing"},
+				&protocol.TopicPurge{Name: "t", Incarnation: 99},
 				&protocol.TopicDelete{Name: "t", Incarnation: 99},
 				&protocol.GroupCreate{Name: "g", Spec: protocol.GroupSpec{Topics: []string{"other"}}},
 				&protocol.GroupPause{Name: "missing"},

@@ -6,10 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // requiring is a policy that requires something of the client "orders".
@@ -107,4 +111,23 @@ func TestRequireLockout(t *testing.T) {
 			t.Errorf("%s: %#v", c.require, m)
 		}
 	}
+}
+
+func TestRequirementsHoldForHTTPSAndKafka(t *testing.T) {
+	withAllPorts(t, brokertest.Options{}, func(t *testing.T, n *brokertest.Node) {
+		h, k := webtest.Dial(t, n, "orders"), kafkatest.Dial(t, n, "orders")
+		h.Do("GET", "/v1/whoami", "").Want(200)
+		kafkatest.Do[kmsg.Response](k, &kmsg.MetadataRequest{})
+		n.SetPolicy(t, requiring("max_age: 1m")) // a new certificate is 5 minutes old
+		synctest.Wait()
+		for _, h := range []*webtest.Client{h, webtest.Dial(t, n, "orders")} {
+			h.Do("GET", "/v1/whoami", "").Want(403, `"code":"expired"`)
+		}
+		for _, k := range []*kafkatest.Client{k, kafkatest.Dial(t, n, "orders")} {
+			_ = k.Send(&kmsg.MetadataRequest{}) // the connection may be closed already
+			if a, err := k.Receive(&kmsg.MetadataRequest{}); err == nil {
+				t.Errorf("a Kafka client got %+v", a)
+			}
+		}
+	})
 }

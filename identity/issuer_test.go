@@ -49,6 +49,8 @@ func TestIssuers(t *testing.T) {
 		"client of the clients' CA, HTTPS": {clients.leaf(client, clients), identity.WebPort, ""},
 		"client of another CA, HTTPS": {stranger.leaf(client, stranger), identity.WebPort,
 			identity.ReasonIssuer},
+		"client of another CA, Kafka": {stranger.leaf(client, stranger), identity.KafkaPort,
+			identity.ReasonIssuer},
 		"node of the nodes' CA": {nodes.leaf(node, nodes), identity.PeerPort, ""},
 		"node of the clients' CA": {clients.leaf(node, clients), identity.PeerPort,
 			identity.ReasonIssuer},

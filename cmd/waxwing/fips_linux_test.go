@@ -45,6 +45,7 @@ func TestClusterWithFIPSOnly(t *testing.T) {
 		{"snapshot restore backup --data-dir restored --node-id n1 -c n1.yaml", ""},
 		{"storage verify restored", "an encryption key is missing"},
 		{"storage verify restored --encryption-key-file data.keys", ""},
+		{"storage verify restored --encryption-key-file /dev/null", "chmod 600"},
 		{"archive keygen archive.key", "GODEBUG=fips140=only does not allow"},
 		{"audit verify -c n1.yaml", ""},
 		{"pki init pki --trust-domain " + siteTrustDomain, ""},
@@ -53,6 +54,8 @@ func TestClusterWithFIPSOnly(t *testing.T) {
 		{issuer("pbkdf2.pem"), "is not in"}, // it is decrypted, and is of another root
 		{issuer("argon2.pem"), "Argon2id, which GODEBUG=fips140=only does not allow"},
 		{"handshake", "GODEBUG=fips140=only does not allow"},
+		{"demo", "GODEBUG=fips140=only does not allow"},
+		{"serve -c n1.yaml --archive-url file:///none --archive-recipients age1x", "GODEBUG=fips140=only does not allow"},
 	} {
 		words, err := s.program("admin", []string{fipsOnly}, strings.Fields(c.command)...)
 		if (err != nil) != (c.refusal != "") || !strings.Contains(words, c.refusal) {

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // TestT03EveryPort sends each port everything but TLS 1.3 with a valid certificate. The connection ends within the
@@ -26,7 +27,7 @@ import (
 func TestT03EveryPort(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel() // it waits for the broker's deadlines
-	s := newBrokerProcess(t)
+	s := newProcesses(t, processtest.Options{HTTPS: true, Kafka: true})
 	book := &logBuffer{wrote: make(chan struct{}, 1)}
 	s.Log = book
 	s.start()
@@ -43,7 +44,7 @@ func TestT03EveryPort(t *testing.T) {
 	var wg sync.WaitGroup
 	for port, at := range map[string]struct{ address, alpn string }{
 		"client": {ready.Client, identity.ALPNClient}, "peer": {ready.Peer, identity.ALPNPeer}, "https": {ready.HTTPS,
-			"h2"},
+			"h2"}, "kafka": {ready.Kafka, "kafka"},
 	} {
 		for name, hello := range map[string]string{
 			"plain HTTP":        "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -68,7 +69,7 @@ func TestT03EveryPort(t *testing.T) {
 			"no ALPN":        {},
 			"another's ALPN": {NextProtos: []string{"waxwing-other/1"}},
 		} {
-			if port == "https" && name == "no ALPN" { // that means HTTP/1.1
+			if port == "https" && name == "no ALPN" || port == "kafka" && conf.MaxVersion == 0 { // they need none
 				continue
 			}
 			cert := s.certificate("orders")

@@ -95,5 +95,8 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 				t.Errorf("the report lacks %q: %s", pattern, got)
 			}
 		}
+		if r, err := probe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "outsider").Conn); err != nil || len(r.Refusals) > 0 {
+			t.Errorf("the report of another identity: %+v, %v", r, err)
+		}
 	})
 }

@@ -67,6 +67,10 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 				sendExample(as(t, "root"), call, "Origin", "https://evil.example").Want(403, "another website")
 			}
 			sendExample(as(t, "root"), call, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "empty").Want(403)
+			header := sendExample(as(t, "nobody"), call, "Origin", "https://evil.example").Header
+			if origin := header.Get("Access-Control-Allow-Origin"); origin != "" {
+				t.Errorf("%s may read the answer", origin)
+			}
 			if strings.HasPrefix(call.Path, "/v1/") {
 				sendExample(as(t, "root"), call, "Sec-Fetch-Site", "same-site", "Sec-Fetch-Dest", "document").Want(403)
 			}

@@ -2,6 +2,7 @@ package transactions_test
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"path"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
@@ -262,21 +264,24 @@ func TestClientsWithoutKIP890(t *testing.T) {
 }
 
 func TestBrokerAborts(t *testing.T) {
-	revoke := func(entry func(w *world, serial, issuer string) client.Revocation) func(*world, string, string) {
-		return func(w *world, serial, issuer string) {
-			_, err := w.native.Revocations().Add(w.t.Context(), entry(w, serial, issuer), false)
+	revoke := func(entry func(*x509.Certificate) client.Revocation) func(*world, *x509.Certificate) {
+		return func(w *world, leaf *x509.Certificate) {
+			_, err := w.native.Revocations().Add(w.t.Context(), entry(leaf), false)
 			want(w.t, err, nil)
 		}
 	}
-	for name, cause := range map[string]func(w *world, serial, issuer string){
-		"timeout": func(w *world, _, _ string) { tick.Pause(w.t.Context(), 50*time.Second) },
-		"identity": revoke(func(*world, string, string) client.Revocation {
+	for name, cause := range map[string]func(*world, *x509.Certificate){
+		"timeout": func(w *world, _ *x509.Certificate) { tick.Pause(w.t.Context(), 50*time.Second) },
+		"identity": revoke(func(*x509.Certificate) client.Revocation {
 			return client.Revocation{Identity: "spiffe://test.example/client/app"}
 		}),
-		"serial": revoke(func(_ *world, serial, issuer string) client.Revocation {
-			return client.Revocation{Serial: serial, Issuer: issuer}
+		"serial": revoke(func(leaf *x509.Certificate) client.Revocation {
+			return client.Revocation{Serial: leaf.SerialNumber.Text(16), Issuer: leaf.Issuer.String()}
 		}),
-		"right": func(w *world, _, _ string) {
+		"key": revoke(func(leaf *x509.Certificate) client.Revocation {
+			return client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(leaf))}
+		}),
+		"right": func(w *world, _ *x509.Certificate) {
 			w.Leader().SetPolicy(w.t, strings.Replace(brokertest.Policy, `ids: [">"]`, `ids: [other]`, 1))
 		},
 	} {
@@ -289,7 +294,7 @@ func TestBrokerAborts(t *testing.T) {
 				w.publish("a", "plain")
 				tick.Pause(t.Context(), 10*time.Second)
 				w.wantRead("a", "", 0)
-				cause(w, cert.Leaf.SerialNumber.Text(16), cert.Leaf.Issuer.String())
+				cause(w, cert.Leaf)
 				tick.Pause(t.Context(), 2*time.Second)
 				w.wantRead("a", "1=plain ", 3)
 				want(t, other.End(true), 0)
