@@ -182,8 +182,9 @@ type CertInfo struct {
 	SPKI     string    `json:"spki_sha256" doc:"SHA-256 of the public key, in lower-case hexadecimal."`
 	NotAfter time.Time `json:"not_after"`
 	Revoked  bool      `json:"revoked"`
+	Since    time.Time `json:"since" doc:"When a broker first recorded it, or the first certificate that it renews."`
 
-	By       string    `json:"by,omitempty" doc:"Who has created the token. Absent if the owner of the CA has issued it."`
+	By       string    `json:"by,omitempty" doc:"Who has created the token. Absent if it does not stem from a token."`
 	BySerial string    `json:"by_serial,omitempty" doc:"The serial number of the certificate of that identity."`
 	At       time.Time `json:"at,omitzero" doc:"When the token was created."`
 }

@@ -333,3 +333,23 @@ func TestRenewalLastsAtMostAYear(t *testing.T) {
 		}
 	})
 }
+
+// A thief of the issuing key forges a serial number in the lineage of an enrolled certificate.
+func TestForgedSerialIsAuthorisedByNobody(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		owner := c.enrolled("orders")
+		sibling, err := c.pki.Renewal(leaf(t, owner.CertFile))
+		wantError(t, err, nil)
+		forged := c.offline(c.pki.Authority, sibling)
+		for range 2 {
+			wantError(t, errors.Join(client.Renew(t.Context(), forged), client.Renew(t.Context(), owner)), nil)
+			list := c.issued()
+			if got := list[serial(t, forged.CertFile)]; got.By != "" {
+				t.Errorf("the forged certificate: %+v", got)
+			}
+			if got := list[serial(t, owner.CertFile)]; got.By != clients+"admin" {
+				t.Errorf("the owner's certificate: %+v", got)
+			}
+		}
+	})
+}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -30,10 +29,14 @@ func stolenAdmin(s *runbookSite) {
 	s.step("(cat policy.yaml; echo '# by the thief') > evil.yaml; waxwing policy apply -f evil.yaml" + as("alice"))
 
 	var changes string
+	th := &thief{runbookSite: s, held: []client.Options{alice, backdoor, deeper}, tokens: []string{token}}
+	th.act()
 	s.follow(func(line string) string {
+		th.act()
 		line = strings.ReplaceAll(line, "TIME", theft)
 		if strings.HasSuffix(line, "--dry-run") {
-			if out := s.step(line); !strings.Contains(out, "3 descendants") || strings.Contains(out, "honest") {
+			if out := s.step(line); !strings.Contains(out, "client/deeper") || !strings.Contains(out, "/broker/") ||
+				strings.Contains(out, "honest") {
 				s.t.Errorf("the list of descendants: %s", out)
 			}
 			s.wantAccepted(deeper)
@@ -57,14 +60,18 @@ func stolenAdmin(s *runbookSite) {
 			s.t.Errorf("the log of changes has no %s: %s", request, changes)
 		}
 	}
-	for _, o := range []client.Options{alice, backdoor, deeper} {
-		s.awaitRefused(o)
-	}
 	s.wantAccepted(honest)
-	if err := client.Enroll(s.t.Context(), s.options("."), token); !errors.Is(err, client.ErrDenied) {
-		s.t.Errorf("the thief's token: %v", err)
-	}
 	if strings.Contains(s.step("waxwing policy show"), "by the thief") {
 		s.t.Error("the thief's policy is in force")
 	}
+	s.page = "docs/runbooks/change-root.md" // step 4, because the list had a node
+	s.follow(func(line string) string {
+		th.act()
+		if strings.HasPrefix(line, "waxwing pki status") {
+			s.check(client.Renew(s.t.Context(), honest))
+		}
+		return line
+	})
+	s.wantOnlyNewRoot()
+	th.wantShutOut()
 }

@@ -2,9 +2,9 @@ package main
 
 import (
 	"crypto/tls"
-	"errors"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
@@ -12,12 +12,17 @@ import (
 )
 
 // changeRoot has two more clients that do nothing by themselves. One must be accepted until the old CA is retired, and
-// the other one prevents that.
+// the other one prevents that. A thief has revoked certificates, and finds the old key once it is retired.
 func changeRoot(s *runbookSite) {
 	s.must("cert", "issue", "tls", "--pki", "pki", "-o", "sleeper")
 	sleeper, laggard := s.options("sleeper"), s.enrol("laggard")
 	early := strings.Fields(s.step("waxwing token create --identity early 2>/dev/null"))[0]
+	th := &thief{runbookSite: s, held: []client.Options{s.enrol("stolen")}}
+	th.act()
+	th.act()
+	s.must("cert", "revoke", "stolen/tls.crt", "--descendants")
 	s.follow(func(line string) string {
+		th.act()
 		s.wantAccepted(sleeper)
 		if strings.HasPrefix(line, "waxwing pki export") {
 			s.wantRetireRefused("node\tn1\tit issues from", "node\tn3\tits certificate is from",
@@ -33,6 +38,8 @@ func changeRoot(s *runbookSite) {
 	s.awaitRefused(sleeper)
 	s.wantAccepted(laggard)
 	s.wantOnlyNewRoot()
+	th.authority = s.authority
+	th.wantShutOut()
 }
 
 func (s *runbookSite) wantRetireRefused(users ...string) {
@@ -74,36 +81,27 @@ func (s *runbookSite) wantOnlyNewRoot() {
 	}
 }
 
-// stolenIssuingKey has a thief who forges an admin's certificate, and tries to keep a way in.
+// stolenIssuingKey has a thief who begins with a certificate that seems to be a renewal of that of orders.
 func stolenIssuingKey(s *runbookSite) {
-	s.must("cert", "issue", "tls", "--id", "spiffe://example.org/client/admin", "--pki", "pki", "-o", "thief")
-	thief := s.options("thief")
-	token := strings.Fields(s.step("waxwing token create --identity backdoor --cert thief/tls.crt --key thief/tls.key " +
-		"2>/dev/null"))[0]
-	s.must("cert", "issue", "tls", "--id", "spiffe://example.org/broker/n2", "--dns", "bank.example", "--pki", "pki",
-		"-o", "broker")
-	broker := s.options("broker")
-	s.check(client.Renew(s.t.Context(), broker)) // so the log has it
-	wantNoWayIn := func() {
-		if err := client.Renew(s.t.Context(), broker); err == nil {
-			s.t.Fatal("the forged certificate of a node was renewed")
-		}
-		if err := client.Renew(s.t.Context(), thief); err == nil {
-			s.t.Fatal("the forged certificate was renewed")
-		}
-		if err := client.Enroll(s.t.Context(), s.options("."), token); err == nil || !errors.Is(err, client.ErrDenied) &&
-			!strings.Contains(err.Error(), "its root is not the one") {
-			s.t.Fatalf("the thief's token: %v", err)
-		}
-	}
+	s.awaitTraffic()
+	theft, th := time.Now().Format(time.RFC3339Nano), &thief{runbookSite: s, authority: s.authority}
+	s.awaitTraffic()
+	orders, err := identity.ReadCertificates(s.path("orders/tls.crt"))
+	s.check(err)
+	sibling, err := s.authority.Renewal(orders[0])
+	s.check(err)
+	th.forge(sibling)
+	th.act()
 	s.follow(func(line string) string {
-		if strings.HasPrefix(line, "waxwing pki retire") {
-			s.wantAccepted(thief)
-			wantNoWayIn()
+		th.act()
+		if strings.HasPrefix(line, "waxwing pki status") { // the thief keeps the list from getting empty
+			for strings.Contains(s.step("waxwing pki status pki"), "client/billing") {
+				s.awaitTraffic()
+			}
+			line = strings.Replace(line, "2m", "1s", 1)
 		}
-		return line
+		return strings.ReplaceAll(line, "TIME", theft)
 	})
-	s.awaitRefused(thief)
-	wantNoWayIn()
 	s.wantOnlyNewRoot()
+	th.wantShutOut()
 }

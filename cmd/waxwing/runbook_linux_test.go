@@ -52,6 +52,8 @@ type runbookSite struct {
 	nodes   *processtest.Cluster
 	servers []string
 
+	authority *ca.Authority // the first one
+
 	stopPublishing func()
 	consumed       chan struct{} // signals each delivery
 
@@ -64,6 +66,7 @@ func startRunbookSite(t *testing.T, page string) *runbookSite {
 	s := &runbookSite{pageCommands: newPageCommands(t), page: page, consumed: make(chan struct{}, 1), got: map[int]bool{}}
 	authority, err := ca.Init(s.path("pki"), "example.org")
 	s.check(err)
+	s.authority = authority
 	s.check(authority.ExportFile(s.path("issuer.pem"), s.path("passphrase")))
 	s.nodes = processtest.New(t, processtest.Options{Nodes: 3, Authority: authority, Env: s.env()})
 	var all []launch.Node

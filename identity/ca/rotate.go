@@ -18,20 +18,21 @@ import (
 // Former is an issuing CA that Rotate has replaced, until Retire.
 type Former struct {
 	*x509.Certificate
-	Stolen bool // its signature does not entitle to a renewal
+	Stolen time.Time // since when its key may be in other hands; unless zero, its signature entitles to no renewal
 }
 
 // Types of the PEM blocks of former CAs. They are not CERTIFICATE, so that no tool takes them for a chain.
 const (
 	formerBlock = "WAXWING FORMER CA"
 	stolenBlock = "WAXWING STOLEN CA"
+	sinceHeader = "Since" // of a stolenBlock
 )
 
 func formerPEM(list []Former) (text []byte) {
 	for _, f := range list {
 		block := &pem.Block{Type: formerBlock, Bytes: f.Raw}
-		if f.Stolen {
-			block.Type = stolenBlock
+		if !f.Stolen.IsZero() {
+			block.Type, block.Headers = stolenBlock, map[string]string{sinceHeader: f.Stolen.UTC().Format(time.RFC3339Nano)}
 		}
 		text = append(text, pem.EncodeToMemory(block)...)
 	}
@@ -47,11 +48,14 @@ func (a *Authority) parseChain(where string, text []byte) error {
 	a.cross, a.issuing = chain[:len(chain)-1], chain[len(chain)-1]
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == formerBlock || block.Type == stolenBlock {
-			c, err := x509.ParseCertificate(block.Bytes)
+			var f Former
+			if f.Certificate, err = x509.ParseCertificate(block.Bytes); err == nil && block.Type == stolenBlock {
+				f.Stolen, err = time.Parse(time.RFC3339Nano, block.Headers[sinceHeader])
+			}
 			if err != nil {
 				return fmt.Errorf("%s: former CA: %w", where, err)
 			}
-			a.former = append(a.former, Former{c, block.Type == stolenBlock})
+			a.former = append(a.former, f)
 		}
 	}
 	return nil
@@ -71,6 +75,22 @@ func (a *Authority) Root() *x509.Certificate { return a.root }
 
 // Former returns the replaced issuing CAs. The result is read-only.
 func (a *Authority) Former() []Former { return a.former }
+
+// Stolen returns the earliest time at which the key of a former CA may have been stolen, or zero.
+func (a *Authority) Stolen() (since time.Time) {
+	for _, f := range a.former {
+		since = earlier(since, f.Stolen)
+	}
+	return since
+}
+
+// earlier takes the zero time for never.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
 
 // OldRoots returns the replaced roots. There are none after Import.
 func (a *Authority) OldRoots() []*x509.Certificate { return a.oldRoots }
@@ -92,7 +112,7 @@ func (a *Authority) checkOrigin(old *x509.Certificate) error {
 	switch {
 	case i < 0:
 		return fmt.Errorf("this CA (%s) did not issue it; renew it at its own CA", a.issuing.Subject)
-	case list[i].Stolen:
+	case !list[i].Stolen.IsZero():
 		return fmt.Errorf("the key of its CA (%s) was stolen, so it may be forged; get a new one with 'waxwing cert "+
 			"enroll' or 'waxwing cert issue'", old.Issuer)
 	}
@@ -101,10 +121,10 @@ func (a *Authority) checkOrigin(old *x509.Certificate) error {
 
 // Rotation says what Rotate replaces.
 type Rotation struct {
-	RootKeyFile string // default: root.key in the folder
-	Root        bool   // also replace the root; its key is appended to RootKeyFile
-	Hosts       Hosts  // with Root: the new name constraints; default: the same as before
-	Stolen      bool   // somebody else may have the keys of the issuing CAs so far
+	RootKeyFile string    // default: root.key in the folder
+	Root        bool      // also replace the root; its key is appended to RootKeyFile
+	Hosts       Hosts     // with Root: the new name constraints; default: the same as before
+	Stolen      time.Time // since when somebody else may have the keys of the issuing CAs so far; zero = no theft
 }
 
 // Rotate replaces the issuing CA of a folder. It needs only the root's key and roots.crt, and removes no root. After a
@@ -127,7 +147,7 @@ func (a *Authority) rotate(o Rotation) error {
 	a.TrustDomain = newest.PermittedURIDomains[0]
 	after := newest.NotBefore
 	switch err := a.loadChain(); {
-	case errors.Is(err, os.ErrNotExist) && o.Stolen:
+	case errors.Is(err, os.ErrNotExist) && !o.Stolen.IsZero():
 		return fmt.Errorf("--stolen needs the certificate of the stolen CA: copy it to %s from a node's certificate file, "+
 			"where it follows the node's own", a.path(CertFile))
 	case errors.Is(err, os.ErrNotExist):
@@ -139,7 +159,7 @@ func (a *Authority) rotate(o Rotation) error {
 		a.former, after = append(a.former, Former{Certificate: a.issuing}), a.issuing.NotBefore
 	}
 	for i := range a.former {
-		a.former[i].Stolen = a.former[i].Stolen || o.Stolen
+		a.former[i].Stolen = earlier(a.former[i].Stolen, o.Stolen)
 	}
 	template := a.caTemplate(newest, after)
 	if o.Root {

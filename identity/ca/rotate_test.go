@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -69,7 +70,12 @@ func TestRevocationListSurvivesRotation(t *testing.T) {
 func TestFormerCAsOfAnIssuerFileCannotBeEdited(t *testing.T) {
 	dir, passphrase := t.TempDir(), []byte("twelve characters")
 	forged := must(must(ca.Init(dir, "example.org")).Issue(ca.Request{Name: "admin"}))
-	text := must(must(ca.Rotate(dir, ca.Rotation{Stolen: true})).Export(passphrase))
+	since := time.Now().Add(-time.Hour)
+	must(ca.Rotate(dir, ca.Rotation{Stolen: since}))
+	text := must(must(ca.Rotate(dir, ca.Rotation{Stolen: time.Now()})).Export(passphrase))
+	if got := must(ca.Import(text, passphrase)).Stolen(); !got.Equal(since) {
+		t.Errorf("stolen since %v, want the first theft at %v", got, since)
+	}
 	if _, err := must(ca.Import(text, passphrase)).Renewal(forged.Leaf); err == nil {
 		t.Error("a certificate of the stolen CA is renewed")
 	}
@@ -113,7 +119,7 @@ func TestStolenCAMustBeKnown(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, ca.CertFile)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ca.Rotate(dir, ca.Rotation{Stolen: true}); err == nil {
+	if _, err := ca.Rotate(dir, ca.Rotation{Stolen: time.Now()}); err == nil {
 		t.Error("--stolen is accepted, and has no effect")
 	}
 }

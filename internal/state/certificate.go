@@ -34,9 +34,23 @@ func (c *Certificate) bySerial() Revocation {
 	return Revocation{Kind: RevokeSerial, Value: c.Serial, Issuer: c.Issuer}
 }
 
+// Issued is a certificate of a lineage. Whoever has the CA's key can forge a serial number of any lineage, so a renewal
+// inherits SinceMs and Enrolled only from exactly the certificate that it renews.
+type Issued struct {
+	Certificate
+	SinceMs  int64 // when it, or the first certificate that it renews, entered the log; log time, unix ms
+	Enrolled bool  // that certificate came from a token
+}
+
+func (c *Issued) fields(f *codec.Fields) {
+	c.Certificate.fields(f)
+	codec.UintMax(f, &c.SinceMs, timeMsMax)
+	f.Bool(&c.Enrolled)
+}
+
 // Lineage is a certificate and its renewals (package lineage), the oldest first. Expired certificates are dropped at
 // the next renewal. A lineage is never empty and never changed in place.
-type Lineage []Certificate
+type Lineage []Issued
 
 const (
 	// LineageMax is how many certificates of a lineage can be valid at once. Regular renewal needs two.
@@ -50,12 +64,12 @@ const (
 func (l Lineage) ID() string { return lineage.ID(l[0].Serial) }
 
 func (l *Lineage) fields(f *codec.Fields) {
-	codec.Packed(f, (*[]Certificate)(l), LineageMax, (*Certificate).fields)
+	codec.Packed(f, (*[]Issued)(l), LineageMax, (*Issued).fields)
 }
 
 // valid reports whether the certificates belong together, and whether each can be revoked.
 func (l Lineage) valid() bool {
-	return len(l) > 0 && !slices.ContainsFunc(l, func(c Certificate) bool {
+	return len(l) > 0 && !slices.ContainsFunc(l, func(c Issued) bool {
 		serial := c.bySerial()
 		return !lineage.Marked(c.Serial) || serial.problem() != "" || lineage.ID(c.Serial) != l.ID() ||
 			c.Principal != l[0].Principal
@@ -78,21 +92,25 @@ func (c *IssueCertificate) fields(f *codec.Fields) {
 
 func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	v, enrolment := &m.next, c.Previous == Certificate{}
-	added := Lineage{c.Previous, c.Certificate}
+	previous, recorded := v.Recorded(&c.Previous)
+	if !recorded {
+		previous = Issued{c.Previous, v.timeMs, enrolment}
+	}
+	added := Lineage{previous, {c.Certificate, previous.SinceMs, previous.Enrolled}}
 	if enrolment {
 		added = added[1:]
 	}
 	if !added.valid() {
 		return Result{Status: StatusInvalid, Text: "the serial number has no lineage; enrol again"}
 	}
-	if v.Revoked(&added[0]) || v.Revoked(&c.Certificate) {
+	if v.Revoked(&added[0].Certificate) || v.Revoked(&c.Certificate) {
 		return Result{Status: StatusRevoked, Text: RevokedLineage}
 	}
-	known, _ := v.lineages.get(added.ID())
-	if slices.Contains(known, c.Certificate) {
+	if _, repeat := v.Recorded(&c.Certificate); repeat {
 		return Result{}
 	}
-	if slices.ContainsFunc(known, func(k Certificate) bool { return k.Serial == c.Previous.Serial && k != c.Previous }) {
+	known, _ := v.lineages.get(added.ID())
+	if !recorded && slices.ContainsFunc(known, func(k Issued) bool { return k.Serial == c.Previous.Serial }) {
 		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
 			"forged; follow docs/runbooks/stolen-issuing-key.md"}
 	}
@@ -116,7 +134,7 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 // extendLineage adds certificates to a lineage, which may be new. It drops expired ones, and those of earlier attempts
 // with the same key: answers that never reach the holder's disk must not fill the lineage.
 func (m *Machine) extendLineage(known, added Lineage) Result {
-	l := slices.DeleteFunc(slices.Clone(known), func(c Certificate) bool {
+	l := slices.DeleteFunc(slices.Clone(known), func(c Issued) bool {
 		return c.ExpiresMs < m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
 	})
 	for _, c := range added {
@@ -143,7 +161,7 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 }
 
 func (m *Machine) dropExpiredLineages() {
-	kept := func(c Certificate) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
+	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
 	parents := map[string]bool{}
 	for o := range m.next.origins.all() {
 		parents[lineage.ID(o.By.Serial)] = true
@@ -200,10 +218,15 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 	return false
 }
 
-// Recorded reports whether a node has issued or renewed exactly this certificate.
-func (v *View) Recorded(c *Certificate) bool {
+// Recorded finds exactly this certificate among those that a node has issued or renewed.
+func (v *View) Recorded(c *Certificate) (Issued, bool) {
 	l, _ := v.lineages.get(lineage.ID(c.Serial))
-	return slices.Contains(l, *c)
+	for _, issued := range l {
+		if issued.Certificate == *c {
+			return issued, true
+		}
+	}
+	return Issued{}, false
 }
 
 // RevokedWith returns the entries that are added together with r. For a key, these are the serial numbers of its
@@ -213,7 +236,7 @@ func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
 		return nil
 	}
 	for l := range v.Lineages("") {
-		i := slices.IndexFunc(l, func(c Certificate) bool { return c.SPKI == r.Value })
+		i := slices.IndexFunc(l, func(c Issued) bool { return c.SPKI == r.Value })
 		if i >= 0 && !v.listed(l[i].bySerial()) {
 			serial := l[i].bySerial()
 			serial.Reason = "has the revoked key " + r.Value

@@ -32,7 +32,8 @@ func (v *View) Origin(l Lineage) Origin {
 func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, tokens []*Token) {
 	named := func(by *Certificate, atMs int64) bool {
 		renewals, _ := v.lineages.get(lineage.ID(by.Serial))
-		return atMs >= sinceMs && (r.names(*by) || slices.ContainsFunc(renewals, r.names))
+		return atMs >= sinceMs &&
+			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
 	}
 	var ids []string
 	children := map[string][]string{}

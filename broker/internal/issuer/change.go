@@ -42,13 +42,16 @@ func (i *Issuer) checkHosts(r *ca.Request) *request.Error {
 
 // successor returns the request for the certificate after presented[0], whose chain is verified. That the chain is
 // trusted does not entitle to a certificate of this CA. It must come from this CA or a former one that is not stolen,
-// or be in the log, or be this node's own. After a theft the log does not count for nodes, because the thief may have
-// renewed a forged certificate.
+// or be in the log, or be this node's own. After a theft, only clients count that the log had before it: a thief can
+// forge an admin, and so get anything recorded (docs/decisions/0760).
 func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *request.Error) {
 	config, old := i.options.Config(), presented[0]
 	from, described := config.CA, Describe(who.Principal, old)
-	recorded := i.options.Replica.View().Recorded(&described) && (who.Role != identity.RoleBroker || !wasStolen(from))
-	if recorded || old.Equal(i.options.Identity.Leaf()) {
+	view := i.options.Replica.View()
+	known, recorded := view.Recorded(&described)
+	theft := from.Stolen()
+	genuine := theft.IsZero() || who.Role != identity.RoleBroker && known.SinceMs < theft.UnixMilli()
+	if recorded && genuine || old.Equal(i.options.Identity.Leaf()) {
 		from = from.Adopt(presented[1:]...)
 	}
 	r, err := from.Renewal(old)
@@ -84,17 +87,11 @@ func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
 	return slices.DeleteFunc(list, func(c *x509.Certificate) bool { return presented[0].CheckSignatureFrom(c) != nil })
 }
 
-// mayBeForged reports whether a key was stolen, and the creator of a token is neither in the log nor from the new CA.
-// With a root's key, a thief can make issuing CAs that nobody else knows.
+// mayBeForged reports whether a key was stolen, and the creator of a token is not from the new CA. With a root's key, a
+// thief can make issuing CAs that nobody else knows.
 func (i *Issuer) mayBeForged(t *state.Token) bool {
 	from := i.options.Config().CA
-	return wasStolen(from) && !slices.Contains(t.CreatorCAs, identity.SPKIHash(from.Issuer())) &&
-		!i.options.Replica.View().Recorded(&t.Creator)
-}
-
-// wasStolen reports whether an authority replaces one whose key was stolen.
-func wasStolen(a *ca.Authority) bool {
-	return slices.ContainsFunc(a.Former(), func(f ca.Former) bool { return f.Stolen })
+	return !from.Stolen().IsZero() && !slices.Contains(t.CreatorCAs, identity.SPKIHash(from.Issuer()))
 }
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and

@@ -134,8 +134,11 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 }
 
 func certInfo(view *state.View, l state.Lineage, i int) protocol.CertInfo {
-	c, o := &l[i], view.Origin(l)
+	c, o := &l[i], state.Origin{}
+	if c.Enrolled {
+		o = view.Origin(l)
+	}
 	return protocol.CertInfo{Identity: c.Principal, Serial: c.Serial, Issuer: c.Issuer, SPKI: c.SPKI,
-		NotAfter: codec.TimeOf(c.ExpiresMs), Revoked: view.Revoked(c),
+		NotAfter: codec.TimeOf(c.ExpiresMs), Revoked: view.Revoked(&c.Certificate), Since: codec.TimeOf(c.SinceMs),
 		By: o.By.Principal, BySerial: o.By.Serial, At: codec.TimeOf(o.AtMs)}
 }

@@ -31,7 +31,7 @@ func newCertList(a *cli.App) *cobra.Command {
 
 func printIssued(a *cli.App, list []client.Certificate) error {
 	slices.SortStableFunc(list, func(a, b client.Certificate) int { return cmp.Compare(a.Identity, b.Identity) })
-	t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS", "BY"}}
+	t := &cli.Table{Head: []string{"IDENTITY", "SERIAL", "EXPIRES", "STATUS", "SINCE", "BY"}}
 	for _, c := range list {
 		status := "valid"
 		if c.Revoked {
@@ -39,7 +39,8 @@ func printIssued(a *cli.App, list []client.Certificate) error {
 		} else if time.Now().After(c.NotAfter) {
 			status = "expired"
 		}
-		t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status, cmp.Or(c.By, "the owner of the CA"))
+		t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status, cli.FormatTime(c.Since),
+			cmp.Or(c.By, "unverified"))
 	}
 	return a.Print(append([]client.Certificate{}, list...), t)
 }

@@ -22,11 +22,19 @@ const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a ne
 
 func newPKIRotate(a *cli.App) *cobra.Command {
 	var o ca.Rotation
+	var stolen bool
+	var since string
 	c := &cobra.Command{Use: "rotate DIR", Short: "Replace the issuing CA in a folder, or the root as well",
 		Long: `Replace the issuing CA in a folder, or with --root the root as well. This needs only root.key and
 roots.crt. Nothing changes for a cluster until its nodes load the new CA ('waxwing pki export'), and
 the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md has all steps.`,
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) (err error) {
+			if stolen != (since != "") {
+				return cli.UsageError("pki rotate: set both --stolen and --since, or neither")
+			}
+			if o.Stolen, err = parseSince(since); err != nil {
+				return err
+			}
 			if err := o.Hosts.Check(); err != nil {
 				return cli.UsageError("pki rotate: --host: %w", err)
 			}
@@ -51,7 +59,8 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 		}}
 	p := c.Flags()
 	p.BoolVar(&o.Root, "root", false, "also replace the root")
-	p.BoolVar(&o.Stolen, "stolen", false, "of the old CA's certificates, renew only clients that 'waxwing cert ls' has")
+	p.BoolVar(&stolen, "stolen", false, "of the old CA's certificates, renew only clients recorded before --since")
+	p.StringVar(&since, "since", "", "the earliest moment of the theft: "+sinceHelp)
 	p.StringVar(&o.RootKeyFile, "root-key", "", "file with the root's key (default: DIR/"+ca.RootKeyFile+")")
 	p.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
 	return c
