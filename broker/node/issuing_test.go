@@ -30,6 +30,7 @@ type issuingCluster struct {
 	nodes   *brokertest.Cluster
 	network *memnet.Network
 	files   map[string]identitytest.Files
+	hosts   ca.Hosts // issuer.hosts at the next start
 
 	started map[string]*brokertest.Node // by start
 	latest  sync.Map                    // of launch, by ID
@@ -46,7 +47,8 @@ func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*
 		}
 		nodes := brokertest.NewCluster(t, o)
 		c := &issuingCluster{t: t, pki: nodes.PKI, nodes: nodes, network: &nodes.Clients,
-			files: map[string]identitytest.Files{}, started: map[string]*brokertest.Node{}}
+			files: map[string]identitytest.Files{}, started: map[string]*brokertest.Node{},
+			hosts: ca.Hosts{"n2", "n3", "*.test"}}
 		for _, id := range ids {
 			c.files[id] = c.pki.Save(id+"-own", c.pki.Must(ca.Request{Name: id, Role: identity.RoleBroker,
 				DNS: []string{id}, TTL: lifetime}))
@@ -73,7 +75,7 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 		o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
 		o.Peers.Dial = c.network.DialContext
 	}
-	o.IssuerHosts = ca.Hosts{"n2", "n3", "*.test"}
+	o.IssuerHosts = c.hosts
 	o.Identity.Issues, o.Identity.Renews = o.Issuer != nil, true
 	if o.Source, err = identity.Open(o.Identity); err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ type Options struct {
 	IssuingNodes []string      // client addresses of nodes that do, for a node that does not
 
 	// IssuerHosts are the hosts that Issuer certifies, besides those of the node's own certificate. If there are none,
-	// renewals keep the hosts that they have.
+	// a renewal also keeps the hosts that the log has, and the one that its node advertises to clients.
 	IssuerHosts ca.Hosts
 
 	// Tests with virtual time can use neither sockets nor file watches, so they set these two.

@@ -353,3 +353,27 @@ func TestForgedSerialIsAuthorisedByNobody(t *testing.T) {
 		}
 	})
 }
+
+// TestRenewalLimitsHostsWithoutTheSetting: n3 has the host of its address, also when it renews without a quorum.
+func TestRenewalLimitsHostsWithoutTheSetting(t *testing.T) {
+	withCluster(t, three, day, func(t *testing.T, c *issuingCluster) {
+		forged := func(name, host string) client.Options {
+			return c.offline(c.pki.Authority, ca.Request{Name: name, Role: identity.RoleBroker, DNS: []string{host}})
+		}
+		enrolled := c.service("n1")
+		token := c.token("admin", client.TokenSpec{Identity: "n4", Broker: true, Hosts: []string{"n4.test"}})
+		wantError(t, client.Enroll(t.Context(), enrolled, token), nil)
+		c.issueFrom("n1", c.pki.Authority)
+		wantText(t, client.Renew(t.Context(), forged("n3", "bank.example")), "does not certify bank.example")
+		wantText(t, client.Renew(t.Context(), forged("n4", "n3")), "does not certify n3")
+		wantError(t, client.Renew(t.Context(), enrolled), nil)
+		wantError(t, client.Renew(t.Context(), forged("n3", "n3")), nil)
+
+		c.stop()
+		c.hosts = nil
+		c.launch("n1")
+		time.Sleep(11 * time.Second)
+		wantText(t, client.Renew(t.Context(), forged("n3", "bank.example")), "does not certify bank.example")
+		wantError(t, client.Renew(t.Context(), forged("n3", "n3")), nil)
+	})
+}

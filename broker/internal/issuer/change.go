@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"crypto/x509"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -26,9 +28,9 @@ func (c *Config) Allowed(own *x509.Certificate) ca.Hosts {
 	return slices.Concat(c.Hosts, ca.HostsOf(own.DNSNames, own.IPAddresses))
 }
 
-// checkHosts refuses a request with a DNS name or an IP address that this node may not certify.
-func (i *Issuer) checkHosts(r *ca.Request) *request.Error {
-	config, hosts := i.options.Config(), ca.HostsOf(r.DNS, r.IPs)
+// checkHosts refuses DNS names and IP addresses that this node may not certify.
+func (i *Issuer) checkHosts(hosts []string) *request.Error {
+	config := i.options.Config()
 	allowed := config.Allowed(i.options.Identity.Leaf())
 	if host, found := allowed.Refused(hosts); found {
 		return request.Invalid("this node does not certify %s, only %s; add it to issuer.hosts", host,
@@ -48,6 +50,12 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 	config, old := i.options.Config(), presented[0]
 	from, described := config.CA, Describe(who.Principal, old)
 	view := i.options.Replica.View()
+	if who.Role == identity.RoleBroker && !i.knowsRevocations() { // it may not have applied its log yet
+		var err error
+		if view, err = cluster.PreviewRevocations(i.options.Replica); err != nil {
+			return ca.Request{}, request.From(i.options.Logger, err)
+		}
+	}
 	known, recorded := view.Recorded(&described)
 	theft := from.Stolen()
 	genuine := theft.IsZero() || who.Role != identity.RoleBroker && known.SinceMs < theft.UnixMilli()
@@ -66,10 +74,17 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 	}) {
 		return r, request.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
-	if len(config.Hosts) > 0 { // otherwise nodes keep the names that they got from the CA's owner
-		return r, i.checkHosts(&r)
+	hosts := ca.HostsOf(r.DNS, r.IPs)
+	if len(config.Hosts) == 0 {
+		if recorded { // its hosts were checked when it entered the log
+			return r, nil
+		}
+		// A node has announced this address itself. Its peer address would not do: a forged admin can set that.
+		member, _ := view.Member(who.Node)
+		announced, _, _ := net.SplitHostPort(member.Client)
+		hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.EqualFold(host, announced) })
 	}
-	return r, nil
+	return r, i.checkHosts(hosts)
 }
 
 // crosses reports whether the renewal of a certificate would have another issuer.

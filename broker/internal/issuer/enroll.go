@@ -39,7 +39,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 			"create a new token with a certificate of the new CA")
 	}
 	r := requestOf(token)
-	if fail := i.checkHosts(&r); fail != nil {
+	if fail := i.checkHosts(ca.HostsOf(r.DNS, r.IPs)); fail != nil {
 		return nil, fail
 	}
 	done, fail := i.sign(r, m.CSR)
