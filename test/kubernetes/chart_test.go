@@ -28,7 +28,7 @@ func TestChart(t *testing.T) {
 	if c == nil {
 		return
 	}
-	c.run("ln -s 0.0.1 dist; touch values.yaml")
+	c.run(`ln -s 0.0.1 dist; echo 'certificates: {hosts: ["*.mq.test"]}' >values.yaml`)
 	c.checkValues()
 
 	start := time.Now()

@@ -12,6 +12,7 @@ import (
 // NewCommand returns `waxwing kubernetes`, which the help does not list.
 func NewCommand(a *cli.App) *cobra.Command {
 	var create bool
+	var hosts []string
 	certificates := &cobra.Command{Use: "certificates PREFIX TRUST-DOMAIN [CLIENT...]",
 		Short: "Issue the certificates of clients into Secrets, unless they are current",
 		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, list []string) error {
@@ -19,10 +20,11 @@ func NewCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s := secrets{api: k, prefix: list[0], create: create, infof: a.Infof}
+			s := secrets{api: k, prefix: list[0], create: create, hosts: hosts, infof: a.Infof}
 			return s.update(c.Context(), list[1], list[2:])
 		}}
 	certificates.Flags().BoolVar(&create, "create", false, "create the CA if it is missing")
+	certificates.Flags().StringSliceVar(&hosts, "hosts", nil, "what the CA must permit; a new one permits nothing else")
 	claims := &cobra.Command{Use: "delete-claims CLAIM...",
 		Short: "Delete the volumes of removed nodes; Kubernetes does that when their pods have ended",
 		Args:  cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {

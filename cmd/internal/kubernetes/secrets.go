@@ -27,7 +27,8 @@ const issuerFile, passphraseFile = "issuer.pem", "passphrase"
 type secrets struct {
 	*api
 	prefix string
-	create bool // a missing CA; later on, a new one would cut off every node and client
+	create bool     // a missing CA; later on, a new one would cut off every node and client
+	hosts  ca.Hosts // of the brokers; the name constraints of a new CA
 	infof  func(format string, values ...any)
 }
 
@@ -73,6 +74,9 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 		return nil, fmt.Errorf("secret %s has a CA for %s, not for %s; set trustDomain to that, or delete the release "+
 			"with its secrets and volumes", name, authority.TrustDomain, trustDomain)
 	}
+	if err := authority.CheckHosts(s.hosts); err != nil { // before an upgrade stops a pod that could not start again
+		return nil, fmt.Errorf("secret %s: %w; other hosts need a new root (docs/kubernetes.md)", name, err)
+	}
 	return authority, nil
 }
 
@@ -92,7 +96,7 @@ func (s secrets) store(ctx context.Context, suffix, dir string, names ...string)
 func (s secrets) createIssuer(ctx context.Context, trustDomain, dir string) (*ca.Authority, error) {
 	authority, err := s.load(ctx, "root", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
-		if authority, err = ca.Init(dir, trustDomain); err == nil {
+		if authority, err = ca.Init(dir, trustDomain, s.hosts...); err == nil {
 			err = s.store(ctx, "root", dir, ca.RootKeyFile)
 		}
 	}

@@ -44,7 +44,8 @@ func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &secretStore{secrets: map[string]object{}}
-		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", true, t.Logf}
+		s := secrets{&api{base: "https://api/", http: &http.Client{Transport: store}}, "mq", true,
+			ca.Hosts{"*.mq.test"}, t.Logf}
 		update := func(step string, wantChanged ...string) {
 			t.Helper()
 			before := maps.Clone(store.secrets)
@@ -79,6 +80,12 @@ func TestSecretsAreCreatedOnceAndRenewed(t *testing.T) {
 
 		if err := s.update(t.Context(), "example.com", nil); err == nil || !strings.Contains(err.Error(), "trustDomain") {
 			t.Fatalf("another trust domain: %v", err)
+		}
+		wider := s
+		wider.hosts = ca.Hosts{"*.mq.test", "bank.example"}
+		err = wider.update(t.Context(), "example.org", nil)
+		if err == nil || !strings.Contains(err.Error(), "bank.example") {
+			t.Fatalf("a host that the CA was not created for: %v", err)
 		}
 		delete(store.secrets, "mq-issuer")
 		s.create = false

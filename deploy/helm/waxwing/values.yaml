@@ -26,6 +26,9 @@ certificates:
   source: waxwing
   # With waxwing and cert-manager, each gets the Secret NAME-client-CLIENT, which is renewed. So does admin.
   clients: []
+  # The CA that the job creates permits only the hosts of this release and these, such as "*.mq.example.org". List the
+  # domain of external.host here at the first install if you may set that later.
+  hosts: []
   issuerRef: {} # such as {kind: ClusterIssuer, name: company-ca}; it must fill in ca.crt
   spireClassName: ""
   spireSocket: spire-agent.sock

@@ -13,7 +13,12 @@ template:
       - name: certificates
         {{- include "waxwing.command" $ | nindent 8 }}
         {{- $create := printf "--create=%t" (and $.Release.IsInstall (eq (last .) "-setup")) }}
-        {{- $command := list "kubernetes" "certificates" $create (include "waxwing.name" $) $.Values.trustDomain }}
+        {{- $hosts := $.Values.certificates.hosts }}
+        {{- range include "waxwing.hosts" (list $ "*") | fromJsonArray }}
+        {{- $hosts = append $hosts (regexReplaceAll `^.*\*[^.]*` . "*") }}{{/* only a whole domain can be permitted */}}
+        {{- end }}
+        {{- $permit := print "--hosts=" (join "," $hosts) }}
+        {{- $command := list "kubernetes" "certificates" $create $permit (include "waxwing.name" $) $.Values.trustDomain }}
         args: {{ concat $command (include "waxwing.clients" $ | fromJsonArray) | toJson }}
         volumeMounts: [{name: tmp, mountPath: /tmp}]
     volumes: [{name: tmp, emptyDir: {medium: Memory, sizeLimit: 1Mi}}]
