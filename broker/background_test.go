@@ -28,8 +28,10 @@ func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
 		time.Sleep(3 * time.Second) // until each node has a link to the others
 		leader, n := s.AwaitLeader(), s.Followers()[0]
 		fast, other := clientAt(t, n, "fast"), clientAt(t, n, "other")
-		_, err := fast.Topics().Create(t.Context(), "table", client.TopicSpec{Compact: true})
-		noError(t, err)
+		for _, name := range []string{"table", "other"} {
+			_, err := fast.Topics().Create(t.Context(), name, client.TopicSpec{Compact: true})
+			noError(t, err)
+		}
 		seconds := func(c *client.Client, name string, records int) int {
 			began := time.Now()
 			for range records {
@@ -40,11 +42,11 @@ func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
 		}
 		stop := tick.Start(t.Context(), func(ctx context.Context) {
 			for range tick.Every(ctx, background.Lease/4) {
-				leader.Log.Scheduler().Limit(rate)
+				leader.Log.Scheduler().Limit("table", rate)
 			}
 		})
 		time.Sleep(time.Second)
-		got := [4]int{seconds(fast, "table", 6), seconds(fast, "plain", 6), seconds(other, "table", 1)}
+		got := [4]int{seconds(fast, "table", 6), seconds(fast, "other", 6), seconds(other, "table", 1)}
 		stop()
 		time.Sleep(2 * background.Lease)
 		if got[3] = seconds(fast, "table", 6); got != [4]int{5, 0, 0, 0} {
@@ -60,10 +62,10 @@ func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
 func limitCompacted(t *testing.T, n *brokertest.Node, rate uint64) {
 	_, err := clientAt(t, n, "other").Topics().Create(t.Context(), "table", client.TopicSpec{Compact: true})
 	noError(t, err)
-	n.Log.Scheduler().Limit(rate)
+	n.Log.Scheduler().Limit("table", rate)
 	t.Cleanup(tick.Start(t.Context(), func(ctx context.Context) {
 		for range tick.Every(ctx, background.Lease/4) {
-			n.Log.Scheduler().Limit(rate)
+			n.Log.Scheduler().Limit("table", rate)
 		}
 	}))
 }

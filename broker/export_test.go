@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -42,3 +43,6 @@ func RightOf(k protocol.Kind) session.Right { return requests[k].right }
 func FollowPartitions(s *Server, n int) {
 	s.eachConn(func(c *conn) { c.caller.Account.Partitions.Add(int64(n)) })
 }
+
+// KeepsOf is the declaration in a row of the table.
+func KeepsOf(k protocol.Kind) request.Keeps { return requests[k].keeps }

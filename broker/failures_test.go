@@ -131,18 +131,24 @@ func TestFailuresAreRateLimited(t *testing.T) {
 func TestChangesOfNonAdminsArePaced(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		n := brokertest.Start(t, brokertest.Options{Memory: true, Policy: brokertest.PolicyFor("team", "manage", "t")})
+		o := brokertest.Options{Memory: true, Policy: brokertest.PolicyFor("team", "manage", "t"),
+			Limits: session.DefaultLimits()}
+		o.Limits.ChangesPerDay = 100
+		n := brokertest.Start(t, o)
 		team, admin := n.Dial(t, "team"), n.Dial(t, "admin")
-		began := time.Now()
-		for range session.ChangesBurst + 100 {
+		purges := func(c *brokertest.Raw) (count int) {
+			for count < 1000 && brokertest.Code(c.Request(&protocol.TopicPurge{Name: "t"})) != protocol.CodeLimit {
+				count++
+			}
+			return count
+		}
+		for range 200 { // only the first one is a change
 			mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
 		}
-		if took := time.Since(began); took < 19*time.Second {
-			t.Errorf("100 changes beyond the burst took %v, want 20 s", took)
-		}
-		began = time.Now()
-		if mustSucceed(t, admin, &protocol.TopicDelete{Name: "t"}); time.Since(began) > 100*time.Millisecond {
-			t.Errorf("the admin waited for %v", time.Since(began))
+		got := [3]int{purges(team), purges(admin)}
+		time.Sleep(15 * time.Minute)
+		if got[2] = purges(n.Dial(t, "team")); got != [3]int{99, 1000, 1} {
+			t.Errorf("changes of the team, of the admin, and of the team after 15 minutes: %v", got)
 		}
 	})
 }

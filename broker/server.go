@@ -92,6 +92,7 @@ func New(o Options) (*Server, error) {
 		}})
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
 		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
+		Share:  n.Accounts.GroupShare,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
 	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)

@@ -25,10 +25,14 @@ var (
 	overseeing  = session.Overseeing
 )
 
+// What requests make a node keep. Members of groups keep records, because these can become dead letters.
+const memory, records, change = request.KeepsMemory, request.KeepsRecords, request.KeepsChange
+
 const always, never = session.LoggedAlways, session.LoggedNever
 
 // operation is one row of the table.
 type operation struct {
+	keeps  request.Keeps
 	right  session.Right
 	logged session.Logged
 	handle handler       // runs in the background
@@ -42,80 +46,94 @@ type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Messa
 // requests is the one table of what clients may send: kind -> right -> handler. A handler runs only if
 // the caller has the right, so the names in its request are valid.
 var requests = map[protocol.Kind]operation{
-	protocol.KindPublish:       {right: publishing, inline: inline(callerOf, (*session.Caller).Publish)},
-	protocol.KindPlainPublish:  {right: publishing, inline: inline(callerOf, session.PlainPublish)},
-	protocol.KindTopicResolve:  {right: publishing, handle: onWithAuthVersion((*session.Caller).ResolveTopics)},
-	protocol.KindSchedule:      {right: publishing, inline: inline(callerOf, (*session.Caller).Schedule)},
-	protocol.KindCredit:        {right: anybody, inline: inline(callerOf, (*session.Caller).Credit)},
-	protocol.KindPing:          {right: anybody, inline: inline(callerOf, onPing)},
-	protocol.KindPong:          {right: anybody, inline: func(*Session, uint64, protocol.Message) error { return nil }},
-	protocol.KindSubscribe:     {right: subscribing, handle: onWithID(callerOf, (*session.Caller).Subscribe)},
-	protocol.KindUnsubscribe:   {right: anybody, handle: on((*session.Caller).CloseStream)},
-	protocol.KindTopicCreate:   {right: managing, handle: onWithAuthVersion(manage.CreateTopic)},
-	protocol.KindTopicGet:      {right: session.Describing, handle: on(manage.GetTopic)},
-	protocol.KindTopicList:     {right: filtered, handle: on(manage.ListTopics)},
-	protocol.KindTopicAlter:    {right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
-	protocol.KindTopicDelete:   {right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
-	protocol.KindTopicPurge:    {right: managing, handle: onWithAuthVersion(manage.PurgeTopic)},
-	protocol.KindPolicyGet:     {right: admin, logged: never, handle: on(manage.GetPolicy)},
-	protocol.KindPolicyApply:   {right: admin, handle: onWithAuthVersion(manage.ApplyPolicy)},
-	protocol.KindPolicyExplain: {right: anybody, handle: on(manage.ExplainPolicy)},
-	protocol.KindRevoke:        {right: admin, handle: onWithAuthVersion(manage.Revoke)},
-	protocol.KindRevokeList:    {right: admin, logged: never, handle: on(manage.ListRevocations)},
-	protocol.KindTokenList:     {right: overseeing, logged: never, handle: on(manage.ListTokens)},
-	protocol.KindTokenRemove:   {right: overseeing, handle: onWithAuthVersion(manage.RemoveToken)},
-	protocol.KindTokenCreate:   {right: issuing, logged: always, handle: onWithAuthVersion(manage.CreateToken)},
-	protocol.KindCertList:      {right: overseeing, logged: never, handle: on(manage.ListCertificates)},
-	protocol.KindWhoAmI:        {right: anybody, handle: on(manage.WhoAmI)},
-	protocol.KindSnapshotOpen:  {right: backup, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
-	protocol.KindSnapshotRead:  {right: backup, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Read)},
-	protocol.KindSnapshotClose: {right: backup, logged: never, handle: onWithID(snapshotsOf, (*manage.Snapshots).Close)},
+	protocol.KindPublish:      {keeps: records, right: publishing, inline: inline(callerOf, (*session.Caller).Publish)},
+	protocol.KindPlainPublish: {keeps: records, right: publishing, inline: inline(callerOf, session.PlainPublish)},
+	protocol.KindTopicResolve: {keeps: change, right: publishing,
+		handle: onWithAuthVersion((*session.Caller).ResolveTopics)},
+	protocol.KindSchedule: {keeps: records, right: publishing, inline: inline(callerOf, (*session.Caller).Schedule)},
+	protocol.KindCredit:   {keeps: memory, right: anybody, inline: inline(callerOf, (*session.Caller).Credit)},
+	protocol.KindPing:     {keeps: memory, right: anybody, inline: inline(callerOf, onPing)},
+	protocol.KindPong: {keeps: memory, right: anybody, inline: func(*Session, uint64,
+		protocol.Message) error {
+		return nil
+	}},
+	protocol.KindSubscribe: {keeps: memory, right: subscribing,
+		handle: onWithID(callerOf, (*session.Caller).Subscribe)},
+	protocol.KindUnsubscribe:   {keeps: records, right: anybody, handle: on((*session.Caller).CloseStream)},
+	protocol.KindTopicCreate:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.CreateTopic)},
+	protocol.KindTopicGet:      {keeps: memory, right: session.Describing, handle: on(manage.GetTopic)},
+	protocol.KindTopicList:     {keeps: memory, right: filtered, handle: on(manage.ListTopics)},
+	protocol.KindTopicAlter:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
+	protocol.KindTopicDelete:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
+	protocol.KindTopicPurge:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.PurgeTopic)},
+	protocol.KindPolicyGet:     {keeps: memory, right: admin, logged: never, handle: on(manage.GetPolicy)},
+	protocol.KindPolicyApply:   {keeps: change, right: admin, handle: onWithAuthVersion(manage.ApplyPolicy)},
+	protocol.KindPolicyExplain: {keeps: memory, right: anybody, handle: on(manage.ExplainPolicy)},
+	protocol.KindRevoke:        {keeps: change, right: admin, handle: onWithAuthVersion(manage.Revoke)},
+	protocol.KindRevokeList:    {keeps: memory, right: admin, logged: never, handle: on(manage.ListRevocations)},
+	protocol.KindTokenList:     {keeps: memory, right: overseeing, logged: never, handle: on(manage.ListTokens)},
+	protocol.KindTokenRemove:   {keeps: change, right: overseeing, handle: onWithAuthVersion(manage.RemoveToken)},
+	protocol.KindTokenCreate: {keeps: change, right: issuing, logged: always,
+		handle: onWithAuthVersion(manage.CreateToken)},
+	protocol.KindCertList:     {keeps: memory, right: overseeing, logged: never, handle: on(manage.ListCertificates)},
+	protocol.KindWhoAmI:       {keeps: memory, right: anybody, handle: on(manage.WhoAmI)},
+	protocol.KindSnapshotOpen: {keeps: change, right: backup, handle: onWithID(snapshotsOf, (*manage.Snapshots).Open)},
+	protocol.KindSnapshotRead: {keeps: memory, right: backup, logged: never, handle: onWithID(snapshotsOf,
+		(*manage.Snapshots).Read)},
+	protocol.KindSnapshotClose: {keeps: memory, right: backup, logged: never, handle: onWithID(snapshotsOf,
+		(*manage.Snapshots).Close)},
 
-	protocol.KindScheduleList:   {right: anybody, handle: on(manage.ListScheduled)}, // only the caller's own
-	protocol.KindScheduleCancel: {right: anybody, logged: always, handle: onWithAuthVersion(manage.CancelScheduled)},
+	protocol.KindScheduleList: {keeps: memory, right: anybody, handle: on(manage.ListScheduled)},
+	// only the caller's own
+	protocol.KindScheduleCancel: {keeps: change, right: anybody, logged: always,
+		handle: onWithAuthVersion(manage.CancelScheduled)},
 
-	protocol.KindTransactionList:  {right: filtered, handle: on(manage.ListTransactions)},
-	protocol.KindTransactionAbort: {right: admin, handle: onWithAuthVersion(manage.AbortTransaction)},
+	protocol.KindTransactionList:  {keeps: memory, right: filtered, handle: on(manage.ListTransactions)},
+	protocol.KindTransactionAbort: {keeps: change, right: admin, handle: onWithAuthVersion(manage.AbortTransaction)},
 
-	protocol.KindGroupCreate: {right: managing, handle: onWithAuthVersion(manage.CreateGroup)},
-	protocol.KindGroupGet:    {right: session.DescribingGroup, handle: on(manage.GetGroup)},
-	protocol.KindGroupList:   {right: filtered, handle: on(manage.ListGroups)},
-	protocol.KindGroupPause:  {right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
-	protocol.KindGroupDelete: {right: session.ManagingGroup, handle: onWithAuthVersion(manage.DeleteGroup)},
-	protocol.KindGroupReset:  {right: session.ManagingGroup, handle: onWithAuthVersion(manage.ResetGroup)},
-	protocol.KindGroupAlter:  {right: managing, handle: onWithAuthVersion(manage.AlterGroup)},
-	protocol.KindDeadList:    {right: consuming, handle: on(manage.ListDeadRecords)},
-	protocol.KindDeadSettle:  {right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},
-	protocol.KindConsume:     {right: consuming, handle: onWithID(callerOf, (*session.Caller).Consume)},
-	protocol.KindDemand:      {right: anybody, inline: inline(callerOf, (*session.Caller).Demand)},
-	protocol.KindSettle:      {right: anybody, inline: inline(callerOf, (*session.Caller).Settle)},
-	protocol.KindTake:        {right: consuming, inline: inline(callerOf, (*session.Caller).Take)},
-	protocol.KindTakeSettle:  {right: consuming, handle: on((*session.Caller).SettleTaken)},
+	protocol.KindGroupCreate: {keeps: change, right: managing, handle: onWithAuthVersion(manage.CreateGroup)},
+	protocol.KindGroupGet:    {keeps: memory, right: session.DescribingGroup, handle: on(manage.GetGroup)},
+	protocol.KindGroupList:   {keeps: memory, right: filtered, handle: on(manage.ListGroups)},
+	protocol.KindGroupPause:  {keeps: change, right: managing, handle: onWithAuthVersion(manage.PauseGroup)},
+	protocol.KindGroupDelete: {keeps: change, right: session.ManagingGroup,
+		handle: onWithAuthVersion(manage.DeleteGroup)},
+	protocol.KindGroupReset: {keeps: change, right: session.ManagingGroup, handle: onWithAuthVersion(manage.ResetGroup)},
+	protocol.KindGroupAlter: {keeps: change, right: managing, handle: onWithAuthVersion(manage.AlterGroup)},
+	protocol.KindDeadList:   {keeps: memory, right: consuming, handle: on(manage.ListDeadRecords)},
+	protocol.KindDeadSettle: {keeps: change, right: managing, handle: onWithAuthVersion(manage.SettleDeadRecords)},
+	protocol.KindConsume:    {keeps: records, right: consuming, handle: onWithID(callerOf, (*session.Caller).Consume)},
+	protocol.KindDemand:     {keeps: memory, right: anybody, inline: inline(callerOf, (*session.Caller).Demand)},
+	protocol.KindSettle:     {keeps: records, right: anybody, inline: inline(callerOf, (*session.Caller).Settle)},
+	protocol.KindTake:       {keeps: records, right: consuming, inline: inline(callerOf, (*session.Caller).Take)},
+	protocol.KindTakeSettle: {keeps: records, right: consuming, handle: on((*session.Caller).SettleTaken)},
 
-	protocol.KindRequest: {right: publishing, inline: inline(callsOf, (*call.Client).Request)},
-	protocol.KindRespond: {right: session.Responding, handle: onWithID(callsOf, (*call.Client).Respond)},
+	protocol.KindRequest: {keeps: memory, right: publishing, inline: inline(callsOf, (*call.Client).Request)},
+	protocol.KindRespond: {keeps: memory, right: session.Responding, handle: onWithID(callsOf, (*call.Client).Respond)},
 	// answers a request assigned to the caller; the right is checked again
-	protocol.KindAnswer: {right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
+	protocol.KindAnswer: {keeps: memory, right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
 
-	protocol.KindClusterStatus:   {right: observing, handle: on(manage.ClusterStatus)},
-	protocol.KindClientList:      {right: observing, handle: onWithID(callsOf, (*call.Client).ListClients)},
-	protocol.KindTrafficList:     {right: observing, handle: onWithID(callsOf, (*call.Client).ListTraffic)},
-	protocol.KindMemberJoin:      {right: admin, handle: on(manage.AddMember)},
-	protocol.KindMemberReplace:   {right: admin, handle: on(manage.ReplaceMember)},
-	protocol.KindMemberRemove:    {right: admin, handle: on(manage.RemoveMember)},
-	protocol.KindLeaderTransfer:  {right: admin, handle: on(manage.TransferLeadership)},
-	protocol.KindClockAccept:     {right: admin, handle: on(manage.AcceptClock)},
-	protocol.KindUpgradeFinalize: {right: admin, handle: on(manage.FinalizeUpgrade)},
+	protocol.KindClusterStatus: {keeps: memory, right: observing, handle: on(manage.ClusterStatus)},
+	protocol.KindClientList: {keeps: memory, right: observing,
+		handle: onWithID(callsOf, (*call.Client).ListClients)},
+	protocol.KindTrafficList: {keeps: memory, right: observing,
+		handle: onWithID(callsOf, (*call.Client).ListTraffic)},
+	protocol.KindMemberJoin:      {keeps: change, right: admin, handle: on(manage.AddMember)},
+	protocol.KindMemberReplace:   {keeps: change, right: admin, handle: on(manage.ReplaceMember)},
+	protocol.KindMemberRemove:    {keeps: change, right: admin, handle: on(manage.RemoveMember)},
+	protocol.KindLeaderTransfer:  {keeps: change, right: admin, handle: on(manage.TransferLeadership)},
+	protocol.KindClockAccept:     {keeps: change, right: admin, handle: on(manage.AcceptClock)},
+	protocol.KindUpgradeFinalize: {keeps: change, right: admin, handle: on(manage.FinalizeUpgrade)},
 
-	protocol.KindFence:     {right: anybody, logged: always, handle: onWithAuthVersion(manage.AddFence)}, // it is signed
-	protocol.KindFenceGone: {right: admin, handle: onWithAuthVersion(manage.FenceGone)},
-	protocol.KindUnfence:   {right: admin, handle: onWithAuthVersion(manage.Unfence)},
+	protocol.KindFence: {keeps: change, right: anybody, logged: always, handle: onWithAuthVersion(manage.AddFence)},
+	// it is signed
+	protocol.KindFenceGone: {keeps: change, right: admin, handle: onWithAuthVersion(manage.FenceGone)},
+	protocol.KindUnfence:   {keeps: change, right: admin, handle: onWithAuthVersion(manage.Unfence)},
 
-	protocol.KindStorageStatus:  {right: observing, handle: on(manage.StorageStatus)},
-	protocol.KindStorageExtents: {right: observing, handle: on(manage.SegmentExtents)},
-	protocol.KindStorageVerify:  {right: admin, handle: on(manage.VerifySegment)}, // it loads the disk
-	protocol.KindStorageScrub:   {right: admin, handle: on(manage.Scrub)},
-	protocol.KindStorageErase:   {right: admin, handle: on(manage.Erase)},
+	protocol.KindStorageStatus:  {keeps: memory, right: observing, handle: on(manage.StorageStatus)},
+	protocol.KindStorageExtents: {keeps: memory, right: observing, handle: on(manage.SegmentExtents)},
+	protocol.KindStorageVerify:  {keeps: change, right: admin, handle: on(manage.VerifySegment)}, // it loads the disk
+	protocol.KindStorageScrub:   {keeps: change, right: admin, handle: on(manage.Scrub)},
+	protocol.KindStorageErase:   {keeps: change, right: admin, handle: on(manage.Erase)},
 }
 
 // on adapts a handler of one message type to the table.

@@ -3,6 +3,8 @@ package broker_test
 import (
 	"encoding/binary"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,13 +13,31 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
+
+// tenantsPolicy gives the identities evil and good the names below their own.
+const tenantsPolicy = `
+bindings:
+  - identity: spiffe://test.example/client/admin
+    allow: [{verbs: [manage, describe], topics: [">"]}, {verbs: [describe], groups: [">"]}, {verbs: [admin, observe]}]
+  - identity: spiffe://test.example/client/evil
+    allow:
+      - {verbs: [publish, subscribe, consume, manage], topics: ["evil.>"], groups: ["evil.>"]}
+      - {verbs: [transact], transactional_ids: ["evil.>"]}
+  - identity: spiffe://test.example/client/good
+    allow: [{verbs: [publish, consume, manage], topics: ["good.>"], groups: ["good.>"]}]
+quotas:
+  - {topics: "evil.>", storage: 16MiB}
+`
 
 // withTenants runs a node with 1 GiB. Each identity below "tenant" may use all topics, and others have no right.
 func withTenants(t *testing.T, change func(*session.Limits), test func(*testing.T, *brokertest.Node)) {
@@ -133,4 +153,122 @@ func TestDeadLettersKeepToTheStorageQuota(t *testing.T) {
 			t.Errorf("%d bytes of dead letters, and %d dead records", bytes, g.Lag.Dead)
 		}
 	})
+}
+
+// TestGroupsShareTheMemory: groups times partitions is bounded for each identity, and ends soon after their members.
+func TestGroupsShareTheMemory(t *testing.T) {
+	o := brokertest.Options{Limits: session.DefaultLimits()}
+	o.Limits.MemoryBytes = 256 << 20
+	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+		admin := n.Dial(t, "admin")
+		mustSucceed(t, admin, &protocol.TopicCreate{Name: "wide", Spec: protocol.TopicSpec{Partitions: 2000}})
+		groups := 0
+		consume := func(r *brokertest.Raw) (joined int) {
+			for ; joined < 30; joined++ {
+				groups++
+				name := fmt.Sprint("g", groups)
+				mustSucceed(t, admin, &protocol.GroupCreate{Name: name, Spec: protocol.GroupSpec{Topics: []string{"wide"}},
+					Start: protocol.StartEarliest})
+				mustSucceed(t, r, &protocol.Consume{Sub: uint64(groups), Group: name, Window: 1})
+				synctest.Wait()
+				if r.Send(&protocol.Ping{}); brokertest.Code(r.Receive()) == protocol.CodeLimit {
+					break
+				}
+			}
+			return joined
+		}
+		first, second := n.Dial(t, "first"), n.Dial(t, "second")
+		if got := [2]int{consume(first), consume(second)}; got != [2]int{8, 4} {
+			t.Errorf("the identities consume %v groups", got)
+		}
+		first.Close()
+		second.Close()
+		time.Sleep(2 * time.Minute)
+		if left := broker.Node(n.Broker).Groups.Count(); left > 0 {
+			t.Errorf("%d groups without members have a coordinator", left)
+		}
+		if admin = n.Dial(t, "admin"); consume(n.Dial(t, "first")) != 8 {
+			t.Error("the memory was not given back")
+		}
+	})
+}
+
+// TestLeasesShareTheMemory: members with the largest windows get fewer records, but none gets nothing.
+func TestLeasesShareTheMemory(t *testing.T) {
+	o := brokertest.Options{Limits: session.DefaultLimits()}
+	o.Limits.MemoryBytes = 256 << 20
+	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+		c, r, leased := clientAt(t, n, "other"), n.Dial(t, "greedy"), 0
+		for range 10_000 {
+			c.PublishAsync(t.Context(), "jobs", client.Record{})
+		}
+		noError(t, c.Flush(t.Context()))
+		for i := range 10 {
+			name := fmt.Sprint("g", i)
+			_, _, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
+			noError(t, err)
+			mustSucceed(t, r, &protocol.Consume{Sub: uint64(i), Group: name, Window: 10_000})
+			synctest.Wait()
+			g, err := c.Groups().Get(t.Context(), name)
+			if noError(t, err); g.Members.InFlight == 0 {
+				t.Errorf("group %d gets no record", i)
+			}
+			leased += int(g.Members.InFlight)
+		}
+		if leased < 20_000 || leased > 40_000 {
+			t.Errorf("%d records are leased", leased)
+		}
+	})
+}
+
+func TestOffsetCommitsDoNotFillTheLogOfChanges(t *testing.T) {
+	dir := t.TempDir()
+	o := brokertest.Options{Limits: session.DefaultLimits(), Dir: dir, Policy: tenantsPolicy,
+		Audit: &audit.Options{File: filepath.Join(dir, "audit.log")}}
+	o.Limits.ChangesPerDay = 20
+	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+		mustSucceed(t, n.Dial(t, "admin"), &protocol.TopicCreate{Name: "evil.orders"})
+		k := kafkatest.Dial(t, n, "evil")
+		for offset := int64(100); offset > 0; offset-- {
+			a := kafkatest.Do[*kmsg.OffsetCommitResponse](k, &kmsg.OffsetCommitRequest{Version: 7, Group: "evil.g",
+				Generation: -1,
+				Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "evil.orders",
+					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}})
+			if code := a.Topics[0].Partitions[0].ErrorCode; code != 0 {
+				t.Fatalf("commit of offset %d: error %d", offset, code)
+			}
+		}
+		mustSucceed(t, n.Dial(t, "evil"), &protocol.TopicCreate{Name: "evil.more"})
+		time.Sleep(5 * time.Second)
+		changes, err := os.ReadFile(filepath.Join(dir, audit.ChangesDir, "changes-2000-01-01.log"))
+		if noError(t, err); strings.Count(string(changes), "OffsetCommit") != 9 {
+			t.Errorf("the log of changes:\n%s", changes)
+		}
+	})
+}
+
+// TestClusterLimitsAreDocumented generates a table of docs/limits.md.
+func TestClusterLimitsAreDocumented(t *testing.T) {
+	var rows []string
+	for _, memory := range []int{256 << 20, 1 << 30, 8 << 30} {
+		o := brokertest.Options{Limits: session.DefaultLimits()}
+		o.Limits.MemoryBytes = memory
+		withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+			synctest.Wait()
+			for i, u := range broker.Node(n.Broker).Uses() {
+				if i == len(rows) {
+					rows = append(rows, "| `"+u.Limit+"` |")
+				}
+				if strings.HasSuffix(u.Limit, "_bytes") {
+					rows[i] += fmt.Sprintf(" %v, %v |", units.Bytes(u.Max), units.Bytes(u.MaxEach))
+				} else {
+					rows[i] += fmt.Sprintf(" %d, %d |", u.Max, u.MaxEach)
+				}
+			}
+		})
+	}
+	page, err := os.ReadFile("../docs/limits.md")
+	if table := strings.Join(rows, "\n"); !strings.Contains(string(page), "|---|\n"+table+"\n\n") {
+		t.Errorf("docs/limits.md must have these rows (%v):\n%s", err, table)
+	}
 }

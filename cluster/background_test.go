@@ -17,7 +17,10 @@ import (
 )
 
 func hasRewritten(n *clustertest.Node) bool {
-	return slices.ContainsFunc(n.Log.Status(), func(s storage.SegmentStatus) bool { return strings.Contains(s.Name, ".") })
+	return slices.ContainsFunc(n.Log.Status(), func(s storage.SegmentStatus) bool {
+		return strings.Contains(s.Name,
+			".")
+	})
 }
 
 // TestExpiringSegmentsAreNotRewritten: retention eats through each segment in half a minute, so none is merged. When it
@@ -70,26 +73,30 @@ func TestSegmentsEndEarly(t *testing.T) {
 }
 
 // TestBacklogLimitsPublishers: the leader compacts a large backlog before its interval is over, and limits publishers
-// until it is done.
+// until it is done. Only the topic with the backlog is limited.
 func TestBacklogLimitsPublishers(t *testing.T) {
 	lane.Need(t, 3, "writes 200 MiB")
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.StartWith(t, t.TempDir(), 4<<20)
 		p := createLimited(t, n.Replica, "table", state.Spec{Compact: true})
+		other := createLimited(t, n.Replica, "other", state.Spec{Compact: true})
 		blob := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 512<<10)})
+		small := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 10<<10)})
 		for i := range uint64(200) {
 			cmd := state.AppendPublish(nil, &state.Publish{Principal: "test", Batches: []state.PublishBatch{
-				{Partition: p, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: blob}}})
+				{Partition: p, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: blob},
+				{Partition: other, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: small}}})
 			if r, _, err := n.Replica.ProposeAndWait(t.Context(), cmd); err != nil || r.Status != state.StatusOK {
 				t.Fatalf("publish: %+v, %v", r, err)
 			}
 			synctest.Wait()
 		}
-		if time.Sleep(time.Second); n.Log.Scheduler().PublishLimit() == 0 {
-			t.Error("there is no limit")
+		time.Sleep(time.Second)
+		if limits := n.Log.Scheduler().PublishLimits(); limits["table"] == 0 || len(limits) > 1 {
+			t.Errorf("the limits are %v", limits)
 		}
 		time.Sleep(5 * time.Second)
-		if limit, bytes := n.Log.Scheduler().PublishLimit(), n.Log.PartitionBytes(p); limit > 0 || bytes > 8<<20 {
+		if limit, bytes := n.Log.Scheduler().PublishLimit("table"), n.Log.PartitionBytes(p); limit > 0 || bytes > 8<<20 {
 			t.Errorf("the limit is still %d, with %d bytes", limit, bytes)
 		}
 	})

@@ -216,7 +216,8 @@ func (g *Replica) startRaft() (err error) {
 		EndsEarly: g.options.Log.EndsEarly, Propose: g.ProposeAndWait, Logger: log}
 	g.retention = &retention.Retention{Log: g.options.Log, Node: g.node, View: g.View, Clock: &g.clock,
 		Propose: g.ProposeAndWait, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
-	forecast := &retention.Forecast{View: g.View, NowMs: g.clock.NowMs, Limit: g.options.Log.Scheduler().PublishLimit}
+	forecast := &retention.Forecast{View: g.View, NowMs: g.clock.NowMs,
+		Limits: g.options.Log.Scheduler().PublishLimits}
 	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, Propose: g.ProposeAndWait,
 		AppliedBytes: g.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
 	g.reclaimer = &retention.Reclaimer{Retention: g.retention, Merger: g.merger, Rotator: g.rotator, Trimmer: trimmer,
@@ -229,7 +230,7 @@ func (g *Replica) startRaft() (err error) {
 			return err
 		},
 		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery,
-			KeysMax: g.options.CleanerKeys}}
+			KeysMax: g.options.CleanerKeys, HasManyAborted: func() bool { return g.fsm.machine.HasManyAborted() }}}
 	if s := g.options.Archive; s != nil {
 		g.archiver = archiver.New(archiver.Options{Settings: *s, Node: g.node, Control: n.control, Log: g.options.Log,
 			RaftLog: g.log, Skipped: g.fsm.skipped.Contains, Logger: log, View: g.View, NowMs: g.clock.NowMs,
@@ -379,6 +380,11 @@ func (g *Replica) WatchCommits() (stop func()) {
 		return func() {}
 	}
 	return g.network.commits.Begin()
+}
+
+// Uses is state.Machine.Uses.
+func (g *Replica) Uses(topics, partitions int) []state.Use {
+	return g.fsm.machine.Uses(topics, partitions)
 }
 
 // KafkaProducers is state.Machine.KafkaProducers.

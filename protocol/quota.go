@@ -93,9 +93,14 @@ type Flow struct {
 
 // PeerUsage tells another node what identities with a publish quota have published since the last such message.
 type PeerUsage struct {
-	Identities []Usage `json:"identities"`
-	// From the leader, while compaction is behind: bytes per second that an identity may publish to compacted topics.
-	CompactedLimit uint64 `json:"compacted_limit,omitempty"`
+	Identities []Usage          `json:"identities"`
+	Compacted  []CompactedLimit `json:"compacted,omitempty"` // from the leader, while compaction is behind
+}
+
+// CompactedLimit is how fast each identity may publish to a compacted topic.
+type CompactedLimit struct {
+	Topic          string `json:"topic"`
+	BytesPerSecond uint64 `json:"bytes_per_second"`
 }
 
 func (*PeerUsage) Kind() Kind { return KindPeerUsage }

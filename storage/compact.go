@@ -24,6 +24,8 @@ type compactor struct {
 	idle   chan struct{}               // cap 1. A pass has ended.
 	layout atomic.Pointer[plan.Layout] // nil = not known yet
 	paused atomic.Int32
+	edits  atomic.Uint64               // of the list of sealed segments
+	merged atomic.Pointer[mergedState] // what HasMerged has found last
 
 	mu      sync.Mutex // held during a pass
 	lacking []plan.ID  // Guarded by mu. After the last pass.

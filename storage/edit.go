@@ -73,6 +73,7 @@ func (l *Log) commitLocked(e edit) error {
 	}
 	l.edits.installed = m.installed
 	l.pins.retire(e.remove, func() { l.set.change(e.applyTo) })
+	l.compactor.edits.Add(1)
 	l.head.Store(headOf(sealed, m.installed))
 	for _, s := range e.add {
 		l.checkedNow(s)

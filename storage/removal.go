@@ -41,6 +41,29 @@ func (l *Log) Merged(output plan.ID) (bool, error) {
 	return !slices.ContainsFunc(pending, func(m *plan.Merge) bool { return m.Output == output }), nil
 }
 
+// HasMerged reports whether the segments have none of the records that so many of the first merges remove.
+func (l *Log) HasMerged(merges uint64) bool {
+	if merges == 0 {
+		return true
+	}
+	edits := l.compactor.edits.Load()
+	if known := l.compactor.merged.Load(); known != nil && known.edits == edits && merges <= known.merges {
+		return true
+	}
+	r := l.replica()
+	done := r.Layout.Generation
+	if pending, lacking := r.Pending(); len(lacking) > 0 {
+		return false
+	} else if len(pending) > 0 {
+		done = pending[0].Output.Generation - 1
+	}
+	l.compactor.merged.Store(&mergedState{done, edits})
+	return merges <= done
+}
+
+// mergedState says how many merges were done after a number of edits. A repair may undo some.
+type mergedState struct{ merges, edits uint64 }
+
 // PlanRemoval returns the merge that removes records from the segment with a number; nil = another merge is pending.
 func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (*plan.Merge, error) {
 	r := l.replica()

@@ -249,6 +249,16 @@ groups:
             The audit log could not be written, or not fast enough. Look for errors in the node's log, and check the
             disk. The lines before the gap show whether one client caused a flood (docs/audit.md).
 
+      - alert: WaxwingLimitNear
+        expr: max by (namespace, job, limit) (waxwing_limit_used_ratio) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the limit {{ $labels.limit }} of {{ $labels.job }} is used"
+          description: >-
+            The cluster, or one identity, will soon be refused more. Remove what is no longer needed. Most limits grow
+            with the memory of the smallest node; docs/limits.md has their values.
+
       - alert: WaxwingLimitReached
         expr: |-
           sum by (namespace, job, limit) (

@@ -285,6 +285,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingAuditLinesLost", job="waxwing", instance="a"}', value: 1}
 
+  - name: a limit is nearly used up; a short peak does not count
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_limit_used_ratio{job="waxwing", instance="a", limit="topics"}', values: 0.9x10}
+      - {series: 'waxwing_limit_used_ratio{job="waxwing", instance="b", limit="topics"}', values: 0.9x10}
+      - {series: 'waxwing_limit_used_ratio{job="waxwing", instance="a", limit="groups"}', values: 0.5x4 0.9x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="WaxwingLimitNear", job="waxwing", limit="topics"}', value: 1}
+
   - name: the first refusal counts, and back-pressure does not
     interval: 1m
     input_series:

@@ -39,7 +39,12 @@ type Scheduler struct {
 	rate                 float64   // bytes per second, at appendedAt
 	workPaid, readsPaid  time.Time // when each has had no more than its share
 	hurryUntil, limitEnd time.Time
-	limit                uint64
+	limits               map[string]limit // by topic; none lasts beyond limitEnd
+}
+
+type limit struct {
+	bytesPerSecond uint64
+	end            time.Time
 }
 
 // New returns a scheduler for a process that may use a number of cores, at least 1.
@@ -73,14 +78,15 @@ func (s *Scheduler) Hurry() {
 	s.hurryUntil = time.Now().Add(Lease)
 }
 
-// Limit is Hurry, and also sets what PublishLimit returns for that time. 0 does nothing.
-func (s *Scheduler) Limit(bytesPerSecond uint64) {
-	if bytesPerSecond == 0 {
-		return
-	}
+// Limit is Hurry, and also sets what PublishLimit returns for a topic for that time.
+func (s *Scheduler) Limit(topic string, bytesPerSecond uint64) {
 	s.mu.Lock()
-	s.limit, s.limitEnd = bytesPerSecond, time.Now().Add(Lease)
-	s.hurryUntil = s.limitEnd
+	now := time.Now()
+	if !now.Before(s.limitEnd) {
+		s.limits = map[string]limit{}
+	}
+	s.limitEnd = now.Add(Lease)
+	s.limits[topic], s.hurryUntil = limit{bytesPerSecond, s.limitEnd}, s.limitEnd
 	s.mu.Unlock()
 	tick.Wake(s.limited)
 }
@@ -88,14 +94,29 @@ func (s *Scheduler) Limit(bytesPerSecond uint64) {
 // Limited returns a channel that gets a signal after Limit has set a limit. It is for one receiver.
 func (s *Scheduler) Limited() <-chan struct{} { return s.limited }
 
-// PublishLimit returns the bytes per second that an identity may publish to compacted topics; 0 = no limit.
-func (s *Scheduler) PublishLimit() uint64 {
+// PublishLimit returns the bytes per second that an identity may publish to a topic; 0 = no limit.
+func (s *Scheduler) PublishLimit(topic string) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.limit > 0 && !time.Now().Before(s.limitEnd) {
-		s.limit = 0
+	if l, ok := s.limits[topic]; ok && time.Now().Before(l.end) {
+		return l.bytesPerSecond
 	}
-	return s.limit
+	return 0
+}
+
+// PublishLimits returns all that are not 0, by topic.
+func (s *Scheduler) PublishLimits() map[string]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rates, now := map[string]uint64{}, time.Now()
+	for topic, l := range s.limits {
+		if now.Before(l.end) {
+			rates[topic] = l.bytesPerSecond
+		} else {
+			delete(s.limits, topic)
+		}
+	}
+	return rates
 }
 
 // ColdRead counts bytes that a client gets from a sealed segment, and returns how long it should wait for more. Each

@@ -15,17 +15,27 @@ type Cleaning struct {
 	RemovedBelow topic.Offset // no record from here on has been removed
 	CleanBelow   topic.Offset // below it, each key has at most one record
 	CleanMs      int64        // since this log time; the age of the tombstones below CleanBelow counts from it
+
+	// The state has forgotten the aborted transactions that end up to ForgottenBelow. Their records are gone from the
+	// segments of a node that has carried out the first ForgottenMerges merges. Other nodes must not read below it.
+	ForgottenBelow  topic.Offset
+	ForgottenMerges uint64
 }
 
 func (c *Cleaning) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.RemovedBelow, math.MaxInt64)
 	codec.UintMax(f, &c.CleanBelow, math.MaxInt64)
 	codec.UintMax(f, &c.CleanMs, timeMsMax)
+	codec.UintMax(f, &c.ForgottenBelow, math.MaxInt64)
+	codec.Uint(f, &c.ForgottenMerges)
 }
 
 // MarkClean sets Cleaning.CleanBelow of partitions. Partitions that do not exist are skipped.
 type MarkClean struct {
 	Below []Position
+	// Aborted makes it forget the aborted transactions that end up to the offsets instead. Merges must have removed
+	// their records.
+	Aborted bool
 }
 
 // MarkCleanMax is the most partitions of one command.
@@ -33,11 +43,14 @@ const MarkCleanMax = 10_000
 
 func (c *MarkClean) fields(f *codec.Fields) {
 	codec.Packed(f, &c.Below, MarkCleanMax, (*Position).fields)
+	f.Bool(&c.Aborted)
 }
 
 func (m *Machine) onMarkClean(c *MarkClean, _ *Effects) Result {
 	for _, below := range c.Below {
-		if part := m.parts[below.Partition]; part != nil {
+		if part := m.parts[below.Partition]; part != nil && c.Aborted {
+			m.forgetAborted(part, below.Offset)
+		} else if part != nil {
 			part.cleaning.CleanBelow, part.cleaning.CleanMs = min(below.Offset, part.next), m.next.timeMs
 			m.markDirty(part)
 		}
@@ -55,7 +68,8 @@ func removalFields(r *plan.Removal, f *codec.Fields) {
 	}
 }
 
-// checkRemovals refuses to remove records of a topic that is neither compacted nor a queue, and scheduled ones.
+// checkRemovals refuses to remove records of a topic that is neither compacted nor a queue and has no aborted ones, and
+// scheduled ones.
 func (m *Machine) checkRemovals(list plan.Removals) error {
 	for _, r := range list {
 		part := m.parts[r.Partition]
@@ -66,7 +80,8 @@ func (m *Machine) checkRemovals(list plan.Removals) error {
 			if m.next.schedulesAnyOf(&r) {
 				return fmt.Errorf("a record from %d to %d is still scheduled", r.Base, r.End-1)
 			}
-		} else if t, _ := m.next.Topic(part.name); !t.Spec.Compact && !t.Spec.Queue || r.End > part.next {
+		} else if t, _ := m.next.Topic(part.name); r.End > part.next ||
+			!t.Spec.Compact && !t.Spec.Queue && !m.next.hasAborted(part.id) {
 			return fmt.Errorf("topic %s is not compacted, or partition %d ends before offset %d", t.Name, part.index, r.End)
 		}
 	}

@@ -33,6 +33,53 @@ func (m *Machine) addAborted(a *transactionRange) {
 	m.next.abortedRanges.set(abortedKey(a.Partition, a.Producer, a.End), a)
 }
 
+// forgetAborted drops the aborted ranges of a partition that end up to an offset.
+func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
+	ranges := m.next.abortedRanges // as they were, to walk through
+	m.next.abortedRanges.freeze()
+	for key, a := range ranges.entries(abortedKey(part.id, 0, 0)) {
+		if a.Partition != part.id {
+			break
+		}
+		if a.End <= end {
+			m.next.abortedRanges.delete(key)
+			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
+			part.cleaning.ForgottenBelow = max(part.cleaning.ForgottenBelow, a.End)
+			part.cleaning.ForgottenMerges = m.next.layout.Generation
+			m.markDirty(part)
+		}
+	}
+}
+
+func (v *View) hasAborted(id topic.PartitionID) bool {
+	if v.abortedRanges.len == 0 {
+		return false
+	}
+	a, ok := v.abortedRanges.first(abortedKey(id, 0, 0))
+	return ok && a.Partition == id
+}
+
+// AbortedSpans returns for each partition the offsets between which its aborted records lie.
+func (v *View) AbortedSpans() map[topic.PartitionID]OffsetRange {
+	spans := map[topic.PartitionID]OffsetRange{}
+	for a := range v.abortedRanges.all() {
+		s, ok := spans[a.Partition]
+		if !ok {
+			s.From = a.First
+		}
+		spans[a.Partition] = OffsetRange{min(s.From, a.First), max(s.End, a.End)}
+	}
+	return spans
+}
+
+// HasManyAborted reports whether aborted transactions take half of what one identity may have. Any goroutine may call
+// it.
+func (m *Machine) HasManyAborted() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.next.abortedRanges.len*transactionPartBytes > half(m.limits.TransactionBytes)/2
+}
+
 // addOpen notes the first record of an open transaction in a partition.
 func (v *View) addOpen(t *Transaction, at Position) {
 	v.openRanges.set(pairKey(uint64(at.Partition), uint64(at.Offset)),
@@ -67,11 +114,7 @@ func (v *View) Aborted(b *batch.Meta) bool {
 // Take the view before the batches are read. A later one may have forgotten a transaction that retention has deleted.
 // Errors are those of batch.Parse.
 func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic.Offset) ([]byte, topic.Offset, error) {
-	stable, aborted := v.Stable(id), false
-	if v.abortedRanges.len > 0 {
-		a, ok := v.abortedRanges.first(abortedKey(id, 0, 0))
-		aborted = ok && a.Partition == id
-	}
+	stable, aborted := v.Stable(id), v.hasAborted(id)
 	if next <= stable && !aborted {
 		return buf, next, nil
 	}

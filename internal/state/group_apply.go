@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -56,7 +57,22 @@ func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 		}
 		return
 	}
-	v.Topics("", func(t *Topic) bool { return !s.Matches(t.Name) || yield(t) })
+	prefix := commonPrefix(s.Topics) // so that the topics of other tenants cost nothing
+	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
+		if !strings.HasPrefix(string(t.Name), prefix) {
+			return string(t.Name) < prefix
+		}
+		return !s.Matches(t.Name) || yield(t)
+	})
+}
+
+// commonPrefix returns a text with which all names begin that the patterns match.
+func commonPrefix(patterns []string) string {
+	first, last, n := slices.Min(patterns), slices.Max(patterns), 0
+	for n < len(first) && n < len(last) && first[n] == last[n] && first[n] != '*' && first[n] != '>' {
+		n++
+	}
+	return strings.TrimSuffix(first[:n], ".")
 }
 
 // literals returns the names, sorted, if no pattern has a wildcard.

@@ -95,7 +95,7 @@ func (m *Machine) roomToGrow(old, t *Transaction) (Result, bool) {
 	r, ok := m.usage.transactionBytes.check(t.Owner.Principal, t.bytes()-old.bytes(), m.limits.TransactionBytes,
 		half(m.limits.TransactionBytes), LimitTransactionBytes, "bytes for open transactions and aborted ones")
 	if !ok {
-		r.Text += "; aborted ones count until their records are deleted"
+		r.Text += "; try again in a minute, when the records of aborted ones have been removed"
 	}
 	return r, ok
 }
@@ -259,12 +259,13 @@ func (m *Machine) dropTransaction(t *Transaction) {
 	m.usage.transaction(t, -1)
 }
 
-// dropOldTransactions forgets the ids that have been idle for too long, and the aborted ranges without records.
+// dropOldTransactions forgets the ids that have been idle for too long or whose identity is revoked, and the aborted
+// ranges without records.
 func (m *Machine) dropOldTransactions() {
 	idle, beforeMs := m.next.idleTransactions, m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
 	m.next.idleTransactions.freeze()
 	for t := range idle.all() {
-		if t.ChangedMs < beforeMs {
+		if t.ChangedMs < beforeMs || m.next.IdentityRevoked(t.Owner.Principal) {
 			m.dropTransaction(t)
 		}
 	}

@@ -25,7 +25,13 @@ func (rt *Router) usageLoop(ctx context.Context) {
 		case <-rt.node.Usage.Added:
 		case <-scheduler.Limited():
 			if rt.node.Replica.IsLeader() {
-				rt.notifyAll(&protocol.PeerUsage{CompactedLimit: scheduler.PublishLimit()})
+				var limits []protocol.CompactedLimit
+				for name, rate := range scheduler.PublishLimits() {
+					limits = append(limits, protocol.CompactedLimit{Topic: name, BytesPerSecond: rate})
+				}
+				for list := range slices.Chunk(limits, protocol.ClientsMax) {
+					rt.notifyAll(&protocol.PeerUsage{Compacted: list})
+				}
 			}
 		case <-ctx.Done():
 			return

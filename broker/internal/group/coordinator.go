@@ -17,11 +17,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// coordinator assigns the records of one consumer group, on the leader. While the group has members or leases, a loop
-// leases records and ends expired leases.
+// coordinator assigns the records of one consumer group, on the leader. From its first member or lease on, a loop
+// leases records and ends expired leases. The loop ends a coordinator that has been idle for some time.
 type coordinator struct {
 	options    *Options
-	work       *sync.WaitGroup
+	all        *Coordinators
 	name       topic.Name
 	id         state.GroupID
 	resets     uint64
@@ -31,7 +31,6 @@ type coordinator struct {
 
 	mu      sync.Mutex
 	closed  *request.Error           // Guarded by mu. Why the coordinator has ended.
-	running bool                     // Guarded by mu. The loop is running.
 	table   *lease.Table             // Guarded by mu.
 	members map[lease.Member]*member // Guarded by mu.
 	skipped skippedRecords           // Guarded by mu.
@@ -42,6 +41,13 @@ type coordinator struct {
 	turns    uint64                              // how often a member has got records
 	recallAt time.Time                           // when to look for records that wait in buffers; zero = never
 	takers   map[lease.Member]identity.Principal // who has detached leases, as far as this leader has seen
+
+	// Guarded by mu.
+	payer     identity.Principal // for whom the loop was started
+	share     Share              // of the payer; nil = the loop was not started
+	charged   int                // bytes
+	spare     int                // bytes for further single records
+	idleUntil time.Time
 }
 
 var errNotCoordinator = request.Rejected(protocol.CodeNotLeader,
@@ -73,6 +79,10 @@ func (l *coordinator) signal() { tick.Wake(l.wake) }
 func (l *coordinator) close(fail *request.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.closeLocked(fail)
+}
+
+func (l *coordinator) closeLocked(fail *request.Error) {
 	if l.closed != nil {
 		return
 	}
@@ -123,7 +133,7 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 	} else {
 		m.demand = m.Window
 	}
-	l.startLocked()
+	l.startLocked(m.Principal)
 	return nil
 }
 
@@ -132,11 +142,11 @@ func (l *coordinator) configureLocked(g *state.Group) {
 	l.ackWait, l.table.MaxDeliver = g.Spec.AckWait, g.Spec.MaxDeliver
 }
 
-// startLocked starts or wakes the loop.
-func (l *coordinator) startLocked() {
-	if !l.running {
-		l.running = true
-		l.work.Go(l.loop)
+// startLocked wakes the loop, or starts it with memory of an identity.
+func (l *coordinator) startLocked(payer identity.Principal) {
+	if l.idleUntil = (time.Time{}); l.share == nil {
+		l.payer, l.share = payer, l.options.Share(payer)
+		l.all.work.Go(l.loop)
 	}
 	l.signal()
 }
@@ -220,8 +230,9 @@ func (m *member) GiveBack(g lease.Range, after time.Duration) {
 	l.signal()
 }
 
-// loop leases records until the group has neither members nor leases, or the coordinator ends.
+// loop leases records until the coordinator ends.
 func (l *coordinator) loop() {
+	defer l.all.forget(l)
 	watch, ahead := &partitionWatch{store: l.options.Store, signal: l.signal}, &lookahead{}
 	defer watch.cancel()
 	defer ahead.cancel(l.options.Store)
@@ -246,30 +257,35 @@ func (l *coordinator) loop() {
 
 // runOnce ends expired deliveries, leases records to members, and returns when to run again without a signal.
 func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again time.Time, more bool) {
-	woken, refresh := watch.take(), l.refresh.Swap(false)
 	l.mu.Lock()
+	now := time.Now()
+	idleUntil := l.idleLocked(now)
+	if l.closed == nil && now.Before(idleUntil) {
+		l.mu.Unlock()
+		return idleUntil, true
+	}
+	woken, refresh := watch.take(), l.refresh.Swap(false)
 	view := l.options.Replica.View() // the table may know of settlements that an older view lacks
 	g, fail := l.group(view)
-	if l.running = fail == nil && l.closed == nil && len(l.members)+l.table.InFlight() > 0; !l.running {
+	if fail == nil && !idleUntil.IsZero() {
+		fail = errNotCoordinator
+	} else if fail == nil && watch.generation != view.Generation() {
+		fail = l.followTopicsLocked(view, g, watch)
+	}
+	if fail != nil || l.closed != nil {
+		l.closeLocked(fail)
+		l.share(-l.charged)
 		l.mu.Unlock()
-		if fail != nil {
-			l.close(fail)
-		}
 		return time.Time{}, false
 	}
 	l.configureLocked(g)
-	if watch.generation != view.Generation() {
-		lists := partitionLists(view, g)
-		watch.reset(view, lists)
-		l.table.SetParts(lists, l.source(view))
-	}
+	l.chargeLocked(len(watch.waiters))
 	if watch.renew(view, woken); refresh {
 		woken = watch.waiters
 	}
 	for _, w := range woken {
 		l.table.Wake(w.Partition)
 	}
-	now := time.Now()
 	lost, again := l.removeLostLocked(now)
 	expired := l.table.Expire(now)
 	l.recallLocked(now)
@@ -290,6 +306,8 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 		}
 	}
 	again = earlier(earlier(again, l.recallAt), earlier(l.table.NextExpiry(), l.table.Due(now)))
+	again = earlier(again, l.idleLocked(now))
+	l.chargeLocked(len(watch.waiters))
 	l.mu.Unlock()
 	l.endDeliveries(lost, causeLost)
 	l.endDeliveries(expired, causeLate)

@@ -34,6 +34,9 @@ type Options struct {
 	Quotas    *quota.Storage
 	Logger    *slog.Logger
 
+	// Share returns the memory of an identity for the groups that it consumes.
+	Share func(identity.Principal) Share
+
 	// Failed counts an error that no client gets.
 	Failed func(*request.Error)
 
@@ -168,6 +171,15 @@ func (c *Coordinators) Refresh(view *state.View) {
 	}
 }
 
+// forget drops a coordinator that has ended.
+func (c *Coordinators) forget(l *coordinator) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byGroup[l.id] == l {
+		delete(c.byGroup, l.id)
+	}
+}
+
 // Count is the number of groups that this node coordinates.
 func (c *Coordinators) Count() int {
 	c.mu.Lock()
@@ -211,7 +223,7 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	if l != nil {
 		l.close(ErrReset)
 	}
-	l = &coordinator{options: &c.options, work: &c.work, name: g.Name, id: g.ID, resets: g.Resets,
+	l = &coordinator{options: &c.options, all: c, name: g.Name, id: g.ID, resets: g.Resets,
 		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{},
 		takers: map[lease.Member]identity.Principal{}}
 	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it

@@ -49,8 +49,11 @@ func (l *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 			if h.taker.May == nil {
 				continue // the node that it is connected to ends it
 			}
-			h.taker.Room = min(h.room, share)
+			if h.taker.Room = min(h.room, share, l.mayLeaseLocked(h.member)); h.taker.Room == 0 {
+				continue
+			}
 			got := l.giveLocked(now, h.member, l.table.Take(now, h.taker, source), view)
+			l.spare -= got * lease.LeaseBytes
 			if h.room -= got; got == h.taker.Room && h.room > 0 {
 				rest = append(rest, h)
 			}

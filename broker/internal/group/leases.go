@@ -38,7 +38,7 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.table.InFlight() > 0 && l.closed == nil {
-		l.startLocked() // they must expire
+		l.startLocked(identity.Principal(g.CreatedBy)) // they must expire
 	}
 	members := l.describeMembersLocked()
 	m = protocol.GroupMembers{Known: true, InFlight: uint64(l.table.InFlight()), Count: uint64(len(members))}

@@ -17,6 +17,7 @@ import (
 
 const (
 	lookaheadRecords = 1_024       // read ahead per partition before leasing; 16 bytes each
+	lookaheadShort   = 16          // the same while memory is short
 	lookaheadRetry   = time.Second // after an error
 	lookaheadBytes   = 256 << 10   // of one read
 )
@@ -39,7 +40,8 @@ func (l *coordinator) unmarkedLocked(now time.Time, view *state.View) (r lease.R
 	}
 	for _, m := range l.members {
 		held, active := l.table.Held(m.Name)
-		if !m.takes() || held >= m.Window || active >= m.demand && m.prefetch(now, active) <= 0 {
+		if !m.takes() || held >= m.Window || l.mayLeaseLocked(m) == 0 ||
+			active >= m.demand && m.prefetch(now, active) <= 0 {
 			continue
 		}
 		if may := l.allowedPartitions(m.Principal, view); may != nil {
@@ -84,6 +86,9 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 		return time.Now().Add(lookaheadRetry)
 	}
 	l.mu.Lock()
+	if l.table.Short && len(marks) > lookaheadShort {
+		marks = slices.Clone(marks[:lookaheadShort])
+	}
 	l.table.Learn(r, marks)
 	l.skipped.add(r, marks)
 	l.mu.Unlock()

@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -20,6 +21,12 @@ func ReadCommitted(view *state.View, log *storage.Log, id topic.PartitionID, fro
 	if from >= view.Stable(id) && from < view.NextOffset(id) {
 		return dst, from, 0, nil
 	}
+	p, _ := view.Partition(id)
+	if from >= p.Low && from < p.ForgottenBelow && !log.HasMerged(p.ForgottenMerges) {
+		log.Scheduler().Hurry()
+		time.Sleep(RetryDelay) // no signal follows: callers see that there are records, and read again
+		return dst, from, 0, nil
+	}
 	if out, next, _, err = log.Read(id, from, most, dst); err != nil {
 		return dst, from, 0, err
 	}
@@ -27,7 +34,7 @@ func ReadCommitted(view *state.View, log *storage.Log, id topic.PartitionID, fro
 	if out, next, err = view.Committed(id, out, len(dst), next); err != nil {
 		return dst, from, 0, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 	}
-	if p, _ := view.Partition(id); from < p.Low { // the view may have forgotten which of these records are aborted
+	if from < p.Low { // the view may have forgotten which of these records are aborted
 		return dst, from, 0, storage.ErrTrimmed
 	}
 	return out, max(next, from), scanned, nil

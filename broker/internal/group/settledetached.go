@@ -142,7 +142,7 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 	if fail != nil {
 		return fail
 	}
-	l.startLocked() // restored leases must expire
+	l.startLocked(by) // restored leases must expire
 	l.noteTakerLocked(by)
 	for i := range list {
 		if list[i].GroupID != uint64(l.id) || list[i].Resets != l.resets || len(c.stale(&list[i].Settlement)) > 0 {

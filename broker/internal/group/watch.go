@@ -18,6 +18,7 @@ type partitionWatch struct {
 	// Owned by the loop.
 	generation uint64 // of topics
 	waiters    []*storage.Waiter
+	lists      int // in which the partitions of the waiters were given
 
 	mu    sync.Mutex
 	woken []*storage.Waiter // Guarded by mu.
@@ -44,10 +45,22 @@ func (p *partitionWatch) renew(view *state.View, waiters []*storage.Waiter) {
 	}
 }
 
+// compare counts partitions, and reports whether they are the ones that are watched.
+func (p *partitionWatch) compare(lists [][]topic.PartitionID) (count int, same bool) {
+	same = len(lists) == p.lists
+	for _, ids := range lists {
+		for _, id := range ids {
+			same = same && count < len(p.waiters) && p.waiters[count].Partition == id
+			count++
+		}
+	}
+	return count, same && count == len(p.waiters)
+}
+
 // reset watches other partitions.
 func (p *partitionWatch) reset(view *state.View, lists [][]topic.PartitionID) {
 	p.cancel()
-	p.generation = view.Generation()
+	p.lists = len(lists)
 	for _, ids := range lists {
 		for _, id := range ids {
 			w := &storage.Waiter{Partition: id}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 )
 
 const apiVersionsMax = 4
@@ -28,8 +29,9 @@ func withAPIVersions(calls []api.Call) []api.Call {
 			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2}}
 		a.FinalizedFeaturesEpoch = 0
 	}
-	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Max: apiVersionsMax, BytesMax: 4 << 10,
-		Handler: api.Handle(list)})
+	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: request.KeepsMemory, Max: apiVersionsMax,
+		BytesMax: 4 << 10,
+		Handler:  api.Handle(list)})
 	slices.SortFunc(calls, func(a, b api.Call) int { return cmp.Compare(a.Key, b.Key) })
 	return calls
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"log/slog"
-	"reflect"
 	"regexp"
 	"slices"
 	"sync"
@@ -23,45 +22,8 @@ import (
 // sampleName is in every string of a sample: topic, group, member and protocol.
 const sampleName = "orders"
 
-// sample returns a request whose outer arrays have outer elements, and the others inner.
 func sample(key kmsg.Key, version int16, outer, inner int) kmsg.Request {
-	q := key.Request()
-	fill(reflect.ValueOf(q).Elem(), outer, inner)
-	q.SetVersion(version)
-	switch q := q.(type) {
-	case *kmsg.ProduceRequest:
-		q.TransactionID, q.Acks = nil, -1
-	case *kmsg.JoinGroupRequest:
-		q.SessionTimeoutMillis = 10_000
-	}
-	return q
-}
-
-func fill(v reflect.Value, elements, inner int) {
-	if d, ok := v.Addr().Interface().(interface{ Default() }); ok {
-		d.Default()
-	}
-	switch v.Kind() {
-	case reflect.String:
-		v.SetString(sampleName)
-	case reflect.Pointer:
-		v.Set(reflect.ValueOf(new(sampleName)))
-	case reflect.Slice:
-		v.Set(reflect.MakeSlice(v.Type(), elements, elements))
-		for i := range elements {
-			fill(v.Index(i), inner, 1)
-		}
-	case reflect.Struct:
-		for _, f := range v.Fields() {
-			if f.CanSet() {
-				fill(f, elements, inner)
-			}
-		}
-	case reflect.Int8:
-		if kind, ok := v.Addr().Interface().(*kmsg.ConfigResourceType); ok {
-			*kind = kmsg.ConfigResourceTypeTopic
-		}
-	}
+	return kafkatest.Sample(key, version, sampleName, outer, inner)
 }
 
 // versions yields every call of the table with each of its versions.

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -21,7 +22,7 @@ type Account struct {
 	conns       int           // Guarded by Accounts.mu.
 	connectRate *rate.Limiter // of connections
 	failures    *rate.Limiter // of failed requests
-	changes     *rate.Limiter // of administrative changes
+	changes     *rate.Limiter // of lines in the log of changes, which only time shortens
 
 	rates           atomic.Pointer[rates] // never nil
 	published, read quota.Meter
@@ -31,6 +32,7 @@ type Account struct {
 	Unsent       *Unsent      // bytes that clients have not read yet
 	OpenRequests atomic.Int64 // requests to others without an answer
 	Partitions   atomic.Int64 // in which subscriptions have a position
+	groups       atomic.Int64 // bytes of the coordinators that were started for it, on the leader
 
 	receiving Budget // large requests that are being received
 	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
@@ -51,12 +53,6 @@ type Accounts struct {
 	byPrincipal map[identity.Principal]*Account // Guarded by mu.
 	sweepAt     int                             // Guarded by mu. The number of accounts at which some are forgotten.
 }
-
-// Administrative changes of an identity without the right admin. Each is a line in a log that only time shortens.
-const (
-	changesPerSecond = 5
-	ChangesBurst     = 10_000
-)
 
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
 const accountsKept = 1024
@@ -106,11 +102,26 @@ func (s *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 			creations: Budget{max: creationsMax}, unpacking: Budget{max: 1},
 			Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
 		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
-		a.changes = rate.NewLimiter(changesPerSecond, ChangesBurst)
+		a.changes = rate.NewLimiter(rate.Limit(s.limits.ChangesPerDay)/(24*3600), s.limits.ChangesPerDay)
 		a.rates.Store(&rates{})
 		s.byPrincipal[p] = a
 	}
 	return a
+}
+
+// groupsBytesMax bounds Account.groups on a node with any memory.
+const groupsBytesMax = 256 << 20
+
+// GroupShare implements group.Options.Share. The identity may be connected to another node.
+func (s *Accounts) GroupShare(p identity.Principal) group.Share {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := s.accountLocked(p, time.Now())
+	return func(bytes int) (held, room int) {
+		s.pools.groups.add(bytes)
+		own := a.groups.Add(int64(bytes))
+		return int(own), int(min(groupsBytesMax-own, s.pools.groups.room(own)))
+	}
 }
 
 // Disconnect undoes Connect when the connection has ended.
@@ -138,8 +149,8 @@ func (s *Accounts) sweepLocked(now time.Time) {
 	}
 	for id, a := range s.byPrincipal {
 		if r := a.rates.Load(); a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
-			a.changes.TokensAt(now) > ChangesBurst/2 && a.published.Idle(r.publish.Bytes, now) &&
-			a.read.Idle(r.read.Bytes, now) {
+			a.changes.TokensAt(now) >= float64(a.changes.Burst()) && a.published.Idle(r.publish.Bytes, now) &&
+			a.read.Idle(r.read.Bytes, now) && a.groups.Load() == 0 {
 			delete(s.byPrincipal, id)
 		}
 	}

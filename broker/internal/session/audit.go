@@ -3,7 +3,9 @@ package session
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"math"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -52,7 +54,7 @@ const (
 )
 
 // auditChange writes the outcome of an administrative request. Denied writes the denials.
-func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail *request.Error) {
+func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decision, fail *request.Error) {
 	if !r.changes() {
 		return
 	}
@@ -65,8 +67,55 @@ func (r Rule) auditChange(c *Caller, m protocol.Message, d policy.Decision, fail
 		return
 	}
 	resource, detail := describeChange(m)
-	c.Audit(eventOf(c, m), "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
+	event := eventOf(c, m)
+	if foundExisting(m, answer) {
+		event = eventRoutine
+	} else if event == audit.Change && (fail == nil || effectOf(fail) != "") {
+		c.countChange()
+	}
+	c.Audit(event, "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason, "effect", effectOf(fail))
+}
+
+// eventRoutine is the event of an administrative request that is only in the activity log.
+const eventRoutine = "routine"
+
+// foundExisting reports whether a request has created nothing. Programs send those at each start.
+func foundExisting(m, answer protocol.Message) bool {
+	switch a := answer.(type) {
+	case *protocol.Topic:
+		return m.Kind() == protocol.KindTopicCreate && !a.Created
+	case *protocol.ConsumerGroup:
+		return m.Kind() == protocol.KindGroupCreate && !a.Created
+	}
+	return false
+}
+
+// changesLeft returns how many more lines the identity may add to the log of changes now. It is negative after many
+// requests at once.
+func (c *Caller) changesLeft() int {
+	if c.Subject().Has(policy.Admin).Allow {
+		return math.MaxInt
+	}
+	return int(c.Account.changes.Tokens())
+}
+
+// mayChange fails if the identity has made too many changes.
+func (c *Caller) mayChange() *request.Error {
+	if c.changesLeft() > 0 {
+		return nil
+	}
+	return request.Rejected(protocol.CodeLimit,
+		fmt.Sprintf("%s has made too many changes: limits.changes_per_day is %d; "+
+			"try again later, or ask the operator to raise it", c.Peer.Principal, c.Node.Limits.ChangesPerDay)).
+		WithLimit("changes_per_day")
+}
+
+// countChange counts a line in the log of changes.
+func (c *Caller) countChange() {
+	if !c.Subject().Has(policy.Admin).Allow {
+		c.Account.changes.Reserve()
+	}
 }
 
 // eventOf keeps publishers that cancel their own records out of the log of changes, which only time may shorten.

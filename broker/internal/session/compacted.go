@@ -24,7 +24,7 @@ func checkCompacted(t *state.Topic, info batch.Info) *request.Error {
 // compactedLimit returns the rate that holds for a topic while compaction is behind; 0 = none. Other topics have none,
 // and neither has a caller without the right, who must not learn of the topic.
 func (c *Caller) compactedLimit(name topic.Name) uint64 {
-	rate := c.Node.Store.Scheduler().PublishLimit()
+	rate := c.Node.Store.Scheduler().PublishLimit(string(name))
 	if rate == 0 {
 		return 0
 	}
@@ -41,5 +41,6 @@ func (c *Caller) paceCompacted(name topic.Name, bytes int) error {
 	if rate == 0 {
 		return nil
 	}
-	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), c.Node.Store.Scheduler().PublishLimit, "compaction_backlog")
+	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), func() uint64 { return c.compactedLimit(name) },
+		"compaction_backlog")
 }

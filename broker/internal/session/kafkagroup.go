@@ -74,7 +74,8 @@ func (g *KafkaGroup) auditCreation() {
 	g.auditChange(Consuming, protocol.KindGroupCreate.String(), "Kafka group", nil)
 }
 
-// auditChange logs a change of the group under a right, unless err says that it was not made.
+// auditChange logs a change of the group under a right, unless err says that it was not made. Consumers are never
+// refused: what they do is routine once their identity has made half of its changes.
 func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
 	d, outcome := r.Decide(g.caller.Subject(), g.name), []any{"outcome", "ok"}
 	if fail := request.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
@@ -82,7 +83,12 @@ func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
 	} else if err != nil {
 		return
 	}
-	g.caller.Audit(audit.Change, append([]any{"request", kind, "resource", string(g.name), "detail", detail,
+	event := eventRoutine
+	if c := g.caller; r.Verb != policy.Consume || c.changesLeft() > c.Node.Limits.ChangesPerDay/2 {
+		event = audit.Change
+		c.countChange()
+	}
+	g.caller.Audit(event, append([]any{"request", kind, "resource", string(g.name), "detail", detail,
 		"decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version}, outcome...)...)
 }
 
@@ -138,7 +144,7 @@ func (g *KafkaGroup) Leave(ref kafkagroup.MemberRef) error {
 	if owner == "" || !ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
 		return err
 	}
-	if fail := g.caller.paceChange(); fail != nil {
+	if fail := g.caller.mayChange(); fail != nil {
 		return fail
 	}
 	ref.Principal = owner

@@ -35,11 +35,6 @@ func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *Outside
 		}
 	}
 	audited := len(moves) > 0 && (back || !continues)
-	if audited {
-		if fail := g.caller.paceChange(); fail != nil {
-			return fail
-		}
-	}
 	err := commit()
 	if audited {
 		g.auditChange(Consuming, "OffsetCommit", g.describeMoves(stored, moves, true), err)
@@ -64,7 +59,7 @@ func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
 		return nil
 	} else if len(old) > state.PositionsMax {
 		return request.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
-	} else if fail := g.caller.paceChange(); fail != nil {
+	} else if fail := g.caller.mayChange(); fail != nil {
 		return fail
 	}
 	cmd := state.Encode(&state.DeleteOffsets{Group: g.name, Offsets: old, By: string(g.caller.Peer.Principal)})

@@ -28,6 +28,7 @@ type Limits struct {
 	HandshakesAtOnce       int // of each port
 	HandshakesPerSecond    int // of each port
 	FailuresPerSecond      int // failed requests of one identity; beyond it the connections that fail are slowed down
+	ChangesPerDay          int // lines that one identity without admin adds to the log of changes
 
 	Subscriptions             int // of one connection
 	PartitionsPerSubscription int
@@ -54,6 +55,7 @@ func DefaultLimits() Limits {
 		HandshakesAtOnce:          accept.AtOnceDefault,
 		HandshakesPerSecond:       accept.PerSecondDefault,
 		FailuresPerSecond:         100,
+		ChangesPerDay:             10_000,
 		Subscriptions:             256,
 		PartitionsPerSubscription: 10_000,
 		Topics:                    100_000,
@@ -96,6 +98,7 @@ func (l *Limits) Problems() []LimitProblem {
 		{"handshakes_at_once", l.HandshakesAtOnce, 100_000},
 		{"handshakes_per_second", l.HandshakesPerSecond, 1_000_000},
 		{"failures_per_second", l.FailuresPerSecond, 1_000_000},
+		{"changes_per_day", l.ChangesPerDay, 100_000_000},
 		{"subscriptions", l.Subscriptions, 100_000},
 		{"partitions_per_subscription", l.PartitionsPerSubscription, protocol.CursorsMax},
 		{"topics", l.Topics, 1_000_000},

@@ -2,6 +2,7 @@ package session
 
 import (
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -15,7 +16,7 @@ import (
 
 // pools divide the memory that a node has for its clients. They are separate because a request holds bytes of one while
 // it waits for another. Without a memory limit all are nil.
-type pools struct{ receiving, decoded, publishes, unsent, open *pool }
+type pools struct{ receiving, decoded, publishes, unsent, open, groups *pool }
 
 func newPools(l *Limits, r prometheus.Registerer) pools {
 	if l.MemoryBytes == 0 {
@@ -30,7 +31,7 @@ func newPools(l *Limits, r prometheus.Registerer) pools {
 		return p
 	}
 	return pools{receiving: part("receiving", receivingPart), decoded: part("decoded", 64),
-		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", 16)}
+		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", 16), groups: part("groups", 16)}
 }
 
 const receivingPart = 16
@@ -85,6 +86,15 @@ func (p *pool) hasRoomFor(own, n int64) bool {
 // hasRoomForAnswers is hasRoom for what clients need to make progress. It never stops one that holds little.
 func (p *pool) hasRoomForAnswers(own int64) bool {
 	return p == nil || own < 2*p.size-p.used.Load() || own < p.size/64
+}
+
+// room returns how much more an identity may take at once, so that it holds no more than is free.
+func (p *pool) room(own int64) int64 {
+	if p == nil {
+		return math.MaxInt64
+	}
+	used := p.used.Load()
+	return max((p.size-used-own)/2, min(p.size/64-own, p.size*3/2-used))
 }
 
 // add counts bytes. After a negative number, call wake.

@@ -199,10 +199,10 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 	command func(cluster.AuthVersion) ([]byte, *request.Error),
 	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
 	c := p.c
-	if c.Node.Store.Scheduler().PublishLimit() > 0 {
-		for i := range m.Batches {
-			bytes := min(batch.UnpackedLen(m.Batches[i].Records), c.Node.Limits.FrameBytes())
-			if err := c.paceCompacted(topic.Name(m.Batches[i].Topic), bytes); err != nil {
+	for i := range m.Batches {
+		if b := &m.Batches[i]; c.Node.Store.Scheduler().PublishLimit(b.Topic) > 0 {
+			bytes := min(batch.UnpackedLen(b.Records), c.Node.Limits.FrameBytes())
+			if err := c.paceCompacted(topic.Name(b.Topic), bytes); err != nil {
 				return err
 			}
 		}

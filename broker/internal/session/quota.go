@@ -88,9 +88,11 @@ func (c *Caller) chargePublish(bytes int) quota.Ticket {
 }
 
 // ChargeUsage takes what was published on another node from the quotas on this one. That includes identities which are
-// not connected here, or they could escape their debts by changing the node. It also adopts the leader's limit.
+// not connected here, or they could escape their debts by changing the node. It also adopts the leader's limits.
 func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
-	n.Store.Scheduler().Limit(m.CompactedLimit)
+	for _, l := range m.Compacted {
+		n.Store.Scheduler().Limit(l.Topic, l.BytesPerSecond)
+	}
 	for _, u := range m.Identities {
 		n.Accounts.mu.Lock()
 		a := n.Accounts.accountLocked(identity.Principal(u.Identity), time.Now())

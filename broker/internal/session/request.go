@@ -53,7 +53,7 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 		for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
 			answer, d, fail = r.handle(c, m, h)
 		}
-		r.auditChange(c, m, d, fail)
+		r.auditChange(c, m, answer, d, fail)
 		if answer != nil || fail != nil {
 			c.Answer(id, answer, fail)
 		}
@@ -78,19 +78,11 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 	return answer, d, fail
 }
 
-// admit authorises a request, and waits until the caller may make another change if it is one.
+// admit authorises a request, and checks that the caller may make another change if it is one.
 func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *request.Error) {
 	d, fail := c.Authorize(r.Right, m)
 	if fail == nil && r.changes() && eventOf(c, m) == audit.Change {
-		fail = c.paceChange()
+		fail = c.mayChange()
 	}
 	return d, fail
-}
-
-// paceChange waits until the identity may add a line to the log of changes.
-func (c *Caller) paceChange() *request.Error {
-	if !c.Subject().Has(policy.Admin).Allow && c.Account.changes.Wait(c.ctx) != nil {
-		return request.Rejected(protocol.CodeOverloaded, "this identity makes too many changes; try again later")
-	}
-	return nil
 }

@@ -97,7 +97,7 @@ func (s *timeSearch) searchSpan(span storage.TimeSpan) *request.Error {
 		}
 		s.buf = s.buf[:0]
 		stored, next, fail := s.reader.Read(s.id, from, deliverBytes, &s.buf)
-		if next <= from {
+		if next <= from && (fail != nil || from >= s.reader.c.Node.stableEnd(s.id)) { // else the node is still merging
 			return fail
 		}
 		s.scanned += s.reader.Scanned()

@@ -1,10 +1,13 @@
 package cleaner
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -18,21 +21,27 @@ const (
 
 // backlog estimates the sealed bytes of compacted topics.
 type backlog struct {
+	topics map[topic.Name]*topicBacklog
+	of     uint64 // the size of all segments when it was estimated
+}
+
+type topicBacklog struct {
+	*state.Topic
 	all    float64
 	found  float64                // obsolete, in segments that are worth rewriting
 	unread map[*partition]float64 // wait for a pass
-	of     uint64                 // the size of all segments when it was estimated
+	dead   float64                // of found and unread, by the last estimate
 }
 
-// Backlog reports whether compaction is behind: more bytes wait for it than it has kept. limit is the bytes per second
-// to which publishers of compacted topics should be held; 0 = none. A backlog of allowedBytes is always allowed.
-func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limit uint64) {
+// Backlog reports whether compaction is behind: more bytes wait for it than it has kept. limits are the bytes per
+// second to which the publishers of some topics should be held. Each creator of topics is allowed allowedBytes.
+func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Name]uint64) {
 	if len(c.partitions) == 0 {
-		return false, 0
+		return false, nil
 	}
 	segments, complete := c.Log.Sealed()
 	if !complete {
-		return false, 0
+		return false, nil
 	}
 	all := uint64(0)
 	for _, s := range segments {
@@ -42,21 +51,46 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limit uint64) {
 		c.backlog = c.estimate(segments)
 		c.backlog.of = all
 	}
-	b, allowed := &c.backlog, float64(allowedBytes)
-	waiting, dead := b.found, b.found
-	for p, bytes := range b.unread { // the part that replaces others rises while a topic fills; for new keys it is 0
-		waiting, dead = waiting+bytes, dead+bytes*min(2*p.replacing, 1)
+	var stored, waiting float64
+	byCreator := map[string][]*topicBacklog{}
+	for _, t := range c.backlog.topics {
+		stored, waiting, t.dead = stored+t.all, waiting+t.found, t.found
+		for p, bytes := range t.unread { // the part that replaces others rises while a topic fills; for new keys it is 0
+			waiting, t.dead = waiting+bytes, t.dead+bytes*min(2*p.replacing, 1)
+		}
+		byCreator[t.CreatedBy] = append(byCreator[t.CreatedBy], t)
 	}
-	if excess := dead/max(b.all-dead, allowed) - 1; excess > 0 {
-		limit = uint64(max(limitMax*math.Exp2(-halvingsPerLive*excess), limitMin))
+	limits = map[topic.Name]uint64{}
+	for _, topics := range byCreator {
+		addLimits(limits, topics, float64(allowedBytes))
 	}
-	return waiting > max(b.all-waiting, allowed), limit
+	return len(limits) > 0 || waiting > max(stored-waiting, float64(allowedBytes)), limits
+}
+
+// addLimits limits the topics of one creator, if they have too many obsolete records together. It leaves out those that
+// add little, because an admin creates the topics of many tenants.
+func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed float64) {
+	var all, dead float64
+	for _, t := range topics {
+		all, dead = all+t.all, dead+t.dead
+	}
+	excess := dead/max(all-dead, allowed) - 1
+	if excess <= 0 {
+		return
+	}
+	slices.SortFunc(topics, func(a, b *topicBacklog) int { return cmp.Compare(a.dead, b.dead) })
+	spared := 0.0
+	for _, t := range topics {
+		if spared += t.dead; spared > allowed/2 && t.dead > t.all-t.dead {
+			limits[t.Name] = uint64(max(limitMax*math.Exp2(-halvingsPerLive*excess), limitMin))
+		}
+	}
 }
 
 // estimate does not count as unread the records that may not replace others yet, nor a partition whose pass fails.
 func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 	view, nowMs := c.View(), c.NowMs()
-	b.unread = map[*partition]float64{}
+	b.topics = map[topic.Name]*topicBacklog{}
 	for _, s := range segments {
 		for _, e := range s.Extents {
 			p := c.partitions[e.Partition]
@@ -67,15 +101,22 @@ func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 			if !ok {
 				continue
 			}
-			b.all += float64(plan.Live(int64(e.Base), int64(e.Next), int64(now.Low), e.Bytes))
+			t := b.topics[p.Topic]
+			if t == nil {
+				t = &topicBacklog{Topic: view.TopicByIncarnation(now.Incarnation), unread: map[*partition]float64{}}
+				b.topics[p.Topic] = t
+			}
+			t.all += float64(plan.Live(int64(e.Base), int64(e.Next), int64(now.Low), e.Bytes))
 			if !p.failed && e.LastMs <= view.ExpiryMs(nowMs, p.spec.MinAge) && e.Next <= view.Stable(p.ID) {
-				b.unread[p] += float64(plan.Live(int64(e.Base), int64(e.Next), int64(max(p.keysFrom, now.Low)), e.Bytes))
+				t.unread[p] += float64(plan.Live(int64(e.Base), int64(e.Next), int64(max(p.keysFrom, now.Low)), e.Bytes))
 			}
 		}
 	}
 	for _, s := range c.candidates(slices.Collect(maps.Values(c.partitions))) {
-		if s.isWorthIt() {
-			b.found += float64(s.freed)
+		for _, o := range s.lists {
+			if p := c.partitions[o.Partition]; p != nil && b.topics[p.Topic] != nil && s.isWorthIt() {
+				b.topics[p.Topic].found += float64(o.bytes)
+			}
 		}
 	}
 	return b

@@ -20,6 +20,7 @@ type Log interface {
 	LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset, error)
 	// Sealed returns the sealed segments, oldest first, and whether they are all that the layout asks for.
 	Sealed() (list []storage.Sealed, complete bool)
+	HasMerged(merges uint64) bool
 }
 
 // Cleaner compacts topics. One goroutine at a time may use it.
@@ -34,11 +35,14 @@ type Cleaner struct {
 	Unpaced bool   // all work is done at once, however little it gains
 	KeysMax int    // of one pass; 0 = KeysMaxDefault
 
+	HasManyAborted func() bool // as in state.Machine
+
 	partitions    map[topic.PartitionID]*partition
 	kept          map[queueExtent]topic.Offset // how many of its records the last merge has left
 	passes        uint64
 	reads, writes pace
 	overdueMs     int64 // when findOverdue looks again
+	abortedMs     int64 // when cleanAborted may end a segment again
 	backlog       backlog
 }
 
@@ -55,12 +59,13 @@ func (c *Cleaner) Reset() { c.partitions, c.backlog = nil, backlog{} }
 // Step makes the passes and merges that are due, and reports whether more are due at once. Partitions and segments that
 // fail are reported, and do not stop the others.
 func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
-	parts, errQueues := c.refresh(), c.cleanQueues(ctx)
+	errOthers := errors.Join(c.cleanQueues(ctx), c.cleanAborted(ctx))
+	parts := c.refresh()
 	if len(parts) == 0 {
-		return false, errQueues
+		return false, errOthers
 	}
 	segments, complete := c.Log.Sealed()
-	errs := []error{errQueues, c.findOverdue(ctx, parts, segments)}
+	errs := []error{errOthers, c.findOverdue(ctx, parts, segments)}
 	held := obsoleteBytes(parts...)
 	for _, p := range parts {
 		if held > obsoleteBytesMax || ctx.Err() != nil {

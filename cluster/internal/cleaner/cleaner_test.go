@@ -282,7 +282,8 @@ func TestBacklog(t *testing.T) {
 		}
 		want := func(when string, behind, limited bool) uint64 {
 			t.Helper()
-			got, limit := w.cleaner.Backlog(1)
+			got, limits := w.cleaner.Backlog(1)
+			limit := limits["prices"]
 			if got != behind || limit > 0 != limited {
 				t.Errorf("%d keys, %s: behind is %v, the limit %d; want %v, and a limit: %v", keys, when, got, limit, behind,
 					limited)

@@ -47,7 +47,7 @@ func newWorld(t rapid.TB, keysMax int) *world {
 	w := &world{t: t, machine: state.New(state.Limits{}), nowMs: 1_000_000}
 	w.cleaner = &cleaner.Cleaner{Log: w, View: w.machine.View, NowMs: func() int64 { return w.nowMs }, Merge: w.merge,
 		Propose: func(_ context.Context, cmd []byte) error { w.apply(cmd); return nil }, KeysMax: keysMax,
-		Yield: func() {}}
+		Yield: func() {}, HasManyAborted: w.machine.HasManyAborted}
 	w.apply(state.Encode(&state.CreateTopic{Name: "prices", By: "test",
 		Spec: state.Spec{Compact: true, MinAge: minAgeMs * time.Millisecond,
 			TombstoneAge: tombstoneAgeMs * time.Millisecond}}))
@@ -183,3 +183,5 @@ func (w *world) Sealed() (list []storage.Sealed, complete bool) {
 	}
 	return list, true
 }
+
+func (w *world) HasMerged(uint64) bool { return true }

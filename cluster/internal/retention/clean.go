@@ -27,7 +27,10 @@ type Cleaning struct {
 	View     func() *state.View
 	NowMs    func() int64 // log time
 	Interval time.Duration
-	KeysMax  int // as in cleaner.Cleaner
+
+	// As in cleaner.Cleaner.
+	KeysMax        int
+	HasManyAborted func() bool
 
 	mu      sync.Mutex // held during passes
 	cleaner cleaner.Cleaner
@@ -72,14 +75,16 @@ func (g *Cleaning) reportLocked() bool {
 	}
 	g.looked = time.Now()
 	log := g.Merger.Log
-	behind, limit := g.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
+	behind, limits := g.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
 	if behind || g.cleaner.Overdue() {
 		log.Scheduler().Hurry()
 	}
 	if g.failed {
 		return false
 	}
-	log.Scheduler().Limit(limit)
+	for name, rate := range limits {
+		log.Scheduler().Limit(string(name), rate)
+	}
 	return behind
 }
 
@@ -104,6 +109,7 @@ func (g *Cleaning) prepareLocked() *cleaner.Cleaner {
 	c, task := &g.cleaner, g.Merger.Log.Scheduler().Task(nil)
 	c.Log, c.View, c.NowMs, c.Propose, c.Merge = g.Merger.Log, g.View, g.NowMs, g.propose, g.merge
 	c.KeysMax, c.Yield = g.KeysMax, func() { g.reportLocked(); task.Yield() }
+	c.HasManyAborted = g.HasManyAborted
 	if term := g.Merger.Node.Leader().Get().Term; term != g.term {
 		g.term, g.failed = term, false
 		c.Reset()

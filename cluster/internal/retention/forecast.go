@@ -19,9 +19,9 @@ const (
 // Forecast predicts what retention deletes within a minute, if partitions grow as they did lately. Many goroutines may
 // use it.
 type Forecast struct {
-	View  func() *state.View
-	NowMs func() int64  // log time
-	Limit func() uint64 // background.Scheduler.PublishLimit
+	View   func() *state.View
+	NowMs  func() int64             // log time
+	Limits func() map[string]uint64 // background.Scheduler.PublishLimits
 
 	mu           sync.Mutex
 	older, newer sample // Guarded by mu.
@@ -34,7 +34,7 @@ type sample struct {
 
 // Expiring returns the forecast for this moment. Call it about every 10 s, or more often.
 func (f *Forecast) Expiring() storage.Expiring {
-	view, nowMs, compacting := f.View(), f.NowMs(), f.Limit() > 0
+	view, nowMs, compacting := f.View(), f.NowMs(), len(f.Limits()) > 0
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.newer.view == nil || nowMs-f.newer.atMs >= sampleMs {

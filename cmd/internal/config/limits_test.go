@@ -19,7 +19,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	tests, defaults := testNames(t), map[string]string{}
-	for line := range strings.SplitSeq(string(text), "\n") {
+	generated := regexp.MustCompile(`(?s)\| limit \| 256 MiB.*?\n\n`) // TestClusterLimitsAreDocumented checks it
+	for line := range strings.SplitSeq(generated.ReplaceAllString(string(text), ""), "\n") {
 		cells := strings.Split(strings.Trim(line, "| "), "|")
 		if !strings.HasPrefix(line, "|") || strings.HasPrefix(line, "|---") || strings.TrimSpace(cells[0]) == "key" {
 			continue

@@ -141,6 +141,8 @@ func (c *Config) limitSettings() []setting {
 			doc: "Maximum number of new TLS handshakes per second on each port."},
 		{key: "limits.failures_per_second", number: &c.Limits.FailuresPerSecond,
 			doc: "Failed requests of one identity per second, beyond which the connections that send them are slowed down."},
+		{key: "limits.changes_per_day", number: &c.Limits.ChangesPerDay,
+			doc: "Changes that one identity without admin can make per day, such as of topics and groups."},
 		{key: "limits.subscriptions", number: &c.Limits.Subscriptions,
 			doc: "Maximum number of subscriptions of one connection."},
 		{key: "limits.partitions_per_subscription", number: &c.Limits.PartitionsPerSubscription,

@@ -76,7 +76,7 @@ func (t *Table) Skip(r Record, count uint32) {
 	end := r.Offset + topic.Offset(count)
 	if p := t.parts[r.Partition]; p != nil && p.next >= r.Offset {
 		p.again = slices.DeleteFunc(p.again, func(at topic.Offset) bool { return at >= r.Offset && at < end })
-		p.pass(end)
+		t.pass(p, end)
 		p.moveTo(&t.ready)
 	}
 }
@@ -95,7 +95,8 @@ func (t *Table) Learn(r Record, marks []Marked) {
 		}
 	}
 	if seen := p.next - r.Offset; len(p.marks) == 0 && seen >= 0 && seen < topic.Offset(len(marks)) {
-		p.marks = marks[seen:]
+		p.marks, p.learned = marks[seen:], len(marks)
+		t.marks += p.learned
 	}
 	p.moveTo(&t.ready)
 }

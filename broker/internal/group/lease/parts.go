@@ -15,6 +15,7 @@ type part struct {
 	id      topic.PartitionID
 	next    topic.Offset
 	marks   []Marked       // of the records from next on, as far as they are known
+	learned int            // marks that the array of marks holds
 	queued  int            // records behind another one of their key
 	replays uint64         // the cursor's replay count at the last check
 	again   []topic.Offset // records to replay, below next, without a mark
@@ -65,7 +66,7 @@ func (t *Table) SetParts(lists [][]topic.PartitionID, src Source) {
 
 func (t *Table) forget(gone map[topic.PartitionID]*part) {
 	for _, p := range gone {
-		t.queued -= p.queued
+		t.queued, t.marks = t.queued-p.queued, t.marks-p.learned
 	}
 	for _, list := range []*partList{&t.ready, &t.unmarked, &t.full} {
 		*list = slices.DeleteFunc(*list, func(p *part) bool { return gone[p.id] != nil })
@@ -93,7 +94,7 @@ func (t *Table) Wake(id topic.PartitionID) {
 // reach skips the records below the ack floor, except settled ones that are to be delivered again.
 func (t *Table) reach(p *part, c *state.Cursor) {
 	from := p.next
-	p.pass(c.AckFloor)
+	t.pass(p, c.AckFloor)
 	if p.replays != c.Replays {
 		p.replays, p.again, from = c.Replays, nil, 0
 	}
@@ -117,11 +118,11 @@ func (t *Table) reach(p *part, c *state.Cursor) {
 }
 
 // pass skips all records below an offset.
-func (p *part) pass(to topic.Offset) {
+func (t *Table) pass(p *part, to topic.Offset) {
 	if n := to - p.next; n > 0 {
 		p.next = to
 		if p.marks = p.marks[min(int(n), len(p.marks)):]; len(p.marks) == 0 {
-			p.marks = nil
+			p.marks, p.learned, t.marks = nil, 0, t.marks-p.learned
 		}
 	}
 }

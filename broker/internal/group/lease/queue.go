@@ -11,9 +11,12 @@ import (
 const (
 	queuedMax     = 200_000
 	queuedPartMin = 100
+	queuedShort   = 16 // of a partition, while memory is short
 )
 
-func (t *Table) isFull(p *part) bool { return p.queued >= max(queuedMax-t.queued, queuedPartMin) }
+func (t *Table) isFull(p *part) bool {
+	return p.queued >= max(queuedMax-t.queued, queuedPartMin) || t.Short && p.queued >= queuedShort
+}
 
 // enqueue queues a record behind others with the same key, and reports whether there are any.
 func (t *Table) enqueue(p *part, at topic.Offset, mark Mark) bool {

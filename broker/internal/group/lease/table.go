@@ -58,6 +58,7 @@ type Table struct {
 	// so that removed ones are skipped without a lease. nil = none.
 	RemovedBelow func(topic.PartitionID) topic.Offset
 	MaxDeliver   uint64 // of the group
+	Short        bool   // of memory, so only a few records of each partition are queued behind their key
 
 	ackWait     time.Duration
 	maxInFlight int
@@ -85,6 +86,7 @@ type Table struct {
 	// follow one by one.
 	queues map[Mark][]Record
 	queued int // behind the first ones
+	marks  int // of all parts
 }
 
 // New returns an empty table. maxInFlight 0 means no limit. With 1, a failed record is delivered again before any
@@ -192,6 +194,17 @@ func (t *Table) Isolated(now time.Time, m Member) bool {
 
 // InFlight returns the number of leased records.
 func (t *Table) InFlight() int { return t.held.Len() }
+
+// LeaseBytes is about the memory of one lease.
+const LeaseBytes = 160
+
+// RecordBytes estimates the memory for single records: leased, waiting, queued and marked ones.
+func (t *Table) RecordBytes() int {
+	return LeaseBytes*t.held.Len() + 64*(len(t.next)+len(t.retries)+len(t.suspects)+len(t.queues)) + 16*(t.queued+t.marks)
+}
+
+// HasSuspects reports whether records wait to be delivered alone.
+func (t *Table) HasSuspects() bool { return len(t.suspects) > 0 }
 
 // Lease describes a record that its member has not settled.
 type Lease struct {

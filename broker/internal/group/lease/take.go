@@ -235,7 +235,7 @@ func (k *taking) takeNext(u *unread) {
 	if u.next < u.markedBelow {
 		mark = u.marks[0].Mark
 	}
-	u.pass(u.next + 1)
+	k.pass(u.part, u.next+1)
 	if mark == Skipped || u.cursor.Settled(r.Offset) || k.enqueue(u.part, r.Offset, mark) {
 		return
 	}

@@ -4,25 +4,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
 // Calls returns this package's rows of the table.
 func Calls() []api.Call {
 	return []api.Call{
-		{Key: kmsg.Metadata, Max: 12, Right: session.Describing, Handler: api.Handle(metadata)},
-		{Key: kmsg.CreateTopics, Max: 7, Right: session.Managing, Handler: api.Handle(createTopics)},
-		{Key: kmsg.DeleteTopics, Max: 6, Right: session.Managing, Handler: api.Handle(deleteTopics)},
-		{Key: kmsg.CreatePartitions, Max: 3, Right: session.Managing, Handler: api.Handle(createPartitions)},
-		{Key: kmsg.DeleteRecords, Max: 2, Right: session.Managing, Handler: api.Handle(deleteRecords)},
-		{Key: kmsg.DescribeConfigs, Max: 4, Right: session.Describing, Handler: api.Handle(describeConfigs)},
-		{Key: kmsg.AlterConfigs, Max: 2, Right: session.Managing, Handler: api.Handle(replaceConfigs)},
-		{Key: kmsg.IncrementalAlterConfigs, Max: 1, Right: session.Managing, Handler: api.Handle(alterConfigs)},
-		{Key: kmsg.ElectLeaders, Max: 2, Right: session.Describing, Handler: api.Handle(electLeaders)},
-		{Key: kmsg.AlterPartitionAssignments, Right: session.Managing, Handler: api.Handle(reassign)},
-		{Key: kmsg.ListPartitionReassignments, Handler: api.Handle(listReassignments)},
-		{Key: kmsg.DescribeLogDirs, Max: 4, Handler: api.Handle(describeLogDirs)},
-		{Key: kmsg.DescribeCluster, Max: 1, Handler: api.Handle(describeCluster)},
+		{Key: kmsg.Metadata, Keeps: request.KeepsChange, Max: 12, Right: session.Describing, Handler: api.Handle(metadata)},
+		{Key: kmsg.CreateTopics, Keeps: request.KeepsChange, Max: 7, Right: session.Managing,
+			Handler: api.Handle(createTopics)},
+		{Key: kmsg.DeleteTopics, Keeps: request.KeepsChange, Max: 6, Right: session.Managing,
+			Handler: api.Handle(deleteTopics)},
+		{Key: kmsg.CreatePartitions, Keeps: request.KeepsChange, Max: 3, Right: session.Managing,
+			Handler: api.Handle(createPartitions)},
+		{Key: kmsg.DeleteRecords, Keeps: request.KeepsChange, Max: 2, Right: session.Managing,
+			Handler: api.Handle(deleteRecords)},
+		{Key: kmsg.DescribeConfigs, Keeps: request.KeepsMemory, Max: 4, Right: session.Describing,
+			Handler: api.Handle(describeConfigs)},
+		{Key: kmsg.AlterConfigs, Keeps: request.KeepsChange, Max: 2, Right: session.Managing,
+			Handler: api.Handle(replaceConfigs)},
+		{Key: kmsg.IncrementalAlterConfigs, Keeps: request.KeepsChange, Max: 1, Right: session.Managing,
+			Handler: api.Handle(alterConfigs)},
+		{Key: kmsg.ElectLeaders, Keeps: request.KeepsMemory, Max: 2, Right: session.Describing,
+			Handler: api.Handle(electLeaders)},
+		{Key: kmsg.AlterPartitionAssignments, Keeps: request.KeepsMemory, Right: session.Managing,
+			Handler: api.Handle(reassign)},
+		{Key: kmsg.ListPartitionReassignments, Keeps: request.KeepsMemory, Handler: api.Handle(listReassignments)},
+		{Key: kmsg.DescribeLogDirs, Keeps: request.KeepsMemory, Max: 4, Handler: api.Handle(describeLogDirs)},
+		{Key: kmsg.DescribeCluster, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(describeCluster)},
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
@@ -16,13 +17,16 @@ const (
 // Calls returns the rows of this package in the table of requests.
 func Calls() []api.Call {
 	return []api.Call{
-		{Key: kmsg.Produce, Min: 3, Max: 12, ListedFromZero: true, BytesMax: produceBytesMax, Right: session.Publishing,
+		{Key: kmsg.Produce, Keeps: request.KeepsRecords, Min: 3, Max: 12, ListedFromZero: true, BytesMax: produceBytesMax,
+			Right:   session.Publishing,
 			Handler: api.Pipeline(produce)},
-		{Key: kmsg.Fetch, Min: 4, Max: 12, BytesMax: readBytesMax, Right: session.Subscribing,
+		{Key: kmsg.Fetch, Keeps: request.KeepsMemory, Min: 4, Max: 12, BytesMax: readBytesMax, Right: session.Subscribing,
 			Handler: api.Handle(fetch)},
-		{Key: kmsg.ListOffsets, Min: 1, Max: 7, BytesMax: readBytesMax, Right: session.ListingOffsets,
+		{Key: kmsg.ListOffsets, Keeps: request.KeepsMemory, Min: 1, Max: 7, BytesMax: readBytesMax,
+			Right:   session.ListingOffsets,
 			Handler: api.Handle(listOffsets)},
-		{Key: kmsg.OffsetForLeaderEpoch, Min: 2, Max: 4, BytesMax: readBytesMax, Right: session.ListingOffsets,
+		{Key: kmsg.OffsetForLeaderEpoch, Keeps: request.KeepsMemory, Min: 2, Max: 4, BytesMax: readBytesMax,
+			Right:   session.ListingOffsets,
 			Handler: api.Handle(offsetForLeaderEpoch)},
 	}
 }

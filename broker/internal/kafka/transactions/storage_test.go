@@ -3,17 +3,21 @@ package transactions_test
 import (
 	"bytes"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // seal ends the active segment, waits for the background work that follows, and returns a backup.
@@ -124,5 +128,37 @@ func TestNoDeadLetterOfAnUncommittedRecord(t *testing.T) {
 		d, err := consumer.Next(t.Context())
 		want(t, err, nil)
 		want(t, string(d.Body), "open-1")
+	})
+}
+
+// TestAbortsDoNotEndTransactionsForEver: without retention, only the removal of aborted records frees the state. A node
+// that has not removed them yet must still hide them.
+func TestAbortsDoNotEndTransactionsForEver(t *testing.T) {
+	lane.Slow(t)
+	o := brokertest.Options{Nodes: 3, Change: func(o *node.Options) { o.Replica.Limits.TransactionBytes = 4 << 10 }}
+	inWorld(t, o, func(t *testing.T, w *world) {
+		w.alter("a", client.TopicSpec{Compact: true})
+		p, late := w.producer("app", "p"), w.Followers()[0]
+		resume := late.Log.PauseCompaction()
+		put := func(value string) int16 {
+			r := kmsg.Record{Key: []byte(value), Value: []byte(value)}
+			return p.ProduceRecords("a", r) | p.ProduceRecords("b", r)
+		}
+		committed, next := "", int64(0)
+		for i := range 12 {
+			want(t, put(fmt.Sprint("aborted-", i))|p.End(false)|put(fmt.Sprint("committed-", i))|p.End(true), 0)
+			committed, next = committed+fmt.Sprintf("%d=committed-%d ", next+2, i), next+4
+			tick.Pause(t.Context(), 20*time.Second)
+			if i == 5 {
+				text, _ := fetched(t, kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, late, "r"), fetchRequest("b", 0, 1)))
+				want(t, text, "")
+				want(t, strings.Contains(w.uncommitted("b"), "aborted-0"), false)
+				time.AfterFunc(time.Second, resume)
+				lines := webtest.DialHTTP1(t, late, "r").Do("GET", "/v1/topics/b/records", "").Want(200).Body
+				want(t, fmt.Sprint(strings.Count(lines, "\n"), strings.Count(lines, "aborted-")), "6 0")
+			}
+		}
+		w.wantRead("a", committed, next)
+		w.wantRead("b", committed, next)
 	})
 }

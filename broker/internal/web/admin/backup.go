@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -15,7 +16,8 @@ const (
 
 // A backup is a POST, because it seals the active segment: other websites must not be able to start one.
 func backupCalls() []api.Call {
-	return []api.Call{{Name: "saveSnapshot", Method: "POST", Path: "/v1/snapshots", Right: "backup", Handle: saveSnapshot,
+	return []api.Call{{Name: "saveSnapshot", Method: "POST", Keeps: request.KeepsChange, Path: "/v1/snapshots",
+		Right: "backup", Handle: saveSnapshot,
 		Summary: "Download a backup, for waxwing snapshot restore", Answer: api.Content{mediaBytes: nil}}}
 }
 

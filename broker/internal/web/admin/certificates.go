@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -9,16 +10,20 @@ import (
 func certificateCalls() []api.Call {
 	const overseeing = "admin or issue"
 	return []api.Call{
-		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Path: "/v1/tokens", Right: "issue",
+		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Keeps: request.KeepsChange,
+			Path: "/v1/tokens", Right: "issue",
 			Summary: "Create a token with which one service or node gets its certificate",
 			Example: api.Example{Body: `{"identity":"shop"}`}}),
-		jsonCall(listTokens, api.Call{Name: "listTokens", Method: "GET", Path: "/v1/tokens", Right: overseeing,
+		jsonCall(listTokens, api.Call{Name: "listTokens", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/tokens",
+			Right:   overseeing,
 			Summary: "List the tokens that can still be used", Params: []api.Param{pageParam}}),
-		jsonCall(removeToken, api.Call{Name: "removeToken", Method: "DELETE", Path: "/v1/tokens/{id}", Right: overseeing,
+		jsonCall(removeToken, api.Call{Name: "removeToken", Method: "DELETE", Keeps: request.KeepsChange,
+			Path: "/v1/tokens/{id}", Right: overseeing,
 			Summary: "Make a token unusable",
 			Params:  []api.Param{{Name: "id", In: "path", Required: true, Doc: "From the list."}},
 			Example: api.Example{Path: "/v1/tokens/0123456789abcdef"}}),
-		jsonCall(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Path: "/v1/certificates",
+		jsonCall(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Keeps: request.KeepsMemory,
+			Path:  "/v1/certificates",
 			Right: overseeing, Summary: "List the certificates that the brokers issued", Params: []api.Param{pageParam}}),
 	}
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -10,15 +11,18 @@ func deadLetterCalls() []api.Call {
 	const path = groupPath + "/dead-letters"
 	example := api.Example{Body: `{"ids":[]}`}
 	return []api.Call{
-		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Path: path, Right: "consume",
+		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+			Right:   "consume",
 			Summary: "List the parked records and dead letters of a group",
 			Params: []api.Param{{Name: "bodies", Type: api.Boolean, Doc: "With keys, headers and bodies."},
 				pageParam, limitParam}}),
 		jsonBodyCall(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
-			Path: path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
+			Keeps: request.KeepsChange,
+			Path:  path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
 			Example: example}),
 		jsonBodyCall(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
-			Path: path + "/purge", Right: "manage", Summary: "Forget dead records, and delete their dead letters",
+			Keeps: request.KeepsChange,
+			Path:  path + "/purge", Right: "manage", Summary: "Forget dead records, and delete their dead letters",
 			Example: example}),
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -12,7 +13,8 @@ import (
 
 func requestCalls() []api.Call {
 	return []api.Call{
-		jsonCall(sendRequest, api.Call{Name: "sendRequest", Method: "POST", Path: "/v1/topics/{topic}/requests",
+		jsonCall(sendRequest, api.Call{Name: "sendRequest", Method: "POST", Keeps: request.KeepsMemory,
+			Path:  "/v1/topics/{topic}/requests",
 			Right: "publish", Quota: "publish", Summary: "Send a request to a responder and wait for the reply",
 			Params: []api.Param{{Name: "timeout", Type: api.Duration,
 				Doc: "How long to wait; default 10s, at most 5m."}},

@@ -3,6 +3,7 @@ package admin
 import (
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -11,11 +12,14 @@ func revocationCalls() []api.Call {
 	const path = "/v1/revocations"
 	example := api.Example{Body: `{"identity":"spiffe://example.org/client/laptop"}`}
 	return []api.Call{
-		jsonBodyCall(addRevocation, api.Call{Name: "addRevocation", Method: "POST", Path: path, Right: "admin",
+		jsonBodyCall(addRevocation, api.Call{Name: "addRevocation", Method: "POST", Keeps: request.KeepsChange, Path: path,
+			Right:   "admin",
 			Summary: "Revoke an identity, a key or a certificate, and end its connections", Example: example}),
-		jsonCall(listRevocations, api.Call{Name: "listRevocations", Method: "GET", Path: path, Right: "admin",
+		jsonCall(listRevocations, api.Call{Name: "listRevocations", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+			Right:   "admin",
 			Summary: "List the revocations", Params: []api.Param{pageParam}}),
-		jsonBodyCall(removeRevocation, api.Call{Name: "removeRevocation", Method: "POST", Path: path + "/remove",
+		jsonBodyCall(removeRevocation, api.Call{Name: "removeRevocation", Method: "POST", Keeps: request.KeepsChange,
+			Path:  path + "/remove",
 			Right: "admin", Summary: "Remove a revocation, if it exists", Example: example}),
 	}
 }

@@ -21,16 +21,19 @@ import (
 func scheduleCalls() []api.Call {
 	pool := make(producerPool, producersKept)
 	return []api.Call{
-		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST", Path: "/v1/topics/{topic}/scheduled",
+		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST",
+			Keeps: request.KeepsRecords | request.KeepsAudit, Path: "/v1/topics/{topic}/scheduled",
 			Right: "publish", Quota: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
 			Params: []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."},
 				api.IdempotencyParam},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
-		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Path: "/v1/scheduled",
+		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Keeps: request.KeepsMemory,
+			Path:  "/v1/scheduled",
 			Right: api.Filtered, Summary: "List your scheduled records",
 			Params: []api.Param{{Name: "all", Type: api.Boolean, Doc: "Of all publishers; it needs admin."},
 				pageParam, limitParam}}),
-		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Path: "/v1/scheduled/{id}",
+		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Keeps: request.KeepsChange,
+			Path:  "/v1/scheduled/{id}",
 			Right: api.Filtered, Summary: "Cancel a scheduled record; that of another publisher needs admin",
 			Params:  []api.Param{{Name: "id", In: "path", Type: api.Integer, Required: true, Doc: "From the list."}},
 			Example: api.Example{Path: "/v1/scheduled/0"}}),

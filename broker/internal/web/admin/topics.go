@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -9,22 +10,28 @@ import (
 func topicCalls() []api.Call {
 	const path = "/v1/topics/{topic}"
 	return []api.Call{
-		jsonCall(listTopics, api.Call{Name: "listTopics", Method: "GET", Path: "/v1/topics", Right: api.Filtered,
+		jsonCall(listTopics, api.Call{Name: "listTopics", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/topics",
+			Right:   api.Filtered,
 			Summary: "List the topics that you may use",
 			Params:  []api.Param{{Name: "pattern", Doc: "Only topics that match."}, pageParam, limitParam}}),
-		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Path: path, Right: "describe",
+		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+			Right:   "describe",
 			Summary: "Show a topic on which you have any right"}),
-		settingsCall(createTopic, protocol.TopicSpec{}, api.Call{Name: "createTopic", Method: "PUT", Path: path,
+		settingsCall(createTopic, protocol.TopicSpec{}, api.Call{Name: "createTopic", Method: "PUT",
+			Keeps: request.KeepsChange, Path: path,
 			Right: "manage", Summary: "Create a topic; repeating with the same settings succeeds",
 			Params: []api.Param{{Name: "if_not_exists", Type: api.Boolean,
 				Doc: "Succeed if it exists, even with other settings."}},
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
-		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Path: path,
+		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Keeps: request.KeepsChange,
+			Path:  path,
 			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
-		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Path: path + "/purge", Right: "manage",
+		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Keeps: request.KeepsChange, Path: path + "/purge",
+			Right:   "manage",
 			Summary: "Delete the records of a topic, and keep the topic",
 			Example: api.Example{Path: "/v1/topics/payments/purge"}}),
-		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Path: path, Right: "manage",
+		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Keeps: request.KeepsChange, Path: path,
+			Right:   "manage",
 			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
 	}
 }

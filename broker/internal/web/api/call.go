@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
@@ -31,8 +32,9 @@ type Call struct {
 	Method   string
 	Path     string // as for http.ServeMux; only paths below /v1/ are in the OpenAPI document
 	Summary  string
-	Tag      string  // its section in OpenAPI
-	Right    string  // the verb that the router demands, or Anybody, or Filtered
+	Tag      string // its section in OpenAPI
+	Right    string // the verb that the router demands, or Anybody, or Filtered
+	Keeps    request.Keeps
 	Quota    string  // the quota that slows the call down, "publish" or "read"; "" = none
 	Params   []Param // other query parameters are refused
 	Body     Content

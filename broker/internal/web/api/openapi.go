@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 )
 
 const documentPath = "/v1/openapi.json"
@@ -20,7 +22,8 @@ type document object
 // WithDocument adds the call that serves the OpenAPI document of a table.
 func WithDocument(calls []Call) []Call {
 	encode := sync.OnceValues(func() ([]byte, error) { return Document(calls) })
-	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Path: documentPath, Right: Anybody,
+	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Keeps: request.KeepsMemory,
+		Path: documentPath, Right: Anybody,
 		Summary: "Get this document", Tag: "openapi", Answer: JSON(document{}), NoQuorum: true,
 		Handle: func(w http.ResponseWriter, _ *Request) error {
 			text, err := encode()

@@ -1,0 +1,450 @@
+package broker_test
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
+	kafkaapi "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/web"
+	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+)
+
+const (
+	evil, victim   = "evil", "good"
+	evilTopic      = "evil.orders"
+	evilPartitions = 2000
+	siegeTime      = 2 * time.Second // of one row, after which its answers are no longer awaited
+)
+
+// row is a row of any of the three tables of requests. open connects, and returns what sends request number i.
+type row struct {
+	name  string
+	keeps request.Keeps
+	open  func(ctx context.Context, s *siege, conf *tls.Config) (send func(i int) error)
+}
+
+// Phases of the test: what the first rows create stays for the others.
+const creating, using, removing = 0, 1, 2
+
+func (r row) phase() int {
+	switch name := strings.ToLower(r.name); {
+	case strings.Contains(name, "create"):
+		return creating
+	case strings.Contains(name, "delete"), strings.Contains(name, "purge"):
+		return removing
+	}
+	return using
+}
+
+func allRows(t *testing.T) (rows []row) {
+	for k := range broker.RequestKinds() {
+		rows = append(rows, nativeRow(t, k))
+	}
+	for _, c := range kafka.Calls() {
+		rows = append(rows, kafkaRow(c))
+	}
+	for _, c := range web.Calls() {
+		rows = append(rows, webRow(c))
+	}
+	slices.SortFunc(rows, func(a, b row) int { return cmp.Or(a.phase()-b.phase(), cmp.Compare(a.name, b.name)) })
+	return rows
+}
+
+func TestEveryRequestDeclaresWhatItKeeps(t *testing.T) {
+	for _, r := range allRows(t) {
+		if r.keeps&request.KeepsMemory == 0 {
+			t.Errorf("%s does not declare what it makes a node keep", r.name)
+		}
+	}
+}
+
+// evilName names the topics and groups that the requests create. Every group consumes all topics of the tenant.
+func evilName(i int) string { return fmt.Sprint("evil.", i) }
+
+var largestBody = sync.OnceValue(func() string {
+	body := make([]byte, 1<<20-1024)
+	rand.Read(body)
+	return string(body)
+})
+
+// largestNative is requestOf with all that the request can carry or reserve.
+func largestNative(t *testing.T, k protocol.Kind, i int) protocol.Message {
+	name, sub, producer := evilName(i), uint64(i+1), [16]byte{byte(i), byte(i >> 8), 1}
+	m := requestOf(t, k, name)
+	switch m := m.(type) {
+	case *protocol.Publish:
+		m.Producer, m.Batches[0].Topic, m.Batches[0].Records = producer, evilTopic, recordOf(largestBody())
+	case *protocol.PlainPublish:
+		m.Topic, m.Key, m.Batches[0].Records = evilTopic, producer, recordOf(largestBody())
+	case *protocol.Schedule:
+		m.Topic, m.Key, m.DelayMs, m.Records = evilTopic, producer, 3_600_000, recordOf(largestBody())
+	case *protocol.Request:
+		m.Record = recordOf(largestBody())
+	case *protocol.TopicResolve:
+		m.Names = slices.Repeat([]string{evilTopic}, protocol.FramePartitionsMax)
+	case *protocol.Subscribe:
+		m.Sub, m.Patterns, m.Start, m.CreditBytes, m.CreditRecords = sub, []string{"evil.>"}, protocol.StartEarliest, 1<<30,
+			1<<30
+	case *protocol.Respond:
+		m.Sub, m.Window = sub, 10_000
+	case *protocol.GroupCreate:
+		m.Spec.Topics = []string{"evil.>"}
+	case *protocol.GroupReset:
+		m.Start, m.Dry = protocol.StartLatest, i > 2 // each fills a tenth of the share, and others need some
+	case *protocol.Consume:
+		m.Sub, m.Window = sub, 10_000
+	case *protocol.Take:
+		m.Sub, m.Max = sub, protocol.TakeMax
+	case *protocol.TopicGet:
+		m.Name = evilTopic
+	case *protocol.DeadSettle:
+		m.Items = slices.Repeat(m.Items, 1000)
+	}
+	return m
+}
+
+func nativeRow(t *testing.T, k protocol.Kind) row {
+	return row{k.String(), broker.KeepsOf(k), func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
+		conf.NextProtos = []string{identity.ALPNClient}
+		conn := s.connect(ctx, s.Process("n1").Ready.Client, conf)
+		conn.Write(protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}}, 1))
+		frames := protocol.NewFrameReader(conn, 32<<20)
+		return func(i int) error {
+			id := uint64(i + 2)
+			_, err := conn.Write(protocol.AppendFrame(nil, largestNative(t, k, i), id))
+			if answer, isFree := free[k]; isFree && answer == 0 {
+				return err
+			}
+			for got := uint64(0); err == nil && got != id; {
+				var body []byte
+				if body, err = frames.Next(); err == nil {
+					got, _, err = protocol.Decode(body)
+				}
+			}
+			return err
+		}
+	}}
+}
+
+// largestKafka has as many entries as the limits allow. Every other request has one entry, with a name of its own.
+func largestKafka(c kafkaapi.Call, i int) kmsg.Request {
+	if c.Key == kmsg.Produce {
+		q := kafkaProduce(evilTopic)
+		p := &q.Topics[0].Partitions
+		(*p)[0].Records = recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: -1}, nil,
+			kmsg.Record{Value: []byte(largestBody())})
+		*p = slices.Repeat(*p, 15) // a node with this memory takes 16 MiB
+		return q
+	}
+	if i%2 == 1 {
+		return validKafka(kafkatest.Sample(c.Key, c.Max, fmt.Sprint("evil.kafka-", i), 1, 1), i)
+	}
+	for n := kafkaapi.EntriesMax / 8; ; n /= 2 {
+		q := kafkatest.Sample(c.Key, c.Max, evilTopic, n, 1)
+		if n == 1 || len(kafkatest.Frame(q, 0)) <= cmp.Or(c.BytesMax, kafkaapi.BytesMaxDefault) {
+			return q
+		}
+	}
+}
+
+// validKafka fills in what a sample needs to change the state.
+func validKafka(q kmsg.Request, i int) kmsg.Request {
+	switch q := q.(type) {
+	case *kmsg.CreateTopicsRequest:
+		q.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: q.Topics[0].Topic, NumPartitions: 1, ReplicationFactor: -1}}
+	case *kmsg.CreatePartitionsRequest:
+		q.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: evilName(i), Count: 3}}
+	case *kmsg.InitProducerIDRequest:
+		q.TransactionTimeoutMillis = 60_000
+	case *kmsg.JoinGroupRequest:
+		q.MemberID, q.ProtocolType, q.Protocols[0].Metadata = "", "connect", []byte(largestBody()[:200<<10])
+	case *kmsg.OffsetCommitRequest:
+		q.MemberID, q.InstanceID, q.Generation, q.Topics[0].Topic, q.Topics[0].Partitions = "", nil, -1, evilTopic, nil
+		for p := range int32(50) {
+			q.Topics[0].Partitions = append(q.Topics[0].Partitions,
+				kmsg.OffsetCommitRequestTopicPartition{Partition: p, Metadata: new(strings.Repeat("x", 4000))})
+		}
+	}
+	return q
+}
+
+func kafkaRow(c kafkaapi.Call) row {
+	return row{"Kafka " + c.Key.Name(), c.Keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
+		conn := s.connect(ctx, s.Process("n1").Ready.Kafka, conf)
+		return func(i int) error {
+			q := largestKafka(c, i)
+			_, err := conn.Write(kafkatest.Frame(q, 0))
+			if err == nil {
+				_, err = probe.ReadAnswer(conn, q.ResponseKind())
+			}
+			return err
+		}
+	}}
+}
+
+func webRow(c webapi.Call) row {
+	return row{"HTTPS " + c.Name, c.Keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
+		transport := &http.Transport{TLSClientConfig: conf}
+		context.AfterFunc(ctx, transport.CloseIdleConnections)
+		return func(i int) error {
+			e := c.Example
+			names := strings.NewReplacer("{topic}", evilTopic, "orders", evilTopic, "{group}", evilName(i),
+				"billing", evilName(i), "shipping", evilName(i), "payments", evilName(i), "{$}", "", "limit=1", "", "max=10",
+				"max=1000")
+			body := names.Replace(e.Body)
+			if _, anything := c.Body["*/*"]; anything {
+				body = largestBody()
+			}
+			ctx, cancel := context.WithTimeout(ctx, siegeTime)
+			defer cancel()
+			q, _ := http.NewRequestWithContext(ctx, c.Method,
+				"https://"+s.Process("n1").Ready.HTTPS+names.Replace(cmp.Or(e.Path, c.Path)), strings.NewReader(body))
+			q.Header.Set("Content-Type", cmp.Or(e.ContentType, webapi.MediaJSON))
+			a, err := transport.RoundTrip(q)
+			if err == nil {
+				_, err = io.Copy(io.Discard, a.Body)
+				a.Body.Close()
+			}
+			return err
+		}
+	}}
+}
+
+// siege is a node with 256 MiB in a cgroup.
+type siege struct {
+	*processtest.Cluster
+	t           *testing.T
+	ctx         context.Context // ends with the node
+	admin, good *client.Client
+	dir         string
+	cgroup      *processtest.Cgroup
+	changes     int // of the tenant, so far
+}
+
+func (s *siege) must(what string, err error) {
+	if s.t.Helper(); err != nil {
+		s.t.Fatalf("%s: %v", what, cmp.Or(context.Cause(s.ctx), err))
+	}
+}
+
+func (s *siege) dial(name string) *client.Client { return s.Dial(s.t, s.ClientOptions(name, 0)) }
+
+// connect returns a connection that stays open until ctx ends.
+func (s *siege) connect(ctx context.Context, address string, conf *tls.Config) *tls.Conn {
+	conf.ServerName = "localhost"
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	s.must("connect", err)
+	context.AfterFunc(ctx, func() { raw.Close() })
+	raw.SetDeadline(time.Now().Add(siegeTime))
+	return tls.Client(raw, conf)
+}
+
+// repeat sends the request of a row over four connections, and returns how often it was answered. These stay open until
+// ctx ends.
+func (s *siege) repeat(ctx context.Context, r row, who string, times int) int {
+	var senders sync.WaitGroup
+	var answered atomic.Int64
+	for c := range 4 {
+		send, end := r.open(ctx, s, s.TLS(who)), time.Now().Add(siegeTime)
+		senders.Go(func() {
+			for i := c * times / 4; i < (c+1)*times/4 && time.Now().Before(end) && send(i) == nil; i++ {
+				answered.Add(1)
+			}
+		})
+	}
+	senders.Wait()
+	return int(answered.Load())
+}
+
+// work is what another tenant does.
+func (s *siege) work(during string) {
+	_, err := s.good.Publish(s.ctx, "good.jobs", client.Record{Body: []byte(largestBody()[:100<<10])})
+	s.must("publish during "+during, err)
+	k, err := s.good.OpenConsumer(s.ctx, "good.workers", client.ConsumeOptions{})
+	s.must("join during "+during, err)
+	d, err := k.Next(s.ctx)
+	s.must("consume during "+during, err)
+	s.must("settle during "+during, cmp.Or(d.AckSync(s.ctx), k.Close()))
+}
+
+// metric returns the largest value of the series that match.
+func (s *siege) metric(series string) (most float64) {
+	transport := &http.Transport{TLSClientConfig: s.TLS("admin"), DisableKeepAlives: true}
+	q, _ := http.NewRequestWithContext(s.ctx, "GET", "https://"+s.Process("n1").Ready.HTTPS+"/metrics", nil)
+	a, err := transport.RoundTrip(q)
+	s.must("metrics", err)
+	defer a.Body.Close()
+	page, err := io.ReadAll(a.Body)
+	s.must("metrics", err)
+	found := regexp.MustCompile(`(?m)^`+series+` (.*)$`).FindAllSubmatch(page, -1)
+	if len(found) == 0 {
+		s.t.Fatalf("there is no metric %s", series)
+	}
+	for _, m := range found {
+		v, _ := strconv.ParseFloat(string(m[1]), 64)
+		most = max(most, v)
+	}
+	return most
+}
+
+// changesBy counts the lines of an identity in the log of changes, once all earlier lines are written.
+func (s *siege) changesBy(who string) int {
+	mark := "good." + rand.Text()
+	s.admin.Topics().Create(s.ctx, mark, client.TopicSpec{})
+	s.must("mark", s.admin.Topics().Delete(s.ctx, mark))
+	for range tick.NowAndEvery(s.ctx, 5*time.Millisecond) {
+		var all []byte
+		files, _ := filepath.Glob(filepath.Join(s.dir, "data", "audit", "changes-*"))
+		for _, name := range files {
+			lines, _ := os.ReadFile(name)
+			all = append(all, lines...)
+		}
+		if bytes.Contains(all, []byte(mark)) {
+			return bytes.Count(all, []byte(`/client/`+who+`","serial`))
+		}
+	}
+	s.must("log of changes", s.ctx.Err())
+	return 0
+}
+
+// TestNoTenantExhaustsANode repeats every request of the three tables, at its largest, as an identity without rights
+// and as a tenant. The node lives, keeps only what the row declares, and serves another tenant meanwhile. After the
+// tenant is revoked and its topics and groups are removed, nothing of it is left.
+func TestNoTenantExhaustsANode(t *testing.T) {
+	lane.Need(t, 2, "starts a node in a cgroup")
+	cgroup, dir := processtest.NewCgroup(t, 256<<20), t.TempDir()
+	ctx, stop := context.WithCancelCause(t.Context())
+	s := &siege{t: t, ctx: ctx, dir: dir, cgroup: cgroup, changes: 1,
+		Cluster: processtest.New(t, processtest.Options{HTTPS: true, Kafka: true,
+			Binary: processtest.Build(t), Dir: dir, Policy: []byte(tenantsPolicy), Settings: map[string]string{
+				"limits.failures_per_second": "1000000",
+				"storage.segment_bytes":      "16MiB"}})}
+	node := s.SpawnWith("n1", cgroup.Options())
+	go func() { <-node.Done(); stop(errors.New("the node has ended")) }()
+	s.must("start", s.AwaitReady(ctx, "n1"))
+	s.admin, s.good = s.dial("admin"), s.dial(victim)
+	_, err := s.good.Topics().Create(ctx, "good.jobs", client.TopicSpec{MaxRecords: 10})
+	s.must("create", err)
+	_, _, err = s.good.Groups().Create(ctx, "good.workers", client.GroupSpec{Topics: []string{"good.jobs"}},
+		client.Earliest())
+	s.must("create", err)
+	_, err = s.dial(evil).Topics().Create(ctx, evilTopic, client.TopicSpec{Partitions: evilPartitions})
+	s.must("create", err)
+
+	rows := allRows(t)
+	firstRemoval := slices.IndexFunc(rows, func(r row) bool { return r.phase() == removing })
+	for _, r := range rows[:firstRemoval] {
+		s.try(r)
+	}
+	s.wantLevelDisk(rows[:firstRemoval])
+	for _, r := range rows[firstRemoval:] {
+		s.try(r)
+	}
+	if n := s.changesBy("stranger"); n > 0 {
+		t.Errorf("an identity without rights has %d lines in the log of changes", n)
+	}
+	s.removeTenant()
+}
+
+// try runs the requests of a row, and checks its declaration.
+func (s *siege) try(r row) {
+	const commands = "waxwing_raft_commands_total"
+	times := 32
+	if r.keeps&request.KeepsState != 0 {
+		times = 256
+	}
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	if r.keeps&request.KeepsDisk != 0 && r.phase() == using { // so that the quota does not refuse all of them
+		_, err := s.admin.Topics().Purge(s.ctx, evilTopic)
+		s.must("purge", err)
+	}
+	before := s.metric(commands)
+	s.repeat(ctx, r, "stranger", 8)
+	answered := s.repeat(ctx, r, evil, times)
+	logged := int(s.metric(commands) - before) // some are those of retention
+	s.work(r.name)
+	changes := s.changesBy(evil) - s.changes
+	s.changes += changes
+	s.t.Logf("%s: %d answers, %d commands, %d changes, %d MiB", r.name, answered, logged, changes,
+		s.cgroup.AnonymousBytes()>>20)
+	if r.keeps&request.KeepsLog == 0 && logged >= times/2 || r.keeps&request.KeepsAudit == 0 && changes > 0 {
+		s.t.Errorf("%s keeps more than it declares: %d commands, and %d changes", r.name, logged, changes)
+	}
+}
+
+// wantLevelDisk repeats the requests that write records, until a round of them adds next to nothing.
+func (s *siege) wantLevelDisk(rows []row) {
+	const published, roundsMax = "waxwing_published_bytes_total", 20
+	for range roundsMax {
+		ctx, cancel := context.WithCancel(s.ctx)
+		before, delayed := s.metric(published), s.metric("waxwing_scheduled_records")
+		for _, r := range rows {
+			if r.keeps&request.KeepsDisk != 0 {
+				s.repeat(ctx, r, evil, 4)
+			}
+		}
+		if cancel(); s.metric(published)-before < 100<<10 && s.metric("waxwing_scheduled_records") <= delayed {
+			return
+		}
+	}
+	s.t.Errorf("the tenant still writes after %d rounds, %.0f bytes in all", roundsMax, s.metric(published))
+}
+
+// removeTenant lets a new connection of the admin end the tenant, and waits until it holds nothing.
+func (s *siege) removeTenant() {
+	admin := s.dial("admin")
+	_, err := admin.Revocations().Add(s.ctx, client.Revocation{Identity: "spiffe://test.example/client/" + evil}, false)
+	s.must("revoke", err)
+	for g, err := range admin.Groups().List(s.ctx) {
+		if s.must("list", err); strings.HasPrefix(g.Name, "evil.") {
+			s.must("delete a group", admin.Groups().Delete(s.ctx, g.Name))
+		}
+	}
+	for topic, err := range admin.Topics().List(s.ctx, "evil.>") {
+		s.must("list", err)
+		s.must("delete a topic", admin.Topics().Delete(s.ctx, topic.Name))
+	}
+	// The other tenant has a topic and a group. Idempotency keys end after ten minutes.
+	const held = `waxwing_\w+_used_ratio{(?:part=|limit="(?:topics|partitions|group|scheduled|transaction)).*}`
+	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Minute)
+	defer cancel()
+	for range tick.NowAndEvery(ctx, 100*time.Millisecond) {
+		if s.metric(held) < 0.005 {
+			return
+		}
+	}
+	s.t.Errorf("%.3f of a limit or of a part of the memory is still used", s.metric(held))
+}

@@ -1,0 +1,72 @@
+package group
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// The memory of a running coordinator, of each of its partitions, and what it may always use for single records.
+const coordinatorBytes, partitionBytes, recordsBytesMin = 8 << 10, 500, 8 << 10
+
+// How long a coordinator is kept without members and leases. Only it knows the suspects of a crash, so with these it
+// outlasts the pause before a worker's next start.
+const idleFor, idleForSuspects = time.Minute, time.Hour
+
+// Share counts bytes for an identity, and returns what it holds and how much more it may take. That can be negative.
+type Share func(bytes int) (held, room int)
+
+// chargeLocked counts what the coordinator holds with so many partitions, and returns the room that is left. Single
+// records only use the first half of a share, so that they keep no other group of the identity from starting.
+func (l *coordinator) chargeLocked(partitions int) int {
+	records := l.table.RecordBytes()
+	bytes := coordinatorBytes + partitions*partitionBytes + max(records, recordsBytesMin)
+	held, room := l.share(bytes - l.charged)
+	l.charged, l.spare = bytes, max((room-held)/2, recordsBytesMin-records)
+	l.table.Short = l.spare <= 0
+	return room
+}
+
+// mayLeaseLocked returns how many more records the memory allows a member. One that has none can always get one.
+func (l *coordinator) mayLeaseLocked(m *member) int {
+	if n := l.spare / lease.LeaseBytes; n > 0 || l.holdsLocked(m) {
+		return max(n, 0)
+	}
+	return 1
+}
+
+// followTopicsLocked adopts the partitions that the group has now, if there is memory for them.
+func (l *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch *partitionWatch) *request.Error {
+	watch.generation = view.Generation()
+	lists := partitionLists(view, g)
+	count, same := watch.compare(lists)
+	if same {
+		return nil
+	}
+	if l.chargeLocked(count) < 0 && count > len(watch.waiters) {
+		return request.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s has %d partitions, and the groups that %s "+
+			"consumes take up its share of the leader's memory; consume fewer groups at a time, give them fewer topics, "+
+			"or give the nodes more memory", l.name, count, l.payer)).WithLimit("group_memory")
+	}
+	watch.reset(view, lists)
+	l.table.SetParts(lists, l.source(view))
+	return nil
+}
+
+// idleLocked returns until when a coordinator without members and leases is kept. It is zero if there are some.
+func (l *coordinator) idleLocked(now time.Time) time.Time {
+	switch {
+	case len(l.members)+l.table.InFlight() > 0:
+		l.idleUntil = time.Time{}
+	case !l.idleUntil.IsZero():
+	case l.table.HasSuspects():
+		l.idleUntil = now.Add(idleForSuspects)
+	default:
+		l.idleUntil = now.Add(idleFor)
+	}
+	return l.idleUntil
+}

@@ -1,0 +1,36 @@
+package session
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+)
+
+// Uses returns how much is used of the limits of the cluster, and of the connections of this node.
+func (n *Node) Uses() []state.Use {
+	l := &n.Limits
+	connections := state.Use{Limit: "connections", Max: l.Connections, MaxEach: min(l.ConnectionsPerIdentity,
+		l.Connections)}
+	n.Accounts.mu.Lock()
+	for _, a := range n.Accounts.byPrincipal {
+		connections.All, connections.Most = connections.All+a.conns, max(connections.Most, a.conns)
+	}
+	n.Accounts.mu.Unlock()
+	return append(n.Replica.Uses(l.Topics, l.Partitions), connections)
+}
+
+// usesCollector exports Node.Uses.
+type usesCollector struct{ node *Node }
+
+var usedDesc = prometheus.NewDesc("waxwing_limit_used_ratio",
+	"How much of a limit is used, by all identities or by the one that is closest to its own.", []string{"limit"}, nil)
+
+// Describe implements prometheus.Collector.
+func (usesCollector) Describe(ch chan<- *prometheus.Desc) { ch <- usedDesc }
+
+// Collect implements prometheus.Collector.
+func (c usesCollector) Collect(ch chan<- prometheus.Metric) {
+	for _, u := range c.node.Uses() {
+		ch <- prometheus.MustNewConstMetric(usedDesc, prometheus.GaugeValue, u.Ratio(), u.Limit)
+	}
+}

@@ -1,0 +1,80 @@
+package cleaner
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// cleanAborted removes the records of aborted transactions from topics of any kind, so that the state can forget these
+// transactions. It waits until there are many, because most go with retention at no cost.
+func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
+	if !c.HasManyAborted() {
+		return nil
+	}
+	view := c.View()
+	segments, complete := c.Log.Sealed()
+	if !complete || !c.Log.HasMerged(view.Layout().Generation) { // the segments must be those of the layout
+		return nil
+	}
+	spans, reached := view.AbortedSpans(), map[topic.PartitionID]topic.Offset{}
+	for _, s := range segments {
+		if failed := c.removeAborted(ctx, view, s, spans, reached); failed != nil {
+			err = fmt.Errorf("aborted records in segment %s: %w", s.ID, failed)
+			break
+		}
+	}
+	var marks []state.Position
+	for id, at := range reached {
+		marks = append(marks, state.Position{Partition: id, Offset: at})
+	}
+	for some := range slices.Chunk(marks, state.MarkCleanMax) {
+		if err := c.Propose(ctx, state.Encode(&state.MarkClean{Below: some, Aborted: true})); err != nil {
+			return err
+		}
+	}
+	if nowMs := c.NowMs(); err == nil && nowMs >= c.abortedMs && c.HasManyAborted() { // the rest is not sealed
+		c.abortedMs = nowMs + overdueEveryMs
+		return c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()}))
+	}
+	return err
+}
+
+// removeAborted rewrites a segment without its aborted records. If that works, it advances reached, the offsets below
+// which partitions have no aborted records.
+func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed storage.Sealed,
+	spans map[topic.PartitionID]state.OffsetRange, reached map[topic.PartitionID]topic.Offset) error {
+	s, ends := candidate{Sealed: sealed}, map[topic.PartitionID]topic.Offset{}
+	for _, e := range sealed.Extents {
+		p, exists := view.Partition(e.Partition)
+		span := spans[e.Partition]
+		from, end := max(span.From, p.Low, reached[p.ID]), min(span.End, e.Next)
+		if !exists || from >= end {
+			continue
+		}
+		reader := &pass{log: c.Log, yield: c.Yield, view: view, part: &partition{Partition: p}}
+		_, err := reader.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
+			if !view.Aborted(&b.Meta) {
+				reader.adjacent = false
+				return true, nil
+			}
+			return true, reader.checkBatch(b, sealed.ID.Last)
+		})
+		if err != nil {
+			return err
+		}
+		reader.closeList()
+		s.lists, ends[p.ID] = append(s.lists, reader.found...), end
+	}
+	if err := c.merge(ctx, &s); err != nil {
+		return err
+	}
+	maps.Copy(reached, ends)
+	return nil
+}
