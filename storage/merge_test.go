@@ -141,3 +141,16 @@ func TestSort(t *testing.T) {
 		t.Errorf("segments %v with %+v, before %+v", sealedNames(l), after, before)
 	}
 }
+
+// TestHasMergedWhileSealing: a slow replica may learn of a merge before it has sealed the input.
+func TestHasMergedWhileSealing(t *testing.T) {
+	l := open(t, storage.Options{TailBytes: 1})
+	segmentsOf(t, l, 2, 1, 100, 1)
+	fill(t, l, 1, 1, 100)
+	layout, err := l.Layout().Rotated(3).Merged(&plan.Merge{Output: plan.ID{First: 3, Last: 3, Generation: 1},
+		Inputs: []plan.ID{{First: 3, Last: 3}}, Checkpoint: true})
+	check(t, err)
+	if l.SetLayout(layout); l.HasMerged(1) {
+		t.Error("a segment that is not sealed counts as merged")
+	}
+}

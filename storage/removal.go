@@ -52,7 +52,7 @@ func (l *Log) HasMerged(merges uint64) bool {
 	}
 	r := l.replica()
 	done := r.Layout.Generation
-	if pending, lacking := r.Pending(); len(lacking) > 0 {
+	if pending, lacking := r.Pending(); len(lacking) > 0 || r.SealsInput() {
 		return false
 	} else if len(pending) > 0 {
 		done = pending[0].Output.Generation - 1

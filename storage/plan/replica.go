@@ -31,6 +31,11 @@ func (r *Replica) Sealing() bool {
 	return n > 0 && r.Layout.Segments[n-1].Last > r.head()
 }
 
+// SealsInput reports whether a merge takes a segment that the node has yet to seal. Pending does not list that merge.
+func (r *Replica) SealsInput() bool {
+	return slices.ContainsFunc(r.Layout.Segments, func(id ID) bool { return id.Last > r.head() && id.Generation > 0 })
+}
+
 func (r *Replica) unusable(id ID) bool { return has(r.Damaged, id) || has(r.Failed, id) }
 
 // Pending returns the merges that the node has yet to carry out, in order, and the segments of the layout that it
