@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
@@ -217,6 +219,79 @@ func TestLeasesShareTheMemory(t *testing.T) {
 		}
 		if leased < 20_000 || leased > 40_000 {
 			t.Errorf("%d records are leased", leased)
+		}
+	})
+}
+
+// TestClaimsAndTakesShareTheMemory: both make leases that no member has waited for.
+func TestClaimsAndTakesShareTheMemory(t *testing.T) {
+	lane.Slow(t)
+	o := brokertest.Options{Limits: session.DefaultLimits()}
+	o.Limits.MemoryBytes = 256 << 20
+	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+		c, r := clientAt(t, n, "other"), n.Dial(t, "greedy")
+		for range 80_000 {
+			c.PublishAsync(t.Context(), "jobs", client.Record{})
+		}
+		noError(t, c.Flush(t.Context()))
+		_, _, err := c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
+		noError(t, err)
+		jobs, _ := broker.Node(n.Broker).Replica.View().Topic("jobs")
+		for i := range int64(7) {
+			m := &protocol.Consume{Sub: uint64(i), Group: "g", Window: 10_000, Member: [16]byte{byte(i)}}
+			for at := range int64(m.Window) {
+				m.Held = append(m.Held, protocol.HeldRecord{ID: uint64(jobs.Partitions[0]), Offset: i*10_000 + at, Attempt: 1})
+			}
+			r.Send(m)
+			synctest.Wait()
+		}
+		g, err := c.Groups().Get(t.Context(), "g")
+		if noError(t, err); g.Members.InFlight < 50_000 || g.Members.InFlight > 55_000 {
+			t.Errorf("%d records are leased", g.Members.InFlight)
+		}
+		h, taken := webtest.Dial(t, n, "greedy"), 0
+		for range 5 {
+			taken += strings.Count(h.Do("POST", "/v1/groups/g/take?wait=1s", "").Body, `"lease"`)
+		}
+		if taken != 1 {
+			t.Errorf("%d records were taken", taken)
+		}
+	})
+}
+
+// TestScatteredClaimsShareTheMemory: a record costs most if none beside it is held.
+func TestScatteredClaimsShareTheMemory(t *testing.T) {
+	lane.Slow(t)
+	o := brokertest.Options{Limits: session.DefaultLimits()}
+	o.Limits.MemoryBytes = 256 << 20
+	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+		c, r := clientAt(t, n, "other"), n.Dial(t, "greedy")
+		for range 160_000 {
+			c.PublishAsync(t.Context(), "jobs", client.Record{})
+		}
+		noError(t, c.Flush(t.Context()))
+		jobs, _ := broker.Node(n.Broker).Replica.View().Topic("jobs")
+		var held []protocol.HeldRecord
+		for at := range int64(10_000) {
+			held = append(held, protocol.HeldRecord{ID: uint64(jobs.Partitions[0]), Offset: 16 * at, Attempt: 1})
+		}
+		heap := func() int {
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			return int(m.HeapAlloc)
+		}
+		before := heap()
+		for i := range 20 {
+			name := fmt.Sprint("g", i)
+			_, _, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
+			noError(t, err)
+			r.Send(&protocol.Consume{Sub: uint64(i), Group: name, Window: 1, Held: held})
+			r.Send(&protocol.Consume{Sub: uint64(100 + i), Group: "g0", Window: 1, Held: held, Member: [16]byte{1, byte(i)}})
+			synctest.Wait()
+		}
+		if grown := heap() - before; grown > 32<<20 {
+			t.Errorf("the claims take %v", units.Bytes(grown))
 		}
 	})
 }

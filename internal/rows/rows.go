@@ -1,6 +1,9 @@
 package rows
 
-import "iter"
+import (
+	"iter"
+	"unsafe"
+)
 
 // blockRecords is a power of two, and the bits of block.there.
 const blockRecords = 16
@@ -87,6 +90,9 @@ func (r *Rows[T]) Delete(id uint64, offset int64) {
 
 // Len is the number of values.
 func (r *Rows[T]) Len() int { return r.count }
+
+// Bytes estimates the memory. It is largest if no two records are neighbours.
+func (r *Rows[T]) Bytes() int { return len(r.blocks) * (int(unsafe.Sizeof(*r.last)) + 64) }
 
 // All yields the values in any order. They may be deleted during the iteration.
 func (r *Rows[T]) All() iter.Seq2[Place, *T] {

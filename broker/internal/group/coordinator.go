@@ -47,6 +47,7 @@ type coordinator struct {
 	share     Share              // of the payer; nil = the loop was not started
 	charged   int                // bytes
 	spare     int                // bytes for further single records
+	overdrawn bool               // the payer has more than its share
 	idleUntil time.Time
 }
 
@@ -115,8 +116,13 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 	l.turns++
 	m.coordinator, m.turn, l.members[m.Name] = l, l.turns, m
 	l.configureLocked(g)
-	now := time.Now()
+	l.startLocked(m.Principal)
+	_, room := l.share(0)
+	now, before := time.Now(), l.table.RecordBytes()
 	for _, h := range records {
+		if l.table.RecordBytes()-before > max(room, 0) { // the others are delivered again
+			break
+		}
 		id, at := topic.PartitionID(h.ID), topic.Offset(h.Offset)
 		p, _ := view.Partition(id)
 		if !g.Spec.Matches(p.Topic) || !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
@@ -127,13 +133,15 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 			l.table.Register(now, m.Name, lease.Record{Partition: id, Offset: at}, h.Attempt, !m.Buffers)
 		}
 	}
+	claimed := l.table.RecordBytes() - before // counted now, since more members may come before the loop runs
+	l.charged += claimed
+	l.share(claimed)
 	l.table.Keep(m.Name, among(records), false, now.Add(l.ackWait))
 	if m.Buffers {
 		m.recallLocked(now) // the answer has its demand, and shows how far away it is
 	} else {
 		m.demand = m.Window
 	}
-	l.startLocked(m.Principal)
 	return nil
 }
 

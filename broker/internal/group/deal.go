@@ -52,8 +52,9 @@ func (l *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 			if h.taker.Room = min(h.room, share, l.mayLeaseLocked(h.member)); h.taker.Room == 0 {
 				continue
 			}
+			before := l.table.RecordBytes()
 			got := l.giveLocked(now, h.member, l.table.Take(now, h.taker, source), view)
-			l.spare -= got * lease.LeaseBytes
+			l.spare -= l.table.RecordBytes() - before
 			if h.room -= got; got == h.taker.Room && h.room > 0 {
 				rest = append(rest, h)
 			}

@@ -27,14 +27,18 @@ func (l *coordinator) chargeLocked(partitions int) int {
 	bytes := coordinatorBytes + partitions*partitionBytes + max(records, recordsBytesMin)
 	held, room := l.share(bytes - l.charged)
 	l.charged, l.spare = bytes, max((room-held)/2, recordsBytesMin-records)
-	l.table.Short = l.spare <= 0
+	l.table.Short, l.overdrawn = l.spare < lease.LeaseBytesMax, room < 0
 	return room
 }
 
 // mayLeaseLocked returns how many more records the memory allows a member. One that has none can always get one.
+// Each take is a new member, so beyond the share it counts with those of its identity.
 func (l *coordinator) mayLeaseLocked(m *member) int {
-	if n := l.spare / lease.LeaseBytes; n > 0 || l.holdsLocked(m) {
+	if n := l.spare / lease.LeaseBytesMax; n > 0 || l.holdsLocked(m) {
 		return max(n, 0)
+	}
+	if taken, _ := l.table.Held(holderName(m.Principal)); taken > 0 && l.overdrawn {
+		return 0
 	}
 	return 1
 }

@@ -45,6 +45,7 @@ type consumer struct {
 	membership *membership           // Guarded by mu. nil = not registered.
 	leases     []pendingLease        // Guarded by mu. Not sent; no more records than the window.
 	held       rows.Rows[heldRecord] // Guarded by mu.
+	heldBytes  int                   // Guarded by mu. Of held, as counted in Account.streams.
 	pending    []*pendingSettlement  // Guarded by mu. Without an answer.
 	// Guarded by mu. The client is leaving, and has listed the records that its program got:
 	leaving         bool
@@ -79,10 +80,10 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 	k := newConsumer(name, m.Window)
 	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, group.NameOf(c.Peer.Principal, m.Member), k.push
 	k.epoch, k.buffers, k.registeredUntil = m.Epoch, m.Buffers, time.Now()
-	k.setHeldLocked(m.Held, g.Spec.AckWait)
 	if fail := k.open(c, m.Sub, k); fail != nil {
 		return nil, fail
 	}
+	k.setHeldLocked(m.Held, g.Spec.AckWait)
 	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
 	k.start(k.loop)
 	return nil, nil

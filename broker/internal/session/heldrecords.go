@@ -26,12 +26,13 @@ type pendingSettlement struct {
 	sentTo *membership // Guarded by consumer.mu. Where it was sent; nil = not sent yet.
 }
 
-// hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window.
+// hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window, or
+// memory is short.
 func (k *consumer) hold(m *protocol.Leased) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := time.Now()
-	if k.held.Len() >= 2*k.window {
+	if k.held.Len() >= 2*k.window || !k.chargeHeldLocked() {
 		for p, h := range k.held.All() {
 			if !h.until.After(now) {
 				k.held.Delete(p.ID, p.Offset)
@@ -42,6 +43,21 @@ func (k *consumer) hold(m *protocol.Leased) {
 	for i := range int64(m.Count) {
 		k.held.Set(m.ID, m.Offset+i, heldRecord{m.Attempt, until})
 	}
+}
+
+// chargeHeldLocked counts the memory of the held records, and reports whether the identity has that much.
+func (k *consumer) chargeHeldLocked() bool {
+	bytes := k.held.Bytes() / streamBytes * streamBytes
+	if k.closed {
+		bytes = 0
+	}
+	if bytes < k.heldBytes {
+		k.c.Account.streams.Release(k.heldBytes - bytes)
+	} else if bytes > k.heldBytes && !k.c.Account.streams.TryAcquire(bytes-k.heldBytes) {
+		return false
+	}
+	k.heldBytes = bytes
+	return true
 }
 
 // settle passes on what the client settles, in order. done gets the answer once it is in the log, whichever node leads
@@ -105,6 +121,7 @@ func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Se
 	k.pending = slices.DeleteFunc(k.pending, func(o *pendingSettlement) bool { return o == w })
 	if fail == nil || fail.Code() == protocol.CodeLimit { // the member also loses records that a limit refused
 		k.releaseHeldLocked(w.items)
+		k.chargeHeldLocked()
 	}
 	k.mu.Unlock()
 	w.done(a, fail)
@@ -141,6 +158,7 @@ func (k *consumer) clientLeaves(m *protocol.Unsubscribe) {
 func (k *consumer) close(mayReturn bool) {
 	k.mu.Lock()
 	k.closed = true
+	k.chargeHeldLocked()
 	p, sent, leaving, delivered := k.membership, k.heldLocked(), k.leaving, k.heldByProgram
 	k.membership, k.leases = nil, nil
 	var lost []*pendingSettlement

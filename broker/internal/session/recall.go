@@ -77,11 +77,16 @@ func (k *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 	return p, d
 }
 
-// setHeldLocked takes the client's word for the records that it holds.
+// setHeldLocked takes the client's word for the records that it holds. Without memory for them, they are
+// delivered again.
 func (k *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Duration) {
 	k.held = rows.Rows[heldRecord]{}
 	until := time.Now().Add(ackWait)
 	for _, h := range list {
 		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
+	}
+	if !k.chargeHeldLocked() {
+		k.held = rows.Rows[heldRecord]{}
+		k.chargeHeldLocked()
 	}
 }

@@ -195,12 +195,13 @@ func (t *Table) Isolated(now time.Time, m Member) bool {
 // InFlight returns the number of leased records.
 func (t *Table) InFlight() int { return t.held.Len() }
 
-// LeaseBytes is about the memory of one lease.
-const LeaseBytes = 160
+// About the memory of a lease beside others, and of one that has no neighbour.
+const leaseBytes, LeaseBytesMax = 160, 1400
 
 // RecordBytes estimates the memory for single records: leased, waiting, queued and marked ones.
 func (t *Table) RecordBytes() int {
-	return LeaseBytes*t.held.Len() + 64*(len(t.next)+len(t.retries)+len(t.suspects)+len(t.queues)) + 16*(t.queued+t.marks)
+	return max(leaseBytes*t.held.Len(), t.held.Bytes()) +
+		64*(len(t.next)+len(t.retries)+len(t.suspects)+len(t.queues)) + 16*(t.queued+t.marks)
 }
 
 // HasSuspects reports whether records wait to be delivered alone.
