@@ -296,6 +296,28 @@ func TestScatteredClaimsShareTheMemory(t *testing.T) {
 	})
 }
 
+// TestStreamsMayAlwaysPurge: each instance of Kafka Streams does that 2,880 times a day for each repartition topic.
+func TestStreamsMayAlwaysPurge(t *testing.T) {
+	o := brokertest.Options{Limits: session.DefaultLimits(), Policy: tenantsPolicy}
+	o.Limits.ChangesPerDay = 3
+	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
+		const name = "good.app-counts-repartition"
+		c, k := clientAt(t, n, "good"), kafkatest.Dial(t, n, "good")
+		mustSucceed(t, n.Dial(t, "good"), &protocol.TopicCreate{Name: name})
+		for range 5 {
+			c.PublishAsync(t.Context(), name, client.Record{})
+			noError(t, c.Flush(t.Context()))
+			a := kafkatest.Do[*kmsg.DeleteRecordsResponse](k, &kmsg.DeleteRecordsRequest{Version: 2,
+				Topics: []kmsg.DeleteRecordsRequestTopic{{Topic: name,
+					Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: -1}}}}})
+			if code := a.Topics[0].Partitions[0].ErrorCode; code != 0 {
+				t.Fatalf("error %d", code)
+			}
+		}
+		mustSucceed(t, n.Dial(t, "good"), &protocol.TopicCreate{Name: "good.more"})
+	})
+}
+
 func TestOffsetCommitsDoNotFillTheLogOfChanges(t *testing.T) {
 	dir := t.TempDir()
 	o := brokertest.Options{Limits: session.DefaultLimits(), Dir: dir, Policy: tenantsPolicy,

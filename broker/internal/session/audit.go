@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -118,10 +119,17 @@ func (c *Caller) countChange() {
 	}
 }
 
-// eventOf keeps publishers that cancel their own records out of the log of changes, which only time may shorten.
+// repartitionTopic matches the topics from which each instance of Kafka Streams deletes records every 30 s.
+var repartitionTopic = regexp.MustCompile(`-(repartition|subscription-(registration|response)(-\d+)?-topic)$`)
+
+// eventOf keeps publishers that cancel their own records, and Kafka Streams, out of the log of changes, which only time
+// may shorten.
 func eventOf(c *Caller, m protocol.Message) string {
 	if m.Kind() == protocol.KindScheduleCancel && !c.Subject().Has(policy.Admin).Allow {
 		return "cancel"
+	}
+	if purge, ok := m.(*protocol.TopicPurge); ok && len(purge.Below) > 0 && repartitionTopic.MatchString(purge.Name) {
+		return eventRoutine
 	}
 	return audit.Change
 }
