@@ -74,6 +74,8 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		}
 		request := requestOf(t, k, "mine")
 		switch r := request.(type) {
+		case *protocol.TopicCreate: // or it would be routine
+			r.Name = "created"
 		case *protocol.TopicDelete:
 			r.Name = "deleted"
 		case *protocol.Respond: // or it would have to answer its own request

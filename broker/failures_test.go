@@ -146,6 +146,7 @@ func TestChangesOfNonAdminsArePaced(t *testing.T) {
 			mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
 		}
 		got := [3]int{purges(team), purges(admin)}
+		mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
 		time.Sleep(15 * time.Minute)
 		if got[2] = purges(n.Dial(t, "team")); got != [3]int{99, 1000, 1} {
 			t.Errorf("changes of the team, of the admin, and of the team after 15 minutes: %v", got)

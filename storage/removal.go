@@ -52,10 +52,16 @@ func (l *Log) HasMerged(merges uint64) bool {
 	}
 	r := l.replica()
 	done := r.Layout.Generation
-	if pending, lacking := r.Pending(); len(lacking) > 0 || r.SealsInput() {
+	pending, lacking := r.Pending()
+	if r.SealsInput() {
 		return false
 	} else if len(pending) > 0 {
 		done = pending[0].Output.Generation - 1
+	}
+	for _, id := range r.Sealed { // where the node has no older segment, readers meet the damage
+		if slices.ContainsFunc(lacking, id.Overlaps) {
+			done = min(done, id.Generation)
+		}
 	}
 	l.compactor.merged.Store(&mergedState{done, edits})
 	return merges <= done

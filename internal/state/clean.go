@@ -2,7 +2,9 @@ package state
 
 import (
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -20,6 +22,28 @@ type Cleaning struct {
 	// segments of a node that has carried out the first ForgottenMerges merges. Other nodes must not read below it.
 	ForgottenBelow  topic.Offset
 	ForgottenMerges uint64
+}
+
+// MergesUndone is Cleaning.ForgottenMerges if these merges may have been undone. No node reaches it.
+const MergesUndone = math.MaxUint64
+
+// noteUndone handles a merge that takes older segments than the layout has, because no node has the newer ones.
+func (m *Machine) noteUndone(c *Merge) {
+	oldest := uint64(MergesUndone)
+	for _, id := range c.Inputs {
+		if slices.ContainsFunc(m.next.layout.Segments, func(o plan.ID) bool { return o != id && o.Includes(id) }) {
+			oldest = min(oldest, id.Generation)
+		}
+	}
+	if oldest == MergesUndone {
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(m.parts)) {
+		if part := m.parts[id]; part.cleaning.ForgottenMerges > oldest {
+			part.cleaning.ForgottenMerges = MergesUndone
+			m.markDirty(part)
+		}
+	}
 }
 
 func (c *Cleaning) fields(f *codec.Fields) {

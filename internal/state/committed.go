@@ -44,8 +44,11 @@ func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
 		if a.End <= end {
 			m.next.abortedRanges.delete(key)
 			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
-			part.cleaning.ForgottenBelow = max(part.cleaning.ForgottenBelow, a.End)
-			part.cleaning.ForgottenMerges = m.next.layout.Generation
+			c := &part.cleaning
+			if c.ForgottenMerges != MergesUndone || part.low >= c.ForgottenBelow {
+				c.ForgottenMerges = m.next.layout.Generation
+			}
+			c.ForgottenBelow = max(c.ForgottenBelow, a.End)
 			m.markDirty(part)
 		}
 	}

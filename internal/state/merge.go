@@ -42,6 +42,7 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 	if err = cmp.Or(err, m.checkRemovals(c.Removals)); err != nil {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
+	m.noteUndone(c)
 	m.noteRemovals(c.Removals)
 	if round := &m.next.erasure; len(c.Removals) > 0 && (round.Done || c.Output.Last > round.Segment) {
 		m.noteDeletion() // the raft log may still have them

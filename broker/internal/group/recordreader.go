@@ -1,11 +1,12 @@
 package group
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -23,8 +24,12 @@ func ReadCommitted(view *state.View, log *storage.Log, id topic.PartitionID, fro
 	}
 	p, _ := view.Partition(id)
 	if from >= p.Low && from < p.ForgottenBelow && !log.HasMerged(p.ForgottenMerges) {
+		if p.ForgottenMerges == state.MergesUndone {
+			return dst, from, 0, fmt.Errorf("%w: a repair has brought back aborted records below offset %d, which cannot be "+
+				"told from committed ones", storage.ErrCorrupt, p.ForgottenBelow)
+		}
 		log.Scheduler().Hurry()
-		time.Sleep(RetryDelay) // no signal follows: callers see that there are records, and read again
+		tick.Pause(context.Background(), RetryDelay) // no signal follows: callers see that there are records, and read again
 		return dst, from, 0, nil
 	}
 	if out, next, _, err = log.Read(id, from, most, dst); err != nil {

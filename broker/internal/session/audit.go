@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // This file writes the audit log's lines about connections and administrative changes (docs/audit.md).
@@ -90,6 +91,17 @@ func foundExisting(m, answer protocol.Message) bool {
 		return m.Kind() == protocol.KindGroupCreate && !a.Created
 	}
 	return false
+}
+
+// exists reports whether a request creates what is there already.
+func (c *Caller) exists(m protocol.Message) (ok bool) {
+	switch m := m.(type) {
+	case *protocol.TopicCreate:
+		_, ok = c.Node.Replica.View().Topic(topic.Name(m.Name))
+	case *protocol.GroupCreate:
+		_, ok = c.Node.Replica.View().Group(topic.Name(m.Name))
+	}
+	return ok
 }
 
 // changesLeft returns how many more lines the identity may add to the log of changes now. It is negative after many

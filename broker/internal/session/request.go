@@ -81,7 +81,7 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 // admit authorises a request, and checks that the caller may make another change if it is one.
 func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *request.Error) {
 	d, fail := c.Authorize(r.Right, m)
-	if fail == nil && r.changes() && eventOf(c, m) == audit.Change {
+	if fail == nil && r.changes() && eventOf(c, m) == audit.Change && !c.exists(m) {
 		fail = c.mayChange()
 	}
 	return d, fail

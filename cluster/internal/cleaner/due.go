@@ -68,7 +68,7 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 	view, nowMs, behind := c.View(), c.NowMs(), p.windowFull
 	p.windowFull = false
 	tombstones := complete && p.hasTombstonesToFind() && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAge)
-	if !tombstones && p.keysFrom == p.Next || !c.Log.HasMerged(p.ForgottenMerges) {
+	if !tombstones && p.keysFrom == p.Next || p.Low < p.ForgottenBelow && !c.Log.HasMerged(p.ForgottenMerges) {
 		return nil
 	}
 	extents := extentsOf(p, segments)

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
@@ -160,5 +161,26 @@ func TestAbortsDoNotEndTransactionsForEver(t *testing.T) {
 		}
 		w.wantRead("a", committed, next)
 		w.wantRead("b", committed, next)
+	})
+}
+
+// TestUndoneRemovalShowsNoAbortedRecord: the leader plans such a merge if every copy of the newer segment is lost.
+func TestUndoneRemovalShowsNoAbortedRecord(t *testing.T) {
+	o := brokertest.Options{Change: func(o *node.Options) { o.Replica.Limits.TransactionBytes = 768 }}
+	inWorld(t, o, func(t *testing.T, w *world) {
+		p, n := w.producer("app", "p"), w.Leader()
+		want(t, p.Produce("a", "aborted-1")|p.Produce("b", "aborted-2")|p.End(false)|p.Produce("a", "committed-1")|
+			p.End(true), 0)
+		tick.Pause(t.Context(), 25*time.Second)
+		want(t, w.uncommitted("a"), "2=committed-1 ")
+		layout := n.Replica.View().Layout()
+		again := layout.Merges[0]
+		again.Output.Generation, again.Removals = layout.Generation+1, nil
+		r, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode((*state.Merge)(&again)))
+		want(t, fmt.Sprint(r.Text, err), "<nil>")
+		a := kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, n, "r"), fetchRequest("a", 0, 1))
+		want(t, a.Topics[0].Partitions[0].ErrorCode != 0, true)
+		text, _ := fetched(t, kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, n, "r"), fetchRequest("a", 2, 1)))
+		want(t, text, "2=committed-1 ")
 	})
 }
