@@ -176,7 +176,7 @@ func (b *builder) writeValues(m *metrics) error {
 	if err := b.logged.err(); err != nil {
 		return err
 	}
-	pagecache.StartWriting(b.room.vlog)
+	b.room.startWriting(vs.list)
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 	b.contents.join(vs.contents)
@@ -245,6 +245,7 @@ type room struct {
 	step     int64    // how much of the value log is reserved at a time
 	reserved int64    // reserved bytes of the value log
 	used     int64
+	written  int64 // Badger has written at least so many bytes of it
 	limit    int64 // size at which Badger starts another value log
 	table    int64 // size of a memtable
 	tables   int64 // upper bound of the bytes in memtables
@@ -308,6 +309,21 @@ func (r *room) reserve() error {
 	}
 	r.reserved += r.step
 	return nil
+}
+
+// startWriting counts values that Badger has written, and starts the write-back of the pages that are full. The kernel
+// keeps files in pages of up to 2 MiB, and would write the last one again, whole, after each further value.
+func (r *room) startWriting(written []value) {
+	const pageBytesMax = 2 << 20
+	before := r.written / pageBytesMax
+	for _, v := range written {
+		if v.bytes >= valueThreshold {
+			r.written += int64(v.bytes)
+		}
+	}
+	if pages := r.written / pageBytesMax; pages > before {
+		pagecache.StartWriting(r.vlog, pages*pageBytesMax)
+	}
 }
 
 // isMemtableFull reports whether the memtable must be written to a table before more bytes are added. Badger itself

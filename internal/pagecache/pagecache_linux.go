@@ -18,8 +18,9 @@ func ForgetStart(path string, bytes int64) {
 	}
 }
 
-// StartWriting asks the kernel to start writing a file's dirty pages. It does not wait, and a later fsync still reports
-// all errors. That fsync then has little to do: one of 256 MiB would delay every other fsync on the same disk.
-func StartWriting(f *os.File) {
-	_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+// StartWriting asks the kernel to start writing the dirty pages in the first bytes of a file; 0 = all. It does not
+// wait, and a later fsync still reports all errors.
+// That fsync then has little to do: one of 256 MiB would delay every other fsync on the same disk.
+func StartWriting(f *os.File, bytes int64) {
+	_ = unix.SyncFileRange(int(f.Fd()), 0, bytes, unix.SYNC_FILE_RANGE_WRITE)
 }

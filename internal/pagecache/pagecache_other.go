@@ -11,4 +11,4 @@ func Forget(*os.File) error { return nil }
 func ForgetStart(string, int64) {}
 
 // StartWriting does nothing on this system.
-func StartWriting(*os.File) {}
+func StartWriting(*os.File, int64) {}
