@@ -64,6 +64,10 @@ func TestSegmentsEndEarly(t *testing.T) {
 			w := &tenant{records: 130, body: 512 << 10, p: createTopic(t, n.Replica, "t")}
 			before := n.Replica.View().Segment()
 			w.round(t, n)
+			if time.Sleep(5 * time.Second); n.Replica.View().Segment() != before {
+				t.Errorf("size %d: a segment has ended before anything was deleted", segmentBytes)
+			}
+			n.Log.Trim(w.p, 65)
 			time.Sleep(5 * time.Second)
 			if synctest.Wait(); n.Replica.View().Segment()-before != want {
 				t.Errorf("size %d: %d rotations, want %d", segmentBytes, n.Replica.View().Segment()-before, want)

@@ -16,7 +16,7 @@ import (
 // It only reads the folder.
 func ReadCheckpoint(dir string, keys *keyring.Ring) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		f, err := scan(dir, keys)
+		f, err := scanKeeping(dir, keys, dropExtents)
 		if err != nil {
 			yield(nil, err)
 			return
@@ -24,8 +24,7 @@ func ReadCheckpoint(dir string, keys *keyring.Ring) iter.Seq2[[]byte, error] {
 		if len(f.sealed) == 0 {
 			return
 		}
-		l := &Log{options: Options{Dir: dir}}
-		l.options.setDefaults()
+		l := newLog(Options{Dir: dir})
 		l.checkpointOf(f.sealed[len(f.sealed)-1])(yield)
 	}
 }
@@ -44,7 +43,7 @@ func (l *Log) Checkpoint() iter.Seq2[[]byte, error] {
 // If the checksum of all chunks is wrong, it yields an error after the last chunk. A chunk is valid until the next one.
 func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		err := l.openSeparately(s.dir, s.summary.Load(), func(own *segment, db *badger.DB) error {
+		err := l.opens.separately(s.dir, s.summary.Load(), func(own *segment, db *badger.DB) error {
 			return own.readChunks(db, func(chunk []byte) bool { return yield(chunk, nil) })
 		})
 		if err != nil {

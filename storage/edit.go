@@ -53,7 +53,7 @@ func (l *Log) commit(e edit) error {
 
 func (l *Log) commitLocked(e edit) error {
 	e.remove = slices.DeleteFunc(slices.Clone(e.remove), func(s *segment) bool { return !l.set.has(s) })
-	sealed, m := e.applyTo(l.sealedSegments()), manifest{installed: l.edits.installed}
+	sealed, m := e.applyTo(sealedOf(l.set.segments())), manifest{installed: l.edits.installed}
 	for _, s := range sealed {
 		m.version = max(m.version, s.summary.Load().Version)
 		if m.folders = append(m.folders, s.folder); e.install {
@@ -118,7 +118,7 @@ func (l *Log) replaceLocked(add []*segment) error {
 
 // overlapped returns the sealed segments that overlap one of list.
 func (l *Log) overlapped(list []*segment) []*segment {
-	return slices.DeleteFunc(slices.Clone(l.sealedSegments()), func(s *segment) bool {
+	return slices.DeleteFunc(slices.Clone(sealedOf(l.set.segments())), func(s *segment) bool {
 		return !slices.ContainsFunc(list, func(o *segment) bool { return s.Overlaps(o.ID) })
 	})
 }
@@ -134,8 +134,8 @@ func (l *Log) checkReplacement(old, add []*segment) error {
 		if s.Last > plan.Old(h.Number) && m.Chunks > 0 && (last.Last != s.Last || last.ChunkSum != m.ChunkSum) {
 			return fmt.Errorf("the checkpoint of segment %s: %w", s.name(), ErrIncomplete)
 		}
-		for _, e := range m.Extents {
-			if gap, missing := missingRange(add, PartitionRange{e.Partition, l.lowIn(e), e.Next}, plan.Span{}); missing {
+		for e := range m.Extents.All() {
+			if gap, missing := missingRange(add, PartitionRange{e.Partition, l.parts.lowIn(e), e.Next}, plan.Span{}); missing {
 				return fmt.Errorf("partition %d, records %d to %d: %w", e.Partition, gap.Base, gap.Next-1, ErrIncomplete)
 			}
 		}

@@ -24,7 +24,7 @@ type Readable struct {
 // lacks reports whether a segment has records that are trimmed, dropped or expired.
 func (r *Readable) lacks(m *Summary) bool {
 	return m.Contents.ExpiresMs > 0 && m.Contents.ExpiresMs <= r.AtMs ||
-		slices.ContainsFunc(m.Extents, func(e Extent) bool { return r.Low(e.Partition) > e.Base })
+		m.Extents.contains(func(e Extent) bool { return r.Low(e.Partition) > e.Base })
 }
 
 // filter appends the readable part of stored batches of one partition.
@@ -62,7 +62,7 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 	}
 	m = r.MergeOf([]plan.ID{id})
 	switch {
-	case !m.Checkpoint && l.usage(s).Live == 0:
+	case !m.Checkpoint && l.index.usage(s).Live == 0:
 		return &plan.Merge{Output: m.Output}, next, nil
 	case m.Checkpoint || !r.Mergeable(id):
 		return nil, next, fmt.Errorf("segment %s cannot be rewritten until damaged segments are repaired", id)
@@ -85,7 +85,7 @@ func (l *Log) findUnreadable(s *segment, readable *Readable) (list plan.Removals
 	at := e.Base
 	for ; at < e.Next && offsets.Size() < plan.RemovalBytesMax/2; at = b.End() { // a read may go beyond the segment
 		if len(rest) == 0 {
-			if at = max(at, l.lowIn(e)); at >= e.Next {
+			if at = max(at, l.parts.lowIn(e)); at >= e.Next {
 				break
 			}
 			rest, _, _, err = l.Read(e.Partition, at, valueBytesMax, nil)

@@ -134,9 +134,9 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 		return err
 	}
 	filter := e.readable != nil && (e.readable.lacks(&m) ||
-		slices.ContainsFunc(m.Extents, func(x Extent) bool { return x.Partition == e.readable.Sparse }))
+		m.Extents.contains(func(x Extent) bool { return x.Partition == e.readable.Sparse }))
 	if filter {
-		m.Contents, m.Extents = Contents{}, nil
+		m.Contents, m.Extents = Contents{}, Extents{}
 		if err := e.eachValue(s, db, true, m.add); err != nil {
 			return err
 		}
@@ -175,8 +175,8 @@ func (m *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err e
 	if id == checkpointID {
 		return nil
 	}
-	if n := len(m.Extents); n == 0 || m.Extents[n-1].Partition != id {
-		m.Extents = append(m.Extents, Extent{})
+	if n := m.Extents.Len(); n == 0 || m.Extents.at(n-1).Partition != id {
+		m.Extents.list = append(m.Extents.list, Extent{})
 	}
 	m.Contents.Values++
 	for b := new(batch.Batch); len(value) > 0; {
@@ -184,7 +184,7 @@ func (m *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err e
 			return err
 		}
 		m.Contents.add(b.Raw, b.Len())
-		m.Extents[len(m.Extents)-1].grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
+		m.Extents.list[m.Extents.Len()-1].grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
 			Raw: b.Raw})
 	}
 	return nil

@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"os"
+	"runtime"
 	"slices"
 
 	"github.com/dgraph-io/badger/v4"
@@ -116,7 +118,7 @@ func (l *Log) OpenSealed() error {
 func (l *Log) WriteRotation() error { return l.writeQueued(context.Background(), true) }
 
 // KeepOpen bounds the sealed segments that stay open.
-func (l *Log) KeepOpen(most int) { l.set.most = most }
+func (l *Log) KeepOpen(most int) { l.options.OpenSegments = most }
 
 // Open counts the sealed segments that are open.
 func (l *Log) Open() (n int) {
@@ -189,4 +191,33 @@ func (l *Log) TailCapacity(id topic.PartitionID) int { return cap(l.part(id).tai
 // Keeping plans as if retention deleted nothing soon.
 func Keeping(next func(Expiring) *plan.Merge) func() *plan.Merge {
 	return func() *plan.Merge { return next(nil) }
+}
+
+// Totals returns what the index says about the sealed segments, and what a walk through all extents says.
+func (l *Log) Totals() (index, walk map[string]uint64) {
+	index, walk = map[string]uint64{}, map[string]uint64{}
+	for _, s := range sealedOf(l.set.segments()) {
+		s.each(func(e Extent) {
+			t, list, _ := l.index.partition(e.Partition)
+			offsets, bytes := e.readable(l.parts.low(e.Partition))
+			name := fmt.Sprint("partition ", e.Partition)
+			index[name], walk[name], walk[s.name()] = t.bytes, walk[name]+bytes, walk[s.name()]+bytes
+			if found, _ := findIn(list, e.Partition, e.Next-1); offsets > 0 && found != s {
+				walk[name+" in "+s.name()] = 1
+			}
+		})
+		if l.index.usage(s); s.summary.Load().Extents.Len() > 0 {
+			index[s.name()] = l.index.usages[s].Live
+		}
+	}
+	return index, walk
+}
+
+// MappedTimes returns the first append time of each extent as it is in a mapped file.
+func (x Extents) MappedTimes() (ms []int64) {
+	for i := 0; x.file != nil && i < len(x.list); i++ {
+		ms = append(ms, x.list[i].FirstMs)
+	}
+	runtime.KeepAlive(x.file)
+	return ms
 }

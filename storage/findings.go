@@ -48,7 +48,7 @@ func (l *Log) saveScrub() {
 	l.saving.Lock()
 	defer l.saving.Unlock()
 	var rows scrubRows
-	for _, s := range l.sealedSegments() {
+	for _, s := range sealedOf(l.set.segments()) {
 		rows = append(rows, scrubRow{s.base(), l.scrub.finding(s)})
 	}
 	err := os.WriteFile(name+".tmp", scrubFormat.append(nil, format.First, rows.fields), 0o600)

@@ -19,8 +19,8 @@ func summed(b []byte) []byte {
 func FuzzSummary(f *testing.F) {
 	full := storage.Summary{ID: plan.ID{First: 2, Last: 3}, From: 5,
 		End: storage.LogPosition{Index: 9, Term: 4, Meta: []byte("meta")}, Chunks: 1, ChunkSum: 7,
-		Extents: []storage.Extent{{Partition: 1, Base: 0, Next: 10, Bytes: 100, FirstMs: -1, LastMs: 1 << 40},
-			{Partition: 1 << 60, Base: 5, Next: 6}},
+		Extents: storage.NewExtents(storage.Extent{Partition: 1, Base: 0, Next: 10, Bytes: 100, FirstMs: -1, LastMs: 1 << 40},
+			storage.Extent{Partition: 1 << 60, Base: 5, Next: 6}),
 		Files: []storage.File{{Name: "000001.sst", Size: 1 << 40, Sum: 1<<32 - 1}, {Name: "MANIFEST", Size: 0}}}
 	empty := storage.Summary{ID: plan.ID{First: 1, Last: 1}}
 	newer := storage.SummaryBytes(&full)

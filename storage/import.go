@@ -158,7 +158,7 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, does not match the list",
 			snapshot.ErrCorrupt, got, m.Chunks)
 	}
-	for _, e := range m.Extents {
+	for e := range m.Extents.All() {
 		if run, ok := s.out.runs[e.Partition]; ok && e.Base < run.next {
 			return nil, fmt.Errorf("%w: partition %d goes back from %d to %d", snapshot.ErrCorrupt, e.Partition,
 				run.next, e.Base)
@@ -197,7 +197,7 @@ func (s *scanner) checkpoint(check *verifier) error {
 // add adds a segment that was read completely. Records before a gap are not readable, so the gap starts a new range.
 func (c *SnapshotContents) add(m *Summary) {
 	c.join(m.Contents)
-	for _, e := range m.Extents {
+	for e := range m.Extents.All() {
 		run, ok := c.runs[e.Partition]
 		if !ok || run.next != e.Base {
 			run.base = e.Base
@@ -274,7 +274,7 @@ func (b *rebuilder) end(m *Summary) error {
 	got := new(Summary)
 	to.describe(got)
 	got.Contents.Values = m.Contents.Values // the batches may be grouped differently
-	if got.Contents != m.Contents || !slices.Equal(got.Extents, m.Extents) {
+	if got.Contents != m.Contents || !slices.Equal(got.Extents.list, slices.Collect(m.Extents.All())) {
 		return fmt.Errorf("%w: it holds %+v, the snapshot %+v", ErrCorrupt, got.Contents, m.Contents)
 	}
 	c := Rotation{Number: m.Last, Point: m.End, Version: m.Version}
@@ -304,10 +304,11 @@ type RestoreOptions struct {
 // Restore writes the segments of a snapshot to an empty folder, and seals them like any others. After an error the
 // folder is unusable, and the caller must make sure that no log is opened on it.
 func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, error) {
-	l := &Log{options: Options{Dir: o.Dir, Keys: o.Keys, Logger: o.Logger}}
-	if err := l.options.fitDisk(); err != nil {
+	options := Options{Dir: o.Dir, Keys: o.Keys, Logger: o.Logger}
+	if err := options.fitDisk(); err != nil {
 		return Head{}, err
 	}
+	l := newLog(options)
 	if err := errors.Join(durable.SyncDir(o.Dir), durable.SyncDir(filepath.Dir(o.Dir))); err != nil {
 		return Head{}, err
 	}

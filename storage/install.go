@@ -105,7 +105,7 @@ func (l *Log) MakeRoom(li *Listing) error {
 
 // segmentFor returns a listed segment: the log's own if it is intact, else a received one, else nil.
 func (l *Log) segmentFor(e *ListedSegment) *segment {
-	for _, s := range l.sealedSegments() {
+	for _, s := range sealedOf(l.set.segments()) {
 		if s.ID == e.ID && e.is(s.summary.Load()) && l.scrub.finding(s).damage == "" {
 			return s
 		}
@@ -172,6 +172,7 @@ func (l *Log) placePartitions(ranges []PartitionRange) {
 			w.Wake()
 		}
 	}
+	l.index.lowMoved()
 	for p := range l.parts.all {
 		if !placed[p.id] && p != &l.gone {
 			l.DropPartition(p.id)

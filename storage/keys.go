@@ -60,7 +60,8 @@ func (l *Log) KeysInUse() map[keyring.ID]int {
 
 // Rekey reports whether a sealed segment up to a number lacks the current key, and has the log rewrite all such.
 func (l *Log) Rekey(upTo uint64) bool {
-	old := slices.ContainsFunc(l.sealedSegments(), func(s *segment) bool { return s.First <= upTo && l.hasOldKey(s) })
+	old := slices.ContainsFunc(sealedOf(l.set.segments()),
+		func(s *segment) bool { return s.First <= upTo && l.hasOldKey(s) })
 	if old {
 		l.compactor.wake()
 	}

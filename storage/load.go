@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
@@ -46,7 +44,7 @@ func (l *Log) load() error {
 	if err := checkScrubVersion(l.options.Dir); err != nil {
 		return err
 	}
-	f, err := scan(l.options.Dir, l.options.Keys)
+	f, err := scanKeeping(l.options.Dir, l.options.Keys, l.extents.keep)
 	if err != nil {
 		return err
 	}
@@ -90,7 +88,7 @@ func (l *Log) take(f *found) error {
 		if err := l.moveIn(s); err != nil {
 			return err
 		}
-		l.makeReadable(s)
+		l.opens.makeReadable(s, s.summary.Load())
 	}
 	listed := slices.EqualFunc(f.sealed, f.folders, func(s *segment, d folder) bool { return s.folder == d })
 	l.edits.unsaved.Store(!listed || f.manifestErr != nil)
@@ -99,24 +97,6 @@ func (l *Log) take(f *found) error {
 	l.head.Store(headOf(f.sealed, f.installed))
 	l.loadScrub(f.sealed)
 	return durable.SyncDir(l.options.Dir) // the last process may have ended before its MANIFEST was durable
-}
-
-// makeReadable lets readers open a sealed segment.
-func (l *Log) makeReadable(s *segment) {
-	s.open = l.opener(s, s.summary.Load(), func(error) { s.markCorrupt() })
-}
-
-// openSeparately opens the database of a sealed segment for one reader, and closes it after read.
-func (l *Log) openSeparately(dir string, m *Summary, read func(*segment, *badger.DB) error) error {
-	s := newSealed(dir, m)
-	l.makeReadable(s)
-	db, err := s.enter()
-	if err != nil {
-		return err
-	}
-	defer s.closeIdle()
-	defer s.leave()
-	return read(s, db)
 }
 
 // checkHead leaves out the newest segment of a replicated log if its checkpoint is damaged: the previous segment also
@@ -167,7 +147,7 @@ func (l *Log) Head() (h Head, ok bool) {
 
 // ReadHead returns the head of a stopped log. It only reads the folder. ok is false if it has no sealed segment.
 func ReadHead(dir string, keys *keyring.Ring) (h Head, ok bool, err error) {
-	f, err := scan(dir, keys)
+	f, err := scanKeeping(dir, keys, dropExtents)
 	if err != nil || len(f.sealed) == 0 {
 		return Head{}, false, err
 	}
@@ -179,16 +159,11 @@ func ReadHead(dir string, keys *keyring.Ring) (h Head, ok bool, err error) {
 // does not check for missing records, because they may be trimmed during the replay of the raft log; call CheckCoverage
 // after that.
 func (l *Log) RestorePartition(id topic.PartitionID, low, next topic.Offset) error {
-	var end topic.Offset
-	for _, s := range l.set.segments() {
-		if e, ok := s.extent(id); ok {
-			end = e.Next
-		}
-	}
-	if end > next {
+	if end := l.index.end(id); end > next {
 		return fmt.Errorf("partition %d: %w: the checkpoint ends at offset %d, but the segments end at %d: they do not "+
 			"belong together", id, ErrCorrupt, next, end)
 	}
 	l.parts.slot(id).Store(&part{id: id, low: low, end: next, stored: next})
+	l.index.lowMoved()
 	return nil
 }

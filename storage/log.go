@@ -79,8 +79,10 @@ type Options struct {
 
 	Keys *keyring.Ring // new segments are encrypted with the current one, and others rewritten; nil = none
 
-	OpenSegments int  // the most sealed segments that are open at a time
-	SealAtOnce   bool // the writer waits until a full segment is being sealed; each that is queued takes 10 to 20 MiB
+	OpenSegments int   // the most sealed segments that are open at a time
+	MappedBytes  int64 // the most that they have together, unless it is only one
+	IndexBytes   int64 // memory for the extents of sealed segments; further ones are in mapped files
+	SealAtOnce   bool  // the writer waits until a full segment is being sealed; each that is queued takes 10 to 20 MiB
 
 	TailBytes  int64 // memory for the newest batches, after they were written to Badger
 	QueueBytes int64 // memory for batches that are not written to Badger yet; when it is full, Append waits
@@ -111,6 +113,9 @@ func (o *Options) setDefaults() {
 	if o.ScrubInterval == 0 {
 		o.ScrubInterval = ScrubIntervalDefault
 	}
+	o.OpenSegments = cmp.Or(o.OpenSegments, OpenSegmentsDefault)
+	fill(&o.MappedBytes, MappedBytesDefault)
+	fill(&o.IndexBytes, IndexBytesDefault)
 	fill(&o.TailBytes, TailBytesDefault)
 	fill(&o.QueueBytes, QueueBytesDefault)
 	if o.Logger == nil {
@@ -128,6 +133,9 @@ type Log struct {
 	parts     partTable
 	gone      part // used for all dropped partitions
 	set       set
+	index     index
+	extents   *extentStore
+	opens     openSegments
 	head      atomic.Pointer[Head]
 	queue     queue
 	metrics   metrics
@@ -177,12 +185,12 @@ func Open(o Options) (*Log, error) {
 			o.SegmentBytes,
 			SegmentBytesMin)
 	}
-	l := &Log{options: o, sealing: make(chan sealing, sealQueue), swaps: make(chan *swap), onSeal: func(Head) {},
-		verifying: make(chan struct{}, 1), adapts: adapts, scheduler: background.New(runtime.GOMAXPROCS(0))}
+	l := newLog(o)
+	l.sealing, l.swaps, l.onSeal = make(chan sealing, sealQueue), make(chan *swap), func(Head) {}
+	l.verifying, l.adapts, l.scheduler = make(chan struct{}, 1), adapts, background.New(runtime.GOMAXPROCS(0))
 	l.scrub.init()
 	l.repairs.signal = make(chan struct{}, 1)
 	l.pins.count = map[plan.ID]int{}
-	l.set.most = cmp.Or(o.OpenSegments, OpenSegmentsDefault)
 	if o.SealAtOnce {
 		l.sealing = make(chan sealing)
 	}
@@ -201,6 +209,16 @@ func Open(o Options) (*Log, error) {
 		return nil, errors.Join(fmt.Errorf("open storage: %w", err), l.Close())
 	}
 	return l, nil
+}
+
+// newLog returns a log without segments, which is enough to read those of a stopped one.
+func newLog(o Options) *Log {
+	l := &Log{options: o}
+	l.options.setDefaults()
+	l.extents = newExtentStore(&l.options)
+	l.opens.options = &l.options
+	l.index.set, l.index.parts, l.index.totals = &l.set, &l.parts, map[topic.PartitionID]*total{}
+	return l
 }
 
 // OnSeal sets a function that is called after each segment was sealed, in order, before the next one is sealed. It can
@@ -266,6 +284,7 @@ func (l *Log) partOrNew(id topic.PartitionID) *part {
 	}
 	slot := l.parts.slot(id)
 	slot.CompareAndSwap(nil, &part{id: id})
+	l.index.lowMoved()
 	return slot.Load()
 }
 
@@ -296,7 +315,7 @@ func (l *Log) LowOffset(id topic.PartitionID) (low topic.Offset) {
 // is freed when the segments are deleted or merged.
 func (l *Log) DropPartition(id topic.PartitionID) {
 	old := l.parts.slot(id).Swap(&l.gone)
-	if old == nil {
+	if l.index.lowMoved(); old == nil {
 		return
 	}
 	for _, w := range old.drop() {

@@ -66,7 +66,13 @@ func (l *Log) CheckCoverage(id topic.PartitionID, low, next topic.Offset) error 
 	if p := l.part(id); p != nil {
 		tail = p.inMemory() // read before the segments: batches that leave memory in the meantime are in a segment
 	}
-	if gap, missing := missingRange(l.set.segments(), PartitionRange{id, low, next}, tail); missing {
+	t, _, list := l.index.partition(id)
+	if sealedEnd := max(t.end, t.low); low >= t.low && t.offsets == sealedEnd-t.low { // the sealed ones have no gap
+		low = min(max(low, sealedEnd), next)
+	} else {
+		list = l.set.segments()
+	}
+	if gap, missing := missingRange(list, PartitionRange{id, low, next}, tail); missing {
 		return missingError(id, gap)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -25,7 +26,8 @@ type part struct {
 	removed topic.Offset // Guarded by mu. Below it, the tail may have records that a merge removes.
 	fresh   uint64       // Guarded by mu. Bytes that were appended since DrainAppended.
 
-	id topic.PartitionID
+	id       topic.PartitionID
+	boundary atomic.Pointer[boundaryAnswer] // the last one of Log.boundary
 }
 
 // usualBatchesMax limits the memory that an empty tail gets for its first batch.

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -33,6 +34,24 @@ func (t *partTable) get(id topic.PartitionID) *part {
 	}
 	return nil
 }
+
+// low returns the first readable offset of a partition. One that is not here has none: its topic was deleted before the
+// last checkpoint.
+func (t *partTable) low(id topic.PartitionID) topic.Offset {
+	p := t.get(id)
+	if p == nil {
+		return math.MaxInt64
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.dropped {
+		return math.MaxInt64
+	}
+	return p.low
+}
+
+// lowIn returns the first readable offset of an extent, or its end.
+func (t *partTable) lowIn(e Extent) topic.Offset { return min(max(t.low(e.Partition), e.Base), e.Next) }
 
 // slot returns the place of a partition.
 func (t *partTable) slot(id topic.PartitionID) *atomic.Pointer[part] {

@@ -46,7 +46,7 @@ func TestReadsAcrossTheLog(t *testing.T) {
 
 	var places []string
 	for _, s := range l.Status() {
-		for _, e := range s.Extents {
+		for e := range s.Extents.All() {
 			places = append(places, fmt.Sprintf("%s %d-%d", s.State, e.Base, e.Next))
 		}
 	}

@@ -73,7 +73,7 @@ func fillPartition(p PartitionRange, summaries []*Summary, out map[int]*Placehol
 		if out[i] != nil {
 			lost = i
 		} else if !ok {
-			e, ok = findExtent(summaries[i].Extents, p.Partition)
+			e, ok = summaries[i].Extents.Find(p.Partition)
 		}
 		if !ok {
 			continue

@@ -23,7 +23,7 @@ func (l *Log) replica() *replica {
 	}
 	h, _ := l.Head()
 	r.Layout, r.Old, r.Complete = *layout, plan.Old(h.Number), l.repairs.isComplete()
-	r.Usage = func(id plan.ID) plan.Usage { return l.usage(r.segments[id]) }
+	r.Usage = func(id plan.ID) plan.Usage { return l.index.usage(r.segments[id]) }
 	for _, s := range l.committed() {
 		r.Sealed, r.segments[s.ID] = append(r.Sealed, s.ID), s
 		f := l.scrub.finding(s)
@@ -46,26 +46,6 @@ func (r *replica) segmentsOf(ids []plan.ID) (list []*segment) {
 	return list
 }
 
-// lowIn returns the first readable offset of an extent, or its end.
-func (l *Log) lowIn(e Extent) topic.Offset {
-	p := l.part(e.Partition)
-	if p == nil {
-		return e.Next // its topic was deleted before the last checkpoint
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.dropped {
-		return e.Next
-	}
-	return min(max(p.low, e.Base), e.Next)
-}
-
-// usage returns the size of a segment's batches, and about how much of that a merge would keep now.
-func (l *Log) usage(s *segment) (u plan.Usage) {
-	s.each(func(e Extent) { u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+e.bytesFrom(l.lowIn(e)) })
-	return u
-}
-
 // Expiring reports whether retention is about to delete all records of an extent. A nil function never does.
 type Expiring func(Extent) bool
 
@@ -78,7 +58,7 @@ func (l *Log) planner(expiring Expiring) *replica {
 	r.Expiring = func(id plan.ID) bool {
 		var goes, stays uint64
 		r.segments[id].each(func(e Extent) {
-			if n := e.bytesFrom(l.lowIn(e)); n > 0 && expiring(e) {
+			if n := e.bytesFrom(l.parts.lowIn(e)); n > 0 && expiring(e) {
 				goes += n
 			} else {
 				stays += n
@@ -114,7 +94,7 @@ func (l *Log) NewestDeadBytes() (n uint64) {
 	h, _ := l.Head()
 	for _, s := range l.set.segments() {
 		if s.Last > plan.Old(h.Number) {
-			u := l.usage(s)
+			u := l.index.usage(s)
 			n += u.Bytes - u.Live
 		}
 	}
@@ -135,8 +115,8 @@ const sortBytesMin = 4 << 20
 
 // isScattered reports whether a segment has several partitions, and sorting would at least halve its values.
 func (m *Summary) isScattered() bool {
-	sorted := uint64(len(m.Extents)) + m.Contents.Bytes/valueBytesMax
-	return len(m.Extents) > 1 && m.Contents.Bytes >= sortBytesMin && m.Contents.Values >= 2*sorted
+	sorted := uint64(m.Extents.Len()) + m.Contents.Bytes/valueBytesMax
+	return m.Extents.Len() > 1 && m.Contents.Bytes >= sortBytesMin && m.Contents.Values >= 2*sorted
 }
 
 // withLows adds the current low offsets to a merge. It returns nil if m is nil, or if the disk has no room for it.
@@ -147,7 +127,7 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 	inputs, lows := r.segmentsOf(m.Inputs), map[topic.PartitionID]topic.Offset{}
 	for _, s := range inputs {
 		s.each(func(e Extent) {
-			if low := l.lowIn(e); !m.Checkpoint && (low >= e.FirstEnd || low > e.Base && m.EraseMs > 0) {
+			if low := l.parts.lowIn(e); !m.Checkpoint && (low >= e.FirstEnd || low > e.Base && m.EraseMs > 0) {
 				lows[e.Partition] = low
 			}
 		})
@@ -156,7 +136,7 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 		m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: lows[id]})
 	}
 	if len(lows) > plan.LowsMax && len(inputs) > 1 { // the output could be too large: trim one segment at a time
-		i := slices.IndexFunc(inputs, func(s *segment) bool { u := l.usage(s); return u.Live < u.Bytes })
+		i := slices.IndexFunc(inputs, func(s *segment) bool { u := l.index.usage(s); return u.Live < u.Bytes })
 		if i >= 0 && r.Mergeable(m.Inputs[i]) {
 			return l.withLows(r, r.MergeOf(m.Inputs[i:i+1]))
 		}

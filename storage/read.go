@@ -101,7 +101,6 @@ func (l *Log) enter(id topic.PartitionID, offset topic.Offset) (*segment, *badge
 		if err != nil {
 			return nil, nil, Extent{}, fmt.Errorf("read partition %d at %d: %w", id, offset, l.noteDamage(s, err))
 		}
-		l.set.entered(s)
 		return s, db, extent, nil
 	}
 }

@@ -49,8 +49,9 @@ func (l *Log) received(from string, e *ListedSegment) *segment {
 	if err != nil || !e.is(m) {
 		return nil
 	}
+	l.extents.keep(m)
 	s := newSealed(dir, m)
-	l.makeReadable(s)
+	l.opens.makeReadable(s, s.summary.Load())
 	return s
 }
 

@@ -12,13 +12,10 @@ import (
 // Sealed describes a sealed segment for the search of obsolete records.
 type Sealed struct {
 	ID      plan.ID
-	Bytes   uint64   // of stored batches
-	Extents []Extent // by partition; read-only
-	Damaged bool     // it cannot be merged
+	Bytes   uint64 // of stored batches
+	Extents Extents
+	Damaged bool // it cannot be merged
 }
-
-// Extent returns the records of a partition in the segment.
-func (s *Sealed) Extent(id topic.PartitionID) (Extent, bool) { return findExtent(s.Extents, id) }
 
 // Sealed returns the sealed segments, oldest first. complete is false if the node must fetch segments of the layout.
 func (l *Log) Sealed() (list []Sealed, complete bool) {
@@ -70,14 +67,15 @@ func (l *Log) HasMerged(merges uint64) bool {
 // mergedState says how many merges were done after a number of edits. A repair may undo some.
 type mergedState struct{ merges, edits uint64 }
 
-// PlanRemoval returns the merge that removes records from the segment with a number; nil = another merge is pending.
+// PlanRemoval returns the merge that removes records from the segment with a number. The error is ErrTryLater while
+// another merge is pending.
 func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (*plan.Merge, error) {
 	r := l.replica()
 	pending, lacking := r.Pending()
 	i := slices.IndexFunc(r.Sealed, plan.ID{First: segment, Last: segment}.Overlaps)
 	switch {
 	case len(pending) > 0:
-		return nil, nil
+		return nil, ErrTryLater
 	case i < 0 || !r.Mergeable(r.Sealed[i]) || tombstones && len(lacking) > 0:
 		return nil, errors.New("the segment was deleted, or a segment must be repaired first")
 	}

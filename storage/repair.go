@@ -41,7 +41,7 @@ func (l *Log) NeedsRepair() bool {
 // Repairs returns the repairs that are possible with another node's segments. With inputs, it returns those with
 // segments that the other node has yet to merge.
 func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
-	planned, own := l.sealedSegments(), l.replica()
+	planned, own := sealedOf(l.set.segments()), l.replica()
 	var other []plan.ID
 	for _, e := range li.Segments {
 		other = append(other, e.ID)
@@ -75,7 +75,7 @@ func (r *Repair) Routine() bool { return r.routine }
 
 // SetRepairing sets whether the status of the damaged segments shows that they are being repaired.
 func (r *Repair) SetRepairing(now bool) {
-	for _, s := range r.log.sealedSegments() {
+	for _, s := range sealedOf(r.log.set.segments()) {
 		if slices.ContainsFunc(r.want, func(e ListedSegment) bool { return s.Overlaps(e.ID) }) {
 			r.log.scrub.note(s, func(f *finding) { f.repairing = now && f.damage != "" })
 		}
@@ -91,7 +91,7 @@ func (r *Repair) CheckFits(sealed [][]byte) error {
 		if err != nil {
 			return err
 		}
-		for _, s := range r.log.sealedSegments() {
+		for _, s := range sealedOf(r.log.set.segments()) {
 			if own := listed(s.summary.Load()); !own.fits(r.want[i]) {
 				return fmt.Errorf("segment %s (entries %d to %d, digest %s) beside %s here (entries %d to %d, digest %s): %w",
 					m.ID, m.From, m.End.Index, m.Contents.Digest, s.ID, own.From, own.Index, own.Sum, ErrSegmentsDiffer)

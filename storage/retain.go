@@ -2,10 +2,13 @@ package storage
 
 import (
 	"errors"
+	"iter"
+	"slices"
 
 	"github.com/dgraph-io/badger/v4"
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // Trim raises the first readable offset of a partition to low. Readers below it get ErrTrimmed. The disk space is freed
@@ -15,6 +18,7 @@ func (l *Log) Trim(id topic.PartitionID, low topic.Offset) {
 	p.mu.Lock()
 	p.low = max(p.low, low)
 	p.mu.Unlock()
+	l.index.lowMoved()
 	l.compactor.wake()
 }
 
@@ -27,10 +31,10 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset
 		return 0, nil
 	}
 	low, end := p.bounds()
-	for _, s := range l.set.segments() {
-		e, ok := s.extent(id)
+	_, sealed, unsealed := l.index.partition(id)
+	for e := range extentsIn(id, sealed, unsealed) {
 		switch {
-		case !ok || e.Next <= low:
+		case e.Next <= low:
 		case e.LastMs < beforeMs:
 			low = e.Next
 		case e.FirstMs >= beforeMs:
@@ -50,45 +54,64 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 	if p == nil {
 		return 0, nil
 	}
-	list := l.set.segments()
+	t, sealed, unsealed := l.index.partition(id)
 	low, end := p.bounds()
-	stored := low
-	for _, s := range list {
-		if e, ok := s.extent(id); ok {
-			stored = max(stored, e.Next)
-		}
+	stored := max(low, t.end)
+	for e := range extentsIn(id, unsealed) {
+		stored = max(stored, e.Next)
 	}
 	left, at := p.newest(stored, keep)
 	if left == 0 && at > stored {
 		return min(at, end), nil
 	}
-	for i := len(list) - 1; i >= 0; i-- {
-		e, ok := list[i].extent(id)
-		switch {
-		case !ok:
-			continue
-		case e.Next <= low:
-			return low, nil
-		case e.Bytes <= left:
-			left -= e.Bytes
-			continue
-		}
-		at, err := l.boundary(list[i], e, left, end)
+	within := func(s *segment, e Extent, keep uint64) (topic.Offset, error) {
+		at, err := l.boundary(p, s, boundaryQuery{s.ID, e, keep, end})
 		return max(low, at), err
+	}
+	for _, s := range slices.Backward(unsealed) {
+		if e, ok := s.extent(id); ok && e.Next > low && e.Bytes > left {
+			return within(s, e, left)
+		} else if ok && e.Next > low {
+			left -= e.Bytes
+		}
+	}
+	later := t.bytes
+	for e, s := range extentsIn(id, sealed) { // from the oldest on, because few bytes are too many
+		_, bytes := e.readable(t.low)
+		if later -= bytes; later > left || bytes == 0 {
+			continue
+		} else if later+e.Bytes > left {
+			return within(s, e, left-later)
+		}
+		break
 	}
 	return low, nil
 }
 
+// extentsIn yields the extents of a partition in lists of segments.
+func extentsIn(id topic.PartitionID, lists ...[]*segment) iter.Seq2[Extent, *segment] {
+	return func(yield func(Extent, *segment) bool) {
+		for _, list := range lists {
+			for _, s := range list {
+				if e, ok := s.extent(id); ok && !yield(e, s) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // PartitionBytes returns the size of a partition's readable batches. For a segment whose first records are trimmed, it
 // assumes that all records have the same size.
-func (l *Log) PartitionBytes(id topic.PartitionID) (bytes uint64) {
+func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
 	p := l.part(id)
 	if p == nil {
 		return 0
 	}
-	stored, _ := p.bounds()
-	for _, s := range l.set.segments() {
-		if e, ok := s.extent(id); ok && e.Next > stored {
+	t, _, unsealed := l.index.partition(id)
+	bytes, stored := t.bytes, max(t.low, t.end)
+	for e := range extentsIn(id, unsealed) {
+		if e.Next > stored {
 			bytes, stored = bytes+e.bytesFrom(stored), e.Next
 		}
 	}
@@ -130,8 +153,25 @@ func (p *part) newest(stored topic.Offset, keep uint64) (left uint64, at topic.O
 	return left, at
 }
 
-// boundary returns the offset in an extent from which on it has at most keep bytes.
-func (l *Log) boundary(s *segment, e Extent, keep uint64, end topic.Offset) (at topic.Offset, err error) {
+// boundaryQuery asks for the offset in an extent from which on it has at most keep bytes.
+type boundaryQuery struct {
+	segment plan.ID
+	extent  Extent
+	keep    uint64
+	end     topic.Offset // of the partition
+}
+
+type boundaryAnswer struct {
+	boundaryQuery
+	at topic.Offset
+}
+
+// boundary answers a query. It remembers the last answer, so that an idle partition opens no segment.
+func (l *Log) boundary(p *part, s *segment, q boundaryQuery) (at topic.Offset, err error) {
+	if last := p.boundary.Load(); last != nil && last.boundaryQuery == q {
+		return last.at, nil
+	}
+	e, keep, end := q.extent, q.keep, q.end
 	db, err := s.enter()
 	if errors.Is(err, errGone) {
 		return 0, nil // it was merged in the meantime; the next call finds the new segment
@@ -154,5 +194,8 @@ func (l *Log) boundary(s *segment, e Extent, keep uint64, end topic.Offset) (at 
 		}
 		return nil
 	})
+	if err == nil {
+		p.boundary.Store(&boundaryAnswer{q, at})
+	}
 	return at, l.noteDamage(s, err)
 }

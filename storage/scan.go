@@ -22,6 +22,14 @@ type found struct {
 
 // scan reads the MANIFEST and all files SEALED of a log. It changes nothing.
 func scan(root string, keys *keyring.Ring) (*found, error) {
+	return scanKeeping(root, keys, func(*Summary) {})
+}
+
+// dropExtents is for a scan that only needs the head.
+func dropExtents(m *Summary) { m.Extents = Extents{} }
+
+// scanKeeping is scan. It passes each summary to keep before it reads the next one.
+func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*found, error) {
 	f := new(found)
 	f.manifest, f.manifestErr = readManifest(root)
 	if err := f.manifestErr; err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errManifest) {
@@ -38,6 +46,7 @@ func scan(root string, keys *keyring.Ring) (*found, error) {
 		listed := slices.Contains(f.folders, s.folder)
 		switch {
 		case err == nil:
+			keep(m)
 			s.summary.Store(m)
 			sealed, folders = append(sealed, s), append(folders, plan.Folder{ID: s.ID, Listed: listed})
 		case !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errSummary):

@@ -93,7 +93,7 @@ func (l *Log) scrubLoop(ctx context.Context) {
 // due returns the segment to check now, or nil and the time until the next check.
 func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
 	var last finding
-	for _, s := range l.sealedSegments() {
+	for _, s := range sealedOf(l.set.segments()) {
 		f := l.scrub.finding(s)
 		if oldest == nil || f.due && !last.due || f.due == last.due && f.checked.Before(last.checked) {
 			oldest, last = s, f
@@ -231,7 +231,7 @@ func (l *Log) Scrub() {
 	c.mu.Lock()
 	c.asked = time.Now()
 	c.mu.Unlock()
-	for _, s := range l.sealedSegments() {
+	for _, s := range sealedOf(l.set.segments()) {
 		c.note(s, func(f *finding) { f.due = true })
 	}
 	c.wake()
@@ -258,7 +258,7 @@ func (l *Log) ScrubStatus() ScrubStatus {
 	defer c.mu.Unlock()
 	st.Segment, st.Asked = c.now, c.asked
 	since := time.Now().Add(-l.options.ScrubInterval)
-	for _, s := range l.sealedSegments() {
+	for _, s := range sealedOf(l.set.segments()) {
 		st.Sealed++
 		f := s.finding
 		if f.damage != "" {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -343,7 +344,7 @@ func TestDamagedStays(t *testing.T) {
 	if _, err := l.VerifySegment(t.Context(), second, 0); err != nil || l.CheckSegments() == nil {
 		t.Fatalf("%v, %v", err, l.CheckSegments())
 	}
-	perSegment := l.Status()[0].Extents[0].Next
+	perSegment := slices.Collect(l.Status()[0].Extents.All())[0].Next
 	l.Trim(1, 2*perSegment-2)
 	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
 		t.Fatal(err)

@@ -77,13 +77,15 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	if err != nil {
 		return fmt.Errorf("seal segment %s: %w", filepath.Base(b.seg.dir), err)
 	}
+	l.extents.keep(m)
 	b.seg.becomeSealed(m)
+	l.opens.add(b.seg)
 	l.checkedNow(b.seg) // the read-back was a complete check
 	l.scrub.wake()
 	took := time.Since(start)
 	l.metrics.sealed(m, took)
 	l.options.Logger.Info("segment sealed", "segment", filepath.Base(b.seg.dir), "index", m.End.Index, "bytes",
-		m.Contents.Bytes, "batches", m.Contents.Batches, "partitions", len(m.Extents), "took",
+		m.Contents.Bytes, "batches", m.Contents.Batches, "partitions", m.Extents.Len(), "took",
 		took.Round(time.Millisecond))
 	return nil
 }
@@ -102,9 +104,9 @@ func (b *builder) describe(m *Summary) {
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 	for _, e := range b.seg.extents {
-		m.Extents = append(m.Extents, *e)
+		m.Extents.list = append(m.Extents.list, *e)
 	}
-	slices.SortFunc(m.Extents, func(a, b Extent) int { return cmp.Compare(a.Partition, b.Partition) })
+	slices.SortFunc(m.Extents.list, func(a, b Extent) int { return cmp.Compare(a.Partition, b.Partition) })
 }
 
 // closeBuilder waits for the readers to leave, and closes the database with a timeout. No other database may be opened
@@ -208,7 +210,7 @@ func (l *Log) readBack(s *segment, m *Summary, task *background.Task) (err error
 	if m.Files, err = files(s.dir); err != nil {
 		return err
 	}
-	s.open = l.opener(s, m, func(error) { s.markCorrupt() })
+	l.opens.makeReadable(s, m)
 	db, err := s.open()
 	if err != nil {
 		return err
@@ -219,28 +221,6 @@ func (l *Log) readBack(s *segment, m *Summary, task *background.Task) (err error
 	}
 	defer s.leave()
 	return verify(context.Background(), s, m, db, s.markCorrupt, func(int) error { task.Yield(); return nil }, task)
-}
-
-// opener returns a function that checks the small files of a sealed segment and opens it for reading. onError is called
-// with everything that Badger logs as an error.
-func (l *Log) opener(s *segment, m *Summary, onError func(error)) func() (*badger.DB, error) {
-	return func() (*badger.DB, error) {
-		if err := checkFiles(s.dir, m); err != nil {
-			return nil, err
-		}
-		log := badgerLog{l.options.Logger.With("segment", filepath.Base(s.dir)), onError}
-		o := segmentOptions(s.dir, l.options.SegmentBytes, log)
-		o.ReadOnly = true
-		db, err := openSealed(o)
-		if err != nil {
-			return nil, err
-		}
-		if err := s.opened(m); err != nil {
-			l.options.Logger.Warn("reads of the segment will be slow where the disk reads far ahead", "segment",
-				filepath.Base(s.dir), "error", err)
-		}
-		return db, nil
-	}
 }
 
 // openSealed opens the database of a segment that has passed checkFiles. So an error is no damage, whatever Badger

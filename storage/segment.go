@@ -27,13 +27,13 @@ type segment struct {
 	folder
 	dir         string
 	open        func() (*badger.DB, error) // opens the sealed segment
+	opens       *openSegments              // counts it, once it is sealed
 	building    *keyring.Cipher            // of a segment that this process writes; nil = it is not encrypted
 	summary     atomic.Pointer[Summary]    // nil until the segment is sealed
-	used        atomic.Int64               // when it was last entered, by set.clock
+	used        atomic.Int64               // when it was last entered, by openSegments.clock
 	pieces      atomic.Int64               // bytes read since the whole segment was last read ahead
 	mergeFailed atomic.Bool                // a merge of it has failed; not merged until the next start
 	expiresMs   atomic.Int64               // Contents.ExpiresMs, until it is sealed
-	fresh       atomic.Bool                // opened since the last check whether too many segments are open
 	damaged     atomic.Bool                // a read found a bad block, so Badger would hang in Close
 	finding     finding                    // Guarded by scrub.mu.
 
@@ -83,7 +83,7 @@ func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
 		}
 	}
 	if m := s.summary.Load(); m != nil { // also if it was sealed in the meantime
-		return findExtent(m.Extents, id)
+		return m.Extents.Find(id)
 	}
 	return Extent{}, false
 }
@@ -91,7 +91,7 @@ func (s *segment) extent(id topic.PartitionID) (Extent, bool) {
 // each calls yield for every extent. In a sealed segment they are ordered by partition.
 func (s *segment) each(yield func(Extent)) {
 	if m := s.summary.Load(); m != nil {
-		for _, e := range m.Extents {
+		for e := range m.Extents.All() {
 			yield(e)
 		}
 		return
@@ -109,25 +109,36 @@ func (s *segment) each(yield func(Extent)) {
 
 // enter returns the database for a reader, and opens it if necessary. The caller must call leave.
 func (s *segment) enter() (*badger.DB, error) {
+	db, opened, err := s.addUser()
+	switch {
+	case err != nil || s.summary.Load() == nil:
+	case opened:
+		s.opens.add(s)
+	default:
+		s.used.Store(s.opens.clock.Add(1))
+	}
+	return db, err
+}
+
+func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.blocked {
 		s.free.Wait()
 	}
 	if s.gone {
-		return nil, errGone
+		return nil, false, errGone
 	}
 	if s.db == nil {
 		db, err := s.open()
 		if err != nil {
 			s.damaged.Store(false) // no database is open
-			return nil, fmt.Errorf("open segment %s: %w", filepath.Base(s.dir), err)
+			return nil, false, fmt.Errorf("open segment %s: %w", filepath.Base(s.dir), err)
 		}
-		s.db = db
-		s.fresh.Store(true)
+		s.db, opened = db, true
 	}
 	s.users++
-	return s.db, nil
+	return s.db, opened, nil
 }
 
 func (s *segment) leave() {

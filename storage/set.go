@@ -9,15 +9,10 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// OpenSegmentsDefault is the default of Options.OpenSegments. Each needs 4 file descriptors, 8 goroutines and 0.1 MiB.
-const OpenSegmentsDefault = 256
-
 // set has the segments of the log, oldest first. The last one is active. The offsets of a partition increase along the
 // list.
 type set struct {
-	list  atomic.Pointer[[]*segment] // never changed in place
-	clock atomic.Int64
-	most  int // maximum number of open segments
+	list atomic.Pointer[[]*segment] // never changed in place
 
 	mu sync.Mutex // held while list is replaced
 }
@@ -37,16 +32,27 @@ func (t *set) change(edit func(old []*segment) []*segment) {
 	t.list.Store(&list)
 }
 
-// find returns the segment that contains a record, or nil. It starts with the newest segment, because most reads are of
-// recent records.
+// find returns the segment that contains a record, or nil.
 func (t *set) find(id topic.PartitionID, offset topic.Offset) (*segment, Extent) {
-	list := t.segments()
-	for i := len(list) - 1; i >= 0; i-- {
-		if e, ok := list[i].extent(id); ok && offset >= e.Base {
-			if offset < e.Next {
-				return list[i], e
-			}
-			return nil, Extent{}
+	return findIn(t.segments(), id, offset)
+}
+
+// findIn is a binary search, in which a segment without the partition stands for the one before it. It starts with the
+// newest segment, because most reads are of recent records.
+func findIn(list []*segment, id topic.PartitionID, offset topic.Offset) (*segment, Extent) {
+	for middle := len(list) - 1; len(list) > 0; middle = len(list) / 2 {
+		i := middle
+		e, ok := list[i].extent(id)
+		for ; !ok && i > 0; e, ok = list[i].extent(id) {
+			i--
+		}
+		switch {
+		case !ok || offset >= e.Next:
+			list = list[middle+1:]
+		case offset < e.Base:
+			list = list[:i]
+		default:
+			return list[i], e
 		}
 	}
 	return nil, Extent{}
@@ -66,43 +72,14 @@ func (t *set) named(name string) *segment {
 	return nil
 }
 
-// entered records the use of s, and closes other segments if too many are open.
-func (t *set) entered(s *segment) {
-	s.used.Store(t.clock.Add(1))
-	if s.fresh.CompareAndSwap(true, false) {
-		t.closeOldest()
-	}
-}
-
-// closeOldest closes the sealed segments that were not read for the longest time.
-func (t *set) closeOldest() {
-	var open []*segment
-	for _, s := range t.segments() {
-		if s.summary.Load() != nil && s.isOpen() {
-			open = append(open, s)
-		}
-	}
-	for excess := len(open) - t.most; excess > 0; excess-- {
-		oldest := open[0]
-		for _, s := range open {
-			if s.used.Load() < oldest.used.Load() {
-				oldest = s
-			}
-		}
-		oldest.closeIdle()
-		oldest.used.Store(t.clock.Add(1)) // so that it is not chosen again in this loop
-	}
-}
-
-// sealedSegments returns the sealed segments of the log, oldest first.
-func (l *Log) sealedSegments() []*segment {
-	list := l.set.segments()
+// sealedOf returns the sealed segments in a list of the set.
+func sealedOf(list []*segment) []*segment {
 	return list[:sort.Search(len(list), func(i int) bool { return list[i].summary.Load() == nil })]
 }
 
 // committed returns the sealed segments up to the head.
 func (l *Log) committed() []*segment {
 	h, _ := l.Head()
-	list := l.sealedSegments()
+	list := sealedOf(l.set.segments())
 	return list[:sort.Search(len(list), func(i int) bool { return list[i].Last > h.Number })]
 }

@@ -61,7 +61,8 @@ func segmentBytesFor(total, guard uint64) int64 {
 func (l *Log) SegmentBytes() int64 { return l.options.SegmentBytes }
 
 // While little is retained, segments of the default size end early: at a part of what is retained, but not below
-// SegmentBytesEarly. Otherwise the passingSegments would take many times the space of the records.
+// SegmentBytesEarly. Otherwise the passingSegments would take many times the space of the records. That begins when
+// records are first deleted, because small segments cost time.
 const (
 	SegmentBytesEarly = 64 << 20
 	retainedSegments  = 16
@@ -69,13 +70,16 @@ const (
 
 // EndsEarly reports whether an active segment with so many bytes should be rotated although it is not full.
 func (l *Log) EndsEarly(bytes int64) bool {
-	left := retainedSegments * bytes
-	for _, s := range l.set.segments() {
-		if left -= int64(l.usage(s).Live); left < 0 {
+	left, list := retainedSegments*bytes, l.set.segments()
+	deletes := list[0].First > 1
+	for _, s := range list {
+		u := l.index.usage(s)
+		if left -= int64(u.Live); left < 0 {
 			return false
 		}
+		deletes = deletes || u.Live < u.Bytes || s.Generation > 0
 	}
-	return l.adapts && bytes >= SegmentBytesEarly
+	return deletes && l.adapts && bytes >= SegmentBytesEarly
 }
 
 // LogFileBytes returns the size of the files of the raft log for a given size of segments. The guard depends on it.

@@ -31,7 +31,7 @@ type SegmentStatus struct {
 	First, Last uint64 // numbers of the segments that it was merged from
 	From, Index uint64 // raft indexes of its first and last entry; 0 = not sealed yet
 	Contents    Contents
-	Extents     []Extent
+	Extents     Extents
 	Files       []File
 	Key         keyring.ID
 	Checked     time.Time // when it was last checked; zero = not sealed
@@ -44,7 +44,7 @@ func (s *SegmentStatus) Info() protocol.SegmentInfo {
 	const filesMax = 1_000
 	n := &s.Contents
 	info := protocol.SegmentInfo{Name: s.Name, Dir: s.Dir, State: protocol.SegmentState(s.State), First: s.First,
-		Last: s.Last, From: s.From, Index: s.Index, Partitions: len(s.Extents), Values: n.Values, Batches: n.Batches,
+		Last: s.Last, From: s.From, Index: s.Index, Partitions: s.Extents.Len(), Values: n.Values, Batches: n.Batches,
 		Records: n.Records, Bytes: n.Bytes, DiskBytes: uint64(s.DiskBytes()), Checked: s.Checked.UTC(), Error: s.Error,
 		Files: []protocol.SegmentFile{}}
 	if s.Key != (keyring.ID{}) {
@@ -100,11 +100,11 @@ func (s *segment) status() SegmentStatus {
 	m := s.summary.Load()
 	if m == nil {
 		s.each(func(e Extent) {
-			st.Extents = append(st.Extents, e)
+			st.Extents.list = append(st.Extents.list, e)
 			st.Contents.Bytes += e.Bytes
 			st.Contents.Records += uint64(e.Next - e.Base)
 		})
-		slices.SortFunc(st.Extents, func(a, b Extent) int { return cmp.Compare(a.Partition, b.Partition) })
+		slices.SortFunc(st.Extents.list, func(a, b Extent) int { return cmp.Compare(a.Partition, b.Partition) })
 		st.Files = filesNow(s.dir)
 		return st
 	}

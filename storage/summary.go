@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -12,7 +11,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -45,7 +43,7 @@ type Summary struct {
 	Chunks   uint64      // of the checkpoint; 0 = a merge has dropped it
 	ChunkSum uint64      // XXH64 over the chunks
 	Contents Contents
-	Extents  []Extent // by partition id
+	Extents  Extents
 	Files    []File
 
 	Publishers batch.Publishers // of its short batches; like the files, they may differ between replicas
@@ -69,17 +67,6 @@ type File struct {
 	Sum  uint32
 }
 
-// findExtent looks a partition up in a sorted list.
-func findExtent(list []Extent, id topic.PartitionID) (Extent, bool) {
-	i, ok := slices.BinarySearchFunc(list, id, func(e Extent, id topic.PartitionID) int {
-		return cmp.Compare(e.Partition, id)
-	})
-	if !ok {
-		return Extent{}, false
-	}
-	return list[i], true
-}
-
 // valueLogs returns the paths of the segment's value logs in a folder.
 func (m *Summary) valueLogs(dir string) (paths []string) {
 	for _, f := range m.Files {
@@ -98,7 +85,11 @@ func (m *Summary) fields(f *codec.Fields) {
 		c := &m.Contents
 		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
 		f.Int(&c.ExpiresMs)
-		codec.Packed(f, &m.Extents, math.MaxInt, (*Extent).fields)
+		if f.Reading() {
+			codec.Packed(f, &m.Extents.list, math.MaxInt, (*Extent).fields)
+		} else {
+			codec.Packed(f, new(slices.Collect(m.Extents.All())), math.MaxInt, (*Extent).fields)
+		}
 		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
 		codec.List(f, (*[][]byte)(&m.Publishers), math.MaxInt16, func(f *codec.Fields, p *[]byte) { f.Bin(p, math.MaxInt16) })
 		codec.Uint(f, &m.Version)
@@ -161,8 +152,8 @@ func (m *Summary) check() error {
 	if m.First == 0 || m.First > m.Last || m.From > m.End.Index {
 		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errSummary, m.First, m.Last, m.From, m.End.Index)
 	}
-	for i, e := range m.Extents {
-		if e.Base >= e.Next || i > 0 && m.Extents[i-1].Partition >= e.Partition {
+	for i, e := range m.Extents.list {
+		if e.Base >= e.Next || i > 0 && m.Extents.list[i-1].Partition >= e.Partition {
 			return fmt.Errorf("%w: extent %d (partition %d, %d to %d)", errSummary, i, e.Partition, e.Base, e.Next)
 		}
 	}

@@ -168,7 +168,7 @@ func (v *verifier) closeExtent() error {
 	if got.Bytes == 0 {
 		return nil
 	}
-	if v.next == len(v.want.Extents) || v.want.Extents[v.next] != got {
+	if v.next == v.want.Extents.Len() || v.want.Extents.at(v.next) != got {
 		return fmt.Errorf("%w: partition %d has records %d to %d, which differs from the summary", ErrCorrupt,
 			got.Partition, got.Base, got.Next-1)
 	}
@@ -182,9 +182,9 @@ func (v *verifier) end() error {
 		return err
 	}
 	switch {
-	case v.next != len(v.want.Extents):
+	case v.next != v.want.Extents.Len():
 		return fmt.Errorf("%w: it has %d partitions, but had %d when it was sealed", ErrCorrupt, v.next,
-			len(v.want.Extents))
+			v.want.Extents.Len())
 	case v.got != v.want.Contents:
 		return fmt.Errorf("%w: it has %+v, but had %+v when it was sealed", ErrCorrupt, v.got, v.want.Contents)
 	case v.chunks != v.want.Chunks || v.chunks > 0 && v.sum.Sum64() != v.want.ChunkSum:
@@ -211,8 +211,7 @@ func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(Se
 	if err != nil {
 		return err
 	}
-	l := &Log{options: Options{Dir: dir, Keys: keys}}
-	l.options.setDefaults()
+	l := newLog(Options{Dir: dir, Keys: keys})
 	if f.manifestErr != nil && len(f.sealed) > 0 {
 		report(SegmentStatus{Name: ManifestFile, Dir: dir, State: StateCorrupt,
 			Error: fmt.Sprintf("%v; the next start rebuilds it", f.manifestErr)})
@@ -250,7 +249,7 @@ func (l *Log) verifyOnce(ctx context.Context, s *segment, pace pacer, task *back
 
 // verifyFolder compares the database in a folder with a summary.
 func (l *Log) verifyFolder(ctx context.Context, dir string, m *Summary, pace pacer, task *background.Task) error {
-	return l.openSeparately(dir, m, func(s *segment, db *badger.DB) error {
+	return l.opens.separately(dir, m, func(s *segment, db *badger.DB) error {
 		return verify(ctx, s, m, db, s.markCorrupt, pace, task)
 	})
 }

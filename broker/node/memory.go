@@ -33,6 +33,8 @@ func (o *Options) fitMemory() error {
 	s.TailBytes = min(cmp.Or(s.TailBytes, storage.TailBytesDefault), int64(all/16))
 	s.QueueBytes = min(cmp.Or(s.QueueBytes, storage.QueueBytesDefault), int64(all/10))
 	s.OpenSegments = min(storage.OpenSegmentsDefault, all/(4<<20))
+	s.MappedBytes = min(storage.MappedBytesDefault, 16*int64(all))
+	s.IndexBytes = min(storage.IndexBytesDefault, int64(all/32))
 	s.SealAtOnce = all < 1<<30
 	r.AppendEntries = min(cluster.AppendEntriesDefault, all/32/entryBytes)
 	r.CleanerKeys = min(cluster.CleanerKeysDefault, all/1024)

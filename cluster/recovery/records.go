@@ -31,7 +31,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 				first = st.Name + ": " + st.Error
 			}
 		}
-		for _, e := range st.Extents {
+		for e := range st.Extents.All() {
 			spans[e.Partition] = append(spans[e.Partition], plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
 		}
 	})

@@ -24,11 +24,14 @@ func (r *Replica) Choose(most int64) *Merge {
 		}
 	}
 	from, to := Run(old, most)
-	if from < to && !r.wasteful(most) { // there is time to wait for retention
-		for i := range old {
-			old[i].Fixed = old[i].Fixed || r.expiring(r.Layout.Segments[i])
+	// There may be time to wait for retention. Only segments of a run are looked at, because that reads their extents.
+	for again := from < to && !r.wasteful(most); again; from, to = Run(old, most) {
+		again = false
+		for i := from; i < to; i++ {
+			if r.expiring(r.Layout.Segments[i]) {
+				old[i].Fixed, again = true, true
+			}
 		}
-		from, to = Run(old, most)
 	}
 	return r.MergeOf(r.Layout.Segments[from:min(to, from+InputsMax)])
 }

@@ -50,7 +50,7 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 		return nil, storageError(c, err)
 	}
 	answer, most := &protocol.Extents{}, pageOf(m.Max, extentEntriesMax)
-	for _, e := range st.Extents {
+	for e := range st.Extents.All() {
 		if uint64(e.Partition) < m.From {
 			continue
 		}

@@ -51,7 +51,7 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed storage.Sealed,
 	spans map[topic.PartitionID]state.OffsetRange, reached map[topic.PartitionID]topic.Offset) error {
 	s, ends := candidate{Sealed: sealed}, map[topic.PartitionID]topic.Offset{}
-	for _, e := range sealed.Extents {
+	for e := range sealed.Extents.All() {
 		p, exists := view.Partition(e.Partition)
 		span := spans[e.Partition]
 		from, end := max(span.From, p.Low, reached[p.ID]), min(span.End, e.Next)

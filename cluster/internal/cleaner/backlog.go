@@ -92,7 +92,7 @@ func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 	view, nowMs := c.View(), c.NowMs()
 	b.topics = map[topic.Name]*topicBacklog{}
 	for _, s := range segments {
-		for _, e := range s.Extents {
+		for e := range s.Extents.All() {
 			p := c.partitions[e.Partition]
 			if p == nil {
 				continue

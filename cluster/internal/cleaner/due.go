@@ -20,7 +20,7 @@ type extent struct {
 
 func extentsOf(p *partition, segments []storage.Sealed) (list []extent) {
 	for _, s := range segments {
-		if e, ok := s.Extent(p.ID); ok && e.Next > p.Low {
+		if e, ok := s.Extents.Find(p.ID); ok && e.Next > p.Low {
 			list = append(list, extent{e, s.ID.Last})
 		}
 	}

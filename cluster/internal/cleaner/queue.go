@@ -33,7 +33,7 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 	segments, _ := c.Log.Sealed()
 	for _, sealed := range segments {
 		s, after := candidate{Sealed: sealed}, map[queueExtent]topic.Offset{}
-		for _, e := range sealed.Extents {
+		for e := range sealed.Extents.All() {
 			needed, key := pinned[e.Partition], queueExtent{e.Partition, e.Next}
 			if needed == nil || e.Next <= needed[0].From {
 				continue

@@ -176,8 +176,9 @@ func (w *world) Sealed() (list []storage.Sealed, complete bool) {
 	for i, id := range w.machine.View().Layout().Segments {
 		s := storage.Sealed{ID: id, Bytes: uint64(len(w.sealed[i])) + w.padding}
 		if bs := w.batches(w.sealed[i]); len(bs) > 0 {
-			s.Extents = []storage.Extent{{Partition: partitionID, Base: bs[0].BaseOffset, Next: bs[len(bs)-1].End(),
-				Bytes: uint64(len(w.sealed[i])), LastMs: bs[len(bs)-1].TimeMs}}
+			s.Extents = storage.NewExtents(storage.Extent{Partition: partitionID, Base: bs[0].BaseOffset,
+				Next: bs[len(bs)-1].End(),
+				Bytes: uint64(len(w.sealed[i])), LastMs: bs[len(bs)-1].TimeMs})
 		}
 		list = append(list, s)
 	}

@@ -1,0 +1,99 @@
+package storage
+
+import (
+	"cmp"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/dgraph-io/badger/v4"
+)
+
+// Defaults of Options. An open segment needs 4 file descriptors, 8 goroutines and 0.1 MiB. The kernel needs 2 MiB of
+// page tables for each GiB of it that was read.
+const (
+	OpenSegmentsDefault = 256
+	MappedBytesDefault  = 32 << 30
+)
+
+// openSegments opens sealed segments, and closes those that were not read for the longest time. Many goroutines may use
+// it.
+type openSegments struct {
+	options *Options
+	clock   atomic.Int64
+
+	mu   sync.Mutex
+	list []*segment // Guarded by mu. Those that may be open.
+}
+
+// makeReadable lets readers open a sealed segment.
+func (o *openSegments) makeReadable(s *segment, m *Summary) {
+	s.open, s.opens = o.opener(s, m, func(error) { s.markCorrupt() }), o
+}
+
+// add counts a sealed segment that was opened, and closes others that are too many. Those that have readers stay open
+// until the next call.
+func (o *openSegments) add(s *segment) {
+	s.used.Store(o.clock.Add(1))
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	type use struct {
+		*segment
+		at int64
+	}
+	uses := []use{{s, s.used.Load()}}
+	for _, other := range o.list {
+		if other != s {
+			uses = append(uses, use{other, other.used.Load()})
+		}
+	}
+	slices.SortFunc(uses[1:], func(a, b use) int { return cmp.Compare(b.at, a.at) })
+	o.list = make([]*segment, 0, len(uses))
+	mapped := int64(0)
+	for _, u := range uses {
+		if !u.isOpen() {
+			continue
+		}
+		mapped += u.summary.Load().diskBytes()
+		if fits := len(o.list) < o.options.OpenSegments && mapped <= o.options.MappedBytes; fits || u.segment == s ||
+			!u.closeIdle() {
+			o.list = append(o.list, u.segment)
+		}
+	}
+}
+
+// separately opens the database of a sealed segment for one reader, and closes it after read.
+func (o *openSegments) separately(dir string, m *Summary, read func(*segment, *badger.DB) error) error {
+	s := newSealed(dir, m)
+	o.makeReadable(s, m)
+	db, err := s.enter()
+	if err != nil {
+		return err
+	}
+	defer s.closeIdle()
+	defer s.leave()
+	return read(s, db)
+}
+
+// opener returns a function that checks the small files of a sealed segment and opens it for reading. onError is called
+// with everything that Badger logs as an error.
+func (o *openSegments) opener(s *segment, m *Summary, onError func(error)) func() (*badger.DB, error) {
+	return func() (*badger.DB, error) {
+		if err := checkFiles(s.dir, m); err != nil {
+			return nil, err
+		}
+		log := badgerLog{o.options.Logger.With("segment", filepath.Base(s.dir)), onError}
+		options := segmentOptions(s.dir, o.options.SegmentBytes, log)
+		options.ReadOnly = true
+		db, err := openSealed(options)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.opened(m); err != nil {
+			o.options.Logger.Warn("reads of the segment will be slow where the disk reads far ahead", "segment",
+				filepath.Base(s.dir), "error", err)
+		}
+		return db, nil
+	}
+}
