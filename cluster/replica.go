@@ -218,7 +218,7 @@ func (g *Replica) startRaft() (err error) {
 		Propose: g.ProposeAndWait, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
 	forecast := &retention.Forecast{View: g.View, NowMs: g.clock.NowMs,
 		Limits: g.options.Log.Scheduler().PublishLimits}
-	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, Propose: g.ProposeAndWait,
+	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, View: g.View, Propose: g.ProposeAndWait,
 		AppliedBytes: g.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
 	g.reclaimer = &retention.Reclaimer{Retention: g.retention, Merger: g.merger, Rotator: g.rotator, Trimmer: trimmer,
 		Queued: g.queue.Bytes, Others: n.health.OtherDisks}

@@ -12,11 +12,11 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// Publishers are limited once the backlog is larger than the live records. The limit halves with each further fifth
+// Publishers are limited once the backlog is larger than the live records. The limit halves with each further third
 // of their size, so it settles at the rate that the cleaner can handle.
 const (
 	limitMax, limitMin = 256 << 20, 256 << 10 // bytes per second
-	halvingsPerLive    = 5
+	halvingsPerLive    = 3
 )
 
 // backlog estimates the sealed bytes of compacted topics.

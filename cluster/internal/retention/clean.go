@@ -130,45 +130,14 @@ func (g *Cleaning) propose(ctx context.Context, cmd []byte) error {
 	return err
 }
 
-// proposeMerge returns ErrTryLater if another merge was first.
-func (g *Cleaning) proposeMerge(ctx context.Context, m *plan.Merge) error {
-	r, _, err := g.Merger.Propose(ctx, state.Encode((*state.Merge)(m)))
-	switch {
-	case err != nil || r.Status.Done():
-		return err
-	case g.View().Layout().Generation >= m.Output.Generation:
-		return storage.ErrTryLater
-	}
-	return errors.New(r.Text)
-}
-
 // merge removes records from a segment, and waits until this node has done so.
 func (g *Cleaning) merge(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error {
-	var m *plan.Merge
-	err := g.await(ctx, func() (_ bool, err error) {
-		if m, err = g.Merger.Log.PlanRemoval(segment, list, tombstones); m != nil {
-			err = g.proposeMerge(ctx, m)
-		}
-		if errors.Is(err, storage.ErrTryLater) {
-			return false, nil
-		}
-		return m != nil, err
-	})
-	if err != nil {
-		return err
-	}
-	return g.await(ctx, func() (bool, error) { return g.Merger.Log.Merged(m.Output) })
-}
-
-func (g *Cleaning) await(ctx context.Context, done func() (bool, error)) error {
-	for g.leads() {
-		if ok, err := done(); ok || err != nil {
-			return err
+	next := func() (*plan.Merge, error) { return g.Merger.Log.PlanRemoval(segment, list, tombstones) }
+	return g.Merger.rewrite(ctx, next, func() error {
+		if !g.leads() {
+			return errNotLeader
 		}
 		g.reportLocked()
-		if !tick.Pause(ctx, mergePoll) {
-			return ctx.Err()
-		}
-	}
-	return errNotLeader
+		return nil
+	})
 }

@@ -43,7 +43,7 @@ func TestCompactionPlansAgainAfterAnotherMerge(t *testing.T) {
 
 	node, proposals := new(raftnode.Node), 0
 	node.Leader().Set(leader.Info{Self: true, Ready: true})
-	g := &Cleaning{View: machine.View, Merger: &Merger{Log: log, Node: node,
+	g := &Cleaning{View: machine.View, Merger: &Merger{Log: log, Node: node, View: machine.View,
 		Propose: func(_ context.Context, cmd []byte) (state.Result, uint64, error) {
 			if proposals++; proposals == 1 {
 				apply(state.Encode(&state.Merge{Inputs: machine.View().Layout().Segments[1:], Checkpoint: true,

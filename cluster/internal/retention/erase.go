@@ -194,14 +194,11 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 		errs = append(errs, e.Cleaning.compact(ctx, true))
 	}
 	for from := uint64(1); from <= round.Segment && ctx.Err() == nil; {
-		m, next, err := log.PlanErase(from, round.Segment, Readable(view(), round.AtMs))
-		if m != nil {
-			err = e.merge(ctx, m)
-		}
-		if errors.Is(err, storage.ErrTryLater) {
-			tick.Pause(ctx, mergePoll)
-			continue
-		}
+		var next uint64
+		err := e.Cleaning.Merger.rewrite(ctx, func() (m *plan.Merge, err error) {
+			m, next, err = log.PlanErase(from, round.Segment, Readable(view(), round.AtMs))
+			return m, err
+		}, ctx.Err)
 		if errs = append(errs, err); err != nil {
 			next = max(next, from+1)
 		}
@@ -211,14 +208,4 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 		return err
 	}
 	return e.Cleaning.propose(ctx, state.Encode(&state.EndErase{Index: round.Index}))
-}
-
-// merge proposes a merge, and waits until this node has carried it out. The error is ErrTryLater if another one was
-// first.
-func (e *Eraser) merge(ctx context.Context, m *plan.Merge) error {
-	err := e.Cleaning.proposeMerge(ctx, m)
-	for done := false; err == nil && !done && tick.Pause(ctx, mergePoll); {
-		done, err = e.Retention.Log.Merged(m.Output)
-	}
-	return err
 }

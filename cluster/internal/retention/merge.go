@@ -1,12 +1,16 @@
 package retention
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -19,14 +23,18 @@ const (
 	sortDelayMax       = 30 * time.Second
 )
 
-// Merger proposes the merges and deletions of segments, if this node leads. Every replica carries them out.
+// Merger proposes all merges and deletions of segments, if this node leads: its own, and those of compaction, erasure
+// and a disk that is short of space. Every replica carries them out.
 type Merger struct {
 	Log          *storage.Log
 	Node         *raftnode.Node
+	View         func() *state.View
 	Propose      ProposeFunc
 	AppliedBytes func() uint64           // of all entries so far
 	Expiring     func() storage.Expiring // Forecast.Expiring
 	Logger       *slog.Logger
+
+	planning sync.Mutex // held from a plan until its command is applied, because each merge takes the next number
 }
 
 // Run proposes merges until ctx ends.
@@ -47,7 +55,7 @@ func (g *Merger) Run(ctx context.Context) {
 					again = time.Second
 				default:
 					unsorted = time.Time{}
-					_, err = g.propose(ctx, m)
+					_, err = g.propose(ctx, always(func() *plan.Merge { return g.Log.PlanSort(g.Expiring()) }))
 				}
 			}
 			if err != nil && ctx.Err() == nil {
@@ -65,16 +73,55 @@ func (g *Merger) Run(ctx context.Context) {
 
 // Step proposes the next deletion, or merge that frees space, and reports whether there was one.
 func (g *Merger) Step(ctx context.Context) (bool, error) {
-	return g.propose(ctx, g.Log.PlanMerge(g.Expiring()))
+	m, err := g.propose(ctx, always(func() *plan.Merge { return g.Log.PlanMerge(g.Expiring()) }))
+	return m != nil, err
 }
 
-func (g *Merger) propose(ctx context.Context, m *plan.Merge) (bool, error) {
-	if m == nil {
-		return false, nil
+// planner plans a merge on the current layout; nil = there is nothing to do. With storage.ErrTryLater it must wait for
+// another merge.
+type planner func() (*plan.Merge, error)
+
+func always(next func() *plan.Merge) planner {
+	return func() (*plan.Merge, error) { return next(), nil }
+}
+
+// propose plans a merge and proposes it. It returns storage.ErrTryLater if another merge was first after all: one whose
+// outcome was unknown.
+func (g *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error) {
+	g.planning.Lock()
+	defer g.planning.Unlock()
+	m, err := next()
+	if m == nil || err != nil {
+		return nil, err
 	}
 	r, _, err := g.Propose(ctx, state.Encode((*state.Merge)(m)))
-	if err == nil && !r.Status.Done() {
-		g.Logger.Info("a merge was refused; it is planned again", "reason", r.Text)
+	switch {
+	case err != nil || r.Status.Done():
+		return m, err
+	case g.View().Layout().Generation >= m.Output.Generation:
+		return m, storage.ErrTryLater
 	}
-	return true, err
+	return m, errors.New(r.Text)
+}
+
+// rewrite is propose that waits for its turn, and until this node has carried the merge out. It calls waiting now and
+// then, which may end it with an error.
+func (g *Merger) rewrite(ctx context.Context, next planner, waiting func() error) error {
+	var m *plan.Merge
+	for {
+		err, done := waiting(), false
+		if err == nil && m == nil {
+			if m, err = g.propose(ctx, next); errors.Is(err, storage.ErrTryLater) {
+				m, err = nil, nil
+			} else if m == nil {
+				return err
+			}
+		}
+		if err == nil && m != nil {
+			done, err = g.Log.Merged(m.Output)
+		}
+		if done || err != nil || !tick.Pause(ctx, mergePoll) {
+			return cmp.Or(err, ctx.Err())
+		}
+	}
 }

@@ -132,8 +132,7 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	if own.Full() || others.Full {
 		worth /= 16
 	}
-	if m := log.PlanShort(); m != nil {
-		_, failed := r.Merger.propose(ctx, m)
+	if m, failed := r.Merger.propose(ctx, always(log.PlanShort)); m != nil {
 		return true, errors.Join(err, failed)
 	} else if !busy && log.Stuck() == nil && (log.NewestDeadBytes() >= worth || r.isNeeded(others.Refused)) {
 		return true, errors.Join(err, r.Rotator.Rotate(ctx))
