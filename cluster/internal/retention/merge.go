@@ -34,7 +34,8 @@ type Merger struct {
 	Expiring     func() storage.Expiring // Forecast.Expiring
 	Logger       *slog.Logger
 
-	planning sync.Mutex // held from a plan until its command is applied, because each merge takes the next number
+	once     sync.Once
+	planning chan struct{} // cap 1. Full from a plan until its command is applied: each merge takes the next number.
 }
 
 // Run proposes merges until ctx ends.
@@ -88,8 +89,13 @@ func always(next func() *plan.Merge) planner {
 // propose plans a merge and proposes it. It returns storage.ErrTryLater if another merge was first after all: one whose
 // outcome was unknown.
 func (g *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error) {
-	g.planning.Lock()
-	defer g.planning.Unlock()
+	g.once.Do(func() { g.planning = make(chan struct{}, 1) })
+	select {
+	case g.planning <- struct{}{}:
+		defer func() { <-g.planning }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	m, err := next()
 	if m == nil || err != nil {
 		return nil, err
