@@ -221,3 +221,13 @@ func (x Extents) MappedTimes() (ms []int64) {
 	runtime.KeepAlive(x.file)
 	return ms
 }
+
+// Opens returns how often the sealed segments were opened from now on.
+func (l *Log) Opens() *int {
+	n := new(int)
+	for _, s := range sealedOf(l.set.segments()) {
+		open := s.open
+		s.open = func() (*badger.DB, error) { *n++; return open() }
+	}
+	return n
+}

@@ -112,3 +112,15 @@ func TestEveryPathKeepsTheLimitsOfOpenSegments(t *testing.T) {
 		want("merging")
 	}
 }
+
+// TestMergeOpensEachInputOnce: it visits all inputs for each partition, so together they must fit the limits.
+func TestMergeOpensEachInputOnce(t *testing.T) {
+	for name, o := range map[string]storage.Options{"number": {OpenSegments: 4}, "bytes": {MappedBytes: 900 << 10}} {
+		l := open(t, o)
+		segmentsOf(t, l, 12, 1, 20<<10, 1, 2, 3, 4, 5)
+		opens := l.Opens()
+		if compact(t, l); *opens == 0 || *opens > 12 {
+			t.Errorf("limit of the %s: 12 segments were opened %d times", name, *opens)
+		}
+	}
+}

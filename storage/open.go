@@ -63,6 +63,19 @@ func (o *openSegments) add(s *segment) {
 	}
 }
 
+// fitting returns how many of the first inputs one merge may have. It visits them in turn for each partition, so it
+// would open one for each extent if they did not stay open. Half of the limits is left to readers.
+func (o *openSegments) fitting(inputs []*segment) int {
+	mapped := int64(0)
+	for i, s := range inputs {
+		mapped += s.summary.Load().diskBytes()
+		if i >= 2 && (i >= o.options.OpenSegments/2 || mapped > o.options.MappedBytes/2) {
+			return i
+		}
+	}
+	return len(inputs)
+}
+
 // separately opens the database of a sealed segment for one reader, and closes it after read.
 func (o *openSegments) separately(dir string, m *Summary, read func(*segment, *badger.DB) error) error {
 	s := newSealed(dir, m)

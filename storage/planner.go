@@ -75,6 +75,8 @@ func (l *Log) PlanMerge(expiring Expiring) *plan.Merge {
 	m := r.Choose(l.options.SegmentBytes)
 	if m == nil {
 		m = r.ChooseAgain(func(id plan.ID) bool { return !l.options.Replicated || l.repairs.isUnavailable(id) })
+	} else if n := l.opens.fitting(r.segmentsOf(m.Inputs)); n < len(m.Inputs) {
+		m = r.MergeOf(m.Inputs[:n])
 	}
 	return l.withLows(r, m)
 }
