@@ -39,7 +39,7 @@ func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) (
 	defer l.repairs.swapping.Unlock()
 	defer l.PauseCompaction()() // nor must a merge
 	l.compactor.mu.Lock()       // waits for a running one
-	list, err := segmentsFor(li.Segments, l.segmentFor)
+	list, err := l.segmentsFor(li.Segments, l.segmentFor)
 	l.compactor.mu.Unlock()
 	var ranges []PartitionRange
 	if err == nil {
@@ -113,12 +113,15 @@ func (l *Log) segmentFor(e *ListedSegment) *segment {
 	return l.received(installDir, e)
 }
 
-// segmentsFor finds all listed segments.
-func segmentsFor(listed []ListedSegment, find func(*ListedSegment) *segment) (list []*segment, err error) {
+// segmentsFor finds all listed segments, and takes the extents of received ones into the index.
+func (l *Log) segmentsFor(listed []ListedSegment, find func(*ListedSegment) *segment) (list []*segment, err error) {
 	for _, e := range listed {
 		s := find(&e)
 		if s == nil {
 			return nil, fmt.Errorf("segment %s: %w", e.ID, ErrSegmentMissing)
+		}
+		if s.dir != s.path(l.options.Dir) {
+			l.extents.keep(s.summary.Load())
 		}
 		list = append(list, s)
 	}

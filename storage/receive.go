@@ -49,9 +49,8 @@ func (l *Log) received(from string, e *ListedSegment) *segment {
 	if err != nil || !e.is(m) {
 		return nil
 	}
-	l.extents.keep(m)
 	s := newSealed(dir, m)
-	l.opens.makeReadable(s, s.summary.Load())
+	l.opens.makeReadable(s, m)
 	return s
 }
 

@@ -129,7 +129,7 @@ func (r *Repair) Swap() error {
 		return ErrTryLater
 	}
 	defer l.repairs.swapping.Unlock()
-	add, err := segmentsFor(r.want, func(e *ListedSegment) *segment { return l.received(repairDir, e) })
+	add, err := l.segmentsFor(r.want, func(e *ListedSegment) *segment { return l.received(repairDir, e) })
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,39 @@
+package storage
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+)
+
+// wideSummary has too many extents for a page.
+func wideSummary() *Summary {
+	m := &Summary{ID: plan.ID{First: 1, Last: 1}, Version: format.First}
+	for id := range topic.PartitionID(100) {
+		m.Extents.list = append(m.Extents.list, Extent{Partition: id + 1, Next: 1})
+	}
+	return m
+}
+
+// TestLookingForReceivedSegmentsWritesNothing: an install looks for all of them again before each one that it fetches.
+func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
+	l, m := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}), wideSummary()
+	e := listed(m)
+	dir := filepath.Join(l.options.Dir, installDir, e.Name())
+	if err := errors.Join(os.MkdirAll(dir, 0o700),
+		os.WriteFile(filepath.Join(dir, summaryFile), m.append(nil), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if l.segmentFor(&e).summary.Load().Extents.file != nil {
+		t.Error("a look has made a file")
+	}
+	list, err := l.segmentsFor([]ListedSegment{e}, l.segmentFor)
+	if err != nil || list[0].summary.Load().Extents.file == nil {
+		t.Errorf("the extents of a segment to install are not in a file: %v", err)
+	}
+}
