@@ -98,13 +98,14 @@ const extentBytes = int(unsafe.Sizeof(Extent{}))
 // can take back. Each start makes them anew from the files SEALED, so they need no care in a crash.
 type extentStore struct {
 	dir    string
+	spare  uint64 // bytes that the files leave free on the disk, for a start and for sealing
 	log    *slog.Logger
 	room   *atomic.Int64 // bytes that the heap may still take
 	warned sync.Once
 }
 
 func newExtentStore(o *Options) *extentStore {
-	s := &extentStore{dir: o.Dir, log: o.Logger, room: new(atomic.Int64)}
+	s := &extentStore{dir: o.Dir, spare: GuardMin(o.SegmentBytes), log: o.Logger, room: new(atomic.Int64)}
 	s.room.Store(o.IndexBytes)
 	return s
 }
@@ -130,6 +131,9 @@ func (s *extentStore) keep(m *Summary) {
 
 // moved copies extents into a file.
 func (s *extentStore) moved(list []Extent, encrypted bool) (Extents, error) {
+	if err := roomFor(s.dir, s.spare+uint64(len(list)*extentBytes)); err != nil {
+		return Extents{}, err
+	}
 	f := new(extentsFile)
 	if encrypted {
 		f.key, list = new([16]byte), slices.Clone(list)

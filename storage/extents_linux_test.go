@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -35,5 +36,14 @@ func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
 	list, err := l.segmentsFor([]ListedSegment{e}, l.segmentFor)
 	if err != nil || list[0].summary.Load().Extents.file == nil {
 		t.Errorf("the extents of a segment to install are not in a file: %v", err)
+	}
+}
+
+// TestExtentsLeaveRoomForAStart: the active segment and the raft log are opened after the files of the index are made.
+func TestExtentsLeaveRoomForAStart(t *testing.T) {
+	s, m := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}).extents, wideSummary()
+	s.spare = math.MaxInt64
+	if s.keep(m); m.Extents.file != nil || m.Extents.Len() != 100 {
+		t.Error("the index has taken the last room")
 	}
 }
