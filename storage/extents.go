@@ -66,6 +66,25 @@ func (x Extents) All() iter.Seq[Extent] {
 	}
 }
 
+// Of yields those of some partitions, which must be in order. It walks the shorter of the two lists.
+func (x Extents) Of(ids []topic.PartitionID) iter.Seq[Extent] {
+	return func(yield func(Extent) bool) {
+		if len(ids) > x.Len() {
+			for e := range x.All() {
+				if _, ok := slices.BinarySearch(ids, e.Partition); ok && !yield(e) {
+					return
+				}
+			}
+			return
+		}
+		for _, id := range ids {
+			if e, ok := x.Find(id); ok && !yield(e) {
+				return
+			}
+		}
+	}
+}
+
 func (x Extents) contains(match func(Extent) bool) bool {
 	for e := range x.All() {
 		if match(e) {

@@ -5,6 +5,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -45,5 +46,14 @@ func TestExtentsLeaveRoomForAStart(t *testing.T) {
 	s.spare = math.MaxInt64
 	if s.keep(m); m.Extents.file != nil || m.Extents.Len() != 100 {
 		t.Error("the index has taken the last room")
+	}
+}
+
+func TestExtentsOfSomePartitions(t *testing.T) {
+	x := NewExtents(Extent{Partition: 2}, Extent{Partition: 4}, Extent{Partition: 6})
+	for _, ids := range [][]topic.PartitionID{{2, 3, 6}, {1, 2, 3, 6, 7}} {
+		if got := slices.Collect(x.Of(ids)); !slices.Equal(got, []Extent{{Partition: 2}, {Partition: 6}}) {
+			t.Errorf("%v: %v", ids, got)
+		}
 	}
 }

@@ -89,14 +89,11 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 
 // estimate does not count as unread the records that may not replace others yet, nor a partition whose pass fails.
 func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
-	view, nowMs := c.View(), c.NowMs()
+	view, nowMs, ids := c.View(), c.NowMs(), slices.Sorted(maps.Keys(c.partitions))
 	b.topics = map[topic.Name]*topicBacklog{}
 	for _, s := range segments {
-		for e := range s.Extents.All() {
+		for e := range s.Extents.Of(ids) {
 			p := c.partitions[e.Partition]
-			if p == nil {
-				continue
-			}
 			now, ok := view.Partition(p.ID)
 			if !ok {
 				continue

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sort"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -31,9 +32,10 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 	}
 	var errs []error
 	segments, _ := c.Log.Sealed()
+	ids := slices.Sorted(maps.Keys(pinned))
 	for _, sealed := range segments {
 		s, after := candidate{Sealed: sealed}, map[queueExtent]topic.Offset{}
-		for e := range sealed.Extents.All() {
+		for e := range sealed.Extents.Of(ids) {
 			needed, key := pinned[e.Partition], queueExtent{e.Partition, e.Next}
 			if needed == nil || e.Next <= needed[0].From {
 				continue
