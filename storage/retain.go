@@ -4,6 +4,7 @@ import (
 	"errors"
 	"iter"
 	"slices"
+	"sort"
 
 	"github.com/dgraph-io/badger/v4"
 
@@ -32,7 +33,7 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset
 	}
 	low, end := p.bounds()
 	_, sealed, unsealed := l.index.partition(id)
-	for e := range extentsIn(id, sealed, unsealed) {
+	for e := range extentsIn(id, withoutOld(sealed, id, beforeMs), unsealed) {
 		switch {
 		case e.Next <= low:
 		case e.LastMs < beforeMs:
@@ -45,6 +46,20 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset
 	}
 	_, first, _ := p.searchTail(beforeMs) // the remaining records are only in memory
 	return min(max(low, first), end), nil
+}
+
+// withoutOld drops the segments before the last one in which a partition has only records from before a time.
+func withoutOld(list []*segment, id topic.PartitionID, beforeMs int64) []*segment {
+	isYoung := func(from int) bool {
+		for e := range extentsIn(id, list[from:]) {
+			return e.LastMs >= beforeMs
+		}
+		return true
+	}
+	if isYoung(0) {
+		return list
+	}
+	return list[sort.Search(len(list), isYoung)-1:]
 }
 
 // LowOffsetBySize returns the low offset that keeps at most keep bytes of the newest batches. It always keeps the
@@ -118,6 +133,12 @@ func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
 	const all = 1 << 62
 	left, _ := p.newest(stored, all)
 	return bytes + all - left
+}
+
+// SealedBytes is the part of PartitionBytes that is in sealed segments.
+func (l *Log) SealedBytes(id topic.PartitionID) uint64 {
+	t, _, _ := l.index.partition(id)
+	return t.bytes
 }
 
 // DrainAppended returns the bytes that were appended to a partition since the last call. It is for one observer.

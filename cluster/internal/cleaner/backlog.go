@@ -89,23 +89,26 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 
 // estimate does not count as unread the records that may not replace others yet, nor a partition whose pass fails.
 func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
-	view, nowMs, ids := c.View(), c.NowMs(), slices.Sorted(maps.Keys(c.partitions))
+	view, nowMs := c.View(), c.NowMs()
 	b.topics = map[topic.Name]*topicBacklog{}
-	for _, s := range segments {
-		for e := range s.Extents.Of(ids) {
-			p := c.partitions[e.Partition]
-			now, ok := view.Partition(p.ID)
-			if !ok {
-				continue
-			}
-			t := b.topics[p.Topic]
-			if t == nil {
-				t = &topicBacklog{Topic: view.TopicByIncarnation(now.Incarnation), unread: map[*partition]float64{}}
-				b.topics[p.Topic] = t
-			}
-			t.all += float64(plan.Live(int64(e.Base), int64(e.Next), int64(now.Low), e.Bytes))
-			if !p.failed && e.LastMs <= view.ExpiryMs(nowMs, p.spec.MinAge) && e.Next <= view.Stable(p.ID) {
-				t.unread[p] += float64(plan.Live(int64(e.Base), int64(e.Next), int64(max(p.keysFrom, now.Low)), e.Bytes))
+	for _, p := range c.partitions {
+		now, ok := view.Partition(p.ID)
+		if !ok {
+			continue
+		}
+		t := b.topics[p.Topic]
+		if t == nil {
+			t = &topicBacklog{Topic: view.TopicByIncarnation(now.Incarnation), unread: map[*partition]float64{}}
+			b.topics[p.Topic] = t
+		}
+		t.all += float64(c.Log.SealedBytes(p.ID))
+		from := max(p.keysFrom, now.Low)
+		if p.failed || from >= now.Next {
+			continue
+		}
+		for _, e := range extentsOf(p, segments, from) {
+			if e.LastMs <= view.ExpiryMs(nowMs, p.spec.MinAge) && e.Next <= view.Stable(p.ID) {
+				t.unread[p] += float64(plan.Live(int64(e.Base), int64(e.Next), int64(from), e.Bytes))
 			}
 		}
 	}

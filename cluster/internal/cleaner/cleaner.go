@@ -20,6 +20,7 @@ type Log interface {
 	LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset, error)
 	// Sealed returns the sealed segments, oldest first, and whether they are all that the layout asks for.
 	Sealed() (list []storage.Sealed, complete bool)
+	SealedBytes(id topic.PartitionID) uint64
 	HasMerged(merges uint64) bool
 }
 

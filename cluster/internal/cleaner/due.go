@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -18,12 +19,18 @@ type extent struct {
 	segment uint64
 }
 
-func extentsOf(p *partition, segments []storage.Sealed) (list []extent) {
-	for _, s := range segments {
-		if e, ok := s.Extents.Find(p.ID); ok && e.Next > p.Low {
-			list = append(list, extent{e, s.ID.Last})
+// extentsOf returns the readable extents that reach an offset or lie after it, in order. It looks at no older segment.
+func extentsOf(p *partition, segments []storage.Sealed, from topic.Offset) (list []extent) {
+	for i := len(segments) - 1; i >= 0; i-- {
+		e, ok := segments[i].Extents.Find(p.ID)
+		if ok && e.Next > p.Low && e.Next >= from {
+			list = append(list, extent{e, segments[i].ID.Last})
+		}
+		if ok && e.Base < from {
+			break
 		}
 	}
+	slices.Reverse(list)
 	return list
 }
 
@@ -50,8 +57,8 @@ func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments 
 			continue
 		}
 		below, failed := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.CompactWithin)+1)
-		sealed := p.Low
-		if extents := extentsOf(p, segments); len(extents) > 0 {
+		sealed := p.keysFrom
+		if extents := extentsOf(p, segments, p.keysFrom); len(extents) > 0 {
 			sealed = extents[len(extents)-1].Next
 		}
 		p.overdueBelow, active, err = below, active || below > sealed, cmp.Or(err, failed)
@@ -71,23 +78,23 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 	if !tombstones && p.keysFrom == p.Next || p.Low < p.ForgottenBelow && !c.Log.HasMerged(p.ForgottenMerges) {
 		return nil
 	}
-	extents := extentsOf(p, segments)
-	if len(extents) == 0 || extents[len(extents)-1].Next < p.keysFrom { // a new leader may still be sealing
+	extents := extentsOf(p, segments, p.keysFrom)
+	if len(extents) == 0 { // a new leader may still be sealing
 		return nil
 	}
-	all := bytesFrom(extents, p.Low)
+	all := c.Log.SealedBytes(p.ID)
 	if tombstones && (c.Unpaced || c.reads.take(nowMs, all/readBytesPerMs)) {
-		return c.findTombstones(ctx, p, extents)
+		return c.findTombstones(ctx, p, extentsOf(p, segments, p.Low))
 	}
 	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAge)+1)
 	if end = min(end, extents[len(extents)-1].Next, view.Stable(p.ID)); err != nil || end <= p.keysFrom {
 		return err
 	}
 	unread := bytesFrom(extents, p.keysFrom)
-	doubled := unread-bytesFrom(extents, end) >= all-unread
+	doubled := unread-bytesFrom(extents, end) >= all-min(unread, all)
 	urgent := doubled || p.keysFrom < p.overdueBelow
 	if c.Unpaced || behind || urgent && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
-		return c.findReplaced(ctx, p, extents, end)
+		return c.findReplaced(ctx, p, extentsOf(p, segments, p.Low), end)
 	}
 	return nil
 }

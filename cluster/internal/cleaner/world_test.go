@@ -177,7 +177,7 @@ func (w *world) Sealed() (list []storage.Sealed, complete bool) {
 		s := storage.Sealed{ID: id, Bytes: uint64(len(w.sealed[i])) + w.padding}
 		if bs := w.batches(w.sealed[i]); len(bs) > 0 {
 			s.Extents = storage.NewExtents(storage.Extent{Partition: partitionID, Base: bs[0].BaseOffset,
-				Next: bs[len(bs)-1].End(),
+				Next:  bs[len(bs)-1].End(),
 				Bytes: uint64(len(w.sealed[i])), LastMs: bs[len(bs)-1].TimeMs})
 		}
 		list = append(list, s)
@@ -186,3 +186,13 @@ func (w *world) Sealed() (list []storage.Sealed, complete bool) {
 }
 
 func (w *world) HasMerged(uint64) bool { return true }
+
+func (w *world) SealedBytes(id topic.PartitionID) (bytes uint64) {
+	list, _ := w.Sealed()
+	for _, s := range list {
+		if e, ok := s.Extents.Find(id); ok {
+			bytes += plan.Live(int64(e.Base), int64(e.Next), int64(w.part().Low), e.Bytes)
+		}
+	}
+	return bytes
+}
