@@ -26,7 +26,7 @@ func DefaultLimits() Limits {
 		BatchBytes:    1 << 20,
 		RecordBytes:   1 << 20,
 		KeyBytes:      32 << 10,
-		HeaderBytes:   64 << 10,
+		HeaderBytes:   1 << 20,
 		HeaderCount:   1024,
 		BatchRecords:  65535,
 		WindowBytes:   8 << 20,

@@ -20,7 +20,7 @@ func DefaultLimits() Limits {
 	return Limits{
 		RecordBytes: 1 << 20,
 		KeyBytes:    32 << 10,
-		HeaderBytes: 64 << 10,
+		HeaderBytes: 1 << 20,
 		HeaderCount: 1024,
 		Records:     65535,
 		Bytes:       1 << 20,
