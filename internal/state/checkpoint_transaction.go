@@ -25,6 +25,7 @@ func (t *Transaction) item(f *codec.Fields) {
 	codec.UintMax(f, &t.ChangedMs, timeMsMax)
 	codec.Uint(f, &t.ChangedIndex)
 	f.Bool(&t.retired)
+	f.Bool(&t.spoiled)
 }
 
 func transactionPartItem(at *Position) itemFields {

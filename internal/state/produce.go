@@ -11,7 +11,8 @@ import (
 // Produce appends one batch of a Kafka producer, whose sequences wrap at 2^31. The batch may be stored in several
 // parts, the Batches of Publish. The first part has partition, epoch and sequence. A zero Producer has no sequence.
 //
-// The Result has Offset and TimeMs. StatusConflict means that the producer is unknown and must start again at 0.
+// The Result has Offset and TimeMs. StatusConflict means that the sequences of an open transaction are forgotten; it
+// can then only be aborted.
 type Produce struct {
 	// Oldest says that the producer has no earlier batch for this partition that may still come. Only then may a
 	// producer that was forgotten continue at any sequence.
@@ -93,6 +94,9 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 		refusal = m.advanceSequence(&c, part, &whole, joined == nil)
 	}
 	if refusal != nil {
+		if refusal.Status == StatusConflict && c.Transaction != nil {
+			m.spoil(c.Transaction)
+		}
 		return refusal.result(part, 0), nil
 	}
 	if joined != nil {
@@ -114,20 +118,16 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 	p := m.producers.byKey[key]
 	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
-	inherited := m.next.inherited(part.id, w)
-	if inherited && c.Transaction == nil && c.Oldest && w != nil && w.skips(b) {
+	if c.Transaction == nil && c.Oldest && w != nil && w.skips(b) && m.next.inherited(part.id, w) {
 		m.producers.dropWindow(p, w) // the batches in between were lost, and librdkafka ends if it learns of a gap
 		w = nil
 	}
 	switch {
-	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && (follows || w == nil && c.Oldest && b.Sequence != 0):
+	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && follows:
 		// A gap or a repeat would go unnoticed, and be committed.
 		refusal = &BatchResult{Status: StatusConflict, Text: "the sequences of this producer are forgotten; abort"}
 	case w != nil || !c.Oldest:
 		refusal = w.check(b)
-	case b.Sequence != 0 && part.next == 0 && !inherited:
-		refusal = &BatchResult{Status: StatusConflict,
-			Text: fmt.Sprintf("sequence %d, but the partition is new; start again at 0", b.Sequence)}
 	}
 	if refusal != nil {
 		return refusal
@@ -142,13 +142,12 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 }
 
 // inherited reports whether the last recovery has taken over a partition, and the window has got no batch since then.
-// w may be nil.
 func (v *View) inherited(id topic.PartitionID, w *window) bool {
 	if len(v.ancestors) == 0 {
 		return false
 	}
 	end, had := v.ancestors[len(v.ancestors)-1].End(id)
-	return had && (w == nil || w.batches[len(w.batches)-1].offset < end)
+	return had && w.batches[len(w.batches)-1].offset < end
 }
 
 // skips reports whether b comes after batches that the window has not seen.

@@ -30,7 +30,6 @@ func TestProduce(t *testing.T) {
 		offset topic.Offset
 	}{
 		{"no partition", produce(a+1, true, 0, 1), state.StatusNotFound, 0},
-		{"a new partition", produce(a, true, 5, 1), state.StatusConflict, 0},
 		{"another producer", publish(a, "p", 9, 0, 0, 1), state.StatusOK, 0},
 		{"behind a batch that may come", produce(a, false, 5, 1), state.StatusSequence, 0},
 		{"anywhere", produce(a, true, math.MaxInt32, 1), state.StatusOK, 1},

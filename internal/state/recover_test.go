@@ -92,7 +92,6 @@ func TestProducersMaySkipTheLostTailOnce(t *testing.T) {
 		{"its repeat", produce(a, true, 50, 1), state.StatusDuplicate},
 		{"a second gap", produce(a, true, 60, 1), state.StatusSequence},
 		{"all its batches are lost", produce(empty, true, 50, 1), state.StatusOK},
-		{"a new partition", produce(l.create("new", 1)[0], true, 50, 1), state.StatusConflict},
 	} {
 		if r := l.apply(c.cmd)[0]; r.Status != c.status {
 			t.Fatalf("%s: %+v", c.name, r)

@@ -69,6 +69,8 @@ type Transaction struct {
 
 	// retired says that a recovery may have lost what its producer did last. Only a new producer can use the id.
 	retired bool
+	// spoiled says that a batch of the open transaction was refused for good. Not every client aborts then.
+	spoiled bool
 
 	before ProducerEpoch // the same instance, if it may not have learnt of its new epoch yet
 	parts  btree[topic.PartitionID, Position]

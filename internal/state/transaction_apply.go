@@ -129,7 +129,7 @@ func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transac
 	}
 	at, added := old.parts.get(part.id)
 	switch {
-	case !added && !c.Adds:
+	case !added && !c.Adds && !m.hasLostPartition(old): // its topic may have been created again
 		return nil, noTransaction("partition %d of topic %s was not added to the open transaction of %q", part.index,
 			part.name, old.ID)
 	case !added || at.Offset == NoRecords:
@@ -138,6 +138,25 @@ func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transac
 		r, _ = m.roomToGrow(old, changed)
 	}
 	return changed, r
+}
+
+// hasLostPartition reports whether a topic of an open transaction was deleted.
+func (m *Machine) hasLostPartition(t *Transaction) bool {
+	for at := range t.Partitions() {
+		if m.parts[at.Partition] == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// spoil keeps the open transaction of a producer from being committed.
+func (m *Machine) spoil(ref *TransactionRef) {
+	if old, _ := m.transactionOf(ref); old != nil && old.Phase == TransactionOpen {
+		t := m.opened(old, &ref.By)
+		t.spoiled = true
+		m.setTransaction(t)
+	}
 }
 
 func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
@@ -185,6 +204,8 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	switch {
 	case old == nil:
 		return r
+	case old.spoiled && c.Commit:
+		return noTransaction("a batch of the transaction of %q was refused, because its sequences are forgotten; abort", c.ID)
 	case old.Phase == TransactionOpen, c.NewEpoch && !c.Commit: // its first batch may still come, and must be fenced
 	case old.Phase == outcome && !c.NewEpoch:
 		return Result{Transaction: old}

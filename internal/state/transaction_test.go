@@ -213,9 +213,10 @@ func TestForgottenSequencesEndATransaction(t *testing.T) {
 	l.apply(publish(id, "x", 1, 0, 0, 1))
 	l.is(l.apply(first)[0].Status, state.StatusConflict)
 	l.is(p.produce(id), state.StatusConflict)
+	l.restart(state.Limits{PrincipalProducers: 1})
+	l.is(p.end(true), state.StatusNoTransaction)
 	l.is(p.end(false), state.StatusOK)
-	l.is(p.produce(id), state.StatusConflict)
-	l.is(p.init()|p.produce(id), state.StatusOK)
+	l.is(p.produce(id)|p.end(true), state.StatusOK) // between transactions it goes on, as on Kafka
 }
 
 func TestEpochsRunOut(t *testing.T) {

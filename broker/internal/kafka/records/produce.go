@@ -174,7 +174,7 @@ func (o outcome) fill() {
 	if a.BaseOffset = o.offset; o.err != nil {
 		a.BaseOffset, a.ErrorCode, a.ErrorMessage = -1, produceCode(o.err), api.Text(o.err)
 	}
-	if a.ErrorCode == api.UnknownProducerID { // the partition is new; with -1, Java would retry for ever
+	if a.ErrorCode == api.UnknownProducerID { // with -1, Java would retry for ever
 		a.LogStartOffset = 0
 	}
 }

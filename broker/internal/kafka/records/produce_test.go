@@ -35,9 +35,8 @@ func TestProduce(t *testing.T) {
 		code   int16
 		offset int64
 	}{
-		{"a new partition starts at 0", numbered(9, 7, two...), api.UnknownProducerID, -1},
-		{"no producer", plain(two...), 0, 0},
-		{"no producer again", plain(two...), 0, 2},
+		{"the topic was created again", numbered(9, 7, two...), 0, 0},
+		{"no producer", plain(two...), 0, 2},
 		{"first", numbered(0, 0, two...), 0, 4},
 		{"a gap", numbered(0, 4, two...), api.OutOfOrderSequenceNumber, -1},
 		{"second", numbered(0, 2, two...), 0, 6},
@@ -63,8 +62,7 @@ func TestProduce(t *testing.T) {
 		{"its repeat", grown, 0, 18},
 	} {
 		a := produce(k, "t", step.raw)
-		if a.ErrorCode != step.code || a.BaseOffset != step.offset || a.ErrorCode != 0 && a.ErrorMessage == nil ||
-			a.ErrorCode == api.UnknownProducerID && a.LogStartOffset != 0 {
+		if a.ErrorCode != step.code || a.BaseOffset != step.offset || a.ErrorCode != 0 && a.ErrorMessage == nil {
 			t.Errorf("%s: %+v, want code %d and offset %d", step.name, a, step.code, step.offset)
 		}
 	}
