@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 )
@@ -31,6 +32,7 @@ func (l Info) Remote() peer.Node {
 type Source struct {
 	mu      sync.Mutex
 	current Info          // Guarded by mu.
+	led     time.Time     // Guarded by mu. When this node last stopped leading, or first heard of a leader.
 	changed chan struct{} // Guarded by mu. Closed at the next change; nil = nobody watches.
 }
 
@@ -42,7 +44,17 @@ func (s *Source) Set(l Info) {
 		close(s.changed)
 		s.changed = nil
 	}
+	if s.current.Self || s.led.IsZero() {
+		s.led = time.Now()
+	}
 	s.current = l
+}
+
+// MayHaveLed reports whether this node leads or has led within a time. After a start it assumes so.
+func (s *Source) MayHaveLed(within time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current.Self || time.Since(s.led) < within
 }
 
 // Get returns the leader. It never waits.

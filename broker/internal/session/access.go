@@ -1,6 +1,8 @@
 package session
 
 import (
+	"time"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -158,6 +160,11 @@ func (a *Access) Epoch() state.Epoch { return a.caller.Node.Replica.View().Epoch
 func (a *Access) Nodes() (self, leader string) {
 	leader, _ = a.caller.Node.Replica.Leader()
 	return a.caller.Node.ID, leader
+}
+
+// MayHaveLed is leader.Source.MayHaveLed.
+func (a *Access) MayHaveLed(within time.Duration) bool {
+	return a.caller.Node.Replica.Leadership().MayHaveLed(within)
 }
 
 // NodeCount is the number of nodes in the cluster, without standbys.

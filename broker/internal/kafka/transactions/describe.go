@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,6 +19,7 @@ var states = []string{state.TransactionEmpty: "Empty", state.TransactionOpen: "O
 	"PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"}
 
 // listTransactions is linearizable. Clients ask every broker and join the answers, so only the leader lists anything.
+// It goes on for the time of a client's call after it has lost the lead, or each node could be asked while it follows.
 func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransactionsRequest,
 	a *kmsg.ListTransactionsResponse) {
 	c := r.Caller()
@@ -31,7 +33,7 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 			a.UnknownStateFilters = append(a.UnknownStateFilters, name)
 		}
 	}
-	if self, leader := c.Nodes(); self != leader {
+	if !c.MayHaveLed(time.Minute) {
 		return
 	}
 	slices.Sort(q.ProducerIDFilters)

@@ -456,3 +456,38 @@ func TestOperatorsSeeAndAbortTransactions(t *testing.T) {
 		want(t, list(""), "")
 	})
 }
+
+func TestTransactionGoesOnInATopicThatWasCreatedAgain(t *testing.T) {
+	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
+		p := w.producer("app", "p")
+		p.Old = true
+		want(t, p.Add("a")|p.Produce("a", "deleted")|p.End(true)|p.Add("a"), 0)
+		want(t, w.native.Topics().Delete(t.Context(), "a"), nil)
+		_, err := w.native.Topics().Create(t.Context(), "a", client.TopicSpec{})
+		want(t, err, nil)
+		want(t, p.Produce("a", "committed-1")|p.End(true), 0)
+		w.wantRead("a", "0=committed-1 ", 2)
+	})
+}
+
+// TestListsAreCompleteWhileTheLeaderChanges: a client may ask each node while it follows.
+func TestListsAreCompleteWhileTheLeaderChanges(t *testing.T) {
+	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
+		w.producer("app", "p")
+		listed := func(nodes ...*brokertest.Node) (count int) {
+			for _, n := range nodes {
+				a := kafkatest.Do[*kmsg.ListTransactionsResponse](kafkatest.Dial(t, n, "app"),
+					kmsg.NewPtrListTransactionsRequest())
+				want(t, a.ErrorCode, 0)
+				count += len(a.TransactionStates)
+			}
+			return count
+		}
+		tick.Pause(t.Context(), 2*time.Minute)
+		first := w.Leader()
+		want(t, listed(w.Followers()...), 0)
+		first.Replica.TransferLeadership(t.Context())
+		want(t, w.AwaitLeader() != first, true)
+		want(t, listed(first), 1)
+	})
+}
