@@ -149,7 +149,7 @@ func TestRetentionWithLongPublishers(t *testing.T) {
 	}
 	flush(t, l)
 	low, err := l.LowOffsetBySize(1, keep)
-	if kept := int(count-low) * len(raw); err != nil || kept < keep-300<<10 || kept > keep+50<<10 {
+	if kept := int(count-low) * len(raw); err != nil || kept < keep-50<<10 || kept > keep+300<<10 {
 		t.Errorf("%d bytes are kept, the limit is %d: %v", kept, keep, err)
 	}
 }

@@ -62,8 +62,8 @@ func withoutOld(list []*segment, id topic.PartitionID, beforeMs int64) []*segmen
 	return list[sort.Search(len(list), isYoung)-1:]
 }
 
-// LowOffsetBySize returns the low offset that keeps at most keep bytes of the newest batches. It always keeps the
-// newest value, so the limit is exact to about one value of 256 KiB. Short batches count in full.
+// LowOffsetBySize returns the low offset that keeps at least keep bytes of the newest batches, as Kafka does, and at
+// most one value of about 256 KiB more. Short batches count in full, by an estimate. keep must not be 0.
 func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, error) {
 	p := l.part(id)
 	if p == nil {
@@ -80,7 +80,7 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 		return min(at, end), nil
 	}
 	within := func(s *segment, e Extent, keep uint64) (topic.Offset, error) {
-		at, err := l.boundary(p, s, boundaryQuery{s.ID, e, keep, end})
+		at, err := l.boundary(p, s, boundaryQuery{s.ID, e, keep})
 		return max(low, at), err
 	}
 	for _, s := range slices.Backward(unsealed) {
@@ -159,27 +159,22 @@ func (p *part) bounds() (low, end topic.Offset) {
 }
 
 // newest subtracts the sizes of the tail's batches from keep, from the newest down to offset stored. If keep is
-// insufficient, left is 0, and at is the oldest batch that still fits.
+// used up, left is 0, and at is the batch that does so.
 func (p *part) newest(stored topic.Offset, keep uint64) (left uint64, at topic.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left, at = keep, p.end
-	for i := len(p.tail) - 1; i >= 0 && p.tail[i].Base >= stored; i-- {
-		size := uint64(len(p.tail[i].Raw))
-		if size > left && i < len(p.tail)-1 {
-			return 0, at
-		}
-		left, at = left-min(size, left), p.tail[i].Base
+	for i := len(p.tail) - 1; i >= 0 && p.tail[i].Base >= stored && left > 0; i-- {
+		left, at = left-min(uint64(len(p.tail[i].Raw)), left), p.tail[i].Base
 	}
 	return left, at
 }
 
-// boundaryQuery asks for the offset in an extent from which on it has at most keep bytes.
+// boundaryQuery asks for the offset in an extent from which on it has at least keep bytes.
 type boundaryQuery struct {
 	segment plan.ID
 	extent  Extent
 	keep    uint64
-	end     topic.Offset // of the partition
 }
 
 type boundaryAnswer struct {
@@ -192,7 +187,7 @@ func (l *Log) boundary(p *part, s *segment, q boundaryQuery) (at topic.Offset, e
 	if last := p.boundary.Load(); last != nil && last.boundaryQuery == q {
 		return last.at, nil
 	}
-	e, keep, end := q.extent, q.keep, q.end
+	e, keep := q.extent, q.keep
 	db, err := s.enter()
 	if errors.Is(err, errGone) {
 		return 0, nil // it was merged in the meantime; the next call finds the new segment
@@ -205,13 +200,8 @@ func (l *Log) boundary(p *part, s *segment, q boundaryQuery) (at topic.Offset, e
 	err = s.view(db, func(txn *badger.Txn) error {
 		it := txn.NewIterator(badger.IteratorOptions{Reverse: true, Prefix: key(e.Partition, 0)[:8]})
 		defer it.Close()
-		for it.Seek(key(e.Partition, e.Next)); it.Valid(); it.Next() {
-			size := fullBytes(it.Item())
-			newest := at == e.Next && e.Next == end
-			if size > keep && !newest {
-				return nil
-			}
-			keep, at = keep-min(size, keep), baseOf(it.Item().Key())
+		for it.Seek(key(e.Partition, e.Next)); it.Valid() && keep > 0; it.Next() {
+			keep, at = keep-min(fullBytes(it.Item()), keep), baseOf(it.Item().Key())
 		}
 		return nil
 	})

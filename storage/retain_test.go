@@ -230,7 +230,7 @@ func TestLows(t *testing.T) {
 		if got, err := l.LowOffsetByAge(1, before); err != nil || got != max(want, low) {
 			t.Fatalf("seed %d: age %d: low %d, want %d; %v", seed, before, got, max(want, low), err)
 		}
-		keep := uint64(r.IntN(40_000))
+		keep := uint64(1 + r.IntN(40_000))
 		got, err := l.LowOffsetBySize(1, keep)
 		if err != nil {
 			t.Fatal(err)
@@ -245,7 +245,7 @@ func TestLows(t *testing.T) {
 				readable += uint64(len(b.Raw))
 			}
 		}
-		if kept > keep+value || kept+value < min(keep, readable) {
+		if kept > keep+value || kept < min(keep, readable)*97/100 { // sizes of short batches are estimates
 			t.Fatalf("seed %d: keep %d of %d bytes: low %d keeps %d", seed, keep, readable, got, kept)
 		}
 		if len(all) > 0 && got >= l.NextOffset(1) && low < l.NextOffset(1) {
