@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
@@ -130,5 +131,24 @@ func TestStaleAuthorityWithLeader(t *testing.T) {
 		for id := range victims {
 			s.Nodes[id].Dial(t, "orders")
 		}
+	})
+}
+
+// TestAbandonedChangeIsNotMadeLater: it would undo what the client has done meanwhile on another node.
+func TestAbandonedChangeIsNotMadeLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true})
+		leader, alone, other := s.AwaitLeader(), s.Followers()[0], s.Followers()[1]
+		admin := alone.Dial(t, "admin")
+		mustSucceed(t, admin, &protocol.TopicCreate{Name: "t"})
+		s.Stop(other.ID)
+		s.Kill(leader.ID)
+		time.Sleep(3 * time.Second)
+		admin.Send(&protocol.TopicDelete{Name: "t"})
+		synctest.Wait()
+		admin.Close()
+		s.Start(leader.ID, other.ID)
+		time.Sleep(10 * time.Second)
+		mustSucceed(t, alone.Dial(t, "admin"), &protocol.TopicGet{Name: "t"})
 	})
 }

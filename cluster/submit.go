@@ -45,9 +45,14 @@ func (g *Replica) Propose(cmd []byte, done Done) {
 	g.queue.Propose(cmd, done)
 }
 
-// SubmitAndWait submits a command and waits for its answer. When ctx ends first the outcome is unknown.
+// SubmitAndWait submits a command and waits for its answer. When ctx ends first the outcome is unknown, and
+// a command that has not left this node yet is dropped: it could undo what its client does next, on another node.
 func (g *Replica) SubmitAndWait(ctx context.Context, auth AuthVersion, cmd []byte) (state.Result, uint64, error) {
-	return propose.AwaitReply(ctx, func(done Done) { g.Submit(auth, cmd, done) })
+	r, index, err := propose.AwaitReply(ctx, func(done Done) { g.Submit(auth, cmd, done) })
+	if err != nil && ctx.Err() != nil {
+		g.queue.Withdraw(cmd, ctx.Err())
+	}
+	return r, index, err
 }
 
 // certainTimeout is how long Refuses waits for the leader.

@@ -111,7 +111,9 @@ func From(log *slog.Logger, err error) *Error {
 		syntax  *topic.SyntaxError
 	)
 	switch {
-	case errors.As(err, &known):
+	case errors.As(err, &known) && errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown: // the session has ended
+		return known.WithOutcome(protocol.OutcomeUnknown)
+	case known != nil:
 		return known
 	case errors.As(err, &outcome):
 		return fromOutcome(outcome)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -24,5 +25,14 @@ func TestErrorNeverChanges(t *testing.T) {
 	shared.WithPart(1, 2)
 	if *shared != before {
 		t.Errorf("got %+v, want %+v", *shared, before)
+	}
+}
+
+// TestEndOfASessionHidesNoUnknownOutcome: the audit log must say that the change may have been made.
+func TestEndOfASessionHidesNoUnknownOutcome(t *testing.T) {
+	ended := request.New(protocol.CodeNoQuorum, "no quorum")
+	fail := request.From(nil, &cluster.OutcomeError{Outcome: cluster.Unknown, Err: ended})
+	if fail.Code() != protocol.CodeNoQuorum || fail.Outcome() != protocol.OutcomeUnknown {
+		t.Errorf("got %v with the outcome %v", fail, fail.Outcome())
 	}
 }

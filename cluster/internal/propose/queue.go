@@ -204,6 +204,11 @@ func (q *Queue) reject(why error, which func(*command) bool) {
 // RejectWaiting rejects the commands that have not left.
 func (q *Queue) RejectWaiting(why error) { q.reject(why, func(*command) bool { return true }) }
 
+// Withdraw rejects the command that was submitted in this very slice, unless it has left.
+func (q *Queue) Withdraw(cmd []byte, why error) {
+	q.reject(why, func(c *command) bool { return len(cmd) > 0 && len(c.data) > 0 && &c.data[0] == &cmd[0] })
+}
+
 // Close rejects new commands from now on.
 func (q *Queue) Close() {
 	q.mu.Lock()
