@@ -153,7 +153,7 @@ func TestPublishLimits(t *testing.T) {
 		for name, r := range map[string]client.Record{
 			"body":        {Body: []byte(big)},
 			"key":         {Key: make([]byte, 32<<10+1)},
-			"headers":     {Headers: client.Headers{{Name: "a", Value: []byte(big[:70_000])}}},
+			"headers":     {Headers: client.Headers{{Name: "a", Value: []byte(big)}}},
 			"not UTF-8":   {Headers: client.Headers{{Name: "\xff"}}},
 			"negative":    {TTL: -1},
 			"nanoseconds": {TTL: 1},
