@@ -65,7 +65,7 @@ func TestConnectionsHaveSharesAndAReserve(t *testing.T) {
 			}
 		}
 		var got []int
-		for _, name := range strings.Fields("stranger1 stranger2 tenant0 tenant1 tenant2 tenant3 tenant4 tenant5 admin") {
+		for name := range strings.FieldsSeq("stranger1 stranger2 tenant0 tenant1 tenant2 tenant3 tenant4 tenant5 admin") {
 			got = append(got, greedy(name))
 		}
 		if want := []int{5, 0, 43, 8, 4, 2, 1, 1, 16}; !slices.Equal(got, want) {
