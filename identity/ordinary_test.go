@@ -207,8 +207,10 @@ func TestNodesWithServerCertificates(t *testing.T) {
 
 func TestBundleOfTheSystem(t *testing.T) {
 	text, err := os.ReadFile("/etc/ssl/certs/ca-certificates.crt")
-	if err != nil {
-		t.Skip(err)
+	if os.IsNotExist(err) {
+		t.Skip("it needs Debian's bundle of roots; install the package ca-certificates")
+	} else if err != nil {
+		t.Fatal(err)
 	}
 	roots, err := identity.ParseCertificates("bundle", text)
 	if want := strings.Count(string(text), "BEGIN CERTIFICATE"); err != nil || len(roots) != want {
