@@ -1,7 +1,7 @@
 package request
 
 // Keeps says what a request of a client can make a node keep. Each row in the tables of requests declares it, in all
-// three protocols. TestNoTenantExhaustsANode checks that, and that the limits of docs/limits.md hold for each.
+// three protocols. TestNoTenantExhaustsANode repeats each row, and checks its KeepsLog and KeepsAudit.
 type Keeps uint8
 
 // What a node keeps.
