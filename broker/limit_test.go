@@ -190,7 +190,7 @@ func TestO05InFlight(t *testing.T) {
 // TestP09RecordLimits publishes records at and just beyond each limit.
 func TestP09RecordLimits(t *testing.T) {
 	n := limited(t, func(l *session.Limits) {
-		l.RecordBytes, l.BatchBytes, l.KeyBytes, l.HeaderBytes, l.HeaderCount = 4000, 8000, 10, 20, 2
+		l.RecordBytes, l.BatchBytes = 4000, 8000
 	})
 	r := n.Dial(t, "c")
 	sequence := uint64(0)
@@ -212,17 +212,10 @@ func TestP09RecordLimits(t *testing.T) {
 		what    string // "" = accepted
 		key     string // of the limit
 	}{
-		"key at":     {[]batch.Record{{Key: body(10)}}, "", ""},
-		"key beyond": {[]batch.Record{{Key: body(11)}}, "key bytes", "key_bytes"},
-		"headers at": {[]batch.Record{
-			{Headers: batch.Headers{{Name: "aaaaa", Value: []byte("bbbbb")}, {Name: "ccccc", Value: []byte("ddddd")}}}}, "", ""},
-		"header bytes": {[]batch.Record{
-			{Headers: batch.Headers{{Name: "aaaaa", Value: []byte("bbbbb")}, {Name: "ccccc", Value: []byte("dddddd")}}}},
-			"header bytes", "header_bytes"},
-		"header count": {[]batch.Record{{Headers: batch.Headers{{Name: "a"}, {Name: "b"}, {Name: "c"}}}}, "headers",
-			"header_count"},
-		"record at":     {[]batch.Record{{Body: body(4000 - 1 - 1 - 1 - 3 - 1)}}, "", ""},
-		"record beyond": {[]batch.Record{{Body: body(4000 - 1 - 1 - 1 - 3)}}, "record bytes", "record_bytes"},
+		"headers at":     {[]batch.Record{{Headers: make(batch.Headers, 1024)}}, "", ""},
+		"headers beyond": {[]batch.Record{{Headers: make(batch.Headers, 1025)}}, "headers", "record_bytes"},
+		"record at":      {[]batch.Record{{Body: body(4000 - 1 - 1 - 1 - 3 - 1)}}, "", ""},
+		"record beyond":  {[]batch.Record{{Body: body(4000 - 1 - 1 - 1 - 3)}}, "record bytes", "record_bytes"},
 		"batch beyond": {[]batch.Record{{Body: body(3900)}, {Body: body(3900)}, {Body: body(300)}}, "batch bytes",
 			"batch_bytes"},
 	} {

@@ -379,7 +379,7 @@ var limitDifferences = []string{"publish much in one request", "compress records
 // TestProtocolsHaveTheSameLimits goes to each limit and one beyond it, in each protocol.
 func TestProtocolsHaveTheSameLimits(t *testing.T) {
 	l := session.DefaultLimits()
-	l.RecordBytes, l.BatchBytes, l.KeyBytes, l.HeaderBytes, l.HeaderCount = 1000, 4000, 10, 50, 3
+	l.RecordBytes, l.BatchBytes = 1000, 4000
 	l.Topics, l.Partitions = 4, 20
 	withAllPorts(t, brokertest.Options{Limits: l}, func(t *testing.T, n *brokertest.Node) {
 		raw, h, k := n.Dial(t, "a"), webtest.Dial(t, n, "a"), kafkatest.Dial(t, n, "a")
@@ -407,12 +407,9 @@ func TestProtocolsHaveTheSameLimits(t *testing.T) {
 		x := func(n int) []byte { return []byte(strings.Repeat("x", n)) }
 		overhead := len(batch.AppendRecord(nil, &batch.Record{Key: x(1), Body: x(500)})) - 500
 		for over, ok := range []bool{true, false} {
-			want, headers := [3]bool{ok, ok, ok}, batch.Headers{{Name: "a"}, {Name: "b"}, {Name: "c"}, {Name: "d"}}
+			want := [3]bool{ok, ok, ok}
 			publish("record_bytes", want, 1, batch.Record{Key: x(1), Body: x(l.RecordBytes - overhead + over)})
-			publish("key_bytes", want, 1, batch.Record{Key: x(l.KeyBytes + over)})
-			publish("header_count", want, 1, batch.Record{Headers: headers[:l.HeaderCount+over]})
-			publish("header_bytes", want, 1,
-				batch.Record{Headers: batch.Headers{{Name: "a", Value: x(l.HeaderBytes - 1 + over)}}})
+			publish("a large key", want, 1, batch.Record{Key: x(l.RecordBytes - overhead + over), Body: x(1)})
 			publish("reserved header", want, 1, batch.Record{Headers: batch.Headers{{Name: "WaxWing-"[:7+over] + "x"}}})
 		}
 		large := batch.Record{Key: x(1), Body: x(900)}

@@ -47,7 +47,7 @@ const firstBytesMax = 16 << 10
 // newFirstRecord returns nil if the record must wait for WELCOME.
 func newFirstRecord(ctx context.Context, name string, r batch.Record, opt PublishOption) *firstRecord {
 	const n = firstBytesMax
-	limits := batch.Limits{RecordBytes: n, KeyBytes: n, HeaderBytes: n, HeaderCount: n, Records: 1, Bytes: n}
+	limits := batch.Limits{RecordBytes: n, Records: 1, Bytes: n}
 	_, err := topic.ParseName(name)
 	if err != nil || checkRecord(name, &r, &limits) != nil || opt.atomic() || opt.partition >= protocol.PartitionHashed {
 		return nil

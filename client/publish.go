@@ -85,8 +85,6 @@ func checkLimits(op, name string, r *batch.Record, limits *batch.Limits) error {
 // recordLimits are the broker's limits in the terms of package batch.
 func recordLimits(l *protocol.Limits) batch.Limits {
 	return batch.Limits{
-		RecordBytes: int(min(l.RecordBytes, l.BatchBytes)), KeyBytes: int(l.KeyBytes),
-		HeaderBytes: int(l.HeaderBytes), HeaderCount: int(l.HeaderCount),
-		Records: int(l.BatchRecords), Bytes: int(l.BatchBytes),
+		RecordBytes: int(min(l.RecordBytes, l.BatchBytes)), Records: int(l.BatchRecords), Bytes: int(l.BatchBytes),
 	}
 }

@@ -19,12 +19,12 @@ type Headers = batch.Headers
 // PublishAsync returns, so the slices may be reused at once.
 type Record struct {
 	// Key chooses the partition: records of one key keep their order. Nil means no
-	// key; an empty key is a key. At most 32 KiB by default.
+	// key; an empty key is a key.
 	Key []byte
 	// Headers are sent with the body, at most 1,024 entries and 64 KiB by default.
 	Headers Headers
 	// Body is the payload, any bytes. Nil makes the record a tombstone, which says that its key was deleted; an empty
-	// body is []byte{}. A whole encoded record has at most 1 MiB by default.
+	// body is []byte{}. A whole encoded record has at most 8 MiB by default, and less on a node with little memory.
 	Body []byte
 	// TTL is how long after it was appended the record is still delivered, in steps of a millisecond. 0 means no limit.
 	// A dead letter keeps the value, but does not expire.

@@ -118,9 +118,6 @@ type Limits struct {
 	FrameBytes    uint64 // largest frame either side may send
 	BatchBytes    uint64 // largest record blob of one PUBLISH
 	RecordBytes   uint64 // largest encoded record
-	KeyBytes      uint64
-	HeaderBytes   uint64
-	HeaderCount   uint64
 	BatchRecords  uint64 // most records of one PUBLISH
 	WindowBytes   uint64 // most publish bytes in flight per connection before the broker stops reading
 	Subscriptions uint64 // per connection
@@ -130,9 +127,6 @@ func (m *Limits) fields(f *codec.Fields) {
 	codec.Uint(f, &m.FrameBytes)
 	codec.Uint(f, &m.BatchBytes)
 	codec.Uint(f, &m.RecordBytes)
-	codec.Uint(f, &m.KeyBytes)
-	codec.Uint(f, &m.HeaderBytes)
-	codec.Uint(f, &m.HeaderCount)
 	codec.Uint(f, &m.BatchRecords)
 	codec.Uint(f, &m.WindowBytes)
 	codec.Uint(f, &m.Subscriptions)

@@ -19,15 +19,12 @@ const CursorsMax = 10_000
 // HelloBytesMax limits the first frame of a connection, when the broker does not know the client yet.
 const HelloBytesMax = 8 << 10
 
-// DefaultLimits are the limits of a broker with the default configuration.
+// DefaultLimits are the limits of a broker with the default configuration and enough memory.
 func DefaultLimits() Limits {
 	return Limits{
-		FrameBytes:    1<<20 + frameSlack,
-		BatchBytes:    1 << 20,
-		RecordBytes:   1 << 20,
-		KeyBytes:      32 << 10,
-		HeaderBytes:   1 << 20,
-		HeaderCount:   1024,
+		FrameBytes:    8<<20 + frameSlack,
+		BatchBytes:    8 << 20,
+		RecordBytes:   8 << 20,
 		BatchRecords:  65535,
 		WindowBytes:   8 << 20,
 		Subscriptions: 256,

@@ -5,26 +5,21 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// The least memory of a node: a fixed part, and room for some of the largest batches in each queue.
-const (
-	memoryFixedBytes = 192 << 20
-	memoryBatches    = 64
-)
-
 // fitMemory lowers caches, queues and limits to their parts of Limits.MemoryBytes. docs/limits.md has the table.
 func (o *Options) fitMemory() error {
-	l := &o.Limits
-	all, entryBytes := l.MemoryBytes, max(l.BatchBytes, 1<<20)
+	o.Limits = o.Limits.Fitted()
+	l, all := &o.Limits, o.Limits.MemoryBytes
 	if all == 0 {
 		return nil
 	}
-	if least := memoryFixedBytes + memoryBatches*entryBytes; all < least {
+	if least := l.LeastMemory(); all < least {
 		return optionsError{fmt.Errorf("the node may use %v of memory, but needs %v with limits.batch_bytes of %v; "+
 			"raise the memory limit of its container or service, and node.memory_bytes if that is set",
 			units.Bytes(all), units.Bytes(least), units.Bytes(l.BatchBytes))}
@@ -36,7 +31,7 @@ func (o *Options) fitMemory() error {
 	s.MappedBytes = min(storage.MappedBytesDefault, 16*int64(all))
 	s.IndexBytes = min(storage.IndexBytesDefault, int64(all/32))
 	s.SealAtOnce = all < 1<<30
-	r.AppendEntries = min(cluster.AppendEntriesDefault, all/32/entryBytes)
+	r.AppendEntries = min(cluster.AppendEntriesDefault, all/32/session.UsualBatchBytes, all/16/l.BatchBytes)
 	r.CleanerKeys = min(cluster.CleanerKeysDefault, all/1024)
 	l.Connections = min(l.Connections, all/(256<<10))
 	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, all/(512<<10))

@@ -77,6 +77,7 @@ func (v *View) headItem(n *itemCounts) itemFields {
 		codec.Uint(f, &v.chain)
 		codec.UintMax(f, &v.epoch, math.MaxInt32)
 		f.Require(v.epoch >= FirstEpoch, codec.ErrRange)
+		codec.UintMax(f, &v.largestBatch, math.MaxInt32)
 		codec.List(f, &v.segmentChains, segmentChainsMax, codec.Uint[Chain])
 	}
 }

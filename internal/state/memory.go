@@ -47,15 +47,23 @@ func (v *View) Memory(node string) uint64 {
 	return 0
 }
 
-// fitLimits sets the limits for the next entry. They follow from the state alone, so no checkpoint has them.
-func (m *Machine) fitLimits() {
+// LeastMemory returns the memory of the smallest node, at most MemoryBytesFull.
+func (v *View) LeastMemory() uint64 {
 	least := uint64(MemoryBytesFull)
-	for _, c := range m.next.memories {
-		if member, _ := m.next.Member(c.Node); !member.Removed {
+	for _, c := range v.memories {
+		if member, _ := v.Member(c.Node); !member.Removed {
 			least = min(least, max(c.Bytes, memoryBytesMin))
 		}
 	}
-	l := m.ceilings
+	return least
+}
+
+// LargestBatch returns the bytes of the largest blob that was ever stored, unpacked.
+func (v *View) LargestBatch() int { return v.largestBatch }
+
+// fitLimits sets the limits for the next entry. They follow from the state alone, so no checkpoint has them.
+func (m *Machine) fitLimits() {
+	l, least := m.ceilings, m.next.LeastMemory()
 	if least < MemoryBytesFull {
 		for _, limit := range []*int{&l.Topics, &l.Partitions, &l.Producers, &l.Windows, &l.Batches, &l.IdempotentBatches,
 			&l.Groups, &l.Scheduled, &l.PrincipalScheduled, &l.GroupBytes, &l.PrincipalGroupBytes, &l.Transactions,

@@ -184,6 +184,7 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 		TimeMs:    meta.TimeMs,
 		Raw:       m.encode(meta, records),
 	})
+	m.next.largestBatch = max(m.next.largestBatch, batch.UnpackedLen(records))
 	part.next += topic.Offset(meta.Count)
 	m.next.nextOffsets.set(part.id, part.next)
 }

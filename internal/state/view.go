@@ -42,6 +42,7 @@ type View struct {
 	members         btree[string, Member]
 	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
 	memories        []SetMemory       // never changed in place
+	largestBatch    int
 	ticketNumber    uint64
 	nextGroup       GroupID
 	kafkaGroups     btree[topic.Name, *KafkaGroup]

@@ -93,7 +93,7 @@ func TestCompressionBombs(t *testing.T) {
 		"unknown codec":    {raw(t, "c102 00000010 00"), "codec 2"},
 		"compressed twice": {compress(t, compress(t, blobOf(batch.Record{Body: make([]byte, 64<<10)}))), "record 0"},
 		"large batch":      {says(16<<20, make([]byte, 1<<19)), "batch bytes"},
-		"large key":        {compress(t, blobOf(batch.Record{Key: make([]byte, 32<<10+1)})), "key bytes"},
+		"many headers":     {compress(t, blobOf(batch.Record{Headers: make(batch.Headers, 1<<17+1)})), "headers"},
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -36,9 +36,10 @@ func (h Headers) Values(name string) (values [][]byte) {
 
 // Keys returns each name once, in order.
 func (h Headers) Keys() (names []string) {
+	seen := map[string]bool{}
 	for i := range h {
-		if !slices.Contains(names, h[i].Name) {
-			names = append(names, h[i].Name)
+		if name := h[i].Name; !seen[name] {
+			names, seen[name] = append(names, name), true
 		}
 	}
 	return names

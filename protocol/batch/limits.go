@@ -8,24 +8,16 @@ import (
 // Limits are the limits that Scan checks.
 type Limits struct {
 	RecordBytes int // one encoded record
-	KeyBytes    int
-	HeaderBytes int // names and values of one record
-	HeaderCount int // of one record
 	Records     int // of one blob
 	Bytes       int // of one blob
 }
 
 // DefaultLimits are the limits of docs/design.md section 4.
-func DefaultLimits() Limits {
-	return Limits{
-		RecordBytes: 1 << 20,
-		KeyBytes:    32 << 10,
-		HeaderBytes: 1 << 20,
-		HeaderCount: 1024,
-		Records:     65535,
-		Bytes:       1 << 20,
-	}
-}
+func DefaultLimits() Limits { return Limits{RecordBytes: 8 << 20, Records: 65535, Bytes: 8 << 20} }
+
+// Headers is how many headers a record may have: one for every 64 bytes of the largest record, and at least 1,024. An
+// encoded header can have 2 bytes and a decoded one has 40, so a reader needs no more for them than for the record.
+func (l *Limits) Headers() int { return max(l.RecordBytes/64, 1024) }
 
 // LimitError reports a record or blob that exceeds a limit.
 type LimitError struct {

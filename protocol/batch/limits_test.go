@@ -13,7 +13,7 @@ import (
 )
 
 func small() batch.Limits {
-	return batch.Limits{RecordBytes: 100, KeyBytes: 8, HeaderBytes: 20, HeaderCount: 3, Records: 4, Bytes: 300}
+	return batch.Limits{RecordBytes: 100, Records: 4, Bytes: 300}
 }
 
 func headers(n, bytesEach int) (hs batch.Headers) {
@@ -31,12 +31,10 @@ func TestLimits(t *testing.T) {
 		name, what string
 		rs         []batch.Record
 	}{
-		{"key of 8", "", []batch.Record{{Key: make([]byte, 8)}}},
-		{"key of 9", "key bytes", []batch.Record{{Key: make([]byte, 9)}}},
-		{"3 headers", "", []batch.Record{{Headers: headers(3, 2)}}},
-		{"4 headers", "headers", []batch.Record{{Headers: headers(4, 2)}}},
-		{"20 header bytes", "", []batch.Record{{Headers: headers(2, 10)}}},
-		{"22 header bytes", "header bytes", []batch.Record{{Headers: headers(2, 11)}}},
+		{"key of 94", "", []batch.Record{{Key: make([]byte, 94)}}},
+		{"key of 95", "record bytes", []batch.Record{{Key: make([]byte, 95)}}},
+		{"18 headers", "", []batch.Record{{Headers: headers(18, 1)}}},
+		{"25 headers", "record bytes", []batch.Record{{Headers: headers(25, 1)}}},
 		{"record of 100", "", []batch.Record{body(94)}}, // array, nil, nil, bin8 head of 2, body, nil
 		{"record of 101", "record bytes", []batch.Record{body(95)}},
 		{"4 records", "", []batch.Record{body(1), body(1), body(1), body(1)}},

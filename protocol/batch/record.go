@@ -83,7 +83,7 @@ func ttlMs(d time.Duration) uint64 {
 
 // MaxRecordLen returns an upper bound of the encoded length of r, without encoding it.
 func MaxRecordLen(r *Record) int {
-	const heads = 1 + 5 + 3 + 5 + 9 + 9
+	const heads = 1 + 5 + 5 + 5 + 9 + 9
 	n := heads + len(r.Key) + len(r.Body)
 	for i := range r.Headers {
 		n += 10 + len(r.Headers[i].Name) + len(r.Headers[i].Value)
@@ -94,24 +94,16 @@ func MaxRecordLen(r *Record) int {
 // Check returns the first violation of lim as a *LimitError, or a *FormatError for a header name. Clients call it
 // before they queue a record.
 func Check(r *Record, lim *Limits) error {
-	switch {
-	case len(r.Key) > lim.KeyBytes:
-		return &LimitError{"key bytes", len(r.Key), lim.KeyBytes}
-	case len(r.Headers) > lim.HeaderCount:
-		return &LimitError{"headers", len(r.Headers), lim.HeaderCount}
+	if len(r.Headers) > lim.Headers() {
+		return &LimitError{"headers", len(r.Headers), lim.Headers()}
 	}
-	bytes := 0
 	for _, h := range r.Headers {
-		bytes += len(h.Name) + len(h.Value)
 		if !utf8.ValidString(h.Name) {
-			return &FormatError{fmt.Sprintf("header %q", h.Name), codec.ErrUTF8}
+			return &FormatError{fmt.Sprintf("header %.64q", h.Name), codec.ErrUTF8}
 		}
 		if isReserved(h.Name) {
 			return reservedError(h.Name)
 		}
-	}
-	if bytes > lim.HeaderBytes {
-		return &LimitError{"header bytes", bytes, lim.HeaderBytes}
 	}
 	if n := MaxRecordLen(r); n > lim.RecordBytes { // the bound can be a few bytes too high: compute the exact length
 		if n = len(AppendRecord(nil, r)); n > lim.RecordBytes {

@@ -69,10 +69,7 @@ func scanPlain(blob []byte, lim *Limits) (info Info, _ error) {
 func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 	start := c.Off()
 	timed := beginRecord(c)
-	if key := binOrNil(c); key != nil {
-		if len(key) > lim.KeyBytes {
-			return &LimitError{"key bytes", len(key), lim.KeyBytes}
-		}
+	if binOrNil(c) != nil {
 		info.Flags |= HasKeys
 		info.Keys++
 	}
@@ -115,19 +112,15 @@ func (info *Info) addTTL(c *codec.Cursor) {
 // scanHeaders checks a record's headers.
 func scanHeaders(c *codec.Cursor, lim *Limits) error {
 	n := beginHeaders(c)
-	if n > lim.HeaderCount {
-		return &LimitError{"headers", n, lim.HeaderCount}
+	if n > lim.Headers() {
+		return &LimitError{"headers", n, lim.Headers()}
 	}
-	bytes := 0
 	for range n {
 		name := c.Str(lim.Bytes)
 		if isReserved(name) {
 			return reservedError(string(name))
 		}
-		bytes += len(name) + len(binOrNil(c))
-	}
-	if bytes > lim.HeaderBytes {
-		return &LimitError{"header bytes", bytes, lim.HeaderBytes}
+		binOrNil(c)
 	}
 	return nil
 }

@@ -124,8 +124,7 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 	}
 	var info batch.Info
 	if err == nil {
-		info, err = batch.Scan(raw, batch.Limits{RecordBytes: len(raw), KeyBytes: len(raw), HeaderBytes: len(raw),
-			HeaderCount: len(raw), Records: 1, Bytes: len(raw)})
+		info, err = batch.Scan(raw, batch.Limits{RecordBytes: protocol.RecordBytesMax, Records: 1, Bytes: len(raw)})
 	}
 	if err != nil {
 		w.options.Logger.Error("a dead record is parked: it cannot be read", "group", w.group.Name, "topic", part.Topic,

@@ -133,7 +133,7 @@ func From(log *slog.Logger, err error) *Error {
 // recordLimits maps the names of limits in package batch to their configuration keys.
 var recordLimits = map[string]string{
 	"record bytes": "record_bytes", "batch bytes": "batch_bytes", "batch records": "batch_records",
-	"key bytes": "key_bytes", "header bytes": "header_bytes", "headers": "header_count",
+	"headers": "record_bytes",
 }
 
 // fromOutcome distinguishes commands that were rejected from those whose outcome is unknown.

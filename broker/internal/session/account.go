@@ -60,7 +60,7 @@ const accountsKept = 1024
 // NewAccounts makes the accounts of a node. r may be nil.
 func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
 	p := newPools(&l, r)
-	return &Accounts{limits: l, pools: p, strangers: Budget{max: 2 * l.FrameBytes(), pool: p.receiving},
+	return &Accounts{limits: l, pools: p, strangers: Budget{max: 2 * (UsualBatchBytes + frameSlack), pool: p.receiving},
 		byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
 }
 
@@ -100,7 +100,7 @@ func (s *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
 			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
 			creations: Budget{max: creationsMax}, unpacking: Budget{max: 1},
-			Unsent: newUnsent(int64(bytes), s.limits.BatchBytes, s.pools.unsent)}
+			Unsent: newUnsent(int64(bytes), min(s.limits.BatchBytes, UsualBatchBytes), s.pools.unsent)}
 		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
 		a.changes = rate.NewLimiter(rate.Limit(s.limits.ChangesPerDay)/(24*3600), s.limits.ChangesPerDay)
 		a.rates.Store(&rates{})

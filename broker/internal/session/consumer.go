@@ -152,13 +152,13 @@ func (k *consumer) runOnce() *request.Error {
 			registration.GiveBack(g.Range, 0)
 			return nil
 		}
-		buf := k.c.acquireBuffer(k.ctx)
+		buf, release := k.c.acquireBuffer(k.ctx)
 		if buf == nil {
 			k.putBack(g, registration)
 			return nil
 		}
 		fail = k.deliver(&g.Range, registration, buf)
-		k.c.releaseBuffer(buf)
+		release()
 		if fail != nil {
 			return fail
 		}

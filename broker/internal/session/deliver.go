@@ -52,12 +52,12 @@ func (s *subscription) runOnce() *request.Error {
 		if fail != nil {
 			return fail
 		}
-		buf := s.c.acquireBuffer(s.ctx)
+		buf, release := s.c.acquireBuffer(s.ctx)
 		if buf == nil {
 			return nil
 		}
 		served, fail := s.serve(buf)
-		s.c.releaseBuffer(buf)
+		release()
 		if !served || fail != nil {
 			return fail
 		}

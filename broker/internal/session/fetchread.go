@@ -17,9 +17,9 @@ var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // attempt gives each part an outcome. It reads records only if the budget has room, and reports whether it had.
 func (f *fetching) attempt() (hadRoom bool) {
-	buf := f.c.acquireBuffer(f.c.ctx)
+	buf, release := f.c.acquireBuffer(f.c.ctx)
 	if buf != nil {
-		defer f.c.releaseBuffer(buf)
+		defer release()
 	}
 	f.reader = f.c.NewReader(policy.Subscribe)
 	f.reader.uncommitted = f.Uncommitted

@@ -16,9 +16,6 @@ import (
 type Limits struct {
 	RecordBytes int // one encoded record
 	BatchBytes  int // the record blob of one PUBLISH
-	KeyBytes    int
-	HeaderBytes int // names and values of one record
-	HeaderCount int
 
 	Connections            int // of all clients together
 	ConnectionsPerIdentity int
@@ -44,9 +41,6 @@ func DefaultLimits() Limits {
 	return Limits{
 		RecordBytes:               b.RecordBytes,
 		BatchBytes:                b.Bytes,
-		KeyBytes:                  b.KeyBytes,
-		HeaderBytes:               b.HeaderBytes,
-		HeaderCount:               b.HeaderCount,
 		Connections:               10_000,
 		ConnectionsPerIdentity:    1_000,
 		ConnectsPerSecond:         1_000,
@@ -61,6 +55,38 @@ func DefaultLimits() Limits {
 		Topics:                    100_000,
 		Partitions:                200_000,
 	}
+}
+
+// UsualBatchBytes is the size of a batch that every node takes. What reserves memory before it knows a size begins
+// with it.
+const UsualBatchBytes = 1 << 20
+
+// The least memory of a node: a fixed part, and room for some of the largest batches in each queue.
+const (
+	memoryFixedBytes = 192 << 20
+	memoryBatches    = 64
+)
+
+// LeastMemory is the memory that a node with these limits needs.
+func (l *Limits) LeastMemory() int {
+	return memoryFixedBytes + memoryBatches*max(l.BatchBytes, UsualBatchBytes)
+}
+
+// batchBytesFor is the largest batch for a node with so much memory; 0 = enough.
+func batchBytesFor(memory int) int {
+	return max((cmp.Or(memory, math.MaxInt)-memoryFixedBytes)/memoryBatches, UsualBatchBytes)
+}
+
+// Fitted lowers the sizes of batches and records to what the other limits allow, where they have their defaults.
+func (l Limits) Fitted() Limits {
+	initial := batch.DefaultLimits()
+	if l.BatchBytes == initial.Bytes {
+		l.BatchBytes = min(l.BatchBytes, l.WindowBytes, batchBytesFor(l.MemoryBytes))
+	}
+	if l.RecordBytes == initial.RecordBytes {
+		l.RecordBytes = min(l.RecordBytes, l.BatchBytes)
+	}
+	return l
 }
 
 // LimitProblem describes an invalid limit.
@@ -87,9 +113,6 @@ func (l *Limits) Problems() []LimitProblem {
 	}{
 		{"record_bytes", l.RecordBytes, protocol.RecordBytesMax},
 		{"batch_bytes", l.BatchBytes, protocol.RecordBytesMax},
-		{"key_bytes", l.KeyBytes, 64 << 10},
-		{"header_bytes", l.HeaderBytes, 1 << 20},
-		{"header_count", l.HeaderCount, 1024},
 		{"connections", l.Connections, 1_000_000},
 		{"connections_per_identity", l.ConnectionsPerIdentity, 1_000_000},
 		{"connects_per_second", l.ConnectsPerSecond, 1_000_000},
@@ -109,6 +132,7 @@ func (l *Limits) Problems() []LimitProblem {
 				v.max)})
 		}
 	}
+	l = new(l.Fitted())
 	if l.BatchBytes < l.RecordBytes {
 		problems = append(problems, LimitProblem{"limits.batch_bytes",
 			fmt.Sprintf("%d is below limits.record_bytes (%d), but a batch must have space for one record",
@@ -128,7 +152,7 @@ const frameSlack = 64 << 10
 
 // FrameBytes is the largest frame: a maximal batch, or a control message.
 func (l *Limits) FrameBytes() int {
-	return max(l.BatchBytes, 1<<20) + frameSlack
+	return max(l.BatchBytes, UsualBatchBytes) + frameSlack
 }
 
 // RequestBytes is the largest request that the memory of the node allows, in any protocol.
@@ -136,9 +160,11 @@ func (l *Limits) RequestBytes() int { return cmp.Or(l.MemoryBytes/receivingPart,
 
 // Batch returns the limits of a record blob.
 func (l *Limits) Batch() batch.Limits {
-	return batch.Limits{RecordBytes: l.RecordBytes, KeyBytes: l.KeyBytes, HeaderBytes: l.HeaderBytes,
-		HeaderCount: l.HeaderCount, Records: recordsMax, Bytes: l.BatchBytes}
+	return batch.Limits{RecordBytes: l.RecordBytes, Records: recordsMax, Bytes: l.BatchBytes}
 }
+
+// Headers is how many headers a record may have.
+func (l *Limits) Headers() int { return new(l.Batch()).Headers() }
 
 // atomicBytes is what the parts of an atomic publish may hold together.
 func (l *Limits) atomicBytes() int {
@@ -153,7 +179,6 @@ const recordsMax = 65535
 func (l *Limits) Wire() protocol.Limits {
 	return protocol.Limits{
 		FrameBytes: uint64(l.FrameBytes()), BatchBytes: uint64(l.BatchBytes), RecordBytes: uint64(l.RecordBytes),
-		KeyBytes: uint64(l.KeyBytes), HeaderBytes: uint64(l.HeaderBytes), HeaderCount: uint64(l.HeaderCount),
 		BatchRecords: recordsMax, WindowBytes: uint64(l.WindowBytes), Subscriptions: uint64(l.Subscriptions),
 	}
 }

@@ -10,6 +10,16 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
+// batchLimits are those of the node, for records that the smallest node can hold: every node stores and delivers them.
+func (n *Node) batchLimits() batch.Limits {
+	l := n.Limits.Batch()
+	l.RecordBytes = min(l.RecordBytes, batchBytesFor(int(n.Replica.View().LeastMemory())))
+	return l
+}
+
+// BatchLimits returns the limits of the records that may be stored.
+func (a *Access) BatchLimits() batch.Limits { return a.caller.Node.batchLimits() }
+
 // checkMessageBytes applies a topic's max_message_bytes to a record, or to the batch of a Kafka producer.
 func checkMessageBytes(t *state.Topic, what string, bytes int) *request.Error {
 	if most := t.Spec.MaxMessageBytes; most > 0 && uint64(bytes) > most {
@@ -26,7 +36,7 @@ func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limit
 		return nil
 	}
 	limits.RecordBytes = int(most)
-	if e, ok := errors.AsType[*batch.LimitError](check(limits)); ok {
+	if e, ok := errors.AsType[*batch.LimitError](check(limits)); ok && e.Max == limits.RecordBytes {
 		return checkMessageBytes(t, "record", e.Got)
 	}
 	return nil

@@ -93,7 +93,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 
 // countedLimits are the labels of Metrics.Limits. A test compares them with docs/limits.md.
 var countedLimits = []string{
-	"record_bytes", "batch_bytes", "batch_records", "key_bytes", "header_bytes", "header_count", "frame_bytes",
+	"record_bytes", "batch_bytes", "batch_records", "frame_bytes",
 	"connections", "connections_per_identity", "connects_per_second", "failures_per_second", "write_timeout",
 	"in_flight_bytes", "requests", "requests_per_identity", "subscriptions", "partitions_per_subscription",
 	"partitions_per_identity", "leases_per_identity", "topics", "partitions", "groups", "group_bytes",

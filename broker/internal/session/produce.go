@@ -85,7 +85,8 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.
 		return fail
 	}
 	most := b.BytesMax
-	b.BytesMax = min(most, 4*c.Node.Limits.BatchBytes) // mostly enough, and it leaves room in the window
+	b.BytesMax = min(most, 4*min(c.Node.Limits.BatchBytes,
+		UsualBatchBytes)) // mostly enough, and it leaves room in the window
 	fail := b.propose(c, r, done)
 	if fail != nil && fail.Code() == protocol.CodeTooLarge && b.unpacked == b.BytesMax && b.BytesMax < most {
 		b.BytesMax = most

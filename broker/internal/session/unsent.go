@@ -16,27 +16,26 @@ var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // acquireBuffer waits for a free read slot and returns a buffer for a delivery. It returns nil if ctx has ended, the
 // outbox is full or the read quota is used up. The connection's subscriptions are then woken when there is space. The
-// caller must call releaseBuffer.
-func (c *Caller) acquireBuffer(ctx context.Context) *[]byte {
+// caller must call release if it gets a buffer.
+func (c *Caller) acquireBuffer(ctx context.Context) (buf *[]byte, release func()) {
 	select {
 	case c.reads <- struct{}{}:
 	case <-ctx.Done():
-		return nil
+		return nil, nil
 	}
-	if c.withinReadQuota() && c.Output.HasRoom() && c.Account.Unsent.reserve(c) {
-		return readBuffers.Get().(*[]byte)
+	reserved := max(c.Account.Unsent.readBytes, c.Node.Replica.View().LargestBatch())
+	if !c.withinReadQuota() || !c.Output.HasRoom() || !c.Account.Unsent.reserve(c, reserved) {
+		<-c.reads
+		return nil, nil
 	}
-	<-c.reads
-	return nil
-}
-
-// releaseBuffer returns a buffer of acquireBuffer.
-func (c *Caller) releaseBuffer(buf *[]byte) {
-	if cap(*buf) <= 2*deliverBytes {
-		readBuffers.Put(buf)
+	taken := readBuffers.Get().(*[]byte)
+	return taken, func() {
+		if cap(*taken) <= 2*deliverBytes {
+			readBuffers.Put(taken)
+		}
+		c.Account.Unsent.Sent(reserved)
+		<-c.reads
 	}
-	c.Account.Unsent.Sent(c.Account.Unsent.readBytes)
-	<-c.reads
 }
 
 // hasRoom reports whether a subscription may deliver. If not, it is woken when there is space.
@@ -53,8 +52,8 @@ func (c *Caller) wake() {
 // Unsent counts what the connections of one identity have to send. It bounds the memory that clients can use by
 // not reading, however many connections they open.
 type Unsent struct {
-	readBytes int          // bytes that one read may have: the largest batch
-	total     atomic.Int64 // queued bytes, plus readBytes for each read in progress
+	readBytes int          // the least that a read reserves; it reserves the largest stored batch
+	total     atomic.Int64 // queued bytes, plus what the reads in progress have reserved
 	pool      *pool        // bounds the counts of all identities together
 
 	deliveries, answers sendThreshold
@@ -76,10 +75,10 @@ func newUnsent(most int64, read int, p *pool) *Unsent {
 }
 
 // reserve reserves bytes for a read, or has the connection woken later.
-func (u *Unsent) reserve(c *Caller) bool {
+func (u *Unsent) reserve(c *Caller, bytes int) bool {
 	for u.below(&u.deliveries, c) {
-		if n := u.total.Load(); u.deliveries.hasRoom(n) && u.total.CompareAndSwap(n, n+int64(u.readBytes)) {
-			u.pool.add(u.readBytes)
+		if n := u.total.Load(); u.deliveries.hasRoom(n) && u.total.CompareAndSwap(n, n+int64(bytes)) {
+			u.pool.add(bytes)
 			return true
 		}
 	}

@@ -22,7 +22,7 @@ const (
 // errNotClean means that a record has come back: a repair can undo a merge whose output no node has any more.
 var errNotClean = errors.New("a tombstone below the mark has an older record")
 
-// keyHash stands for a key, which may have 32 KiB.
+// keyHash stands for a key, which may be as large as a record.
 type keyHash [16]byte
 
 func hashOf(key []byte) keyHash {

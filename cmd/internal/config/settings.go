@@ -116,15 +116,11 @@ func (c *Config) securitySettings() []setting {
 func (c *Config) limitSettings() []setting {
 	return []setting{
 		{key: "limits.record_bytes", number: &c.Limits.RecordBytes,
-			doc: "Maximum size of an encoded record."},
+			doc: "Maximum size of an encoded record, with its key and headers. The default is lowered to " +
+				"limits.batch_bytes."},
 		{key: "limits.batch_bytes", number: &c.Limits.BatchBytes,
-			doc: "Maximum size of the records in one publish request."},
-		{key: "limits.key_bytes", number: &c.Limits.KeyBytes,
-			doc: "Maximum length of a record's key."},
-		{key: "limits.header_bytes", number: &c.Limits.HeaderBytes,
-			doc: "Maximum total length of the names and values of a record's headers."},
-		{key: "limits.header_count", number: &c.Limits.HeaderCount,
-			doc: "Maximum number of headers of a record."},
+			doc: "Maximum size of the records in one publish request. The default is lowered to limits.window_bytes, " +
+				"and on a node with less than 704 MiB of memory."},
 		{key: "limits.connections", number: &c.Limits.Connections,
 			doc: "Maximum number of client connections."},
 		{key: "limits.connections_per_identity", number: &c.Limits.ConnectionsPerIdentity,

@@ -52,7 +52,7 @@ func (c topicConfig) because(why string) topicConfig {
 }
 
 // messageBytes is the default of max.message.bytes. As in Kafka, it adds the offset and the length of a batch.
-func messageBytes(c *session.Access) int64 { return int64(c.Limits.RecordBytes) + 12 }
+func messageBytes(c *session.Access) int64 { return int64(c.BatchLimits().RecordBytes) + 12 }
 
 // configTable lists the configs of topics.
 type configTable []topicConfig

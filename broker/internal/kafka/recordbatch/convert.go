@@ -2,6 +2,7 @@ package recordbatch
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
@@ -20,8 +21,20 @@ type Converter struct {
 	blobs    []protocol.PlainBatch
 }
 
+// RecordError refuses a batch for one of its records.
+type RecordError struct {
+	Index int // in the batch
+	Err   error
+}
+
+func (e *RecordError) Error() string {
+	return fmt.Sprintf("record %d of the batch: %v", e.Index, e.Err)
+}
+
+func (e *RecordError) Unwrap() error { return e.Err }
+
 // Convert returns the records of b in blobs that have at most most bytes together. They are valid until the next call.
-// Each is within the limits of a blob unless a single record is not; batch.Scan checks the limits of records.
+// Each is within the limits. It leaves out PublisherHeader, so that a program may forward what it has fetched.
 func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) ([]protocol.PlainBatch, error) {
 	if len(b.records) > most {
 		return nil, tooLarge(len(b.records), most)
@@ -34,8 +47,8 @@ func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 	defer c.forgetRecord()
 	in, start, count := reader{rest: plain}, 0, uint32(0)
 	for i := range b.count {
-		if err := c.readRecord(in.bytes(), b, i, lim); err != nil {
-			return nil, err
+		if err := c.readRecord(in.bytes(), b, lim); err != nil {
+			return nil, &RecordError{i, err}
 		}
 		end := len(c.out)
 		if c.out = batch.AppendRecord(c.out, &c.record); len(c.out) > most {
@@ -60,10 +73,10 @@ func (c *Converter) forgetRecord() {
 	c.record.Key, c.record.Body = nil, nil
 }
 
-// readRecord reads record i into c.record.
-func (c *Converter) readRecord(raw []byte, b *Batch, i int, lim *batch.Limits) error {
+// readRecord reads and checks a record into c.record.
+func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 	if len(raw) == 0 {
-		return invalid("record %d of %d is missing or incomplete", i, b.count)
+		return invalid("it is missing or incomplete")
 	}
 	in, r := reader{rest: raw[1:]}, &c.record
 	r.EventTime = time.Time{}
@@ -73,18 +86,21 @@ func (c *Converter) readRecord(raw []byte, b *Batch, i int, lim *batch.Limits) e
 	in.varint() // the broker assigns offsets
 	r.Key, r.Body = in.bytes(), in.bytes()
 	headers := in.varint()
-	if headers > int64(lim.HeaderCount) {
-		return &batch.LimitError{What: "headers", Got: int(headers), Max: lim.HeaderCount}
+	if headers > int64(lim.Headers())+1 { // one may be PublisherHeader
+		return &batch.LimitError{What: "headers", Got: int(headers), Max: lim.Headers()}
 	}
 	r.Headers = r.Headers[:0]
-	for n := range max(headers, 0) {
+	for ; headers > 0 && !in.failed; headers-- {
+		n := len(r.Headers)
 		r.Headers = slices.Grow(r.Headers, 1)[:n+1]
-		in.header(&r.Headers[n], &c.names)
+		if in.header(&r.Headers[n], &c.names); r.Headers[n].Name == PublisherHeader {
+			r.Headers = r.Headers[:n]
+		}
 	}
 	if in.failed || headers < 0 || len(in.rest) > 0 {
-		return invalid("the fields of record %d do not match its length", i)
+		return invalid("its fields do not match its length")
 	}
-	return nil
+	return batch.Check(r, lim)
 }
 
 // reader reads the fields of records. A field that it cannot read is zero.

@@ -40,7 +40,7 @@ const (
 	noTime = -1
 )
 
-// ErrChecksum has a code of its own in Kafka. All other errors are a *batch.FormatError or a *batch.LimitError.
+// ErrChecksum has a code of its own in Kafka. All other errors are or wrap a *batch.FormatError or a *batch.LimitError.
 var ErrChecksum = errors.New("the record batch fails its checksum")
 
 var (
@@ -92,6 +92,9 @@ func Parse(raw []byte) (Batch, error) {
 
 // NextSequence is the sequence of the producer's next batch.
 func (b *Batch) NextSequence() int32 { return (b.Sequence + int32(b.count)) & math.MaxInt32 }
+
+// Count is the number of its records.
+func (b *Batch) Count() int { return b.count }
 
 // Compressed reports whether the producer has compressed the records.
 func (b *Batch) Compressed() bool { return b.compression != 0 }

@@ -124,3 +124,22 @@ func TestBatchesAfterALostOne(t *testing.T) {
 		want(4, 0)
 	})
 }
+
+// TestSmallestNodeLimitsRecords: every node has to hold what one of them accepts.
+func TestSmallestNodeLimitsRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true,
+			Change: func(o *node.Options) {
+				if o.ID == "n3" {
+					o.Limits.MemoryBytes = 320 << 20
+				}
+			}})
+		time.Sleep(time.Minute) // in the bubble; the nodes have registered their memory
+		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
+		for size, want := range map[int]int16{2<<20 - 100: 0, 2 << 20: api.MessageTooLarge} {
+			if a := produce(k, "t", plain(values(1, size)...)); a.ErrorCode != want {
+				t.Errorf("%d bytes: %+v, want code %d", size, a, want)
+			}
+		}
+	})
+}

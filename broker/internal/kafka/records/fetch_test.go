@@ -112,6 +112,13 @@ func TestPublisherHeader(t *testing.T) {
 		if diff := cmp.Diff(want, fetch(t, s.kafka, "t", 0).records[0].Headers); diff != "" {
 			t.Error(diff)
 		}
+		if a := produce(s.kafka, "copy", plain(kmsg.Record{Headers: want})); a.ErrorCode != 0 {
+			t.Fatalf("the fetched record is refused: %s", *a.ErrorMessage)
+		}
+		want[1].Value = []byte("spiffe://test.example/client/kafka")
+		if diff := cmp.Diff(want, fetch(t, s.kafka, "copy", 0).records[0].Headers); diff != "" {
+			t.Error("the copy: ", diff)
+		}
 	})
 }
 

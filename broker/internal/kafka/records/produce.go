@@ -122,8 +122,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		at = place{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
 		b.Oldest = p.oldest.add(at.key, b.Sequence)
 	}
-	limits := p.caller.Limits
-	b.BytesMax = parsed.ConvertedBytes(limits.ProduceBytes())
+	b.BytesMax = parsed.ConvertedBytes(p.caller.Limits.ProduceBytes())
 	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
 	var refusal error                    // it is reported only to those who may publish
 	b.Convert = func() ([]protocol.PlainBatch, error) {
@@ -133,7 +132,11 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		if converter == nil {
 			converter = converters.Get().(*recordbatch.Converter)
 		}
-		return converter.Convert(&parsed, new(limits.Batch()), b.BytesMax)
+		blobs, err := converter.Convert(&parsed, new(p.caller.BatchLimits()), b.BytesMax)
+		if e, ok := errors.AsType[*recordbatch.RecordError](err); ok {
+			refusal = refuseRecord(e, parsed.Count(), answer)
+		}
+		return blobs, err
 	}
 	session.Produce(p.caller, &b, func(r session.Produced) {
 		if r.Fail != nil {
@@ -147,6 +150,17 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	if converter != nil {
 		converters.Put(converter)
 	}
+}
+
+// refuseRecord names the record in the answer. After MESSAGE_TOO_LARGE, Java splits a batch of several records and sends
+// the parts, without an end if they do not get smaller. So only a record that is alone gets that code.
+func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponseTopicPartition) error {
+	if _, large := errors.AsType[*batch.LimitError](e); large && count == 1 {
+		return api.Errorf(api.MessageTooLarge, "%v", e)
+	}
+	a.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{
+		{RelativeOffset: int32(e.Index), ErrorMessage: api.Text(e.Err)}}
+	return api.Errorf(api.InvalidRecord, "%v", e)
 }
 
 // finish completes the answer. As in Kafka, a producer that wants none learns of an error by losing its connection.

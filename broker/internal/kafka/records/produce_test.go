@@ -3,6 +3,7 @@ package records_test
 import (
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,10 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 	"github.com/waxwing-mq/waxwing/test/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 func compressed(records ...kmsg.Record) []byte {
@@ -55,7 +58,7 @@ func TestProduce(t *testing.T) {
 		{"two batches", slices.Concat(plain(two...), plain(two...)), api.InvalidRecord, -1},
 		{"reserved header", plain(kmsg.Record{Headers: []kmsg.Header{{Key: "Waxwing-x"}}}), api.InvalidRecord, -1},
 		{"header name", plain(kmsg.Record{Headers: []kmsg.Header{{Key: "\xff"}}}), api.InvalidRecord, -1},
-		{"large record", plain(values(1, 1<<20)...), api.MessageTooLarge, -1},
+		{"large record", plain(values(1, 8<<20)...), api.MessageTooLarge, -1},
 		{"large when unpacked", compressed(values(33, 1<<19)...), api.MessageTooLarge, -1},
 		{"compressed", compressed(values(2, 1<<16)...), 0, 16},
 		{"beyond the limits of one stored batch", grown, 0, 18},
@@ -93,14 +96,60 @@ func zstdBatch(records ...kmsg.Record) []byte {
 	}, records...)
 }
 
+// TestDefaultsAcceptWhatKafkaAccepts also reads each record back, in all protocols.
 func TestDefaultsAcceptWhatKafkaAccepts(t *testing.T) {
-	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
-		for name, raw := range map[string][]byte{
-			"200 headers":   plain(kmsg.Record{Headers: slices.Repeat([]kmsg.Header{{Key: "name"}}, 200)}),
-			"6 MB unpacked": compressed(values(6000, 1000)...),
+	limits := session.DefaultLimits()
+	limits.MemoryBytes = 1 << 30
+	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, s *scene) {
+		web := webtest.Dial(t, s.Nodes["n1"], "a")
+		for name, r := range map[string]kmsg.Record{
+			"headers": {Headers: slices.Repeat([]kmsg.Header{{Key: "name"}}, 100_000)},
+			"header":  {Headers: []kmsg.Header{{Key: "trace", Value: make([]byte, 2<<20)}}},
+			"key":     {Key: make([]byte, 2<<20)},
+			"value":   {Value: make([]byte, 5<<20)},
 		} {
-			if a := produce(s.kafka, "t", raw); a.ErrorCode != 0 {
-				t.Errorf("%s: code %d, %s", name, a.ErrorCode, *a.ErrorMessage)
+			for offset, raw := range [][]byte{plain(r), compressed(r)} {
+				if a := produce(s.kafka, name, raw); a.ErrorCode != 0 {
+					t.Fatalf("%s: code %d, %s", name, a.ErrorCode, *a.ErrorMessage)
+				}
+				got := fetch(t, s.kafka, name, int64(offset)).records[0]
+				if len(got.Key) != len(r.Key) || len(got.Value) != len(r.Value) || len(got.Headers) != len(r.Headers) {
+					t.Errorf("%s: another record is fetched", name)
+				}
+			}
+			sub, err := s.native.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{name}, From: client.Earliest()})
+			must(t, err)
+			for range 2 {
+				m, err := sub.Next(t.Context())
+				if err != nil || len(m.Key) != len(r.Key) || len(m.Body) != len(r.Value) || len(m.Headers) != len(r.Headers) {
+					t.Fatalf("%s: the native client reads another record, or %v", name, err)
+				}
+			}
+			sub.Close()
+			if a := web.Do("GET", "/v1/topics/"+name+"/records", ""); a.Status != 200 || len(a.Body) < 1<<20 {
+				t.Errorf("%s: HTTPS answers %d with %d bytes", name, a.Status, len(a.Body))
+			}
+		}
+		if a := produce(s.kafka, "t", compressed(values(6000, 1000)...)); a.ErrorCode != 0 {
+			t.Errorf("6 MB unpacked: code %d, %s", a.ErrorCode, *a.ErrorMessage)
+		}
+	})
+}
+
+// TestRefusalNamesTheRecord runs on the smallest node, which starts with its defaults and takes records of 1 MiB.
+func TestRefusalNamesTheRecord(t *testing.T) {
+	limits := session.DefaultLimits()
+	limits.MemoryBytes = 256 << 20
+	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, s *scene) {
+		large := kmsg.Record{Value: make([]byte, 2<<20)}
+		if a := produce(s.kafka, "t", compressed(large)); a.ErrorCode != api.MessageTooLarge {
+			t.Errorf("a large record alone: %+v", a)
+		}
+		for _, bad := range []kmsg.Record{large, {Headers: []kmsg.Header{{Key: "waxwing-x"}}}} {
+			a := produce(s.kafka, "t", compressed(kmsg.Record{}, kmsg.Record{}, bad, kmsg.Record{}))
+			if a.ErrorCode != api.InvalidRecord || len(a.ErrorRecords) != 1 || a.ErrorRecords[0].RelativeOffset != 2 ||
+				!strings.Contains(*a.ErrorMessage, "record 2 ") {
+				t.Errorf("among others: %+v", a)
 			}
 		}
 	})

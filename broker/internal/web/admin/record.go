@@ -14,7 +14,7 @@ func readRecord(r *api.Request) (*recordjson.Line, error) {
 	if err != nil {
 		return nil, err
 	}
-	decoder := recordjson.Decoder{HeadersMax: max(limits.HeaderCount, 1)}
+	decoder := recordjson.Decoder{HeadersMax: limits.Headers()}
 	line, err := decoder.Decode(body)
 	switch {
 	case err != nil:

@@ -15,6 +15,9 @@ import (
 // jsonBytesMax limits the body that ReadJSON reads.
 const jsonBytesMax = 2 << 20
 
+// smallBodyBytes is the part of a body that counts with its open request.
+const smallBodyBytes = 64 << 10
+
 // bodyCopies is how often a record is copied on its way from a body to the log.
 const bodyCopies = 3
 
@@ -31,6 +34,16 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		size = int(r.ContentLength)
 	}
 	r.releaseBody()
+	source := r.Body
+	if r.ContentLength < 0 && r.encoding.open == nil { // most are small, and should not reserve the limit
+		head, err := io.ReadAll(io.LimitReader(source, smallBodyBytes))
+		if err != nil {
+			return nil, bodyIncomplete(err)
+		} else if len(head) < min(smallBodyBytes, most) {
+			return head, nil
+		}
+		source = io.NopCloser(io.MultiReader(bytes.NewReader(head), source))
+	}
 	reserved := size + r.encoding.memoryBytes
 	if l := r.Session.Caller().Limits; l.MemoryBytes > 0 { // a handler converts up to a batch at a time
 		reserved += bodyCopies * min(size, l.BatchBytes)
@@ -42,7 +55,7 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		body = make([]byte, size)
 		_, err = io.ReadFull(r.Body, body)
 	} else {
-		body, err = r.encoding.readAll(r.Body, most)
+		body, err = r.encoding.readAll(source, most)
 	}
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
@@ -50,9 +63,13 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 	case err != nil && r.encoding.open != nil:
 		return nil, request.Invalid("the body cannot be decompressed: %v; check its Content-Encoding", err)
 	case err != nil:
-		return nil, request.Invalid("the body is incomplete: %v; send the request again", err)
+		return nil, bodyIncomplete(err)
 	}
 	return body, nil
+}
+
+func bodyIncomplete(err error) error {
+	return request.Invalid("the body is incomplete: %v; send the request again", err)
 }
 
 func bodyTooLarge(most int) error {

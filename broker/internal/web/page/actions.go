@@ -62,7 +62,7 @@ func publish(v *visit) (any, error) {
 	}
 	for line := range strings.FieldsFuncSeq(v.text("headers"), func(c rune) bool { return c == '\n' }) {
 		header, value, ok := strings.Cut(line, "=")
-		if most := v.caller.Limits.HeaderCount; !ok || len(r.Headers) == most {
+		if most := v.caller.Limits.Headers(); !ok || len(r.Headers) == most {
 			return v.formPage(request.Invalid("header %.40q: write up to %d lines of NAME=VALUE", line, most)), nil
 		}
 		r.Headers = append(r.Headers, batch.Header{Name: header, Value: []byte(value)})

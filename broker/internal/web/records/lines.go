@@ -131,7 +131,7 @@ func (l lines) all(yield func(int, []byte) bool) {
 
 func (l lines) fill(c *chunk) {
 	c.entries, c.encoded = make([]entry, 0, l.count), make([]byte, 0, min(len(l.text), chunkBytes))
-	d := recordjson.Decoder{HeadersMax: max(c.caller.Limits.HeaderCount, 1)}
+	d := recordjson.Decoder{HeadersMax: c.caller.Limits.Headers()}
 	for n, text := range l.all {
 		switch line, err := d.Decode(text); {
 		case err != nil:

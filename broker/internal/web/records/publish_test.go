@@ -123,7 +123,7 @@ func (f *fixture) wantNumbered(name string, n int, answers []line) {
 
 func TestPublish(t *testing.T) {
 	limits := session.DefaultLimits()
-	limits.RecordBytes, limits.BatchBytes, limits.KeyBytes, limits.HeaderBytes = 2<<10, 2<<10, 512, 512
+	limits.RecordBytes, limits.BatchBytes = 2<<10, 2<<10
 	inBubble(t, brokertest.Options{Limits: limits}, singleRecord, badRequests, badLines, cloudEvents, repeats,
 		failedChunk, compressedBodies)
 }

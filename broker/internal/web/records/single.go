@@ -84,7 +84,7 @@ func (p *publication) readSingle(media string) (*single, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &single{partition: -1, headersMax: max(p.caller.Limits.HeaderCount, 1)}
+	s := &single{partition: -1, headersMax: p.caller.Limits.Headers()}
 	if err := cmp.Or(s.setContent(p.Header, media, body), s.setFields(p.Header)); err != nil {
 		return nil, badRecord(p.caller, err)
 	}
